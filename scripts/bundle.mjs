@@ -130,7 +130,7 @@ const sharedSettings = {
   name: 'shared-settings',
   setup({ onLoad }) {
     onLoad({ filter: /nats-kv\/index\.js$/ }, ({ path }) => ({
-      contents: `import '../../protocol/wire/bucket-settings.js';\n${readFileSync(path, 'utf8')}`,
+      contents: `import '../../protocol/wire/buckets/bucket-settings.js';\n${readFileSync(path, 'utf8')}`,
     }));
   },
 };

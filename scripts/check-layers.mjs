@@ -21,7 +21,8 @@ const namesPattern = /(?:^|\n)\s*(?:import|export)\s+(?!type\b)[^;]*?\{([^}]*)\}
  */
 function folderOf(path) {
   const [area = '', name] = path.split('/').slice(1, -1);
-  if (name !== undefined) return `${area}/${name}`;
+  // An area that is itself a module, such as raft, may have subfolders that are not modules.
+  if (name !== undefined && (`${area}/${name}` in allowed || !(area in allowed))) return `${area}/${name}`;
   return area in areas && !(area in allowed) ? '' : area;
 }
 

@@ -300,10 +300,13 @@ export const rooms = {
   },
   'tools/cli': {
     frame: [],
-    parts: ['frame'],
     bench: [],
-    commands: ['bench', 'frame', 'parts', 'quickstart'],
-    quickstart: ['parts'],
+    diagnostics: [],
+    connection: ['frame'],
+    options: ['connection', 'frame'],
+    output: ['frame', 'options'],
+    quickstart: ['diagnostics'],
+    commands: ['bench', 'connection', 'diagnostics', 'frame', 'options', 'output', 'quickstart'],
   },
   'node/multiraft': {
     groups: [],

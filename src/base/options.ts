@@ -3,7 +3,7 @@
  * an option that the other lacks. A misspelt or mistyped option is refused: ignoring it could turn a conditional write into an unconditional one.
  */
 import { RingraftError } from './errors.js';
-import { resemblesKnownName, unknownNameMessage } from './known-names.js';
+import { resemblesKnownName, unknownNameMessage } from './name-suggestions.js';
 import { warnOnce } from './warnings.js';
 
 export type OptionKind<Value = unknown> = {

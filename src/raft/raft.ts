@@ -13,13 +13,13 @@
  */
 
 import type { Random, ReplicaId } from '../base/index.js';
-import type { FollowerBacklog } from './backlog.js';
-import type { ElectionPriority } from './election-timer.js';
+import type { FollowerBacklog } from './replication/backlog.js';
+import type { ElectionPriority } from './election/election-timer.js';
 import { receiveMessage } from './inbox.js';
-import { type FollowerLag, lagBytesOf } from './lag.js';
-import type { LeaderTransferResult } from './leader-transfer.js';
-import type { FollowerProgress } from './progress.js';
-import type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './proposals.js';
+import { type FollowerLag, lagBytesOf } from './replication/lag.js';
+import type { LeaderTransferResult } from './election/leader-transfer.js';
+import type { FollowerProgress } from './replication/progress.js';
+import type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './replication/proposals.js';
 import { RaftReplica } from './replica.js';
 import { statusOf } from './status.js';
 import type {
@@ -36,7 +36,7 @@ import type {
   SnapshotMetadata,
 } from './types.js';
 
-export type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './proposals.js';
+export type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './replication/proposals.js';
 
 export type BacklogState = Pick<Readonly<FollowerBacklog>, 'baseIndex' | 'lastIndex' | 'bytes'>;
 

@@ -4,8 +4,8 @@
  */
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/index.js';
-import type { leaseMutants } from '../simulation/lease-mutants.js';
-import type { MutantName } from '../simulation/mutants.js';
+import type { leaseMutants } from '../simulation/mutants/lease-mutants.js';
+import type { MutantName } from '../simulation/mutants/mutants.js';
 
 /** Maps each broken build to the simulation mutant that implements it. */
 export const brokenBuilds = {

@@ -2,8 +2,8 @@
  * Preloaded into kvd (`node --import`). It applies the defect that KV_BROKEN names, and exits if the name is unknown.
  */
 import { basename } from 'node:path';
-import { leaseMutants } from '../simulation/lease-mutants.js';
-import { applyMutant } from '../simulation/mutants.js';
+import { leaseMutants } from '../simulation/mutants/lease-mutants.js';
+import { applyMutant } from '../simulation/mutants/mutants.js';
 import { brokenBuildNames, brokenBuilds, isBrokenBuild } from './broken-builds.js';
 
 const buildName = process.env.KV_BROKEN;

@@ -8,8 +8,8 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { ExecutionContext } from '#ava';
-import { testDialling } from '../support/bus-kinds.js';
-import { startNatsServer } from '../support/nats-server.js';
+import { testDialling } from '../support/nats/bus-kinds.js';
+import { startNatsServer } from '../support/nats/nats-server.js';
 import { until } from '../support/until.js';
 
 /** 2 Mbit/s. */

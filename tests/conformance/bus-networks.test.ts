@@ -23,11 +23,11 @@ import {
   type NatsOptions,
   tlsServersOf,
 } from '../../src/protocol/transport/index.js';
-import { isConnection } from '../../src/protocol/transport/nats-dial.js';
-import { ServerPool } from '../../src/protocol/transport/server-pool.js';
+import { isConnection } from '../../src/protocol/transport/connections/nats-dial.js';
+import { ServerPool } from '../../src/protocol/transport/lanes/server-pool.js';
 import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
-import { type DiallingKind, testDialling, testDiallingSerially } from '../support/bus-kinds.js';
-import { findNatsBinary, leafListen, startNatsServer } from '../support/nats-server.js';
+import { type DiallingKind, testDialling, testDiallingSerially } from '../support/nats/bus-kinds.js';
+import { findNatsBinary, leafListen, startNatsServer } from '../support/nats/nats-server.js';
 import { until } from '../support/until.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-networks-'));
@@ -204,8 +204,8 @@ test('TLS that only the server demands is verified against the address', async (
   const ports = [await startServer(t, `tls { ${own}, timeout: 60 }`), await startServer(t, defaultTls)];
   // Without the option tls, only the environment can add a CA.
   const transport = new URL('../../src/protocol/transport/', import.meta.url);
-  const program = `import { dialLibrary } from '${transport}library-dial.js';
-    import { ServerPool } from '${transport}server-pool.js';
+  const program = `import { dialLibrary } from '${transport}nats-js/library-dial.js';
+    import { ServerPool } from '${transport}lanes/server-pool.js';
     for (const port of [${ports}]) {
       const settings = { lane: 'client', timeoutMs: 60000, signal: new AbortController().signal };
       const servers = ['nats://127.0.0.1:' + port];

@@ -9,9 +9,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test from '#ava';
 import { connectWire } from '../../src/protocol/transport/index.js';
-import { testDialling } from '../support/bus-kinds.js';
-import { startNatsServer } from '../support/nats-server.js';
-import { numberedPayload } from '../support/numbered-payload.js';
+import { testDialling } from '../support/nats/bus-kinds.js';
+import { startNatsServer } from '../support/nats/nats-server.js';
+import { numberedPayload } from '../support/nats/numbered-payload.js';
 
 const listenerPath = join(dirname(fileURLToPath(import.meta.url)), '..', 'support', 'bus-listener.js');
 const bulkBytes = 64 * 1024;

@@ -4,7 +4,7 @@
  * next connection.
  */
 import { createServer, type Socket } from 'node:net';
-import { testDialling } from '../support/bus-kinds.js';
+import { testDialling } from '../support/nats/bus-kinds.js';
 
 const size = 1000;
 const info = JSON.stringify({ server_id: 'T', version: '2.9.10', proto: 1, headers: true, max_payload: 1_048_576 });

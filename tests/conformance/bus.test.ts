@@ -11,9 +11,9 @@ import { createUser } from 'nkeys.js';
 import test, { type ExecutionContext } from '#ava';
 import type { RingraftError } from '../../src/base/index.js';
 import { type Bus, type BusMessage, type Lane, trafficOf } from '../../src/protocol/transport/index.js';
-import { type BusKind, testDiallingSerially, testEveryBus } from '../support/bus-kinds.js';
-import { type NatsServer, startNatsServer } from '../support/nats-server.js';
-import { RawNats } from '../support/raw-nats.js';
+import { type BusKind, testDiallingSerially, testEveryBus } from '../support/nats/bus-kinds.js';
+import { type NatsServer, startNatsServer } from '../support/nats/nats-server.js';
+import { RawNats } from '../support/nats/raw-nats.js';
 import { until as untilHolds } from '../support/until.js';
 
 const patient = { name: 'test', connectTimeoutMs: 60_000 };

@@ -8,13 +8,13 @@ import { join } from 'node:path';
 import test from '#ava';
 import { type Clock, systemClock } from '../../src/base/index.js';
 import { CredentialCheck, CredentialWatch, tlsServersOf } from '../../src/protocol/transport/index.js';
-import { isConnection } from '../../src/protocol/transport/nats-dial.js';
-import { ServerPool } from '../../src/protocol/transport/server-pool.js';
+import { isConnection } from '../../src/protocol/transport/connections/nats-dial.js';
+import { ServerPool } from '../../src/protocol/transport/lanes/server-pool.js';
 import { type Credentials, isExpiring } from '../../src/protocol/wire/index.js';
 import type { CertificateWithKey } from '../../src/tools/security/certificates.js';
-import { testDiallingSerially } from '../support/bus-kinds.js';
-import { authorityUntil, certificateUntil, JwtOperator, timeInDays } from '../support/credentials.js';
-import { startNatsServer } from '../support/nats-server.js';
+import { testDiallingSerially } from '../support/nats/bus-kinds.js';
+import { authorityUntil, certificateUntil, JwtOperator, timeInDays } from '../support/nats/credentials.js';
+import { startNatsServer } from '../support/nats/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
 

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type Engine, engineTypes, openEngine } from '../../src/storage/engine/index.js';
-import { drainIterator, fullKeyRange, writeChanges } from '../support/engine-calls.js';
+import { drainIterator, fullKeyRange, writeChanges } from '../support/storage/engine-calls.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';
 

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from '#ava';
 import { type EngineType, engineTypes, openEngine } from '../../src/storage/engine/index.js';
-import { drainIterator, fullKeyRange } from '../support/engine-calls.js';
+import { drainIterator, fullKeyRange } from '../support/storage/engine-calls.js';
 import { inDirectory } from '../support/temporary-directory.js';
 
 const writer = fileURLToPath(new URL('../support/write-until-killed.js', import.meta.url));

@@ -10,11 +10,11 @@ import {
   getValues,
   nextPairs,
   writeChanges,
-} from '../support/engine-calls.js';
+} from '../support/storage/engine-calls.js';
 import { fc } from '../support/fast-check.js';
-import { memoryEngine } from '../support/memory-engine.js';
+import { memoryEngine } from '../support/storage/memory-engine.js';
 import { inDirectory } from '../support/temporary-directory.js';
-import { valueEngine } from '../support/value-engine.js';
+import { valueEngine } from '../support/storage/value-engine.js';
 
 type Fixture = { readonly name: string; make(directory: string): Engine };
 

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
 import { type Bus, type BusMessage, connectNats, LeafLink, LeafPortWatch } from '../../src/protocol/transport/index.js';
-import { reprobeDelayMs } from '../../src/protocol/transport/leaf-port-watch.js';
+import { reprobeDelayMs } from '../../src/protocol/transport/leaf/leaf-port-watch.js';
 import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { inboxPrefixOf, nodePermissions } from '../../src/tools/security/permissions.js';
-import { leafListen, startNatsServer } from '../support/nats-server.js';
-import { hasNatsVersion, natsVersion } from '../support/nats-version.js';
+import { leafListen, startNatsServer } from '../support/nats/nats-server.js';
+import { hasNatsVersion, natsVersion } from '../support/nats/nats-version.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
 

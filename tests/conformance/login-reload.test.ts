@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import test from '#ava';
 import { type Clock, systemClock } from '../../src/base/index.js';
 import { CredentialWatch, connectNats, LeafLink, LoginReloader } from '../../src/protocol/transport/index.js';
-import { authorityUntil, certificateUntil, timeInDays } from '../support/credentials.js';
-import { leafListen, startNatsServer } from '../support/nats-server.js';
+import { authorityUntil, certificateUntil, timeInDays } from '../support/nats/credentials.js';
+import { leafListen, startNatsServer } from '../support/nats/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
 

@@ -5,9 +5,9 @@ import { networkInterfaces } from 'node:os';
 import { headers, type Msg } from 'nats';
 import test from '#ava';
 import { connectNats, maxHeaderBytes } from '../../src/protocol/transport/index.js';
-import { busMessageOf } from '../../src/protocol/transport/library-messages.js';
-import { natsVersions, testEach } from '../support/bus-kinds.js';
-import { type NatsServer, startNatsServer } from '../support/nats-server.js';
+import { busMessageOf } from '../../src/protocol/transport/nats-js/library-messages.js';
+import { natsVersions, testEach } from '../support/nats/bus-kinds.js';
+import { type NatsServer, startNatsServer } from '../support/nats/nats-server.js';
 
 let server: NatsServer;
 

@@ -5,14 +5,14 @@
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import type { Bus, BusMessage, BusSubscription, LeafPort } from '../../src/protocol/transport/index.js';
-import { hasNatsVersion } from '../support/nats-version.js';
+import { hasNatsVersion } from '../support/nats/nats-version.js';
 import {
   type QueueTestbed,
   realTestbed,
   simulatedTestbed,
   startLeafCluster,
   type TeardownContext,
-} from '../support/queue-grounds.js';
+} from '../support/nats/queue-testbeds.js';
 
 const servers = await startLeafCluster();
 test.after.always(() => Promise.all(servers.map((server) => server.stop())));

@@ -5,7 +5,7 @@ import { NodeReception } from '../../src/node/reception/index.js';
 import { encodePresence } from '../../src/node/reception/presence.js';
 import { connectWire } from '../../src/protocol/transport/index.js';
 import { type ClusterMap, receptionSubject } from '../../src/protocol/wire/index.js';
-import { startNatsServer } from '../support/nats-server.js';
+import { startNatsServer } from '../support/nats/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
 

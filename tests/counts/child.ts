@@ -55,7 +55,7 @@ async function costsOf(
   runner: WorkloadRunner,
   workloadsByName: Readonly<Record<string, Workload>>,
 ): Promise<Record<string, CostMetrics>> {
-  const { copyCostsOf, costsPerOperation } = await import('./figures.js');
+  const { copyCostsOf, costsPerOperation } = await import('./costs.js');
   const { countsOf } = await import('./workload.js');
   const costsByName: Record<string, CostMetrics> = {};
   const { cluster } = runner;

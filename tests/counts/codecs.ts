@@ -17,7 +17,7 @@ import {
   OperationKind,
 } from '../../src/protocol/wire/index.js';
 import { EntryType } from '../../src/raft/index.js';
-import { encodeEnvelope } from '../support/encode-envelope.js';
+import { encodeEnvelope } from '../support/wire/encode-envelope.js';
 import { valueBytes } from './workload.js';
 
 export type CodecCase = {

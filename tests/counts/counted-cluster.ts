@@ -24,7 +24,7 @@ import type { Engine } from '../../src/storage/engine/index.js';
 import { NodeMetadata } from '../../src/storage/state-machine/node-metadata.js';
 import { StateMachine } from '../../src/storage/state-machine/state-machine.js';
 import { openWal } from '../../src/storage/wal/index.js';
-import { defaultClusterSettings, defaultRaftTimings, withoutSystem } from '../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings, withoutSystem } from '../support/builders/maps.js';
 import { CountedNetwork } from './counted-bus.js';
 import { countedDisk, countedEngine, emptyStorageCounts, type StorageCounts } from './counted-storage.js';
 import { type ClockCounts, EventLoop } from './event-loop.js';

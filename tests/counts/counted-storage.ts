@@ -5,7 +5,7 @@
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 // Not through the folder's index: that would load the native engines.
-import { memoryEngine } from '../support/memory-engine.js';
+import { memoryEngine } from '../support/storage/memory-engine.js';
 import { uncounted } from './copies.js';
 import type { EventLoop } from './event-loop.js';
 

@@ -15,7 +15,7 @@ import {
   segmentHeaderBytes,
   writeHistory,
 } from './log-history.js';
-import { checkBitFlip, checkTruncation, type DamageVerdict, lastBatch } from './log-judge.js';
+import { checkBitFlip, checkTruncation, type DamageVerdict, lastBatch } from './log-checker.js';
 import { ViolationLog } from './violations.js';
 
 const usage = `npm run crash:log -- [options]: truncates and corrupts a write-ahead log, checks its recovery.

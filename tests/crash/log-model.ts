@@ -3,7 +3,7 @@ import { crc32 } from 'node:zlib';
 import type { ReplicaId, ShardId } from '../../src/base/index.js';
 import type { HardState, RaftEntry, SnapshotMetadata } from '../../src/raft/index.js';
 import type { RecoveredGroup, Wal } from '../../src/storage/wal/index.js';
-import { noHardState } from '../support/wal-calls.js';
+import { noHardState } from '../support/storage/wal-calls.js';
 
 /** An entry without its data. */
 export type EntryDigest = {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import { type Engine, type EngineRange, openEngine } from '../../src/storage/engine/index.js';
 import { dataRange, indexRange } from '../../src/storage/state-machine/records/keys.js';
-import { nextPairs } from '../support/engine-calls.js';
+import { nextPairs } from '../support/storage/engine-calls.js';
 import type { ViolationLog } from './violations.js';
 
 const pageSize = 500;

@@ -13,7 +13,7 @@ import t from '#tap';
 import { freePorts } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, kvdPath, type RunResult, runProgram } from '../support/cluster.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
-import { findNatsBinary } from '../support/nats-server.js';
+import { findNatsBinary } from '../support/nats/nats-server.js';
 import { until } from '../support/until.js';
 
 const page = readFileSync('docs/deployment.md', 'utf8');

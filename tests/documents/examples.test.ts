@@ -22,7 +22,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 import { examplesOf } from './blocks.js';
 import { type DocumentPage, PageRun } from './page.js';
 import { Shell } from './shell.js';
-import { ExampleWorkspace, stopClustersSync } from './workshop.js';
+import { ExampleWorkspace, stopClustersSync } from './example-workspace.js';
 
 /** A failure is about a line of a page, not about one of this test. */
 const elsewhere = { at: null, stack: '' };

@@ -16,7 +16,7 @@ import {
   npm,
   readJson,
   runCommand,
-} from '../support/installed.js';
+} from '../support/deployment/installed.js';
 import { brokenLinksIn } from '../support/markdown-links.js';
 import { inDirectory } from '../support/temporary-directory.js';
 

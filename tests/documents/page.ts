@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { connect } from '../../src/client/connection/index.js';
 import { localConfig, readState, serversOf } from '../../src/tools/local-cluster/index.js';
-import { freePort } from '../support/nats-server.js';
-import { checkSettled } from '../support/settled.js';
+import { freePort } from '../support/nats/nats-server.js';
+import { checkSettled } from '../support/real-cluster/settled.js';
 import { until } from '../support/until.js';
 import type { Example, NamedFile, PageCommand, PageProgram } from './blocks.js';
 import { isSameLine, isSameText, linesOf } from './printed.js';
 import { Shell } from './shell.js';
-import { type ExampleWorkspace, stopClustersBelow } from './workshop.js';
+import { type ExampleWorkspace, stopClustersBelow } from './example-workspace.js';
 
 /** A difference between an example's behaviour and the page. */
 export type PageMismatch = {

@@ -1,7 +1,7 @@
 /** A persistent shell that runs a page's commands in order. The working directory, variables and files carry over. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex, Writable } from 'node:stream';
-import type { InProcessKvctl } from './warm-kvctl.js';
+import type { InProcessKvctl } from './in-process-kvctl.js';
 
 /** Marks the end of a command's output. No page prints it. */
 const endMark = '\u0004 end of the command';

@@ -13,11 +13,11 @@ import type { KeyClient, RingraftClient } from '../../src/client/core/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { forEachChunk } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
-import { peakResidentBytes } from '../support/node-memory.js';
-import type { CrowdBucket, CrowdConfig, CrowdOutcome } from './crowd-members.js';
-import { formatMs, formatSeconds, summaryOf } from './figures.js';
-import type { OptionValues } from './options.js';
-import { cpuSeconds, requireCpuTime } from './processor-time.js';
+import { peakResidentBytes } from '../support/real-cluster/node-memory.js';
+import type { CrowdBucket, CrowdConfig, CrowdOutcome } from './load/crowd-members.js';
+import { formatMs, formatSeconds, summaryOf } from './runner/statistics.js';
+import type { OptionValues } from './runner/options.js';
+import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
 import {
   bucket,
   type MeasurementContext,
@@ -25,7 +25,7 @@ import {
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const optionSpecs = {
   members: { default: 200, min: 1, description: 'concurrent clients that scan, count and find' },
@@ -97,7 +97,7 @@ async function msUntilIdle(pid: number): Promise<number> {
 }
 
 async function withCrowd<T>(crowdConfig: CrowdConfig, task: () => Promise<T>): Promise<readonly [T, CrowdOutcome]> {
-  const worker = new Worker(new URL('./crowd-members.js', import.meta.url), { workerData: crowdConfig });
+  const worker = new Worker(new URL('./load/crowd-members.js', import.meta.url), { workerData: crowdConfig });
   try {
     await once(worker, 'message');
     const report = once(worker, 'message');

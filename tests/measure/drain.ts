@@ -4,11 +4,11 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { formatSeconds } from './figures.js';
-import { NotYet } from './measured-cluster.js';
-import { loadsOf, loadsTable, sendNodeCommand, sumCounter, viewOf, waitUntilPlaced } from './placement.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './program.js';
-import { finishLoad, loadSpecs, startUnderLoad } from './under-load.js';
+import { formatSeconds } from './runner/statistics.js';
+import { NotYet } from './cluster/measured-cluster.js';
+import { loadsOf, loadsTable, sendNodeCommand, sumCounter, viewOf, waitUntilPlaced } from './cluster/placement.js';
+import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
+import { finishLoad, loadSpecs, startUnderLoad } from './load/under-load.js';
 
 const managerDowntimeMs = 3000;
 const pollIntervalMs = 50;

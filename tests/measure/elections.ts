@@ -7,17 +7,17 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { ViolationLog } from '../crash/violations.js';
-import { ElectionsLoad, type MinuteStats } from './elections-load.js';
-import { roundTo } from './figures.js';
-import { termsOf } from './measured-cluster.js';
-import { type LoggedLeadership, logDelayMs } from './node-logs.js';
+import { ElectionsLoad, type MinuteStats } from './load/elections-load.js';
+import { roundTo } from './runner/statistics.js';
+import { termsOf } from './cluster/measured-cluster.js';
+import { type LoggedLeadership, logDelayMs } from './cluster/node-logs.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const progressIntervalMs = 5000;
 const maxShownChanges = 20;

@@ -5,11 +5,11 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { FailoverWriter, type WriteTotals } from './failover-writer.js';
-import { formatMs, formatSeconds, type PercentileSummary, roundTo, summaryOf } from './figures.js';
-import { shardTagsOf } from './keys.js';
-import { type ClusterSurvey, NotYet, preferredLeaderOf, termsOf } from './measured-cluster.js';
-import { logDelayMs, type NodeLogs } from './node-logs.js';
+import { FailoverWriter, type WriteTotals } from './load/failover-writer.js';
+import { formatMs, formatSeconds, type PercentileSummary, roundTo, summaryOf } from './runner/statistics.js';
+import { shardTagsOf } from './load/keys.js';
+import { type ClusterSurvey, NotYet, preferredLeaderOf, termsOf } from './cluster/measured-cluster.js';
+import { logDelayMs, type NodeLogs } from './cluster/node-logs.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -17,7 +17,7 @@ import {
   operationTimeoutMs,
   type ReportSection,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 /** A killed leader should be replaced within this time. */
 const targetMs = 300;

@@ -5,9 +5,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { NodeStatus } from '../../src/protocol/wire/index.js';
-import { roundTo } from './figures.js';
-import { type ClusterSurvey, NotYet, termsOf } from './measured-cluster.js';
-import { cpuSeconds, requireCpuTime } from './processor-time.js';
+import { roundTo } from './runner/statistics.js';
+import { type ClusterSurvey, NotYet, termsOf } from './cluster/measured-cluster.js';
+import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
 import {
   bucket,
   type MeasurementContext,
@@ -15,7 +15,7 @@ import {
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const targetPercent = 3;
 const quietTimeoutMs = 60_000;

@@ -11,14 +11,14 @@ import { createInterface } from 'node:readline';
 import { isDeepStrictEqual, promisify } from 'node:util';
 import { parse } from 'csv-parse/sync';
 import { kvctlPath, type TestCluster } from '../support/cluster.js';
-import { peakResidentBytes } from '../support/node-memory.js';
+import { peakResidentBytes } from '../support/real-cluster/node-memory.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const optionSpecs = {
   rows: { default: 1_000_000, min: 1, description: 'rows in each large file' },

@@ -4,8 +4,8 @@
  * key is read back.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { formatSeconds, roundTo } from './figures.js';
-import type { ClusterSurvey } from './measured-cluster.js';
+import { formatSeconds, roundTo } from './runner/statistics.js';
+import type { ClusterSurvey } from './cluster/measured-cluster.js';
 import {
   changesSince,
   loadsOf,
@@ -14,10 +14,10 @@ import {
   replicasMoved,
   sumCounter,
   waitUntilPlaced,
-} from './placement.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './program.js';
-import type { SteadyLoad } from './steady-load.js';
-import { finishLoad, loadSpecs, startUnderLoad } from './under-load.js';
+} from './cluster/placement.js';
+import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
+import type { SteadyLoad } from './load/steady-load.js';
+import { finishLoad, loadSpecs, startUnderLoad } from './load/under-load.js';
 
 const joiningNode = 'n4';
 

@@ -10,8 +10,8 @@ import { systemClock, systemRandom } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { KeyChooser, LatencyHistogram, LoadRun } from '../../src/tools/load-generator/index.js';
-import { formatMs, type PercentileSummary } from './figures.js';
-import type { LargeReadApi, LargeReadConfig, LargeReadOutcome } from './large-reader.js';
+import { formatMs, type PercentileSummary } from './runner/statistics.js';
+import type { LargeReadApi, LargeReadConfig, LargeReadOutcome } from './load/large-reader.js';
 import {
   bucket,
   type MeasurementContext,
@@ -19,7 +19,7 @@ import {
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const optionSpecs = {
   reads: { default: 400, min: 1, description: 'concurrent large reads' },
@@ -95,7 +95,7 @@ class LargeReaderThread {
   private constructor(private readonly worker: Worker) {}
 
   static async start(reads: LargeReadConfig): Promise<LargeReaderThread> {
-    const worker = new Worker(new URL('./large-reader.js', import.meta.url), { workerData: reads });
+    const worker = new Worker(new URL('./load/large-reader.js', import.meta.url), { workerData: reads });
     await once(worker, 'message');
     return new LargeReaderThread(worker);
   }

@@ -6,14 +6,14 @@ import { seededRandom, systemClock } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { forEachChunk, KeyChooser, LoadRun, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
-import { roundTo, summaryOf } from './figures.js';
+import { roundTo, summaryOf } from './runner/statistics.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const optionSpecs = {
   rounds: { default: 5, min: 1, description: 'measurements of each case' },

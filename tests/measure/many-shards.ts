@@ -3,16 +3,16 @@
  * the same number of puts in flight.
  */
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
-import { type MeasuredCluster, NotYet } from './measured-cluster.js';
-import type { OptionValues } from './options.js';
+import { type MeasuredCluster, NotYet } from './cluster/measured-cluster.js';
+import type { OptionValues } from './runner/options.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
-import { type InterleavedCluster, interleavedSpecs, measureInterleavedPuts, mediansSection } from './turns.js';
+} from './runner/program.js';
+import { type InterleavedCluster, interleavedSpecs, measureInterleavedPuts, mediansSection } from './load/interleaved-puts.js';
 
 const optionSpecs = {
   shards: { defaults: [16, 512], min: 1, description: 'shard counts; the others are compared with the first' },

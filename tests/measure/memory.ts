@@ -9,19 +9,19 @@ import type { RingraftClient } from '../../src/client/core/index.js';
 import { forEachChunk } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import type { TestClusterOptions } from '../support/cluster.js';
-import { peakResidentBytes } from '../support/node-memory.js';
-import { VersionedDataSet } from './data-set.js';
-import type { MeasuredCluster } from './measured-cluster.js';
-import type { OptionValues } from './options.js';
-import { sumCounter } from './placement.js';
-import { requireCpuTime } from './processor-time.js';
+import { peakResidentBytes } from '../support/real-cluster/node-memory.js';
+import { VersionedDataSet } from './load/data-set.js';
+import type { MeasuredCluster } from './cluster/measured-cluster.js';
+import type { OptionValues } from './runner/options.js';
+import { sumCounter } from './cluster/placement.js';
+import { requireCpuTime } from './runner/process-stats.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const mebibyte = 1024 * 1024;
 

@@ -6,10 +6,10 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { TestCluster } from '../support/cluster.js';
-import { roundTo, summaryOf } from './figures.js';
-import type { LoadSlice, LoadSliceResult } from './nats-library-load.js';
-import type { OptionValues } from './options.js';
-import { operationTimeoutMs, runProgram } from './program.js';
+import { roundTo, summaryOf } from './runner/statistics.js';
+import type { LoadSlice, LoadSliceResult } from './nats-library/load.js';
+import type { OptionValues } from './runner/options.js';
+import { operationTimeoutMs, runProgram } from './runner/program.js';
 
 const optionSpecs = {
   slices: { default: 100, min: 1, description: 'pairs of slices for each row' },
@@ -20,7 +20,7 @@ const optionSpecs = {
 };
 const warmUpMs = 1000;
 
-const pathOf = (name: string): string => fileURLToPath(new URL(`./nats-library-${name}.js`, import.meta.url));
+const pathOf = (name: string): string => fileURLToPath(new URL(`./nats-library/${name}.js`, import.meta.url));
 const clusterOptionsFor = (lanes: 'own' | 'nats') => ({ kvd: pathOf('kvd'), environment: { LANES: lanes } });
 
 function nextMessage(child: ChildProcess): Promise<unknown> {

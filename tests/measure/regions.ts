@@ -10,8 +10,8 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { flaky } from '../../src/tools/faults/index.js';
 import { BrokerCluster } from '../support/broker-cluster.js';
-import { formatMs, type PercentileSummary, summaryOf } from './figures.js';
-import { NotYet, preferredLeaderOf } from './measured-cluster.js';
+import { formatMs, type PercentileSummary, summaryOf } from './runner/statistics.js';
+import { NotYet, preferredLeaderOf } from './cluster/measured-cluster.js';
 import {
   bucket,
   type MeasurementContext,
@@ -19,7 +19,7 @@ import {
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const optionSpecs = {
   'round-trip-ms': { default: 40, min: 1, description: 'round-trip time between any two regions' },

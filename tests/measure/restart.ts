@@ -4,10 +4,10 @@
  * key is read and compared.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { VersionedDataSet } from './data-set.js';
-import { formatSeconds, roundTo } from './figures.js';
-import { shardTagsOf } from './keys.js';
-import type { ClusterSurvey } from './measured-cluster.js';
+import { VersionedDataSet } from './load/data-set.js';
+import { formatSeconds, roundTo } from './runner/statistics.js';
+import { shardTagsOf } from './load/keys.js';
+import type { ClusterSurvey } from './cluster/measured-cluster.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -15,15 +15,15 @@ import {
   operationTimeoutMs,
   type ReportSection,
   runProgram,
-} from './program.js';
-import { withProgress } from './progress.js';
+} from './runner/program.js';
+import { withProgress } from './runner/progress.js';
 import {
   type FullRestartTiming,
   type RestartTiming,
   residentBytesOf,
   restartAll,
   restartOne,
-} from './restart-timing.js';
+} from './cluster/restart-timing.js';
 
 const targets = { servingMs: 5_000, allLedMs: 5_000, residentBytes: 250 * 1024 * 1024 } as const;
 

@@ -10,10 +10,10 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { forEachChunk, numberedKey } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
-import { roundTo } from './figures.js';
-import { type MeshServer, meshConfigs, messageCountsOf, withMesh } from './nats-mesh.js';
-import type { OptionValues } from './options.js';
-import { requireCpuTime, threadCpuSeconds } from './processor-time.js';
+import { roundTo } from './runner/statistics.js';
+import { type MeshServer, meshConfigs, messageCountsOf, withMesh } from './cluster/nats-mesh.js';
+import type { OptionValues } from './runner/options.js';
+import { requireCpuTime, threadCpuSeconds } from './runner/process-stats.js';
 import {
   bucket,
   type MeasurementContext,
@@ -21,7 +21,7 @@ import {
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const optionSpecs = {
   direct: {

@@ -5,17 +5,17 @@
 
 import { formatCount } from '../../src/base/text/index.js';
 import { forEachChunk } from '../../src/tools/load-generator/index.js';
-import { VersionedDataSet } from './data-set.js';
-import { formatSeconds, roundTo } from './figures.js';
-import type { MeasuredCluster } from './measured-cluster.js';
-import { loadsOf, waitUntilPlaced } from './placement.js';
+import { VersionedDataSet } from './load/data-set.js';
+import { formatSeconds, roundTo } from './runner/statistics.js';
+import type { MeasuredCluster } from './cluster/measured-cluster.js';
+import { loadsOf, waitUntilPlaced } from './cluster/placement.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const joiningNode = 'n4';
 const defaultCounts = [1, 3, 64, 512];

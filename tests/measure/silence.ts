@@ -9,9 +9,9 @@ import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect, text } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
-import { formatMs, summaryOf } from './figures.js';
-import { type MeasuredCluster, NotYet } from './measured-cluster.js';
-import { NodeLinks } from './node-links.js';
+import { formatMs, summaryOf } from './runner/statistics.js';
+import { type MeasuredCluster, NotYet } from './cluster/measured-cluster.js';
+import { NodeLinks } from './cluster/node-links.js';
 import {
   bucket,
   type MeasurementContext,
@@ -19,7 +19,7 @@ import {
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const kinds = ['kill', 'stop', 'mute', 'deaf'] as const;
 type Kind = (typeof kinds)[number];

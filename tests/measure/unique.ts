@@ -7,16 +7,16 @@ import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { isAtNewestLevel } from '../support/cluster.js';
-import { roundTo } from './figures.js';
-import type { OptionValues } from './options.js';
-import { cpuSeconds, requireCpuTime } from './processor-time.js';
+import { roundTo } from './runner/statistics.js';
+import type { OptionValues } from './runner/options.js';
+import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
   type MeasurementResult,
   operationTimeoutMs,
   runProgram,
-} from './program.js';
+} from './runner/program.js';
 
 const optionSpecs = {
   shards: { default: 16, min: 1, description: 'number of shards' },

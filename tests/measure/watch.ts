@@ -6,8 +6,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { type PercentileSummary, summaryOf } from './figures.js';
-import { cpuSeconds, requireCpuTime } from './processor-time.js';
+import { type PercentileSummary, summaryOf } from './runner/statistics.js';
+import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
 import {
   bucket,
   type MeasurementContext,
@@ -16,8 +16,8 @@ import {
   operationTimeoutMs,
   type ReportSection,
   runProgram,
-} from './program.js';
-import { startWatchers } from './waiting-watchers.js';
+} from './runner/program.js';
+import { startWatchers } from './load/long-poll-watchers.js';
 
 const optionSpecs = {
   waiting: { default: 10_000, min: 1, description: 'watches that wait at one node' },

@@ -6,7 +6,7 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { packageRoot } from '../../src/base/index.js';
-import { withoutAws } from '../support/aws-environment.js';
+import { withoutAws } from '../support/backup/aws-environment.js';
 import { testSeed } from '../support/seed.js';
 import { nodeFlags } from './node-flags.js';
 import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type JobOutcome, tapOutcome } from './outcome.js';

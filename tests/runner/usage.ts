@@ -1,5 +1,5 @@
 /** Measures the time that a test file takes in a process that it shares with others. */
-import { statOf } from '../../src/tools/local-cluster/process-facts.js';
+import { statOf } from '../../src/tools/local-cluster/process-info.js';
 
 export type TimeUsage = { durationMs: number; cpuMs: number };
 

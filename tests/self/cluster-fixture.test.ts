@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { connect } from 'nats';
 import t from '#tap';
 import { TestCluster } from '../support/cluster.js';
-import { checkSettled } from '../support/settled.js';
+import { checkSettled } from '../support/real-cluster/settled.js';
 import { until } from '../support/until.js';
 
 t.test('a killed node in this process sends nothing more, and keeps only what it had written', async (t) => {

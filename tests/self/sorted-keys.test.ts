@@ -2,7 +2,7 @@
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../src/base/index.js';
 import { testSeed } from '../support/seed.js';
-import { SortedKeys } from '../support/sorted-keys.js';
+import { SortedKeys } from '../support/storage/sorted-keys.js';
 
 test('a range has the keys that a sorted list has', (t) => {
   t.log(`seed ${testSeed}`);

@@ -2,7 +2,7 @@
 import { runCallsSeed } from './calls/simulation.js';
 import { runClusterSeed } from './cluster-simulation.js';
 import type { SimRunOptions, SimRunResult } from './run.js';
-import { runHostSeed } from './simulation.js';
+import { runHostSeed } from './host-simulation.js';
 import { runStoreSeed } from './store/simulation.js';
 
 export type SimMode = SimRunOptions & {

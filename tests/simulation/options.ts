@@ -3,9 +3,9 @@ import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { callFaultKinds } from './calls/simulation.js';
 import { defaultClusterKinds } from './cluster-simulation.js';
-import { clusterFaultKinds, type FaultKind, faultKinds, optInFaultKinds } from './faults.js';
+import { clusterFaultKinds, type FaultKind, faultKinds, optInFaultKinds } from './world/faults/faults.js';
 import type { SimMode } from './mode.js';
-import { type MutantName, mutantNames, seededMutantNames } from './mutants.js';
+import { type MutantName, mutantNames, seededMutantNames } from './mutants/mutants.js';
 import { type FeaturePreset, features, prerequisites, type StoreFeature } from './store/features.js';
 
 export const usage = `npm run sim -- [options]
@@ -38,7 +38,7 @@ safety properties after every event, that all replicas converge, and that the cl
   --mutant NAME    inject this known bug
   --mutants        confirm every known bug with its recorded seed, and search if that seed is stale
   --only A,B       with --mutants: only these bugs
-  --record         with --mutants: save the seeds in tests/simulation/mutant-seeds.json
+  --record         with --mutants: save the seeds in tests/simulation/mutants/search/mutant-seeds.json
   --most N         with --mutants: maximum number of runs for each bug    [default: 2000]
   -o json          print the result as one JSON object
   --help

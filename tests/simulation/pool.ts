@@ -3,8 +3,8 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import type { SeedResult, SimMode } from './mode.js';
-import type { MutantName } from './mutants.js';
-import { assertNotStale } from './stale-mutant.js';
+import type { MutantName } from './mutants/mutants.js';
+import { assertNotStale } from './mutants/search/stale-mutant.js';
 import type { WorkerRequest } from './worker.js';
 
 export type PoolOptions = {

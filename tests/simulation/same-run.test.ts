@@ -4,7 +4,7 @@
  * memory use, which would change the length of their messages.
  */
 import test from '#ava';
-import { scenario } from './scenario.js';
+import { scenario } from './scenarios/scenario.js';
 
 const amounts = [9_000_000, 20_000_000_000];
 const memoryUsage = process.memoryUsage;

@@ -14,12 +14,12 @@ import { loadCompression } from '../../src/storage/value-files/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { sampled } from '../support/sampled.js';
 import { testSeed } from '../support/seed.js';
-import { QuotaLoad, quotaRounds, quotaScenario } from './bound-load.js';
-import { clusterScenario } from './cluster-scenario.js';
-import { LockLoad, lockRounds, runLockFaults } from './lock-load.js';
+import { QuotaLoad, quotaRounds, quotaScenario } from './workloads/quota-load.js';
+import { clusterScenario } from './scenarios/cluster-scenario.js';
+import { LockLoad, lockRounds, runLockFaults } from './workloads/lock-load.js';
 import { checkSeed, type SeedResult } from './mode.js';
 import { parseOptions } from './options.js';
-import { scenario } from './scenario.js';
+import { scenario } from './scenarios/scenario.js';
 import { runValueSeed, type ValueRun } from './value-simulation.js';
 
 /** Conditions on all results of a sample, by their descriptions. */

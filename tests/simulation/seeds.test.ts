@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isFullRun } from '../support/sampled.js';
-import { mistakeKinds } from './faults.js';
+import { mistakeKinds } from './world/faults/faults.js';
 import type { SeedResult } from './mode.js';
 import {
   lockSample,

@@ -12,12 +12,12 @@ import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
 import { decodePointer } from '../../src/storage/value-files/format.js';
 import { type Compression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
 import { getManyFromTree } from '../../src/storage/value-files/tree-reads.js';
-import { memoryEngine } from '../support/memory-engine.js';
+import { memoryEngine } from '../support/storage/memory-engine.js';
 import { silentLogger } from '../support/silent-logger.js';
-import { Violation } from './checks.js';
-import { SimProcess } from './life.js';
-import { ValueDisk, valueDirectory } from './value-disk.js';
-import { SimWorld } from './world.js';
+import { Violation } from './checkers/raft-checks.js';
+import { SimProcess } from './world/sim-process.js';
+import { ValueDisk, valueDirectory } from './world/value-disk.js';
+import { SimWorld } from './world/world.js';
 
 type EngineState = ReadonlyMap<string, Buffer>;
 

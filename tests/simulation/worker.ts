@@ -1,7 +1,7 @@
 /** A process that runs seeds for `pool.ts`: one request, one response. */
 import { checkSeed, type RepeatPolicy, type SeedResult, type SimMode } from './mode.js';
-import type { MutantName } from './mutants.js';
-import { withMutant } from './with-mutant.js';
+import type { MutantName } from './mutants/mutants.js';
+import { withMutant } from './mutants/with-mutant.js';
 
 export type WorkerRequest = {
   readonly seed: number;

@@ -16,7 +16,7 @@ import {
   type ProbeResult,
   type ProxyServerConfig,
 } from '../../src/tools/faults/index.js';
-import { findNatsBinary, freePort } from './nats-server.js';
+import { findNatsBinary, freePort } from './nats/nats-server.js';
 import { TestProcess } from './test-process.js';
 import { until } from './until.js';
 

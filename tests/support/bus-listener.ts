@@ -3,7 +3,7 @@
  * number. Tests suspend it to see what a slow consumer receives.
  */
 import { connectWire, type Lane } from '../../src/protocol/transport/index.js';
-import { isIntact } from './numbered-payload.js';
+import { isIntact } from './nats/numbered-payload.js';
 
 const [url = '', lane = 'raft', subject = ''] = process.argv.slice(2);
 const bus = await connectWire({ servers: [url], name: 'listener' }, [lane as Lane]);

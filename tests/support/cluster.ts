@@ -15,10 +15,10 @@ import { connectNats } from '../../src/protocol/transport/index.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
 import { smallNodeSettings } from '../../src/tools/local-cluster/processes.js';
 import { compilerFlags } from '../runner/node-flags.js';
-import { InProcessNode } from './in-process-node.js';
+import { InProcessNode } from './real-cluster/in-process-node.js';
 import { type KvctlOptions, kvctl, type RunResult } from './kvctl.js';
-import { type NatsServer, startNatsServer } from './nats-server.js';
-import { checkSettled } from './settled.js';
+import { type NatsServer, startNatsServer } from './nats/nats-server.js';
+import { checkSettled } from './real-cluster/settled.js';
 import { TestProcess } from './test-process.js';
 import { until } from './until.js';
 

@@ -5,7 +5,7 @@
  */
 import { readdirSync, writeSync } from 'node:fs';
 import { type EngineType, openEngine } from '../../src/storage/engine/index.js';
-import { writeChanges } from './engine-calls.js';
+import { writeChanges } from './storage/engine-calls.js';
 
 const [, , type, directory = '', lastBatchMode] = process.argv;
 const valuesPerBatch = 500;

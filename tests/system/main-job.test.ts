@@ -7,7 +7,7 @@ import t from '#tap';
 import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { allShardsLed, TestCluster } from '../support/cluster.js';
-import { missingKeys } from '../support/missing-keys.js';
+import { missingKeys } from '../support/real-cluster/missing-keys.js';
 import { until } from '../support/until.js';
 
 type Journal = { readonly acknowledged: Map<string, string>; failed: number; running: boolean };

@@ -1,6 +1,6 @@
 /** Calls every method of the TypeScript client as programs do, and records its result or error. */
 import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/core/index.js';
-import { refusalWithoutResend } from '../support/resent-writes.js';
+import { refusalWithoutResend } from '../support/real-cluster/resent-writes.js';
 import { until } from '../support/until.js';
 import { maskKeyResponse, maskState } from './comparison.js';
 import type { Recording } from './recording.js';

@@ -16,8 +16,8 @@ import { supports } from '../../src/base/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { runProgram } from '../support/cluster.js';
 import { kvctl } from '../support/kvctl.js';
-import { findNatsBinary } from '../support/nats-server.js';
-import { freePortWithLeaf } from '../support/secure-cluster.js';
+import { findNatsBinary } from '../support/nats/nats-server.js';
+import { freePortWithLeaf } from '../support/real-cluster/secure-cluster.js';
 import { until } from '../support/until.js';
 import { presentBuild, type Release, releasedBuild, releases } from './releases.js';
 

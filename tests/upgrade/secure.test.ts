@@ -15,7 +15,7 @@ import t, { type Test } from '#tap';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { runProgram } from '../support/cluster.js';
-import { freePort } from '../support/nats-server.js';
+import { freePort } from '../support/nats/nats-server.js';
 import { until } from '../support/until.js';
 import { operationTimeoutMs, Requester } from './doors.js';
 import { eventsUntilCaughtUp, listOf } from './features/feature.js';

@@ -13,7 +13,7 @@ import { supports } from '../../src/base/index.js';
 import { featureLevelOf } from '../../src/protocol/wire/index.js';
 import { checkReleaseIsRefused } from './feature-level.js';
 import { orderedBucketChecks } from './ordered-refusals.js';
-import { recordResponses } from './recorded-answers.js';
+import { recordResponses } from './recorded-responses.js';
 import { type Build, presentBuild, releasedBuild, releases } from './releases.js';
 import { adviceFor, type LevelHold, UpgradeSite } from './site.js';
 

@@ -25,4 +25,4 @@ export {
   isAllUnique,
   type UniqueIndexCommand,
 } from './unique-index.js';
-export { type PollContext, waitUntil } from './waiting.js';
+export { type PollContext, waitUntil } from './polling.js';

@@ -4,9 +4,9 @@ import { countsForUniqueness, maxElements, userKeyOfIndexKey } from '../../proto
 import type { BucketIndex, ClusterMap, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { runBucketCommand } from './buckets.js';
-import { LongListDetector } from './long-lists.js';
+import { LongListDetector } from './long-list-detector.js';
 import { fetchMap } from './manager-requests.js';
-import { type PollContext, waitUntil } from './waiting.js';
+import { type PollContext, waitUntil } from './polling.js';
 
 export type IndexClient = Pick<RingraftClient, 'manage' | 'nodeStatus' | 'find' | 'get' | 'bucketNamed'>;
 

@@ -3,7 +3,7 @@
 import { emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { cancelHeader, cancelIdHeader } from '../../protocol/wire/index.js';
-import type { ApiCall, OutgoingMessage } from './api-call.js';
+import type { ApiCall, OutgoingMessage } from './exchange/api-call.js';
 
 /** The last token of an inbox is random, so other clients cannot guess it. */
 export const cancelIdOf = (inbox: string): string => inbox.slice(inbox.lastIndexOf('.') + 1);

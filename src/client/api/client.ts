@@ -25,8 +25,8 @@ import {
   type Settled,
   scanOptions,
 } from '../core/index.js';
-import { type FindQueryDeps, findCountOrRank, findPages } from './finding.js';
-import { scanPages } from './pages.js';
+import { type FindQueryDeps, findCountOrRank, findPages } from './ranges/find.js';
+import { scanPages } from './ranges/scan-pager.js';
 import { ApiTransport, type ApiTransportDeps } from './transport.js';
 
 export type RequestsDeps = ApiTransportDeps & { readonly timeoutMs: number; readonly ownsBus: boolean };

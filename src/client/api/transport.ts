@@ -10,16 +10,16 @@ import {
   type Transport,
   writeOperation,
 } from '../core/index.js';
-import { AutoBatcher, type AutoBatcherDeps } from './auto-batcher.js';
+import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
 import { checkBucketName } from './bucket-name.js';
-import { Exchange, type ExchangeDeps } from './exchange.js';
-import { SameKeyBatch } from './key-batch.js';
-import { type BucketTarget, KeyApiCall } from './key-call.js';
-import type { SingleKeyRequest } from './key-request.js';
-import type { OutcomeCallbacks, PendingKeyRequest } from './pending-request.js';
+import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
+import { SameKeyBatch } from './keys/same-key-batch.js';
+import { type BucketTarget, KeyApiCall } from './keys/key-call.js';
+import type { SingleKeyRequest } from './keys/key-request.js';
+import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
 import { RequestForms } from './request-forms.js';
-import { Downlink, ReadWindow } from './request-windows.js';
-import { sendTransactions } from './transactions.js';
+import { Downlink, ReadWindow } from './exchange/request-windows.js';
+import { sendTransactions } from './transactions/transactions.js';
 
 export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
 

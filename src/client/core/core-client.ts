@@ -7,7 +7,7 @@ import {
   noOptions,
   transactionOptions,
   validateBatchFields,
-} from './accepted-options.js';
+} from './options/accepted-options.js';
 import { wireValueOf } from './batch.js';
 import { type BulkErrorFinder, BulkOutcomes } from './bulk-outcomes.js';
 import { checkTimeout } from './call-deadline.js';
@@ -15,7 +15,7 @@ import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-back
 import { type Call, writesAnyKey } from './calls/call.js';
 import { transactionName } from './calls/repeated-writes.js';
 import { CallScheduler } from './calls/scheduler.js';
-import { type CaptureMode, captureBytes, captureFields, captureTransaction } from './capture.js';
+import { type CaptureMode, captureBytes, captureFields, captureTransaction } from './options/capture.js';
 import { KeyCall, type Settle, unorderedOption } from './key-call.js';
 import { batchMethods } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
@@ -24,7 +24,7 @@ import { checkWellFormed, toBytes } from './operation-builder.js';
 import type { TraceSource } from './trace-source.js';
 import { checkTransaction } from './transactions/fields.js';
 import { getTogether, type TogetherReader } from './transactions/get-together.js';
-import { GetTogetherCall } from './transactions/together-call.js';
+import { GetTogetherCall } from './transactions/get-together-call.js';
 import { TransactionCall } from './transactions/transaction-call.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import { dispatchTo, type Transport } from './transport.js';

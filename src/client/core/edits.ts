@@ -11,7 +11,7 @@ import {
   validateOptions,
 } from '../../base/index.js';
 import { checkEditItems, type EditPart, encodeEdit, OperationKind } from '../../protocol/wire/index.js';
-import { checkList } from './accepted-options.js';
+import { checkList } from './options/accepted-options.js';
 import { checkedTtlMs, encodeAmount, toBytes } from './operation-builder.js';
 import type { Change, Key } from './types.js';
 

@@ -13,7 +13,7 @@ export {
   scanOptions,
   transactionOptions,
   validateConnectOptions,
-} from './accepted-options.js';
+} from './options/accepted-options.js';
 export { toBatchResult, wireValueOf } from './batch.js';
 export { BulkOutcomes } from './bulk-outcomes.js';
 export { CallDeadline, checkTimeout } from './call-deadline.js';
@@ -23,7 +23,7 @@ export { Fifo } from './calls/fifo.js';
 export { LinkEstimate, minWindowBytes } from './calls/link-estimate.js';
 export type { CurrentGet, Overlap } from './calls/overlapping-gets.js';
 export { CallScheduler } from './calls/scheduler.js';
-export { type CaptureMode, captureBytes, copyIfBytes } from './capture.js';
+export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
 export { ClosableClock } from './closable-clock.js';
 export {
@@ -37,14 +37,14 @@ export {
   createOrderedScheduler,
 } from './core-client.js';
 export { KeyCall, unorderedOption } from './key-call.js';
-export { StoreLifetime } from './lifetime.js';
-export { LiveList, type LiveListItem } from './live-list.js';
-export { LiveRequests } from './live-requests.js';
+export { StoreLifetime } from './store-lifetime.js';
+export { LiveList, type LiveListItem } from './collections/live-list.js';
+export { LiveRequests } from './collections/live-requests.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
-export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './merging.js';
+export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';
 export { type Method, methods } from './methods.js';
-export { RequestIdTable } from './numbered-table.js';
-export { withBucket } from './on-bucket.js';
+export { RequestIdTable } from './collections/request-id-table.js';
+export { withBucket } from './with-bucket.js';
 export {
   applyBucketPrefix,
   checkedRevision,
@@ -59,15 +59,15 @@ export {
   writeOperation,
 } from './operation-builder.js';
 export { batchOverheadBytes, fitsMessage, operationBytes } from './operation-size.js';
-export { filterOptionKinds } from './option-descriptions.js';
-export { addExpiries } from './page-expiries.js';
+export { filterOptionKinds } from './options/option-descriptions.js';
+export { addExpiries } from './scans/page-expiries.js';
 export {
   abortableScanOptions,
   abortSignalOf,
   captureRange,
   inheritAbortSignal,
   startEagerly,
-} from './range-arguments.js';
+} from './scans/range-arguments.js';
 export { isBucketGone, levelOf, mergeInfoOf, toMerged, toPutResult, toScanItem } from './results.js';
 export {
   attemptsPerBackoffStep,
@@ -93,7 +93,7 @@ export {
   scanFilter,
   scanLimit,
   toStoredBounds,
-} from './scan-bounds.js';
+} from './scans/scan-bounds.js';
 export {
   bulkScanHook,
   onProgressHook,
@@ -103,9 +103,9 @@ export {
   snapshotHook,
   withLifetimesHook,
   withSizesHook,
-} from './scan-hooks.js';
-export { TimedSemaphore } from './slots.js';
-export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './snapshot-reading.js';
+} from './scans/scan-hooks.js';
+export { TimedSemaphore } from './collections/timed-semaphore.js';
+export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './scans/open-snapshots.js';
 export { attachTrace, type TraceSource } from './trace-source.js';
 export * from './transactions/fields.js';
 export {

@@ -7,7 +7,7 @@ import {
   deleteOptions,
   noOptions,
   readOptions,
-} from './accepted-options.js';
+} from './options/accepted-options.js';
 import { KeyMethods } from './key-methods.js';
 import { type Method, methods } from './methods.js';
 import { toBytes } from './operation-builder.js';

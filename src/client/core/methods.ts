@@ -10,7 +10,7 @@ import {
   type ResultKind,
 } from '../../protocol/operations/index.js';
 import type { OperationKind, OperationResult } from '../../protocol/wire/index.js';
-import { optionsOf, type TakenOptions } from './accepted-options.js';
+import { optionsOf, type TakenOptions } from './options/accepted-options.js';
 import {
   toAppendResult,
   toContainsResult,

@@ -12,7 +12,7 @@
 import type { Clock } from '../../base/index.js';
 import type { CallTurn } from './calls/call.js';
 import { KeyCall } from './key-call.js';
-import { GetTogetherCall } from './transactions/together-call.js';
+import { GetTogetherCall } from './transactions/get-together-call.js';
 import type { TransactionCall } from './transactions/transaction-call.js';
 
 export type Transport = {

@@ -18,8 +18,8 @@ import type {
   timeoutOptionKinds,
   versionOptionKinds,
   writeOptionKinds,
-} from './option-descriptions.js';
-import type { ScanHooks } from './scan-hooks.js';
+} from './options/option-descriptions.js';
+import type { ScanHooks } from './scans/scan-hooks.js';
 
 export type { Conditions as IndexConditions, Scalar as IndexedValue, Where } from '../../protocol/indexes/index.js';
 

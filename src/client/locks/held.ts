@@ -2,9 +2,9 @@
 import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../../base/index.js';
 import { copyIfBytes, type Key } from '../core/index.js';
 import { KeptLease } from './kept-lease.js';
-import { type LockKind, type LockQueue, LockWaiter, lockQueueOf, newWaiterId } from './line.js';
-import type { LockDeps } from './parts.js';
-import { LockWait } from './wait.js';
+import { type LockKind, type LockQueue, LockWaiter, lockQueueOf, newWaiterId } from './lock-queue.js';
+import type { LockDeps } from './deps.js';
+import { LockWait } from './lock-wait.js';
 
 export type HoldOptions = {
   /** A holder that does not renew for this long loses the lock. */

@@ -16,8 +16,8 @@ import {
   type Timer,
 } from '../../base/index.js';
 import { type Abortable, abortSignal, type PutResult, unorderedOption } from '../core/index.js';
-import { type LeaseDeps, linearizable } from './parts.js';
-import type { LockWait } from './wait.js';
+import { type LeaseDeps, linearizable } from './deps.js';
+import type { LockWait } from './lock-wait.js';
 
 /** The fraction of the TTL between two renewals. */
 const renewalFraction = 1 / 3;

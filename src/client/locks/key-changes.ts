@@ -4,8 +4,8 @@
  */
 import { isRingraftError, pauseUnlessAborted } from '../../base/index.js';
 import type { ChangePage } from '../api/index.js';
-import type { LockDeps } from './parts.js';
-import { isTransient } from './wait.js';
+import type { LockDeps } from './deps.js';
+import { isTransient } from './lock-wait.js';
 
 /**
  * Keys with the revisions at which they were read. All begin with `prefix`, or with `isExact`, `prefix` is the only

@@ -25,7 +25,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { fetchBuckets, fetchMap, type PollContext, runBucketCommand, waitUntil } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { checkJoin, recordJoin } from './joined-before.js';
+import { checkJoin, recordJoin } from './join-records.js';
 import { confirmIntervalMs } from './remote-bucket.js';
 import { describeCycle, describeThirdSite, isLeaderlessSource, kindMismatchMessage, linkTo } from './topology.js';
 

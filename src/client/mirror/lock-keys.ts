@@ -1,5 +1,5 @@
 /**
- * Finds the keys of locks, semaphores and elections by their names (src/client/locks/line.ts). A source of release 0.2
+ * Finds the keys of locks, semaphores and elections by their names (src/client/locks/lock-queue.ts). A source of release 0.2
  * does not flag leased keys, and a mirror of that release kept them. In a promoted bucket they would hold their locks
  * forever.
  */

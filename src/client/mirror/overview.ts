@@ -3,7 +3,7 @@ import { type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import { fetchBuckets } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { fetchMirrorStatus, isMirror, type MirroredBucket, otherSiteKeyOf } from './metadata-keys.js';
-import { decodeOtherSite, type OtherSiteProgress } from './other-sites.js';
+import { decodeOtherSite, type OtherSiteProgress } from './other-site-tracker.js';
 import type { MirrorStatus } from './status.js';
 
 export type MirrorOverview = {

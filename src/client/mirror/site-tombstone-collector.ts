@@ -9,7 +9,7 @@
  *    can still be in flight from there.
  */
 import { type Clock, pauseUnlessAborted } from '../../base/index.js';
-import type { OtherSiteProgress } from './other-sites.js';
+import type { OtherSiteProgress } from './other-site-tracker.js';
 import { sitePageTimeoutMs } from './site-follower.js';
 
 /** The dots that existed at `atMs`. `confirmedMs` is when the other site was found to have them all. */

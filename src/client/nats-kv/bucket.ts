@@ -11,12 +11,12 @@ import {
 } from '../../protocol/wire/index.js';
 import { BucketBinding } from './bucket-binding.js';
 import { emptyValue, type KvChange, operationOf } from './changes.js';
-import type { KvClusterClient } from './cluster.js';
+import type { KvClusterClient } from './cluster-client.js';
 import { decodeError, encodeKey, encodeValue, type KvCodecs, type Payload } from './codecs.js';
 import { decodedEntry, lazyErrorEntry, type StoredKvEntry } from './entries.js';
 import { badRequestError, isDenied, isMissingKey } from './errors.js';
 import { fetchVersions } from './history.js';
-import { LazyQueuedIterator } from './iteration.js';
+import { LazyQueuedIterator } from './queued-iterator.js';
 import { keyFilter, NoopKvCodecs, validateKey } from './keys.js';
 import { KvCall, type KvKeyRequest } from './kv-call.js';
 import { KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf, validateOptions } from './options.js';

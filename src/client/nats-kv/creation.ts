@@ -7,7 +7,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { messageOf, warnOnce } from '../../base/index.js';
 import { echoMetadataKey, encodeEchoedSettings } from '../../protocol/wire/index.js';
-import type { KvBucketCommand, KvClusterClient } from './cluster.js';
+import type { KvBucketCommand, KvClusterClient } from './cluster-client.js';
 import { badRequestError, isStoreError } from './errors.js';
 import type { OptionsOfCall } from './options.js';
 import { type KvBucketSettings, settingsOf } from './status.js';

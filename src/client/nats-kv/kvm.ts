@@ -1,7 +1,7 @@
 /** `Kvm`, the bucket manager, as a drop-in replacement for that of `@nats-io/kv`. */
 import { describeValue, warnOnce } from '../../base/index.js';
 import { KvBucket as OpenedBucket } from './bucket.js';
-import { KvClusterClient } from './cluster.js';
+import { KvClusterClient } from './cluster-client.js';
 import { nameToString } from './codecs.js';
 import { type BucketOptions, createBucket, namesOtherStream, warnIfSettingsDiffer } from './creation.js';
 import { badRequestError, isDenied, isStoreError } from './errors.js';

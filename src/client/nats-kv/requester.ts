@@ -15,7 +15,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
 import { badRequestError, errorOf } from './errors.js';
-import { type BlockingWrite, Resender } from './resending.js';
+import { type BlockingWrite, Resender } from './resender.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
 /** A node's default timeout. */

@@ -1,6 +1,6 @@
 /** One scheduler for each NATS connection, so that all its buckets and `Kvm` objects agree on the order of calls. */
 import { CallScheduler, type CallTurn } from '../core/index.js';
-import { KeyCallRunner } from './key-turn.js';
+import { KeyCallRunner } from './key-call-runner.js';
 import type { KvCall } from './kv-call.js';
 import type { Requester } from './requester.js';
 import type { NatsConnection } from './types.js';

@@ -3,7 +3,7 @@ import { emptyBytes, supports } from '../../base/index.js';
 import { featureLevelOf, type KeyName, type Operation, OperationKind } from '../../protocol/wire/index.js';
 import { type CallOrder, noOptions, writeOperation } from '../core/index.js';
 import type { CallScope } from './call-scope.js';
-import type { RoutingTable } from './routing-table.js';
+import type { RoutingTable } from './cluster-map/routing-table.js';
 import type { SubmitOperation } from './transactions/steps.js';
 
 export class CallOrdering {

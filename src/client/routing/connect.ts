@@ -7,10 +7,10 @@ import { type ClusterMapAnswer, clusterIdHeader } from '../../protocol/wire/inde
 import type { ConnectOptions } from '../core/index.js';
 import { ClosableClock, defaultTimeoutMs, validateConnectOptions } from '../core/index.js';
 import type { RoutingDeps } from './client.js';
-import { MapSource } from './map-source.js';
-import { RollbackCheck } from './rollback-check.js';
-import { RoutingTable } from './routing-table.js';
-import { ServingCluster } from './serving-cluster.js';
+import { MapSource } from './cluster-map/map-source.js';
+import { RollbackCheck } from './cluster-map/rollback-check.js';
+import { RoutingTable } from './cluster-map/routing-table.js';
+import { ServingCluster } from './cluster-map/serving-cluster.js';
 
 const maxScopeAgeMs = 1000;
 

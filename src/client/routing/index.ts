@@ -9,9 +9,9 @@ export {
   placedTrimOperation,
   type ReplayedVersion,
   type VersionTrim,
-} from './ordered-calls.js';
-export { pagedWritesOf } from './paged-writes.js';
-export { snapshotsOf } from './snapshots.js';
-export { type StampedCalls, stampedCallsOf } from './stamped-calls.js';
+} from './ordered-buckets/ordered-calls.js';
+export { pagedWritesOf } from './writes/paged-writes.js';
+export { snapshotsOf } from './scans/snapshots.js';
+export { type StampedCalls, stampedCallsOf } from './ordered-buckets/stamped-calls.js';
 export type { SubmitOperation } from './transactions/steps.js';
 export { isUniqueCheckMissing } from './unique/writes.js';

@@ -28,11 +28,11 @@ import {
 import { isBucketGone, type KeyCall } from '../core/index.js';
 import type { CallOrdering } from './call-order.js';
 import { type KeyRouter, replicaOptionsOf } from './key-router.js';
-import type { MapWaits } from './map-waits.js';
-import { OperationChain } from './operation-chain.js';
-import type { OperationPipeline } from './operation-pipeline.js';
-import type { PendingOperation } from './pending-operation.js';
-import { checkReplicaOptions } from './reads.js';
+import type { MapWaits } from './cluster-map/map-waits.js';
+import { OperationChain } from './pipeline/operation-chain.js';
+import type { OperationPipeline } from './pipeline/operation-pipeline.js';
+import type { PendingOperation } from './pipeline/pending-operation.js';
+import { checkReplicaOptions } from './reads/read-router.js';
 import { RoutedCall } from './routed-call.js';
 import type { Submitter } from './submitter.js';
 import { isUniqueCheckMissing } from './unique/writes.js';

@@ -29,16 +29,16 @@ import {
   TimedSemaphore,
   writeOperation,
 } from '../core/index.js';
-import { effectiveReadOptions } from './bucket-names.js';
-import { OperationCall } from './bulk-operations.js';
+import { effectiveReadOptions } from './cluster-map/bucket-names.js';
+import { OperationCall } from './writes/bulk-operations.js';
 import type { CallOrdering } from './call-order.js';
-import type { MapWaits } from './map-waits.js';
-import { lostHistoryError } from './operation-errors.js';
-import type { OperationPipeline } from './operation-pipeline.js';
-import { OperationState, type PendingOperation } from './pending-operation.js';
-import { checkReplicaOptions, isLeaderOnlyRead, type ReadRouter } from './reads.js';
+import type { MapWaits } from './cluster-map/map-waits.js';
+import { lostHistoryError } from './pipeline/operation-errors.js';
+import type { OperationPipeline } from './pipeline/operation-pipeline.js';
+import { OperationState, type PendingOperation } from './pipeline/pending-operation.js';
+import { checkReplicaOptions, isLeaderOnlyRead, type ReadRouter } from './reads/read-router.js';
 import { type CallRouter, RoutedCall } from './routed-call.js';
-import type { RoutingTable } from './routing-table.js';
+import type { RoutingTable } from './cluster-map/routing-table.js';
 import type { Submitter } from './submitter.js';
 import { isUniqueCheckMissing, type UniqueWrites } from './unique/writes.js';
 

@@ -3,7 +3,7 @@ import type { Happened, RingraftError } from '../../base/index.js';
 import type { MapBucket, OperationResult } from '../../protocol/wire/index.js';
 import type { Cancellable, KeyCall } from '../core/index.js';
 import { CallScope } from './call-scope.js';
-import type { OutcomeSink, PendingOperation } from './pending-operation.js';
+import type { OutcomeSink, PendingOperation } from './pipeline/pending-operation.js';
 
 export type CallRouter = {
   onFailure(routedCall: RoutedCall, error: Error): void;

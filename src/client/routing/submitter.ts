@@ -5,11 +5,11 @@ import type { Bus } from '../../protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../protocol/wire/index.js';
 import { attachTrace, checkSize, checkTimeout, type TraceSource } from '../core/index.js';
 import { cancelledError } from './call-scope.js';
-import { prepareForLevel } from './feature-gates.js';
-import type { OldValueWrites } from './old-values.js';
-import type { OperationPipeline } from './operation-pipeline.js';
-import { type OutcomeSink, PendingOperation } from './pending-operation.js';
-import type { RoutingTable } from './routing-table.js';
+import { prepareForLevel } from './cluster-map/feature-gates.js';
+import type { OldValueWrites } from './writes/old-value-writes.js';
+import type { OperationPipeline } from './pipeline/operation-pipeline.js';
+import { type OutcomeSink, PendingOperation } from './pipeline/pending-operation.js';
+import type { RoutingTable } from './cluster-map/routing-table.js';
 import type { SubmitOperation } from './transactions/steps.js';
 import { isUniqueCheckMissing, type UniqueWrites } from './unique/writes.js';
 

@@ -64,7 +64,7 @@ import {
 import { Replica, type ReplicaOptions } from './replica.js';
 import { type Coding, Transaction } from './transaction.js';
 import { type UpdateDeps, update } from './update.js';
-import { IdempotentUpdate } from './update-once.js';
+import { IdempotentUpdate } from './idempotent-update.js';
 import { Watch, watchTargetOf } from './watch.js';
 
 export type SdkBucketDeps<Read, Write, Key> = {

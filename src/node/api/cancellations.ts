@@ -5,7 +5,7 @@
  */
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { cancelHeader, cancelIdHeader, maxCancelIdLength } from '../../protocol/wire/index.js';
-import { badRequest } from './fields.js';
+import { badRequest } from './requests/fields.js';
 
 /** A cancellation is remembered, because its request may still be queued or on its way. */
 const maxRememberedCancellations = 1024;

@@ -5,10 +5,10 @@ export {
   defaultLimits,
   defaultMaxQueuedBytes,
   longPollLimits,
-} from './admission.js';
+} from './admission/admission.js';
 export { forbiddenReplyReason } from './lost-writes.js';
 export { Responder } from './responder.js';
 export { type Service, type ServiceOptions, startService } from './service.js';
 export type { EndpointStatistics } from './statistics.js';
-export { streamNamesSubject, warnIfStreamsOverlap } from './streams.js';
+export { streamNamesSubject, warnIfStreamsOverlap } from './stream-overlap.js';
 export type { Span, Tracer } from './traces.js';

@@ -19,8 +19,8 @@ import {
   writeTimesHeader,
 } from '../../protocol/wire/index.js';
 import type { RequestContext } from './endpoint.js';
-import { badRequest, type RequestFieldReader } from './fields.js';
-import type { EncodedResponse, WireForm } from './response.js';
+import { badRequest, type RequestFieldReader } from './requests/fields.js';
+import type { EncodedResponse, WireForm } from './responses/response.js';
 
 type MarkerOptions = {
   readonly isTransient: boolean;

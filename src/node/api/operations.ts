@@ -18,8 +18,8 @@ import {
   operations,
 } from '../../protocol/operations/index.js';
 import { missingKeyMessage, missingLeaseMessage } from '../../protocol/wire/index.js';
-import { parseChanges } from './changes.js';
-import { badRequest, type RequestFieldReader, requiredBytes } from './fields.js';
+import { parseChanges } from './requests/edit-changes.js';
+import { badRequest, type RequestFieldReader, requiredBytes } from './requests/fields.js';
 import {
   isConditional,
   leaseOptions,
@@ -28,9 +28,9 @@ import {
   readOptions,
   timeoutOf,
   writeOptions,
-} from './options.js';
-import type { RawShape } from './raw-request.js';
-import type { ResponseFields } from './response.js';
+} from './requests/options.js';
+import type { RawShape } from './requests/raw-request.js';
+import type { ResponseFields } from './responses/response.js';
 
 export type KeyOperationHandler = {
   readonly name: OperationName;

@@ -18,10 +18,10 @@ import {
   defaultLimits,
   defaultMaxQueuedBytes,
   QueueBudget,
-} from './admission.js';
+} from './admission/admission.js';
 import { LostWriteLog } from './lost-writes.js';
 import { RefusalCounts } from './refusal-counts.js';
-import { type EncodedResponse, headerBytes } from './response.js';
+import { type EncodedResponse, headerBytes } from './responses/response.js';
 
 export type ResponderOptions = {
   /** The first token or tokens of the API's subjects. */

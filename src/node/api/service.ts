@@ -43,31 +43,31 @@ import {
   type AdmittedRequestHandler,
   defaultLimits,
   longPollLimits,
-} from './admission.js';
+} from './admission/admission.js';
 import { Cancellations, cancelKeyOf } from './cancellations.js';
 import { serveDiscovery } from './discovery.js';
 import type { ApiEndpoint, RequestContext, SendEarly } from './endpoint.js';
 import { endpoints } from './endpoints.js';
-import { isCountingFind } from './find.js';
-import { Keepalives } from './keepalives.js';
-import { LeaderlessSubjects } from './leaderless-subjects.js';
+import { isCountingFind } from './ranges/find.js';
+import { Keepalives } from './watch/keepalives.js';
+import { LeaderlessSubjects } from './admission/leaderless-subjects.js';
 import {
   type EndpointBinding,
   type LongPollDeps,
   LongPollRequestState,
   type ReceivedApiRequest,
-} from './long-request.js';
+} from './watch/long-poll-request.js';
 import { forbiddenReplyReason } from './lost-writes.js';
-import { AtMostOnceRequests } from './named-requests.js';
-import { FastPathRequests } from './plain-requests.js';
-import { RangeReadAdmission } from './range-reads.js';
-import { formOf, peekFields, prepareRequest, type SubjectTarget, statedTimeoutOf, targetOf } from './request.js';
+import { AtMostOnceRequests } from './at-most-once-requests.js';
+import { FastPathRequests } from './fast-path-requests.js';
+import { RangeReadAdmission } from './admission/range-read-admission.js';
+import { formOf, peekFields, prepareRequest, type SubjectTarget, statedTimeoutOf, targetOf } from './requests/request.js';
 import { Responder } from './responder.js';
-import { type EncodedResponse, errorResponse, errorText } from './response.js';
+import { type EncodedResponse, errorResponse, errorText } from './responses/response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
-import { WatchAdmission } from './watch-admission.js';
-import { writerIdGenerator } from './writers.js';
+import { WatchAdmission } from './admission/watch-admission.js';
+import { writerIdGenerator } from './batches/writer-ids.js';
 
 export type ServiceOptions = {
   /** The first token or tokens of the API's subjects. The configuration defaults it to `kv`. */

@@ -27,26 +27,26 @@ import {
   LocalMap,
   SupersededError,
 } from '../multiraft/index.js';
-import { type BootstrapResult, decideBootstrap } from './bootstrap.js';
-import { admitMap } from './directory-marks.js';
+import { type BootstrapResult, decideBootstrap } from './bootstrap/bootstrap.js';
+import { admitMap } from './bootstrap/directory-marks.js';
 import { FencedBus } from './fenced-bus.js';
-import { checkConfiguration } from './founding-map.js';
+import { checkConfiguration } from './bootstrap/founding-map.js';
 import {
   enterGeneration,
   exclusionError,
   GenerationCheck,
   type GenerationDeps,
   mayBeRecovered,
-} from './generations.js';
-import { joinCluster, type NodeAttributes } from './joining.js';
+} from './recovery/generations.js';
+import { joinCluster, type NodeAttributes } from './bootstrap/joining.js';
 import { LoadReporter } from './load-reporter.js';
 import { ManagerServer } from './manager-server.js';
-import { decodeSavedMap, encodeSavedMap, MapSubscriber } from './map-follower.js';
-import type { NameClaim } from './name-claim.js';
+import { decodeSavedMap, encodeSavedMap, MapSubscriber } from './map/map-subscriber.js';
+import type { NameClaim } from './node-names/name-claim.js';
 import type { NodeLiveness, NodeWatch } from './node-watch.js';
-import { RecoveryAgent } from './recovery-agent.js';
+import { RecoveryAgent } from './recovery/recovery-agent.js';
 import { clusterIdOrNone } from './strays/census.js';
-import { chooseClusterToJoin } from './strays/cluster-choice.js';
+import { chooseClusterToJoin } from './strays/cluster-chooser.js';
 import type { StrayOptions } from './strays/precedence.js';
 import { StrayWatch } from './strays/stray-watch.js';
 import { checkNotReplaced, type WithdrawalDeps, waitWhileStray } from './strays/withdrawal.js';

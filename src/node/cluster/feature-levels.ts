@@ -24,7 +24,7 @@ import {
   type LevelView,
   type NodeLevel,
 } from '../../protocol/wire/index.js';
-import type { ChangeDraft } from './map-keeper.js';
+import type { ChangeDraft } from './map/map-keeper.js';
 
 /** The polling interval while the level can still rise. */
 const pollMs = 2000;

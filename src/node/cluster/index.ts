@@ -1,7 +1,7 @@
 export { isSupersededError } from '../multiraft/index.js';
 export * from './cluster-node.js';
-export * from './founding-map.js';
-export { LaneColocator } from './lanes/lane-meeting.js';
-export { decodeSavedMap } from './map-follower.js';
-export { NameClaim } from './name-claim.js';
+export * from './bootstrap/founding-map.js';
+export { LaneColocator } from './lanes/lane-colocator.js';
+export { decodeSavedMap } from './map/map-subscriber.js';
+export { NameClaim } from './node-names/name-claim.js';
 export * from './swim/index.js';

@@ -39,20 +39,20 @@ import {
   usesScopedSubjects,
 } from '../../protocol/wire/index.js';
 import type { DirectoryLevel, Host } from '../multiraft/index.js';
-import * as adminCommands from './admin-commands.js';
+import * as adminCommands from './commands/admin-commands.js';
 import { BackupRecord } from './backup-record.js';
-import { awaitAllFounders } from './bootstrap.js';
-import * as bucketCommands from './bucket-commands.js';
+import { awaitAllFounders } from './bootstrap/bootstrap.js';
+import * as bucketCommands from './commands/bucket-commands.js';
 import { FeatureLevels } from './feature-levels.js';
-import * as indexCommands from './index-commands.js';
+import * as indexCommands from './commands/index-commands.js';
 import { Manager } from './manager.js';
 import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
-import type { ChangeDraft } from './map-keeper.js';
-import { validateMapSize } from './map-size.js';
+import type { ChangeDraft } from './map/map-keeper.js';
+import { validateMapSize } from './map/map-size.js';
 import type { NodeWatch } from './node-watch.js';
-import { placementView } from './placement-view.js';
-import { holdsNoReplicas } from './planning.js';
-import { checkNoMirror, splitShard } from './splits.js';
+import { placementView } from './placement/placement-view.js';
+import { holdsNoReplicas } from './placement/planning.js';
+import { checkNoMirror, splitShard } from './placement/splits.js';
 import { StatusRequests } from './status-requests.js';
 import { clusterView } from './views.js';
 

@@ -27,19 +27,19 @@ import {
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
-import { isMissingIdentities } from './identities.js';
-import { balancesByLoad, spreadLeadersKeepingLoadChoices } from './leader-choice.js';
+import { isMissingIdentities } from './map/identities.js';
+import { balancesByLoad, spreadLeadersKeepingLoadChoices } from './leaders/leader-choice.js';
 import { LeaderMode, type RaftLivenessView } from './leaders/leader-mode.js';
-import { LeaderLoadBalancer } from './leaders-by-load.js';
-import { type ChangeDraft, MapKeeper, type MapKeeperDeps, shardsPerChange } from './map-keeper.js';
-import { validateMapSize } from './map-size.js';
-import { MoveQueue } from './move-queue.js';
-import { MoveTargets } from './move-targets.js';
-import { MoveWatch, type MoveWatchDeps } from './move-watch.js';
+import { LeaderLoadBalancer } from './leaders/leader-load-balancer.js';
+import { type ChangeDraft, MapKeeper, type MapKeeperDeps, shardsPerChange } from './map/map-keeper.js';
+import { validateMapSize } from './map/map-size.js';
+import { MoveQueue } from './placement/move-queue.js';
+import { MoveTargets } from './placement/move-targets.js';
+import { MoveWatch, type MoveWatchDeps } from './placement/move-watch.js';
 import type { NodeWatch } from './node-watch.js';
-import { holdsNoReplicas, isMoving, replicaNodesOf, withMoveFinished } from './planning.js';
+import { holdsNoReplicas, isMoving, replicaNodesOf, withMoveFinished } from './placement/planning.js';
 import { ShardLoads } from './shard-loads.js';
-import { AutoSplitter, draftFinishedSplits, draftGrowthSplits } from './splits.js';
+import { AutoSplitter, draftFinishedSplits, draftGrowthSplits } from './placement/splits.js';
 
 const stepIntervalMs = 250;
 /** The step interval while nothing moves. */

@@ -13,8 +13,8 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Manager } from './manager.js';
 import type { NodeWatch } from './node-watch.js';
-import { placementView } from './placement-view.js';
-import { isMoving, isStranded, replicaNodesOf, upNodesOf } from './planning.js';
+import { placementView } from './placement/placement-view.js';
+import { isMoving, isStranded, replicaNodesOf, upNodesOf } from './placement/planning.js';
 
 function nodeViews(map: ClusterMap, nodeWatch: NodeWatch): readonly NodeView[] {
   const counts = new Map<NodeId, { replicas: number; leaving: number; preferred: number }>();

@@ -1,7 +1,7 @@
 /** Turns termination signals into a graceful stop of kvd, and SIGHUP into a reload. */
 import type { Logger } from '../../base/index.js';
 import { exitCodes } from './exit-codes.js';
-import type { ParentLink } from './parent-link.js';
+import type { ParentLink } from './processes/parent-link.js';
 
 /**
  * The result is aborted by the first signal, and a second signal ends the process. A supervised child treats all

@@ -5,7 +5,7 @@
 import { emptyBytes, mapKey } from '../../base/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { isValueOmitted, type KeyFilter, type OrderedKeyVersion } from '../../protocol/wire/index.js';
-import { directGetResponse, type JetStreamResponse, statusResponse } from './answers.js';
+import { directGetResponse, type JetStreamResponse, statusResponse } from './responses.js';
 import { messageNotFound } from './errors.js';
 import type { MessageSearch } from './message-search.js';
 import { filterForSubjects, type MessageQuery, startRevisionOf, toFoundMessage } from './reads.js';

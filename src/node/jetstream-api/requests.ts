@@ -12,10 +12,10 @@ import {
   jsonResponse,
   messageResponse,
   statusResponse,
-} from './answers.js';
+} from './responses.js';
 import { apiVersion, requiresHigherLevel } from './api-level.js';
 import { getBatch } from './batch-gets.js';
-import type { ConsumerRegistry } from './consumers/consumers.js';
+import type { ConsumerRegistry } from './consumers/consumer-registry.js';
 import {
   badRequest,
   consumerNotFound,
@@ -26,7 +26,7 @@ import {
   unsupported,
 } from './errors.js';
 import { MessageSearch } from './message-search.js';
-import type { WriteSequencer } from './ordering/write-order.js';
+import type { WriteSequencer } from './ordering/write-sequencer.js';
 import { purgeStream } from './purges.js';
 import {
   findMessage,

@@ -23,11 +23,11 @@ import {
   type Responder,
 } from '../api/index.js';
 import { fixedReception, type Reception } from '../reception/index.js';
-import type { JetStreamResponse } from './answers.js';
-import { ConsumerRegistry, type ConsumerRegistryDeps } from './consumers/consumers.js';
+import type { JetStreamResponse } from './responses.js';
+import { ConsumerRegistry, type ConsumerRegistryDeps } from './consumers/consumer-registry.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
-import { WriteSequencer } from './ordering/write-order.js';
+import { WriteSequencer } from './ordering/write-sequencer.js';
 import { ReceiverElection, type ReceiverElectionDeps, receiveOnEveryNode } from './receiver/election.js';
 import type { WriteSink } from './receiver/intake.js';
 import { WriteSubjects } from './receiver/write-subjects.js';
@@ -41,7 +41,7 @@ import {
   isSearch,
   type JetStreamHandlerDeps,
 } from './requests.js';
-import { ShardedBucketCounter } from './sharded-counts.js';
+import { ShardedBucketCounter } from './sharded-bucket-counter.js';
 import { streamOf } from './streams.js';
 
 export type JetStreamOptions = {

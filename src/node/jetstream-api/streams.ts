@@ -6,7 +6,7 @@ import type { Bus } from '../../protocol/transport/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { OrderedReads } from '../watch/index.js';
 import { type JetStreamRefusal, unsupported } from './errors.js';
-import type { ShardedBucketCounter } from './sharded-counts.js';
+import type { ShardedBucketCounter } from './sharded-bucket-counter.js';
 
 const streamPrefix = 'KV_';
 export const nanosecondsPerMs = 1_000_000;

@@ -21,7 +21,7 @@ import { isOrdered } from '../watch/index.js';
 import { badRequest, type JetStreamRefusal, rollupFailed } from './errors.js';
 import { fenceOperation } from './ordering/fences.js';
 import type { WritePlan } from './ordering/write-chain.js';
-import type { WriteSequencer } from './ordering/write-order.js';
+import type { WriteSequencer } from './ordering/write-sequencer.js';
 import { dropMessages, dropMessagesWith } from './purges.js';
 import type { Arrival } from './receiver/tenure.js';
 import { firstToken, type JetStreamWriteDeps, leaderlessRefusal, streamOf, withBucket } from './streams.js';

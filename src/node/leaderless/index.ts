@@ -1,5 +1,5 @@
 export { type ScheduledShard, ScrubSchedule, scrubDelays } from './anti-entropy/scrub-schedule.js';
-export type { SharedTombstoneCollector, SiteDots } from './anti-entropy/sites.js';
+export type { SharedTombstoneCollector, SiteDots } from './anti-entropy/shared-tombstone-collector.js';
 export { lateWriteResult } from './coordinator/coordinated-request.js';
 export { ByteReader, ByteWriter } from './crdt/bytes.js';
 export { encodeObject } from './crdt/crdt-object.js';

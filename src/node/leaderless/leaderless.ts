@@ -28,7 +28,7 @@ import { ClockExchange } from './anti-entropy/clock-exchange.js';
 import { HandoffBacklog } from './anti-entropy/handoff-backlog.js';
 import { ReplicaMaintenance } from './anti-entropy/maintenance.js';
 import { ScrubScheduler } from './anti-entropy/scrub-scheduler.js';
-import { SharedTombstoneCollector } from './anti-entropy/sites.js';
+import { SharedTombstoneCollector } from './anti-entropy/shared-tombstone-collector.js';
 import { SyncClient } from './anti-entropy/sync-client.js';
 import { SyncServer } from './anti-entropy/sync-server.js';
 import { TombstoneCollector } from './anti-entropy/tombstone-collector.js';
@@ -50,7 +50,7 @@ import { Journal } from './replicas/journal.js';
 import { ReplicaSet } from './replicas/replica-set.js';
 import { ReplicaSplitter } from './replicas/replica-splitter.js';
 import { LeaderlessLayout, type LeaderlessMapSource } from './replicas/shard-layout.js';
-import { noSharedBuckets } from './replicas/shared.js';
+import { noSharedBuckets } from './replicas/shared-buckets.js';
 import { BackupReader } from './watching/backup-reader.js';
 import { WatchedReplicas } from './watching/watched-replicas.js';
 

@@ -2,7 +2,7 @@
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { desiredIndexesOf } from '../../storage/state-machine/index.js';
 import { shareMemory } from '../leaderless/index.js';
-import type { HostDeps } from './host-parts.js';
+import type { HostDeps } from './host-deps.js';
 
 export function storeCounters({
   store,

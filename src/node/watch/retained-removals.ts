@@ -2,10 +2,10 @@
 import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { changeNames } from '../../protocol/wire/index.js';
-import { removalsPerResponse } from './backfill.js';
-import type { ShardAt } from './bucket-watch.js';
+import { removalsPerResponse } from './sharded/backfill.js';
+import type { ShardAt } from './sharded/bucket-watch.js';
 import type { ChangeRequests } from './change-requests.js';
-import type { LeaderResolver } from './leaders.js';
+import type { LeaderResolver } from './leader-resolver.js';
 import { isSelected, type Selection } from './prefix-index.js';
 import type { WatchResponseEvent } from './response-format.js';
 

@@ -9,7 +9,7 @@
  */
 import { append, type Clock, type NodeId, type RingraftError, type Timer } from '../../base/index.js';
 import type { ChangeRingEntry } from '../../storage/state-machine/index.js';
-import type { ShardFeed } from './bucket-feed.js';
+import type { ShardFeed } from './sharded/bucket-feed.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
 import type { HeldRequest } from './read-admission.js';
 import type { PageFormat } from './response-format.js';

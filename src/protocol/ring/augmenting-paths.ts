@@ -12,7 +12,7 @@
  *    a dead-end node stays a dead end. So no node is searched in vain twice between two surveys.
  */
 import { assert } from '../../base/index.js';
-import { type AssignmentTable, noIndex } from './holdings.js';
+import { type AssignmentTable, noIndex } from './assignment-table.js';
 import { ZoneLists } from './zone-lists.js';
 
 type PathStep = { readonly shard: number; readonly from: number; readonly to: number };

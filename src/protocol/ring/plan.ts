@@ -18,7 +18,7 @@ import type { ShardArc } from './arcs.js';
 import { assignShards } from './assignment.js';
 import type { PlacementNode } from './domains.js';
 import { type FreeSpace, SpaceBudget, unlimitedSpace, type WithheldReplica } from './free-space.js';
-import type { AssignmentProblem } from './holdings.js';
+import type { AssignmentProblem } from './assignment-table.js';
 import { arcMidpoint, firstOnWalk, loadFactor, type VirtualPoint, virtualPoints } from './placement.js';
 import { ceilShare, fairShares, floorShare } from './shares.js';
 import { DomainSpread } from './spread.js';

@@ -19,13 +19,13 @@ import type {
   SubscribeOptions,
   TlsServer,
 } from './bus.js';
-import type { Connection } from './connection.js';
-import { dialLibrary } from './library-dial.js';
-import type { Dial } from './nats-dial.js';
-import { type LaneEvents, NatsLane } from './nats-lane.js';
+import type { Connection } from './connections/connection.js';
+import { dialLibrary } from './nats-js/library-dial.js';
+import type { Dial } from './connections/nats-dial.js';
+import { type LaneEvents, NatsLane } from './lanes/nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { validateNatsOptions } from './nats-options.js';
-import { serverKey } from './standby-rules.js';
+import { serverKey } from './leaf/standby-rules.js';
 import { subscribeWeighted, withoutInternalReply } from './subscriptions.js';
 
 /**

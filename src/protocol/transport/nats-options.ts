@@ -13,7 +13,7 @@ import {
   RingraftError,
   validateOptions,
 } from '../../base/index.js';
-import { secretOption, validateSecrets } from './secret-values.js';
+import { secretOption, validateSecrets } from './credentials/secret-values.js';
 
 const { text, secret, milliseconds, object, unused, path } = optionKinds;
 

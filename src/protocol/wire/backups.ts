@@ -4,7 +4,7 @@
  * and a "copy" is a replica's checkpoint at the barrier.
  */
 import { emptyBytes, type NodeId, type ShardId } from '../../base/index.js';
-import { decodeVersions, encodeVersions, type Version } from './versions.js';
+import { decodeVersions, encodeVersions, type Version } from './buckets/versions.js';
 
 /** A log record that makes the named replica keep a checkpoint of the shard as of this entry. */
 export type Barrier = {

@@ -7,7 +7,7 @@
  *
  * Only the records of a `RestorePage` have a revision and an expiry time. These bytes are on the wire and in the log.
  */
-import type { MapBucket } from './buckets.js';
+import type { MapBucket } from './buckets/buckets.js';
 
 /** A page is applied in one turn of the event loop, so it is about as large as a log entry of single writes. */
 export const maxPageRecords = 1024;

@@ -5,7 +5,7 @@
  */
 import { type BucketId, mapKey } from '../../base/index.js';
 import { messages } from '../proto/index.js';
-import { decode, encode, typedCodec } from './message-codec.js';
+import { decode, encode, typedCodec } from './codecs/message-codec.js';
 import type { OperationKind } from './operations.js';
 
 /** The numbers are on the wire and on disk: never change them. */

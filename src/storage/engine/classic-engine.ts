@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
 import { asBuffer, RingraftError } from '../../base/index.js';
 import { loadClassicLevel } from './classic-binding.js';
-import { type DeletionSample, DeletionSampler } from './deletions.js';
+import { type DeletionSample, DeletionSampler } from './deletion-sampler.js';
 import type {
   Engine,
   EngineBatch,

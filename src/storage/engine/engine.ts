@@ -15,7 +15,7 @@
  * 7. An on-disk engine fails a batch or an iterator that outlives `close`: the callback gets an error, and nothing is
  *    written.
  */
-import type { DeletionSampler } from './deletions.js';
+import type { DeletionSampler } from './deletion-sampler.js';
 import type { StoredKey } from './table-file.js';
 
 export type EngineCallback<T> = (error: Error | undefined, result: T) => void;

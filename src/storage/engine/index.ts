@@ -1,9 +1,9 @@
 export { type EngineType, engineTypes } from '../../base/index.js';
 export * from './choice.js';
-export * from './deletions.js';
+export * from './deletion-sampler.js';
 export * from './engine.js';
 export { accessAdvice, isEngineDamage } from './engine-errors.js';
-export { NamespacedEngine } from './engine-part.js';
+export { NamespacedEngine } from './namespaced-engine.js';
 export { openEngine } from './open.js';
 export { rocksdbDirectory } from './rocks-binding.js';
 export { decompress } from './snappy.js';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { RocksBinding, RocksChainedBatch, RocksIterator, RocksLevel } from 'level-rocksdb';
 import { assert, emptyBytes, RingraftError } from '../../base/index.js';
-import { type DeletionSample, DeletionSampler } from './deletions.js';
+import { type DeletionSample, DeletionSampler } from './deletion-sampler.js';
 import type {
   Engine,
   EngineBatch,

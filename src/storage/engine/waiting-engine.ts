@@ -12,7 +12,7 @@
  * 2. A waiting batch has not failed: its callback runs only when it is written, or after `stopWaiting`.
  */
 import { type Clock, isDiskFullError, RingraftError } from '../../base/index.js';
-import type { DeletionSampler } from './deletions.js';
+import type { DeletionSampler } from './deletion-sampler.js';
 import type { Engine, EngineBatch, SeparatedValues } from './engine.js';
 
 type WriteCallback = (error: Error | undefined) => void;

@@ -83,7 +83,7 @@ export class NodeMetadata {
     await this.writeIncarnation({ ...(await this.lastIncarnation()), incarnation });
   }
 
-  /** What the node adds to the number of its log's last batch to get its log mark (src/node/multiraft/replicas/rollback-watch.ts). */
+  /** What the node adds to the number of its log's last batch to get its log mark (src/node/multiraft/replicas/rollback-detector.ts). */
   async logMarkBase(): Promise<number> {
     return (await this.lastIncarnation()).logMarkBase ?? 0;
   }

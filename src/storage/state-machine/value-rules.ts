@@ -1,7 +1,7 @@
 /** Which values of a node's engine may be stored in value files: user values, of both Raft and leaderless buckets. */
 import type { BucketId } from '../../base/index.js';
 import { ringSize } from '../../protocol/ring/index.js';
-import { leaderlessTag } from './leaderless-part.js';
+import { leaderlessTag } from './leaderless-namespace.js';
 import { hasChecksum } from './records/checksums.js';
 import { dataRange, dataTag, lastBucketId } from './records/keys.js';
 

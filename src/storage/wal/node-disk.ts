@@ -4,8 +4,8 @@ import { type FileHandle, mkdir, open, readdir, rename, rm } from 'node:fs/promi
 import { dirname } from 'node:path';
 import { syncDirectory, syncHandle } from '../../base/index.js';
 import type { Disk, DiskFile } from './disk.js';
-import { InlineReadPolicy } from './read-placement.js';
-import { InlineWritePolicy } from './write-placement.js';
+import { InlineReadPolicy } from './inline-read-policy.js';
+import { InlineWritePolicy } from './inline-write-policy.js';
 
 const zeroChunkBytes = 1024 * 1024;
 /** With more pieces than this, copying them into one buffer is cheaper than `writev`. */

@@ -1,14 +1,14 @@
 import { type Clock, RingraftError, systemClock } from '../../base/index.js';
 import { DirectoryStorage } from './directory-storage.js';
 import { EncryptedStorage } from './encrypted-storage.js';
-import { isS3Url, parseS3Location } from './s3-place.js';
+import { isS3Url, parseS3Location } from './s3-location.js';
 import { S3Storage } from './s3-storage.js';
 import type { Storage } from './storage.js';
 import { isRepositoryLike, isUrlLike } from './url-like.js';
 
 export { isEncryptedFile, NotEncryptedError, parseEncryptionKey, WrongKeyError } from './encrypted-storage.js';
 export { MemoryStorage } from './memory-storage.js';
-export { isS3Url } from './s3-place.js';
+export { isS3Url } from './s3-location.js';
 export { type FileSizes, isValidFileName, type Storage } from './storage.js';
 export { isUrlLike } from './url-like.js';
 

@@ -1,6 +1,6 @@
 /** The SDK's client for one bucket: its endpoint, its region and its credentials. */
 import { messageOf, proxyOptions, RingraftError } from '../../base/index.js';
-import { parseEndpoint, type S3AccessKeys, type S3Location } from './s3-place.js';
+import { parseEndpoint, type S3AccessKeys, type S3Location } from './s3-location.js';
 import {
   defaultProvider,
   loadConfig,

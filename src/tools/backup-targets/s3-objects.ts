@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { unescape as percentDecoded } from 'node:querystring';
 import { type Clock, systemRandom } from '../../base/index.js';
 import { S3Connection } from './s3-connection.js';
-import type { S3Location } from './s3-place.js';
+import type { S3Location } from './s3-location.js';
 import { S3Requests, s3Error } from './s3-requests.js';
 import { isListing, isNoSuchKey, notS3Message } from './s3-responses.js';
 import {

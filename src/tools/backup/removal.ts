@@ -7,8 +7,8 @@
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import type { CatalogEntry } from './catalog.js';
-import type { RestorePoint } from './points.js';
-import { removeBackup } from './unfinished.js';
+import type { RestorePoint } from './archive/restore-points.js';
+import { removeBackup } from './create/progress-file.js';
 
 export type RemovalResult = {
   /** The ids of the removed backups, oldest first. */

@@ -1,6 +1,6 @@
 /** Verifies the files of a backup against the checksums in its manifest. */
 import { isRingraftError } from '../../base/index.js';
-import { sha256Of } from './file-writer.js';
+import { sha256Of } from './data-files/file-writer.js';
 import type { BackupFile, ChainLayer } from './manifest.js';
 
 export type DamagedFile = { readonly name: string; readonly wrong: 'missing' | 'changed' };

@@ -1,7 +1,7 @@
 /**
- * The top-level commands of kvctl, in help order. `commands/up.ts` is `kvctl up`, and `commands/node.ts` lists the
- * subcommands of `kvctl node`. Commands are loaded lazily, because loading all of them takes as long as running a
- * typical one.
+ * The top-level commands of kvctl, in help order. `commands/node.ts` lists the subcommands of `kvctl node`, and
+ * `commands/node/drain.ts` is `kvctl node drain`. The other commands are in folders by topic: `commands/local/up.ts`
+ * is `kvctl up`. Commands are loaded lazily, because loading all of them takes as long as running a typical one.
  */
 import { type OperationDescription, operationNames, operations } from '../../protocol/operations/index.js';
 import type { CliCommand, CommandGroup } from './frame/command.js';
@@ -12,35 +12,35 @@ type CommandLoader = () => Promise<CliCommand | CommandGroup>;
 type CatalogueEntry = readonly [name: string, load: CommandLoader];
 
 const keyCommands: readonly CatalogueEntry[] = [
-  ['get', async () => (await import('./commands/get.js')).get],
-  ['put', async () => (await import('./commands/put.js')).put],
-  ['del', async () => (await import('./commands/del.js')).del],
-  ['cas', async () => (await import('./commands/cas.js')).cas],
-  ['incr', async () => (await import('./commands/incr.js')).incr],
-  ['append', async () => (await import('./commands/append.js')).append],
-  ['exists', async () => (await import('./commands/exists.js')).exists],
-  ['touch', async () => (await import('./commands/touch.js')).touch],
-  ['ttl', async () => (await import('./commands/ttl.js')).ttl],
-  ['history', async () => (await import('./commands/history.js')).history],
-  ['revert', async () => (await import('./commands/revert.js')).revert],
-  ['mget', async () => (await import('./commands/mget.js')).mget],
-  ['txn', async () => (await import('./commands/txn.js')).txn],
+  ['get', async () => (await import('./commands/keys/get.js')).get],
+  ['put', async () => (await import('./commands/keys/put.js')).put],
+  ['del', async () => (await import('./commands/keys/del.js')).del],
+  ['cas', async () => (await import('./commands/keys/cas.js')).cas],
+  ['incr', async () => (await import('./commands/keys/incr.js')).incr],
+  ['append', async () => (await import('./commands/keys/append.js')).append],
+  ['exists', async () => (await import('./commands/keys/exists.js')).exists],
+  ['touch', async () => (await import('./commands/keys/touch.js')).touch],
+  ['ttl', async () => (await import('./commands/keys/ttl.js')).ttl],
+  ['history', async () => (await import('./commands/keys/history.js')).history],
+  ['revert', async () => (await import('./commands/keys/revert.js')).revert],
+  ['mget', async () => (await import('./commands/keys/mget.js')).mget],
+  ['txn', async () => (await import('./commands/transactions/txn.js')).txn],
 ];
 
 const multiKeyCommands: readonly CatalogueEntry[] = [
-  ['keys', async () => (await import('./commands/keys.js')).keys],
-  ['scan', async () => (await import('./commands/scan.js')).scan],
-  ['count', async () => (await import('./commands/count.js')).count],
-  ['find', async () => (await import('./commands/find.js')).find],
-  ['watch', async () => (await import('./commands/watch.js')).watch],
-  ['import', async () => (await import('./commands/import.js')).importCommand],
-  ['export', async () => (await import('./commands/export.js')).exportCommand],
-  ['move-in', async () => (await import('./commands/move-in.js')).moveInCommand],
+  ['keys', async () => (await import('./commands/listing/keys.js')).keys],
+  ['scan', async () => (await import('./commands/listing/scan.js')).scan],
+  ['count', async () => (await import('./commands/listing/count.js')).count],
+  ['find', async () => (await import('./commands/listing/find.js')).find],
+  ['watch', async () => (await import('./commands/watching/watch.js')).watch],
+  ['import', async () => (await import('./commands/import-export/import.js')).importCommand],
+  ['export', async () => (await import('./commands/import-export/export.js')).exportCommand],
+  ['move-in', async () => (await import('./commands/import-export/move-in.js')).moveInCommand],
 ];
 
 const leaseCommands: readonly CatalogueEntry[] = [
-  ['lock', async () => (await import('./commands/lock.js')).lock],
-  ['elect', async () => (await import('./commands/elect.js')).elect],
+  ['lock', async () => (await import('./commands/locks/lock.js')).lock],
+  ['elect', async () => (await import('./commands/locks/elect.js')).elect],
   ['lease', async () => (await import('./commands/lease.js')).lease],
 ];
 
@@ -51,29 +51,29 @@ const bucketCommands: readonly CatalogueEntry[] = [
 ];
 
 const localClusterCommands: readonly CatalogueEntry[] = [
-  ['up', async () => (await import('./commands/up.js')).up],
-  ['down', async () => (await import('./commands/down.js')).down],
-  ['demo', async () => (await import('./commands/demo.js')).demo],
+  ['up', async () => (await import('./commands/local/up.js')).up],
+  ['down', async () => (await import('./commands/local/down.js')).down],
+  ['demo', async () => (await import('./commands/local/demo.js')).demo],
   ['fault', async () => (await import('./commands/fault.js')).fault],
 ];
 
 const monitoringCommands: readonly CatalogueEntry[] = [
-  ['status', async () => (await import('./commands/status.js')).status],
-  ['ui', async () => (await import('./commands/ui.js')).ui],
-  ['hot', async () => (await import('./commands/hot.js')).hot],
-  ['slow', async () => (await import('./commands/slow.js')).slow],
-  ['metrics', async () => (await import('./commands/metrics.js')).metrics],
-  ['exporter', async () => (await import('./commands/exporter.js')).exporter],
-  ['bench', async () => (await import('./commands/bench.js')).bench],
+  ['status', async () => (await import('./commands/monitoring/status.js')).status],
+  ['ui', async () => (await import('./commands/monitoring/ui.js')).ui],
+  ['hot', async () => (await import('./commands/monitoring/hot.js')).hot],
+  ['slow', async () => (await import('./commands/monitoring/slow.js')).slow],
+  ['metrics', async () => (await import('./commands/monitoring/metrics.js')).metrics],
+  ['exporter', async () => (await import('./commands/monitoring/exporter.js')).exporter],
+  ['bench', async () => (await import('./commands/monitoring/bench.js')).bench],
 ];
 
 const adminCommands: readonly CatalogueEntry[] = [
-  ['init', async () => (await import('./commands/init.js')).init],
+  ['init', async () => (await import('./commands/setup/init.js')).init],
   ['cluster', async () => (await import('./commands/cluster.js')).cluster],
   ['node', async () => (await import('./commands/node.js')).node],
   ['shard', async () => (await import('./commands/shard.js')).shard],
   ['ring', async () => (await import('./commands/ring.js')).ring],
-  ['autoscale', async () => (await import('./commands/autoscale.js')).autoscale],
+  ['autoscale', async () => (await import('./commands/scaling/autoscale.js')).autoscale],
 ];
 
 /**
@@ -99,7 +99,7 @@ export const generatedCommandNames = operationNames.filter((name) => {
 const generatedEntries = (isLeaderless: boolean): readonly CatalogueEntry[] =>
   generatedCommandNames
     .filter((name) => ((operations[name] as OperationDescription).isOfLeaderless === true) === isLeaderless)
-    .map((name) => [name, async () => (await import('./parts/described-command.js')).generateCommand(name)]);
+    .map((name) => [name, async () => (await import('./commands/keys/generated-command.js')).generateCommand(name)]);
 
 const groups: readonly (readonly [title: string, entries: readonly CatalogueEntry[]])[] = [
   ['Keys', [...keyCommands, ...generatedEntries(false)]],

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /** The executable `kvctl`. It runs the bundle of `main.ts`, which `scripts/bundle.mjs` writes to `dist/bin/parts`. */
 import { loadProgram } from './code-cache.js';
-import { commandIndexOf } from './frame/command-place.js';
+import { commandIndexOf } from './frame/command-index.js';
 
 const argv = process.argv.slice(2);
 const commandName = argv[commandIndexOf(argv)] ?? '';

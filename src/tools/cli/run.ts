@@ -5,8 +5,8 @@
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
 import { helpGroups, isCommand, isDataCommand, isReadCommand, loadCommands } from './catalogue.js';
 import { type CliCommand, type CommandGroup, commandNameOf, shortDescription, stringListArg } from './frame/command.js';
-import { commandIndexOf } from './frame/command-place.js';
-import { type CommandNode, commandNodeOf, matchCommand } from './frame/command-words.js';
+import { commandIndexOf } from './frame/command-index.js';
+import { type CommandNode, commandNodeOf, matchCommand } from './frame/command-tree.js';
 import {
   adaptCompletionScript,
   type CompletedArguments,
@@ -20,7 +20,7 @@ import {
 import { type CliDependencies, Context, type GlobalArguments } from './frame/context.js';
 import { reportFailure, UsageError } from './frame/failure.js';
 import { globalOptions } from './frame/global-options.js';
-import { ambiguityWarnings, translateForeignSyntax } from './frame/habits.js';
+import { ambiguityWarnings, translateForeignSyntax } from './frame/foreign-syntax.js';
 import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
 import { checkHelpRequest } from './frame/help-requests.js';
 import { maskOperands, restoreOperand, restoreOperands, restoreOperandsInMessage } from './frame/operands.js';
@@ -30,7 +30,7 @@ import {
   overriddenSelectors,
   refuseLostValues,
   refuseSentenceAsOption,
-} from './frame/typed-options.js';
+} from './frame/explicit-options.js';
 import { refuseUnknownCommand } from './frame/unknown-command.js';
 import { usageErrorMessage } from './frame/usage-errors.js';
 import {

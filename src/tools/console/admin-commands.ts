@@ -2,7 +2,7 @@
 import { runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
 import { checkConfirmation } from './fields.js';
 import type { AdminCommands } from './messages/requests.js';
-import type { ConsoleDeps } from './parts.js';
+import type { ConsoleDeps } from './deps.js';
 
 /** Transfers leadership. Resolves once the node leads the shard. */
 export async function transferLeader(

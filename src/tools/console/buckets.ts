@@ -6,8 +6,8 @@ import { indexProgress, survey } from '../health/index.js';
 import { checkConfirmation, invalidFieldError } from './fields.js';
 import type { BucketDetail, BucketSizeView } from './messages/buckets.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
-import { type ConsoleDeps, nodeTimeoutMs } from './parts.js';
-import { describeDataLoss, parseSettings, settingViewsOf } from './shown-settings.js';
+import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
+import { describeDataLoss, parseSettings, settingViewsOf } from './settings-form.js';
 
 /** Reads any node's cluster map, so it works without a manager. */
 export async function describeBucket(

@@ -9,7 +9,7 @@ import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wir
 import { survey } from '../health/index.js';
 import { summarizeCluster } from './cluster-summary.js';
 import type { ChartSample, ClusterSummary, PollResult } from './messages/cluster.js';
-import type { FormatFinding, HotKeysReport } from './parts.js';
+import type { FormatFinding, HotKeysReport } from './deps.js';
 import { addHistograms, type CounterSnapshot, type NodeRate, quantileMs, ratesBetween } from './rates.js';
 
 const pollIntervalMs = 2000;

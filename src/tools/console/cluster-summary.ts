@@ -42,9 +42,9 @@ import type {
   ShardSummary,
 } from './messages/cluster.js';
 import type { BucketSummary } from './messages/keys.js';
-import type { FormatFinding, HotKeysReport } from './parts.js';
+import type { FormatFinding, HotKeysReport } from './deps.js';
 import type { NodeRate } from './rates.js';
-import { keyName } from './shown-keys.js';
+import { keyName } from './key-display.js';
 
 export type ClusterObservation = ClusterMapAnswer & {
   readonly nodes: readonly SurveyedNode[];

@@ -4,9 +4,9 @@ import type { WatchedChange } from '../../client/connection/index.js';
 import { decodeKeyId } from './keys.js';
 import type { KeyRowChange, KeyRowChanges } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleDeps } from './parts.js';
-import { keyRow } from './shown-keys.js';
-import type { EventStream } from './streams.js';
+import type { ConsoleDeps } from './deps.js';
+import { keyRow } from './key-display.js';
+import type { EventStream } from './event-stream.js';
 
 /** A watch starts by sending all existing keys. The console gives up if there are more than this. */
 const maxKeysAtFirst = 20_000;

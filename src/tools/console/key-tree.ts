@@ -7,8 +7,8 @@ import { invalidFieldError } from './fields.js';
 import { decodeKeyId } from './keys.js';
 import type { TreeEntry, TreePage } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleDeps } from './parts.js';
-import { keyName } from './shown-keys.js';
+import type { ConsoleDeps } from './deps.js';
+import { keyName } from './key-display.js';
 
 const entriesPerPage = 100;
 const maxCountedKeys = 100;

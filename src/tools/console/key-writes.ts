@@ -8,8 +8,8 @@ import type { RingraftClient, WriteOptions } from '../../client/core/index.js';
 import { checkConfirmation, invalidFieldError } from './fields.js';
 import { decodeKeyId } from './keys.js';
 import type { AdminCommands } from './messages/requests.js';
-import type { ConsoleDeps } from './parts.js';
-import { keyName } from './shown-keys.js';
+import type { ConsoleDeps } from './deps.js';
+import { keyName } from './key-display.js';
 
 type WriteCommand = AdminCommands['put' | 'put-back'];
 

@@ -5,8 +5,8 @@ import type { GetResult } from '../../client/core/index.js';
 import { sendJson } from './bodies.js';
 import type { KeyPage, KeyRow, KeyValue, KeyVersionRow } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleDeps } from './parts.js';
-import { keyName, keyRow, keyVersionRow, toDisplayValue } from './shown-keys.js';
+import type { ConsoleDeps } from './deps.js';
+import { keyName, keyRow, keyVersionRow, toDisplayValue } from './key-display.js';
 
 export const keysPerPage = 100;
 /** A page ends once its values exceed this size. It always has at least one key. */

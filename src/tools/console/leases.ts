@@ -7,8 +7,8 @@ import { substringMatcher } from './key-search.js';
 import { decodeKeyId } from './keys.js';
 import type { LeaseKeys, LeaseList, LeaseView, LockView } from './messages/buckets.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
-import { type ConsoleDeps, nodeTimeoutMs } from './parts.js';
-import { keyName, keyRow } from './shown-keys.js';
+import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
+import { keyName, keyRow } from './key-display.js';
 
 const maxShownLocks = 50;
 const maxShownQueue = 20;

@@ -3,8 +3,8 @@ import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../clie
 import { fetchMirrors, lagMs, mirrorStateOf, otherSiteLagMs } from '../../client/mirror/index.js';
 import { operationNameOf } from '../../protocol/operations/index.js';
 import type { MirrorSummary, SlowList } from './messages/monitoring.js';
-import { type ConsoleDeps, nodeTimeoutMs } from './parts.js';
-import { keyName } from './shown-keys.js';
+import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
+import { keyName } from './key-display.js';
 
 const maxSlowOperations = 100;
 

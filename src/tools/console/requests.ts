@@ -13,8 +13,8 @@ import { sendFile, sendKeys, sendValue, sendVersions } from './keys.js';
 import { describeLease, listLeases, revokeLease } from './leases.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
 import { listMirrors, listSlowOperations } from './monitoring.js';
-import type { ConsoleDeps } from './parts.js';
-import { EventStream } from './streams.js';
+import type { ConsoleDeps } from './deps.js';
+import { EventStream } from './event-stream.js';
 
 /** `closeSignal` is aborted when the console ends. */
 type RequestDeps = ConsoleDeps & { readonly poller: ClusterPoller; readonly closeSignal: AbortSignal };

@@ -11,7 +11,7 @@ import { type AdmittedRequest, admit } from './admission.js';
 import { sendError, sendJson } from './bodies.js';
 import { ClusterPoller } from './cluster-poller.js';
 import { readPageFiles } from './page-files.js';
-import type { ConsoleDeps } from './parts.js';
+import type { ConsoleDeps } from './deps.js';
 import { handleCommand, handleQuery, isAdminCommand, isQuery } from './requests.js';
 
 const loopbackAddress = '127.0.0.1';

@@ -3,7 +3,7 @@
  * `{"result": …}` or, with a status of 400 or more, `{"error": {code, message, happened, fields}}`.
  */
 import { errorCodes, RingraftError } from '../../base/index.js';
-import { JsonFieldReader } from './json-reader.js';
+import { JsonFieldReader } from './json-field-reader.js';
 import type { FaultControl, Link, LinkEffect, LinkFault } from './types.js';
 
 export const controlOperations = ['inject', 'remove', 'heal', 'list', 'reset', 'probe'] as const;

@@ -5,12 +5,12 @@
  */
 import { isRingraftError, messageOf, systemClock, systemRandom } from '../../base/index.js';
 import { connectNats } from '../../protocol/transport/index.js';
-import { runCommand } from './command-runner.js';
+import { runCommand } from './netns/command-runner.js';
 import { serveFaultControl } from './control-server.js';
 import type { LinkBackEnd } from './link-back-end.js';
 import { LinkFaults } from './link-faults.js';
-import { openNetnsBackEnd } from './netns-back-end.js';
-import { openProxyBackEnd } from './proxy-back-end.js';
+import { openNetnsBackEnd } from './netns/netns-back-end.js';
+import { openProxyBackEnd } from './proxy/proxy-back-end.js';
 import { ReachProber } from './reach-prober.js';
 import { type FaultServerConfig, readFaultServerConfig } from './server-config.js';
 import { brokerOf } from './types.js';

@@ -1,8 +1,8 @@
 /** The configuration of the fault server: a JSON file that the supervisor writes. */
 import { messageOf, RingraftError, readTextFile } from '../../base/index.js';
-import { JsonFieldReader } from './json-reader.js';
-import type { NetnsPlan } from './netns-plan.js';
-import type { ProxiedPair } from './proxy-back-end.js';
+import { JsonFieldReader } from './json-field-reader.js';
+import type { NetnsPlan } from './netns/netns-plan.js';
+import type { ProxiedPair } from './proxy/proxy-back-end.js';
 
 /** A node, and the direct address of its broker, which the prober uses. */
 export type FaultHost = {

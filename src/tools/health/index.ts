@@ -1,4 +1,4 @@
-export { type BucketQuotaUsage, bucketUsageOf } from './bucket-use.js';
+export { type BucketQuotaUsage, bucketUsageOf } from './bucket-usage.js';
 export { checkCluster, checkManagedCluster, checkReplicas, isNodeHealthy, shardsWithoutLeader } from './cluster.js';
 export {
   type AllComparisons,

@@ -15,7 +15,7 @@ import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../cli
 import { pagedWritesOf } from '../../client/routing/index.js';
 import { sourceOf } from './export-text.js';
 import { memberExpiriesNotSupported } from './member-expiries.js';
-import { type CrdtKind, CrdtWriter } from './merged-values.js';
+import { type CrdtKind, CrdtWriter } from './crdt-writer.js';
 import {
   type BadRecord,
   badRecord,

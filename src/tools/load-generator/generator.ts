@@ -10,7 +10,7 @@
  */
 import { type Clock, isRingraftError, type Timer } from '../../base/index.js';
 import type { Measurements, OperationFailure } from './measurements.js';
-import type { LoadPacer } from './pace.js';
+import type { LoadPacer } from './pacer.js';
 
 const interruptTimeoutMs = 500;
 

@@ -3,10 +3,10 @@
  * A run of infinite duration continues until it is stopped.
  */
 import type { Clock } from '../../base/index.js';
-import { GeneratorCpuMeter, type GeneratorCpuUsage } from './client-work.js';
+import { GeneratorCpuMeter, type GeneratorCpuUsage } from './cpu-meter.js';
 import { type ErrorClassifier, LoadGenerator, type LoadOperation } from './generator.js';
 import { Measurements } from './measurements.js';
-import { createPacer, type LoadIntensity } from './pace.js';
+import { createPacer, type LoadIntensity } from './pacer.js';
 
 /** The start or end of the measurement period. */
 export type MeasurementEdge = 'begins' | 'ends';

@@ -14,7 +14,7 @@ import {
 import { startBroker, waitUntilAccepting } from './brokers.js';
 import { memberIds, startNode } from './nodes.js';
 import { faultFileOf, logPathOf } from './paths.js';
-import { isPaused } from './process-facts.js';
+import { isPaused } from './process-info.js';
 import type { LocalSystem } from './processes.js';
 import { type LocalBroker, type LocalNode, type LocalState, readState } from './state.js';
 

@@ -14,7 +14,7 @@ export { isClusterRunning, memberIds, removeNodeFromState, startMissingNodes, st
 export { localClusterAt } from './other-clusters.js';
 export { effectiveConfigOf, logTail, prepareStateDirectory } from './paths.js';
 export { freePorts } from './ports.js';
-export { isRunning, type LocalProcess, statOf } from './process-facts.js';
+export { isRunning, type LocalProcess, statOf } from './process-info.js';
 export {
   allocatorSettings,
   brokerSettings,

@@ -4,7 +4,7 @@ import { closeSync, openSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { type Clock, messageOf, pause, RingraftError, systemClock } from '../../base/index.js';
 import { availableMemoryVariable } from '../../protocol/config/index.js';
-import { isRunning, type LocalProcess, processOf } from './process-facts.js';
+import { isRunning, type LocalProcess, processOf } from './process-info.js';
 
 export type LocalProcesses = {
   /** Starts a detached process, and appends its output to the log. */

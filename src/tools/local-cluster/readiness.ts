@@ -9,7 +9,7 @@ import type { RingraftClient } from '../../client/core/index.js';
 import { featureLevelOf, mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
 import { fetchHealth } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';
-import { statOf } from './process-facts.js';
+import { statOf } from './process-info.js';
 import { type LocalSystem, realSystem } from './processes.js';
 import type { LocalNode, LocalState } from './state.js';
 

@@ -8,7 +8,7 @@
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pause, RingraftError, randomBetween, systemClock, systemRandom } from '../../base/index.js';
-import { isRunning, type LocalProcess, processOf } from './process-facts.js';
+import { isRunning, type LocalProcess, processOf } from './process-info.js';
 
 /** `lock` guards a change of the files, and `starting` a whole `kvctl up`. */
 type LockName = 'lock' | 'starting';

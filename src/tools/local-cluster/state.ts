@@ -6,7 +6,7 @@ import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { RingraftError } from '../../base/index.js';
 import type { NetnsPlan } from '../faults/index.js';
-import type { LocalProcess } from './process-facts.js';
+import type { LocalProcess } from './process-info.js';
 import { withStateLock } from './state-lock.js';
 
 export type LocalNode = LocalProcess & { readonly id: string };

@@ -18,7 +18,7 @@ import { removeMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
 import { isClusterRunning, memberIds, startNode } from './nodes.js';
 import { effectiveConfigOf } from './paths.js';
-import { isPaused } from './process-facts.js';
+import { isPaused } from './process-info.js';
 import { type LocalSystem, realSystem, waitUntilStopped } from './processes.js';
 import { planSingleBroker } from './single-broker.js';
 import {

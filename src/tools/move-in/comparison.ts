@@ -7,7 +7,7 @@
  */
 import { mapKey } from '../../base/index.js';
 import { KeyChange, Mark, type OrderedKeyVersion } from '../../protocol/wire/index.js';
-import type { MoveBuckets } from './sides.js';
+import type { MoveBuckets } from './move-buckets.js';
 import type { SourceVersion } from './source-versions.js';
 
 /** `missing`: only the source has the version. `extraVersions`: only the copy has it. The others name the part that differs. */

@@ -6,7 +6,7 @@
  * history with it. Neither a replay nor a trim can make up for that.
  */
 import { mapKey } from '../../base/index.js';
-import type { MoveBuckets } from './sides.js';
+import type { MoveBuckets } from './move-buckets.js';
 import type { SourceVersion } from './source-versions.js';
 
 /** Keys that exceed this are left to another pass over the source. */

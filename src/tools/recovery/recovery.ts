@@ -14,7 +14,7 @@ import {
 import { fetchMap, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterMap, generationOf, maxFrozenMs } from '../../protocol/wire/index.js';
-import { RecoveryMapBuilder } from './next-map.js';
+import { RecoveryMapBuilder } from './recovery-map.js';
 import { type RecoveryPlan, RecoveryPlanner } from './plan.js';
 import { checkLostNodesDown, findSurvivors, requestFromSurvivor, type SurveyDeps, surveyNode } from './survey.js';
 

@@ -10,7 +10,7 @@
  */
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
 import { parseScope } from '../../protocol/wire/index.js';
-import { isCovered, isOverlapping } from './covering.js';
+import { isCovered, isOverlapping } from './subject-matching.js';
 import { fileNames, jetStreamSubjectsIn, permissionsOf, seedFileOf } from './directory.js';
 import { SecureFiles } from './files.js';
 import {

@@ -16,9 +16,9 @@ import {
   parseName,
   type UserName,
 } from '../security/index.js';
-import type { ClusterProcesses } from './children.js';
+import type { ClusterProcesses } from './cluster-processes.js';
 import type { ClusterPlan, StartedCluster } from './messages.js';
-import { pollUntil } from './until.js';
+import { pollUntil } from './poll-until.js';
 
 export const brokerName = 'nats-server';
 export const clusterName = 'main';

@@ -7,7 +7,7 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { isRingraftError, messageOf } from '../../base/index.js';
 import { connectNats } from '../../protocol/transport/index.js';
-import { ClusterProcesses } from './children.js';
+import { ClusterProcesses } from './cluster-processes.js';
 import type { ClusterPlan, StartedCluster, SupervisorRequest, SupervisorResponse } from './messages.js';
 import { SupervisedCluster } from './supervised-cluster.js';
 

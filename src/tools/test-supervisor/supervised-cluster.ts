@@ -8,11 +8,11 @@ import type { Bus, NatsOptions } from '../../protocol/transport/index.js';
 import { kvdPath } from '../local-cluster/index.js';
 import { type Broker, brokerName, clusterName, startBroker } from './broker.js';
 import { PlannedBuckets } from './buckets.js';
-import type { ClusterProcesses } from './children.js';
+import type { ClusterProcesses } from './cluster-processes.js';
 import { Inspector } from './inspector.js';
 import type { ClusterPlan, ShardChoice, SupervisorCalls } from './messages.js';
-import { PartitionableLink } from './node-link.js';
-import { pollUntil, timeoutMs } from './until.js';
+import { PartitionableLink } from './partitionable-link.js';
+import { pollUntil, timeoutMs } from './poll-until.js';
 
 type Processes = {
   readonly plan: ClusterPlan;

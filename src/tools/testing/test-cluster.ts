@@ -8,7 +8,7 @@ import {
   type StoreOptions,
 } from '../../client/sdk/index.js';
 import { choiceOf, planOf } from './plan.js';
-import { SupervisorClient } from './supervisor.js';
+import { SupervisorClient } from './supervisor-client.js';
 
 /** What an index is over, such as `$.email` or `key:2`. */
 export type TestIndex = string | { readonly on: string; readonly unique?: boolean };

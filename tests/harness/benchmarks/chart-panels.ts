@@ -2,7 +2,7 @@
  * The layout of a chart: which workloads share a panel, and where the panels go (two per row, under a title for equal
  * or for weaker guarantees).
  */
-import { groupByGuarantee } from './promises.js';
+import { groupByGuarantee } from './guarantees.js';
 import type { WorkloadResult } from './results.js';
 
 export const chartWidth = 960;

@@ -7,7 +7,7 @@ import { formatCount } from '../../../src/base/text/index.js';
 import type { ChartMetric } from './charts.js';
 import { busyMachineWarning } from './machine.js';
 import type { PeerName } from './peer.js';
-import { filterSystems, groupByGuarantee, hasWeakerGuarantees, isStaleRead } from './promises.js';
+import { filterSystems, groupByGuarantee, hasWeakerGuarantees, isStaleRead } from './guarantees.js';
 import { formatMs, notesOf } from './report.js';
 import type { BenchmarkComparison, ComparisonMeta, SystemResult, WorkloadResult } from './results.js';
 

@@ -3,10 +3,10 @@
 import { formatCount } from '../../../src/base/text/index.js';
 import { type Colors, table } from '../../../src/tools/terminal/index.js';
 import { busyMachineWarning } from './machine.js';
-import { groupByGuarantee } from './promises.js';
+import { groupByGuarantee } from './guarantees.js';
 import { ratioTableOf } from './ratio-table.js';
 import type { BenchmarkComparison, SystemResult, WorkloadResult } from './results.js';
-import { maxClientUtilization } from './setting.js';
+import { maxClientUtilization } from './driver-setting.js';
 
 const columns = [
   'WORKLOAD',

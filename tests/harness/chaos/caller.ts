@@ -1,7 +1,7 @@
 /** A named client of the cluster. Its calls never throw: each one is recorded as an operation with an outcome. */
 import { type Clock, isRingraftError, messageOf } from '../../../src/base/index.js';
 import type { KeyClient, LookUpResult, WriteOptions } from '../../../src/client/core/index.js';
-import { checkResponse } from './judges/index.js';
+import { checkResponse } from './checkers/index.js';
 import type {
   ChaosOperation,
   ChaosOutcome,

@@ -23,7 +23,7 @@ import { colorsFor, exitCodes } from '../../../src/tools/terminal/index.js';
 import { writeBallast } from './ballast.js';
 import { ChaosCluster, chaosBucket, orderedBucket, watchedBucket, watchedBucketTtlMs } from './cluster.js';
 import { type ChaosLimits, hangGuardMs, limitsOf } from './limits.js';
-import { type LeaderlessBucketName, LeaderlessRun } from './merging/index.js';
+import { type LeaderlessBucketName, LeaderlessRun } from './leaderless/index.js';
 import { type FaultListener, Nemesis, type NemesisOptions } from './nemesis.js';
 import type { WorkloadName } from './operation.js';
 import { type ChaosFlags, chaosUsage, parseChaosFlags } from './options.js';
@@ -31,7 +31,7 @@ import { HistoryRecorder } from './recorder.js';
 import { formatSummary } from './report.js';
 import type { ChaosResult } from './result.js';
 import { ChaosRun, defaultRates, type FaultWindow } from './run.js';
-import { ShardKeys } from './shards.js';
+import { ShardKeys } from './shard-keys.js';
 import { sidesOf } from './sides.js';
 import { failureLine, failureLineOf } from './verdict.js';
 

@@ -12,7 +12,7 @@ import {
   injectFault,
   removeFault,
 } from '../../../src/tools/faults/index.js';
-import { drawFault, FaultDeck } from './draw.js';
+import { drawFault, FaultDeck } from './fault-deck.js';
 
 /** Callbacks that report the progress of one fault to the run. */
 export type FaultListener = {

@@ -7,7 +7,7 @@ import { type LeadersSetting, leadersSettings } from '../../../src/protocol/wire
 import { type FaultKind, faultKinds } from '../../../src/tools/faults/index.js';
 import { type Backend, backends } from '../../../src/tools/local-cluster/index.js';
 import { type SpeedMode, speedModes } from './limits.js';
-import { type LeaderlessBucketName, leaderlessBucketNames } from './merging/index.js';
+import { type LeaderlessBucketName, leaderlessBucketNames } from './leaderless/index.js';
 import { type WorkloadName, workloadNames } from './operation.js';
 
 export type ChaosFlags = {

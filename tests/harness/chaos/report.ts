@@ -4,7 +4,7 @@ import { type FaultSide, type ProbeShare, probeKinds, sides, type WindowStatisti
 import type { JetStreamStatistics } from './jetstream/index.js';
 import { type SpeedMode, speedTargets, type WaitDurations, type WaitName, waitDescriptions } from './limits.js';
 import { lockBucketTtlMs } from './locking/index.js';
-import type { LeaderlessRunResult } from './merging/index.js';
+import type { LeaderlessRunResult } from './leaderless/index.js';
 import type { ChaosViolation } from './operation.js';
 import { pluralize } from './operation-text.js';
 import type { ChaosResult } from './result.js';
@@ -13,7 +13,7 @@ import {
   type KindStatistics,
   unavailabilityByKind,
   vacuousWindows,
-} from './unavailability.js';
+} from './availability-summary.js';
 import { failureReasonsOf, formatAnsweredShare, missedTargets } from './verdict.js';
 import type { WatchStatistics } from './watching/index.js';
 import type { WorkloadReport } from './workload.js';

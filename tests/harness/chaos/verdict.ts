@@ -3,7 +3,7 @@
  * process.
  */
 import { speedTargets, type WaitName, waitDescriptions } from './limits.js';
-import { type LeaderlessRunResult, minAnsweredShare, responseDeadlineMs } from './merging/index.js';
+import { type LeaderlessRunResult, minAnsweredShare, responseDeadlineMs } from './leaderless/index.js';
 import { formatSeconds } from './operation-text.js';
 import type { ChaosResult } from './result.js';
 

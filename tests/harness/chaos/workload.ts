@@ -3,7 +3,7 @@ import { type Clock, pause, type Random, randomBetween } from '../../../src/base
 import type { Caller } from './caller.js';
 import type { ChaosLimits } from './limits.js';
 import type { ChaosOperation, ChaosViolation, SingleKeyCall, WorkloadName } from './operation.js';
-import type { ShardKeys } from './shards.js';
+import type { ShardKeys } from './shard-keys.js';
 
 export type WorkloadContext = {
   readonly clock: Clock;

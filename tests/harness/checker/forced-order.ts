@@ -5,7 +5,7 @@
  * The same holds for the initial value.
  */
 import type { Footprint, KeyFact, RegisterValue, TimedOperation } from './model.js';
-import { WriterIndex } from './writers.js';
+import { WriterIndex } from './writer-index.js';
 
 export type OrderEdge = readonly [earlier: number, later: number];
 

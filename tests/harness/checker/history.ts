@@ -11,7 +11,7 @@
  */
 import { assert, messageOf, RingraftError } from '../../../src/base/index.js';
 import type { TransactionRecord } from './transaction.js';
-import { validateTransaction } from './transaction-faults.js';
+import { validateTransaction } from './transaction-validation.js';
 
 /** A request on one key. `null` stands for an absent value. */
 export type OperationInput =

@@ -9,7 +9,7 @@ import { type Model, registerModel, type TimedOperation } from './model.js';
 import { withoutUnobserved } from './removal.js';
 import { search } from './search.js';
 import { earliestUnplacedReturn, findFailingSection } from './sections.js';
-import { type MultiKeyRecord, multiKeyModel, toMultiKeyRecord } from './several-keys.js';
+import { type MultiKeyRecord, multiKeyModel, toMultiKeyRecord } from './multi-key-model.js';
 import { earliestFailure, shrink } from './shrink.js';
 import { findFailingWindow } from './windows.js';
 

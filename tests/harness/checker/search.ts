@@ -24,7 +24,7 @@
 import { assert } from '../../../src/base/index.js';
 import { forcedOrder } from './forced-order.js';
 import { encodeFact, type KeyFact, type Model, type TimedOperation } from './model.js';
-import { TriedConfigurations } from './tried.js';
+import { TriedConfigurations } from './tried-configurations.js';
 
 export type SearchResult<Operation> = {
   readonly verdict: 'linearizable' | 'impossible' | 'gave up';

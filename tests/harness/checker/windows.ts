@@ -5,7 +5,7 @@
  */
 import type { Footprint, Model, TimedOperation } from './model.js';
 import { search } from './search.js';
-import { WriterIndex } from './writers.js';
+import { WriterIndex } from './writer-index.js';
 
 const windowSizes = [16, 64, 256];
 const maxSteps = 10_000;

@@ -1,6 +1,6 @@
 /** Goal: `npm run measure -- growth` tells a cost that grows with its job from one that grows faster. */
 import test from '#ava';
-import { growthOf } from '../../measure/growth-verdict.js';
+import { growthOf } from '../../measure/growth/verdict.js';
 
 const isTooFast = (usual: readonly number[], large: readonly number[], jobRatio: number): boolean => {
   const costOf = ([processorMs = 0, addedMebibytes = 0]: readonly number[]) => ({ processorMs, addedMebibytes });

@@ -1,8 +1,8 @@
 /** What the workloads of one run share: the site, the ledger, the hot keys, and how calls may end. */
 import { isRingraftError, messageOf } from '../../../src/base/index.js';
-import { Violation } from '../checks.js';
+import { Violation } from '../checkers/raft-checks.js';
 import type { SimSite } from '../store/site.js';
-import type { SimWorld } from '../world.js';
+import type { SimWorld } from '../world/world.js';
 import { CallLedger, type CallTarget } from './ledger.js';
 import { type BucketName, type ClientKind, clientKindOf } from './plan.js';
 

@@ -1,7 +1,7 @@
 /** Short schedules that random faults seldom produce. Each draws its details from the seed, and uses keys of its own. */
 import { messageOf } from '../../../src/base/index.js';
 import type { MapShard } from '../../../src/protocol/wire/index.js';
-import { Violation } from '../checks.js';
+import { Violation } from '../checkers/raft-checks.js';
 import { commandTimeoutMs } from '../store/site.js';
 import { openGate } from './client-process.js';
 import { type CallsContext, type SimCallLimits, storeTimeoutMs } from './context.js';

@@ -4,7 +4,7 @@ import type { Bucket } from '../../../src/client/sdk/bucket.js';
 import { bytes, text } from '../../../src/client/sdk/codecs.js';
 import { PartlyFailedError } from '../../../src/client/sdk/multi-key-writes.js';
 import type { Store } from '../../../src/client/sdk/store.js';
-import { Violation } from '../checks.js';
+import { Violation } from '../checkers/raft-checks.js';
 import type { CallsContext, SimCallLimits } from './context.js';
 import {
   appendIntent,

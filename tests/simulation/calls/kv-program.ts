@@ -2,7 +2,7 @@
 import { isRingraftError, RingraftError } from '../../../src/base/index.js';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import type { KV, NatsConnection, NatsHeaders } from '../../../src/client/nats-kv/types.js';
-import type { SimEndpoint } from '../network.js';
+import type { SimEndpoint } from '../world/network.js';
 import { type CallsContext, storeTimeoutMs } from './context.js';
 import { deleteIntent, drawCondition, matchesState, putIntent, type ScriptedCall, withCondition } from './intents.js';
 import type { CallIntent, CallTarget } from './ledger.js';

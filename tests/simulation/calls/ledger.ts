@@ -3,9 +3,9 @@
  * `<17>` that no other write has, by which it is recognized in messages and in stored values.
  */
 import { isRingraftError, messageOf } from '../../../src/base/index.js';
-import { Violation } from '../checks.js';
+import { Violation } from '../checkers/raft-checks.js';
 import type { SimSite } from '../store/site.js';
-import { BucketOracle, type OracleVersion } from '../store/truth.js';
+import { BucketOracle, type OracleVersion } from '../store/oracle/oracle.js';
 import { firstMismatch, type ModelStep } from './key-model.js';
 
 export type CallTarget = { readonly bucket: string; readonly key: string };

@@ -1,24 +1,24 @@
-/** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants.ts`. */
-import { AttemptTracker } from '../../../src/client/api/attempts.js';
-import { Exchange } from '../../../src/client/api/exchange.js';
-import { LongPolls } from '../../../src/client/api/long-polls.js';
-import { PendingRequest } from '../../../src/client/api/pending-request.js';
-import { WatchPosition } from '../../../src/client/api/watch-position.js';
+/** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants/mutants.ts`. */
+import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker.js';
+import { Exchange } from '../../../src/client/api/exchange/exchange.js';
+import { LongPolls } from '../../../src/client/api/watch/long-polls.js';
+import { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
+import { WatchPosition } from '../../../src/client/api/watch/watch-position.js';
 import { CallAdmission } from '../../../src/client/core/calls/admission.js';
 import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
 import { ClosableClock } from '../../../src/client/core/closable-clock.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
-import { StoreLifetime } from '../../../src/client/core/lifetime.js';
-import { OpenSnapshots } from '../../../src/client/core/snapshot-reading.js';
+import { StoreLifetime } from '../../../src/client/core/store-lifetime.js';
+import { OpenSnapshots } from '../../../src/client/core/scans/open-snapshots.js';
 import { KeptLease } from '../../../src/client/locks/index.js';
-import { KeyCallRunner } from '../../../src/client/nats-kv/key-turn.js';
-import { LinkBacklog } from '../../../src/client/routing/link-backlog.js';
+import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
+import { LinkBacklog } from '../../../src/client/routing/links/link-backlog.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
-import { AdmissionController as NodeAdmission } from '../../../src/node/api/admission.js';
+import { AdmissionController as NodeAdmission } from '../../../src/node/api/admission/admission.js';
 import { Cancellations } from '../../../src/node/api/cancellations.js';
-import { LeaderlessRequest } from '../../../src/node/watch/leaderless-request.js';
-import { setGetter } from '../patching.js';
+import { LeaderlessRequest } from '../../../src/node/watch/leaderless/leaderless-request.js';
+import { setGetter } from '../mutants/patching.js';
 
 export const lifetimeMutants = {
   'aborted-operation-sent'() {

@@ -1,32 +1,32 @@
-/** Mutants that break the order of calls or their results; see `../mutants.ts`. */
-import { DenialTracker } from '../../../src/client/api/denials.js';
-import { Exchange } from '../../../src/client/api/exchange.js';
-import { SameKeyBatch as ApiKeyBatch } from '../../../src/client/api/key-batch.js';
-import { TransactionBatcher } from '../../../src/client/api/transaction-carrier.js';
+/** Mutants that break the order of calls or their results; see `../mutants/mutants.ts`. */
+import { DenialTracker } from '../../../src/client/api/exchange/denial-tracker.js';
+import { Exchange } from '../../../src/client/api/exchange/exchange.js';
+import { SameKeyBatch as ApiKeyBatch } from '../../../src/client/api/keys/same-key-batch.js';
+import { TransactionBatcher } from '../../../src/client/api/transactions/transaction-batcher.js';
 import { AbandonedWrites } from '../../../src/client/core/calls/abandoned-writes.js';
 import { RepeatedWrites } from '../../../src/client/core/calls/repeated-writes.js';
 import { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
-import { GetTogetherCall } from '../../../src/client/core/transactions/together-call.js';
+import { GetTogetherCall } from '../../../src/client/core/transactions/get-together-call.js';
 import { TransactionCall } from '../../../src/client/core/transactions/transaction-call.js';
-import { KeyCallRunner } from '../../../src/client/nats-kv/key-turn.js';
+import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
 import { KvCall } from '../../../src/client/nats-kv/kv-call.js';
 import { DirectKeyBatch } from '../../../src/client/routing/key-batch.js';
-import { OperationChain } from '../../../src/client/routing/operation-chain.js';
+import { OperationChain } from '../../../src/client/routing/pipeline/operation-chain.js';
 import { RoutedCall } from '../../../src/client/routing/routed-call.js';
 import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
 import { ForwardedBatch } from '../../../src/client/routing/transactions/forwarded-batch.js';
 import { TransactionBatch } from '../../../src/client/routing/transactions/transaction-batch.js';
 import { TransactionCalls } from '../../../src/client/routing/transactions/transaction-calls.js';
 import { text } from '../../../src/client/sdk/codecs.js';
-import { KeyChain } from '../../../src/node/api/batch-items.js';
+import { KeyChain } from '../../../src/node/api/batches/batch-items.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
-import { WriteRefusals } from '../../../src/node/multiraft/operations/write-refusals.js';
+import { WriteRefusals } from '../../../src/node/multiraft/operations/writes/write-refusals.js';
 import { CommandKind } from '../../../src/protocol/wire/index.js';
 import { EntryDeduplicator } from '../../../src/storage/state-machine/commands/entry-deduplicator.js';
 import { KeyFences } from '../../../src/storage/state-machine/sessions/key-fences.js';
-import { setGetter, setReadonly } from '../patching.js';
+import { setGetter, setReadonly } from '../mutants/patching.js';
 
 export const orderMutants = {
   'calls-not-queued': () => setGetter(KeyCall.prototype, 'access', () => []),

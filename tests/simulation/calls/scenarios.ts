@@ -1,7 +1,7 @@
 /** The conditions under which a program runs, with the checks that hold only under each of them. */
 import { messageOf } from '../../../src/base/index.js';
-import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
-import { Violation } from '../checks.js';
+import { replicaNodesOf } from '../../../src/node/cluster/placement/planning.js';
+import { Violation } from '../checkers/raft-checks.js';
 import { ClientProgram } from '../store/program.js';
 import { maxStragglerDelayMs } from './client-process.js';
 import type { CallsContext } from './context.js';

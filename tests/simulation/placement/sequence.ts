@@ -14,7 +14,7 @@ import {
   spreadLeaders,
   usesHostsOrRegions,
 } from '../../../src/protocol/ring/index.js';
-import { fewestMoves } from '../../support/exact-plan.js';
+import { fewestMoves } from '../../support/oracles/exact-plan.js';
 import {
   breachesOf,
   leaderBreaches,

@@ -1,13 +1,13 @@
-/** Mutants of the JetStream API and of an application's batching; see `../mutants.ts`. */
+/** Mutants of the JetStream API and of an application's batching; see `../mutants/mutants.ts`. */
 
 import { RingraftError } from '../../../src/base/index.js';
-import { AttemptTracker } from '../../../src/client/api/attempts.js';
-import { AutoBatcher } from '../../../src/client/api/auto-batcher.js';
-import { Exchange } from '../../../src/client/api/exchange.js';
-import type { PendingRequest } from '../../../src/client/api/pending-request.js';
-import { ConsumerRegistry } from '../../../src/node/jetstream-api/consumers/consumers.js';
-import { OrderedBucketSource } from '../../../src/node/jetstream-api/consumers/ordered-source.js';
-import { ShardedBucketSource } from '../../../src/node/jetstream-api/consumers/source.js';
+import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker.js';
+import { AutoBatcher } from '../../../src/client/api/keys/auto-batcher.js';
+import { Exchange } from '../../../src/client/api/exchange/exchange.js';
+import type { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
+import { ConsumerRegistry } from '../../../src/node/jetstream-api/consumers/consumer-registry.js';
+import { OrderedBucketSource } from '../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
+import { ShardedBucketSource } from '../../../src/node/jetstream-api/consumers/sharded-bucket-source.js';
 import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
 import { QueueSubscriptions } from '../../../src/node/reception/queue-subscriptions.js';
 import { ReceiverState } from '../../../src/storage/state-machine/shards/receiver-state.js';

@@ -1,5 +1,5 @@
 /** The periods in which a fault may silence a node or stall a shard. Promises about time hold only outside them. */
-import { clusterFaultKinds, type FaultKind, type SimFault, splitFaultKinds } from '../faults.js';
+import { clusterFaultKinds, type FaultKind, type SimFault, splitFaultKinds } from '../world/faults/faults.js';
 
 const harmlessKinds: readonly FaultKind[] = [
   ...clusterFaultKinds.filter((kind) => !['restart', 'die', 'lose-disk', 'update'].includes(kind)),

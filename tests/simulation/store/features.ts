@@ -1,6 +1,6 @@
 /** The features that a seed of the whole-store simulation enables, and the table of how often each pair interacted. */
-import { mistakeKinds } from '../faults.js';
-import { SimWorld } from '../world.js';
+import { mistakeKinds } from '../world/faults/faults.js';
+import { SimWorld } from '../world/world.js';
 
 /** These features interact only if they took effect in the same bucket, or in its copies and mirrors. */
 const bucketFeatures = [

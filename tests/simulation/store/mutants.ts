@@ -1,26 +1,26 @@
 /**
  * Mutants that show only where features interact, so that only the whole-store simulation finds them; see
- * `../mutants.ts`.
+ * `../mutants/mutants.ts`.
  */
 
 import { KeptLease } from '../../../src/client/locks/index.js';
 import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
 import { FencedBus } from '../../../src/node/cluster/fenced-bus.js';
-import { ClaimedDirectory } from '../../../src/node/daemon/identity.js';
+import { ClaimedDirectory } from '../../../src/node/daemon/data-directory/identity.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { LocalMap } from '../../../src/node/multiraft/index.js';
-import { ShardQuotaEnforcer } from '../../../src/node/multiraft/quotas/led-bucket.js';
+import { ShardQuotaEnforcer } from '../../../src/node/multiraft/quotas/shard-quota-enforcer.js';
 import { ClusterHealth } from '../../../src/protocol/health/index.js';
 import { WildcardFilter } from '../../../src/protocol/wire/index.js';
-import { catchUpMutants } from '../catch-up-mutants.js';
-import { clientMutants } from '../client-mutants.js';
-import { leaderlessSplitMutants } from '../leaderless-split-mutants.js';
-import { leaseMeetingMutants } from '../lease-mutants.js';
-import { lineageMutants } from '../lineage-mutants.js';
-import { mirrorMutants } from '../mirror-mutants.js';
-import { orderedMutants } from '../ordered-mutants.js';
-import { recoveryMutants } from '../recovery-mutants.js';
-import { snapshotMutants } from '../snapshot-mutants.js';
+import { catchUpMutants } from '../mutants/catch-up-mutants.js';
+import { clientMutants } from '../mutants/client-mutants.js';
+import { leaderlessSplitMutants } from '../mutants/leaderless-split-mutants.js';
+import { leaseMeetingMutants } from '../mutants/lease-mutants.js';
+import { lineageMutants } from '../mutants/lineage-mutants.js';
+import { mirrorMutants } from '../mutants/mirror-mutants.js';
+import { orderedMutants } from '../mutants/ordered-mutants.js';
+import { recoveryMutants } from '../mutants/recovery-mutants.js';
+import { snapshotMutants } from '../mutants/snapshot-mutants.js';
 import { apiMutants } from './api-mutants.js';
 
 /** A lock holder renews its lease but never checks its key. */

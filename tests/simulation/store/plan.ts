@@ -1,6 +1,6 @@
 /** Draws the faults and the operator's actions of a run. They are data, so that a failing run can be repeated with fewer of them. */
 import { supports } from '../../../src/base/index.js';
-import { drawClusterFaults } from '../cluster-faults.js';
+import { drawClusterFaults } from '../world/faults/cluster-faults.js';
 import {
   type ActionKind,
   clusterFaultKinds,
@@ -9,7 +9,7 @@ import {
   isMistake,
   type SimFault,
   splitFaultKinds,
-} from '../faults.js';
+} from '../world/faults/faults.js';
 import type { StoreFeature } from './features.js';
 import type { StoreRun } from './run.js';
 import { machinesPerSite } from './site.js';

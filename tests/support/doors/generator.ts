@@ -4,7 +4,7 @@
  */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import { type Door, hangTimeoutMs, supportedOptionsOf } from './door.js';
-import { contextPrefix, fieldFor, malformedContext } from './model-merging.js';
+import { contextPrefix, fieldFor, malformedContext } from './model-leaderless.js';
 import { currentVersionOf, isLeaderless, type ModelBucket, type ModelState } from './state.js';
 import {
   adminOps,

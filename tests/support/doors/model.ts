@@ -4,7 +4,7 @@
  */
 import { administer } from './model-admin.js';
 import { applyLeaseOp, checkWrite, read, write } from './model-keys.js';
-import { applyLeaderless } from './model-merging.js';
+import { applyLeaderless } from './model-leaderless.js';
 import { find, scan } from './model-queries.js';
 import { checkTransaction, isWrite, runFunction, runTransaction } from './model-transactions.js';
 import { currentVersionOf, isLeaderless, liveKeys, ModelRefusal, type ModelState, refuseIf, skipIf } from './state.js';

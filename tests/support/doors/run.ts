@@ -3,7 +3,7 @@ import { seededRandom } from '../../../src/base/index.js';
 import { connect, connectClient, connectNats } from '../../../src/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { readState } from '../../../src/tools/local-cluster/state.js';
-import { SecureCluster } from '../secure-cluster.js';
+import { SecureCluster } from '../real-cluster/secure-cluster.js';
 import { until } from '../until.js';
 import { type DoorCase, DoorCases } from './cases.js';
 import { clientDoors } from './client-doors.js';

@@ -254,7 +254,7 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
     // NATS lets only administrators name several buckets in one transaction.
     names,
     unsupportedOptions: { count: ['limit'] },
-    // The model has no labels. tests/system/jetstream-default.test.ts checks them.
+    // The model has no labels. tests/system/jetstream/default-domain.test.ts checks them.
     adapterNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata'] : []),
     ignoredOptions: (op) =>
       op === 'findCount' ? ['reverse'] : /^(transact|(txn|transact)\.(get|del))$/.test(op) ? ['ttlMs'] : [],

@@ -23,47 +23,47 @@ async function checkImportRefused(p: LimitProbe, line: string, message: RegExp):
 
 export const featureCases: LimitCases = {
   'writers with fences in a bucket and shard': {
-    file: 'tests/unit/storage/state-machine/call-order.test.ts',
+    file: 'tests/unit/storage/state-machine/commands/call-order.test.ts',
     title: 'a bucket with too many writers refuses only',
   },
   'key fences in a bucket and shard': {
-    file: 'tests/unit/storage/state-machine/call-order.test.ts',
+    file: 'tests/unit/storage/state-machine/commands/call-order.test.ts',
     title: 'beyond the limit the oldest fence is evicted',
   },
   'age of a key fence': {
-    file: 'tests/unit/storage/state-machine/call-order.test.ts',
+    file: 'tests/unit/storage/state-machine/commands/call-order.test.ts',
     title: 'a fence expires by session time',
   },
   "a key's batch": {
-    file: 'tests/unit/node/multiraft/command-builder.test.ts',
+    file: 'tests/unit/node/multiraft/groups/command-builder.test.ts',
     title: 'a batch is cut only if it alone exceeds an entry',
   },
   'values that the logged reads of one entry return': {
-    file: 'tests/unit/storage/state-machine/call-order.test.ts',
+    file: 'tests/unit/storage/state-machine/commands/call-order.test.ts',
     title: 'the reads of one entry return a bounded number of bytes',
   },
   'values in the sessions of a shard': {
-    file: 'tests/simulation/logged-order.test.ts',
+    file: 'tests/simulation/scenarios/ordering/logged-order.test.ts',
     title: 'a shard keeps a bounded number of bytes for the logged reads',
   },
   'value of a logged read without a request id': {
-    file: 'tests/simulation/logged-order.test.ts',
+    file: 'tests/simulation/scenarios/ordering/logged-order.test.ts',
     title: 'a batch stops behind an operation that is refused',
   },
   'removals that a shard remembers': {
-    file: 'tests/unit/storage/state-machine/removal-limits.test.ts',
+    file: 'tests/unit/storage/state-machine/changes/removal-limits.test.ts',
     title: 'removal records stay within their count',
   },
   'bytes of those removals': {
-    file: 'tests/unit/storage/state-machine/removal-limits.test.ts',
+    file: 'tests/unit/storage/state-machine/changes/removal-limits.test.ts',
     title: 'removal records stay within their bytes',
   },
   'old values read at once': {
-    file: 'tests/unit/storage/state-machine/large-old-values.test.ts',
+    file: 'tests/unit/storage/state-machine/commands/large-old-values.test.ts',
     title: 'removals read large values in portions, and keep none of their bytes',
   },
   'old values that one entry keeps': {
-    file: 'tests/unit/storage/state-machine/large-old-values.test.ts',
+    file: 'tests/unit/storage/state-machine/commands/large-old-values.test.ts',
     title: 'a leader divides commands among entries by the old values that they keep',
   },
   'watch requests that read': {
@@ -79,7 +79,7 @@ export const featureCases: LimitCases = {
     },
   },
   "credit of a watch's stream": {
-    file: 'tests/simulation/pushed-watches.test.ts',
+    file: 'tests/simulation/scenarios/watches/pushed-watches.test.ts',
     title: 'a watcher that reads nothing is sent its credit',
   },
   'work for one page of a watch': {
@@ -87,15 +87,15 @@ export const featureCases: LimitCases = {
     title: 'catching up through keys that have not changed takes pages of bounded work',
   },
   'changes that a leader sends at once': {
-    file: 'tests/unit/node/multiraft/change-costs.test.ts',
+    file: 'tests/unit/node/multiraft/changes/change-costs.test.ts',
     title: 'a response has a bounded number of changes',
   },
   'requests for changes that wait at a leader': {
-    file: 'tests/unit/node/multiraft/change-costs.test.ts',
+    file: 'tests/unit/node/multiraft/changes/change-costs.test.ts',
     title: 'only so many requests wait at a leader',
   },
   'reads of removals at a leader': {
-    file: 'tests/unit/node/multiraft/change-costs.test.ts',
+    file: 'tests/unit/node/multiraft/changes/change-costs.test.ts',
     title: 'reads of removals take turns',
   },
   "memory of a node's leases": {
@@ -122,7 +122,7 @@ export const featureCases: LimitCases = {
     },
   },
   'changes of ordered buckets that a leader keeps in memory': {
-    file: 'tests/unit/storage/state-machine/recent-versions.test.ts',
+    file: 'tests/unit/storage/state-machine/ordered/recent-versions.test.ts',
     title: 'recent versions stay within 4 MiB for a bucket and 16 MiB for all',
   },
   'keys of one JetStream purge': {
@@ -177,7 +177,7 @@ export const featureCases: LimitCases = {
     },
   },
   'indexes of a cluster': {
-    file: 'tests/unit/node/cluster/index-commands.test.ts',
+    file: 'tests/unit/node/cluster/commands/index-commands.test.ts',
     title: 'a cluster has at most 500 indexes',
   },
   'path of an index': {
@@ -209,7 +209,7 @@ export const featureCases: LimitCases = {
     },
   },
   'values in one look-up of unique writes': {
-    file: 'tests/unit/storage/state-machine/find-entries.test.ts',
+    file: 'tests/unit/storage/state-machine/indexes/find-entries.test.ts',
     title: 'a query names at most 1,024 entries',
   },
   'text in a range or prefix query': {
@@ -290,13 +290,13 @@ export const featureCases: LimitCases = {
       );
     },
   },
-  buckets: { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: '1000 buckets at a time' },
+  buckets: { file: 'tests/unit/node/cluster/commands/bucket-commands.test.ts', title: '1000 buckets at a time' },
   'description, and metadata, of a bucket': {
-    file: 'tests/unit/node/cluster/bucket-commands.test.ts',
+    file: 'tests/unit/node/cluster/commands/bucket-commands.test.ts',
     title: 'the labels of all buckets',
   },
   'JetStream consumers of a node': {
-    file: 'tests/unit/node/jetstream-api/consumers.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumer-registry.test.ts',
     title: '4,096 consumers',
   },
   "keys that a node's JetStream consumers have yet to deliver": {
@@ -304,11 +304,11 @@ export const featureCases: LimitCases = {
     title: 'TOO_LARGE on its own',
   },
   'pages that JetStream consumers are delivering': {
-    file: 'tests/unit/node/jetstream-api/consumers.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumer-registry.test.ts',
     title: 'a stalled consumer gives way',
   },
   'pinned listings of ordered buckets': {
-    file: 'tests/unit/storage/state-machine/pinned-buckets.test.ts',
+    file: 'tests/unit/storage/state-machine/ordered/pinned-buckets.test.ts',
     title: 'pins end when there are too many',
   },
   'keys that JetStream consumers remember for a restore': {
@@ -316,20 +316,20 @@ export const featureCases: LimitCases = {
     title: 'the consumer with the most keys forgets them',
   },
   'configurations of JetStream consumers': {
-    file: 'tests/unit/node/jetstream-api/consumers.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumer-registry.test.ts',
     title: 'large configurations share a budget',
   },
   'unacknowledged messages of JetStream consumers': {
     file: 'tests/unit/node/jetstream-api/acknowledged-source.test.ts',
     title: 'share a budget',
   },
-  'one batched JetStream get': { file: 'tests/system/jetstream-requests.test.ts', title: 'a batch ends at 4 MiB' },
+  'one batched JetStream get': { file: 'tests/system/jetstream/requests.test.ts', title: 'a batch ends at 4 MiB' },
   'keys that a node counts for the JetStream status of a sharded bucket': {
-    file: 'tests/unit/node/jetstream-api/sharded-counts.test.ts',
+    file: 'tests/unit/node/jetstream-api/sharded-bucket-counter.test.ts',
     title: 'beyond 100,000 keys',
   },
   'waiting pull requests': { file: 'tests/unit/node/jetstream-api/pull.test.ts', title: 'and 16,384 at a node' },
-  'buckets ever created': { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: 'and 65,534 in a life' },
+  'buckets ever created': { file: 'tests/unit/node/cluster/commands/bucket-commands.test.ts', title: 'and 65,534 in a life' },
   shards: {
     async run(p) {
       const set = { minShards: p.documented(4096) + 1 };
@@ -337,7 +337,7 @@ export const featureCases: LimitCases = {
     },
   },
   nodes: {
-    file: 'tests/unit/node/cluster/admin-commands.test.ts',
+    file: 'tests/unit/node/cluster/commands/admin-commands.test.ts',
     title: 'no more nodes than its failure detector can watch',
   },
   'name of a bucket, index or node': {
@@ -352,9 +352,9 @@ export const featureCases: LimitCases = {
       );
     },
   },
-  'cluster map': { file: 'tests/unit/node/cluster/map-size.test.ts', title: 'up to a limit of its own' },
+  'cluster map': { file: 'tests/unit/node/cluster/map/map-size.test.ts', title: 'up to a limit of its own' },
   'shards with a small `max_payload`': {
-    file: 'tests/unit/node/cluster/map-size.test.ts',
+    file: 'tests/unit/node/cluster/map/map-size.test.ts',
     title: 'no more shards than a watch token has room for',
   },
   'status, view or history of the cluster': {
@@ -362,31 +362,31 @@ export const featureCases: LimitCases = {
     title: 'a response beyond the limit of parts is refused',
   },
   'cluster map below feature level 15': {
-    file: 'tests/robustness/small-messages.test.ts',
+    file: 'tests/robustness/api/small-max-payload.test.ts',
     title: 'make the cluster map larger than a message',
   },
   'snapshots that a node sends at a time': {
-    file: 'tests/long/simulation/snapshot-catch-up.test.ts',
+    file: 'tests/long/simulation/raft/snapshot-catch-up.test.ts',
     title: 'leaves a sending slot for other nodes',
   },
   "log in the leader's memory": {
-    file: 'tests/simulation/snapshot-catch-up.test.ts',
+    file: 'tests/simulation/scenarios/raft/snapshot-catch-up.test.ts',
     title: 'within the memory limit',
   },
   "log on the leader's disk, which includes the node's other shards": {
-    file: 'tests/simulation/snapshot-catch-up.test.ts',
+    file: 'tests/simulation/scenarios/raft/snapshot-catch-up.test.ts',
     title: 'a disk that fills releases the log',
   },
   'log on disk for a replica whose lag has not shrunk in 5 minutes': {
-    file: 'tests/long/simulation/snapshot-catch-up.test.ts',
+    file: 'tests/long/simulation/raft/snapshot-catch-up.test.ts',
     title: 'more slowly than the writers releases the log',
   },
   "silence of the replica's node": {
-    file: 'tests/long/simulation/snapshot-catch-up.test.ts',
+    file: 'tests/long/simulation/raft/snapshot-catch-up.test.ts',
     title: 'a follower that dies releases the log',
   },
   'time without any progress': {
-    file: 'tests/long/simulation/snapshot-catch-up.test.ts',
+    file: 'tests/long/simulation/raft/snapshot-catch-up.test.ts',
     title: 'releases it when it hangs',
   },
   'incremental backups on a full one': {

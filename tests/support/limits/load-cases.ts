@@ -78,11 +78,11 @@ export const loadCases: LimitCases = {
     run: (p) => appendAll(p, 2 * maxInflightOperations, Buffer.from('v')),
   },
   'unacknowledged writes of a direct client': {
-    file: 'tests/unit/storage/state-machine/sessions.test.ts',
+    file: 'tests/unit/storage/state-machine/sessions/sessions.test.ts',
     title: 'too many answers',
   },
   'requests under one [pass](../api.md#during-a-partition)': {
-    file: 'tests/unit/node/api/named-requests.test.ts',
+    file: 'tests/unit/node/api/at-most-once-requests.test.ts',
     title: 'a pass expires',
   },
   'large responses waiting to be sent': {
@@ -122,11 +122,11 @@ export const loadCases: LimitCases = {
   },
   '`engine.cacheBytes`': { file: 'tests/unit/node/daemon/memory-plan.test.ts', title: 'a larger cache is cut' },
   'bookkeeping of the value cache': {
-    file: 'tests/unit/storage/state-machine/large-caches.test.ts',
+    file: 'tests/unit/storage/state-machine/values/large-caches.test.ts',
     title: 'tiny values do not outgrow',
   },
   'heap of cache policies': {
-    file: 'tests/unit/storage/state-machine/large-caches.test.ts',
+    file: 'tests/unit/storage/state-machine/values/large-caches.test.ts',
     title: 'keep no more items than their share of the heap',
   },
   'heap of eviction orders': {
@@ -134,7 +134,7 @@ export const loadCases: LimitCases = {
     title: 'an eviction order stays within its memory',
   },
   'free disk space': {
-    file: 'tests/robustness/full-disk.test.ts',
+    file: 'tests/robustness/faults/full-disk.test.ts',
     title: 'three full nodes free space for every kind of removal',
   },
 };

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { Test } from 'tap';
 import { isRingraftError } from '../../../src/base/index.js';
 import type { RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
-import { refusalWithoutResend } from '../resent-writes.js';
+import { refusalWithoutResend } from '../real-cluster/resent-writes.js';
 import {
   hangTimeoutMs,
   type LimitedNode,

@@ -55,7 +55,7 @@ async function flood(p: LimitProbe, count: number, request: PlainRequestArgs): P
   p.t.same(settledResponses.flatMap(({ error }) => error ?? []).slice(0, 3), [], 'none is refused');
 }
 
-const snapshotTests = 'tests/simulation/snapshot-scans.test.ts';
+const snapshotTests = 'tests/simulation/scenarios/buckets/snapshot-scans.test.ts';
 
 export const scanCases: LimitCases = {
   'API scans and finds': {
@@ -65,11 +65,11 @@ export const scanCases: LimitCases = {
     run: (p) => flood(p, 150 * p.documented(4), [p.subject('count')]),
   },
   'time of an API scan or find': {
-    file: 'tests/unit/node/api/range-reads.test.ts',
+    file: 'tests/unit/node/api/range-read-admission.test.ts',
     title: 'a slow scan ends after two seconds with a place to resume from',
   },
   'time of an API count or rank': {
-    file: 'tests/unit/node/api/range-reads.test.ts',
+    file: 'tests/unit/node/api/range-read-admission.test.ts',
     title: 'a count ends after 600 s',
   },
   'pages being read': {

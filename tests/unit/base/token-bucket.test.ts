@@ -3,7 +3,7 @@
  * consumers run on a virtual clock; every grant is recorded with its time.
  */
 import test from '#ava';
-import { TokenBucket } from '../../../src/base/token-bucket.js';
+import { TokenBucket } from '../../../src/base/pacing/token-bucket.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
 const chunk = 256 * 1024;

@@ -1,6 +1,6 @@
 /** Goal: a follower reports that it is behind from its start until it keeps up, and never for a short, steady lag. */
 import test from '#ava';
-import { CatchUpTracker } from '../../../src/raft/catch-up.js';
+import { CatchUpTracker } from '../../../src/raft/replication/catch-up.js';
 
 /** The leader commits an entry every millisecond. Returns the first and last time at which the follower is behind. */
 function behindBetween(appliedAt: (nowMs: number) => number): readonly (number | undefined)[] {

@@ -2,7 +2,7 @@
 import type { Test } from 'tap';
 import { type Feature as GatedFeature, supports } from '../../../src/base/index.js';
 import { TestCluster } from '../../support/cluster.js';
-import { leafListen } from '../../support/nats-server.js';
+import { leafListen } from '../../support/nats/nats-server.js';
 import { untilLevel } from '../feature-level.js';
 import type { Build } from '../releases.js';
 import { bootstrapBuckets } from '../stored-data.js';

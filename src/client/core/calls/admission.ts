@@ -8,7 +8,7 @@
  *    It still counts against its own bulk group, whose further calls would otherwise start their timeouts.
  */
 import type { Clock } from '../../../base/index.js';
-import { LiveList } from '../live-list.js';
+import { LiveList } from '../collections/live-list.js';
 import { type BulkGroup, type Call, type CallTurn, isReady } from './call.js';
 import { Fifo } from './fifo.js';
 import { LinkWindow } from './link-window.js';

@@ -16,13 +16,13 @@ import {
   randomBetween,
   type Timer,
 } from '../../../base/index.js';
-import { LiveList } from '../live-list.js';
+import { LiveList } from '../collections/live-list.js';
 import { waitingSweepIntervalMs } from '../retry-policy.js';
 import { AbandonedWrites } from './abandoned-writes.js';
 import { abortedError, SignalListeners } from './aborts.js';
 import { type AdmissionDeps, type AdmissionLane, bytesOf, CallAdmission } from './admission.js';
 import { type Call, type CallOwner, CallState, type CallTurn } from './call.js';
-import { UnsentWriteTracker } from './held-writes.js';
+import { UnsentWriteTracker } from './unsent-write-tracker.js';
 import { KeyQueues } from './key-queues.js';
 import { RepeatedWrites } from './repeated-writes.js';
 import { StaleReads } from './stale-reads.js';

@@ -29,7 +29,7 @@ import {
   type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
 import { CallDeadline, contentionBackoff } from '../../core/index.js';
-import type { RoutingTable } from '../routing-table.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { ContentionQueues, lockedKeyNames } from './contention.js';
 import { notStartedError } from './execution.js';
 import { GateReleases } from './gate-releases.js';

@@ -13,7 +13,7 @@ import {
   type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
 import { CallScope, cancelledError } from '../call-scope.js';
-import { isOutOfOrder } from '../operation-errors.js';
+import { isOutOfOrder } from '../pipeline/operation-errors.js';
 import { decodeStepResponse, type SubmitOperation } from './steps.js';
 
 const notUniqueCode = codeNumber('NOT_UNIQUE');

@@ -9,7 +9,7 @@
  * 3. A shard with waiting attempts has a step in flight, whose end wakes them.
  */
 import type { Clock, ShardId } from '../../../base/index.js';
-import type { RoutingTable } from '../routing-table.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { TransactionExecution } from './execution.js';
 import { type SubmitOperation, shardOf } from './steps.js';
 

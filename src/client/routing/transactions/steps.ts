@@ -19,7 +19,7 @@ import {
 import type { ResolvedTransaction } from '../../core/index.js';
 import { noOptions, writeOperation } from '../../core/index.js';
 import type { CallScope } from '../call-scope.js';
-import type { RoutingTable } from '../routing-table.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
 
 /** The id under which a shard records an outcome. A repeated request with the same identity gets the same outcome. */
 export type RequestIdentity = { readonly clientId: Buffer; readonly sequence: number };

@@ -12,7 +12,7 @@ import { CallScope, cancelledError } from '../call-scope.js';
 import { TransactionExecution } from './execution.js';
 import { ForwardedBatch } from './forwarded-batch.js';
 import { TransactionBatch, type TransactionBatchMember } from './transaction-batch.js';
-import type { TransactionRunner } from './transactions.js';
+import type { TransactionRunner } from './transaction-runner.js';
 
 export type TransactionCallsDeps = {
   readonly clock: Clock;

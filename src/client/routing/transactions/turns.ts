@@ -18,7 +18,7 @@ import {
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
 import type { CallScope } from '../call-scope.js';
-import type { RoutingTable } from '../routing-table.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
 import {
   alwaysFalseComparison,
   decodeStepResponse,

@@ -32,7 +32,7 @@ import {
   type TransactionOperation,
 } from '../../../protocol/wire/index.js';
 import { maxTransactionSteps, readOperation } from '../../core/index.js';
-import type { RoutingTable } from '../routing-table.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { type RefusableTransaction, recordedRefusal } from '../transactions/recorded-refusals.js';
 import type { SubmitOperation } from '../transactions/steps.js';
 import type { ValueHolders, ValueLookups } from './value-lookups.js';

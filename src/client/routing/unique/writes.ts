@@ -30,10 +30,10 @@ import {
 import type { ResolvedTransaction } from '../../core/index.js';
 import { contentionBackoff } from '../../core/index.js';
 import type { CallScope } from '../call-scope.js';
-import type { MapSource } from '../map-source.js';
-import { conflictError } from '../operation-errors.js';
-import type { OperationPipeline } from '../operation-pipeline.js';
-import type { PendingOperation } from '../pending-operation.js';
+import type { MapSource } from '../cluster-map/map-source.js';
+import { conflictError } from '../pipeline/operation-errors.js';
+import type { OperationPipeline } from '../pipeline/operation-pipeline.js';
+import type { PendingOperation } from '../pipeline/pending-operation.js';
 import type { Coordinator } from '../transactions/coordinator.js';
 import { isUniqueCheckMissingIn, TransactionExecution } from '../transactions/execution.js';
 import type { RefusableTransaction } from '../transactions/recorded-refusals.js';

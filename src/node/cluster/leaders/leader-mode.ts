@@ -13,9 +13,9 @@ import {
   leadingNodeOf,
   successorOf,
 } from '../../../protocol/wire/index.js';
-import { type ChangeDraft, shardsPerChange } from '../map-keeper.js';
+import { type ChangeDraft, shardsPerChange } from '../map/map-keeper.js';
 import type { NodeWatch } from '../node-watch.js';
-import { leadersToSpread, upNodesOf } from '../planning.js';
+import { leadersToSpread, upNodesOf } from '../placement/planning.js';
 import type { ShardLoads } from '../shard-loads.js';
 import { choosePacking, type LeaderFitness, replicaHoldersOf, withPackedLeader } from './packing.js';
 import { SaturationDetector } from './saturation.js';

@@ -17,7 +17,7 @@ import {
   parseEstablishedMap,
   withPartJoining,
 } from '../../../protocol/wire/index.js';
-import { ExpiringTable } from './recent.js';
+import { ExpiringTable } from './expiring-table.js';
 
 /** The interval of reports and requests while another cluster is around. */
 export const censusIntervalMs = 1000;

@@ -19,7 +19,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import { decodeMessage } from '../swim/message.js';
 import { clusterIdOrNone } from './census.js';
-import { ExpiringTable } from './recent.js';
+import { ExpiringTable } from './expiring-table.js';
 
 export const probeIntervalMs = 5000;
 const retentionMs = 2.5 * probeIntervalMs;

@@ -5,7 +5,7 @@
  * Invariant: this node starts at most one exchange per period, however many triggers there are.
  */
 import type { NodeId, Random } from '../../../base/index.js';
-import { pickOne, randomFraction } from './choice.js';
+import { pickOne, randomFraction } from './random-selection.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipSender } from './gossip-sender.js';
 import type { Roster } from './roster.js';

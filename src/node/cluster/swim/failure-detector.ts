@@ -13,10 +13,10 @@ import { type GossipCounters, measureBusyTime, newGossipCounters } from './count
 import { GossipExchange } from './exchange.js';
 import { GossipReceiver, type MapEpochListener } from './gossip-receiver.js';
 import { GossipSender } from './gossip-sender.js';
-import { type GossipMember, GossipMembership, type MemberListener } from './members.js';
+import { type GossipMember, GossipMembership, type MemberListener } from './membership.js';
 import { type FailureDetectorOptions, type GossipSettings, resolveSettings } from './options.js';
 import { OwnRecord } from './own-record.js';
-import { ProtocolPeriods } from './periods.js';
+import { ProtocolPeriods } from './protocol-periods.js';
 import { Prober } from './prober.js';
 import type { MemberState } from './record.js';
 import { Roster } from './roster.js';

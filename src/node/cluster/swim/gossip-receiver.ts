@@ -8,10 +8,10 @@ import type { BusMessage } from '../../../protocol/transport/index.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipExchange } from './exchange.js';
 import type { GossipSender } from './gossip-sender.js';
-import type { GossipMembership } from './members.js';
+import type { GossipMembership } from './membership.js';
 import { decodeMessage, type GossipMessage } from './message.js';
 import type { OwnRecord } from './own-record.js';
-import type { ProtocolPeriods } from './periods.js';
+import type { ProtocolPeriods } from './protocol-periods.js';
 import type { Prober } from './prober.js';
 import type { Roster } from './roster.js';
 

@@ -3,7 +3,7 @@
  * two rounds, and no two nodes probe in lockstep (SWIM §4.3).
  */
 import { type NodeId, type Random, randomBetween } from '../../../base/index.js';
-import { shuffled } from './choice.js';
+import { shuffled } from './random-selection.js';
 
 export class ProbeOrder {
   private round: NodeId[] = [];

@@ -7,7 +7,7 @@
  * 2. "No responders" only ends the wait for a direct ack, because it can also mean a partition between NATS servers.
  */
 import type { NodeId, Random } from '../../../base/index.js';
-import { pickOne, pickSome } from './choice.js';
+import { pickOne, pickSome } from './random-selection.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipSender } from './gossip-sender.js';
 import type { GossipSettings } from './options.js';

@@ -16,7 +16,7 @@ import {
   unavailableCodes,
 } from '../../../base/index.js';
 import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
-import { statusLineOf } from '../answers.js';
+import { statusLineOf } from '../responses.js';
 import { exactHeaders, valueTooLargeMessage } from '../messages.js';
 import { formatTime, nanosecondsAt, placeholderTime, streamOf, subjectOf } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';

@@ -12,9 +12,9 @@ import { isOrdered } from '../../watch/index.js';
 import type { ConsumerSource, ConsumerSourceDeps } from './base-source.js';
 import type { ConsumerEntry } from './entries.js';
 import { ConsumerKnownKeys, type KnownKeysPool } from './known-keys.js';
-import { OrderedBucketSource } from './ordered-source.js';
+import { OrderedBucketSource } from './ordered-bucket-source.js';
 import type { ConsumerSettings } from './settings.js';
-import { ShardedBucketSource } from './source.js';
+import { ShardedBucketSource } from './sharded-bucket-source.js';
 
 export type ContinuingSourceDeps = ConsumerSourceDeps & { readonly knownKeys: KnownKeysPool };
 

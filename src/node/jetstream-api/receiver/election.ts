@@ -25,7 +25,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Reception } from '../../reception/index.js';
 import { HandOver } from './hand-over.js';
-import { type ReceivedWrite, WriteBuffer } from './held-writes.js';
+import { type ReceivedWrite, WriteBuffer } from './write-buffer.js';
 import { WriteIntake, type WriteSink } from './intake.js';
 import { areRivals, decodeReceiverMessage, encodeReceiverMessage, outranks, type ReceiverReport } from './messages.js';
 import { Standby } from './standby.js';

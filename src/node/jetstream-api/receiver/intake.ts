@@ -9,7 +9,7 @@
 import { type Clock, type NodeId, pause, type RingraftError } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { forwarderTo } from './forwarding.js';
-import type { ReceivedWrite, WriteBuffer } from './held-writes.js';
+import type { ReceivedWrite, WriteBuffer } from './write-buffer.js';
 import { ReorderBuffer } from './reorder-buffer.js';
 import type { Arrival, Fence, Tenure } from './tenure.js';
 import type { WriteSubjects } from './write-subjects.js';

@@ -8,7 +8,7 @@
 import { createHash } from 'node:crypto';
 import type { Clock, Timer } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import type { ReceivedWrite } from './held-writes.js';
+import type { ReceivedWrite } from './write-buffer.js';
 
 type ReorderSlot = {
   readonly identity: string;

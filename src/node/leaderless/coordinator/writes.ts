@@ -37,7 +37,7 @@ import { encodeUpdateBatch } from '../replicas/update-batch.js';
 import { type CoordinatedRequest, refusalResult } from './coordinated-request.js';
 import type { LargeObjectAdmission } from './large-objects.js';
 import type { KeyReplicaView, ReadCoordinator } from './reads.js';
-import { type PendingQuorumWrite, QuorumRound } from './round.js';
+import { type PendingQuorumWrite, QuorumRound } from './quorum-round.js';
 
 export type WriteCoordinatorDeps = {
   readonly clock: Clock;

@@ -14,7 +14,7 @@ import {
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { ClusterMap, MapBucket, MapShard } from '../../../protocol/wire/index.js';
-import { noSharedBuckets, type SharedBuckets, type Sharing } from '../replicas/shared.js';
+import { noSharedBuckets, type SharedBuckets, type Sharing } from '../replicas/shared-buckets.js';
 import { maxUpdateAgeMs } from './hybrid-clock.js';
 
 /** This long after a second site began to write a bucket, every write from before has arrived or will be rejected. */

@@ -17,7 +17,7 @@ import {
   type LayoutArcs,
   type LeaderlessLayout,
 } from './shard-layout.js';
-import type { SharedBuckets } from './shared.js';
+import type { SharedBuckets } from './shared-buckets.js';
 import { StoredReplica } from './stored-replica.js';
 import type { UpdateBatch } from './update-batch.js';
 

@@ -27,7 +27,7 @@ import { hasVanished, maySupersede } from '../crdt/tombstones.js';
 import { covers, emptyVector, joinVectors, uncoveredBy, type VersionVector, withDot } from '../crdt/version-vector.js';
 import { DotReferences } from './dot-references.js';
 import type { ObjectKey } from './object-key.js';
-import { type SharedBuckets, type Sharing, withDotsOf } from './shared.js';
+import { type SharedBuckets, type Sharing, withDotsOf } from './shared-buckets.js';
 import type { UpdateBatch, UpdateBatchItem } from './update-batch.js';
 
 /** The object store. Both methods are synchronous, so the caller loads the keys beforehand. */

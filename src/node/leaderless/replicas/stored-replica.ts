@@ -28,7 +28,7 @@ import type { ReadBatcher } from './read-batcher.js';
 import { decodeReplicaRecord, encodeReplicaRecord, type ReplicaRecord } from './replica-record.js';
 import { ReplicaState } from './replica-state.js';
 import { ReplicaTasks, type TaskCaller } from './replica-tasks.js';
-import type { SharedBuckets } from './shared.js';
+import type { SharedBuckets } from './shared-buckets.js';
 import { SiteTombstones } from './site-tombstones.js';
 import {
   decodeSyncRange,

@@ -15,7 +15,7 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { ProposalOutcome } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { ShardReads } from '../operations/reads.js';
+import type { ShardReads } from '../operations/reads/shard-reads.js';
 
 /** An undefined `value` deletes the record. */
 export type SystemRecord = { readonly key: string; readonly value: string | undefined };

@@ -29,7 +29,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { proposeInternal } from '../groups/own-entries.js';
+import { proposeInternal } from '../groups/internal-proposals.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const maxHoldMs = 1000;

@@ -45,7 +45,7 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { ShardReads } from '../operations/reads.js';
+import type { ShardReads } from '../operations/reads/shard-reads.js';
 import {
   bytesOf,
   firstShardOf,
@@ -56,7 +56,7 @@ import {
   wireRemoval,
 } from './change-responses.js';
 import { streamChanges } from './change-stream.js';
-import { ChangePollIndex } from './quiet-shards.js';
+import { ChangePollIndex } from './change-poll-index.js';
 import { VersionServer } from './version-server.js';
 
 /** The maximum wait of a long poll. It limits how long the request of a vanished node is kept. */

@@ -29,7 +29,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import { buildDigestResponse } from './digest-responses.js';
-import { ShardScrubber } from './led-shard.js';
+import { ShardScrubber } from './shard-scrubber.js';
 
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
 const maxConcurrentComparisons = 4;

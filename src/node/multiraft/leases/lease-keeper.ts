@@ -30,11 +30,11 @@ import type { AppliedEntry, LeaseTable, ShardLease, StateMachine } from '../../.
 import type { AppliedListener, RoleListener } from '../event-loop/subscribers.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { proposeInternal } from '../groups/own-entries.js';
+import { proposeInternal } from '../groups/internal-proposals.js';
 import { type PendingNodeOperation, writerOf } from '../groups/pending.js';
-import { versionRetentionOf } from '../map/kept-versions.js';
+import { versionRetentionOf } from '../map/version-retention.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { OperationResponder } from '../operations/answers.js';
+import type { OperationResponder } from '../operations/operation-responder.js';
 import { isSingleUseKey, lockQueuePrefixOf } from '../operations/lock-keys.js';
 import { errorResult, keyMovedResult, locksHeldResult, okResult, orderRefusalResult } from '../operations/results.js';
 import { leasePage } from './lease-list.js';

@@ -15,8 +15,8 @@ import { CommandKind, internalCommand, type LogCommand, type MapBucket } from '.
 import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { proposeInternal } from '../groups/own-entries.js';
-import { encodeMarkerTtl, versionRetentionOf } from '../map/kept-versions.js';
+import { proposeInternal } from '../groups/internal-proposals.js';
+import { encodeMarkerTtl, versionRetentionOf } from '../map/version-retention.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const sweepIntervalMs = 1000;

@@ -20,13 +20,13 @@ import type { PendingNodeOperation } from '../groups/pending.js';
 import { HistoryCheck, otherHistoryMessage } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
-import type { OperationResponder } from './answers.js';
-import type { FollowerReads } from './follower-reads.js';
-import type { ShardReads } from './reads.js';
+import type { OperationResponder } from './operation-responder.js';
+import type { FollowerReads } from './reads/follower-reads.js';
+import type { ShardReads } from './reads/shard-reads.js';
 import { errorResult } from './results.js';
-import type { StepValidator } from './step-validator.js';
-import { isRead, isTransactionOperation, isWrite, type OperationValidator, validateBatch } from './validator.js';
-import type { ShardWrites } from './writes.js';
+import type { StepValidator } from './validation/step-validator.js';
+import { isRead, isTransactionOperation, isWrite, type OperationValidator, validateBatch } from './validation/operation-validator.js';
+import type { ShardWrites } from './writes/shard-writes.js';
 
 export type OperationServerDeps = {
   readonly bus: Bus;

@@ -15,7 +15,7 @@ import {
 import type { AppliedEntry, ReadValue } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import { additionsOf, bytesByBucket } from './additions.js';
-import { ShardQuotaEnforcer, type ShardQuotaEnforcerDeps } from './led-bucket.js';
+import { ShardQuotaEnforcer, type ShardQuotaEnforcerDeps } from './shard-quota-enforcer.js';
 
 const checkIntervalMs = 50;
 

@@ -1,7 +1,7 @@
 /** Graceful shutdown: the node transfers its leaderships and answers the operations in flight before it stops. */
 import { type Clock, type NodeId, pause } from '../../../base/index.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { OperationResponder } from '../operations/answers.js';
+import type { OperationResponder } from '../operations/operation-responder.js';
 import { transferAllLeaderships } from './balance.js';
 
 const checkIntervalMs = 10;

@@ -37,7 +37,7 @@ import { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import { SpanOpener } from '../groups/span-opener.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { RangeClaims } from './claims.js';
+import type { RangeClaims } from './range-claims.js';
 import { applyForcedRecovery, logOfChosenState, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
 
 export type OpenGroupsDeps = {

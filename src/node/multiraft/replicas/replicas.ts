@@ -41,7 +41,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { applyLeaderPreferences } from './balance.js';
-import { RangeClaims } from './claims.js';
+import { RangeClaims } from './range-claims.js';
 import type { DirectoryLevel } from './directory-level.js';
 import { checkDispensable, shardReportOf, stepMembership } from './membership.js';
 import { commitLog, createReplica, type DamagedReplica, type DeferredCleanups, openGroups } from './open-groups.js';

@@ -24,7 +24,7 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn } from '../map/local-map.js';
-import type { RangeClaims } from './claims.js';
+import type { RangeClaims } from './range-claims.js';
 import { isChosenReplica } from './forced-replicas.js';
 import {
   commitLog,

@@ -17,7 +17,7 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { TakeoverCandidates } from '../groups/takeover-candidates.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { ShardReads } from '../operations/reads.js';
+import type { ShardReads } from '../operations/reads/shard-reads.js';
 import type { Replicas } from './replicas.js';
 import { SuccessorReservations, type SuccessorReservationsDeps } from './successors.js';
 

@@ -15,7 +15,7 @@ import type { AttemptDecision, StateMachine } from '../../../storage/state-machi
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { LocalMap } from '../map/local-map.js';
-import { proposeStep } from './own-steps.js';
+import { proposeStep } from './step-proposals.js';
 
 /**
  * A client for the other shards of a transaction, on whichever nodes lead them. Each method rejects if a shard is

@@ -25,7 +25,7 @@ import {
   type WatchedSequence,
   type WatchedVersions,
 } from '../../../protocol/wire/index.js';
-import { minHoldMs } from '../hold-deadline.js';
+import { minHoldMs } from '../sharded/hold-deadline.js';
 import { minReadMs } from '../read-admission.js';
 import type { WatchResponseEvent, WatchResult } from '../response-format.js';
 import { decodeToken, encodeToken, hasIdentity, highestRevisionsOf, parsePlainRevision } from '../resume-token.js';

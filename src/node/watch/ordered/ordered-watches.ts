@@ -1,7 +1,7 @@
 /** The watches of ordered buckets. */
 import type { Clock } from '../../../base/index.js';
 import { identityIn } from '../identity-check.js';
-import type { LeaderResolver } from '../leaders.js';
+import type { LeaderResolver } from '../leader-resolver.js';
 import { type PageServer, queryAfter } from '../page-server.js';
 import { selectionHashOf } from '../resume-token.js';
 import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from '../watch-source.js';

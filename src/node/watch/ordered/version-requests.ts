@@ -12,7 +12,7 @@ import {
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { MapBucket, VersionPage, VersionQuery } from '../../../protocol/wire/index.js';
 import type { ChangeRequests } from '../change-requests.js';
-import type { LeaderResolver } from '../leaders.js';
+import type { LeaderResolver } from '../leader-resolver.js';
 import type { Selection } from '../prefix-index.js';
 
 export type OrderedBucket = MapBucket & { readonly ringTag: number };

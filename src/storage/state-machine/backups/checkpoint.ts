@@ -56,7 +56,7 @@ import {
   systemRange,
   userKeyOfDataKey,
 } from '../records/keys.js';
-import { PairVerifier } from '../records/pair-check.js';
+import { PairVerifier } from '../records/pair-verifier.js';
 import { fullKeyRange, PinnedIterator } from '../records/pinned-iterator.js';
 import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { decodeTransactionKey, transactionRange } from '../records/transaction-records.js';

@@ -14,7 +14,7 @@ import type { Engine } from '../../engine/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
 import { isUnreadable } from '../records/isolated-reads.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
-import type { LocalBuckets } from '../shards/held-buckets.js';
+import type { LocalBuckets } from '../shards/local-buckets.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { Checkpoint, type CheckpointChunk, type CheckpointQuery } from './checkpoint.js';

@@ -2,30 +2,30 @@
 
 import { assert, isOrderedKey } from '../../../base/index.js';
 import { CommandKind, ConditionKind, type LogCommand } from '../../../protocol/wire/index.js';
-import { append } from './append.js';
-import { barrier } from './barrier.js';
-import { deleteOrMark } from './delete.js';
-import { digest } from './digest.js';
-import { dropBucket } from './drop-bucket.js';
+import { append } from './effects/append.js';
+import { barrier } from './effects/barrier.js';
+import { deleteOrMark } from './effects/delete.js';
+import { digest } from './effects/digest.js';
+import { dropBucket } from './effects/drop-bucket.js';
 import type { CommandEffect } from './effect.js';
-import { endLease } from './end-lease.js';
-import { evict } from './evict.js';
-import { expireLeased } from './expire-leased.js';
-import { grantLease } from './grant-lease.js';
-import { increment } from './increment.js';
-import { isPage } from './key-page.js';
-import { migrateLeased } from './migrate-leased.js';
-import { purge } from './purge.js';
-import { put } from './put.js';
-import { reclaim } from './reclaim.js';
-import { recover } from './recover.js';
-import { refuse } from './refuse.js';
-import { replay } from './replay.js';
-import { restore } from './restore.js';
-import { setUniqueFields } from './set-unique-fields.js';
-import { split } from './split.js';
-import { touch } from './touch.js';
-import { trim } from './trim.js';
+import { endLease } from './effects/end-lease.js';
+import { evict } from './effects/evict.js';
+import { expireLeased } from './effects/expire-leased.js';
+import { grantLease } from './effects/grant-lease.js';
+import { increment } from './effects/increment.js';
+import { isPage } from './effects/key-page.js';
+import { migrateLeased } from './effects/migrate-leased.js';
+import { purge } from './effects/purge.js';
+import { put } from './effects/put.js';
+import { reclaim } from './effects/reclaim.js';
+import { recover } from './effects/recover.js';
+import { refuse } from './effects/refuse.js';
+import { replay } from './effects/replay.js';
+import { restore } from './effects/restore.js';
+import { setUniqueFields } from './effects/set-unique-fields.js';
+import { split } from './effects/split.js';
+import { touch } from './effects/touch.js';
+import { trim } from './effects/trim.js';
 
 /** Every kind except fences, logged reads, and transactions and pages, which involve several keys. */
 const effectsByKind: Readonly<Partial<Record<CommandKind, CommandEffect>>> = {

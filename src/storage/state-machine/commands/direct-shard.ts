@@ -15,13 +15,13 @@ import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
 import { readAllOrThrow } from '../records/isolated-reads.js';
 import { layoutKey, SystemKind, systemKey, systemRange } from '../records/keys.js';
-import { PairVerifier } from '../records/pair-check.js';
+import { PairVerifier } from '../records/pair-verifier.js';
 import { readPages, writeBatch } from '../records/ranges.js';
 import { revisionFieldOf } from '../records/visibility.js';
 import { encodePosition } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { KeyWriter } from './key-writer.js';
+import type { KeyWriter } from './writers/key-writer.js';
 
 /** The offset of the index in the key of an event record. */
 const indexOffset = 4;

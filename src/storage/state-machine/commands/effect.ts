@@ -3,7 +3,7 @@ import { codeNumber, type LogCommand } from '../../../protocol/wire/index.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
-import type { KeyWriter } from './key-writer.js';
+import type { KeyWriter } from './writers/key-writer.js';
 
 /**
  * An effect is deterministic: it depends only on its arguments, and "now" is the shard's log time. `previous` is the

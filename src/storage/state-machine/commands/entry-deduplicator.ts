@@ -7,7 +7,7 @@
  */
 import { mapKey, supports } from '../../../base/index.js';
 import { type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
-import { parkedSessionKey, requestKey } from '../records/remembered-keys.js';
+import { parkedSessionKey, requestKey } from '../records/deduplication-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
 import {

@@ -24,7 +24,7 @@ import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outc
 import { expiredOutcome } from '../sessions/sessions.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { refusedOutcome } from './effect.js';
-import { isPage, pageKeysOf } from './key-page.js';
+import { isPage, pageKeysOf } from './effects/key-page.js';
 import type { PreparedEntry } from './prepared-entry.js';
 
 const outOfOrderOutcome = refusedOutcome(OrderRefusal.OutOfOrder, undefined);

@@ -13,9 +13,9 @@ import {
 import { indexableValueOf } from '../indexes/field-entries.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { append } from './append.js';
-import { increment } from './increment.js';
-import { plannedChange } from './planned-change.js';
+import { append } from './effects/append.js';
+import { increment } from './effects/increment.js';
+import { plannedChange } from './writers/planned-change.js';
 
 /** The value that the command would write, or undefined if it writes no new value. */
 export function valueAfterWrite(

@@ -9,7 +9,7 @@ import { isLive } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { FoundHead } from '../values/head-reads.js';
-import type { ValueReader } from '../values/reader.js';
+import type { ValueReader } from '../values/value-reader.js';
 
 const maxOverdueHints = 100_000;
 

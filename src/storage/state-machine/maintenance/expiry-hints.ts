@@ -21,7 +21,7 @@ import { isRemoved, removalTimeMs } from '../records/versions.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { ValueReader } from '../values/reader.js';
+import type { ValueReader } from '../values/value-reader.js';
 import { expiredKeys } from './expired-keys.js';
 
 /** A pass over the hints, to delete stale ones, starts only after at least this many were added. */

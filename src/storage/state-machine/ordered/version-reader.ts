@@ -31,7 +31,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { dataKey, userKeyOfDataKey } from '../records/keys.js';
-import { PairVerifier } from '../records/pair-check.js';
+import { PairVerifier } from '../records/pair-verifier.js';
 import { readPages } from '../records/ranges.js';
 import { revisionIndexRange, revisionOfIndexKey } from '../records/revision-index.js';
 import type { StoredValue } from '../records/stored-values.js';
@@ -39,7 +39,7 @@ import { versionsOf } from '../records/versions.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { ValueReader } from '../values/reader.js';
+import type { ValueReader } from '../values/value-reader.js';
 import { PinnedBucket, PinnedBuckets } from './pinned-buckets.js';
 import type { RecentVersions } from './recent-versions.js';
 import { bytesOfVersion } from './version-tail.js';

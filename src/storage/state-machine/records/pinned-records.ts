@@ -1,7 +1,7 @@
 /** Verified lookups in the engine's state at one instant. */
 import { keyAfter } from '../../../base/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
-import { PairVerifier } from './pair-check.js';
+import { PairVerifier } from './pair-verifier.js';
 import { fullKeyRange, PinnedIterator } from './pinned-iterator.js';
 
 /** Each lookup is a seek and a round trip to the engine's threads, so several run at a time. */

@@ -14,9 +14,9 @@ import {
   systemRange,
   userKeyOfDataKey,
 } from './keys.js';
-import { PairVerifier, verifyKey } from './pair-check.js';
+import { PairVerifier, verifyKey } from './pair-verifier.js';
 import type { PairSource } from './range-list.js';
-import { requestRange } from './remembered-keys.js';
+import { requestRange } from './deduplication-keys.js';
 import { revisionIndexRangeOfArc } from './revision-index.js';
 import { transactionRange } from './transaction-records.js';
 

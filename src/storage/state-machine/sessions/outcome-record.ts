@@ -9,7 +9,7 @@
  */
 import { emptyBytes } from '../../../base/index.js';
 import { writeU48 } from '../records/numbers.js';
-import { clientIdBytes } from '../records/remembered-keys.js';
+import { clientIdBytes } from '../records/deduplication-keys.js';
 import { maxOutcomeBytes, type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
 import type { SessionTable } from './sessions.js';
 

@@ -4,7 +4,7 @@ import type { IndexChanges } from '../indexes/index-changes.js';
 import { isOnArc } from '../records/keys.js';
 import { type FindQuery, find } from '../values/find.js';
 import { type EntryQuery, findEntries } from '../values/find-entries.js';
-import type { ScanCallback, ScanDeps } from '../values/page.js';
+import type { ScanCallback, ScanDeps } from '../values/page-builder.js';
 import type { ShardState } from './shard-state.js';
 
 /** Yields the shard's unwritten index changes, oldest first: those being written, then the pending ones. */

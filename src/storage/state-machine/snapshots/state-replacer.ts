@@ -22,11 +22,11 @@ import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { readAllOrThrow } from '../records/isolated-reads.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { writeBatch } from '../records/ranges.js';
-import type { LocalBuckets } from '../shards/held-buckets.js';
+import type { LocalBuckets } from '../shards/local-buckets.js';
 import { encodePosition, encodeStoredArc } from '../shards/shard-records.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { ValueReader } from '../values/reader.js';
+import type { ValueReader } from '../values/value-reader.js';
 import type { SnapshotFiles } from './snapshot-files.js';
 import {
   clearShard,

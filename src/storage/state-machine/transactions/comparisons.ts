@@ -2,7 +2,7 @@
 
 import { assertNever } from '../../../base/index.js';
 import { ComparedPart, ComparisonOperator, type StepComparison } from '../../../protocol/wire/index.js';
-import { parseInteger } from '../commands/increment.js';
+import { parseInteger } from '../commands/effects/increment.js';
 import { lastRevisionOf } from '../records/ordered-versions.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 

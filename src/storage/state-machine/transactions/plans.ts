@@ -16,15 +16,15 @@ import {
   okCode,
   type TransactionOperation,
 } from '../../../protocol/wire/index.js';
-import { append } from '../commands/append.js';
-import { deleteKey } from '../commands/delete.js';
+import { append } from '../commands/effects/append.js';
+import { deleteKey } from '../commands/effects/delete.js';
 import { type KeyChangeSink, type KeyEffect, type KeyWrite, refusedOutcome } from '../commands/effect.js';
-import { addsBytes } from '../commands/full-bucket.js';
-import { increment } from '../commands/increment.js';
-import { plannedChange } from '../commands/planned-change.js';
+import { addsBytes } from '../commands/quota-guard.js';
+import { increment } from '../commands/effects/increment.js';
+import { plannedChange } from '../commands/writers/planned-change.js';
 import { dependsOnOldValue } from '../commands/prefetch.js';
-import { plainPut } from '../commands/put.js';
-import { touch } from '../commands/touch.js';
+import { plainPut } from '../commands/effects/put.js';
+import { touch } from '../commands/effects/touch.js';
 import { isUncheckedUnique } from '../commands/unique-guard.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';

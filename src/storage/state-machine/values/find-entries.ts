@@ -10,7 +10,7 @@ import type { Engine, EngineIterator } from '../../engine/index.js';
 import { entryPositionOffset, fieldKey } from '../indexes/field-keys.js';
 import type { IndexChanges } from '../indexes/index-changes.js';
 import type { FindQuery } from './find.js';
-import { pairOverheadBytes, type ScanCallback, type ScanDeps, type ScanPageResult } from './page.js';
+import { pairOverheadBytes, type ScanCallback, type ScanDeps, type ScanPageResult } from './page-builder.js';
 
 /** The query always runs forwards, starting at `gte`. */
 export type EntryQuery = Pick<FindQuery, 'index' | 'gte' | 'limit' | 'maxBytes' | 'accept'> & {

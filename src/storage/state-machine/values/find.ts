@@ -21,7 +21,7 @@ import {
   type ScanDeps,
   type ScanPageResult,
   verifyIndexKeys,
-} from './page.js';
+} from './page-builder.js';
 import { type ScanQuery, slicesFor } from './scan.js';
 
 export type FindQuery = PageQuery &

@@ -16,9 +16,9 @@ import {
   type PageQuery,
   readPage,
   type ScanCallback,
-} from './page.js';
+} from './page-builder.js';
 import { maxSliceKeys } from './page-budget.js';
-import type { ValueReader } from './reader.js';
+import type { ValueReader } from './value-reader.js';
 
 export type ScanQuery = PageQuery & {
   readonly gte: Buffer;

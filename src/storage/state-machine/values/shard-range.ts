@@ -8,7 +8,7 @@
 import { BackgroundPacer, type BucketId, type Clock, emptyBytes } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { type Arc, dataKey, dataRange, ringPositionOffset, userKeyOfDataKey } from '../records/keys.js';
-import { PairVerifier } from '../records/pair-check.js';
+import { PairVerifier } from '../records/pair-verifier.js';
 import { readIteratorPages } from '../records/ranges.js';
 import { decodeValue, valueIn } from '../records/stored-values.js';
 

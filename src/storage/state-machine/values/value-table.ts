@@ -44,9 +44,9 @@ import {
   valueTrailerBytesAt,
   writeValue,
 } from '../records/stored-values.js';
-import { type BatchWriteProgress, DirtyValueSet, WrittenFlag } from './gathered-values.js';
-import { RetainedRecords } from './kept-records.js';
-import { KeyHashIndex } from './key-slots.js';
+import { type BatchWriteProgress, DirtyValueSet, WrittenFlag } from './dirty-value-set.js';
+import { RetainedRecords } from './retained-records.js';
+import { KeyHashIndex } from './key-hash-index.js';
 import { type ArenaSegment, copyOf, RecordFlag, recordBytes, ValueArena, wordOffsetOf } from './value-arena.js';
 
 /** A 32-bit ring position, combined with an index below this limit, fits exactly into a double. */

@@ -25,14 +25,14 @@ import {
   userKeyOfDataKey,
   userKeyOfIndexKey,
 } from '../records/keys.js';
-import { verifyKey } from '../records/pair-check.js';
+import { verifyKey } from '../records/pair-verifier.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
 import { PinnedRecords } from '../records/pinned-records.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { LockedKey } from '../shards/transaction-table.js';
 import { AddedKeys } from '../values/added-keys.js';
-import type { PageReader, ScanCallback, ScanDeps } from '../values/page.js';
+import type { PageReader, ScanCallback, ScanDeps } from '../values/page-builder.js';
 import { type ScanQuery, scan } from '../values/scan.js';
 
 type ViewedShard = {

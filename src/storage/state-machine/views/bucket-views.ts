@@ -2,7 +2,7 @@
 import type { BucketId, ShardId } from '../../../base/index.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import type { ScanDeps } from '../values/page.js';
+import type { ScanDeps } from '../values/page-builder.js';
 import { BucketView } from './bucket-view.js';
 
 export class BucketViews {

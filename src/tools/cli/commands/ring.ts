@@ -6,8 +6,8 @@ import { drawRing, sharesOf } from '../../ring-view/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
 import { type CliCommand, flagArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { formatArcRange } from '../parts/arcs.js';
-import { describeLayout, readLayout } from '../parts/ring-layout.js';
+import { formatArcRange } from '../output/ring-arcs.js';
+import { describeLayout, readLayout } from './ring/ring-layout.js';
 import { plan } from './ring/plan.js';
 
 const defaultColumns = 80;

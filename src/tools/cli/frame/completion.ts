@@ -6,7 +6,7 @@
 import { allShards, type ClusterMapAnswer } from '../../../protocol/wire/index.js';
 import type { Io } from '../../terminal/index.js';
 import type { CliCommand, CommandGroup } from './command.js';
-import { type CommandNode, matchCommand } from './command-words.js';
+import { type CommandNode, matchCommand } from './command-tree.js';
 import { type CliDependencies, Context, type GlobalArguments } from './context.js';
 import { type Shell, shells } from './yargs.js';
 

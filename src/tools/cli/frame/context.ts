@@ -32,7 +32,7 @@ import {
 } from '../../local-cluster/index.js';
 import { escapeKeepingLines, type Io } from '../../terminal/index.js';
 import { ClusterSelection, type ConnectionTarget } from './cluster-selection.js';
-import type { OutputFormat } from './outputs.js';
+import type { OutputFormat } from './output-formats.js';
 
 /** The global options as yargs parses them. */
 export type GlobalArguments = {

@@ -3,7 +3,7 @@
 import { encodings } from '../../../base/text/index.js';
 import { consistencies } from '../../../client/core/index.js';
 import { defaultTimeout } from './context.js';
-import { outputFormats } from './outputs.js';
+import { outputFormats } from './output-formats.js';
 import type { Argv } from './yargs.js';
 
 export const globalOptionNames = [

@@ -4,7 +4,7 @@
  */
 import { shellQuote } from '../../../base/text/index.js';
 import type { CliCommand, CommandGroup } from './command.js';
-import { type CommandNode, matchCommand } from './command-words.js';
+import { type CommandNode, matchCommand } from './command-tree.js';
 import { operandAdvice, UsageError } from './failure.js';
 import { refuseUnknownCommand } from './unknown-command.js';
 

@@ -1,7 +1,7 @@
 /** Suggestions for unknown commands: a similar command name, or the kvctl equivalent of another tool's command. */
 import { closestName } from '../../../base/index.js';
 import type { CliCommand, CommandGroup } from './command.js';
-import { type CommandNode, matchCommand } from './command-words.js';
+import { type CommandNode, matchCommand } from './command-tree.js';
 import { UsageError } from './failure.js';
 
 /** Maps commands of etcdctl, redis-cli, `nats kv` and similar tools to their kvctl equivalents. */

@@ -4,9 +4,9 @@
  */
 import { closestName } from '../../../base/index.js';
 import { shellQuote } from '../../../base/text/index.js';
-import type { CommandNode } from './command-words.js';
+import type { CommandNode } from './command-tree.js';
 import { operandAdvice } from './failure.js';
-import { hintForExtraArgument, hintForMissingArgument, hintForMissingValue, hintForOption } from './habits.js';
+import { hintForExtraArgument, hintForMissingArgument, hintForMissingValue, hintForOption } from './foreign-syntax.js';
 import { type Argv, longOptionsOf, positionalsOf, undeclaredOption } from './yargs.js';
 
 export type FailedCommandLine = {

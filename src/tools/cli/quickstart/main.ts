@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { packageRoot, systemClock } from '../../../base/index.js';
 import { type ConnectRequest, connect, readChanges } from '../../../client/connection/index.js';
 import { isRunning, type LocalState, readState, serversOf, stopLocalCluster } from '../../local-cluster/index.js';
-import { openConsole } from '../parts/web-console.js';
+import { openConsole } from '../diagnostics/web-console.js';
 import { loadCities } from './cities.js';
-import { ActivityReporter } from './heartbeat.js';
+import { ActivityReporter } from './activity-reporter.js';
 import { removePartitionCluster } from './partition.js';
 import { runTour, type TourOptions } from './tour.js';
 

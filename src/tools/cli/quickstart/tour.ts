@@ -18,7 +18,7 @@ import {
 } from '../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, type Io, table } from '../../terminal/index.js';
 import type { DataSet } from './data-set.js';
-import { ActivityReporter } from './heartbeat.js';
+import { ActivityReporter } from './activity-reporter.js';
 import { runPartitionDemo } from './partition.js';
 import {
   CheckFailed,

@@ -1,8 +1,8 @@
 /** The mirrors of this cluster, with their state and replication lag. */
 import type { MirrorSummary } from '../messages/monitoring.js';
 import { addressOf } from './address.js';
-import { useQuery } from './answers.js';
-import { Failure, TableHead } from './notices.js';
+import { useQuery } from './api/query-hooks.js';
+import { Failure, TableHead } from './components/notices.js';
 import { ageText, countText } from './quantities.js';
 
 const refreshMs = 2000;

@@ -1,8 +1,8 @@
 /** The slow log: the slowest operations of the last hour, and where their time went. */
 import type { SlowSummary } from '../messages/monitoring.js';
 import { addressOf } from './address.js';
-import { useQuery } from './answers.js';
-import { Failure, TableHead } from './notices.js';
+import { useQuery } from './api/query-hooks.js';
+import { Failure, TableHead } from './components/notices.js';
 import { clockText, msText } from './quantities.js';
 
 const refreshMs = 5000;

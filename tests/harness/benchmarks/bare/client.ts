@@ -1,7 +1,7 @@
 /** The benchmark client of the bare programs. It sends its requests round robin over one connection to each server. */
 import { emptyBytes } from '../../../../src/base/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { BrokerRequester } from '../jetstream/broker-request.js';
+import { BrokerRequester } from '../jetstream/broker-requester.js';
 import type { ConnectBus } from '../jetstream/client.js';
 import type { PeerClient } from '../peer.js';
 import { encodeBatch, requestSubject } from './messages.js';

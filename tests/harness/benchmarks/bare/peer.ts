@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { emptyBytes, pause, systemClock } from '../../../../src/base/index.js';
 import { freePorts } from '../../../../src/tools/local-cluster/index.js';
-import { BrokerRequester } from '../jetstream/broker-request.js';
+import { BrokerRequester } from '../jetstream/broker-requester.js';
 import type { ConnectBus } from '../jetstream/client.js';
 import type { BenchmarkPeer, PeerStartOptions, PeerTarget } from '../peer.js';
 import { type ServerProcess, ServerProcesses } from '../server-processes.js';

@@ -7,7 +7,7 @@ import type { Bus } from '../../../../src/protocol/transport/index.js';
 import { forEachChunk } from '../../../../src/tools/load-generator/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
 import { type BenchmarkWorkload, type Dataset, kindsOf, type ReadLevel } from '../workload.js';
-import { BrokerRequester } from './broker-request.js';
+import { BrokerRequester } from './broker-requester.js';
 import { bucketLeader, createWatch, directGetSubject, getFromLeader, subjectOf } from './bucket.js';
 
 /** `spread` is round robin over all servers. `leader` uses only the server that leads the stream. */

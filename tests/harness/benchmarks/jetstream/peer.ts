@@ -10,7 +10,7 @@ import type { BenchmarkPeer, PeerName, PeerStartOptions, PeerTarget } from '../p
 import { type ServerProcess, ServerProcesses } from '../server-processes.js';
 import { isAtLeastVersion, type ServerProgram } from '../server-programs.js';
 import { type BenchmarkWorkload, kindsOf } from '../workload.js';
-import { BrokerRequester } from './broker-request.js';
+import { BrokerRequester } from './broker-requester.js';
 import { bucketLeader, createBucket } from './bucket.js';
 import { type ConnectBus, describeJetStreamClient, jetStreamUnsupportedReason, serverName } from './client.js';
 

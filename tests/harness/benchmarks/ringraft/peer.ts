@@ -40,7 +40,7 @@ import {
   rocksdbEnvironment,
   unsupportedReasonOf,
 } from './other-build.js';
-import { waitForSingleReceiver } from './reception.js';
+import { waitForSingleReceiver } from './single-receiver.js';
 import { singleKeyUnsupportedReason } from './single-keys.js';
 
 const root = packageRoot();

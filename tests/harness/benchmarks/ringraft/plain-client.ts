@@ -4,7 +4,7 @@
  */
 import { emptyBytes } from '../../../../src/base/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { BrokerRequester } from '../jetstream/broker-request.js';
+import { BrokerRequester } from '../jetstream/broker-requester.js';
 import type { ConnectBus } from '../jetstream/client.js';
 import { type PeerClient, PeerError } from '../peer.js';
 import { bucketName } from './deployment.js';

@@ -1,6 +1,6 @@
 /** One JetStream watcher. If its client ends the watch, it resumes after its last revision, as a program would. */
 import { type Clock, messageOf, pause } from '../../../../src/base/index.js';
-import type { KeySelection } from '../judges/index.js';
+import type { KeySelection } from '../checkers/index.js';
 import type { ReceivedWatchEvent, RecordedWatchEvent } from '../operation.js';
 import type { JetStreamKvBucket, KvWatch } from './ports.js';
 

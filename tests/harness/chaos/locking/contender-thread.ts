@@ -7,7 +7,7 @@ import { messageOf, seededRandom, systemClock } from '../../../../src/base/index
 import { connect } from '../../../../src/client/sdk/index.js';
 import { LockContender } from './contender.js';
 import type { ContenderCommand, ContenderReport, ContenderThreadData } from './thread.js';
-import type { AccessResult } from './work.js';
+import type { AccessResult } from './ports.js';
 
 const {
   servers,

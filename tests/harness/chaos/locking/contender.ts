@@ -10,7 +10,7 @@
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../../src/base/index.js';
 import type { ChaosOutcome, LockCall } from '../operation.js';
 import { chance, pick, RoundPacer } from '../workload.js';
-import type { AccessResult, ContenderConfig, LockEvent, ResourceAccess } from './work.js';
+import type { AccessResult, ContenderConfig, LockEvent, ResourceAccess } from './ports.js';
 
 /** The public view of `Held` in src/client/locks. */
 export type HeldLock = {

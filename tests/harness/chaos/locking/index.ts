@@ -1,5 +1,5 @@
 export { type HeldLock, LockContender, type LockContenderDeps } from './contender.js';
-export { FencedResource } from './guarded-file.js';
+export { FencedResource } from './fenced-resource.js';
 export { type ContenderAddress, ContenderThread } from './thread.js';
 export type {
   AccessResult,
@@ -8,5 +8,5 @@ export type {
   ContenderPorts,
   LockEvent,
   ResourceAccess,
-} from './work.js';
-export { lockBucketTtlMs } from './work.js';
+} from './ports.js';
+export { lockBucketTtlMs } from './ports.js';

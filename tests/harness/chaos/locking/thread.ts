@@ -10,7 +10,7 @@ import type {
   ContenderPorts,
   LockEvent,
   ResourceAccess,
-} from './work.js';
+} from './ports.js';
 
 /** The cluster and bucket that the contender connects to. */
 export type ContenderAddress = {

@@ -3,7 +3,7 @@
  * not squeeze the milliseconds that matter. Distinct timestamps are therefore a minimum distance apart, busy intervals
  * share the width in proportion to their length, and long idle intervals are shortened.
  */
-import { countBelow } from '../ended.js';
+import { countBelow } from '../checkers/completed-maximum.js';
 
 export type TimeSpan = { readonly fromMs: number; readonly toMs: number };
 

@@ -1,9 +1,9 @@
 /** Transfers between accounts that are stored in one value: a read, then a compare-and-swap by value or by revision. */
 import { type Random, randomBetween } from '../../../../src/base/index.js';
-import { accountsPerBank, type Bank, bankTotal, checkBank, parseBank } from '../judges/index.js';
+import { accountsPerBank, type Bank, bankTotal, checkBank, parseBank } from '../checkers/index.js';
 import { type ChaosOperation, revisionOf, valueReadBy } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
-import type { ShardKeys } from '../shards.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
+import type { ShardKeys } from '../shard-keys.js';
 import { chance } from '../workload.js';
 import { pickStrongLevel } from './registers.js';
 

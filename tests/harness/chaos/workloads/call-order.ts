@@ -3,10 +3,10 @@
  * short that they are given up in flight. A list records the order in which its appends took effect.
  */
 import { type Clock, pause, randomBetween } from '../../../../src/base/index.js';
-import { checkCallOrder, tokenOf } from '../judges/index.js';
+import { checkCallOrder, tokenOf } from '../checkers/index.js';
 import type { ChaosOperation, SingleKeyCall } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
-import type { ShardKeys } from '../shards.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
+import type { ShardKeys } from '../shard-keys.js';
 import { chance, pick } from '../workload.js';
 
 const listsPerWorker = 3;

@@ -1,9 +1,9 @@
 /** Increments, each with its own request id and retried until it gets a response, so that the total is exact. */
 import { randomBetween } from '../../../../src/base/index.js';
-import { checkCounter } from '../judges/index.js';
+import { checkCounter } from '../checkers/index.js';
 import type { ChaosOperation } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
-import type { ShardKeys } from '../shards.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
+import type { ShardKeys } from '../shard-keys.js';
 import { chance } from '../workload.js';
 import { pickStrongLevel } from './registers.js';
 

@@ -3,10 +3,10 @@
  * are sent once, whatever the outcome.
  */
 import { randomBetween } from '../../../../src/base/index.js';
-import { checkList, tokenOf } from '../judges/index.js';
+import { checkList, tokenOf } from '../checkers/index.js';
 import type { ChaosOperation } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
-import type { ShardKeys } from '../shards.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
+import type { ShardKeys } from '../shard-keys.js';
 import { chance } from '../workload.js';
 import { pickStrongLevel } from './registers.js';
 

@@ -4,7 +4,7 @@
  * (`judges/locks.ts`).
  */
 import { highest } from '../../../../src/base/index.js';
-import { checkLocks } from '../judges/index.js';
+import { checkLocks } from '../checkers/index.js';
 import {
   type ContenderConfig,
   type ContenderHandle,

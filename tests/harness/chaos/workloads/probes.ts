@@ -7,7 +7,7 @@
  */
 import type { Random } from '../../../../src/base/index.js';
 import type { Caller } from '../caller.js';
-import { checkFreshness } from '../judges/index.js';
+import { checkFreshness } from '../checkers/index.js';
 import { startOpenLoop } from '../open-loop.js';
 import { type ChaosOperation, groupByKey, type SingleKeyCall } from '../operation.js';
 import { type ChaosWorkload, pick, type WorkloadContext, type WorkloadReport } from '../workload.js';

@@ -1,10 +1,10 @@
 /** Reads, puts, deletes and compare-and-swaps on a few hot keys. Each key's history must be linearizable. */
 import { type Random, randomBetween } from '../../../../src/base/index.js';
 import type { Consistency } from '../../../../src/client/core/index.js';
-import { checkRegister } from '../judges/index.js';
+import { checkRegister } from '../checkers/index.js';
 import type { ChaosOperation, SingleKeyCall } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
-import type { ShardKeys } from '../shards.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
+import type { ShardKeys } from '../shard-keys.js';
 import { pick } from '../workload.js';
 
 const keysPerGeneration = 6;

@@ -3,10 +3,10 @@
  * write followed. This catches a store that does not deduplicate requests, even without a fault.
  */
 import { type Random, randomBetween } from '../../../../src/base/index.js';
-import { checkRetries } from '../judges/index.js';
+import { checkRetries } from '../checkers/index.js';
 import type { ChaosOperation, SingleKeyCall } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
-import type { ShardKeys } from '../shards.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
+import type { ShardKeys } from '../shard-keys.js';
 import { chance } from '../workload.js';
 
 export class RetryPlan implements WorkloadPlan {

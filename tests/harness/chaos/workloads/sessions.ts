@@ -1,8 +1,8 @@
 /** Each client writes increasing numbers to its own key, and reads all clients' keys at the weak levels. */
-import { checkFreshness } from '../judges/index.js';
+import { checkFreshness } from '../checkers/index.js';
 import type { ChaosOperation, SingleKeyCall } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
-import type { ShardKeys } from '../shards.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
+import type { ShardKeys } from '../shard-keys.js';
 import { chance, pick } from '../workload.js';
 
 /** The read variants to draw from. */

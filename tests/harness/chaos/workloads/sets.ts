@@ -1,8 +1,8 @@
 /** Adds unique elements to a set, one key per element. Each put is sent once. */
-import { checkSet } from '../judges/index.js';
+import { checkSet } from '../checkers/index.js';
 import type { ChaosOperation } from '../operation.js';
-import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotation.js';
-import type { ShardKeys } from '../shards.js';
+import type { KeyCheckResult, KeyGeneration, RoundWorker, WorkloadPlan } from '../rotating-workload.js';
+import type { ShardKeys } from '../shard-keys.js';
 
 export class SetPlan implements WorkloadPlan {
   readonly name = 'set';

@@ -4,7 +4,7 @@
  */
 import { isRingraftError, type Random, randomBetween } from '../../../../src/base/index.js';
 import type { Caller } from '../caller.js';
-import { type Transfer, TransferLedger } from '../judges/index.js';
+import { type Transfer, TransferLedger } from '../checkers/index.js';
 import {
   type ChaosOperation,
   isAnswered,

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { checkHistory, type OperationRecord } from '../../../harness/checker/index.js';
-import { put, read, recordedHistory, span } from '../../../support/histories.js';
+import { put, read, recordedHistory, span } from '../../../support/oracles/histories.js';
 
 const stampAfter = (history: readonly OperationRecord[]): number =>
   Math.max(...history.map(({ invoked, completed }) => (Number.isFinite(completed) ? completed : invoked))) + 1;

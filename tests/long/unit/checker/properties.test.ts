@@ -11,7 +11,7 @@ import { ObserverIndex, withoutUnobserved } from '../../../harness/checker/remov
 import { search } from '../../../harness/checker/search.js';
 import { findFailingWindow } from '../../../harness/checker/windows.js';
 import { fc } from '../../../support/fast-check.js';
-import { anyHistory, isLinearizableByBruteForce, recordedHistory } from '../../../support/histories.js';
+import { anyHistory, isLinearizableByBruteForce, recordedHistory } from '../../../support/oracles/histories.js';
 
 /** The register model without operation footprints. */
 const { footprint: _, ...plain } = registerModel;

@@ -6,16 +6,16 @@ import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
 import { checkHistory, type HistoryRecord, type OperationRecord } from '../../../harness/checker/index.js';
 import { findFailingSection } from '../../../harness/checker/sections.js';
-import { multiKeyModel, toMultiKeyRecord } from '../../../harness/checker/several-keys.js';
+import { multiKeyModel, toMultiKeyRecord } from '../../../harness/checker/multi-key-model.js';
 import { fc } from '../../../support/fast-check.js';
-import * as single from '../../../support/histories.js';
+import * as single from '../../../support/oracles/histories.js';
 import {
   anyTransactions,
   isSerializableByBruteForce,
   readOf,
   recordedTransactions,
   timedCall,
-} from '../../../support/transaction-histories.js';
+} from '../../../support/oracles/transaction-histories.js';
 
 test('the verdict matches brute force', (t) => {
   const verdicts = { good: 0, bad: 0 };

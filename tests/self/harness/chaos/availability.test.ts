@@ -19,7 +19,7 @@ import {
   operationsOf,
   readOutcome,
   unknownOutcome,
-} from '../../../support/chaos-operations.js';
+} from '../../../support/chaos/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
 
 const shards = [1, 2];

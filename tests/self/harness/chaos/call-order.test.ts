@@ -1,14 +1,14 @@
 /** Goal: the checker of call order accepts what the rule allows, and names each way to break it. Method: short histories. */
 import test from '#ava';
 import { type ChaosOperation, type ChaosOutcome, checkChaosHistory } from '../../../harness/chaos/index.js';
-import { runChaos } from '../../../support/chaos-fixture.js';
+import { runChaos } from '../../../support/chaos/chaos-fixture.js';
 import {
   failedOutcome,
   okOutcome,
   operationsOf,
   readOutcome,
   unknownOutcome,
-} from '../../../support/chaos-operations.js';
+} from '../../../support/chaos/chaos-operations.js';
 
 const { make, read } = operationsOf('order');
 

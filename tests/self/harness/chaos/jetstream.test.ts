@@ -10,8 +10,8 @@ import {
   type JetStreamKvBucket,
   type KvEvent,
 } from '../../../harness/chaos/index.js';
-import { runChaos } from '../../../support/chaos-fixture.js';
-import type { ChaosStore } from '../../../support/chaos-store.js';
+import { runChaos } from '../../../support/chaos/chaos-fixture.js';
+import type { ChaosStore } from '../../../support/chaos/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';
 
 /** What happens to the first watch of the bucket when it reaches revision 20. */

@@ -9,7 +9,7 @@ import { seededRandom } from '../../../../src/base/index.js';
 import { type FaultSpec, faultKinds, nodesOf } from '../../../../src/tools/faults/index.js';
 import { drawFault, FaultDeck, type FaultListener, Nemesis, sidesOf } from '../../../harness/chaos/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { FakeFaultTarget } from '../../../support/fault-ground.js';
+import { FakeFaultTarget } from '../../../support/chaos/fake-fault-target.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'];
 

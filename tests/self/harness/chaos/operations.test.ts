@@ -3,7 +3,7 @@
  * fixed cases, and random ones against the definition.
  */
 import test from '#ava';
-import { CompletedMaximum } from '../../../harness/chaos/ended.js';
+import { CompletedMaximum } from '../../../harness/chaos/checkers/completed-maximum.js';
 import { inCallOrder, mergeRetries } from '../../../harness/chaos/index.js';
 import {
   failedOutcome,
@@ -11,7 +11,7 @@ import {
   operationsOf,
   refusedOutcome,
   unknownOutcome,
-} from '../../../support/chaos-operations.js';
+} from '../../../support/chaos/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
 
 const { make } = operationsOf('counter');

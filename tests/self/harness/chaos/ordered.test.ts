@@ -9,7 +9,7 @@ import {
   type ReceivedWatchEvent,
   type RecordedWatchEvent,
 } from '../../../harness/chaos/index.js';
-import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos-operations.js';
+import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos/chaos-operations.js';
 
 /** A put, or a delete if `value` is null. A number as the outcome is the acknowledged revision. */
 const write = (

@@ -16,8 +16,8 @@ import {
   unavailabilityByKind,
   type WorkloadReport,
 } from '../../../harness/chaos/index.js';
-import { runChaos } from '../../../support/chaos-fixture.js';
-import { operationsOf } from '../../../support/chaos-operations.js';
+import { runChaos } from '../../../support/chaos/chaos-fixture.js';
+import { operationsOf } from '../../../support/chaos/chaos-operations.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 

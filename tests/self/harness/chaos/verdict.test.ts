@@ -20,10 +20,10 @@ import {
   type SpeedMode,
   type WorkloadReport,
 } from '../../../harness/chaos/index.js';
-import type { LeaderlessRunResult } from '../../../harness/chaos/merging/index.js';
-import { changesOf } from '../../../support/chaos-changes.js';
-import { type ChaosFixtureOptions, runChaos } from '../../../support/chaos-fixture.js';
-import type { ChaosStore } from '../../../support/chaos-store.js';
+import type { LeaderlessRunResult } from '../../../harness/chaos/leaderless/index.js';
+import { changesOf } from '../../../support/chaos/chaos-changes.js';
+import { type ChaosFixtureOptions, runChaos } from '../../../support/chaos/chaos-fixture.js';
+import type { ChaosStore } from '../../../support/chaos/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 

@@ -10,7 +10,7 @@ import {
   type RecordedWatchEvent,
 } from '../../../harness/chaos/index.js';
 import { delaysByKind, delaysOf } from '../../../harness/chaos/watching/index.js';
-import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos-operations.js';
+import { failedOutcome, okOutcome, operationsOf, unknownOutcome } from '../../../support/chaos/chaos-operations.js';
 
 const writes = (key: string) => {
   const { make } = operationsOf('watch', key);

@@ -3,7 +3,7 @@ import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import { decodeHistory, encodeHistory, type OperationRecord } from '../../../harness/checker/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { anyHistory, put, span, unknown } from '../../../support/histories.js';
+import { anyHistory, put, span, unknown } from '../../../support/oracles/histories.js';
 
 test('a history reads back as it was written', (t) => {
   const isSame = (history: OperationRecord[]) => {

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { checkHistory, decodeHistory, encodeHistory, type HistoryRecord } from '../../../harness/checker/index.js';
 import { fc } from '../../../support/fast-check.js';
-import * as single from '../../../support/histories.js';
+import * as single from '../../../support/oracles/histories.js';
 import {
   add,
   anyTransactions,
@@ -19,7 +19,7 @@ import {
   transactionOf,
   unanswered,
   when,
-} from '../../../support/transaction-histories.js';
+} from '../../../support/oracles/transaction-histories.js';
 
 const accounts = transactionOf([put('a', '10'), put('b', '10')]);
 const transfer = transactionOf([add('a', -1), add('b', 1)]);

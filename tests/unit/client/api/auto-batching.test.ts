@@ -6,8 +6,8 @@ import test from '#ava';
 import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import { decodePublicResponse, streamedHeader } from '../../../../src/protocol/wire/index.js';
-import type { LocalBus, PublishedMessage } from '../../../support/local-bus.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import type { LocalBus, PublishedMessage } from '../../../support/fakes/local-bus.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 const batchSubject = 'kv.batch.default';
 const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);

@@ -1,8 +1,8 @@
 /** Goal: a client is not referred again and again to a node that it cannot reach. Method: fake nodes, and a virtual clock. */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { LiveNodes, suspicionPeriodMs } from '../../../../src/client/api/live-nodes.js';
-import { watchedBucket } from '../../../support/watch-node.js';
+import { LiveNodes, suspicionPeriodMs } from '../../../../src/client/api/watch/live-nodes.js';
+import { watchedBucket } from '../../../support/fakes/watch-node.js';
 
 test('after a lost request, a referral is followed only to a node that the discovery has found', async (t) => {
   const { bus, clock, start } = watchedBucket();

@@ -7,9 +7,9 @@ import test from '#ava';
 import { emptyBytes, RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests, type RequestsOptions } from '../../../../src/client/api/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { rejectionOf } from '../../../support/client-fixture.js';
-import { LocalBus, type PublishedMessage } from '../../../support/local-bus.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { rejectionOf } from '../../../support/fakes/client-fixture.js';
+import { LocalBus, type PublishedMessage } from '../../../support/fakes/local-bus.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 type Options = Partial<RequestsOptions>;

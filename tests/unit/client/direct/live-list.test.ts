@@ -1,5 +1,5 @@
 import test from '#ava';
-import { LiveList, type LiveListItem } from '../../../../src/client/core/live-list.js';
+import { LiveList, type LiveListItem } from '../../../../src/client/core/collections/live-list.js';
 
 type Named = LiveListItem & { readonly name: string };
 

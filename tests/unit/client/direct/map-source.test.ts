@@ -1,10 +1,10 @@
 /** Goal: a request for the cluster map outlasts a slow response, and otherwise says what went wrong. Method: scripted responses. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { MapSource } from '../../../../src/client/routing/map-source.js';
+import { MapSource } from '../../../../src/client/routing/cluster-map/map-source.js';
 import { Inbox } from '../../../../src/protocol/transport/inbox.js';
 import { encodeJsonResponse, mapSubject } from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test('the stream is named also when the last attempt ended before its acknowledgement came', async (t) => {

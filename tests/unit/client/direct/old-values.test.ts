@@ -1,8 +1,8 @@
 /** Goal: a write that returns the old value is sent only if all nodes support it, and a retry gets the same value. */
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../../../src/base/index.js';
-import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
-import type { FakeCluster } from '../../../support/fake-cluster.js';
+import { rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
+import type { FakeCluster } from '../../../support/fakes/fake-cluster.js';
 
 const raise = (cluster: FakeCluster, level: number): void => {
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level };

@@ -9,8 +9,8 @@ import type { BatchOperation, RingraftClient } from '../../../../src/client/core
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';
 import { validateNatsOptions } from '../../../../src/protocol/transport/nats-options.js';
-import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 type Calls = Readonly<Record<string, (client: RingraftClient, options: never) => Promise<unknown>>>;

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { bucketId, isRingraftError, levelFor } from '../../../../src/base/index.js';
 import { decodeTransactionStep, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
-import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
+import { rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
 
 /**
  * The kinds of operation that nodes received, in a cluster whose newest map has this feature level. The client has not

@@ -11,7 +11,7 @@ import {
   lock,
   semaphore,
 } from '../../../../src/client/locks/index.js';
-import { type LockClientCost, LockStore } from '../../../support/lock-store.js';
+import { type LockClientCost, LockStore } from '../../../support/fakes/lock-store.js';
 
 type Take = (deps: LockDeps, options: HoldOptions) => Promise<Held>;
 

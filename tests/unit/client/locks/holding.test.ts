@@ -5,7 +5,7 @@
 import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
 import { elect, type Held, lock, semaphore } from '../../../../src/client/locks/index.js';
-import { LockStore } from '../../../support/lock-store.js';
+import { LockStore } from '../../../support/fakes/lock-store.js';
 
 const ttlMs = 3000;
 const tryOnce = { ttlMs, waitMs: 0 };

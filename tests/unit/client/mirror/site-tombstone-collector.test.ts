@@ -3,7 +3,7 @@
  * Method: the collector of one bucket runs on a manual clock, and gets the other site's reports step by step.
  */
 import test from '#ava';
-import type { OtherSiteProgress } from '../../../../src/client/mirror/other-sites.js';
+import type { OtherSiteProgress } from '../../../../src/client/mirror/other-site-tracker.js';
 import { SiteTombstoneCollector } from '../../../../src/client/mirror/site-tombstone-collector.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { KvBucket } from '../../../../src/client/nats-kv/bucket.js';
-import { KvClusterClient } from '../../../../src/client/nats-kv/cluster.js';
+import { KvClusterClient } from '../../../../src/client/nats-kv/cluster-client.js';
 import { type NatsConnection, type NatsMessage, NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
 import { Requester } from '../../../../src/client/nats-kv/requester.js';
 import {

@@ -10,7 +10,7 @@ import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { leaderKey } from '../../../../src/client/locks/index.js';
 import { connect, json, text } from '../../../../src/client/sdk/index.js';
 import { Store } from '../../../../src/client/sdk/store.js';
-import { rejectionOf, startFixture } from '../../../support/client-fixture.js';
+import { rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
 import { warningWith } from '../../../support/warnings.js';
 
 async function startStore() {

@@ -6,7 +6,7 @@
 import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
 import type { Replica } from '../../../../src/client/sdk/index.js';
-import { watchedBucket } from '../../../support/watch-node.js';
+import { watchedBucket } from '../../../support/fakes/watch-node.js';
 
 const contents = (replica: Replica<string>): Record<string, string> =>
   Object.fromEntries(Array.from(replica, ({ key, value }) => [key, value]));

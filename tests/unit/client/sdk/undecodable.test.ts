@@ -5,12 +5,12 @@
 import { once } from 'node:events';
 import test from '#ava';
 import { isRingraftError, type RingraftError, randomBetween, seededRandom } from '../../../../src/base/index.js';
-import { WatchPosition } from '../../../../src/client/api/watch-position.js';
+import { WatchPosition } from '../../../../src/client/api/watch/watch-position.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { type Codec, json, text, type Watch, type WatchEvent } from '../../../../src/client/sdk/index.js';
-import { FakeClient } from '../../../support/fake-client.js';
+import { FakeClient } from '../../../support/fakes/fake-client.js';
 import { testSeed } from '../../../support/seed.js';
-import { watchedBucket } from '../../../support/watch-node.js';
+import { watchedBucket } from '../../../support/fakes/watch-node.js';
 
 const picky: Codec<string> = {
   encode: text.encode,

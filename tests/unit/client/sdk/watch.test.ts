@@ -6,7 +6,7 @@
 import test from '#ava';
 import { isRingraftError, type RingraftError } from '../../../../src/base/index.js';
 import type { Watch, WatchEvent } from '../../../../src/client/sdk/index.js';
-import { watchedBucket } from '../../../support/watch-node.js';
+import { watchedBucket } from '../../../support/fakes/watch-node.js';
 
 type Event = WatchEvent<string>;
 

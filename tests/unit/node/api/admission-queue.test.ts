@@ -11,7 +11,7 @@ import {
   defaultLimits,
   defaultMaxQueuedBytes,
   QueueBudget,
-} from '../../../../src/node/api/admission.js';
+} from '../../../../src/node/api/admission/admission.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

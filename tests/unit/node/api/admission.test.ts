@@ -3,7 +3,7 @@
  * Method: a service whose nodes respond slowly, on a virtual clock.
  */
 import test from '#ava';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 const statusOf = ({ headers }: { readonly headers?: Readonly<Record<string, string>> | undefined }) =>
   headers?.['Nats-Service-Error-Code'];

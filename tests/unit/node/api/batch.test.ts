@@ -3,8 +3,8 @@
  * Method: a service with a real client against fake nodes.
  */
 import test from '#ava';
-import { refusal } from '../../../support/fake-cluster.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { refusal } from '../../../support/fakes/fake-cluster.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 type Results = readonly Record<string, never>[];
 

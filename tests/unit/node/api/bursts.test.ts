@@ -5,7 +5,7 @@
 import test from '#ava';
 import { emptyBytes, featureLevels } from '../../../../src/base/index.js';
 import { startJetStream } from '../../../../src/node/jetstream-api/index.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 const value = Buffer.from('v');

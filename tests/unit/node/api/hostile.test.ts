@@ -11,7 +11,7 @@ import { messages } from '../../../../src/protocol/proto/index.js';
 import { requestHeaders } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { sampled } from '../../../support/sampled.js';
-import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
+import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 type Sent = {
   readonly subject: string;

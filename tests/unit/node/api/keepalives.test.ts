@@ -1,8 +1,8 @@
 /** Goal: a node sends a keepalive only while it holds the client's request and is still receiving messages. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { Keepalives } from '../../../../src/node/api/keepalives.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { Keepalives } from '../../../../src/node/api/watch/keepalives.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 function start() {

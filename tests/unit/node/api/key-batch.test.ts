@@ -15,8 +15,8 @@ import {
   type PublicKeyRequest,
   parseCallOrder,
 } from '../../../../src/protocol/wire/index.js';
-import { refusal, result } from '../../../support/fake-cluster.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { refusal, result } from '../../../support/fakes/fake-cluster.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 const key = Buffer.from('k');
 const put = { op: 'put', key, value: Buffer.from('v') };

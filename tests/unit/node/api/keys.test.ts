@@ -5,7 +5,7 @@
 import test from '#ava';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
+import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 const { KvRequest, KvScanRequest, KvAnswer, KvScanAnswer } = messages;
 

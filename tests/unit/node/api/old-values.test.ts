@@ -1,7 +1,7 @@
 /** Goal: a value that a NATS API request removes is in the response, or it is not removed. */
 import test from '#ava';
 import { levelFor } from '../../../../src/base/index.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 const maxPayloadBytes = 20_000;
 

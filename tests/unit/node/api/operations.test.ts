@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
-import { result } from '../../../support/fake-cluster.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { result } from '../../../support/fakes/fake-cluster.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { wallStartMs } from '../../../support/virtual-clock.js';
 
 const statusOf = ({ headers }: { readonly headers: Record<string, string> }): string | undefined =>

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { operationNames } from '../../../../src/protocol/operations/index.js';
-import { refusal } from '../../../support/fake-cluster.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { refusal } from '../../../support/fakes/fake-cluster.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 test('key in the subject: put, get, delete', async (t) => {
   const { request } = await startServiceFixture();

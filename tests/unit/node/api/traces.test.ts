@@ -1,7 +1,7 @@
 /** Goal: traced requests, and no others, are reported to the trace collector. */
 import test from '#ava';
 import type { Span } from '../../../../src/node/api/index.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 const traceId = '4bf92f3577b34da6a3ce929d0e0e4736';
 const spanId = '00f067aa0ba902b7';

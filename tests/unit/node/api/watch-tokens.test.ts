@@ -1,10 +1,10 @@
 /** Goal: a watcher gets tokens that it can parse and send back, also when it is of release 0.2. */
 import test from '#ava';
 import { RequestForms } from '../../../../src/client/api/request-forms.js';
-import { WatchCall } from '../../../../src/client/api/watch-call.js';
+import { WatchCall } from '../../../../src/client/api/watch/watch-call.js';
 import type { PageFormat } from '../../../../src/node/watch/index.js';
 import { lineageHeader, updatesOnlyHeader } from '../../../../src/protocol/wire/index.js';
-import { startServiceFixture } from '../../../support/service-fixture.js';
+import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 async function pagesFor(subject: string, body: string | object, headers?: Record<string, string>) {
   const asked: PageFormat[] = [];

@@ -8,7 +8,7 @@ import { type Host, LocalMap, type SystemRecord, type SystemShard } from '../../
 import { fixedDirectoryLevel } from '../../../../src/node/multiraft/replicas/directory-level.js';
 import { equalArcs } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, Liveness, MapShard, NodeFacts, ShardReport } from '../../../../src/protocol/wire/index.js';
-import { aClusterMap, aMapShard } from '../../../support/maps.js';
+import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 
 export const [n1, n2, n3, n4, n5] = ['n1', 'n2', 'n3', 'n4', 'n5'].map(nodeId) as [
   NodeId,

@@ -6,15 +6,15 @@
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
 import { FeatureLevels } from '../../../../src/node/cluster/feature-levels.js';
-import { applyChange } from '../../../../src/node/cluster/map-changes.js';
+import { applyChange } from '../../../../src/node/cluster/map/map-changes.js';
 import {
   type AdminRequest,
   type AdminResponse,
   adminSubject,
   type ClusterMap,
 } from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/local-bus.js';
-import { aMapNode, defaultClusterSettings } from '../../../support/maps.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
+import { aMapNode, defaultClusterSettings } from '../../../support/builders/maps.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n4 } from './fake-system.js';
 

@@ -4,7 +4,7 @@ import { emptyBytes } from '../../../../src/base/index.js';
 import { FencedBus } from '../../../../src/node/cluster/fenced-bus.js';
 import type { Bus } from '../../../../src/protocol/transport/index.js';
 import * as wire from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2 } from './fake-system.js';
 

@@ -1,8 +1,8 @@
 /** When the manager packs and spreads leaders. Method: a manager on a virtual clock, with made-up load and liveness. */
 import test from '#ava';
 import { levelFor, type NodeId } from '../../../../src/base/index.js';
-import { changeSettings, drainNode, joinNode } from '../../../../src/node/cluster/admin-commands.js';
-import { leaderOf } from '../../../../src/node/cluster/leader-choice.js';
+import { changeSettings, drainNode, joinNode } from '../../../../src/node/cluster/commands/admin-commands.js';
+import { leaderOf } from '../../../../src/node/cluster/leaders/leader-choice.js';
 import { LoadReporter } from '../../../../src/node/cluster/load-reporter.js';
 import { parseManagerRequest } from '../../../../src/node/cluster/manager-requests.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
@@ -13,7 +13,7 @@ import {
   leadersViewOf,
   type NodeMachine,
 } from '../../../../src/protocol/wire/index.js';
-import { defaultClusterSettings } from '../../../support/maps.js';
+import { defaultClusterSettings } from '../../../support/builders/maps.js';
 import { aMap, n1, n2, n3, n4 } from './fake-system.js';
 import { Fixture, stepMs } from './manager-fixture.js';
 

@@ -3,7 +3,7 @@
 import { type NodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
 import type { RaftLivenessView } from '../../../../src/node/cluster/leaders/leader-mode.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
-import { isMoving, movesInFlight } from '../../../../src/node/cluster/planning.js';
+import { isMoving, movesInFlight } from '../../../../src/node/cluster/placement/planning.js';
 import { clusterView } from '../../../../src/node/cluster/views.js';
 import type { ClusterMap, ClusterView, MapChange, MapNode, MapShard } from '../../../../src/protocol/wire/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';

@@ -4,12 +4,12 @@
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { drainNode, recommission } from '../../../../src/node/cluster/admin-commands.js';
-import { foundingMap } from '../../../../src/node/cluster/founding-map.js';
+import { drainNode, recommission } from '../../../../src/node/cluster/commands/admin-commands.js';
+import { foundingMap } from '../../../../src/node/cluster/bootstrap/founding-map.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { allShards } from '../../../../src/protocol/wire/index.js';
-import { defaultClusterSettings, defaultRaftTimings } from '../../../support/maps.js';
+import { defaultClusterSettings, defaultRaftTimings } from '../../../support/builders/maps.js';
 import { sampled } from '../../../support/sampled.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { bucketId, seededRandom } from '../../../../src/base/index.js';
 import { ManagerServer } from '../../../../src/node/cluster/manager-server.js';
-import { checkMap } from '../../../../src/node/cluster/map-changes.js';
+import { checkMap } from '../../../../src/node/cluster/map/map-changes.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
@@ -19,8 +19,8 @@ import {
   mapChangeSubject,
 } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { LocalBus } from '../../../support/local-bus.js';
-import { aBucket, aMapNode, defaultClusterSettings } from '../../../support/maps.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
+import { aBucket, aMapNode, defaultClusterSettings } from '../../../support/builders/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, aReport, busy, FakeSystem, FakeWatch, fakeHost, n1, n2, n3, n4, ownLevels } from './fake-system.js';

@@ -6,7 +6,7 @@ import test from '#ava';
 import { messageOf, seededRandom } from '../../../../src/base/index.js';
 import { NameClaim } from '../../../../src/node/cluster/index.js';
 import { adminSubject, type ClusterMap, nameClaimSubject } from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';

@@ -7,7 +7,7 @@ import { levelFor, shardId } from '../../../../src/base/index.js';
 import { LoadReporter } from '../../../../src/node/cluster/load-reporter.js';
 import { parseManagerRequest } from '../../../../src/node/cluster/manager-requests.js';
 import { ShardLoads } from '../../../../src/node/cluster/shard-loads.js';
-import { WorkMeter } from '../../../../src/node/multiraft/operations/work-meter.js';
+import { WorkMeter } from '../../../../src/node/multiraft/operations/metrics/work-meter.js';
 import type { ClusterMap, LoadReport } from '../../../../src/protocol/wire/index.js';
 import { aMap, n1, n2, n3, spreadShards } from './fake-system.js';
 

@@ -1,9 +1,9 @@
 /** Goal: an engine that met ENOSPC is reopened once the disk has space, even if it never recovers by itself. Method: a fake disk and clock. */
 import test from '#ava';
 import type { Clock } from '../../../../src/base/index.js';
-import { withFullDiskHandling } from '../../../../src/node/daemon/full-disk-engine.js';
+import { withFullDiskHandling } from '../../../../src/node/daemon/data-directory/full-disk-engine.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
-import { memoryEngine } from '../../../support/memory-engine.js';
+import { memoryEngine } from '../../../support/storage/memory-engine.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { until } from '../../../support/until.js';

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { isRingraftError, newestFeatureLevel } from '../../../../src/base/index.js';
-import { claimDataDirectory } from '../../../../src/node/daemon/identity.js';
+import { claimDataDirectory } from '../../../../src/node/daemon/data-directory/identity.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const identity = { cluster: 'demo', nodeId: 'n1' };

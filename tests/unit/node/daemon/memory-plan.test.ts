@@ -1,8 +1,8 @@
 /** Goal: whatever `engine.cacheBytes` says, a node starts, and plans no more memory than its machine and V8 can give. */
 import test from '#ava';
-import { lowestCgroupLimit } from '../../../../src/node/daemon/cgroup-limit.js';
-import { machineMemory } from '../../../../src/node/daemon/machine-memory.js';
-import { memoryPlan, withinDiskReserve } from '../../../../src/node/daemon/memory-plan.js';
+import { lowestCgroupLimit } from '../../../../src/node/daemon/memory/cgroup-limit.js';
+import { machineMemory } from '../../../../src/node/daemon/memory/machine-memory.js';
+import { memoryPlan, withinDiskReserve } from '../../../../src/node/daemon/memory/memory-plan.js';
 import { defaultCacheBytes } from '../../../../src/protocol/config/index.js';
 
 const [mebibyte, gibibyte] = [2 ** 20, 2 ** 30];

@@ -9,10 +9,10 @@ import { isRingraftError, type ShardId, systemClock } from '../../../../src/base
 import { type OpenedState, openState, type StateDeps, StateDirectory } from '../../../../src/node/daemon/index.js';
 import type { LogSummary } from '../../../../src/node/multiraft/index.js';
 import { type EngineType, engineTypes, openEngine } from '../../../../src/storage/engine/index.js';
-import { withEngine } from '../../../support/engine-calls.js';
-import { fillState, pairsByShard } from '../../../support/node-state.js';
+import { withEngine } from '../../../support/storage/engine-calls.js';
+import { fillState, pairsByShard } from '../../../support/storage/node-state.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { corruptFile, removeTable, tablesIn } from '../../../support/table-damage.js';
+import { corruptFile, removeTable, tablesIn } from '../../../support/storage/table-damage.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const allShards = [0, 1, 2, 3, 4] as ShardId[];

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { Sibling } from '../../../../src/node/daemon/sibling.js';
+import { Sibling } from '../../../../src/node/daemon/processes/sibling.js';
 import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { silentLogger as logger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';

@@ -5,8 +5,8 @@
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import type { NodeProcessSpec } from '../../../../src/node/daemon/index.js';
-import { multiProcessPages } from '../../../../src/node/daemon/multi-process.js';
-import { type ChildEvents, NodeProcessSupervisor } from '../../../../src/node/daemon/supervisor.js';
+import { multiProcessPages } from '../../../../src/node/daemon/processes/multi-process.js';
+import { type ChildEvents, NodeProcessSupervisor } from '../../../../src/node/daemon/processes/supervisor.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

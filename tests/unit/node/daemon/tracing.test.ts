@@ -11,7 +11,7 @@ import { gunzipSync } from 'node:zlib';
 import test from '#ava';
 import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { startTracing, traceSettingsOf } from '../../../../src/node/daemon/tracing.js';
-import { followsProxySettings } from '../../../support/proxy-settings.js';
+import { followsProxySettings } from '../../../support/backup/proxy-settings.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 type Variables = Readonly<Record<string, string>>;

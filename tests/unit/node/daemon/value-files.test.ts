@@ -11,14 +11,14 @@ const moduleAt = (path: string): string => JSON.stringify(new URL(`../../../${pa
 
 const script = `
   import { systemClock as clock } from ${moduleAt('../src/base/index')};
-  import { withValueFiles } from ${moduleAt('../src/node/daemon/value-files')};
+  import { withValueFiles } from ${moduleAt('../src/node/daemon/data-directory/value-files')};
   import { nodeDisk } from ${moduleAt('../src/storage/wal/index')};
-  import { memoryEngine } from ${moduleAt('support/memory-engine')};
+  import { memoryEngine } from ${moduleAt('support/storage/memory-engine')};
   import { silentLogger as logger } from ${moduleAt('support/silent-logger')};
   const engineAt = await withValueFiles({ clock, logger, disk: nodeDisk('values') }, () => memoryEngine());
   const engine = engineAt(process.argv[1]);
   await engine.open();
-  process.stdout.write(String(engine.apart.figures().files));
+  process.stdout.write(String(engine.separatedValues.metrics().files));
   await engine.close();`;
 
 test('value files take only a part of the file descriptors', (t) =>

@@ -1,6 +1,6 @@
 /** Goal: a consumer whose subscriber the server does not announce delivers or is refused, and evades no permission. */
 import test from '#ava';
-import { ConsumerRegistry } from '../../../../src/node/jetstream-api/consumers/consumers.js';
+import { ConsumerRegistry } from '../../../../src/node/jetstream-api/consumers/consumer-registry.js';
 import type { PublishOptions } from '../../../../src/protocol/transport/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';

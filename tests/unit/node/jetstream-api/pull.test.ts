@@ -1,6 +1,6 @@
 /** Goal: a pull consumer reads only what its client asks for and its server takes, and few requests can wait. */
 import test from '#ava';
-import { ConsumerRegistry } from '../../../../src/node/jetstream-api/consumers/consumers.js';
+import { ConsumerRegistry } from '../../../../src/node/jetstream-api/consumers/consumer-registry.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

@@ -2,12 +2,12 @@
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { VersionTrim } from '../../../../src/client/routing/index.js';
-import { WriteSequencer } from '../../../../src/node/jetstream-api/ordering/write-order.js';
+import { WriteSequencer } from '../../../../src/node/jetstream-api/ordering/write-sequencer.js';
 import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
 import type { JetStreamDeps } from '../../../../src/node/jetstream-api/streams.js';
 import { handleWrite } from '../../../../src/node/jetstream-api/writes.js';
-import { echoMetadataKey, encodeEchoedSettings } from '../../../../src/protocol/wire/echoed-settings.js';
+import { echoMetadataKey, encodeEchoedSettings } from '../../../../src/protocol/wire/jetstream/echoed-settings.js';
 import { Mark, type VersionQuery } from '../../../../src/protocol/wire/index.js';
 
 const bucket = { id: 2, name: 'big', ordered: true, ringTag: 1 };

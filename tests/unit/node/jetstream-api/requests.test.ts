@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { startJetStream } from '../../../../src/node/jetstream-api/index.js';
-import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
+import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 type Limits = NonNullable<Parameters<typeof startServiceFixture>[0]>['limits'];

@@ -1,7 +1,7 @@
 /** Goal: an edit does what its changes would do one by one, as a whole, at a cost in proportion to its size. Method: the rules alone, without a node. */
 import test from '#ava';
 import { type BucketId, emptyBytes } from '../../../../src/base/index.js';
-import { prepareForLevel } from '../../../../src/client/routing/feature-gates.js';
+import { prepareForLevel } from '../../../../src/client/routing/cluster-map/feature-gates.js';
 import { withoutContradictions } from '../../../../src/node/leaderless/coordinator/contradictions.js';
 import { type CausalContext, contextOf } from '../../../../src/node/leaderless/crdt/causal-context.js';
 import { applyChangeTo, type CrdtObjectChange } from '../../../../src/node/leaderless/crdt/changes.js';
@@ -28,7 +28,7 @@ import {
   OperationKind,
 } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { putOperation } from '../../../support/put-operation.js';
+import { putOperation } from '../../../support/builders/put-operation.js';
 
 const { Put, Delete, Increment, Add, Remove, Enable, Disable, Edit } = OperationKind;
 /** The size limit of a key with the default `max_payload`. */

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
 import { LeaderlessPeers, PeerRequest } from '../../../../src/node/leaderless/nodes/peers.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const [n1, n2] = ['n1', 'n2'] as NodeId[];

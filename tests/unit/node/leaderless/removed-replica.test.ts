@@ -11,19 +11,19 @@ import type { ObjectKey } from '../../../../src/node/leaderless/replicas/object-
 import { ReplicaSet } from '../../../../src/node/leaderless/replicas/replica-set.js';
 import { isRefusal, ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
 import { LeaderlessLayout } from '../../../../src/node/leaderless/replicas/shard-layout.js';
-import { noSharedBuckets } from '../../../../src/node/leaderless/replicas/shared.js';
+import { noSharedBuckets } from '../../../../src/node/leaderless/replicas/shared-buckets.js';
 import type { StoredReplica } from '../../../../src/node/leaderless/replicas/stored-replica.js';
 import type { UpdateBatch } from '../../../../src/node/leaderless/replicas/update-batch.js';
 import { LocalMap } from '../../../../src/node/multiraft/index.js';
 import { initHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import { StateMachine } from '../../../../src/storage/state-machine/index.js';
-import { aClusterMap, aMapShard } from '../../../support/maps.js';
-import { MemoryDisk } from '../../../support/memory-disk.js';
-import { memoryEngine } from '../../../support/memory-engine.js';
+import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
+import { memoryEngine } from '../../../support/storage/memory-engine.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { bucket, MemoryFiles, testShard, wholeRing } from '../../../support/store-fixture.js';
-import { openLog } from '../../../support/wal-calls.js';
+import { bucket, MemoryFiles, testShard, wholeRing } from '../../../support/storage/store-fixture.js';
+import { openLog } from '../../../support/storage/wal-calls.js';
 
 const keyOf = (name: string): ObjectKey => ({ bucketId: bucket, key: Buffer.from(name) });
 

@@ -9,7 +9,7 @@ import type { BucketId } from '../../../../src/base/index.js';
 import { type CrdtObject, emptyObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
 import { keyNameOf } from '../../../../src/node/leaderless/replicas/object-key.js';
 import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
-import type { SharedBuckets, Sharing } from '../../../../src/node/leaderless/replicas/shared.js';
+import type { SharedBuckets, Sharing } from '../../../../src/node/leaderless/replicas/shared-buckets.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import { sampled } from '../../../support/sampled.js';
 import { playSites } from './model/sites-run.js';

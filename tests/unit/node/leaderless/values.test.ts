@@ -18,7 +18,7 @@ import {
   type LocalWriteResult,
   ReplicaState,
 } from '../../../../src/node/leaderless/replicas/replica-state.js';
-import { noSharedBuckets } from '../../../../src/node/leaderless/replicas/shared.js';
+import { noSharedBuckets } from '../../../../src/node/leaderless/replicas/shared-buckets.js';
 import { collectableRule, type StabilityReport } from '../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import { type MergeKind, OperationKind } from '../../../../src/protocol/wire/index.js';
 

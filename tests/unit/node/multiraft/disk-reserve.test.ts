@@ -5,11 +5,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from '#ava';
 import { type Clock, systemClock } from '../../../../src/base/index.js';
-import { segmentSpace } from '../../../../src/node/daemon/disk-space.js';
+import { segmentSpace } from '../../../../src/node/daemon/data-directory/disk-space.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
 import { WaitingEngine } from '../../../../src/storage/engine/index.js';
-import { getValues, writeChanges } from '../../../support/engine-calls.js';
-import { memoryEngine } from '../../../support/memory-engine.js';
+import { getValues, writeChanges } from '../../../support/storage/engine-calls.js';
+import { memoryEngine } from '../../../support/storage/memory-engine.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 const mebibyte = 1024 * 1024;

@@ -11,7 +11,7 @@ import {
 import { isPlacedOn, LocalMap } from '../../../../src/node/multiraft/map/local-map.js';
 import { equalArcs, ringSize } from '../../../../src/protocol/ring/index.js';
 import { allShards, type ClusterMap } from '../../../../src/protocol/wire/index.js';
-import { aBucket, aClusterMap, aMapShard } from '../../../support/maps.js';
+import { aBucket, aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId];
 const shards = equalArcs(4).map(({ shardId: id, start, end }) =>

@@ -6,11 +6,11 @@ import {
   WatchedReplicas,
   type WatchedReplicasDeps,
 } from '../../../../src/node/leaderless/watching/watched-replicas.js';
-import { LeaderlessRequest } from '../../../../src/node/watch/leaderless-request.js';
-import { KeyChangeListener } from '../../../../src/node/watch/listeners.js';
+import { LeaderlessRequest } from '../../../../src/node/watch/leaderless/leaderless-request.js';
+import { KeyChangeListener } from '../../../../src/node/watch/leaderless/listeners.js';
 import { maxRecordsPerPage, ReadAdmission, ReadQueues } from '../../../../src/node/watch/read-admission.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { pageFormatOf } from '../../../simulation/watch-load.js';
+import { pageFormatOf } from '../../../simulation/workloads/watch-load.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const shardId = 1 as ShardId;

@@ -8,7 +8,7 @@ import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { Watches } from '../../../../src/node/watch/index.js';
 import { maxRecordsPerPage, ReadAdmission, ReadQueues, readLimits } from '../../../../src/node/watch/read-admission.js';
 import { combineTokens, decodeToken, encodeToken } from '../../../../src/node/watch/resume-token.js';
-import { maxCachedBytes, SharedValues } from '../../../../src/node/watch/shared-values.js';
+import { maxCachedBytes, SharedValues } from '../../../../src/node/watch/sharded/shared-values.js';
 import { WatcherGroup, WatcherGroups } from '../../../../src/node/watch/watcher-groups.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
@@ -17,8 +17,8 @@ import {
   KeyChange,
   normalizeBucket,
 } from '../../../../src/protocol/wire/index.js';
-import { pageFormatOf } from '../../../simulation/watch-load.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { pageFormatOf } from '../../../simulation/workloads/watch-load.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
 

@@ -5,8 +5,8 @@
  */
 import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
-import { generateIdentities } from '../../../../src/node/cluster/identities.js';
-import { applyChange } from '../../../../src/node/cluster/map-changes.js';
+import { generateIdentities } from '../../../../src/node/cluster/map/identities.js';
+import { applyChange } from '../../../../src/node/cluster/map/map-changes.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { combineTokens, Watches } from '../../../../src/node/watch/index.js';
 import { claimsOf, decodeToken, encodeToken, type ResumePosition } from '../../../../src/node/watch/resume-token.js';
@@ -23,9 +23,9 @@ import {
   maxSpans,
 } from '../../../../src/protocol/wire/index.js';
 import type { Raft } from '../../../../src/raft/index.js';
-import { pageFormatOf } from '../../../simulation/watch-load.js';
-import { LocalBus } from '../../../support/local-bus.js';
-import { aBucket, aClusterMap, aMapShard, withIdentities } from '../../../support/maps.js';
+import { pageFormatOf } from '../../../simulation/workloads/watch-load.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
+import { aBucket, aClusterMap, aMapShard, withIdentities } from '../../../support/builders/maps.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
 

@@ -7,7 +7,7 @@ import { setImmediate } from 'node:timers/promises';
 import test, { type ExecutionContext } from '#ava';
 import { systemClock as clock, emptyBytes } from '../../../../src/base/index.js';
 import { ConsumerMemoryBudget } from '../../../../src/node/jetstream-api/consumers/budget.js';
-import { OrderedBucketSource } from '../../../../src/node/jetstream-api/consumers/ordered-source.js';
+import { OrderedBucketSource } from '../../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
 import { parseConsumerSettings } from '../../../../src/node/jetstream-api/consumers/settings.js';
 import type { OrderedBucket, WatchResponseEvent } from '../../../../src/node/watch/index.js';
 import { OrderedReads, retainedVersions } from '../../../../src/node/watch/ordered/ordered-reads.js';

@@ -6,7 +6,7 @@ import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId } from '../../../../src/base/index.js';
 import { type PageFormat, Watches } from '../../../../src/node/watch/index.js';
 import { type MergeKind, normalizeBucket } from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
 

@@ -5,7 +5,7 @@
 import test from '#ava';
 import type { ShardId } from '../../../../src/base/index.js';
 import type { ResumePosition } from '../../../../src/node/watch/resume-token.js';
-import { convertAfterSplits } from '../../../../src/node/watch/split-positions.js';
+import { convertAfterSplits } from '../../../../src/node/watch/sharded/split-positions.js';
 
 /** The cluster was bootstrapped with shards 1 and 2. Shard 3 was split off 1, and then shard 4. */
 const shards = [1, 4, 3, 2] as ShardId[];

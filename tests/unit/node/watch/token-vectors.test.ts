@@ -1,7 +1,7 @@
 /** The version vectors of split shards in a watch token. */
 import test from '#ava';
 import { ByteReader, ByteWriter, type VersionVector } from '../../../../src/node/leaderless/index.js';
-import { readVectors, writeVectors } from '../../../../src/node/watch/token-vectors.js';
+import { readVectors, writeVectors } from '../../../../src/node/watch/leaderless/token-vectors.js';
 
 const inherited = Array.from({ length: 100 }, (_, at): [number, number] => [at + 1, 1000]);
 

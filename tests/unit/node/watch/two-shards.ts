@@ -15,7 +15,7 @@ import {
   normalizeBucket,
   type ShardChange,
 } from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
 

@@ -3,8 +3,8 @@ import test from '#ava';
 import { nodeId, replicaId, shardId } from '../../../../src/base/index.js';
 import { ClusterHealth, maxLagBytes, type SurveyedNode } from '../../../../src/protocol/health/index.js';
 import type { MapShard, NodeStatus, ShardStatus, VoterStatus } from '../../../../src/protocol/wire/index.js';
-import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/maps.js';
-import { aNode, followerOnNode } from '../../../support/statuses.js';
+import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/builders/maps.js';
+import { aNode, followerOnNode } from '../../../support/builders/statuses.js';
 
 /** `123` stands for n1, n2 and n3. */
 const idsOf = (digits: string) => [...digits].map((digit) => nodeId(`n${digit}`));

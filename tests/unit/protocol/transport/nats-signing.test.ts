@@ -2,7 +2,7 @@
 import { credsAuthenticator, nkeyAuthenticator } from 'nats';
 import { createAccount, createUser } from 'nkeys.js';
 import test from '#ava';
-import { signWithCredentials, signWithSeed } from '../../../../src/protocol/transport/nats-signing.js';
+import { signWithCredentials, signWithSeed } from '../../../../src/protocol/transport/credentials/nats-signing.js';
 
 const newSeed = (): Buffer => Buffer.from(createUser().getSeed());
 

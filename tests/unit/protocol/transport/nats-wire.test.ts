@@ -5,9 +5,9 @@
 import { MsgHdrsImpl } from 'nats';
 import test from '#ava';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { formatHeaders, parseHeaders } from '../../../../src/protocol/transport/nats-headers.js';
-import { NatsReader } from '../../../../src/protocol/transport/nats-reader.js';
-import { NatsWriter, type SocketOutput } from '../../../../src/protocol/transport/nats-writer.js';
+import { formatHeaders, parseHeaders } from '../../../../src/protocol/transport/connections/nats-headers.js';
+import { NatsReader } from '../../../../src/protocol/transport/wire-client/nats-reader.js';
+import { NatsWriter, type SocketOutput } from '../../../../src/protocol/transport/wire-client/nats-writer.js';
 import { fc } from '../../../support/fast-check.js';
 import { assertSameBytes } from '../../../support/same-bytes.js';
 

@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import test from '#ava';
-import { WireConnection } from '../../../../src/protocol/transport/wire-connection.js';
+import { WireConnection } from '../../../../src/protocol/transport/wire-client/wire-connection.js';
 
 test('a burst is read over many turns of the event loop', async (t) => {
   const count = 50_000;

@@ -4,7 +4,7 @@ import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
 import { type BusMessage, gather, Inbox, request } from '../../../../src/protocol/transport/index.js';
 import { splitIntoParts } from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/local-bus.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /** The subject `service` responds once after each delay, with that delay. */

@@ -3,7 +3,7 @@
  */
 import test from '#ava';
 import { parseNatsAddress } from '../../../../src/base/index.js';
-import { ServerPool } from '../../../../src/protocol/transport/server-pool.js';
+import { ServerPool } from '../../../../src/protocol/transport/lanes/server-pool.js';
 
 const inOrder = (): number => 0;
 const rounds = (pool: ServerPool, count: number): string[] => Array.from({ length: count }, () => pool.next().host);

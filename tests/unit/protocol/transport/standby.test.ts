@@ -1,13 +1,13 @@
 /** Goal: a standby chooses its server, judges permissions and parses leaf messages correctly. */
 import test from '#ava';
-import { NatsReader } from '../../../../src/protocol/transport/nats-reader.js';
+import { NatsReader } from '../../../../src/protocol/transport/wire-client/nats-reader.js';
 import {
   fitnessAmong,
   fitnessOf,
   permitsSubject,
   serverKey,
   standbyFitness,
-} from '../../../../src/protocol/transport/standby-rules.js';
+} from '../../../../src/protocol/transport/leaf/standby-rules.js';
 
 const server = (id: string, version: string, cluster = 'east') => ({ max_payload: 1, server_id: id, version, cluster });
 

@@ -4,10 +4,10 @@ import test from '#ava';
 import { isRingraftError, nodeId, type ReplicaId, shardId } from '../../../../src/base/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { decodeEnvelope, type EnvelopeItem, envelopeItemBytes } from '../../../../src/protocol/wire/index.js';
-import { encodeEnvelope } from '../../../support/encode-envelope.js';
+import { encodeEnvelope } from '../../../support/wire/encode-envelope.js';
 import { fc } from '../../../support/fast-check.js';
-import { withChecksum } from '../../../support/protobufjs-codecs.js';
-import { envelopeItem } from '../../../support/wire-arbitraries.js';
+import { withChecksum } from '../../../support/wire/protobufjs-codecs.js';
+import { envelopeItem } from '../../../support/wire/wire-arbitraries.js';
 
 const node = nodeId('n1');
 const incarnation = fc.integer({ min: 0, max: 0xffff_ffff });

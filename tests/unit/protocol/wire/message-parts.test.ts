@@ -3,7 +3,7 @@
  * duplicated, or mixed from two envelopes.
  */
 import test from '#ava';
-import { fragmentMessage, PartCollector } from '../../../../src/protocol/wire/message-parts.js';
+import { fragmentMessage, PartCollector } from '../../../../src/protocol/wire/codecs/message-parts.js';
 
 const whole = Buffer.from(Array.from({ length: 1000 }, (_, at) => at % 251));
 const collected = (parts: readonly Buffer[]): Buffer[] => {

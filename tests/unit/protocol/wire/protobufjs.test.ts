@@ -8,7 +8,7 @@ import test, { type ExecutionContext } from '#ava';
 import { isRingraftError, nodeId } from '../../../../src/base/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import * as wire from '../../../../src/protocol/wire/index.js';
-import { encodeEnvelope } from '../../../support/encode-envelope.js';
+import { encodeEnvelope } from '../../../support/wire/encode-envelope.js';
 import { fc } from '../../../support/fast-check.js';
 import {
   commandBatchReference,
@@ -18,7 +18,7 @@ import {
   stepReference,
   stepResponseReference,
   withChecksum,
-} from '../../../support/protobufjs-codecs.js';
+} from '../../../support/wire/protobufjs-codecs.js';
 import { sampled } from '../../../support/sampled.js';
 import {
   commandBatch,
@@ -27,7 +27,7 @@ import {
   resultBatch,
   transactionStep,
   transactionStepResponse,
-} from '../../../support/wire-arbitraries.js';
+} from '../../../support/wire/wire-arbitraries.js';
 
 type Codec = { encode(message: never): Buffer; decode(payload: Buffer): unknown };
 type Case = {

@@ -7,7 +7,7 @@ import test from '#ava';
 import { AssertionError, RingraftError } from '../../../../src/base/index.js';
 import { type Engine, type EngineBatch, openEngine } from '../../../../src/storage/engine/index.js';
 import { loadRocksdb } from '../../../../src/storage/engine/rocks-binding.js';
-import { getValues } from '../../../support/engine-calls.js';
+import { getValues } from '../../../support/storage/engine-calls.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 // If the package were required first, it would load its own native code, which aborts on Node 22 and newer.

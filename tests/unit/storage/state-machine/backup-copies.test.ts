@@ -19,7 +19,7 @@ import {
   hasAllRemovalsSince,
 } from '../../../../src/storage/state-machine/changes/removals.js';
 import { listOf } from '../../../support/list-of.js';
-import { type EntrySpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
+import { type EntrySpec, StoreFixture, testShard } from '../../../support/storage/store-fixture.js';
 
 const cut = 'one';
 const level = 10;

@@ -8,7 +8,7 @@ import { defaultEvictionPolicy, type EvictionPolicy, evictionPolicies } from '..
 import { EvictionOrder } from '../../../../src/storage/state-machine/index.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { ValueTable } from '../../../../src/storage/state-machine/values/value-table.js';
-import { cacheLoads, hitRateOfBucket, hitRateOfMemory } from '../../../support/cache-loads.js';
+import { cacheLoads, hitRateOfBucket, hitRateOfMemory } from '../../../support/storage/cache-loads.js';
 
 const sized = (key: string, revision = 1) => ({ key: Buffer.from(key), revision, bytes: 10 });
 

@@ -4,7 +4,7 @@ import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { CommandKind, codeNumber, KeyChange } from '../../../../src/protocol/wire/index.js';
 import { maxAttachedKeys, maxLeases } from '../../../../src/storage/state-machine/leases/lease-table.js';
 import { listOf } from '../../../support/list-of.js';
-import { bucket, type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
+import { bucket, type CommandSpec, StoreFixture, testShard } from '../../../support/storage/store-fixture.js';
 
 const [conflict, leaseOver, tooLarge] = [codeNumber('CONFLICT'), codeNumber('LEASE_OVER'), codeNumber('TOO_LARGE')];
 const name = '{jobs}/w1';

@@ -21,10 +21,10 @@ import {
   getValues,
   nextPairs,
   writeChanges,
-} from '../../../support/engine-calls.js';
+} from '../../../support/storage/engine-calls.js';
 import { testSeed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
-import { valueEngine } from '../../../support/value-engine.js';
+import { valueEngine } from '../../../support/storage/value-engine.js';
 
 let drawn = 0;
 /** Seeded bytes, because the content of a value decides where it is stored. */

@@ -12,10 +12,10 @@ import {
   type ValueFileDeps,
 } from '../../../../src/storage/value-files/index.js';
 import { type Disk, type DiskFile, nodeDisk } from '../../../../src/storage/wal/index.js';
-import { drainIterator, type EngineChange, getValues, writeChanges } from '../../../support/engine-calls.js';
-import { memoryEngine } from '../../../support/memory-engine.js';
+import { drainIterator, type EngineChange, getValues, writeChanges } from '../../../support/storage/engine-calls.js';
+import { memoryEngine } from '../../../support/storage/memory-engine.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
-import { valueEngine } from '../../../support/value-engine.js';
+import { valueEngine } from '../../../support/storage/value-engine.js';
 
 const noise = (name: string, outputLength = 256): string =>
   createHash('shake128', { outputLength })

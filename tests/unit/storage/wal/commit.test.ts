@@ -1,9 +1,9 @@
 /** Goal: the log handles group commit, failed writes and a full disk. */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
-import { MemoryDisk } from '../../../support/memory-disk.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
-import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
+import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);
 

@@ -5,8 +5,8 @@
  */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
-import { MemoryDisk } from '../../../support/memory-disk.js';
-import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
+import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);
 const two = shard(2);

@@ -17,7 +17,7 @@ import {
   hasSamePrefix,
   lastBatch,
   truncatedImage,
-} from '../../../crash/log-judge.js';
+} from '../../../crash/log-checker.js';
 import { assertSameBytes } from '../../../support/same-bytes.js';
 import { sampled } from '../../../support/sampled.js';
 import { testSeed as seed } from '../../../support/seed.js';

@@ -5,8 +5,8 @@
 import test from '#ava';
 import { isRingraftError, replicaId } from '../../../../src/base/index.js';
 import type { LogReader } from '../../../../src/storage/wal/index.js';
-import { MemoryDisk } from '../../../support/memory-disk.js';
-import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt } from '../../../support/wal-calls.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
+import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt } from '../../../support/storage/wal-calls.js';
 
 const [own, other] = [shard(1), shard(2)];
 const textOf = (index: number): string => `${index}`.padEnd(index % 20 === 0 ? 5000 : 30, 'x');

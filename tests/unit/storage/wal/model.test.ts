@@ -7,7 +7,7 @@ import { randomBetween, replicaId, type ShardId, seededRandom } from '../../../.
 import type { HardState, SnapshotMetadata } from '../../../../src/raft/index.js';
 import type { Wal } from '../../../../src/storage/wal/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { MemoryDisk } from '../../../support/memory-disk.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import {
   commitLog,
   entriesOf,
@@ -16,7 +16,7 @@ import {
   openLog,
   shard,
   snapshotAt,
-} from '../../../support/wal-calls.js';
+} from '../../../support/storage/wal-calls.js';
 
 type Model = { readonly base: SnapshotMetadata; readonly hardState: HardState; readonly entries: readonly string[] };
 type Models = ReadonlyMap<ShardId, Model>;

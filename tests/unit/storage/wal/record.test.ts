@@ -17,7 +17,7 @@ import {
   writeTombstone,
 } from '../../../../src/storage/wal/record.js';
 import { fc } from '../../../support/fast-check.js';
-import { configuration, entriesOf } from '../../../support/wal-calls.js';
+import { configuration, entriesOf } from '../../../support/storage/wal-calls.js';
 
 const number = 5;
 const seed = recordSeed(number);

@@ -1,6 +1,6 @@
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
-import { MemoryDisk } from '../../../support/memory-disk.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import {
   commitLog,
   entriesOf,
@@ -10,7 +10,7 @@ import {
   shard,
   snapshotAt,
   textsOf,
-} from '../../../support/wal-calls.js';
+} from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);
 const two = shard(2);

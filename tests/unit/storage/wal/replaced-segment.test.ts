@@ -11,8 +11,8 @@ import {
   lastBatch,
   recoverFrom,
   truncatedImage,
-} from '../../../crash/log-judge.js';
-import { entriesOf, shard, snapshotAt } from '../../../support/wal-calls.js';
+} from '../../../crash/log-checker.js';
+import { entriesOf, shard, snapshotAt } from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);
 const holdsBatches = (segment: Buffer): boolean => segment.includes('BTCH');

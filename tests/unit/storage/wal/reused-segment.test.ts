@@ -12,7 +12,7 @@ import {
   decodeSegmentHeader,
   recordHeaderBytes,
 } from '../../../../src/storage/wal/record.js';
-import { MemoryDisk } from '../../../support/memory-disk.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import { isFullRun } from '../../../support/sampled.js';
 import {
   commitLog,
@@ -23,7 +23,7 @@ import {
   snapshotAt,
   textsOf,
   walDirectory,
-} from '../../../support/wal-calls.js';
+} from '../../../support/storage/wal-calls.js';
 
 const groups = [shard(1), shard(2)];
 const segmentBytes = 2400;

@@ -6,8 +6,8 @@ import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import type { NodeFacts } from '../../../../src/protocol/wire/index.js';
 import { scalingAdviceFor } from '../../../../src/tools/autoscale/index.js';
-import { aNodeView, aView } from '../../../support/views.js';
-import { seenWith } from './seen.js';
+import { aNodeView, aView } from '../../../support/builders/views.js';
+import { seenWith } from './cluster-observation.js';
 
 const nodes = (count: number) => Array.from({ length: count }, (_, at) => aNodeView(`n${at + 1}`));
 const byOperations = { operationsPerSecond: 1000 };

@@ -13,9 +13,9 @@ import {
   type AutoscaleStep,
   parseStep,
 } from '../../../../src/tools/autoscale/index.js';
-import { aMove, aNodeView, threeNodes } from '../../../support/views.js';
+import { aMove, aNodeView, threeNodes } from '../../../support/builders/views.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
-import { seenWith } from './seen.js';
+import { seenWith } from './cluster-observation.js';
 
 const policy: AutoscalePolicy = {
   minNodes: 3,

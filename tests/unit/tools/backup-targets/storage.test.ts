@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { openStorage, parseEncryptionKey } from '../../../../src/tools/backup-targets/index.js';
-import { S3Server, s3Env } from '../../../support/s3-server.js';
+import { S3Server, s3Env } from '../../../support/backup/s3-server.js';
 
 const key = parseEncryptionKey(Buffer.from('0123456789abcdef0123456789abcdef\n'), 'key');
 const inDirectory = () => mkdtempSync(join(tmpdir(), 'ringraft-storage-'));

@@ -11,8 +11,8 @@ import { findChain, findChainAt, type Manifest, pruneBackups } from '../../../..
 import { encodeJson, filePathOf, manifestPathOf, progressPathOf } from '../../../../src/tools/backup/manifest.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { useSyncGzip } from '../../../support/gzip-at-once.js';
-import { listBackups } from '../../../support/list-backups.js';
+import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
+import { listBackups } from '../../../support/backup/list-backups.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster } from './scripted-cluster.js';
 

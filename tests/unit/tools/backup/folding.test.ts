@@ -6,8 +6,8 @@
 import test from '#ava';
 import { randomBetween, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { FileWriter } from '../../../../src/tools/backup/file-writer.js';
-import { foldPoints } from '../../../../src/tools/backup/fold-points.js';
+import { FileWriter } from '../../../../src/tools/backup/data-files/file-writer.js';
+import { foldPoints } from '../../../../src/tools/backup/archive/fold-points.js';
 import { type BackupChain, findChainAt, openChain } from '../../../../src/tools/backup/index.js';
 import {
   encodeJson,
@@ -16,10 +16,10 @@ import {
   manifestPathOf,
   readManifest,
 } from '../../../../src/tools/backup/manifest.js';
-import { encodePoint, pointName } from '../../../../src/tools/backup/points.js';
-import { keyLines } from '../../../../src/tools/backup/reading.js';
+import { encodePoint, pointName } from '../../../../src/tools/backup/archive/restore-points.js';
+import { keyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
 import { MemoryStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
-import { useSyncGzip } from '../../../support/gzip-at-once.js';
+import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
 import { sampled } from '../../../support/sampled.js';
 
 const startMs = Date.parse('2026-12-18T10:00:00Z');

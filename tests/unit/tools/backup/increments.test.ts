@@ -20,10 +20,10 @@ import {
 import { defaultRemovalLimits } from '../../../../src/storage/state-machine/changes/removal-tally.js';
 import { encodeRemovalsFrom, removalKey } from '../../../../src/storage/state-machine/changes/removals.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
-import type { BackupLine } from '../../../../src/tools/backup/records.js';
-import { type BackupContents, fullBackupOf, restoredLines, textOfLines } from '../../../support/restored-lines.js';
+import type { BackupLine } from '../../../../src/tools/backup/data-files/line-format.js';
+import { type BackupContents, fullBackupOf, restoredLines, textOfLines } from '../../../support/backup/restored-lines.js';
 import { sampled } from '../../../support/sampled.js';
-import { type CommandSpec, StoreFixture, testShard } from '../../../support/store-fixture.js';
+import { type CommandSpec, StoreFixture, testShard } from '../../../support/storage/store-fixture.js';
 
 const slotMs = 60_000;
 const hourMs = 3_600_000;

@@ -1,8 +1,8 @@
 /** Goal: the newest line of each key wins, and older lines are ignored for whatever a newer backup holds in full. */
 import test from '#ava';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
-import { KeySet } from '../../../../src/tools/backup/key-set.js';
-import { LatestLines } from '../../../../src/tools/backup/latest-lines.js';
+import { KeySet } from '../../../../src/tools/backup/data-files/key-set.js';
+import { LatestLines } from '../../../../src/tools/backup/data-files/latest-lines.js';
 
 const line = (key: string, bucket = 1) => ({ bucket, key });
 

@@ -1,7 +1,7 @@
 /** Goal: the refusal of a backup's location or format says what is wrong, and what to do. */
 import test from '#ava';
 import { parseManifest } from '../../../../src/tools/backup/manifest.js';
-import { parseS3Location } from '../../../../src/tools/backup-targets/s3-place.js';
+import { parseS3Location } from '../../../../src/tools/backup-targets/s3-location.js';
 
 test('an invalid S3 bucket name is named, with the rule that it breaks', (t) => {
   const message = /^invalid S3 bucket name "b" in s3:\/\/b\/x\. .* BUCKET has at least two characters, only letters/;

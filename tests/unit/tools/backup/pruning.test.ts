@@ -10,7 +10,7 @@ import { findChainAt, pruneBackups } from '../../../../src/tools/backup/index.js
 import { encodeJson, filePathOf, manifestPathOf, progressPathOf } from '../../../../src/tools/backup/manifest.js';
 import { chooseExpired } from '../../../../src/tools/backup/prune.js';
 import { openStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
-import { listBackups } from '../../../support/list-backups.js';
+import { listBackups } from '../../../support/backup/list-backups.js';
 
 const idOf = (time: string) => `${time.replaceAll(':', '-')}Z`;
 const backupAt = (time: string) => {

@@ -1,6 +1,6 @@
 /** Goal: the console offers the settings that the manager accepts, changes only those given, and asks before data is lost. */
 import test from '#ava';
-import { requestedSettings } from '../../../../src/node/cluster/bucket-settings.js';
+import { requestedSettings } from '../../../../src/node/cluster/commands/bucket-settings.js';
 import {
   bucketSettingList,
   type MapBucket,
@@ -8,9 +8,9 @@ import {
   type RequestedBucketSettings,
 } from '../../../../src/protocol/wire/index.js';
 import type { BucketDetail } from '../../../../src/tools/console/messages/buckets.js';
-import { describeDataLoss, parseSettings, settingViewsOf } from '../../../../src/tools/console/shown-settings.js';
-import type { FakeClient } from '../../../support/fake-client.js';
-import { aBucket } from '../../../support/maps.js';
+import { describeDataLoss, parseSettings, settingViewsOf } from '../../../../src/tools/console/settings-form.js';
+import type { FakeClient } from '../../../support/fakes/fake-client.js';
+import { aBucket } from '../../../support/builders/maps.js';
 import { served } from './served.js';
 
 const bucket = 'default';

@@ -4,9 +4,9 @@ import { nodeId, shardId } from '../../../../src/base/index.js';
 import { type ClusterObservation, summarizeCluster } from '../../../../src/tools/console/cluster-summary.js';
 import { addHistograms, quantileMs, ratesBetween } from '../../../../src/tools/console/rates.js';
 import type { SurveyedNode } from '../../../../src/tools/health/index.js';
-import { aClusterMap, aMapShard } from '../../../support/maps.js';
-import { aLeader, aNode, aShard } from '../../../support/statuses.js';
-import { aMove, aNodeView, aView, threeNodes } from '../../../support/views.js';
+import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { aLeader, aNode, aShard } from '../../../support/builders/statuses.js';
+import { aMove, aNodeView, aView, threeNodes } from '../../../support/builders/views.js';
 
 const ids = ['n1', 'n2', 'n3'].map(nodeId);
 const shard = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, ids);

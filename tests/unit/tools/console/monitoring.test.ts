@@ -5,7 +5,7 @@ import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import type { LeaseList } from '../../../../src/tools/console/messages/buckets.js';
 import type { SlowList } from '../../../../src/tools/console/messages/monitoring.js';
-import { aBucket } from '../../../support/maps.js';
+import { aBucket } from '../../../support/builders/maps.js';
 import { idOf, served } from './served.js';
 
 const bucket = 'default';

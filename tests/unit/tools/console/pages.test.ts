@@ -1,21 +1,21 @@
 /** Goal: console pages show values faithfully, and keep live data in order. */
 import test from '#ava';
-import { arcPath } from '../../../../src/tools/console/pages/arcs.js';
-import { chartWindow } from '../../../../src/tools/console/pages/chart-window.js';
-import { hexText } from '../../../../src/tools/console/pages/hex-text.js';
+import { arcPath } from '../../../../src/tools/console/pages/cluster/arcs.js';
+import { chartWindow } from '../../../../src/tools/console/pages/cluster/chart-window.js';
+import { hexText } from '../../../../src/tools/console/pages/values/hex-text.js';
 import {
   indentedJson,
   jsonSyntaxError,
   markUniqueLines,
   tokenizeJson,
-} from '../../../../src/tools/console/pages/json-text.js';
+} from '../../../../src/tools/console/pages/values/json-text.js';
 import { copiedText } from '../../../../src/tools/console/pages/quantities.js';
 import {
   formatBytesAs,
   idOf,
   parseBytes,
   type ValueInputFormat,
-} from '../../../../src/tools/console/pages/value-forms.js';
+} from '../../../../src/tools/console/pages/values/value-formats.js';
 
 test('a chart shows one minute at first, and grows with its samples to ten', (t) => {
   t.deepEqual(

@@ -12,7 +12,7 @@ import {
   nodesOf,
   removeFault,
 } from '../../../../src/tools/faults/index.js';
-import { FakeFaultTarget } from '../../../support/fault-ground.js';
+import { FakeFaultTarget } from '../../../support/chaos/fake-fault-target.js';
 
 const options = { evidenceTimeoutMs: 1000, requiresEvidence: true };
 const split: FaultSpec = { kind: 'split', groups: [['n1', 'n2'], ['n3']] };

@@ -5,9 +5,9 @@
 import { createServer, connect as dial, type Server, type Socket } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
 import { isRingraftError, type Random, seededRandom } from '../../../../src/base/index.js';
-import { LinkProxy } from '../../../../src/tools/faults/link-proxy.js';
-import { maxBufferedBytes } from '../../../../src/tools/faults/pump.js';
-import { ShapedLink } from '../../../../src/tools/faults/shaped-link.js';
+import { LinkProxy } from '../../../../src/tools/faults/proxy/link-proxy.js';
+import { maxBufferedBytes } from '../../../../src/tools/faults/proxy/pump.js';
+import { ShapedLink } from '../../../../src/tools/faults/proxy/shaped-link.js';
 import { type LinkShape, unshaped } from '../../../../src/tools/faults/shaping.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

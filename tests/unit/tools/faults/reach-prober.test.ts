@@ -7,7 +7,7 @@ import { RingraftError, seededRandom } from '../../../../src/base/index.js';
 import type { Bus } from '../../../../src/protocol/transport/index.js';
 import { ReachProber } from '../../../../src/tools/faults/reach-prober.js';
 import type { ProbeResult } from '../../../../src/tools/faults/types.js';
-import { LocalBus, type PublishedMessage } from '../../../support/local-bus.js';
+import { LocalBus, type PublishedMessage } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const endpoints = ['nats-n1', 'nats-n2', 'nats-n3'];

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { isRingraftError, seededRandom } from '../../../../src/base/index.js';
 import { brokerConfig, type FaultServerConfig } from '../../../../src/tools/faults/index.js';
-import { planNetns } from '../../../../src/tools/faults/netns-plan.js';
+import { planNetns } from '../../../../src/tools/faults/netns/netns-plan.js';
 import { parseFaultServerConfig, readFaultServerConfig } from '../../../../src/tools/faults/server-config.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 

@@ -10,9 +10,9 @@ import {
   checkNodeHealth,
   checkShardHealth,
 } from '../../../../src/tools/health/index.js';
-import { aClusterMap, aMapShard } from '../../../support/maps.js';
-import { aDetail, aFollower, aLeader, aNode, aShard, followerOnNode } from '../../../support/statuses.js';
-import { aNodeView, aView } from '../../../support/views.js';
+import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { aDetail, aFollower, aLeader, aNode, aShard, followerOnNode } from '../../../support/builders/statuses.js';
+import { aNodeView, aView } from '../../../support/builders/views.js';
 
 /** The facts that a node reports about itself, in every version. */
 const aFacts = {

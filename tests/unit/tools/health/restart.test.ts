@@ -7,11 +7,11 @@ import test from '#ava';
 import { nodeId, replicaId, shardId, systemShardId } from '../../../../src/base/index.js';
 import { ClusterHealth, type SurveyedNode, stopBlockerText } from '../../../../src/protocol/health/index.js';
 import type { ClusterMap, ClusterView, ShardStatus } from '../../../../src/protocol/wire/index.js';
-import { notRecoveredText } from '../../../../src/tools/cli/parts/restart-steps.js';
+import { notRecoveredText } from '../../../../src/tools/cli/commands/node/restart-steps.js';
 import { notRejoinedReason } from '../../../../src/tools/health/index.js';
-import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/maps.js';
-import { aNode, aShard } from '../../../support/statuses.js';
-import { aNodeView, aView } from '../../../support/views.js';
+import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/builders/maps.js';
+import { aNode, aShard } from '../../../support/builders/statuses.js';
+import { aNodeView, aView } from '../../../support/builders/views.js';
 
 type Situation = { readonly map: ClusterMap; readonly view: ClusterView; readonly nodes: readonly SurveyedNode[] };
 

@@ -3,10 +3,10 @@ import test from '#ava';
 import { nodeId, systemShardId } from '../../../../src/base/index.js';
 import { ClusterHealth } from '../../../../src/protocol/health/index.js';
 import type { StrayNode } from '../../../../src/protocol/wire/index.js';
-import { findingText } from '../../../../src/tools/cli/parts/findings.js';
+import { findingText } from '../../../../src/tools/cli/diagnostics/findings.js';
 import { checkStrays, verdictOf } from '../../../../src/tools/health/index.js';
-import { aClusterMap } from '../../../support/maps.js';
-import { aNode, aShard } from '../../../support/statuses.js';
+import { aClusterMap } from '../../../support/builders/maps.js';
+import { aNode, aShard } from '../../../support/builders/statuses.js';
 
 const n1: StrayNode = { node: nodeId('n1'), clusterId: 'ab', host: 'db1', state: 'withdrawn', hasMajority: false };
 const n2: StrayNode = { node: nodeId('n2'), clusterId: 'ab', state: 'withdrawn', hasMajority: false };

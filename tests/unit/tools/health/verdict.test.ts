@@ -9,8 +9,8 @@ import { ClusterHealth } from '../../../../src/protocol/health/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapShard, NodeStatus, ShardStatus } from '../../../../src/protocol/wire/index.js';
 import { type SurveyedNode, verdictOf } from '../../../../src/tools/health/index.js';
-import { aBucket, aClusterMap, aMapShard } from '../../../support/maps.js';
-import { aNode, aPeer, aShard } from '../../../support/statuses.js';
+import { aBucket, aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { aNode, aPeer, aShard } from '../../../support/builders/statuses.js';
 
 test.before(initHash);
 

@@ -6,8 +6,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
-import { FakeClient, kvctl } from '../../../support/fake-client.js';
-import { runImport } from '../../../support/imported.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
+import { runImport } from '../../../support/fakes/fake-import.js';
 
 const directory = mkdtempSync(join(tmpdir(), "ringraft it's $HOME "));
 test.after.always(() => rmSync(directory, { recursive: true }));

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import test from '#ava';
-import { runImport } from '../../../support/imported.js';
+import { runImport } from '../../../support/fakes/fake-import.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-types-'));
 test.after.always(() => rmSync(directory, { recursive: true }));

@@ -1,7 +1,7 @@
 /** Goal: a real-world file gives the records that its author intended, or a message that names what is wrong. */
 import { gzipSync } from 'node:zlib';
 import test from '#ava';
-import { FakeClient, kvctl } from '../../../support/fake-client.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 
 type File = { readonly bytes: Buffer | string; readonly args?: readonly string[] };
 

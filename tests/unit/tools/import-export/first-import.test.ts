@@ -1,8 +1,8 @@
 /** Goal: a first import of an everyday file, with titles, comments, totals or an API's wrapper, ends with the right keys. */
 import { execFileSync } from 'node:child_process';
 import test from '#ava';
-import { FakeClient, kvctl } from '../../../support/fake-client.js';
-import { runImport } from '../../../support/imported.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
+import { runImport } from '../../../support/fakes/fake-import.js';
 
 const products = `Product catalogue, December 2026
 # exported from the ERP

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { parse } from 'csv-parse/sync';
 import test from '#ava';
 import { recordText } from '../../../../src/tools/import-export/export-text.js';
-import { FakeClient, kvctl } from '../../../support/fake-client.js';
-import { runImport } from '../../../support/imported.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
+import { runImport } from '../../../support/fakes/fake-import.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const formulas = [

@@ -1,6 +1,6 @@
 /** Goal: the kind of a JSON file is detected correctly, and no part of a file is skipped silently. */
 import test from '#ava';
-import { runImport } from '../../../support/imported.js';
+import { runImport } from '../../../support/fakes/fake-import.js';
 
 const argsOf = (text: string): readonly string[] => text.split(' ').filter((word) => word !== '');
 const two = { a: '1', b: '2' };

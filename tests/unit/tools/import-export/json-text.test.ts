@@ -1,7 +1,7 @@
 /** Goal: objects with only string values are parsed as `JSON.parse` does, and everything else is left to it. */
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
-import { textFields } from '../../../../src/tools/import-export/json-text.js';
+import { textFields } from '../../../../src/tools/import-export/json/json-text.js';
 
 const parsed = (text: string) => {
   try {

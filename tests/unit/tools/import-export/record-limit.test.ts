@@ -9,8 +9,8 @@ import {
   maxSourceLength,
   type ParsedRecord,
 } from '../../../../src/tools/import-export/record.js';
-import { maxCells, rowAt } from '../../../../src/tools/import-export/table-rows.js';
-import { FakeClient, kvctl } from '../../../support/fake-client.js';
+import { maxCells, rowAt } from '../../../../src/tools/import-export/table/table-rows.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 
 const chunkBytes = 64 * 1024;
 

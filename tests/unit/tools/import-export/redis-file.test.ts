@@ -5,8 +5,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { Crc64 } from '../../../../src/tools/import-export/crc64.js';
-import { FakeClient, kvctl } from '../../../support/fake-client.js';
+import { Crc64 } from '../../../../src/tools/import-export/redis/crc64.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const length = (count: number): Buffer => {

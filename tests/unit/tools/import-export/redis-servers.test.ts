@@ -9,8 +9,8 @@ import { buffer } from 'node:stream/consumers';
 import { gzipSync } from 'node:zlib';
 import test from '#ava';
 import { packageRoot } from '../../../../src/base/index.js';
-import { Spool } from '../../../../src/tools/import-export/read-twice.js';
-import { FakeClient, kvctl } from '../../../support/fake-client.js';
+import { Spool } from '../../../../src/tools/import-export/files/read-twice.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const root = join(packageRoot(), 'tests/redis-files');

@@ -7,7 +7,7 @@ import test from '#ava';
 import { type ExportFormat, headingOf, recordText } from '../../../../src/tools/import-export/export-text.js';
 import { openRecords } from '../../../../src/tools/import-export/formats.js';
 import { isBadRecord } from '../../../../src/tools/import-export/record.js';
-import { FakeClient, kvctl } from '../../../support/fake-client.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 import { fc } from '../../../support/fast-check.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-transfer-'));

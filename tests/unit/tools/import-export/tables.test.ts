@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { stringify } from 'csv-stringify/sync';
 import test from '#ava';
 import { recordText } from '../../../../src/tools/import-export/export-text.js';
-import { rowAt } from '../../../../src/tools/import-export/table-rows.js';
+import { rowAt } from '../../../../src/tools/import-export/table/table-rows.js';
 import { fc } from '../../../support/fast-check.js';
-import { runImport } from '../../../support/imported.js';
+import { runImport } from '../../../support/fakes/fake-import.js';
 
 type Case = readonly [
   name: string,

@@ -6,7 +6,7 @@ import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
 import { LoadGenerator } from '../../../../src/tools/load-generator/generator.js';
 import { Measurements } from '../../../../src/tools/load-generator/measurements.js';
-import { ClosedLoopPacer, OpenLoopPacer } from '../../../../src/tools/load-generator/pace.js';
+import { ClosedLoopPacer, OpenLoopPacer } from '../../../../src/tools/load-generator/pacer.js';
 import { Schedule } from '../../../../src/tools/load-generator/schedule.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

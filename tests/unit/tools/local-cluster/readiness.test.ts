@@ -4,7 +4,7 @@ import { RingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { LevelView } from '../../../../src/protocol/wire/index.js';
 import { type LocalState, realSystem, waitUntilReady } from '../../../../src/tools/local-cluster/index.js';
-import { fastForwardClock } from '../../../support/fake-client.js';
+import { fastForwardClock } from '../../../support/fakes/fake-client.js';
 
 test('nodes that do not listen yet are starting, and the subject appears only in the final error', async (t) => {
   const state: LocalState = { cluster: 'main', configPath: '', brokers: [], nodes: [], settings: [], startedAtMs: 0 };

@@ -17,7 +17,7 @@ import {
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
 import { fc } from '../../../support/fast-check.js';
-import { matches } from '../../../support/subjects.js';
+import { matches } from '../../../support/fakes/subjects.js';
 
 const roots = { cluster: 'main', subjectPrefix: 'kv' };
 const node = nodeId('n1');

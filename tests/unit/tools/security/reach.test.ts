@@ -8,13 +8,13 @@
 import test from '#ava';
 import { nodeId, RingraftError, systemClock } from '../../../../src/base/index.js';
 import type { RingraftClient, ScanOptions } from '../../../../src/client/core/index.js';
-import { scanBounds } from '../../../../src/client/core/scan-bounds.js';
+import { scanBounds } from '../../../../src/client/core/scans/scan-bounds.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { startService } from '../../../../src/node/api/index.js';
 import { startJetStream } from '../../../../src/node/jetstream-api/index.js';
 import { operationNames, operations } from '../../../../src/protocol/operations/index.js';
 import type { Bus, BusMessage } from '../../../../src/protocol/transport/index.js';
-import { announcementOf } from '../../../../src/protocol/wire/announcements.js';
+import { announcementOf } from '../../../../src/protocol/wire/nats-api/announcements.js';
 import {
   announcementRoot,
   gossipSubject,
@@ -31,7 +31,7 @@ import {
 } from '../../../../src/tools/security/permissions.js';
 import { fc } from '../../../support/fast-check.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { matches } from '../../../support/subjects.js';
+import { matches } from '../../../support/fakes/subjects.js';
 
 type Roots = { readonly cluster: string; readonly subjectPrefix: string; readonly jetstreamDomain: string };
 /** `key` is a key, or the common prefix of a range. Without it only the bucket's settings are read. */

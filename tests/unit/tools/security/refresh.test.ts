@@ -20,7 +20,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
-import { isCovered } from '../../../../src/tools/security/covering.js';
+import { isCovered } from '../../../../src/tools/security/subject-matching.js';
 import { createSecureDirectory } from '../../../../src/tools/security/directory.js';
 import { parseApplications } from '../../../../src/tools/security/grants.js';
 import { type RefreshResult, refreshSecureDirectory } from '../../../../src/tools/security/refresh.js';

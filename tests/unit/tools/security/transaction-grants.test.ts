@@ -8,7 +8,7 @@ import { formatScope, parseScope, scopeContains, scopeOfKeys } from '../../../..
 import { parseGrant } from '../../../../src/tools/security/grants.js';
 import { maxBucketsPerTransaction, transactionScopes } from '../../../../src/tools/security/transaction-grants.js';
 import { fc } from '../../../support/fast-check.js';
-import { matches } from '../../../support/subjects.js';
+import { matches } from '../../../support/fakes/subjects.js';
 
 const wholeBuckets = (length: number) => Array.from({ length }, (_, at) => parseGrant(`b${at}`));
 const permissionsOf = (...grants: string[]): string[] => transactionScopes(grants.map(parseGrant)).map(formatScope);

@@ -14,16 +14,16 @@ import {
   openBackupStorage,
   plaintextOption,
   withDirectory,
-} from '../../parts/backup-options.js';
-import { backupReporter } from '../../parts/backup-reporter.js';
+} from './backup-options.js';
+import { backupReporter } from './backup-reporter.js';
 import {
   createAtLevelOne,
   levelOneConflict,
   silentNodesWarning,
   suggestSiblingDirectory,
-} from '../../parts/level-one-backup.js';
-import { isSalvage, partialOption, salvageOptionNames } from '../../parts/salvage.js';
-import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../parts/without-majority.js';
+} from './level-one-backup.js';
+import { isSalvage, partialOption, salvageOptionNames } from './salvage.js';
+import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../connection/without-majority.js';
 
 /** Progress is shown only after this delay. */
 const progressDelayMs = 2000;

@@ -23,17 +23,17 @@ import type { Storage } from '../../../backup-targets/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { severalClustersMessage } from '../../parts/backup-clusters.js';
+import { severalClustersMessage } from './backup-clusters.js';
 import {
   nothingRestoredAdvice,
   warnOfSkippedBackups,
   withDamageAdvice,
   withOlderBackupAdvice,
-} from '../../parts/backup-faults.js';
-import { fileProgress, openBackupStorage, withBackupId } from '../../parts/backup-options.js';
-import { settingsLine } from '../../parts/cluster-settings.js';
-import { warnOfLevelOne } from '../../parts/level-one-backup.js';
-import { duplicateClustersText } from '../../parts/stray-findings.js';
+} from './backup-problems.js';
+import { fileProgress, openBackupStorage, withBackupId } from './backup-options.js';
+import { settingsLine } from '../../options/cluster-settings.js';
+import { warnOfLevelOne } from './level-one-backup.js';
+import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 
 /** Long enough for the manager of a busy cluster in another region to respond. */
 const clusterDiscoveryMs = 2000;

@@ -5,10 +5,10 @@ import { pluralize } from '../../../../base/text/index.js';
 import { chooseCluster, type DamagedFile, findChain, verifyLayer } from '../../../backup/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg } from '../../frame/command.js';
-import { severalClustersMessage } from '../../parts/backup-clusters.js';
-import { notRestorableAdvice, warnOfSkippedBackups, withDamageAdvice } from '../../parts/backup-faults.js';
-import { fileProgress, openBackupStorage, withBackupId } from '../../parts/backup-options.js';
-import { warnOfLevelOne } from '../../parts/level-one-backup.js';
+import { severalClustersMessage } from './backup-clusters.js';
+import { notRestorableAdvice, warnOfSkippedBackups, withDamageAdvice } from './backup-problems.js';
+import { fileProgress, openBackupStorage, withBackupId } from './backup-options.js';
+import { warnOfLevelOne } from './level-one-backup.js';
 
 export const verify: CliCommand = {
   command: 'verify <directory>',

@@ -7,8 +7,8 @@ import {
   parseBucketSettings,
   withBucketName,
   withSettingOptions,
-} from '../../parts/bucket-settings.js';
-import { printBucket, showBucket } from '../../parts/buckets.js';
+} from '../../options/bucket-settings.js';
+import { printBucket, showBucket } from './bucket-details.js';
 
 export const config: CliCommand = {
   command: ['config <name>', 'set <name>'],

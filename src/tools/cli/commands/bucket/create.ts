@@ -7,7 +7,7 @@ import {
   parseBucketSettings,
   withBucketName,
   withSettingOptions,
-} from '../../parts/bucket-settings.js';
+} from '../../options/bucket-settings.js';
 
 const singleServerWarning =
   'kvctl: this cluster has only one nats-server, so a client that cannot reach it can neither read nor write. ' +

@@ -9,8 +9,8 @@ import {
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { withBucketName } from '../../parts/bucket-settings.js';
-import { warnOfTextInBucket } from '../../parts/text-numbers.js';
+import { withBucketName } from '../../options/bucket-settings.js';
+import { warnOfTextInBucket } from '../listing/index-type-warnings.js';
 
 export const index: CliCommand = {
   command: 'index <name> <as> [on]',

@@ -6,10 +6,10 @@ import { bucketUsageOf, fetchComparisons, indexProgress, replicasOfBucket, surve
 import { exitCodes } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { ApplicationConnection, Context } from '../../frame/context.js';
-import { cannotDescribeError } from '../../parts/bucket-facts.js';
-import { withBucketName } from '../../parts/bucket-settings.js';
-import { type BucketDetails, printBucket } from '../../parts/buckets.js';
-import { fetchMapWithFallback } from '../../parts/without-majority.js';
+import { cannotDescribeError } from '../../connection/bucket-lookup.js';
+import { withBucketName } from '../../options/bucket-settings.js';
+import { type BucketDetails, printBucket } from './bucket-details.js';
+import { fetchMapWithFallback } from '../../connection/without-majority.js';
 
 async function fetchBucketDetails(context: Context, map: ClusterMap, bucket: MapBucket): Promise<BucketDetails> {
   const { timeoutMs, clock } = context;

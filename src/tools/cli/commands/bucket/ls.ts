@@ -2,8 +2,8 @@
 import { toBucketDescription } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { bucketTable } from '../../parts/bucket-settings.js';
-import { fetchMapWithFallback } from '../../parts/without-majority.js';
+import { bucketTable } from '../../options/bucket-settings.js';
+import { fetchMapWithFallback } from '../../connection/without-majority.js';
 
 export const ls: CliCommand = {
   command: ['ls', 'list'],

@@ -3,7 +3,7 @@ import { fetchBucket, runBucketCommand } from '../../../../client/admin/index.js
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
 import { askConfirmation } from '../../frame/confirm.js';
-import { withBucketName } from '../../parts/bucket-settings.js';
+import { withBucketName } from '../../options/bucket-settings.js';
 
 export const rm: CliCommand = {
   command: ['rm <name>', 'remove <name>'],

@@ -5,7 +5,7 @@ import type { LoadView } from '../../../../protocol/wire/index.js';
 import { type ScalingAdvice, scalingAdviceFor } from '../../../autoscale/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { loadPoller, parseLoadTargets, withTargetOptions } from '../../parts/load-targets.js';
+import { loadPoller, parseLoadTargets, withTargetOptions } from '../scaling/load-targets.js';
 
 function verdictOf({ nodes, wantedNodes }: ScalingAdvice): string {
   if (wantedNodes === nodes) return `keep ${pluralize(nodes, 'node')}`;

@@ -13,9 +13,9 @@ import {
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, flagArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { findingText } from '../../parts/findings.js';
-import { printResult } from '../../parts/node-options.js';
-import { planAsJson, planAsText } from '../../parts/recovery-plan.js';
+import { findingText } from '../../diagnostics/findings.js';
+import { printResult } from '../node/node-options.js';
+import { planAsJson, planAsText } from './recovery-plan.js';
 
 /** The timeout for the cluster to serve again. The survivors must restart and apply their logs first. */
 const servingTimeoutMs = 120_000;

@@ -16,8 +16,8 @@ import {
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { localControlOf, requireLocal } from '../../parts/local-cluster.js';
-import { stepText } from '../../parts/restart-steps.js';
+import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import { stepText } from '../node/restart-steps.js';
 
 const manualRestartAdvice =
   'restart each node yourself: stop it with SIGTERM, start it again, and run `kvctl node ready NODE --wait` before the next';

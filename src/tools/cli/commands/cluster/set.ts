@@ -6,10 +6,10 @@ import { colorsFor, exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parserRules } from '../../frame/yargs.js';
-import { parseSettings, settingsLine } from '../../parts/cluster-settings.js';
-import { levelsUnsupportedError } from '../../parts/feature-level.js';
-import { warningLines } from '../../parts/findings.js';
-import { quorumOverlapWarnings } from '../../parts/lost-overlaps.js';
+import { parseSettings, settingsLine } from '../../options/cluster-settings.js';
+import { levelsUnsupportedError } from './feature-level.js';
+import { warningLines } from '../../diagnostics/findings.js';
+import { quorumOverlapWarnings } from './quorum-overlap.js';
 
 async function applySettings(context: Context, set: Partial<ClusterSettings>): Promise<number> {
   const { timeoutMs } = context;

@@ -3,8 +3,8 @@ import { supports } from '../../../../base/index.js';
 import { fetchView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { settingRows } from '../../parts/cluster-settings.js';
-import { levelText } from '../../parts/feature-level.js';
+import { settingRows } from '../../options/cluster-settings.js';
+import { levelText } from './feature-level.js';
 
 export const settings: CliCommand = {
   command: 'settings',

@@ -17,12 +17,12 @@ import { spreadWarnings } from '../../../ring-view/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { settingsLine } from '../../parts/cluster-settings.js';
-import { levelText } from '../../parts/feature-level.js';
-import { findingText, warningLines } from '../../parts/findings.js';
-import { type ViewWithSnapshots, withSnapshots } from '../../parts/move-snapshots.js';
-import { formatMovesTable, movesSummary } from '../../parts/moves.js';
-import { printOnce, printRepeatedly, type RefreshableView, withWatchOption } from '../../parts/watch.js';
+import { settingsLine } from '../../options/cluster-settings.js';
+import { levelText } from './feature-level.js';
+import { findingText, warningLines } from '../../diagnostics/findings.js';
+import { type ViewWithSnapshots, withSnapshots } from '../../output/move-snapshots.js';
+import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
+import { printOnce, printRepeatedly, type RefreshableView, withWatchOption } from '../../output/refresh.js';
 
 type ClusterStatusReport = {
   readonly cluster: string;

@@ -1,6 +1,6 @@
 /** kvctl fault broker-restart: stops the nats-server of a node, and restarts it when the fault is healed. */
 import type { CliCommand } from '../../frame/command.js';
-import { nodeFaultCommand } from '../../parts/fault-injection.js';
+import { nodeFaultCommand } from './fault-injection.js';
 
 export const brokerRestart: CliCommand = nodeFaultCommand(
   'broker-restart',

@@ -1,7 +1,7 @@
 /** kvctl fault clock-jump: shifts the clock of a node. */
 import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
-import { parseOffset } from '../../parts/fault-arguments.js';
-import { nodeArgumentHelp, resolveNode, runFault, withDurationOptions } from '../../parts/fault-injection.js';
+import { parseOffset } from './fault-arguments.js';
+import { nodeArgumentHelp, resolveNode, runFault, withDurationOptions } from './fault-injection.js';
 
 export const clockJump: CliCommand = {
   command: 'clock-jump <node> <offset>',

@@ -1,6 +1,6 @@
 /** kvctl fault disk-full: simulates a full disk on a node. */
 import type { CliCommand } from '../../frame/command.js';
-import { nodeFaultCommand } from '../../parts/fault-injection.js';
+import { nodeFaultCommand } from './fault-injection.js';
 
 export const diskFull: CliCommand = nodeFaultCommand('disk-full', 'Simulate a full disk on a node', [
   'n1',

@@ -1,7 +1,7 @@
 /** kvctl fault disk-slow: delays every disk write of a node. */
 import { parseDuration } from '../../../../base/text/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { nodeArgumentHelp, resolveNode, runFault, withDurationOptions } from '../../parts/fault-injection.js';
+import { nodeArgumentHelp, resolveNode, runFault, withDurationOptions } from './fault-injection.js';
 
 export const diskSlow: CliCommand = {
   command: 'disk-slow <node>',

@@ -1,8 +1,8 @@
 /** kvctl fault flaky: adds packet loss and latency to the link between two nodes. */
 import { RingraftError } from '../../../../base/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { parseDelay, parseLossRate } from '../../parts/fault-arguments.js';
-import { resolveNodePair, runFault, withNodePair } from '../../parts/fault-injection.js';
+import { parseDelay, parseLossRate } from './fault-arguments.js';
+import { resolveNodePair, runFault, withNodePair } from './fault-injection.js';
 
 export const flaky: CliCommand = {
   command: 'flaky <a> <b>',

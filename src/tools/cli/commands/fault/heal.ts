@@ -3,7 +3,7 @@ import { RingraftError } from '../../../../base/index.js';
 import { healAll, removeFault } from '../../../faults/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg } from '../../frame/command.js';
-import { faultTargetOf } from '../../parts/fault-injection.js';
+import { faultTargetOf } from './fault-injection.js';
 
 export const heal: CliCommand = {
   command: 'heal [id]',

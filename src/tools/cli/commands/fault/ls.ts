@@ -3,8 +3,8 @@ import { formatDuration } from '../../../../base/index.js';
 import { describeFault } from '../../../faults/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { undoText } from '../../parts/fault-arguments.js';
-import { faultTargetOf } from '../../parts/fault-injection.js';
+import { undoText } from './fault-arguments.js';
+import { faultTargetOf } from './fault-injection.js';
 
 export const ls: CliCommand = {
   command: 'ls',

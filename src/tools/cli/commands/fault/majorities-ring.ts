@@ -1,6 +1,6 @@
 /** kvctl fault majorities-ring: a partition in which each node reaches a different majority. */
 import type { CliCommand } from '../../frame/command.js';
-import { runFault, withDurationOptions } from '../../parts/fault-injection.js';
+import { runFault, withDurationOptions } from './fault-injection.js';
 
 export const majoritiesRing: CliCommand = {
   command: 'majorities-ring',

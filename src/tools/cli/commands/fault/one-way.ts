@@ -1,7 +1,7 @@
 /** kvctl fault one-way: an asymmetric partition, which blocks a link in one direction only. */
 import { type CliCommand, stringListArg } from '../../frame/command.js';
-import { parseDirection } from '../../parts/fault-arguments.js';
-import { resolveNode, runFault, withDurationOptions } from '../../parts/fault-injection.js';
+import { parseDirection } from './fault-arguments.js';
+import { resolveNode, runFault, withDurationOptions } from './fault-injection.js';
 
 export const oneWay: CliCommand = {
   command: 'one-way <direction..>',

@@ -1,6 +1,6 @@
 /** kvctl fault pause: suspends a node with SIGSTOP. */
 import type { CliCommand } from '../../frame/command.js';
-import { nodeFaultCommand } from '../../parts/fault-injection.js';
+import { nodeFaultCommand } from './fault-injection.js';
 
 export const pause: CliCommand = nodeFaultCommand('pause', 'Suspend a node with SIGSTOP; healing resumes it', [
   'n2 --for 5s',

@@ -3,7 +3,7 @@ import { RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { faultTargetOf } from '../../parts/fault-injection.js';
+import { faultTargetOf } from './fault-injection.js';
 
 const probeTimeoutMs = 1000;
 

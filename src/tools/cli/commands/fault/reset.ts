@@ -1,6 +1,6 @@
 /** kvctl fault reset: resets the connections between two nodes once. */
 import type { CliCommand } from '../../frame/command.js';
-import { resolveNodePair, runFault, withNodePair } from '../../parts/fault-injection.js';
+import { resolveNodePair, runFault, withNodePair } from './fault-injection.js';
 
 export const reset: CliCommand = {
   command: 'reset <a> <b>',

@@ -1,6 +1,6 @@
 /** kvctl fault slow-consumer: stalls delivery to a node until NATS disconnects it as a slow consumer. */
 import type { CliCommand } from '../../frame/command.js';
-import { nodeFaultCommand } from '../../parts/fault-injection.js';
+import { nodeFaultCommand } from './fault-injection.js';
 
 export const slowConsumer: CliCommand = nodeFaultCommand(
   'slow-consumer',

@@ -1,7 +1,7 @@
 /** kvctl fault split: partitions the nodes into groups that cannot reach each other. */
 import { type CliCommand, stringListArg } from '../../frame/command.js';
-import { parseGroups } from '../../parts/fault-arguments.js';
-import { faultTargetOf, runFault, withDurationOptions } from '../../parts/fault-injection.js';
+import { parseGroups } from './fault-arguments.js';
+import { faultTargetOf, runFault, withDurationOptions } from './fault-injection.js';
 
 export const split: CliCommand = {
   command: 'split <groups..>',

@@ -1,7 +1,7 @@
 /** kvctl fault throttle: limits the bandwidth between two nodes. */
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { parseRate } from '../../parts/fault-arguments.js';
-import { resolveNodePair, runFault, withNodePair } from '../../parts/fault-injection.js';
+import { parseRate } from './fault-arguments.js';
+import { resolveNodePair, runFault, withNodePair } from './fault-injection.js';
 
 export const throttle: CliCommand = {
   command: 'throttle <a> <b>',

@@ -6,8 +6,8 @@ import { placementBytes } from '../../../../protocol/ring/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { lookUpBucket } from '../../parts/bucket-facts.js';
-import { keyFields } from '../../parts/key-options.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import { keyFields } from '../../options/key-options.js';
 
 /** If a sharded bucket has refused a name without a hash tag, returns an error that shows the command with one. */
 async function withTagAdvice(context: Context, name: Buffer, ttl: string, error: unknown): Promise<unknown> {

@@ -4,7 +4,7 @@ import { formatAge } from '../../../../base/text/index.js';
 import { fetchLeases } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { keyFields } from '../../parts/key-options.js';
+import { keyFields } from '../../options/key-options.js';
 
 const columns = [
   { name: 'NAME' },

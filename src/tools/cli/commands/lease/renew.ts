@@ -1,7 +1,7 @@
 /** kvctl lease renew: resets a lease to its full TTL. */
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { keyFields } from '../../parts/key-options.js';
+import { keyFields } from '../../options/key-options.js';
 
 export const renew: CliCommand = {
   command: ['renew <name>', 'keep-alive'],

@@ -1,7 +1,7 @@
 /** kvctl lease revoke: revokes a lease and deletes the keys attached to it. */
 import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { keyFields } from '../../parts/key-options.js';
+import { keyFields } from '../../options/key-options.js';
 
 export const revoke: CliCommand = {
   command: ['revoke <name>', 'rm'],

@@ -3,7 +3,7 @@ import { toJsonBytes } from '../../../../base/index.js';
 import { formatAge, pluralize } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { keyFields } from '../../parts/key-options.js';
+import { keyFields } from '../../options/key-options.js';
 
 export const show: CliCommand = {
   command: ['show <name>', 'timetolive'],

@@ -4,8 +4,8 @@ import { createMirror } from '../../../../client/mirror/index.js';
 import { type MergeKind, mergeKinds } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
-import { withBucketName } from '../../parts/bucket-settings.js';
-import { mirrorCommandDeps } from '../../parts/mirrors.js';
+import { withBucketName } from '../../options/bucket-settings.js';
+import { mirrorCommandDeps } from './mirror-access.js';
 
 export const create: CliCommand = {
   command: 'create <name>',

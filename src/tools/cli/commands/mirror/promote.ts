@@ -6,8 +6,8 @@ import { caughtUpMessage, type PromotionResult, promoteMirror } from '../../../.
 import type { BucketRules } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
-import { withBucketName } from '../../parts/bucket-settings.js';
-import { fetchMirror, mirrorCommandDeps } from '../../parts/mirrors.js';
+import { withBucketName } from '../../options/bucket-settings.js';
+import { fetchMirror, mirrorCommandDeps } from './mirror-access.js';
 
 function describeRules(rules: BucketRules): readonly string[] {
   const { indexes, ttlMs, maxBytes, maxValueBytes, markerTtlMs, ordered: _, ...otherRules } = rules;

@@ -3,8 +3,8 @@ import { checkResync, resyncMirror } from '../../../../client/mirror/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
 import { askConfirmation } from '../../frame/confirm.js';
-import { withBucketName } from '../../parts/bucket-settings.js';
-import { fetchMirror, mirrorCommandDeps } from '../../parts/mirrors.js';
+import { withBucketName } from '../../options/bucket-settings.js';
+import { fetchMirror, mirrorCommandDeps } from './mirror-access.js';
 
 export const resync: CliCommand = {
   command: 'resync <name>',

@@ -15,11 +15,11 @@ import {
 import { exitCodes, startGauge } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { CopyMeter } from '../../parts/copy-meter.js';
-import { localControlOf, requireLocal } from '../../parts/local-cluster.js';
-import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
-import { manualStartAdvice } from '../../parts/node-process.js';
-import { parseWaitOptions, withWaitOptions } from '../../parts/waiting.js';
+import { CopyMeter } from '../../output/copy-meter.js';
+import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
+import { manualStartAdvice } from './node-process.js';
+import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 
 /** A join normally takes seconds, so reaching this timeout means that something is wrong. */
 const joinTimeoutMs = 60_000;

@@ -21,8 +21,8 @@ import {
 } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
-import { findingText, warningLines } from '../../parts/findings.js';
-import { printOnce, printRepeatedly, withWatchOption } from '../../parts/watch.js';
+import { findingText, warningLines } from '../../diagnostics/findings.js';
+import { printOnce, printRepeatedly, withWatchOption } from '../../output/refresh.js';
 
 /** The timeout for the manager's view. It is short so that the listing stays fast when there is no manager. */
 const managerTimeoutMs = 1000;

@@ -2,7 +2,7 @@
 import { runAdminCommand } from '../../../../client/admin/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
+import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
 
 export const recommission: CliCommand = {
   command: 'recommission <node>',

@@ -2,10 +2,10 @@
 import { type RestartStep, requireLocalNode, restartLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes, startGauge } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { localControlOf, requireLocal } from '../../parts/local-cluster.js';
-import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
-import { manualStopAdvice, parseWaitTimeout, withWaitTimeout } from '../../parts/node-process.js';
-import { stepText } from '../../parts/restart-steps.js';
+import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
+import { manualStopAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
+import { stepText } from './restart-steps.js';
 
 export const restart: CliCommand = {
   command: 'restart <node>',

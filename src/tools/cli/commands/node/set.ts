@@ -4,7 +4,7 @@ import { parseWeight, parseZone } from '../../../../base/text/index.js';
 import { runAdminCommand } from '../../../../client/admin/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg } from '../../frame/command.js';
-import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
+import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
 
 export const set: CliCommand = {
   command: 'set <node>',

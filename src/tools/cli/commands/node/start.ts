@@ -4,9 +4,9 @@ import { waitUntil } from '../../../../client/admin/index.js';
 import { nodeCrashedError, requireLocalNode, startLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { localControlOf, requireLocal } from '../../parts/local-cluster.js';
-import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
-import { manualStartAdvice, parseWaitTimeout, withWaitTimeout } from '../../parts/node-process.js';
+import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
+import { manualStartAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
 
 export const start: CliCommand = {
   command: 'start <node>',

@@ -7,9 +7,9 @@ import {
 } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
-import { requireLocal } from '../../parts/local-cluster.js';
-import { parseNodeArgument, printResult, withNodeArgument } from '../../parts/node-options.js';
-import { manualStopAdvice, parseWaitTimeout, withWaitTimeout } from '../../parts/node-process.js';
+import { requireLocal } from '../../connection/local-cluster.js';
+import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
+import { manualStopAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
 
 export const stop: CliCommand = {
   command: 'stop <node>',

@@ -13,8 +13,8 @@ import type { RingLayout } from '../../../ring-view/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { applyNodeChanges, parseChanges } from '../../parts/ring-changes.js';
-import { describeLayout, readLayout } from '../../parts/ring-layout.js';
+import { applyNodeChanges, parseChanges } from './ring-changes.js';
+import { describeLayout, readLayout } from './ring-layout.js';
 
 const formatFraction = (count: number): string => count.toFixed(1).replace(/\.0$/, '');
 

@@ -12,8 +12,8 @@ import { type ComparisonKind, fetchComparisons } from '../../../health/index.js'
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg, stringListArg } from '../../frame/command.js';
 import { parserRules } from '../../frame/yargs.js';
-import { compareShards } from '../../parts/compared-shards.js';
-import { differenceText } from '../../parts/replica-differences.js';
+import { compareShards } from './shard-comparison.js';
+import { differenceText } from '../../diagnostics/replica-differences.js';
 
 /** Returns the named shards, or all shards if none is named. */
 function selectShards(map: ClusterMap, requestedIds: readonly number[]): readonly MapShard[] {

@@ -12,9 +12,9 @@ import {
 } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { arcText } from '../../parts/arcs.js';
-import { warningLines } from '../../parts/findings.js';
-import { memberText, shardFindingText } from '../../parts/shard-findings.js';
+import { arcText } from '../../output/ring-arcs.js';
+import { warningLines } from '../../diagnostics/findings.js';
+import { memberText, shardFindingText } from '../../diagnostics/shard-findings.js';
 
 /** Names the node that hosts a replica. */
 const nodeNameOf = (id: ReplicaId, detail: ShardDetail): string => memberText(memberOf(id, detail));

@@ -4,7 +4,7 @@ import type { MapShard, ShardStatus } from '../../../../protocol/wire/index.js';
 import { leaderAmong, replicaOf, type SurveyedNode, survey } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg } from '../../frame/command.js';
-import { arcText } from '../../parts/arcs.js';
+import { arcText } from '../../output/ring-arcs.js';
 
 type ShardListReplica = {
   readonly nodeId: string;

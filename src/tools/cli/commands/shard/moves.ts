@@ -2,9 +2,9 @@
 import { fetchView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes } from '../../../terminal/index.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
-import { type ViewWithSnapshots, withSnapshots } from '../../parts/move-snapshots.js';
-import { formatMovesTable, movesSummary } from '../../parts/moves.js';
-import { printOnce, printRepeatedly, withWatchOption } from '../../parts/watch.js';
+import { type ViewWithSnapshots, withSnapshots } from '../../output/move-snapshots.js';
+import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
+import { printOnce, printRepeatedly, withWatchOption } from '../../output/refresh.js';
 
 export const moves: CliCommand = {
   command: 'moves',

@@ -5,7 +5,7 @@ import { fetchMap, runAdminCommand, waitUntil } from '../../../../client/admin/i
 import { allShards, defaultSplitPosition, type MapShard } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
-import { formatArcRange, parsePosition } from '../../parts/arcs.js';
+import { formatArcRange, parsePosition } from '../../output/ring-arcs.js';
 
 export const split: CliCommand = {
   command: 'split <shard>',

@@ -1,7 +1,7 @@
 /** Runs the model with consecutive seeds. */
 import { messageOf } from '../../../../../src/base/index.js';
 import { checkHistory, encodeHistory } from '../../../../harness/checker/index.js';
-import { assertNotStale } from '../../../../simulation/stale-mutant.js';
+import { assertNotStale } from '../../../../simulation/mutants/search/stale-mutant.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { Run } from './run.js';
 

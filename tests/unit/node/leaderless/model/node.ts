@@ -5,7 +5,7 @@ import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js
 import { DotReferences } from '../../../../../src/node/leaderless/replicas/dot-references.js';
 import { keyNameOf, type ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import type { ObjectStore, ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
-import { noSharedBuckets, type SharedBuckets } from '../../../../../src/node/leaderless/replicas/shared.js';
+import { noSharedBuckets, type SharedBuckets } from '../../../../../src/node/leaderless/replicas/shared-buckets.js';
 import type { StabilityReport } from '../../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import type { UpdateBatch, UpdateBatchItem } from '../../../../../src/node/leaderless/replicas/update-batch.js';
 import type { Ledger, Write } from './ledger.js';

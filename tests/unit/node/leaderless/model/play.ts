@@ -1,6 +1,6 @@
 /** Runs the model with consecutive seeds. */
 import { messageOf } from '../../../../../src/base/index.js';
-import { assertNotStale } from '../../../../simulation/stale-mutant.js';
+import { assertNotStale } from '../../../../simulation/mutants/search/stale-mutant.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { type Focus, Run } from './run.js';
 

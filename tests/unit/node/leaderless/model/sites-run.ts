@@ -10,7 +10,7 @@ import { type CrdtObject, encodeObject } from '../../../../../src/node/leaderles
 import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
 import { emptyVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
 import { keyNameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
-import type { Sharing } from '../../../../../src/node/leaderless/replicas/shared.js';
+import type { Sharing } from '../../../../../src/node/leaderless/replicas/shared-buckets.js';
 import { mergeKinds } from '../../../../../src/protocol/wire/index.js';
 import { Chances } from './chances.js';
 import { Clients } from './clients.js';

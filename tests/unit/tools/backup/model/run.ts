@@ -5,7 +5,7 @@
  * interleave.
  */
 import { type Random, randomBetween, seededRandom } from '../../../../../src/base/index.js';
-import { Place } from './place.js';
+import { Place } from './storage.js';
 import type { Rules } from './rules.js';
 import { type Asked, type Node, Shard } from './shard.js';
 import type { Command, State } from './state.js';

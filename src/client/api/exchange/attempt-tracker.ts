@@ -1,0 +1,238 @@
+/**
+ * The messages that the NATS API client has sent, with one subscription for all responses.
+ *
+ * Invariants:
+ * 1. An attempt that is addressed to one node may be sent several times. That node executes only the first copy.
+ * 2. An attempt is kept while a request may use its response, or a denial may be meant for it.
+ * 3. An attempt counts as silent only after two round trips to the NATS server: one shows that the message has left, and
+ *    a later one that its response is not waiting on a slow link.
+ */
+import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
+import {
+  ackedStreamName,
+  type Bus,
+  type BusMessage,
+  type BusSubscription,
+  type LaneTraffic,
+  maxHeaderBytes,
+  trafficOf,
+} from '../../../protocol/transport/index.js';
+import { onceHeader } from '../../../protocol/wire/index.js';
+import { LiveList, RequestIdTable } from '../../core/index.js';
+import type { OutgoingMessage } from './api-call.js';
+import type { RequestAttempt } from './attempt.js';
+import { DenialTracker } from './denial-tracker.js';
+import { ReachabilityProbe } from './reachability-probe.js';
+
+/**
+ * The last token of a reply subject is the number of an attempt, or begins with one of these letters: for a response to
+ * a roll call, or for a node's receipt (see `ReachabilityProbe`).
+ */
+const rollCallTokenPrefix = 'c';
+const receiptTokenPrefix = 't';
+/** Copies are sent at a growing interval, which gains its initial value over this many copies. */
+const resendsPerBackoffStep = 16;
+/** Round trips are made at this interval while there is an attempt of this age. */
+const roundTripIntervalMs = 100;
+/** How long the responses to a message without requests are awaited. */
+const probeLifetimeMs = 60_000;
+
+export type AttemptTrackerDeps = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly prefix: string;
+  readonly onRollCall: () => void;
+  /** Called when NATS has denied the reply subscription: requests are delivered, but responses are not. */
+  readonly onInboxDenied: (error: RingraftError) => void;
+};
+
+export class AttemptTracker {
+  readonly reachability: ReachabilityProbe;
+  readonly denials: DenialTracker;
+  readonly subscription: BusSubscription;
+  private readonly inbox: string;
+  private readonly traffic: LaneTraffic;
+  private readonly attemptsById = new RequestIdTable<RequestAttempt>();
+  private readonly openAttempts = new LiveList<RequestAttempt>();
+  /** When the last completed round trip began, and when the next may begin. */
+  private lastRoundTripMs = Number.NEGATIVE_INFINITY;
+  private roundTripDueMs = Number.NEGATIVE_INFINITY;
+
+  constructor(private readonly deps: AttemptTrackerDeps) {
+    const { bus, clock, prefix, onRollCall, onInboxDenied } = deps;
+    this.inbox = bus.newInbox();
+    this.traffic = trafficOf(bus, 'client');
+    const replyRoot = `${this.inbox}.${rollCallTokenPrefix}`;
+    this.reachability = new ReachabilityProbe({ bus, clock, prefix, replyRoot, onResult: onRollCall });
+    this.denials = new DenialTracker({
+      isShared: bus.isShared === true,
+      attempts: () => this.openAttempts.all,
+      onDenied: (attempt, error) => this.onUndelivered(attempt, error),
+    });
+    const replySubject = `${this.inbox}.*`;
+    bus.onError((lane, error) => {
+      const { subject } = error.fields;
+      if (lane !== 'client' || error.code !== 'DENIED' || typeof subject !== 'string') return;
+      if (subject === replySubject) onInboxDenied(error);
+      else this.denials.add(subject, error);
+      this.reachability.onDenied(subject);
+    });
+    this.subscription = bus.subscribe('client', replySubject, (message) => this.receive(message));
+  }
+
+  get needsSweep(): boolean {
+    return this.openAttempts.all.some((attempt) => attempt.mayYetBeDenied);
+  }
+
+  get(id: number): RequestAttempt | undefined {
+    return this.attemptsById.get(id);
+  }
+
+  /** Throws if the bus refuses the message. */
+  publish(attempt: RequestAttempt, message: OutgoingMessage): void {
+    const { pass, resendIntervalMs } = this.reachability;
+    attempt.id = this.attemptsById.add(attempt);
+    this.openAttempts.add(attempt);
+    if (pass !== undefined && message.payload.length + maxHeaderBytes <= this.deps.bus.maxPayloadBytes) {
+      const onceValue = `${pass} ${this.inbox}.${receiptTokenPrefix}${attempt.id}`;
+      attempt.nodePass = pass;
+      attempt.message = { ...message, headers: { ...message.headers, [onceHeader]: onceValue } };
+      attempt.resendDueMs = attempt.sentMs + resendIntervalMs;
+    }
+    try {
+      this.transmit(attempt, attempt.message ?? message);
+    } catch (error) {
+      this.remove(attempt);
+      throw error;
+    }
+  }
+
+  /** See invariant 3. */
+  isSilent({ confirmedMs, isDisconnected, sendCount, trafficPosition }: RequestAttempt): boolean {
+    if (sendCount > 1) return this.traffic.hasLeft(trafficPosition);
+    return isDisconnected || this.lastRoundTripMs >= confirmedMs + roundTripIntervalMs;
+  }
+
+  onDisconnected(): void {
+    for (const attempt of this.openAttempts.all) attempt.isDisconnected = true;
+    this.roundTripDueMs = Number.NEGATIVE_INFINITY;
+  }
+
+  sweep(nowMs: number): void {
+    let oldestSentMs = nowMs;
+    this.openAttempts.forEach((attempt) => {
+      const { requests, sentMs, message } = attempt;
+      if (attempt.lastSentMs < this.lastRoundTripMs) attempt.confirmedMs = Math.min(attempt.confirmedMs, nowMs);
+      if (attempt.mayYetBeDenied || requests.some((pending) => !pending.isSettled)) {
+        if (!this.isSilent(attempt) || attempt.mayYetBeDenied) oldestSentMs = Math.min(oldestSentMs, sentMs);
+        if (message !== undefined && nowMs >= attempt.resendDueMs) this.resend(attempt, message, nowMs);
+      } else if (requests.length > 0 || nowMs - sentMs >= probeLifetimeMs) this.remove(attempt);
+    });
+    this.denials.sweep();
+    if (nowMs - oldestSentMs >= roundTripIntervalMs && nowMs >= this.roundTripDueMs) void this.roundTrip(nowMs);
+  }
+
+  private async roundTrip(startedMs: number): Promise<void> {
+    this.roundTripDueMs = Number.POSITIVE_INFINITY;
+    try {
+      await this.deps.bus.flush('client');
+      this.lastRoundTripMs = Math.max(this.lastRoundTripMs, startedMs);
+    } catch {
+      // The connection is lost, which `onDisconnected` handles.
+    }
+    this.roundTripDueMs = startedMs + roundTripIntervalMs;
+  }
+
+  private transmit(attempt: RequestAttempt, { subject, payload, headers }: OutgoingMessage): void {
+    this.deps.bus.publish('client', subject, payload, { replyTo: `${this.inbox}.${attempt.id}`, headers });
+    attempt.trafficPosition = this.traffic.sentBytes;
+  }
+
+  private resend(attempt: RequestAttempt, message: OutgoingMessage, nowMs: number): void {
+    if (attempt.requests.length === 0 || attempt.awaitingRequests.length < attempt.requests.length) {
+      attempt.message = undefined;
+      return;
+    }
+    if (!this.traffic.hasLeft(attempt.trafficPosition) || this.denials.isBlocked(attempt.subject)) return;
+    if (!this.deps.bus.isConnected('client')) return;
+    attempt.resendDueMs =
+      nowMs + this.reachability.resendIntervalMs * (1 + attempt.sendCount++ / resendsPerBackoffStep);
+    attempt.lastSentMs = nowMs;
+    attempt.confirmedMs = Number.POSITIVE_INFINITY;
+    attempt.isDisconnected = false;
+    try {
+      this.transmit(attempt, message);
+    } catch (error) {
+      // A copy that cannot be sent counts as lost.
+      if (!isRingraftError(error)) throw error;
+    }
+  }
+
+  private receive(message: BusMessage): void {
+    const token = message.subject.slice(this.inbox.length + 1);
+    const attempt = this.attemptsById.get(Number(token));
+    if (attempt === undefined) {
+      this.receiveNotice(token, message.payload);
+      return;
+    }
+    if (message.noResponders) {
+      this.onNoResponders(attempt);
+      return;
+    }
+    const stream = message.headers === undefined ? ackedStreamName(message.payload) : undefined;
+    if (stream !== undefined) {
+      // A JetStream stream captured the request and acknowledged it. Keep waiting for the node's response.
+      for (const pending of attempt.requests) pending.stream = stream;
+      return;
+    }
+    this.reachability.onResponse(this.deps.clock.nowMs());
+    this.onReceived(attempt);
+    if (!attempt.handler.onResponse(attempt, message)) this.remove(attempt);
+  }
+
+  private receiveNotice(token: string, payload: Buffer): void {
+    const id = Number(token.slice(1));
+    if (token.startsWith(rollCallTokenPrefix)) this.reachability.receive(id, payload);
+    const attempt = token.startsWith(receiptTokenPrefix) ? this.attemptsById.get(id) : undefined;
+    if (attempt?.nodePass === undefined) return;
+    this.reachability.renewPass(attempt.nodePass, payload.toString());
+    this.onReceived(attempt);
+  }
+
+  private onReceived(attempt: RequestAttempt): void {
+    attempt.isReceived = true;
+    attempt.message = undefined;
+    this.denials.onPermitted(attempt);
+  }
+
+  /** Says nothing about the other copies of the attempt. */
+  private onNoResponders(attempt: RequestAttempt): void {
+    const happened = attempt.sendCount > 1 ? 'unknown' : 'no';
+    this.denials.onPermitted(attempt);
+    if (happened === 'unknown' && !attempt.requests.every((pending) => pending.isRepeatable)) return;
+    this.onUndelivered(
+      attempt,
+      new RingraftError(
+        'UNREACHABLE',
+        `no node is subscribed to ${attempt.subject}; check that the nodes are running`,
+        { happened },
+      ),
+    );
+  }
+
+  private onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
+    this.remove(attempt);
+    attempt.handler.onUndelivered(attempt, error);
+  }
+
+  private remove(attempt: RequestAttempt): void {
+    if (!this.openAttempts.has(attempt)) return;
+    this.openAttempts.remove(attempt);
+    this.attemptsById.delete(attempt.id);
+  }
+
+  close(): void {
+    this.subscription.unsubscribe();
+    this.openAttempts.forEach((attempt) => void this.remove(attempt));
+  }
+}

@@ -1,0 +1,53 @@
+/** One message to the NATS API. It has a reply subject of its own, so a response is never taken for that of another. */
+import type { RingraftError } from '../../../base/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import type { OutgoingMessage } from './api-call.js';
+import type { PendingRequest } from './pending-request.js';
+
+export type AttemptHandler = {
+  /** Returns whether a further response follows. */
+  onResponse(attempt: RequestAttempt, response: BusMessage): boolean;
+  /** The error is DENIED, or UNREACHABLE for "no responders". */
+  onUndelivered(attempt: RequestAttempt, error: RingraftError): void;
+};
+
+export class RequestAttempt {
+  /** Position in the list of open attempts. */
+  slot = -1;
+  /** The last token of the reply subject. */
+  id = 0;
+  /** When the NATS server was known to have processed it. No denial of it arrives later. */
+  confirmedMs = Number.POSITIVE_INFINITY;
+  /** Whether a node has shown that it has the message. */
+  isReceived = false;
+  /** Whether the connection that carried it was lost. */
+  isDisconnected = false;
+  /** The token of the one node that may execute it, if there is one. */
+  nodePass: string | undefined = undefined;
+  /** With a pass, copies of this message are sent until that node confirms one with a receipt. */
+  message: OutgoingMessage | undefined = undefined;
+  sendCount = 1;
+  resendDueMs = 0;
+  /** When the last copy was published, and its position in the connection's `Traffic`. */
+  lastSentMs: number;
+  trafficPosition = 0;
+
+  constructor(
+    readonly subject: string,
+    readonly requests: readonly PendingRequest[],
+    readonly handler: AttemptHandler,
+    readonly timeoutFactor: number,
+    readonly sentMs: number,
+  ) {
+    this.lastSentMs = sentMs;
+  }
+
+  /** The unsettled requests whose last attempt this is, and for which it has brought no response. */
+  get awaitingRequests(): PendingRequest[] {
+    return this.requests.filter((pending) => pending.awaitedAttemptId === this.id && !pending.isSettled);
+  }
+
+  get mayYetBeDenied(): boolean {
+    return !this.isReceived && !this.isDisconnected && this.confirmedMs === Number.POSITIVE_INFINITY;
+  }
+}

@@ -1,0 +1,189 @@
+/**
+ * Decides whether the NATS API client can leave the choice of a node to NATS. A nats-server keeps sending requests to
+ * the nodes behind a silent route until it drops that route, which can take minutes. So the client pings all nodes (a
+ * roll call), and each responds with a pass: a token that addresses a request to that node
+ * (src/node/api/at-most-once-requests.ts). While some nodes do not respond, requests carry the pass of the first node that
+ * did.
+ *
+ * A roll call follows a request that timed out. With clustered NATS servers, one also precedes the first write after a
+ * pause, because a lost write cannot be repeated. A client that gets responses steadily makes no roll calls.
+ */
+import { type Clock, isRingraftError } from '../../../base/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
+import { type PassOffer, passRequest } from '../../../protocol/wire/index.js';
+import { reachableForMs } from '../../core/index.js';
+import type { PendingRequest } from './pending-request.js';
+
+const subject = '$SRV.PING.ringraft';
+/**
+ * How long repeatable requests wait for the first response to a roll call, and the minimum time between two roll calls.
+ */
+const responseTimeoutMs = 250;
+const minResendIntervalMs = 30;
+
+export type ReachabilityProbeDeps = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly prefix: string;
+  /** Responses go to `<replyRoot><number of the roll call>`. */
+  readonly replyRoot: string;
+  /** Called when the requests that waited for the roll call can be sent. */
+  readonly onResult: () => void;
+};
+
+type RollCallResponse = { readonly id?: unknown; readonly offer?: PassOffer };
+
+export class ReachabilityProbe {
+  /**
+   * The token that addresses requests to the first node that responded. undefined: all nodes responded, or none offered
+   * a token.
+   */
+  pass: string | undefined;
+  /**
+   * Whether nodes respond but offer no token to address them by. A missing response is then more likely a lost request
+   * than a slow node.
+   */
+  isPassUnavailable = false;
+  /**
+   * The interval at which a request that is addressed to one node is resent. It is longer than a round trip to that
+   * node.
+   */
+  resendIntervalMs = minResendIntervalMs;
+  /** The pass of each node that has responded to the last roll call, by the node's id. */
+  private readonly responders = new Map<unknown, string | undefined>();
+  private nodeCount = 0;
+  /** The last roll call to which only some nodes responded in time. */
+  private incompleteRollCall: { readonly rollCallMs: number; readonly processes: readonly unknown[] } | undefined;
+  private rollCallId = 0;
+  private rollCallMs = Number.NEGATIVE_INFINITY;
+  private lastResponseMs = Number.NEGATIVE_INFINITY;
+  /** When the wait for a response to the roll call began; undefined once there is one. */
+  private awaitedSinceMs: number | undefined;
+  private hasPaused = true;
+  private isDenied = false;
+
+  constructor(private readonly deps: ReachabilityProbeDeps) {}
+
+  /** Whether a request has to wait for the first response to a roll call. Starts a roll call if one is due. */
+  mustWait({ apiCall, deadlineMs, timeoutMs }: PendingRequest, nowMs: number): boolean {
+    const needsVerifiedRoute = !apiCall.isRepeatable && this.deps.bus.hasSingleServer === false;
+    const isAfterPause = this.hasPaused || nowMs - this.lastResponseMs >= reachableForMs;
+    const isPassOld = this.pass !== undefined && nowMs - this.rollCallMs >= reachableForMs;
+    if (isPassOld || (needsVerifiedRoute && (isAfterPause || this.awaitedSinceMs !== undefined)))
+      this.startRollCall(nowMs);
+    if (this.awaitedSinceMs === undefined || deadlineMs - nowMs <= timeoutMs / 2) return false;
+    return needsVerifiedRoute || nowMs - this.awaitedSinceMs < responseTimeoutMs;
+  }
+
+  /**
+   * Records a response to a request. One response after a pause does not make the roll call unnecessary: NATS may have
+   * chosen a reachable node by chance.
+   */
+  onResponse(nowMs: number): void {
+    if (nowMs - this.lastResponseMs >= reachableForMs) this.hasPaused = true;
+    this.lastResponseMs = nowMs;
+    // Stop waiting for the roll call if only requests get responses, as between NATS accounts that do not share service
+    // discovery.
+    if (nowMs - (this.awaitedSinceMs ?? nowMs) >= reachableForMs) this.releaseWaiters();
+  }
+
+  /** Starts a roll call, unless one has just been made. */
+  startRollCall(nowMs: number): void {
+    const { bus, replyRoot } = this.deps;
+    if (this.isDenied || nowMs - this.rollCallMs < responseTimeoutMs || !bus.isConnected('client')) return;
+    this.concludeRollCall(nowMs);
+    // A repeated roll call keeps its number, so that late responses count.
+    if (this.awaitedSinceMs === undefined) this.rollCallId++;
+    this.awaitedSinceMs ??= nowMs;
+    this.rollCallMs = nowMs;
+    this.lastResponseMs = nowMs;
+    this.hasPaused = false;
+    this.pass = undefined;
+    this.responders.clear();
+    try {
+      bus.publish('client', subject, Buffer.from(passRequest), { replyTo: `${replyRoot}${this.rollCallId}` });
+    } catch (error) {
+      // A closed bus is the same as a roll call without responses.
+      if (!isRingraftError(error)) throw error;
+    }
+  }
+
+  /** Handles a response to a roll call. An empty payload means "no responders". */
+  receive(rollCallId: number, payload: Buffer): void {
+    if (rollCallId !== this.rollCallId) return;
+    if (payload.length === 0) this.releaseWaiters();
+    const { id, offer } = parseRollCallResponse(payload);
+    if (id === undefined || (offer !== undefined && offer.prefix !== this.deps.prefix)) return;
+    if (offer === undefined) {
+      // A node of an older release offers no pass. It may belong to another cluster, so a node of this cluster may
+      // still offer one.
+      this.isPassUnavailable = this.pass === undefined;
+      if (this.isPassUnavailable) this.releaseWaiters();
+      return;
+    }
+    if (this.responders.size === 0) {
+      this.pass = offer.pass;
+      this.resendIntervalMs = Math.max(minResendIntervalMs, 2 * (this.deps.clock.nowMs() - this.rollCallMs));
+    }
+    this.nodeCount = offer.nodes;
+    const isComplete = this.responders.set(id, offer.pass).size >= offer.nodes;
+    if (isComplete) this.pass = undefined;
+    this.isPassUnavailable = !isComplete && this.pass === undefined;
+    this.releaseWaiters();
+  }
+
+  /** Whether the node that issued `pass`, or any node if there is none, has missed a roll call since `sinceMs`. */
+  hasMissedRollCall(pass: string | undefined, sinceMs: number, nowMs: number): boolean {
+    this.concludeRollCall(nowMs);
+    const incompleteRollCall = this.incompleteRollCall;
+    if (incompleteRollCall === undefined || incompleteRollCall.rollCallMs < sinceMs) return false;
+    return pass === undefined || !incompleteRollCall.processes.includes(processOf(pass));
+  }
+
+  private concludeRollCall(nowMs: number): void {
+    const { responders, rollCallMs } = this;
+    if (nowMs - rollCallMs < responseTimeoutMs || responders.size === 0 || responders.size >= this.nodeCount) return;
+    this.incompleteRollCall = { rollCallMs, processes: [...responders.values()].map(processOf) };
+  }
+
+  /** Replaces `usedPass` with the newer pass that its node sent when it confirmed the receipt of a request. */
+  renewPass(usedPass: string, pass: string): void {
+    if (this.pass === usedPass) this.pass = pass;
+  }
+
+  /** Called when NATS denied a message to the subject `deniedSubject`. */
+  onDenied(deniedSubject: unknown): void {
+    if (deniedSubject !== subject) return;
+    this.isDenied = true;
+    this.releaseWaiters();
+  }
+
+  /** Resets all state after a reconnect, which may be to another server and with other permissions. */
+  reset(): void {
+    this.rollCallId++;
+    this.pass = undefined;
+    this.rollCallMs = Number.NEGATIVE_INFINITY;
+    this.hasPaused = true;
+    this.awaitedSinceMs = undefined;
+    this.isDenied = false;
+    this.isPassUnavailable = false;
+  }
+
+  private releaseWaiters(): void {
+    if (this.awaitedSinceMs === undefined) return;
+    this.awaitedSinceMs = undefined;
+    this.deps.onResult();
+  }
+}
+
+/** A pass ends in a generation, which changes while its process runs. */
+const processOf = (pass: unknown): string => String(pass).replace(/\d+$/, '');
+
+function parseRollCallResponse(payload: Buffer): RollCallResponse {
+  try {
+    const { id, offer } = JSON.parse(payload.toString()) as RollCallResponse;
+    return { id, ...(typeof offer?.prefix === 'string' && { offer }) };
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * Lets calls on different keys of one bucket share a `batch` request, if they are due in one turn of the event loop: the
+ * calls of a bulk call always, and single calls while many are in flight. A message costs NATS, TLS and the node several
+ * times more than an operation in it.
+ *
+ * Invariants:
+ * 1. Each call keeps its own deadline, retries and outcome.
+ * 2. Single calls share only streamed batches (src/node/api/batches/streamed-batch.ts), in which a slow key delays no other.
+ * 3. Batches are streamed only after an empty one has shown that NATS permits the subject, a node streams its results,
+ *    and a second response reaches this client.
+ */
+import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
+import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import { encodePublicRequest, streamedHeader } from '../../../protocol/wire/index.js';
+import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
+import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
+import type { Exchange } from '../exchange/exchange.js';
+import { protobufHeaders } from '../dual-form-call.js';
+import type { BucketTarget } from './key-call.js';
+import { type PendingKeyRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
+import { invalidResponseError } from '../responses.js';
+
+/** With fewer calls in flight, each is sent at once in a message of its own. */
+const minInFlightToBatch = 8;
+/** The empty batch is sent after this many calls on the bucket could have been batched. */
+const callsBeforeProbe = 16;
+/** An empty batch without both responses is repeated after this time, since a node of release 0.2 may have answered. */
+const probeIntervalMs = 60_000;
+/** After a value did not fit into a batch, the bucket's reads are not streamed for this long. */
+const largeValueCooldownMs = 10_000;
+/** The limits for single calls. A larger request gains nothing from sharing a message. */
+const maxCalls = 128;
+const maxBytes = 32 * 1024;
+const maxCallBytes = 4096;
+const bulkTimeoutFactor = 4;
+const streamedHeaders = { ...protobufHeaders, [streamedHeader]: 'true' };
+
+export type AutoBatcherDeps = { readonly bus: Bus; readonly clock: Clock; readonly exchange: Exchange };
+
+export class AutoBatcher implements RequestBatcher, AttemptHandler {
+  private readonly subject: string;
+  private isStreamingVerified = false;
+  private batchableCalls = 0;
+  private probeDueMs = Number.NEGATIVE_INFINITY;
+  /** The empty batch whose first response has announced a second. */
+  private streamingProbe: RequestAttempt | undefined;
+  private largeValuesUntilMs = Number.NEGATIVE_INFINITY;
+  /** The batches to send at the end of this turn, by their bulk call. */
+  private pendingBatches = new Map<object | undefined, BatchContents[]>();
+
+  constructor(
+    private readonly deps: AutoBatcherDeps,
+    readonly target: BucketTarget,
+  ) {
+    this.subject = `${target.prefix}.batch.${target.bucket}`;
+  }
+
+  enqueue(pending: PendingKeyRequest, nowMs: number): void {
+    if (this.mayBatch(pending, nowMs)) this.addToBatch(pending);
+    else this.deps.exchange.sendAlone(pending, nowMs);
+  }
+
+  get isGatheringBulk(): boolean {
+    return [...this.pendingBatches.keys()].some((bulk) => bulk !== undefined);
+  }
+
+  private mayBatch(pending: PendingKeyRequest, nowMs: number): boolean {
+    const { apiCall, call, subject, traceparent, overflowCount } = pending;
+    const { forms, bucket } = this.target;
+    const isBulk = call.bulkGroup !== undefined;
+    if (!isBulk) {
+      if (this.deps.exchange.size < minInFlightToBatch || subject !== '' || traceparent !== undefined) return false;
+      // A read without an order could meet a write of its key, and the node would chain them against their sequences.
+      if (Array.isArray(call.access)) return false;
+      if (!apiCall.hasSmallResult || apiCall.bytes > maxCallBytes) return false;
+    }
+    if (call.isUrgent || forms.isKeyRestricted(bucket) || forms.isDenied(this.subject)) return false;
+    if (!this.isStreamingVerified && ++this.batchableCalls >= callsBeforeProbe && nowMs >= this.probeDueMs) {
+      this.probeDueMs = nowMs + probeIntervalMs;
+      this.publish([], true, nowMs);
+    }
+    return isBulk ? overflowCount < (apiCall.isWrite ? 1 : 2) : this.mayStream(pending, nowMs);
+  }
+
+  private mayStream({ apiCall }: PendingKeyRequest, nowMs: number): boolean {
+    return this.isStreamingVerified && apiCall.hasSmallResult && (apiCall.isWrite || nowMs >= this.largeValuesUntilMs);
+  }
+
+  private addToBatch(pending: PendingKeyRequest): void {
+    const { bus, clock } = this.deps;
+    const { bulkGroup, timeoutMs } = pending.call;
+    let batches = this.pendingBatches.get(bulkGroup);
+    if (batches === undefined) {
+      batches = [];
+      if (this.pendingBatches.set(bulkGroup, batches).size === 1) clock.defer(this.flush);
+    }
+    // In a batch with one response, a call must not wait for another with a longer timeout.
+    const lastBatch = bulkGroup
+      ? batches.findLast(({ requests }) => requests[0]?.timeoutMs === timeoutMs)
+      : batches.at(-1);
+    if (lastBatch?.add(pending)) return;
+    const batch = bulkGroup
+      ? new BatchContents(bus.maxPayloadBytes)
+      : new BatchContents(bus.maxPayloadBytes, maxCalls, maxBytes);
+    batch.add(pending);
+    batches.push(batch);
+  }
+
+  private readonly flush = (): void => {
+    const { clock, exchange } = this.deps;
+    const { pendingBatches } = this;
+    this.pendingBatches = new Map();
+    const nowMs = clock.nowMs();
+    for (const [bulk, batches] of pendingBatches) {
+      for (const batch of batches) {
+        // A call that has ended meanwhile was reported as not having happened.
+        const requests = batch.requests.filter(({ state }) => state === RequestState.Gathered);
+        const isStreamed = requests.every((pending) => this.mayStream(pending, nowMs));
+        if (requests.length > 1 && (isStreamed || bulk) && this.publish(requests, isStreamed, nowMs)) continue;
+        for (const pending of requests) exchange.sendAlone(pending, nowMs);
+      }
+    }
+  };
+
+  /** Returns false if the bus refused the message. */
+  private publish(requests: readonly PendingKeyRequest[], isStreamed: boolean, nowMs: number): boolean {
+    const payload = encodePublicRequest('KvBatchRequest', { ops: operationsOf(requests, nowMs) });
+    const message = { subject: this.subject, payload, headers: isStreamed ? streamedHeaders : protobufHeaders };
+    try {
+      this.deps.exchange.publish(message, requests, this, requests[0]?.call.bulkGroup ? bulkTimeoutFactor : 1, nowMs);
+      return true;
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      return false;
+    }
+  }
+
+  onResponse(attempt: RequestAttempt, message: BusMessage): boolean {
+    const { clock, exchange } = this.deps;
+    const { requests } = attempt;
+    const response = parseBatchResponse(message, this.subject, this.target.bucket);
+    if (response instanceof RingraftError) return this.failBatch(attempt, response);
+    const { positions, more } = response;
+    const results = response.results ?? [];
+    if (requests.length === 0) {
+      this.isStreamingVerified = this.streamingProbe === attempt;
+      this.streamingProbe = more ? attempt : undefined;
+    } else if (!positions?.length) {
+      if (results.length !== requests.length) {
+        const reason = `${results.length} results for ${requests.length} operations`;
+        return this.failBatch(attempt, invalidResponseError(this.subject, reason, true));
+      }
+      // A node of release 0.2 sends all results in one response, so a slow key delays them all.
+      if (requests[0]?.call?.bulkGroup === undefined) this.stopStreaming(clock.nowMs() + probeIntervalMs);
+    }
+    if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
+    results.forEach((result, index) => {
+      if (result.error?.code === 'TOO_LARGE') this.largeValuesUntilMs = clock.nowMs() + largeValueCooldownMs;
+      deliverResult(exchange, attempt, positions?.[index] ?? index, result);
+    });
+    return more === true;
+  }
+
+  onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
+    this.stopStreaming(this.probeDueMs);
+    if (error.code !== 'DENIED') {
+      this.failBatch(attempt, error);
+      return;
+    }
+    const { forms, bucket } = this.target;
+    // Most likely the login is limited to some keys, and each call of a bulk call would be denied in the body form too.
+    if (attempt.requests[0]?.call?.bulkGroup) forms.recordBucketDenial(bucket, this.subject);
+    else forms.recordDeniedSubject(this.subject);
+    for (const pending of attempt.awaitingRequests) this.deps.exchange.resendNow(pending, error);
+  }
+
+  /** A single call is sent again alone, which may succeed where the batch has failed. */
+  private failBatch(attempt: RequestAttempt, error: RingraftError): false {
+    const { exchange } = this.deps;
+    for (const pending of attempt.awaitingRequests) {
+      if (pending.call?.bulkGroup === undefined) exchange.resendNow(pending, error);
+      else exchange.onRefusal(pending, attempt, error);
+    }
+    return false;
+  }
+
+  /** Also called after a reconnect, which may be to another server and with other permissions. */
+  stopStreaming(probeDueMs = Number.NEGATIVE_INFINITY): void {
+    this.isStreamingVerified = false;
+    this.probeDueMs = probeDueMs;
+  }
+}

@@ -1,0 +1,93 @@
+/** What all messages with several single-key operations share: their size limits, and the reading of their results. */
+import { RingraftError } from '../../../base/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import { maxPublicBatch, type PublicKeyRequest, type PublicKeyResponse } from '../../../protocol/wire/index.js';
+import type { RequestAttempt } from '../exchange/attempt.js';
+import type { Exchange } from '../exchange/exchange.js';
+import { isProtobuf } from '../dual-form-call.js';
+import type { PendingKeyRequest } from '../exchange/pending-request.js';
+import { ReadWindow } from '../exchange/request-windows.js';
+import { decodeResponse, errorOf, parseError } from '../responses.js';
+import { nodeTimeoutMs } from '../timeouts.js';
+
+/** The overhead of a message beyond its operations, and the space that a node reserves for each result. */
+const messageOverheadBytes = 1024;
+const resultReserveBytes = 256;
+/** The order header must leave space for the others within `maxHeaderBytes`. */
+const maxOrderHeaderLength = 6000;
+
+/** The requests of one message. */
+export class BatchContents {
+  readonly requests: PendingKeyRequest[] = [];
+  private bytes = 0;
+  private resultBytes = 0;
+  private orderHeaderLength = 0;
+  private lastSequence = 0;
+  private readonly capacityBytes: number;
+
+  constructor(
+    maxPayloadBytes: number,
+    private readonly maxRequests = maxPublicBatch,
+    private readonly maxBytes = 512 * 1024,
+  ) {
+    this.capacityBytes = maxPayloadBytes - messageOverheadBytes;
+  }
+
+  /** Returns false if the message is full, which it then remains. The first request always fits. */
+  add(pending: PendingKeyRequest): boolean {
+    const { requests } = this;
+    const { apiCall, call, window } = pending;
+    this.bytes += apiCall.bytes;
+    this.resultBytes += Math.max(resultReserveBytes, window instanceof ReadWindow ? window.resultBytes : 0);
+    this.orderHeaderLength += String(call.sequence - this.lastSequence).length + 2;
+    this.lastSequence = call.sequence;
+    const fits =
+      requests.length < this.maxRequests &&
+      this.bytes <= Math.min(this.maxBytes, this.capacityBytes) &&
+      this.resultBytes <= this.capacityBytes &&
+      this.orderHeaderLength <= maxOrderHeaderLength;
+    if (!fits && requests.length > 0) return false;
+    requests.push(pending);
+    return true;
+  }
+}
+
+export const operationsOf = (requests: readonly PendingKeyRequest[], nowMs: number): PublicKeyRequest[] =>
+  requests.map(({ apiCall, deadlineMs }) => apiCall.toBatchOperation(nodeTimeoutMs(deadlineMs - nowMs)));
+
+export type BatchResponse = ReturnType<typeof decodeResponse<'KvBatchAnswer'>>;
+
+/** Returns an error if the batch has failed as a whole. */
+export function parseBatchResponse(
+  message: BusMessage,
+  subject: string,
+  bucket: string,
+): BatchResponse | RingraftError {
+  try {
+    const refusal = isProtobuf(message) ? undefined : parseError(message);
+    const response = refusal ? { error: refusal } : decodeResponse('KvBatchAnswer', message, subject, true);
+    return response.error ? errorOf(response.error, bucket) : response;
+  } catch (error) {
+    if (!(error instanceof RingraftError)) throw error;
+    return error;
+  }
+}
+
+/** Gives a request its result. If its value did not fit into the response, it is sent again. */
+export function deliverResult(
+  exchange: Exchange,
+  attempt: RequestAttempt,
+  index: number,
+  result: PublicKeyResponse,
+): void {
+  const pending = attempt.requests[index] as PendingKeyRequest | undefined;
+  if (pending === undefined || pending.isSettled) return;
+  const { apiCall, window } = pending;
+  if (result.error?.code !== 'TOO_LARGE' || !apiCall.returnsValue) {
+    exchange.onResult(pending, attempt, () => apiCall.parseResult(result));
+  } else if (pending.awaitedAttemptId === attempt.id) {
+    pending.overflowCount++;
+    if (window instanceof ReadWindow) window.onOverflow(pending);
+    exchange.resendNow(pending, errorOf(result.error, apiCall.target.bucket));
+  }
+}

@@ -1,0 +1,119 @@
+/** The request for one single-key operation, with a protobuf body or with the key in the subject. */
+import { type OperationName, operations } from '../../../protocol/operations/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import {
+  decodeMergeMetadata,
+  encodePublicRequest,
+  isReadKind,
+  leaderlessHeaders,
+  type OperationResult,
+  type PublicKeyRequest,
+  type PublicKeyResponse,
+} from '../../../protocol/wire/index.js';
+import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
+import { DualFormCall, isProtobuf, protobufHeaders } from '../dual-form-call.js';
+import {
+  bodyOf,
+  estimateBytes,
+  headersOf,
+  isIdempotent,
+  type SingleKeyRequest,
+  toPublicRequest,
+  validateKeyForm,
+} from './key-request.js';
+import type { RequestForms } from '../request-forms.js';
+import { decodeResponse, invalidResponseError, parseKeyFormResponse, resultOf } from '../responses.js';
+
+/** The destination of a request, one bucket under one subject prefix, and what responses have shown about it. */
+export type BucketTarget = {
+  readonly prefix: string;
+  readonly bucket: string;
+  readonly forms: RequestForms;
+  isLeaderless: boolean;
+  /** Before this time, nodes are expected to refuse a key's batch. */
+  keyBatchesDueMs: number;
+};
+
+/** The frequent operations whose results are usually small. */
+const smallResultOperations: ReadonlySet<OperationName> = new Set(['get', 'exists', 'put', 'del', 'incr']);
+
+export class KeyApiCall extends DualFormCall implements ApiCall<OperationResult> {
+  readonly isWrite: boolean;
+  readonly isRepeatable: boolean;
+  readonly hasSmallResult: boolean;
+  readonly bytes: number;
+  readonly timeoutFactor = 1;
+  private readsSiblings = false;
+
+  constructor(
+    readonly target: BucketTarget,
+    public request: SingleKeyRequest,
+  ) {
+    super(target.forms, target.bucket);
+    this.isWrite = !isReadKind(request.operation.kind);
+    this.isRepeatable = isIdempotent(request);
+    this.hasSmallResult = smallResultOperations.has(request.name);
+    this.bytes = estimateBytes(request);
+  }
+
+  protected get subject(): string {
+    return `${this.target.prefix}.${this.request.name}.${this.bucket}`;
+  }
+
+  get returnsValue(): boolean {
+    return !this.isWrite || this.request.name === 'getdel';
+  }
+
+  /** Like `message`, as an operation of a batch. */
+  toBatchOperation(timeoutMs: number): PublicKeyRequest {
+    const operation = toPublicRequest(this.request, !this.isWrite, timeoutMs);
+    operation.op = this.request.name;
+    return operation;
+  }
+
+  protected buildBodyForm(timeoutMs: number): OutgoingMessage {
+    const payload = encodePublicRequest('KvRequest', toPublicRequest(this.request, !this.isWrite, timeoutMs));
+    return { subject: this.subject, payload, headers: protobufHeaders };
+  }
+
+  protected buildKeyForm(timeoutMs: number): OutgoingMessage | string {
+    const { subject, request } = this;
+    return (
+      validateKeyForm(request, subject) ?? {
+        subject: `${subject}.${request.operation.key.toString()}`,
+        payload: bodyOf(request),
+        headers: headersOf(request, !this.isWrite, timeoutMs),
+      }
+    );
+  }
+
+  /** A `get` in the key form returns only one of a key's siblings. `members` returns them all. */
+  needsFollowUp({ headers }: BusMessage): boolean {
+    if (this.request.name !== 'get' || headers?.[leaderlessHeaders.siblings] === undefined) return false;
+    this.request = { ...this.request, name: 'members' };
+    this.readsSiblings = true;
+    return true;
+  }
+
+  parseResponse(message: BusMessage): OperationResult {
+    return this.parseResult(
+      isProtobuf(message)
+        ? decodeResponse('KvAnswer', message, this.subject, this.isWrite)
+        : parseKeyFormResponse(message, operations[this.request.name]),
+    );
+  }
+
+  /** Like `parseResponse`, for the operation's result in a batch. */
+  parseResult(response: PublicKeyResponse): OperationResult {
+    if (!response.error && response.revision == null && response.found == null && response.context == null) {
+      throw invalidResponseError(this.subject, 'it has no revision', this.isWrite);
+    }
+    const result = resultOf(response, this.bucket);
+    this.target.isLeaderless = result.merged.length > 0;
+    if (!this.readsSiblings) return result;
+    const [value] = decodeMergeMetadata(result.merged)?.values ?? [];
+    result.found = value !== undefined;
+    if (value !== undefined) result.value = value;
+    return result;
+  }
+}

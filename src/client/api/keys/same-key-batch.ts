@@ -1,0 +1,265 @@
+/**
+ * Sends calls on one key so that they take effect in order. They travel in as few messages as the login permits
+ * (src/node/api/batches/key-batch.ts), one message at a time.
+ *
+ * Invariants:
+ * 1. A call is sent only if each earlier one is settled or precedes it in the same message.
+ * 2. A call is not sent again if it could then take effect after a later one.
+ * 3. Once a write is given up with an unknown outcome, the writes that are sent later ask for a fence.
+ */
+import { isRingraftError, RingraftError, takeWhile } from '../../../base/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import { encodePublicRequest, isAllowedInTransaction, keyBatchHeader } from '../../../protocol/wire/index.js';
+import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
+import type { AutoBatcherDeps } from './auto-batcher.js';
+import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
+import { protobufHeaders } from '../dual-form-call.js';
+import type { BucketTarget } from './key-call.js';
+import { validateKeyForm } from './key-request.js';
+import { type PendingKeyRequest, type PendingRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
+import { invalidResponseError } from '../responses.js';
+
+/** After a node has refused a key's batch, as nodes up to release 0.3 do, none is sent to the bucket for this long. */
+export const unsupportedCooldownMs = 10_000;
+/** Where order is not promised, the rest of a burst is sent at once after this many round trips, or it would time out. */
+export const maxBestEffortSteps = 16;
+/** The round trips that a batch may spend on keeping its reads repeatable. */
+const maxExtraSteps = 4;
+const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
+
+type KeyRequests = readonly PendingKeyRequest[];
+type BatchStep = { readonly subject: string; readonly requests: KeyRequests };
+
+const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
+export const isAbandoned = ({ isDecided, happened, call }: PendingRequest): boolean =>
+  isDecided ? call?.mayApplyAgain === true : happened === 'unknown';
+
+/**
+ * A read cannot be repeated if it shares a message with a later write. If it costs few round trips, the message ends
+ * before that write.
+ */
+function limitToRepeatable(dueRequests: KeyRequests): KeyRequests {
+  const splitIndexes = dueRequests.flatMap((pending, index) =>
+    isWrite(pending) && dueRequests[index - 1]?.apiCall.isWrite === false ? [index] : [],
+  );
+  return splitIndexes.length > maxExtraSteps ? dueRequests : dueRequests.slice(0, splitIndexes[0]);
+}
+
+export class SameKeyBatch implements RequestBatcher, AttemptHandler {
+  /** The position of the first request that is not settled. */
+  private firstUnsettled = 0;
+  private isDeferred = false;
+  private needsFence = false;
+  private bestEffortSteps = 0;
+  /** The subjects that NATS has denied, or on which no node listens. */
+  private readonly unusableSubjects = new Set<string>();
+  /** The number of each request's attempts that a node may execute. It can still fall after the call has ended. */
+  private readonly executableAttempts = new Map<PendingRequest, number>();
+
+  constructor(
+    private readonly deps: AutoBatcherDeps,
+    private readonly target: BucketTarget,
+    private readonly requests: KeyRequests,
+  ) {}
+
+  get isBlocked(): boolean {
+    return this.requests.some(({ state }) => state === RequestState.Gathered);
+  }
+
+  enqueue(): void {
+    if (this.isDeferred) return;
+    this.isDeferred = true;
+    this.deps.clock.defer(this.advance);
+  }
+
+  onSettled(pending: PendingKeyRequest): void {
+    this.needsFence ||= isAbandoned(pending);
+    this.enqueue();
+  }
+
+  private readonly advance = (): void => {
+    this.failOvertaken();
+    this.isDeferred = false;
+    const { clock, exchange } = this.deps;
+    const dueRequests = this.dueRequests();
+    if (dueRequests.length === 0) return;
+    const nowMs = clock.nowMs();
+    const isSupported = nowMs >= this.target.keyBatchesDueMs;
+    for (const pending of dueRequests) {
+      pending.isRepeatable = pending.apiCall.isRepeatable;
+      pending.call.needsFence ||= this.needsFence && isWrite(pending);
+    }
+    const step = isSupported ? this.longestStep(limitToRepeatable(dueRequests)) : this.plainStep(dueRequests);
+    const reads = takeWhile(dueRequests, (pending) => !isWrite(pending));
+    let unbatchedRequests = reads.length > 0 ? reads : dueRequests.slice(0, 1);
+    if ((!isSupported || this.target.isLeaderless) && ++this.bestEffortSteps > maxBestEffortSteps) {
+      unbatchedRequests = dueRequests;
+      for (const pending of dueRequests)
+        pending.batcher = { enqueue: (_, atMs) => exchange.sendAlone(pending, atMs), onSettled: () => this.enqueue() };
+    } else if (
+      step !== undefined &&
+      step.requests.length > unbatchedRequests.length &&
+      this.publish(step, isSupported, nowMs)
+    )
+      return;
+    this.countAttempt(unbatchedRequests, 1);
+    for (const pending of unbatchedRequests) exchange.sendAlone(pending, nowMs);
+  };
+
+  private countAttempt(requests: readonly PendingRequest[], delta: 1 | -1): void {
+    for (const pending of requests)
+      this.executableAttempts.set(pending, (this.executableAttempts.get(pending) ?? 0) + delta);
+  }
+
+  /** Keeps invariant 2. A write with a request id that may have been executed is deduplicated, so it cannot move. */
+  private failOvertaken(): void {
+    let isLaterDecided = false;
+    let isLaterWritten = false;
+    for (const pending of this.requests.slice(this.firstUnsettled).reverse()) {
+      if (pending.batcher !== this) continue;
+      const isOvertaken = isWrite(pending)
+        ? isLaterDecided || (isLaterWritten && pending.happened === 'no')
+        : isLaterWritten;
+      // A write that is still in flight after a later call has ended was resent, and refused in its earlier attempt.
+      const mayGetResponse = pending.state === RequestState.Sent && !(isWrite(pending) && isLaterDecided);
+      if (isOvertaken && !pending.isSettled && !mayGetResponse) {
+        const message =
+          'the call got no result, and was not retried because a later call on its key has overtaken it; repeat it only if it should come after that call';
+        this.deps.exchange.fail(pending, pending.refusal ?? new RingraftError('BUSY', message));
+      }
+      isLaterDecided ||= pending.isDecided;
+      const mayTakeEffect = pending.happened === 'unknown' && this.executableAttempts.get(pending) !== 0;
+      isLaterWritten ||= isWrite(pending) && (pending.isDecided || mayTakeEffect);
+    }
+  }
+
+  /** The requests that may go into the next message. */
+  private dueRequests(): KeyRequests {
+    while (this.requests[this.firstUnsettled]?.isSettled) this.firstUnsettled++;
+    const head = this.requests[this.firstUnsettled];
+    if (head?.state !== RequestState.Gathered) return [];
+    if (head.overflowCount > 0) return [head];
+    const contents = new BatchContents(this.deps.bus.maxPayloadBytes);
+    let hasOpenRead = false;
+    for (const pending of this.requests.slice(this.firstUnsettled)) {
+      // A node sets only one fence, before the message's first write.
+      if (pending.isSettled && isAbandoned(pending)) break;
+      if (pending.isSettled) continue;
+      // An earlier attempt of a read may still be executed and answered, so no write may pass it.
+      if (pending.state === RequestState.Sent || (hasOpenRead && isWrite(pending))) break;
+      if (pending.state === RequestState.Waiting || !contents.add(pending)) break;
+      hasOpenRead ||= !isWrite(pending) && (pending.awaitedAttemptId !== 0 || pending.isUncertain);
+    }
+    return contents.requests;
+  }
+
+  /** Of the subjects that may be permitted, the one that carries the most requests. */
+  private longestStep(dueRequests: KeyRequests): BatchStep | undefined {
+    const { prefix, bucket, forms } = this.target;
+    const { name, operation } = (dueRequests[0] as PendingKeyRequest).apiCall.request;
+    const isLimited = forms.isKeyRestricted(bucket);
+    const sameOperation = takeWhile(dueRequests, ({ apiCall }) => apiCall.request.name === name);
+    const bodyFormStep = (operationName: string, requests: KeyRequests): BatchStep => ({
+      subject: `${prefix}.${operationName}.${bucket}`,
+      requests,
+    });
+    const keyFormStep = (operationName: string, requests: KeyRequests): BatchStep => {
+      const baseSubject = `${prefix}.${operationName}.${bucket}`;
+      const fittingRequests = takeWhile(
+        requests,
+        ({ apiCall }) => validateKeyForm(apiCall.request, baseSubject) === undefined,
+      );
+      return { subject: `${baseSubject}.${operation.key.toString()}`, requests: fittingRequests };
+    };
+    const transactionalRequests = (): KeyRequests =>
+      takeWhile(dueRequests, ({ apiCall: { request } }) => isAllowedInTransaction(request.name, request.options));
+    const candidates = [
+      () => (isLimited ? keyFormStep(name, sameOperation) : bodyFormStep(name, sameOperation)),
+      () => (isLimited ? bodyFormStep(name, sameOperation) : keyFormStep(name, sameOperation)),
+      () => bodyFormStep('batch', dueRequests),
+      () => keyFormStep('txn', this.target.isLeaderless ? [] : transactionalRequests()),
+    ];
+    let bestStep: BatchStep | undefined;
+    for (const candidate of candidates) {
+      const step = candidate();
+      if (this.mayUse(step.subject) && step.requests.length > (bestStep?.requests.length ?? 0)) bestStep = step;
+      if (bestStep?.requests.length === dueRequests.length) break;
+    }
+    return bestStep;
+  }
+
+  /** A node up to release 0.3 applies the writes of a plain batch in order, unless it has to retry one. */
+  private plainStep(dueRequests: KeyRequests): BatchStep | undefined {
+    const subject = `${this.target.prefix}.batch.${this.target.bucket}`;
+    return this.mayUse(subject) ? { subject, requests: takeWhile(dueRequests, isWrite) } : undefined;
+  }
+
+  private mayUse(subject: string): boolean {
+    return !this.unusableSubjects.has(subject) && !this.target.forms.isDenied(subject);
+  }
+
+  /** Returns false if the bus refused the message. */
+  private publish({ subject, requests }: BatchStep, isKeyBatch: boolean, nowMs: number): boolean {
+    const ops = operationsOf(requests, nowMs);
+    const payload = encodePublicRequest(isKeyBatch ? 'KvKeyBatchRequest' : 'KvBatchRequest', { ops });
+    const headers = isKeyBatch ? keyBatchHeaders : protobufHeaders;
+    try {
+      this.deps.exchange.publish({ subject, payload, headers }, requests, this, 1, nowMs);
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      return false;
+    }
+    this.countAttempt(requests, 1);
+    for (const pending of requests.slice(0, requests.findLastIndex(isWrite))) pending.isRepeatable &&= isWrite(pending);
+    return true;
+  }
+
+  onResponse(attempt: RequestAttempt, message: BusMessage): boolean {
+    const { clock, exchange } = this.deps;
+    const { subject, requests } = attempt;
+    const response = parseBatchResponse(message, subject, this.target.bucket);
+    const results = response instanceof RingraftError ? [] : (response.results ?? []);
+    if (results.length > 0 && results.length <= requests.length) {
+      if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
+      results.forEach((result, index) => void deliverResult(exchange, attempt, index, result));
+      // The node has not executed the operations whose results might not have fitted.
+      this.countAttempt(requests.slice(results.length), -1);
+      for (const pending of attempt.awaitingRequests) exchange.resendNow(pending);
+      this.failOvertaken();
+      return false;
+    }
+    const reason = `${results.length} results for ${requests.length} operations`;
+    const error = response instanceof RingraftError ? response : invalidResponseError(subject, reason, true);
+    const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
+    if (error.happened === 'no') this.countAttempt(requests, -1);
+    if (isUnsupported) this.target.keyBatchesDueMs = clock.nowMs() + unsupportedCooldownMs;
+    for (const pending of attempt.awaitingRequests) {
+      if (isUnsupported) exchange.resendNow(pending);
+      else exchange.onRefusal(pending, attempt, error);
+    }
+    return false;
+  }
+
+  onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
+    const { exchange } = this.deps;
+    const { prefix, bucket, forms } = this.target;
+    const { subject, requests } = attempt;
+    const { name, operation } = (requests[0] as PendingKeyRequest).apiCall.request;
+    const operationSubject = `${prefix}.${name}.${bucket}`;
+    const keySubject = `${operationSubject}.${operation.key.toString()}`;
+    const isOperationSubject = subject === operationSubject || subject === keySubject;
+    if (error.happened === 'no') this.countAttempt(requests, -1);
+    if (error.code !== 'DENIED') {
+      // Nodes of release 0.1 do not listen on `txn`, and another NATS account may import only some subjects.
+      if (!isOperationSubject) this.unusableSubjects.add(subject);
+    } else if (subject === keySubject) this.unusableSubjects.add(subject);
+    else if (subject === operationSubject) forms.recordBucketDenial(bucket, subject);
+    else forms.recordDeniedSubject(subject);
+    const isFinal =
+      error.code !== 'DENIED' || (isOperationSubject && !this.mayUse(operationSubject) && !this.mayUse(keySubject));
+    for (const pending of attempt.awaitingRequests) {
+      if (isFinal) exchange.onRefusal(pending, attempt, error);
+      else exchange.resendNow(pending, error);
+    }
+  }
+}

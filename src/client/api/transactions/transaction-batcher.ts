@@ -1,0 +1,148 @@
+/**
+ * Sends a batch of transactions so that they take effect in order: one request at a time, with as many transactions as
+ * share its subject. The node may stop early (routing/transactions/forwarded-batch.ts), and the rest is sent again.
+ *
+ * Invariants:
+ * 1. A transaction is sent only if each earlier one is settled or precedes it in the same request.
+ * 2. Once a transaction is given up with an unknown outcome, the later ones ask for a fence.
+ */
+import { asBuffer, isRingraftError, type RingraftError } from '../../../base/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import { encodePublicRequest } from '../../../protocol/wire/index.js';
+import { maxPipelinedTransactions, type TransactionCall } from '../../core/index.js';
+import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
+import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
+import { isAbandoned, maxBestEffortSteps, unsupportedCooldownMs } from '../keys/same-key-batch.js';
+import { type PendingRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
+import { decodeResponse, errorOf } from '../responses.js';
+import { nodeTimeoutMs } from '../timeouts.js';
+import type { TransactionApiCall } from './transaction-call.js';
+
+export type PendingTransaction = PendingRequest & {
+  readonly apiCall: TransactionApiCall;
+  readonly call: TransactionCall;
+};
+
+export class TransactionBatcher implements RequestBatcher, AttemptHandler {
+  /** The position of the first transaction that is not settled. */
+  private firstUnsettled = 0;
+  /** The limit for the next request: twice as many as the last one completed. */
+  private maxBatchSize = maxPipelinedTransactions;
+  private isDeferred = false;
+  private needsFence = false;
+  private stepsWithoutSupport = 0;
+
+  constructor(
+    private readonly deps: AutoBatcherDeps,
+    private readonly requests: readonly PendingTransaction[],
+  ) {}
+
+  enqueue(): void {
+    if (this.isDeferred) return;
+    this.isDeferred = true;
+    this.deps.clock.defer(this.advance);
+  }
+
+  onSettled(): void {
+    this.enqueue();
+  }
+
+  private readonly advance = (): void => {
+    const { clock, exchange } = this.deps;
+    this.isDeferred = false;
+    let head = this.requests[this.firstUnsettled];
+    for (; head?.isSettled; head = this.requests[++this.firstUnsettled]) this.needsFence ||= isAbandoned(head);
+    if (head?.state !== RequestState.Gathered) return;
+    const nowMs = clock.nowMs();
+    const isSupported = nowMs >= head.apiCall.target.keyBatchesDueMs;
+    if (!isSupported && ++this.stepsWithoutSupport > maxBestEffortSteps) {
+      for (const pending of this.requests.slice(this.firstUnsettled)) {
+        pending.batcher = undefined;
+        exchange.send(pending);
+      }
+      return;
+    }
+    const dueRequests = isSupported ? this.dueRequests(head.apiCall.nextSubject) : [head];
+    for (const { call } of dueRequests) call.needsFence ||= this.needsFence;
+    if (dueRequests.length > 1) this.publish(head.apiCall, dueRequests, nowMs);
+    else {
+      this.maxBatchSize = Math.max(2, this.maxBatchSize);
+      exchange.sendAlone(head, nowMs);
+    }
+  };
+
+  private dueRequests(subject: string): PendingTransaction[] {
+    const dueRequests: PendingTransaction[] = [];
+    for (const pending of this.requests.slice(this.firstUnsettled, this.firstUnsettled + this.maxBatchSize)) {
+      // A node fences each key once in a request, so an abandoned transaction must precede all that it carries.
+      if (pending.isSettled ? isAbandoned(pending) : pending.apiCall.nextSubject !== subject) break;
+      if (!pending.isSettled) dueRequests.push(pending);
+    }
+    return dueRequests;
+  }
+
+  private publish(head: TransactionApiCall, dueRequests: readonly PendingTransaction[], nowMs: number): void {
+    try {
+      const batch = dueRequests.map(({ apiCall, deadlineMs }) =>
+        apiCall.requestFields(nodeTimeoutMs(deadlineMs - nowMs)),
+      );
+      const message = head.messageWithPayload(encodePublicRequest('KvTransactionRequest', { batch }));
+      this.deps.exchange.publish(message, dueRequests, this, head.timeoutFactor, nowMs);
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      // The request is too large, or one of its transactions is invalid.
+      this.maxBatchSize = Math.floor(dueRequests.length / 2);
+      this.enqueue();
+    }
+  }
+
+  onResponse(attempt: RequestAttempt, message: BusMessage): boolean {
+    const { clock, exchange } = this.deps;
+    const { target } = (attempt.requests[0] as PendingTransaction).apiCall;
+    try {
+      const { error, batch } = decodeResponse('KvTransactionAnswer', message, attempt.subject, true);
+      if (error) throw errorOf(error, target.bucket);
+      this.deliverResults(
+        attempt,
+        (batch ?? []).map((payload) => ({ ...message, payload: asBuffer(payload) })),
+      );
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      // Nodes up to release 0.3 refuse the unknown field. Later ones refuse only single transactions of a batch.
+      const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
+      if (isUnsupported) target.keyBatchesDueMs = clock.nowMs() + unsupportedCooldownMs;
+      for (const pending of attempt.awaitingRequests) {
+        if (isUnsupported) exchange.resendNow(pending);
+        else exchange.onRefusal(pending, attempt, error);
+      }
+    }
+    return false;
+  }
+
+  private deliverResults(attempt: RequestAttempt, results: readonly BusMessage[]): void {
+    const { exchange } = this.deps;
+    const requests = attempt.requests as readonly PendingTransaction[];
+    for (const [index, pending] of requests.entries()) {
+      const result = results[index];
+      if (pending.isSettled || result === undefined) continue;
+      exchange.onResult(pending, attempt, () => pending.apiCall.parseResponse(result));
+      // Only the first one backs off. The others wait for it, or were merely not reached.
+      if (index > 0 && pending.state === RequestState.BackingOff) exchange.send(pending);
+    }
+    for (const pending of attempt.awaitingRequests) {
+      // Its result did not fit into the response.
+      pending.isUncertain = true;
+      exchange.resendNow(pending);
+    }
+    const completedCount = requests.filter(({ isSettled }) => isSettled).length;
+    this.maxBatchSize = Math.min(maxPipelinedTransactions, Math.max(1, 2 * completedCount));
+  }
+
+  onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
+    const { exchange } = this.deps;
+    for (const pending of attempt.awaitingRequests) {
+      if (error.code === 'DENIED' && pending.apiCall.tryOtherForm()) exchange.resendNow(pending, error);
+      else exchange.onRefusal(pending, attempt, error);
+    }
+  }
+}

@@ -1,0 +1,213 @@
+/**
+ * The request for a transaction. Its subject limits the keys that it may use: those of one bucket, those with the
+ * prefix after the bucket, those of several buckets (`TransactionSubjects`), or any keys if the subject has no bucket.
+ */
+import { randomUUID } from 'node:crypto';
+import { asBuffer, emptyBytes, isRingraftError } from '../../../base/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import {
+  encodePublicRequest,
+  type PublicKeyRequest,
+  parseScope,
+  resentHeader,
+  scopeOfKeys,
+  type TransactionScope,
+} from '../../../protocol/wire/index.js';
+import {
+  outcomeOf,
+  receiptProbe,
+  referencedKeys,
+  type TransactionOptions,
+  type TransactionRequest,
+  type TransactionResult,
+  type TransactionWork,
+  toBytes,
+  transactionOpNames,
+  ttlMsOf,
+} from '../../core/index.js';
+import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
+import { checkBucketName } from '../bucket-name.js';
+import { DualFormCall, protobufHeaders } from '../dual-form-call.js';
+import type { BucketTarget } from '../keys/key-call.js';
+import { decodeResponse, errorOf, invalidResponseError } from '../responses.js';
+import { subjectTokensOf } from '../ranges/scan-call.js';
+import { TransactionSubjects } from './transaction-subjects.js';
+
+const keyBytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');
+
+const opNames = new Map([...transactionOpNames].map(([name, op]) => [op, name]));
+/**
+ * The name of the branch for success. It is a constant because an object literal with a `then` field looks like a
+ * promise.
+ */
+const successBranchKey = 'then';
+
+function toPublicRequest(work: TransactionWork, bucket: string | null): PublicKeyRequest {
+  const request: PublicKeyRequest = {
+    op: opNames.get(work.op) ?? work.op,
+    key: keyBytes(work.key),
+    bucket: work.bucket ?? bucket,
+  };
+  if (work.op === 'put' || work.op === 'append') request.value = toBytes(work.value, 'value');
+  if (work.op === 'incr') request.by = work.by ?? 1;
+  const ttlMs = ttlMsOf(work);
+  if (ttlMs !== undefined) request.ttlMs = ttlMs;
+  if ('keepTtl' in work && work.keepTtl === true) request.keepTtl = true;
+  if (work.ifAbsent === true) request.ifAbsent = true;
+  if (work.ifRevision !== undefined) request.expectedRevision = work.ifRevision;
+  if (work.ifValue !== undefined) request.expectedValue = toBytes(work.ifValue, 'value');
+  return request;
+}
+
+function commonPrefix(keys: readonly Buffer[]): Buffer {
+  const [firstKey = Buffer.alloc(0), ...otherKeys] = keys;
+  let end = firstKey.length;
+  for (const key of otherKeys) {
+    let matchedLength = 0;
+    while (matchedLength < end && key[matchedLength] === firstKey[matchedLength]) matchedLength++;
+    end = matchedLength;
+  }
+  return firstKey.subarray(0, end);
+}
+
+/** Chooses the subject of a transaction in one bucket. The body is the same in both forms. */
+class SingleBucketForm extends DualFormCall<[]> {
+  constructor(
+    { forms }: BucketTarget,
+    bucket: string,
+    protected readonly subject: string,
+    private readonly keys: ReturnType<typeof referencedKeys>,
+  ) {
+    super(forms, bucket);
+  }
+
+  protected buildBodyForm(): OutgoingMessage {
+    return { subject: this.subject, payload: emptyBytes, headers: protobufHeaders };
+  }
+
+  protected buildKeyForm(): OutgoingMessage {
+    const tokens = subjectTokensOf(commonPrefix(this.keys.map(({ key }) => key)));
+    return { ...this.buildBodyForm(), subject: `${this.subject}.${tokens}>` };
+  }
+}
+
+const resentHeaders = { ...protobufHeaders, [resentHeader]: 'true' };
+
+export class TransactionApiCall implements ApiCall<TransactionResult> {
+  readonly isWrite = true;
+  readonly isRepeatable = true;
+  /** The caller's request id or a random one, so that the transaction can always be retried. */
+  private readonly requestId: string;
+  /** Whether an earlier attempt may have been executed. */
+  isResent = (): boolean => false;
+  readonly timeoutFactor = 2;
+  private readonly subject: string;
+  private readonly keys: ReturnType<typeof referencedKeys>;
+  private readonly form: SingleBucketForm | TransactionSubjects;
+
+  /** `scope` replaces the narrowest scope that contains the request's keys. */
+  constructor(
+    readonly target: BucketTarget,
+    private readonly transaction: TransactionRequest,
+    options: TransactionOptions,
+    scope?: TransactionScope,
+  ) {
+    const { prefix, forms } = target;
+    this.keys = referencedKeys(transaction, target.bucket);
+    const buckets = new Set(this.keys.map(({ bucket }) => bucket));
+    for (const bucket of buckets) checkBucketName(bucket);
+    const [bucket = target.bucket] = buckets;
+    const isSingleBucket = buckets.size < 2 && scope === undefined;
+    this.requestId = options.requestId ?? randomUUID();
+    this.subject = isSingleBucket ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
+    this.form = isSingleBucket
+      ? new SingleBucketForm(target, bucket, this.subject, this.keys)
+      : new TransactionSubjects(forms, this.subject, scope ?? scopeOfKeys(this.keys));
+  }
+
+  get nextSubject(): string {
+    return this.form instanceof TransactionSubjects ? this.form.subject : this.form.buildMessage().subject;
+  }
+
+  buildMessage(timeoutMs: number): OutgoingMessage {
+    return this.messageWithPayload(encodePublicRequest('KvTransactionRequest', this.requestFields(timeoutMs)));
+  }
+
+  messageWithPayload(payload: Buffer): OutgoingMessage {
+    return { subject: this.nextSubject, payload, headers: this.isResent() ? resentHeaders : protobufHeaders };
+  }
+
+  requestFields(timeoutMs: number): Parameters<typeof encodePublicRequest<'KvTransactionRequest'>>[1] {
+    const { if: comparisons = [], do: successOps = [], else: failureOps = [], receipt } = this.transaction;
+    const defaultBucket = this.form instanceof TransactionSubjects ? this.target.bucket : null;
+    return {
+      if: comparisons.map(({ bucket, key, is, revision, value, number }) => ({
+        bucket: bucket ?? defaultBucket,
+        key: keyBytes(key),
+        is: is ?? null,
+        revision: revision ?? null,
+        value: value === undefined ? null : toBytes(value, 'value'),
+        number: number ?? null,
+      })),
+      [successBranchKey]: successOps.map((work) => toPublicRequest(work, defaultBucket)),
+      else: failureOps.map((work) => toPublicRequest(work, defaultBucket)),
+      receipt:
+        receipt === undefined
+          ? null
+          : {
+              bucket: receipt.bucket ?? defaultBucket,
+              key: keyBytes(receipt.key),
+              value: toBytes(receipt.value, 'value'),
+            },
+      requestId: this.requestId,
+      timeoutMs,
+    };
+  }
+
+  parseResponse(message: BusMessage): TransactionResult {
+    const { subject } = this;
+    const { bucket } = this.target;
+    if (this.form instanceof TransactionSubjects) this.form.onPermitted();
+    const { error, succeeded, results, receipt, receiptRevision } = decodeResponse(
+      'KvTransactionAnswer',
+      message,
+      subject,
+      true,
+    );
+    if (error) throw errorOf(error, bucket);
+    if (this.transaction.receipt !== undefined && succeeded != null) {
+      return {
+        succeeded,
+        results: [],
+        ...(receipt != null && { receipt: asBuffer(receipt) }),
+        ...(receiptRevision != null && { receiptRevision }),
+      };
+    }
+    const executedOps = (succeeded ? this.transaction.do : this.transaction.else) ?? [];
+    if (succeeded == null || (results?.length ?? 0) !== executedOps.length) {
+      throw invalidResponseError(subject, `${results?.length ?? 0} results for ${executedOps.length} operations`, true);
+    }
+    return { succeeded, results: executedOps.map((work, index) => outcomeOf(work, results?.[index] ?? {}, bucket)) };
+  }
+
+  tryOtherForm(): boolean {
+    return this.form.tryOtherForm();
+  }
+
+  /** Adds advice to the denial of a transaction over several buckets. */
+  withAdvice(error: unknown): unknown {
+    return this.form instanceof TransactionSubjects ? this.form.withAdvice(error) : error;
+  }
+
+  /**
+   * If the error says that another attempt with this receipt, over other keys, has used the request id: a request for
+   * that attempt's outcome.
+   */
+  outcomeQueryAfter(error: unknown): TransactionApiCall | undefined {
+    const { receipt } = this.transaction;
+    const scope = isRingraftError(error, 'DENIED') ? error.fields.scope : undefined;
+    if (receipt === undefined || typeof scope !== 'string') return undefined;
+    const request = receiptProbe({ bucket: receipt.bucket ?? this.target.bucket, key: receipt.key });
+    return new TransactionApiCall(this.target, request, { requestId: this.requestId }, parseScope(scope));
+  }
+}

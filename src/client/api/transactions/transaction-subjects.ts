@@ -1,0 +1,90 @@
+/**
+ * Chooses the subject of a transaction over several buckets. The client does not know its permissions, so it tries up
+ * to three subjects until NATS permits one: `<prefix>.txn`, which needs no feature level; the subject that names the
+ * buckets; and the one that also names key prefixes. It begins with the one that is most likely to be permitted.
+ */
+import { isRingraftError, levelFor, RingraftError } from '../../../base/index.js';
+import {
+  checkScopeSize,
+  formatScope,
+  maxScopeBuckets,
+  scopeSeparator,
+  type TransactionScope,
+} from '../../../protocol/wire/index.js';
+import type { RequestForms } from '../request-forms.js';
+
+export class TransactionSubjects {
+  private readonly bucketsSubject: string;
+  /** The current subject comes first. They are ordered when the request is first sent, as in `DualFormCall`. */
+  private untriedSubjects: string[] | undefined;
+
+  /** `txnSubject` is `<prefix>.txn`. */
+  constructor(
+    private readonly forms: RequestForms,
+    private readonly txnSubject: string,
+    private readonly scope: TransactionScope,
+  ) {
+    this.bucketsSubject = `${txnSubject}.${formatScope(scope.map(({ bucket }) => ({ bucket, tokens: [] })))}`;
+  }
+
+  private get subjects(): string[] {
+    const { forms, txnSubject, scope, bucketsSubject } = this;
+    if (this.untriedSubjects !== undefined) return this.untriedSubjects;
+    const prefixesSubject = `${txnSubject}.${formatScope(scope)}`;
+    const isLimited = forms.isDenied(bucketsSubject) || scope.some(({ bucket }) => forms.isKeyRestricted(bucket));
+    const scopedSubjects =
+      scope.length > maxScopeBuckets
+        ? []
+        : isLimited
+          ? [prefixesSubject, bucketsSubject]
+          : [bucketsSubject, prefixesSubject];
+    this.untriedSubjects = [
+      ...new Set(forms.isDenied(txnSubject) ? [...scopedSubjects, txnSubject] : [txnSubject, ...scopedSubjects]),
+    ];
+    return this.untriedSubjects;
+  }
+
+  get subject(): string {
+    return this.subjects[0] as string;
+  }
+
+  /** Moves on after NATS has denied the current subject. Returns false if it was the last. */
+  tryOtherForm(): boolean {
+    if (this.subject === this.txnSubject) this.forms.recordDeniedSubject(this.txnSubject);
+    if (this.subjects.length === 1) return false;
+    this.subjects.shift();
+    return true;
+  }
+
+  /** Called when a node has responded, which shows that NATS permits the current subject. */
+  onPermitted(): void {
+    if (this.subject !== this.txnSubject && this.subject !== this.bucketsSubject)
+      this.forms.recordDeniedSubject(this.bucketsSubject);
+  }
+
+  /** Turns a denial by NATS, or the refusal of a node that does not know these subjects, into an error with advice. */
+  withAdvice(error: unknown): unknown {
+    if (!isRingraftError(error, 'DENIED')) return error;
+    const details = { happened: error.happened, cause: error };
+    // Only a node of release 0.2 says this: it takes the mark for the name of a bucket.
+    if (error.message.startsWith(`the subject allows keys of bucket ${scopeSeparator} alone`)) {
+      const requirement = `an application's transaction over several buckets requires feature level ${levelFor('scopedTransactions')}`;
+      return new RingraftError(
+        'CONFIG',
+        `${requirement}, but a node runs an older release; upgrade all nodes`,
+        details,
+      );
+    }
+    // Only a denial by NATS has a subject.
+    if (error.fields.subject === undefined || !String(error.fields.subject).startsWith(this.txnSubject)) return error;
+    if (error.happened === 'no') checkScopeSize(this.scope);
+    const buckets = this.scope.map(({ bucket }) => bucket).join(', ');
+    const message =
+      `NATS refuses this user the publish to ${this.bucketsSubject}: the login needs rights to each of the buckets ${buckets}. If it has them, ` +
+      'run `kvctl init --secure DIR --refresh`, which also shows how many buckets it may combine, and reload nats-server';
+    return new RingraftError('DENIED', message, {
+      ...details,
+      fields: { ...error.fields, subject: this.bucketsSubject },
+    });
+  }
+}

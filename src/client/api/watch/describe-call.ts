@@ -1,0 +1,51 @@
+/** The request for the description of a bucket. */
+import { emptyBytes } from '../../../base/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import {
+  decodeSourceDescription,
+  nodeHeader,
+  requestHeaders,
+  type SourceDescription,
+} from '../../../protocol/wire/index.js';
+import type { OutgoingMessage } from '../exchange/api-call.js';
+import { errorOf, parseError, parseObject } from '../responses.js';
+import { subjectTokensOf } from '../ranges/scan-call.js';
+
+export class DescribeCall {
+  private isKeyForm = false;
+
+  /** `key` goes into the subject if NATS denies the request for the whole bucket. */
+  constructor(
+    private readonly prefix: string,
+    private readonly bucket: string,
+    private readonly key: Buffer,
+  ) {}
+
+  buildMessage(_timeoutMs: number, heartbeatSubject: string, node: string | undefined): OutgoingMessage {
+    const subject = `${this.prefix}.${node === undefined ? 'watch' : 'watch-at'}.${this.bucket}`;
+    const headers = node === undefined ? {} : { [nodeHeader]: node };
+    if (!this.isKeyForm)
+      return { subject, payload: Buffer.from(JSON.stringify({ describe: true, beat: heartbeatSubject })), headers };
+    const describeHeaders = { [requestHeaders.describe]: 'true', [requestHeaders.beat]: heartbeatSubject };
+    return {
+      subject: `${subject}.${subjectTokensOf(this.key)}>`,
+      payload: emptyBytes,
+      headers: { ...headers, ...describeHeaders },
+    };
+  }
+
+  /** Returns undefined if the node runs release 0.2, which rejects the field `describe`. Throws any other error. */
+  parseResponse(message: BusMessage): SourceDescription | undefined {
+    const refusal = parseError(message);
+    if (refusal === undefined) return decodeSourceDescription(parseObject(message.payload)?.description);
+    const error = errorOf(refusal, this.bucket);
+    if (error.code === 'BAD_REQUEST') return undefined;
+    throw error;
+  }
+
+  tryOtherForm(): boolean {
+    if (this.isKeyForm || subjectTokensOf(this.key) === '') return false;
+    this.isKeyForm = true;
+    return true;
+  }
+}

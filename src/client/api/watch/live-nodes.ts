@@ -1,0 +1,122 @@
+/**
+ * Finds the live nodes by service discovery, so that a long poll can be addressed to one of them. NATS keeps giving a
+ * dead node its share of a queue group's requests while its connection seems open, which lasts minutes after a power
+ * loss.
+ *
+ * Requests are addressed to a node only after a request was lost, and only for `suspicionPeriodMs` after that.
+ */
+import { type Clock, type Random, randomBetween } from '../../../base/index.js';
+import { type Bus, type BusMessage, gather } from '../../../protocol/transport/index.js';
+import { untilOthersResponded } from '../discovery.js';
+
+const subject = '$SRV.INFO.ringraft';
+/** By default, nats-server drops a dead connection after six minutes. */
+export const suspicionPeriodMs = 400_000;
+/** The interval at which the list is refreshed, because nodes may come back. */
+const refreshIntervalMs = 5000;
+/** A list younger than this is reused, so requests that fail together share one discovery. */
+const maxListAgeMs = 500;
+const responseTimeoutMs = 250;
+/** How long to wait for the other nodes after the first response. */
+const otherNodesWaitMs = 20;
+
+export type LiveNodesDeps = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Resolves with the subject prefix of the NATS API. It filters out the nodes of other clusters. */
+  readonly prefix: () => Promise<string>;
+};
+
+export class LiveNodes {
+  private nodes: readonly string[] = [];
+  private suspectUntilMs = Number.NEGATIVE_INFINITY;
+  private lastDiscoveryMs = Number.NEGATIVE_INFINITY;
+  private discovery: Promise<void> | undefined;
+  private isAddressingDenied = false;
+
+  constructor(private readonly deps: LiveNodesDeps) {}
+
+  /** A random node that responded recently. undefined: any node will do, or none can be addressed. */
+  pickNode(): string | undefined {
+    const { clock, random } = this.deps;
+    const nowMs = clock.nowMs();
+    if (this.isAddressingDenied || nowMs >= this.suspectUntilMs) return undefined;
+    if (nowMs - this.lastDiscoveryMs > refreshIntervalMs) void this.refresh();
+    return this.nodes.length === 0 ? undefined : this.nodes[randomBetween(random, 0, this.nodes.length - 1)];
+  }
+
+  /**
+   * Whether a request may be addressed to a node that another node has named. This client may have no route to it, which
+   * shows only when a request is lost. From then on, the discovery decides.
+   */
+  mayFollowReferral(node: string): boolean {
+    const isReachable = this.nodes.length === 0 || this.nodes.includes(node);
+    return isReachable && !this.isAddressingDenied && this.deps.clock.nowMs() >= this.suspectUntilMs;
+  }
+
+  /** The nodes that respond now, starting at a random one. Empty if NATS does not let this user address a node. */
+  async discoverAll(): Promise<readonly string[]> {
+    const { clock, random } = this.deps;
+    if (this.isAddressingDenied) return [];
+    if (this.discovery !== undefined || clock.nowMs() - this.lastDiscoveryMs > maxListAgeMs)
+      await (this.discovery ?? this.refresh());
+    const startIndex = randomBetween(random, 0, Math.max(0, this.nodes.length - 1));
+    return [...this.nodes.slice(startIndex), ...this.nodes.slice(0, startIndex)];
+  }
+
+  /** Records that a request was lost. Resolves when the discovery of live nodes has finished or timed out. */
+  onRequestLost(): Promise<void> {
+    this.suspectUntilMs = this.deps.clock.nowMs() + suspicionPeriodMs;
+    return this.refresh();
+  }
+
+  /** Records that NATS does not let this user address a node. */
+  onAddressingDenied(): void {
+    this.isAddressingDenied = true;
+  }
+
+  /** Resets all state, for example after a reconnect. */
+  reset(): void {
+    this.isAddressingDenied = false;
+    this.suspectUntilMs = Number.NEGATIVE_INFINITY;
+    this.nodes = [];
+  }
+
+  private refresh(): Promise<void> {
+    this.lastDiscoveryMs = this.deps.clock.nowMs();
+    this.discovery ??= this.discover().finally(() => {
+      this.discovery = undefined;
+    });
+    return this.discovery;
+  }
+
+  private async discover(): Promise<void> {
+    const { bus, clock, prefix } = this.deps;
+    const watchSubject = `${await prefix()}.watch-at.>`;
+    const responses = await gather(bus, clock, {
+      subject,
+      timeoutMs: responseTimeoutMs,
+      ignoresDenial: true,
+      parse: (message) => (message.noResponders ? null : parseNodeName(message, watchSubject)),
+      waitMsAfter: untilOthersResponded(otherNodesWaitMs),
+    });
+    this.nodes = responses.filter((node) => node !== null);
+  }
+}
+
+type ServiceInfo = {
+  readonly metadata?: { readonly node?: unknown };
+  readonly endpoints?: readonly { readonly subject?: unknown }[];
+};
+
+/** Returns undefined for a node of another cluster, and for an older node that cannot be addressed. */
+function parseNodeName({ payload }: BusMessage, watchSubject: string): string | undefined {
+  try {
+    const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as ServiceInfo;
+    const node = metadata?.node;
+    return typeof node === 'string' && endpoints.some(({ subject }) => subject === watchSubject) ? node : undefined;
+  } catch {
+    return undefined;
+  }
+}

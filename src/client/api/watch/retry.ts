@@ -1,0 +1,46 @@
+/** Retries a request after transient errors, with exponential backoff, until it succeeds. */
+import {
+  Backoff,
+  type Clock,
+  isRingraftError,
+  pauseUnlessAborted,
+  type Random,
+  type RingraftError,
+} from '../../../base/index.js';
+import type { LongPolls } from './long-polls.js';
+import { isTransient } from '../timeouts.js';
+
+const backoff = new Backoff(50, 1000);
+/** The number of failures in a row at which `onFailing` is called. With their pauses, they take about a second. */
+const failuresBeforeReport = 5;
+
+export type RetryDeps = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly longPolls: LongPolls;
+  /** Called when a request has failed several times in a row. */
+  readonly onFailing?: (error: RingraftError) => void;
+};
+
+export class Retry {
+  /** The number of failures in a row. */
+  consecutiveFailures = 0;
+
+  constructor(private readonly deps: RetryDeps) {}
+
+  /** Rejects on a final error, and once the signal is aborted or the client is closed. */
+  async run<Result>(signal: AbortSignal, attempt: () => Promise<Result>): Promise<Result> {
+    const { clock, random, longPolls, onFailing } = this.deps;
+    for (let retries = 0; ; retries++) {
+      try {
+        const result = await attempt();
+        this.consecutiveFailures = 0;
+        return result;
+      } catch (error) {
+        if (signal.aborted || longPolls.isClosed || !isRingraftError(error) || !isTransient(error)) throw error;
+        if (++this.consecutiveFailures === failuresBeforeReport) onFailing?.(error);
+      }
+      await pauseUnlessAborted(clock, backoff.equalJitterMs(random, retries), signal);
+    }
+  }
+}

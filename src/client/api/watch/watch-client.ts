@@ -1,0 +1,110 @@
+/** Creates the readers for all watches of a process on one cluster. They share one subscription. */
+import { type Clock, emptyBytes, type Random, RingraftError } from '../../../base/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
+import type { SourceDescription } from '../../../protocol/wire/index.js';
+import type { KeyClient } from '../../core/index.js';
+import { checkBucketName } from '../bucket-name.js';
+import { ChangeReader } from './change-reader.js';
+import { DescribeCall } from './describe-call.js';
+import { LongPolls } from './long-polls.js';
+import { RequestForms } from '../request-forms.js';
+import { SiteReader } from './site-reader.js';
+import type { WatchedKeyRange } from './watch-call.js';
+
+export type WatchClientDeps = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Resolves with the subject prefix of the NATS API. It is called until it succeeds once. */
+  readonly prefix: () => Promise<string>;
+  /** Reads the values that are too large for a watch response. */
+  readonly keyClient: Pick<KeyClient, 'get'>;
+  /** Called when a request has failed several times in a row. Retries continue indefinitely. */
+  readonly onFailing?: (error: RingraftError) => void;
+};
+
+const describeTimeoutMs = 4000;
+
+export class WatchClient {
+  private readonly forms = new RequestForms();
+  private longPolls: LongPolls | undefined;
+  private prefixPromise: Promise<string> | undefined;
+  private isClosed = false;
+
+  constructor(private readonly deps: WatchClientDeps) {}
+
+  /** Caches the prefix. Only a failed look-up is repeated. */
+  private readonly prefix = (): Promise<string> => {
+    this.prefixPromise ??= this.deps.prefix().catch((error: unknown) => {
+      this.prefixPromise = undefined;
+      throw error;
+    });
+    return this.prefixPromise;
+  };
+
+  /**
+   * `since` is the token of an earlier page. Without one, the reader starts with the existing keys. Throws NOT_FOUND
+   * for an invalid bucket name.
+   */
+  openReader(watchedKeys: WatchedKeyRange, since: string | undefined): ChangeReader {
+    checkBucketName(watchedKeys.bucket);
+    const { prefix, forms } = this;
+    return new ChangeReader({ ...this.deps, prefix, forms, longPolls: this.getLongPolls() }, watchedKeys, since);
+  }
+
+  /** @internal A reader whose `isHeard` turns false promptly even if no heartbeats reach this client. */
+  openReplicaReader(watchedKeys: WatchedKeyRange): ChangeReader {
+    this.getLongPolls().hasReplicas = true;
+    return this.openReader(watchedKeys, undefined);
+  }
+
+  /** Reads the changes of a leaderless bucket on behalf of another site that also writes it. */
+  openSiteReader(bucket: string, since: string | undefined, settledToken: () => string | undefined): SiteReader {
+    checkBucketName(bucket);
+    const { prefix, forms } = this;
+    return new SiteReader({ ...this.deps, prefix, forms, longPolls: this.getLongPolls() }, bucket, since, settledToken);
+  }
+
+  /**
+   * Fetches a bucket's settings and its own sources, for a mirror of it. It makes one attempt, and returns undefined if
+   * the node runs release 0.2. A user that is limited to some keys must name one of them, or their prefix.
+   */
+  async describe(
+    bucket: string,
+    signal: AbortSignal,
+    key: Buffer = emptyBytes,
+  ): Promise<SourceDescription | undefined> {
+    checkBucketName(bucket);
+    const apiCall = new DescribeCall(await this.prefix(), bucket, key);
+    const abortController = new AbortController();
+    const onAbort = (): void => abortController.abort(signal.reason);
+    const onTimeout = (): void =>
+      abortController.abort(
+        new RingraftError(
+          'TIMEOUT',
+          `timed out waiting for the settings of bucket ${bucket}; check that the nodes are running`,
+        ),
+      );
+    const timer = this.deps.clock.after(describeTimeoutMs, onTimeout);
+    signal.addEventListener('abort', onAbort);
+    try {
+      signal.throwIfAborted();
+      return await this.getLongPolls().request(apiCall, abortController.signal, { timeoutMs: describeTimeoutMs });
+    } finally {
+      timer.cancel();
+      signal.removeEventListener('abort', onAbort);
+    }
+  }
+
+  private getLongPolls(): LongPolls {
+    this.longPolls ??= new LongPolls({ ...this.deps, prefix: this.prefix }, () => this.forms.reset());
+    if (this.isClosed) this.longPolls.close();
+    return this.longPolls;
+  }
+
+  /** Pending and later reads reject with CLOSED. */
+  close(): void {
+    this.isClosed = true;
+    this.longPolls?.close();
+  }
+}

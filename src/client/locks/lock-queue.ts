@@ -1,0 +1,293 @@
+/**
+ * One client's place in the line for a lock, an election or a semaphore. The first `limit` clients in the line hold it.
+ *
+ *   {name}/KIND/ID                         The place. The revision of its first write is the client's ticket, and tickets order the line.
+ *   {name}/tickets/KIND-order/NUMBER-ID    The index entry, which lets a client find its predecessors with a short reverse scan.
+ *   {name}/tickets/KIND-holders/ID         Only for holders of a semaphore, so that the first waiter needs one watch for all of them.
+ *
+ * All three are attached to the client's lease, which has the name of the place. Clients of release 0.2 write and read places only.
+ * No other prefix may end in `/KIND/`, or its keys would be places in the line of another name.
+ *
+ * Invariants:
+ * 1. A holder has seen, in linearizable reads after it got its ticket, that fewer than `limit` clients have a smaller one.
+ * 2. While an indexed place exists, it has an index entry whose number is at most its ticket. As in Lamport's bakery algorithm, a client announces
+ *    itself before it draws a ticket: it writes a provisional entry under the revision of its lease. A waiter then moves the entry to its ticket.
+ *    In an ordered bucket, keys have lower revisions than leases. There the entry is first moved to its own revision.
+ * 3. The ID of an indexed place begins with `indexedIdPrefix`. All other places sort before it, and are read in full.
+ * 4. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
+ */
+import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
+import { abortableScanOptions, type Key, type ScanItem, type ScanOptions } from '../core/index.js';
+import { checkKeys, type KeptLease, type RequiredKey } from './kept-lease.js';
+import { singleWatchedKey, type WatchedLockKeys, waitForChange } from './key-changes.js';
+import { type LockDeps, linearizable } from './deps.js';
+import type { LockWait } from './lock-wait.js';
+
+export type LockKind = 'lock' | 'semaphore' | 'election';
+
+/** The key prefixes of a line, and how many clients may hold it. */
+export type LockQueue = {
+  readonly ticketPrefix: string;
+  readonly indexPrefix: string;
+  readonly holderPrefix: string;
+  readonly limit: number;
+};
+
+export const lockQueueOf = (taggedName: string, kind: LockKind, limit: number): LockQueue => ({
+  ticketPrefix: `${taggedName}/${kind}/`,
+  indexPrefix: `${taggedName}/tickets/${kind}-order/`,
+  holderPrefix: `${taggedName}/tickets/${kind}-holders/`,
+  limit,
+});
+
+/**
+ * The first character of the ID of a client that has an index entry. It sorts after the hexadecimal IDs of release 0.2.
+ */
+const indexedIdPrefix = 'q';
+const numberDigits = 16;
+const waitingValue = '{}';
+/** The value that a client writes to its keys once it holds a semaphore. The write wakes the next waiter. */
+const holdingValue = (ticket: number): string => JSON.stringify({ holding: ticket });
+
+export const newWaiterId = ({ random }: LockDeps): string => indexedIdPrefix + randomId(random).toString('hex');
+
+/** A client in the line, as its place or its index entry shows it. */
+type Contender = {
+  readonly id: string;
+  readonly key: string;
+  readonly revision: number;
+  /** Its ticket, or the number of its index entry. */
+  readonly rank: number;
+  readonly isHolding: boolean;
+};
+
+export function contenderFromTicket({ ticketPrefix }: LockQueue, item: ScanItem): Contender {
+  const { revision } = item;
+  const key = item.key.toString();
+  const ticket = /^\{"holding":(\d{1,16})\}$/.exec(item.value.toString('latin1'))?.[1];
+  const rank = ticket === undefined ? revision : Number(ticket);
+  const id = item.key.subarray(Buffer.byteLength(ticketPrefix)).toString();
+  return { id, key, revision, rank, isHolding: ticket !== undefined };
+}
+
+function contenderFromIndex(queue: LockQueue, item: ScanItem): Contender {
+  const indexKey = item.key.subarray(Buffer.byteLength(queue.indexPrefix)).toString();
+  const rank = Number(indexKey.slice(0, numberDigits));
+  return { ...contenderFromTicket(queue, item), id: indexKey.slice(numberDigits + 1), rank };
+}
+
+const positionLostError = (): RingraftError =>
+  new RingraftError('LEASE_OVER', 'the client lost its position in the queue for the lock; acquire the lock again');
+
+export class LockWaiter {
+  private ticket = 0;
+  /** The key of this client's index entry. */
+  private indexKey: string;
+  private indexKeyRevision = 0;
+  private writeCount = 0;
+  /** The options that withdraw a call when `signal` is aborted. */
+  private readonly abortOptions: object;
+
+  constructor(
+    private readonly deps: LockDeps,
+    private readonly queue: LockQueue,
+    private readonly id: string,
+    private readonly lease: KeptLease,
+    private readonly wait: LockWait,
+    /** Aborted when the wait is over or the lease is lost. */
+    private readonly signal: AbortSignal,
+  ) {
+    this.indexKey = this.indexKeyFor(lease.revision);
+    this.abortOptions = abortableScanOptions(signal);
+  }
+
+  /**
+   * Resolves with the ticket once this client holds the lock. Rejects with LEASE_OVER if it lost its place in the line.
+   */
+  async acquire(): Promise<number> {
+    this.indexKeyRevision = await this.put(this.indexKey, waitingValue);
+    if (this.indexKeyRevision < this.lease.revision) await this.moveIndexEntry(this.indexKeyRevision);
+    this.ticket = await this.put(this.lease.name, waitingValue);
+    if (!(await this.isFree())) {
+      if (this.wait.isPastDeadline) this.wait.onBlocked();
+      await this.moveIndexEntry(this.ticket);
+      await this.waitUntilFirst();
+      await this.confirmLease();
+    }
+    const revision = this.queue.limit > 1 ? await this.announceHolding() : this.ticket;
+    await this.requireKeys([{ key: this.lease.name, revision }, { key: this.indexKey }]);
+    this.lease.checkOnChange((signal) =>
+      waitForChange(this.deps, [singleWatchedKey(this.lease.name, revision)], signal),
+    );
+    this.lease.signal.addEventListener('abort', () => void this.leaveIfRemoved(revision).catch(() => {}));
+    return this.ticket;
+  }
+
+  /**
+   * Deletes this client's other keys if its place key was removed by force. That removal frees the lock, but waiters
+   * read the index, so the index entry must go too. If the lock is lost in any other way, the keys stay until the
+   * holder releases them or the lease expires, which gives the holder time to stop its work.
+   */
+  private async leaveIfRemoved(revision: number): Promise<void> {
+    const { keyClient, bucket, lifetime } = this.deps;
+    if (lifetime?.isClosed === true) return;
+    const keyInfo = await keyClient.exists(bucket, this.lease.name, linearizable);
+    if (keyInfo?.revision === revision) return;
+    await keyClient.delete(bucket, this.indexKey, { purge: true });
+    if (this.queue.limit > 1) await keyClient.delete(bucket, this.queue.holderPrefix + this.id, { purge: true });
+  }
+
+  /**
+   * Writes a further key on the holder's lease, such as an elected leader's value. The lock counts as lost if that key
+   * is removed.
+   */
+  async publish(key: string, value: Key): Promise<void> {
+    await this.put(key, value);
+    await this.requireKeys([{ key }]);
+  }
+
+  /** Checks that the keys exist, now and with every renewal. */
+  private requireKeys(keys: readonly RequiredKey[]): Promise<void> {
+    this.lease.require(keys);
+    return this.retry(() => checkKeys(this.deps, keys, this.abortOptions));
+  }
+
+  /** Writes a key that is attached to the lease, exactly once. Resolves with its revision. */
+  private async put(key: string, value: Key, ifRevision?: number): Promise<number> {
+    const { keyClient, bucket } = this.deps;
+    const { name: lease, revision: leaseRevision } = this.lease;
+    const condition = ifRevision === undefined ? {} : { ifRevision };
+    const options = {
+      lease,
+      leaseRevision,
+      requestId: `${this.id}-${++this.writeCount}`,
+      ...condition,
+      ...this.abortOptions,
+    };
+    try {
+      return (await this.retry(() => keyClient.put(bucket, key, value, options))).revision;
+    } catch (error) {
+      throw ifRevision !== undefined && isRingraftError(error, 'CONFLICT') ? positionLostError() : error;
+    }
+  }
+
+  private retry<T>(call: () => Promise<T>): Promise<T> {
+    return this.wait.retry(call, this.signal);
+  }
+
+  private indexKeyFor(rank: number): string {
+    return `${this.queue.indexPrefix}${String(rank).padStart(numberDigits, '0')}-${this.id}`;
+  }
+
+  private scan(prefix: string, options: ScanOptions): Promise<readonly ScanItem[]> {
+    const { keyClient, bucket } = this.deps;
+    return this.retry(async () => {
+      const items: ScanItem[] = [];
+      const scanOptions = { prefix: Buffer.from(prefix), ...linearizable, ...options, ...this.abortOptions };
+      for await (const item of keyClient.scan(bucket, scanOptions)) items.push(item);
+      return items;
+    });
+  }
+
+  /**
+   * Whether a scan of the place keys, without the index, shows that this client holds the lock. A client with time to
+   * wait reads one short page. A try-lock needs an exact result, or two try-locks could refuse each other, so it reads
+   * more until it has one.
+   */
+  private async isFree(): Promise<boolean> {
+    const { queue, ticket } = this;
+    for (let limit = queue.limit + 1; ; limit *= 4) {
+      const ticketItems = await this.scan(queue.ticketPrefix, { limit });
+      const predecessors = ticketItems.filter((item) => contenderFromTicket(queue, item).rank < ticket);
+      if (predecessors.length >= queue.limit) return false;
+      if (ticketItems.length < limit) return true;
+      if (!this.wait.isPastDeadline) return false;
+    }
+  }
+
+  private async moveIndexEntry(rank: number): Promise<void> {
+    const { keyClient, bucket } = this.deps;
+    const provisionalKey = this.indexKey;
+    this.indexKey = this.indexKeyFor(rank);
+    this.indexKeyRevision = await this.put(this.indexKey, waitingValue);
+    // A bucket with history would keep the versions of a key that is only deleted.
+    await this.retry(() => keyClient.delete(bucket, provisionalKey, { purge: true, ...this.abortOptions }));
+  }
+
+  private async waitUntilFirst(): Promise<void> {
+    const { limit } = this.queue;
+    for (;;) {
+      const [indexedPredecessors, unindexedPredecessors] = await Promise.all([
+        this.scanIndexedPredecessors(),
+        this.scanUnindexedPredecessors(),
+      ]);
+      const predecessors = [...indexedPredecessors, ...unindexedPredecessors].sort(
+        (left, right) => left.rank - right.rank,
+      );
+      if (predecessors.length >= limit) {
+        this.wait.onBlocked();
+        await waitForChange(this.deps, this.keysToWatch(predecessors.slice(-limit)), this.signal);
+      } else if ((await this.recountPredecessors(predecessors)) < limit) return;
+    }
+  }
+
+  /**
+   * Renews the lease to check that it still exists. A restore may have replaced the bucket during the wait, which
+   * brings this client's keys back with their revisions, but on another lease.
+   */
+  private async confirmLease(): Promise<void> {
+    const { keyClient, bucket } = this.deps;
+    const { name, revision: ifRevision } = this.lease;
+    await this.retry(() => keyClient.renew(bucket, name, { ifRevision, ...this.abortOptions }));
+  }
+
+  /**
+   * Counts the clients ahead of this one, from `predecessors` and a second scan. A scan is not a snapshot and can miss an
+   * index entry that is being moved. An entry moves only once after its ticket is drawn, so one of two scans finds it.
+   */
+  private async recountPredecessors(predecessors: readonly Contender[]): Promise<number> {
+    return new Set([...predecessors, ...(await this.scanIndexedPredecessors())].map(({ id }) => id)).size;
+  }
+
+  /** The nearest `limit` index entries before this client's own. */
+  private async scanIndexedPredecessors(): Promise<readonly Contender[]> {
+    const { queue } = this;
+    const lt = keyAfter(Buffer.from(this.indexKey));
+    const items = await this.scan(queue.indexPrefix, { lt, reverse: true, limit: queue.limit + 1 });
+    const [self, ...predecessors] = items.map((item) => contenderFromIndex(queue, item));
+    if (self?.id !== this.id) throw positionLostError();
+    return predecessors;
+  }
+
+  private async scanUnindexedPredecessors(): Promise<readonly Contender[]> {
+    const { queue, ticket } = this;
+    const items = await this.scan(queue.ticketPrefix, { lt: Buffer.from(queue.ticketPrefix + indexedIdPrefix) });
+    return items.map((item) => contenderFromTicket(queue, item)).filter(({ rank }) => rank < ticket);
+  }
+
+  private keysToWatch(predecessors: readonly Contender[]): readonly WatchedLockKeys[] {
+    const watchExactKey = ({ key, revision }: Contender): WatchedLockKeys => singleWatchedKey(key, revision);
+    if (predecessors.at(-1)?.isHolding !== true) return predecessors.slice(-1).map(watchExactKey);
+    const isListedHolder = ({ id, isHolding }: Contender): boolean => isHolding && id.startsWith(indexedIdPrefix);
+    const { holderPrefix: prefix } = this.queue;
+    // A holder's key is written once, so only its removal counts.
+    const revisions = new Map(
+      predecessors.filter(isListedHolder).map(({ id }) => [prefix + id, Number.POSITIVE_INFINITY]),
+    );
+    const exactWatches = predecessors.filter((contender) => !isListedHolder(contender)).map(watchExactKey);
+    return revisions.size === 0 ? exactWatches : [{ prefix, isExact: false, revisions }, ...exactWatches];
+  }
+
+  /** Marks this client as a holder of the semaphore. Resolves with the new revision of its place key. */
+  private async announceHolding(): Promise<number> {
+    const { lease, queue, id, indexKey, ticket } = this;
+    const value = holdingValue(ticket);
+    await this.put(queue.holderPrefix + id, value);
+    // Without the conditions, these writes would bring back keys that were removed by force.
+    const [revision] = await Promise.all([
+      this.put(lease.name, value, ticket),
+      this.put(indexKey, value, this.indexKeyRevision),
+    ]);
+    return revision;
+  }
+}

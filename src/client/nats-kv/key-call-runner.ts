@@ -1,0 +1,308 @@
+/**
+ * Runs the calls that have their turn on one key, in order. Consecutive writes travel as one raw batch.
+ *
+ * All calls of a turn were made before any of them is sent. So once a get has been served, each later one may take effect
+ * directly after the last successful call, and its result follows from that call without a request.
+ *
+ * Invariants:
+ * 1. Each call is settled by its deadline, and is not sent after it.
+ * 2. The writes that follow one with an unknown outcome ask for a fence.
+ * 3. A batch is never resent: a late copy could apply a write that had failed, after its successors.
+ */
+import { emptyBytes, highest, lowest, RingraftError, type Timer, takeWhile } from '../../base/index.js';
+import {
+  encodeRawBatch,
+  formatCallOrder,
+  markerHeaders,
+  orderHeader,
+  type RawWrite,
+  type RawWriteResult,
+  rawBatchHeader,
+  requestHeaders,
+  responseHeaders,
+  writeTimesHeader,
+} from '../../protocol/wire/index.js';
+import type { BucketBinding } from './bucket-binding.js';
+import { errorOf, isMissingKey, isPublishDenied, isStoreError } from './errors.js';
+import { copyOf, type KvCall } from './kv-call.js';
+import {
+  type BucketKind,
+  defaultTimeoutMs,
+  headerEntries,
+  type KvResponse,
+  type Requester,
+  textOf,
+  timeoutFactor,
+} from './requester.js';
+import type { BlockingWrite } from './resender.js';
+import type { NatsHeaders } from './types.js';
+
+/** Up to this many calls are sent one after the other where a batch is impossible or might be lost. */
+const maxSerialCalls = 8;
+/** Covers the headers of a write in a batch, or its error in the response. */
+const bytesPerWrite = 1024;
+const defaultMaxPayloadBytes = 1024 * 1024;
+/** A call that has waited longer tells the node its timeout, even if that is the default. */
+const negligibleWaitMs = 100;
+const minExpiryIntervalMs = 5;
+const probeTimeoutMs = 1000;
+/** Revisions are below 2^47. */
+const unreachableRevision = 2 ** 47;
+
+const hasOption = ({ request }: KvCall, header: string): boolean => request.options[header] !== undefined;
+
+export class KeyCallRunner {
+  private readonly bucket: BucketBinding;
+  private readonly requester: Requester;
+  private readonly key: string;
+  private kind: BucketKind | undefined;
+  /** What a get would return at this point of the turn, if that is known. */
+  private knownGetResult: KvResponse | null | undefined;
+  /** Learned in each turn, because a new unique index ends it. */
+  private hasWriteTimes = false;
+  private needsFence = false;
+  /** Whether puts and deletes may share a batch, which takes the subject of transactions. */
+  private canMixOperations = true;
+  private timer: Timer | undefined;
+
+  /** `calls` shrinks to those that are not settled. */
+  constructor(private calls: readonly KvCall[]) {
+    const { bucket, request } = calls[0] as KvCall;
+    this.bucket = bucket;
+    this.requester = bucket.requester;
+    this.key = request.key;
+  }
+
+  /** Never rejects. If it can, it sends its first request before it returns, so that a `flush` of the program covers it. */
+  async run(): Promise<void> {
+    const { bucket, key } = this;
+    // A single call needs no timer, because each of its requests ends at its deadline.
+    if (this.calls.length > 1) this.watchDeadlines();
+    try {
+      this.kind = bucket.needsCheck ? await bucket.check(key, this.nodeTimeoutMs(this.calls)) : bucket.kind;
+      while (this.expireCalls()) await this.sendNext();
+    } catch (error) {
+      for (const call of this.calls) call.failWith(error);
+    }
+    this.timer?.cancel();
+  }
+
+  private watchDeadlines(): void {
+    const { clock } = this.requester;
+    const remainingMs = lowest(this.calls.map(({ deadlineMs }) => deadlineMs)) - clock.nowMs();
+    this.timer = clock.after(Math.max(minExpiryIntervalMs, remainingMs), () => {
+      if (this.expireCalls()) this.watchDeadlines();
+    });
+  }
+
+  /** Fails the calls whose time is up. Returns whether any call remains. */
+  private expireCalls(): boolean {
+    const nowMs = this.requester.clock.nowMs();
+    this.calls = this.calls.filter((call) => this.isLive(call, nowMs));
+    return this.calls.length > 0;
+  }
+
+  private isLive(call: KvCall, nowMs = this.requester.clock.nowMs()): boolean {
+    if (!call.isSettled && nowMs >= call.deadlineMs) {
+      const { happened, timeoutMs } = call;
+      call.fail(new RingraftError('TIMEOUT', `no response within ${Math.round(timeoutMs)} ms`, { happened }));
+    }
+    return !call.isSettled;
+  }
+
+  /** The node's share of the longest time that any of the calls has left. */
+  private nodeTimeoutMs(calls: readonly KvCall[]): number {
+    const remainingMs = highest(calls.map(({ deadlineMs }) => deadlineMs)) - this.requester.clock.nowMs();
+    return Math.max(1, Math.round(remainingMs / timeoutFactor));
+  }
+
+  private sendNext(): Promise<unknown> | undefined {
+    const { calls } = this;
+    const firstCall = calls[0] as KvCall;
+    const isShortQueue = calls.length <= maxSerialCalls;
+    if (this.knownGetResult !== undefined && this.isDerivable(firstCall))
+      return void firstCall.succeed(copyOf(this.knownGetResult));
+    if (!this.kind?.keepsCallOrder && !isShortQueue) {
+      // One round trip for each call would be too slow. The last write waits for the others, and so prevails.
+      const lastWriteIndex = calls.findLastIndex(({ isWrite }) => isWrite);
+      if (lastWriteIndex > 0) return this.sendConcurrently(calls.slice(0, lastWriteIndex));
+    }
+    if (!firstCall.isWrite && !this.isDerivable(firstCall)) {
+      return this.sendConcurrently(takeWhile(calls, ({ isWrite }) => !isWrite));
+    }
+    const mayBatch =
+      firstCall.isWrite && this.kind?.keepsCallOrder && !(isShortQueue && this.requester.resender.expectsLoss);
+    const batch = mayBatch ? this.nextBatch() : [];
+    return batch.length > 1 ? this.sendBatch(batch) : this.sendOne(firstCall);
+  }
+
+  /** A get in an ordered bucket also reports the time of the write. */
+  private isDerivable(call: KvCall): boolean {
+    const isWriteTimeMissing = this.kind?.isOrdered && !this.hasWriteTimes;
+    return !call.isWrite && !isWriteTimeMissing && !hasOption(call, requestHeaders.atRevision);
+  }
+
+  /** The writes that fit one request, and the gets between them that need none. */
+  private nextBatch(): readonly KvCall[] {
+    const { operation } = (this.calls[0] as KvCall).request;
+    let freeBytes = (this.requester.connection.info?.max_payload ?? defaultMaxPayloadBytes) - bytesPerWrite;
+    let isCurrentKnown = this.knownGetResult !== undefined;
+    let canMixOperations = this.canMixOperations;
+    let isMixed = false;
+    return takeWhile(this.calls, (call) => {
+      if (!call.isWrite) return isCurrentKnown && this.isDerivable(call);
+      isCurrentKnown &&= !hasOption(call, requestHeaders.expectedRevision);
+      canMixOperations &&= !hasOption(call, requestHeaders.purge);
+      isMixed ||= call.request.operation !== operation;
+      freeBytes -= call.request.payload.length + bytesPerWrite;
+      return freeBytes >= 0 && (canMixOperations || !isMixed);
+    });
+  }
+
+  private fetchHeaders(calls: readonly KvCall[]): Promise<NatsHeaders> {
+    return this.requester.fetchHeaders({
+      bucket: this.bucket.name,
+      key: this.key,
+      timeoutMs: this.nodeTimeoutMs(calls),
+    });
+  }
+
+  /** Marks the call as sent, and returns its headers. */
+  private markSent(call: KvCall): KvCall['request']['options'] {
+    const { options, markers, timeoutMs } = call.request;
+    const remainingMs = this.nodeTimeoutMs([call]);
+    if (call.isWrite) {
+      call.happened = 'unknown';
+      call.needsFence ||= this.needsFence;
+    }
+    return {
+      ...options,
+      [markerHeaders.markers]: this.kind?.isOrdered ? markers : undefined,
+      [markerHeaders.ownTtlMs]: this.kind?.isOrdered ? options[markerHeaders.ownTtlMs] : undefined,
+      [orderHeader]: call.isWrite && this.kind?.keepsCallOrder ? formatCallOrder([call]) : undefined,
+      [requestHeaders.timeoutMs]:
+        timeoutMs === undefined && remainingMs > defaultTimeoutMs - negligibleWaitMs ? undefined : remainingMs,
+    };
+  }
+
+  /** `lastCall` is the last call of the write's request. Without fences, a write that is given up could undo later ones. */
+  private blockingWrite(write: KvCall, lastCall = write): BlockingWrite | undefined {
+    if (!write.isWrite || !this.kind?.keepsCallOrder) return undefined;
+    return { isBlocking: () => this.isBlocking(lastCall), probe: () => this.probe(write) };
+  }
+
+  private isBlocking(lastCall: KvCall): boolean {
+    const lastUnsettled = this.calls.findLast((call) => !call.isSettled);
+    return lastUnsettled !== undefined && (lastUnsettled.sequence > lastCall.sequence || lastUnsettled.hasSuccessor);
+  }
+
+  /** Sends a write whose condition cannot hold. A read would also pass while a shard holds back all writes. */
+  private async probe({ request: { operation, key } }: KvCall): Promise<void> {
+    const options = { [requestHeaders.expectedRevision]: unreachableRevision };
+    try {
+      await this.requester.request({ operation, bucket: this.bucket.name, key, options, timeoutMs: probeTimeoutMs });
+    } catch (error) {
+      if (!isStoreError(error, 'CONFLICT')) throw error;
+    }
+  }
+
+  private async sendConcurrently(calls: readonly KvCall[]): Promise<void> {
+    await Promise.all(calls.map((call) => this.sendOne(call)));
+    if (calls.length > 1 || !this.isDerivable(calls[0] as KvCall)) this.knownGetResult = undefined;
+  }
+
+  private async sendOne(call: KvCall): Promise<void> {
+    const { requester, key } = this;
+    const { operation, payload } = call.request;
+    try {
+      const headers = requester.newHeaders() ?? (await this.fetchHeaders([call]));
+      if (!this.isLive(call)) return;
+      const [options, write] = [this.markSent(call), this.blockingWrite(call)];
+      const request = { operation, bucket: this.bucket.name, key, payload, headers, options, write };
+      this.succeed(call, await requester.request(request, this.nodeTimeoutMs([call])));
+    } catch (error) {
+      if (!call.isWrite && isMissingKey(error)) this.succeed(call, null);
+      else this.fail(call, error);
+    }
+  }
+
+  private async sendBatch(calls: readonly KvCall[]): Promise<void> {
+    const { requester, key } = this;
+    const headers = requester.newHeaders() ?? (await this.fetchHeaders(this.calls));
+    const writes = calls.filter((call) => call.isWrite && this.isLive(call));
+    if (writes.length === 0) return;
+    const rawWrites = writes.map((call): RawWrite => {
+      const { operation, payload } = call.request;
+      return {
+        op: operation as RawWrite['op'],
+        headers: Object.fromEntries(headerEntries(this.markSent(call))),
+        payload,
+      };
+    });
+    const { op } = rawWrites[0] as RawWrite;
+    const operation = rawWrites.every((write) => write.op === op) ? op : 'txn';
+    const write = this.blockingWrite(writes[0] as KvCall, calls.at(-1));
+    const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true }, write };
+    try {
+      const { data } = await requester.request(
+        { ...request, payload: encodeRawBatch(rawWrites) },
+        this.nodeTimeoutMs(writes),
+      );
+      this.settleBatch(calls, writes, JSON.parse(textOf(data)) as readonly RawWriteResult[]);
+    } catch (error) {
+      if (operation === 'txn' && isPublishDenied(error)) {
+        this.canMixOperations = false;
+        for (const call of writes) call.happened = 'no';
+        return;
+      }
+      // A get that was sent now could see a write that was called after it.
+      for (const call of calls) {
+        if (call.isWrite) this.fail(call, error);
+        else call.succeed(copyOf(this.knownGetResult ?? null));
+      }
+    }
+  }
+
+  private settleBatch(calls: readonly KvCall[], writes: readonly KvCall[], results: readonly RawWriteResult[]): void {
+    if (results.length !== writes.length)
+      throw errorOf({ message: 'invalid response to a batch', happened: 'unknown' });
+    let index = 0;
+    for (const call of calls) {
+      if (!call.isWrite) call.succeed(copyOf(this.knownGetResult ?? null));
+      if (call !== writes[index]) continue;
+      const result = results[index++] as RawWriteResult;
+      if ('error' in result) this.fail(call, errorOf(result.error));
+      else {
+        const headers = new Map<string, string>([[responseHeaders.revision, `${result.revision}`]]);
+        if (call.request.markers !== undefined) headers.set(markerHeaders.writtenAtMs, `${result.writtenAtMs ?? 0}`);
+        this.succeed(call, { data: emptyBytes, headers });
+      }
+    }
+  }
+
+  private succeed(call: KvCall, response: KvResponse | null): void {
+    this.hasWriteTimes ||= response?.headers.has(writeTimesHeader) === true;
+    if (this.calls.length > 1 && this.isDerivable(call)) this.knownGetResult = copyOf(response);
+    else if (call.isWrite && this.knownGetResult !== undefined)
+      this.knownGetResult = this.deriveGetAfter(call, response as KvResponse);
+    if (call.needsFence) this.needsFence = false;
+    call.succeed(response);
+  }
+
+  /** What a get would return directly after the write, if its response tells. */
+  private deriveGetAfter(write: KvCall, response: KvResponse): KvResponse | null | undefined {
+    const { operation, payload } = write.request;
+    if (!this.kind?.isOrdered) return operation === 'put' ? { ...response, data: payload } : null;
+    if (!response.headers.has(markerHeaders.writtenAtMs)) return undefined;
+    const headers = new Map(response.headers).set(markerHeaders.op, operation);
+    if (hasOption(write, requestHeaders.purge)) headers.set(markerHeaders.marker, 'purge');
+    return { data: payload, headers };
+  }
+
+  private fail(call: KvCall, error: unknown): void {
+    call.failWith(error);
+    this.needsFence ||= call.happened === 'unknown';
+    // A failed condition may have seen another client's write.
+    if (hasOption(call, requestHeaders.expectedRevision)) this.knownGetResult = undefined;
+  }
+}

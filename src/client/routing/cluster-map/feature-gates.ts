@@ -1,0 +1,115 @@
+/**
+ * Feature gates of the direct client for a rolling upgrade. While the feature level is too low for history, no bucket
+ * keeps versions, so a purge becomes a delete and a history read is refused. Leases, edits and `keepTtl` are also
+ * refused below their levels.
+ */
+import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../../base/index.js';
+import {
+  type ClusterMap,
+  featureLevelOf,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+} from '../../../protocol/wire/index.js';
+import type { Method, ReadOptions, WriteOptions } from '../../core/index.js';
+import type { MapSource } from './map-source.js';
+import type { RoutingTable } from './routing-table.js';
+
+/**
+ * Maximum wait for the feature level to rise. A new cluster reaches its level shortly after it accepts writes. A
+ * rolling upgrade may take indefinitely long, so a client does not wait again after one wait has failed.
+ */
+const maxWaitMs = 3000;
+const pollIntervalMs = 100;
+
+export type LevelParts = { readonly clock: Clock; readonly maps: MapSource; readonly routes: RoutingTable };
+
+export type GivenOptions = (ReadOptions & WriteOptions) | null;
+
+const needsHistory = (kind: OperationKind, options: GivenOptions): boolean =>
+  kind === OperationKind.History || options?.revision !== undefined || options?.purge === true;
+
+const needsLeases = (kind: OperationKind, options: GivenOptions): boolean =>
+  kind >= OperationKind.GrantLease || options?.lease !== undefined;
+
+/** The feature that the operation needs, if any. */
+function neededFeature({ kind, tellsOldValue }: Method<unknown>, options: GivenOptions): Feature | undefined {
+  if (kind === OperationKind.Edit) return 'edits';
+  if (options?.keepTtl === true) return 'keptTtls';
+  if (needsLeases(kind, options)) return 'leases';
+  if (needsHistory(kind, options)) return 'history';
+  return tellsOldValue ? 'oldValues' : undefined;
+}
+
+/** The feature that the operation needs and this map lacks, if any. A newer map may have it. */
+export function missingFeature(map: ClusterMap, method: Method<unknown>, options: GivenOptions): Feature | undefined {
+  const level = featureLevelOf(map);
+  if (supports(level, 'edits')) return undefined;
+  const feature = neededFeature(method, options);
+  return feature === undefined || supports(level, feature) ? undefined : feature;
+}
+
+/** `purpose` completes the phrase "is needed ...", for example "for leases". */
+export function featureLevelError(purpose: string, feature: Feature, level: number): RingraftError {
+  const message = `feature level ${levelFor(feature)} is needed ${purpose}, but the cluster has level ${level}; upgrade all its nodes`;
+  return new RingraftError('CONFIG', message);
+}
+
+export class LevelWait {
+  /** @deprecated Only declared, because release 0.3 exported the type of this internal class. */
+  declare untilAllKnow: (
+    calls: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: GivenOptions | undefined }>,
+    timeoutMs: number,
+  ) => Promise<void>;
+  private hasTimedOut = false;
+
+  constructor(private readonly deps: LevelParts) {}
+
+  /**
+   * Wraps `submit` for a caller that knows that all nodes have the feature, although the cached map may not
+   * show it yet.
+   */
+  onceKnown<Args extends unknown[] = []>(
+    feature: Feature,
+    submit: (operation: Operation, timeoutMs: number, ...args: Args) => Promise<OperationResult>,
+  ): typeof submit {
+    return async (operation, timeoutMs, ...args) => {
+      if (!supports(featureLevelOf(this.deps.routes.map), feature)) await this.until(feature, timeoutMs);
+      return submit(operation, timeoutMs, ...args);
+    };
+  }
+
+  /** Resolves once the cluster supports the feature, or the wait has timed out. The caller must check which. */
+  async until(feature: Feature, timeoutMs: number): Promise<void> {
+    const { clock, maps, routes } = this.deps;
+    const deadlineMs = clock.nowMs() + (this.hasTimedOut ? 0 : Math.min(timeoutMs / 2, maxWaitMs));
+    while (!supports(featureLevelOf(routes.map), feature)) {
+      await maps.fetch(timeoutMs);
+      if (supports(featureLevelOf(routes.map), feature)) return;
+      if (clock.nowMs() >= deadlineMs) {
+        this.hasTimedOut = true;
+        return;
+      }
+      await pause(clock, pollIntervalMs);
+    }
+  }
+}
+
+/**
+ * Downgrades a purge to a delete if necessary. Throws CONFIG for an operation that an older node would misinterpret.
+ */
+export function prepareForLevel(operation: Operation, map: ClusterMap): void {
+  const level = featureLevelOf(map);
+  if (operation.kind === OperationKind.Edit && !supports(level, 'edits')) {
+    throw featureLevelError('to change several members or fields in one write', 'edits', level);
+  }
+  if (operation.keepsTtl === true && !supports(level, 'keptTtls'))
+    throw featureLevelError('for keepTtl', 'keptTtls', level);
+  if (supports(level, 'leases')) return;
+  if (operation.kind >= OperationKind.GrantLease || operation.lease !== undefined)
+    throw featureLevelError('for leases', 'leases', level);
+  if (supports(level, 'history')) return;
+  if (operation.kind === OperationKind.Purge) operation.kind = OperationKind.Delete;
+  if (operation.kind === OperationKind.History)
+    throw featureLevelError('to read versions of a value', 'history', level);
+}

@@ -1,0 +1,152 @@
+/**
+ * Lets calls wait for a newer cluster map: for their bucket, or for a feature level.
+ *
+ * Invariants:
+ * 1. A wait ends with its call's deadline or cancellation.
+ * 2. Calls that were made together share each lookup and its outcome, however late they are dispatched.
+ */
+import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
+import type { MapBucket } from '../../../protocol/wire/index.js';
+import type { KeyCall, Settled } from '../../core/index.js';
+import { type BucketNames, mapFreshMs } from './bucket-names.js';
+import { type LevelWait, missingFeature } from './feature-gates.js';
+import type { MapSource } from './map-source.js';
+import type { RoutedCall } from '../routed-call.js';
+import type { RoutingTable } from './routing-table.js';
+
+export type MapWaitsDeps = {
+  readonly clock: Clock;
+  readonly maps: MapSource;
+  readonly routes: RoutingTable;
+  readonly buckets: BucketNames;
+  readonly levels: LevelWait;
+  readonly timeoutMs: number;
+  readonly isClosed: () => boolean;
+};
+
+const lookupErrors = new WeakSet<Error>();
+
+function asLookupError(error: Error): Error {
+  lookupErrors.add(error);
+  return error;
+}
+
+export const hadNoEffect = (outcome: Settled<unknown>): outcome is Settled<unknown> & { readonly ok: false } =>
+  !outcome.ok && !(isRingraftError(outcome.error) && outcome.error.happened !== 'no');
+
+/** A multi-key call is rejected as a whole if its bucket could not be looked up. */
+export const findLookupError = (outcomes: readonly Settled<unknown>[]): Error | undefined =>
+  outcomes.every(hadNoEffect) ? outcomes.find(({ error }) => lookupErrors.has(error))?.error : undefined;
+
+/** A call that is made later than this after a lookup began gets its own, since a node's map may lag. */
+const joinWithinMs = 50;
+const maxLookups = 256;
+
+type Lookup = {
+  readonly outcome: Promise<MapBucket | undefined> /** It serves the calls that were made before this time. */;
+  joinableUntilMs: number;
+  isRunning: boolean;
+};
+type ResumeCall = (bucket: MapBucket) => void;
+
+export class MapWaits {
+  private readonly lookups = new Map<string, Lookup>();
+
+  constructor(private readonly deps: MapWaitsDeps) {}
+
+  /** The call's bucket, unless the call needs a newer map. */
+  cachedBucketFor({ bucket, method, options }: KeyCall): MapBucket | undefined {
+    const { routes } = this.deps;
+    return missingFeature(routes.map, method, options) === undefined ? routes.bucket(bucket) : undefined;
+  }
+
+  /** Waits for the call's bucket, and briefly for the feature level that the call needs. */
+  find(routedCall: RoutedCall, resume: ResumeCall): void {
+    const { clock, maps, routes, buckets, levels, timeoutMs } = this.deps;
+    const { call } = routedCall;
+    const feature = missingFeature(routes.map, call.method, call.options);
+    const startMs = clock.nowMs();
+    const hasShortDeadline = call.deadlineMs - startMs < 4 * mapFreshMs;
+    const find = async (): Promise<MapBucket> => {
+      if (feature !== undefined) await levels.until(feature, call.timeoutMs);
+      // A call with little time cannot wait until the cached map is old enough to be fetched again.
+      else if (hasShortDeadline) await maps.fetch(timeoutMs);
+      return buckets.find(call.bucket);
+    };
+    const makeTimeoutError = (): Error => {
+      const isMissing = routes.bucket(call.bucket) === undefined && maps.ageMs() <= clock.nowMs() - startMs;
+      const message = `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`;
+      return asLookupError(isMissing ? buckets.notFound(call.bucket) : new RingraftError('UNREACHABLE', message));
+    };
+    const lookup = () => find().catch((error: Error) => Promise.reject(asLookupError(error)));
+    this.wait(
+      routedCall,
+      `find ${feature} ${feature ? call.timeoutMs : hasShortDeadline} ${call.bucket}`,
+      lookup,
+      makeTimeoutError,
+      resume,
+    );
+  }
+
+  /** After a node has reported that the bucket is gone. Fails the call with that error unless the name has a new bucket. */
+  afterRemoval(routedCall: RoutedCall, removedBucket: MapBucket, error: Error, resume: ResumeCall): void {
+    const lookup = () => this.deps.buckets.after(removedBucket);
+    this.wait(routedCall, `removed ${removedBucket.id}`, lookup, () => error, resume);
+  }
+
+  /** After the client has refused the call for this kind of bucket, which no node could then report as gone. */
+  afterRefusal(routedCall: RoutedCall, bucket: MapBucket, error: Error, resume: ResumeCall): void {
+    const lookup = () => this.deps.buckets.successorOf(bucket);
+    this.wait(routedCall, `refused ${bucket.id}`, lookup, () => error, resume);
+  }
+
+  private wait(
+    routedCall: RoutedCall,
+    lookupKey: string,
+    lookup: () => Promise<MapBucket | undefined>,
+    makeError: () => Error,
+    resume: ResumeCall,
+  ): void {
+    const { clock, routes, isClosed } = this.deps;
+    const { call, scope } = routedCall;
+    const finish = (bucket?: MapBucket, error?: Error): void => {
+      timer.cancel();
+      if (call.isSettled) return;
+      if (isClosed()) routedCall.reject(asLookupError(new RingraftError('CLOSED', 'the client was closed')));
+      else if (bucket === undefined) routedCall.reject(error ?? makeError());
+      else if (routes.isLost(bucket)) this.find(routedCall, resume);
+      else resume(bucket);
+    };
+    const timer = clock.after(Math.max(0, call.deadlineMs - clock.nowMs()), () => finish());
+    scope.add(() => timer.cancel());
+    this.shareLookup(call, `${lookupKey} ${routes.generation}`, lookup).then(finish, (error: Error) =>
+      finish(undefined, error),
+    );
+  }
+
+  private shareLookup(call: KeyCall, lookupKey: string, start: () => Lookup['outcome']): Lookup['outcome'] {
+    const lookups = this.lookups;
+    const { clock } = this.deps;
+    const calledAtMs = call.bulkGroup?.submittedMs ?? call.deadlineMs - call.timeoutMs;
+    const existingLookup = lookups.get(lookupKey);
+    // An unordered read is the copy of an earlier one, which it only tries to speed up.
+    const isCopy = !call.isWrite && call.access !== call;
+    if (
+      existingLookup !== undefined &&
+      (calledAtMs < existingLookup.joinableUntilMs || (isCopy && existingLookup.isRunning))
+    )
+      return existingLookup.outcome;
+    const onEnd = (): void => {
+      lookup.isRunning = false;
+      lookup.joinableUntilMs = Math.min(lookup.joinableUntilMs, clock.nowMs());
+    };
+    const lookup: Lookup = {
+      outcome: start().finally(onEnd),
+      isRunning: true,
+      joinableUntilMs: clock.nowMs() + joinWithinMs,
+    };
+    if (lookups.size === maxLookups) lookups.clear();
+    lookups.set(lookupKey, lookup);
+    return lookup.outcome;
+  }
+}

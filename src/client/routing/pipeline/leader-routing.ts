@@ -1,0 +1,74 @@
+/** Routes an operation to the leader of its key's shard. That leader executes a write once, however often it is sent. */
+import type { RingraftError } from '../../../base/index.js';
+import type { LocalChannel } from '../../../protocol/transport/index.js';
+import { attemptTimeoutMsFor } from '../../core/index.js';
+import type { OperationAttempts } from './operation-attempts.js';
+import type { NodeLink } from '../links/node-link.js';
+import { deadlineExceededError, lostRangeError, raftDeadlineCauses } from './operation-errors.js';
+import type { PendingOperation, Refusal } from './pending-operation.js';
+import type { RoutingStrategy } from './routing-strategy.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
+
+export class LeaderRouting implements RoutingStrategy {
+  constructor(
+    private readonly routes: RoutingTable,
+    private readonly localChannel: LocalChannel | undefined,
+    private readonly attempts: OperationAttempts,
+  ) {}
+
+  isLocal(pending: PendingOperation): boolean {
+    return (
+      this.localChannel !== undefined &&
+      this.routes.routeAt(pending.ringPosition).leader?.id === this.localChannel.nodeId
+    );
+  }
+
+  choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
+    const { routes, localChannel } = this;
+    const shard = routes.routeAt(pending.ringPosition);
+    // Only the first attempt goes to a local follower. It redirects what it cannot serve.
+    const isLocal =
+      pending.attempts === 0 && localChannel?.isOpen && localChannel.servesAsFollower?.(pending.operation, shard.id);
+    return isLocal ? routes.link(localChannel.nodeId) : routes.choose(shard, pending.link, nowMs);
+  }
+
+  onAttempt(): void {}
+
+  onSuccess(pending: PendingOperation, requestId: number, nowMs: number): void {
+    this.attempts.recordResponseTime(pending, requestId, nowMs);
+  }
+
+  classifyRefusal(): 'retry' {
+    return 'retry';
+  }
+
+  shouldRedirect(
+    { ringPosition, link }: PendingOperation,
+    refusal: Refusal,
+    leaderHint: string,
+    nowMs: number,
+  ): boolean {
+    const { routes } = this;
+    const route = routes.routeAt(ringPosition);
+    if (refusal === 'wrongShard') routes.onSilent(route, link as NodeLink);
+    return refusal === 'noLeader' && routes.onNotLeader(route, link as NodeLink, leaderHint, nowMs);
+  }
+
+  attemptTimeoutMs({ silences: timedOutAttempts, link, timeoutMs }: PendingOperation): number {
+    return attemptTimeoutMsFor(timedOutAttempts, (link as NodeLink).answerMs, timeoutMs);
+  }
+
+  onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean): void {
+    if (isNodeSilent) this.routes.onSilent(this.routes.routeAt(pending.ringPosition), pending.link as NodeLink);
+    // The timeout grows to suit a slow leader.
+    pending.silences++;
+  }
+
+  onSweep(): void {}
+
+  deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {
+    const { id } = this.routes.routeAt(pending.ringPosition);
+    const isLost = pending.refusal === 'wrongShard' && this.routes.isRangeLost(id);
+    return isLost ? lostRangeError(pending, id) : deadlineExceededError(pending, isConnected, raftDeadlineCauses);
+  }
+}

@@ -1,0 +1,109 @@
+/**
+ * Routes an operation on a leaderless bucket, which any node can coordinate. Such buckets do not deduplicate, so an
+ * increment that may have been executed is not resent.
+ */
+import type { NodeId, RingraftError } from '../../../base/index.js';
+import type { LocalChannel } from '../../../protocol/transport/index.js';
+import type { OperationResult } from '../../../protocol/wire/index.js';
+import { attemptsPerBackoffStep, attemptTimeout, maxHops } from '../../core/index.js';
+import { CoordinatorChooser } from './coordinator-chooser.js';
+import type { LinkBacklog } from '../links/link-backlog.js';
+import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
+import { deadlineExceededError, leaderlessDeadlineCauses } from './operation-errors.js';
+import type { PendingOperation, Refusal } from './pending-operation.js';
+import type { NodeReachability } from '../links/node-reachability.js';
+import type { RoutingStrategy } from './routing-strategy.js';
+import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
+
+/** The share of its timeout, and at most one attempt's, for which an operation may hold up later calls on its key. */
+const maxBlockingFraction = 1 / 4;
+
+export type LeaderlessRoutingDeps = {
+  readonly routes: RoutingTable;
+  /** The channel to the node in this process, if there is one. */
+  readonly localChannel: LocalChannel | undefined;
+  /** If set, all operations on leaderless buckets go to this node. */
+  readonly node: NodeId | undefined;
+  readonly reachability: NodeReachability;
+  readonly backlog: LinkBacklog;
+  /** Returns the nearest replicas of a read's key. Called only in a cluster with regions. */
+  readonly nearestFor: (read: PendingOperation, route: ShardRoute) => readonly NodeLink[];
+};
+
+export class LeaderlessRouting implements RoutingStrategy {
+  private readonly coordinatorChooser: CoordinatorChooser;
+
+  constructor(private readonly deps: LeaderlessRoutingDeps) {
+    this.coordinatorChooser = new CoordinatorChooser(deps.routes, deps.localChannel?.nodeId, deps.node);
+  }
+
+  isLocal(): boolean {
+    return false;
+  }
+
+  choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
+    const { routes, reachability, node, nearestFor } = this.deps;
+    const route = routes.mergingRouteAt(pending.ringPosition);
+    const prefersNearest = routes.hasRegions && node === undefined && !pending.isWrite && pending.link === undefined;
+    const nearestLink = prefersNearest
+      ? this.coordinatorChooser.chooseNearest(route, nearestFor(pending, route))
+      : undefined;
+    const link = nearestLink ?? this.coordinatorChooser.choose(route, pending.link, nowMs, !pending.isRepeatable);
+    if (link === undefined || pending.isRepeatable || node !== undefined || !reachability.mayCrossRoutes) return link;
+    const mayWait = pending.deadlineMs - nowMs > pending.timeoutMs / 2;
+    return reachability.provenReachable(link, route, nowMs) ?? (mayWait ? undefined : link);
+  }
+
+  onAttempt(pending: PendingOperation): void {
+    pending.link?.noteTrial(pending.sentMs);
+    // The node refuses an operation that arrives after `dueMs`, so that time must allow for a slow uplink.
+    pending.dueMs += 2 * this.deps.backlog.uplinkDelayMs(pending.sentMs);
+  }
+
+  /** The response time includes the wait for other replicas, so it says little about the node. */
+  onSuccess(): void {}
+
+  classifyRefusal(pending: PendingOperation, refusal: Refusal, result: OperationResult, nowMs: number) {
+    if (result.maybeHappened && !pending.isRepeatable) return 'fail';
+    if (refusal !== 'noQuorum') return 'retry';
+    // A read that reached no replica has an empty result, which the caller gets if there is no other node to try.
+    if (!pending.isWrite && result.merged.length > 0 && !this.hasOtherNode(pending, nowMs)) return 'succeed';
+    // Several nodes in a row have found no quorum, which is unlikely to change soon.
+    return pending.hops >= maxHops ? 'fail' : 'retry';
+  }
+
+  private hasOtherNode(pending: PendingOperation, nowMs: number): boolean {
+    if (pending.hops >= maxHops) return false;
+    const otherLink = this.choose(pending, nowMs);
+    return (
+      otherLink !== undefined && otherLink !== pending.link && !otherLink.isDown(nowMs) && !otherLink.isSilent(nowMs)
+    );
+  }
+
+  shouldRedirect(pending: PendingOperation, refusal: Refusal): boolean {
+    // BUSY may mean that the request arrived after its deadline, so the next attempt gets more time.
+    if (refusal === 'busy') pending.silences++;
+    return refusal !== 'busy';
+  }
+
+  /** It does not wait for a slow node, because another node can serve it. */
+  attemptTimeoutMs({ silences: timedOutAttempts }: PendingOperation): number {
+    return attemptTimeout.delayMs(timedOutAttempts);
+  }
+
+  onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean, nowMs: number): void {
+    // The node may be waiting for other replicas, so its silence does not invalidate the cached leader.
+    if (isNodeSilent) (pending.link as NodeLink).silentUntilMs = nowMs + avoidSilentNodeMs;
+    // Several nodes are tried before the timeout grows.
+    if (pending.attempts % attemptsPerBackoffStep === 0) pending.silences++;
+  }
+
+  onSweep({ sentMs, timeoutMs, attempts, backOffs, link, sink }: PendingOperation, nowMs: number): void {
+    const maxBlockingMs = Math.min(maxBlockingFraction * timeoutMs, attemptTimeout.delayMs(0));
+    if (attempts > 1 || backOffs > maxHops || (link !== undefined && nowMs - sentMs >= maxBlockingMs)) sink.onDelay?.();
+  }
+
+  deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {
+    return deadlineExceededError(pending, isConnected, leaderlessDeadlineCauses);
+  }
+}

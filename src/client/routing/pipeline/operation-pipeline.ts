@@ -1,0 +1,487 @@
+/**
+ * The request pipeline of the routing layer: sequences, batching per node, responses, retries and deadlines.
+ *
+ * Invariants:
+ * 1. An operation is settled exactly once. A write keeps its sequence over all attempts; a read has none.
+ * 2. Only a write whose shard's sequence window is full waits, and only for writes to that shard.
+ * 3. There is no timer per operation. One sweep runs while any operation is live or waiting.
+ * 4. An attempt is not lost while it, or its response, may still be queued on the link to the NATS server.
+ * 5. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
+ *    submitted before.
+ */
+import { type Clock, type Happened, type Random, RingraftError, withItem } from '../../../base/index.js';
+import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import {
+  decodeResultBatch,
+  isStampRefusal,
+  OperationKind,
+  type OperationResult,
+  OrderRefusal,
+  okCode,
+  type ResultBatch,
+} from '../../../protocol/wire/index.js';
+import {
+  attemptTimeout,
+  avoidDownNodeMs,
+  LiveRequests,
+  maxHops,
+  maxResendSpanMs,
+  probeAfterMs,
+  refusalBackoff,
+} from '../../core/index.js';
+import { OperationAttempts } from './operation-attempts.js';
+import { BatchRouter } from './batch-router.js';
+import { BatchSender } from './batch-sender.js';
+import { LeaderRouting } from './leader-routing.js';
+import { LeaderlessRouting, type LeaderlessRoutingDeps } from './leaderless-routing.js';
+import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
+import {
+  errorOfResult,
+  happenedSoFar,
+  lostHistoryError,
+  retryReasonOf,
+  tooOldToRetryError,
+} from './operation-errors.js';
+import { OperationState, type PendingOperation } from './pending-operation.js';
+import type { RoutingStrategy } from './routing-strategy.js';
+import type { SeenIndexes } from '../reads/seen-indexes.js';
+import { SendPacing } from './send-pacing.js';
+import { SequenceWindow } from './sequence-window.js';
+import { WindowQueues } from './window-queues.js';
+
+export type PipelineDeps = LeaderlessRoutingDeps & {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** 8 random bytes as a latin1 string. */
+  readonly clientId: string;
+  readonly seenIndexes: SeenIndexes;
+  /** Called when the map or its leaders seem out of date. It is called often and must be cheap. */
+  readonly onMapDoubted: () => void;
+  /** Called when a node reports a different map epoch. It is called often and must be cheap. */
+  readonly onMapOutdated: () => void;
+};
+
+/** With more operations, each pauses longer, so that retries for a shard that is down do not use up the processor. */
+const maxRetriesPerBackoff = 4096;
+
+export class OperationPipeline {
+  private readonly liveOperations: LiveRequests<PendingOperation>;
+  private readonly attempts = new OperationAttempts();
+  private readonly sequences = new SequenceWindow();
+  private readonly windowQueues = new WindowQueues();
+  private sentListeners: (() => void)[] = [];
+  private readonly sender: BatchSender;
+  private readonly pacing: SendPacing;
+  private readonly leaderRouting: RoutingStrategy;
+  private readonly leaderlessRouting: RoutingStrategy;
+  private outgoing: PendingOperation[] = [];
+  /**
+   * The operations that were live when the client learned of a rollback or a new bootstrap of the cluster; undefined if
+   * it never has.
+   */
+  private preRollbackOperations: WeakSet<PendingOperation> | undefined;
+  private readonly beginAttempt = (pending: PendingOperation): void => this.attempts.begin(pending);
+
+  constructor(private readonly deps: PipelineDeps) {
+    this.liveOperations = new LiveRequests(deps.clock, (nowMs) => this.sweep(nowMs));
+    deps.routes.onNewArcs = (childShards, changedShards) => {
+      this.sequences.onArcsChanged(changedShards);
+      for (const pending of this.windowQueues.takeAll()) this.submit(pending);
+      // After a split, the new shard's log indexes continue from those of its parent.
+      for (const [childShard, parentShard] of childShards)
+        deps.seenIndexes.record(childShard, deps.seenIndexes.get(parentShard));
+    };
+    this.leaderRouting = new LeaderRouting(deps.routes, deps.localChannel, this.attempts);
+    this.leaderlessRouting = new LeaderlessRouting(deps);
+    const batchRouter = new BatchRouter(deps, (link, batch) => {
+      if (this.liveOperations.isClosed) return;
+      link.hear(deps.clock.nowMs());
+      this.onResults(batch, link.lastHeardMs);
+    });
+    this.sender = new BatchSender(deps.bus, batchRouter, this.sequences, (id, error) => this.onTooLarge(id, error));
+    const load = () => ({ toSend: this.outgoing.length, inFlight: this.liveOperations.size });
+    this.pacing = new SendPacing(deps.clock, load, () => this.flush(), deps.localChannel);
+  }
+
+  /** Ignores an operation that has been cancelled. */
+  submit(pending: PendingOperation): void {
+    if (pending.state === OperationState.Settled) return;
+    if (pending.takesSequence) pending.shard = this.deps.routes.routeAt(pending.ringPosition).sessionShard;
+    if ((this.windowQueues.has(pending.shard) && needsCapacity(pending)) || !this.tryAdmit(pending))
+      this.windowQueues.add(pending);
+  }
+
+  /** Ends the operation without calling its sink. Returns whether it may take effect. */
+  cancel(pending: PendingOperation): Happened {
+    const happened = happenedSoFar(pending);
+    this.settle(pending, happened);
+    return happened;
+  }
+
+  /** Resolves when the operations that are queued for the next messages have been published. */
+  waitUntilSent(): Promise<void> {
+    return this.outgoing.length === 0 ? Promise.resolve() : new Promise((resolve) => this.sentListeners.push(resolve));
+  }
+
+  private admitWaiting(): void {
+    this.windowQueues.admit(this.tryAdmit);
+  }
+
+  private readonly tryAdmit = (pending: PendingOperation): boolean => {
+    if (pending.takesSequence) {
+      if (!this.sequences.hasCapacity(pending.shard) && needsCapacity(pending)) return false;
+      pending.operation.sequence = this.sequences.allocate(pending.shard);
+    }
+    this.liveOperations.add(pending);
+    this.liveOperations.scheduleSweep();
+    this.sendSoon(pending);
+    return true;
+  };
+
+  private strategyOf({ isLeaderless }: PendingOperation): RoutingStrategy {
+    return isLeaderless ? this.leaderlessRouting : this.leaderRouting;
+  }
+
+  private sendSoon(pending: PendingOperation): void {
+    if (pending.chain !== undefined && pending.chain.head !== pending) {
+      waitForChain(pending);
+      return;
+    }
+    pending.state = OperationState.Outgoing;
+    this.outgoing = withItem(this.outgoing, pending);
+    this.pacing.request(this.strategyOf(pending).isLocal(pending));
+  }
+
+  private readonly resume = (pending: PendingOperation | undefined): void => {
+    if (pending?.state === OperationState.BackingOff && !this.liveOperations.isClosed) this.sendSoon(pending);
+  };
+
+  private flush(): void {
+    const { outgoing } = this;
+    if (outgoing.length === 0 || this.liveOperations.isClosed) return;
+    this.outgoing = [];
+    const { routes, bus, clock } = this.deps;
+    const nowMs = clock.nowMs();
+    const wallMs = clock.wallMs();
+    const isConnected = bus.isConnected('client');
+    for (let index = 0; index < outgoing.length; index++) {
+      const pending = outgoing[index] as PendingOperation;
+      if (pending.state !== OperationState.Outgoing) continue;
+      const error = this.sendBlocker(pending, wallMs);
+      if (error !== undefined) this.fail(pending, error);
+      else if (pending.chain?.awaitsFence(pending, this.resume)) waitForChain(pending);
+      else {
+        const link = isConnected ? this.strategyOf(pending).choose(pending, nowMs) : undefined;
+        if (link === undefined) this.backOff(pending);
+        else if (pending.chain === undefined) this.assign(pending, link, nowMs, wallMs);
+        else this.assignChain(pending, link, nowMs, wallMs);
+      }
+    }
+    for (const link of routes.allLinks) if (link.outgoing.length > 0) this.sendTo(link, nowMs);
+    while (this.sentListeners.length > 0) this.sentListeners.pop()?.();
+  }
+
+  private sendBlocker(pending: PendingOperation, wallMs: number): RingraftError | undefined {
+    if (this.preRollbackOperations?.has(pending)) return lostHistoryError(happenedSoFar(pending));
+    const isTooOld = pending.isUncertain && pending.isRemembered && wallMs - pending.firstSentWallMs > maxResendSpanMs;
+    return isTooOld ? tooOldToRetryError(pending) : undefined;
+  }
+
+  private assign(pending: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
+    if (pending.attempts === 0) pending.firstSentWallMs = wallMs;
+    pending.state = OperationState.Outgoing;
+    pending.link = link;
+    pending.sentMs = nowMs;
+    pending.dueMs = nowMs + attemptTimeout.delayMs(pending.silences);
+    link.outgoing = withItem(link.outgoing, pending);
+    this.strategyOf(pending).onAttempt(pending);
+  }
+
+  private assignChain(head: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
+    const successors = head.chain?.takeSuccessors(head, (next) => this.sendBlocker(next, wallMs) === undefined) ?? [];
+    this.assign(head, link, nowMs, wallMs);
+    for (const successor of successors) this.assign(successor, link, nowMs, wallMs);
+  }
+
+  private sendTo(link: NodeLink<PendingOperation>, nowMs: number): void {
+    const { outgoing } = link;
+    this.sender.send(link, this.beginAttempt);
+    const position = link.id === this.deps.localChannel?.nodeId ? 0 : this.deps.backlog.position(nowMs);
+    if (position > 0) for (const pending of outgoing) pending.backlog = { position };
+  }
+
+  private onTooLarge(requestId: number, { code, message }: RingraftError): void {
+    const pending = this.attempts.operationOf(requestId);
+    if (pending === undefined) return;
+    this.attempts.end(pending, requestId);
+    this.fail(pending, new RingraftError(code, message, { happened: happenedSoFar(pending) }));
+  }
+
+  /** A node answered a ping, so the increments that were waiting for a reachable node can be sent. */
+  private onPong(): void {
+    for (const pending of this.liveOperations.all) {
+      if (pending.state === OperationState.BackingOff && pending.attempts === 0) this.sendSoon(pending);
+    }
+  }
+
+  /** Handles a message on the reply subject of a `NodeLink`. */
+  onMessage(token: string, message: BusMessage): void {
+    const link = this.deps.routes.linkOfToken(token);
+    if (link === undefined || this.liveOperations.isClosed) return;
+    if (message.noResponders) {
+      if (link.isProbe(token)) {
+        this.onNoResponders(link, false);
+        return;
+      }
+      const allRefused = link.onNoResponders(token);
+      if (allRefused !== undefined) this.onNoResponders(link, allRefused);
+      return;
+    }
+    link.hear(this.deps.clock.nowMs());
+    if (link.isProbe(token)) {
+      this.onPong();
+      return;
+    }
+    let batch: ResultBatch;
+    try {
+      batch = decodeResultBatch(message.payload);
+    } catch {
+      // The message is not from a node. If it was meant as a response, the attempts time out.
+      return;
+    }
+    if (batch.wallMs) link.noteWall(batch.wallMs, link.lastHeardMs);
+    this.onResults(batch, link.lastHeardMs);
+  }
+
+  private onResults({ results, mapEpoch }: ResultBatch, nowMs: number): void {
+    if (mapEpoch !== this.deps.routes.map.epoch) this.deps.onMapOutdated();
+    for (const result of results) this.onResult(result, nowMs);
+    this.admitWaiting();
+  }
+
+  private onResult(result: OperationResult, nowMs: number): void {
+    const pending = this.attempts.operationOf(result.requestId);
+    if (pending === undefined) return;
+    const { code } = result;
+    if (code === okCode) this.strategyOf(pending).onSuccess(pending, result.requestId, nowMs);
+    const isCurrent = this.attempts.end(pending, result.requestId);
+    // A leader with a full disk refuses a logged read without recording that, so another copy may have been decided.
+    const isReadRefused =
+      code === OrderRefusal.ReadTooLarge && (result.appliedIndex > 0 || !(pending.isUncertain || result.maybeHappened));
+    if (code === okCode || isStampRefusal(code) || isReadRefused) {
+      if (isCurrent) this.pacing.recordResponseTime(nowMs - pending.sentMs);
+      if (result.appliedIndex > 0)
+        this.deps.seenIndexes.record(this.deps.routes.routeAt(pending.ringPosition).id, result.appliedIndex);
+      this.succeed(pending, result);
+    } else if (code === OrderRefusal.OutOfOrder && pending.chain !== undefined) {
+      if (result.maybeHappened) pending.maybeHappened = true;
+      if (isCurrent) this.sendSoon(pending);
+    } else this.onRefusal(pending, result, isCurrent, nowMs);
+  }
+
+  private onRefusal(pending: PendingOperation, result: OperationResult, isCurrent: boolean, nowMs: number): void {
+    const strategy = this.strategyOf(pending);
+    const refusal = retryReasonOf(result);
+    const verdict = refusal && strategy.classifyRefusal(pending, refusal, result, nowMs);
+    if (verdict === 'succeed') this.succeed(pending, { ...result, code: okCode, message: '' });
+    else if (refusal === undefined || verdict === 'fail') {
+      const error = errorOfResult(pending, result);
+      this.fail(pending, this.preRollbackOperations?.has(pending) ? lostHistoryError(error.happened) : error);
+    } else {
+      if (result.maybeHappened) pending.maybeHappened = true;
+      pending.refusal = refusal;
+      pending.refusalMessage = result.message;
+      if (!isCurrent) return;
+      if (refusal === 'wrongShard') this.deps.onMapDoubted();
+      this.sendElsewhere(pending, strategy.shouldRedirect(pending, refusal, result.leaderHint, nowMs));
+    }
+  }
+
+  /** Retries at once if `mayRetryAtOnce` and the hop limit allow it, and otherwise after a backoff. */
+  private sendElsewhere(pending: PendingOperation, mayRetryAtOnce: boolean): void {
+    if (!mayRetryAtOnce || pending.hops >= maxHops) {
+      this.backOff(pending);
+      return;
+    }
+    pending.hops++;
+    this.sendSoon(pending);
+  }
+
+  private backOff(pending: PendingOperation): void {
+    const { random, clock } = this.deps;
+    pending.hops = 0;
+    pending.state = OperationState.BackingOff;
+    const backoffScale = Math.max(1, this.liveOperations.size / maxRetriesPerBackoff);
+    pending.dueMs = clock.nowMs() + backoffScale * refusalBackoff.equalJitterMs(random, pending.backOffs++);
+  }
+
+  get waitsForLeader(): boolean {
+    const lacksLeader = ({ refusal, silences: timedOutAttempts, ringPosition }: PendingOperation): boolean =>
+      refusal === 'noLeader' ||
+      refusal === 'unreachable' ||
+      (timedOutAttempts > 0 && !this.deps.routes.routeAt(ringPosition).leader);
+    return this.liveOperations.all.some((pending) => pending.backOffs + pending.silences > 0 && lacksLeader(pending));
+  }
+
+  /** The node's subject has no responders, so its outstanding attempts are retried elsewhere at once. */
+  private onNoResponders(link: NodeLink, allRefused: boolean): void {
+    const { routes, clock, onMapDoubted } = this.deps;
+    const nowMs = clock.nowMs();
+    routes.onUnreachable(link, nowMs + avoidDownNodeMs);
+    onMapDoubted();
+    for (const pending of this.liveOperations.all) {
+      if (allRefused) this.attempts.endLostAttempts(pending, link);
+      if (pending.state !== OperationState.Sent || pending.link !== link) continue;
+      if (!allRefused && !pending.isRepeatable) continue;
+      if (allRefused) this.attempts.end(pending, pending.operation.requestId);
+      else this.attempts.markLost(pending);
+      pending.refusal = 'unreachable';
+      const nextLink = this.strategyOf(pending).choose(pending, nowMs);
+      this.sendElsewhere(pending, nextLink !== undefined && !nextLink.isDown(nowMs));
+    }
+  }
+
+  private sweep(nowMs: number): void {
+    const { bus, backlog } = this.deps;
+    const isConnected = bus.isConnected('client');
+    const expire = (pending: PendingOperation): void =>
+      this.fail(pending, this.strategyOf(pending).deadlineError(pending, isConnected));
+    backlog.measure(nowMs);
+    this.liveOperations.forEach((pending) => {
+      if (nowMs >= pending.deadlineMs && !this.mayExceedDeadline(pending, nowMs)) {
+        expire(pending);
+        return;
+      }
+      if (pending.backlog !== undefined) this.restartTimeout(pending, pending.backlog.position, nowMs);
+      if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
+      this.strategyOf(pending).onSweep(pending, nowMs);
+    });
+    if (isConnected && backlog.hasLeftUplink()) this.probeSilentNodes(nowMs);
+    for (const pending of this.windowQueues.takeExpired(nowMs)) expire(pending);
+    this.admitWaiting();
+  }
+
+  /** The size of responses is not known in advance, so a bulk read may request more than the link carries in time. */
+  private mayExceedDeadline({ sink, state, isWrite, dueMs, timeoutMs }: PendingOperation, nowMs: number): boolean {
+    const isBulkRead = sink.isBulk === true && !isWrite && state === OperationState.Sent;
+    return isBulkRead && this.deps.backlog.isBehindData(dueMs, nowMs, timeoutMs);
+  }
+
+  /** The timeout of an attempt starts when it has left the uplink. */
+  private restartTimeout(pending: PendingOperation, position: number, nowMs: number): void {
+    if (pending.state !== OperationState.Sent || this.deps.backlog.hasLeftUplink(position)) pending.backlog = undefined;
+    else {
+      pending.sentMs = nowMs;
+      pending.dueMs = Math.max(pending.dueMs, nowMs + attemptTimeout.delayMs(pending.silences));
+    }
+  }
+
+  /** Probes the nodes that have outstanding attempts and have been silent. */
+  private probeSilentNodes(nowMs: number): void {
+    for (const link of this.deps.routes.allLinks) {
+      if (link.outstanding === 0 || nowMs - link.lastHeardMs < probeAfterMs) continue;
+      if (nowMs - link.lastProbedMs < probeAfterMs) continue;
+      link.lastProbedMs = nowMs;
+      this.sender.probe(link);
+    }
+  }
+
+  private onDue(pending: PendingOperation, nowMs: number): void {
+    if (pending.state === OperationState.BackingOff) {
+      this.sendSoon(pending);
+    } else if (pending.state === OperationState.Sent) {
+      this.onAttemptOverdue(pending, nowMs);
+    }
+  }
+
+  private onAttemptOverdue(pending: PendingOperation, nowMs: number): void {
+    const link = pending.link as NodeLink;
+    if (!this.deps.backlog.isDrained(pending.dueMs)) return;
+    if (!pending.isRepeatable) {
+      pending.dueMs = Number.POSITIVE_INFINITY;
+      if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + avoidSilentNodeMs;
+      return;
+    }
+    const ageMs = nowMs - pending.sentMs;
+    const strategy = this.strategyOf(pending);
+    const timeoutMs = strategy.attemptTimeoutMs(pending);
+    // A slow node may have frozen after its last response. It would otherwise get three of its long timeouts.
+    const hasFrozen = timeoutMs > attemptTimeout.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
+    const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
+    // A node that answers other requests is busy rather than down, so it gets twice the time.
+    if (ageMs < (hasResponded ? 2 : 1) * timeoutMs) return;
+    strategy.onAttemptTimeout(pending, !hasResponded, nowMs);
+    if (!hasResponded) this.deps.onMapDoubted();
+    this.attempts.markLost(pending);
+    pending.refusal = 'none';
+    this.sendSoon(pending);
+  }
+
+  /** Retries after a reconnect, because responses may have been lost with the old connection. */
+  onConnected(): void {
+    for (const pending of this.liveOperations.all) {
+      if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.markLost(pending);
+      if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
+    }
+  }
+
+  /**
+   * Fails the operations from before a rollback or a new bootstrap of the cluster. A live operation fails only when it
+   * is next due to be sent, because its outstanding attempt may still be refused, which proves that it has not
+   * happened.
+   */
+  onNewHistory(): void {
+    this.preRollbackOperations = new WeakSet(this.liveOperations.all);
+    this.sequences.onArcsChanged();
+    for (const pending of this.windowQueues.takeAll()) this.fail(pending, lostHistoryError('no'));
+    for (const pending of this.liveOperations.all)
+      if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
+  }
+
+  private succeed(pending: PendingOperation, result: OperationResult): void {
+    this.settle(pending, 'no');
+    pending.sink.succeed(pending, result);
+  }
+
+  private fail(pending: PendingOperation, error: RingraftError): void {
+    if (pending.state === OperationState.Settled) return;
+    // Another node may have a copy of a write with a request id, and a transient refusal is not recorded.
+    this.settle(pending, error.mayRetry && pending.operation.clientId.length > 0 ? 'unknown' : error.happened);
+    pending.sink.fail(pending, error);
+  }
+
+  /** `lateEffect` says whether the operation may still take effect. */
+  private settle(pending: PendingOperation, lateEffect: Happened): void {
+    const { operation } = pending;
+    const isLive = this.liveOperations.has(pending);
+    if (isLive) this.attempts.abandon(pending);
+    pending.state = OperationState.Settled;
+    if (pending.chain !== undefined) this.resume(pending.chain.onSettled(pending, lateEffect === 'unknown'));
+    if (!isLive) return;
+    if (operation.sequence > 0 && pending.takesSequence) this.sequences.settle(pending.shard, operation.sequence);
+    this.liveOperations.remove(pending);
+  }
+
+  /** Fails everything with CLOSED; nothing may be submitted afterwards. */
+  close(): void {
+    this.liveOperations.close();
+    this.pacing.stop();
+    const closedError = (pending: PendingOperation): RingraftError =>
+      new RingraftError('CLOSED', 'the client was closed', { happened: happenedSoFar(pending) });
+    this.liveOperations.forEach((pending) => {
+      this.fail(pending, closedError(pending));
+    });
+    for (const pending of this.windowQueues.takeAll()) this.fail(pending, closedError(pending));
+  }
+}
+
+/** A lease renewal does not go through the log, so no session keeps its response. */
+const needsCapacity = (pending: PendingOperation): boolean =>
+  pending.takesSequence && pending.operation.kind !== OperationKind.RenewLease;
+
+/** The operation waits for its chain. */
+function waitForChain(pending: PendingOperation): void {
+  pending.state = OperationState.BackingOff;
+  pending.dueMs = Number.POSITIVE_INFINITY;
+}

@@ -1,0 +1,254 @@
+/** Secondary index queries (`find`, `findCount`, `findRank`): scans over all shards in index order. */
+import { asBuffer, emptyBytes, isRingraftError, keyAfter, RingraftError, toStoredKey } from '../../../base/index.js';
+import {
+  entriesOf,
+  type IndexKeyRange,
+  type IndexSelection,
+  parseIndexSource,
+  parseWhere,
+  rangeForSource,
+  rangeOfEntry,
+  userKeyOfIndexKey,
+} from '../../../protocol/indexes/index.js';
+import type { BucketIndex, IndexQuery, MapBucket, ScanPair } from '../../../protocol/wire/index.js';
+import type { FindOptions, FoundItem, Key, ReadOptions, RingraftClient } from '../../core/index.js';
+import {
+  captureRange,
+  copyIfBytes,
+  findOptions,
+  inheritAbortSignal,
+  isBucketGone,
+  scanLimit,
+  startEagerly,
+  toBytes,
+  toScanItem,
+} from '../../core/index.js';
+import type { BucketNames } from '../cluster-map/bucket-names.js';
+import type { BucketScans } from './bucket-scans.js';
+
+export type BucketFindsDeps = {
+  readonly buckets: BucketNames;
+  readonly scans: BucketScans;
+  readonly get: RingraftClient['get'];
+  readonly checkOpen: () => void;
+};
+
+/** An index from the cluster map and the range queried in it. `indexRange` is undefined if nothing can match. */
+type IndexQueryPlan = {
+  readonly bucket: MapBucket;
+  readonly index: BucketIndex;
+  readonly indexRange: IndexKeyRange | undefined;
+  /** The query is for one indexed value, so the results are in key order. */
+  readonly isOneValue: boolean;
+};
+
+const toFoundItem = (pair: ScanPair): FoundItem => ({
+  ...toScanItem({ ...pair, key: userKeyOfIndexKey(pair.key) }),
+  place: pair.key,
+});
+
+export class BucketFinds {
+  constructor(private readonly deps: BucketFindsDeps) {}
+
+  readonly find: RingraftClient['find'] = (name, where, options = {}) =>
+    startEagerly(() => this.findItems(name, captureRange(options, findOptions), parseWhere(where)));
+
+  private async *findItems(name: string, options: FindOptions, selection: IndexSelection): AsyncGenerator<FoundItem> {
+    this.deps.checkOpen();
+    const limit = scanLimit(options);
+    if (limit === 0) return;
+    let resolved = await this.resolveIndex(name, selection);
+    let yieldedCount = 0;
+    let lastPosition = emptyBytes;
+    for (;;) {
+      try {
+        for await (const item of this.read(resolved, options, limit + 1, toFoundItem)) {
+          if (yieldedCount++ === limit) {
+            options.onMore?.(tokenOf(lastPosition));
+            return;
+          }
+          lastPosition = item.place as Buffer;
+          yield item;
+        }
+        return;
+      } catch (error) {
+        if (yieldedCount > 0 || !isBucketGone(error)) throw error;
+        resolved = await this.resolveIndex(name, selection, resolved);
+      }
+    }
+  }
+
+  readonly findCount: RingraftClient['findCount'] = async (name, where, callOptions = {}) => {
+    const options = captureRange(callOptions, findOptions);
+    this.deps.checkOpen();
+    const selection = parseWhere(where);
+    const limit = scanLimit(options);
+    const resolved = await this.resolveIndex(name, selection);
+    const count = await this.countMatches(resolved, options).catch(async (error: unknown) => {
+      if (!isBucketGone(error)) throw error;
+      return this.countMatches(await this.resolveIndex(name, selection, resolved), options);
+    });
+    return Math.min(count, limit);
+  };
+
+  /** The number of results before the key; undefined if the key is not among the results. */
+  readonly findRank: RingraftClient['findRank'] = async (name, where, keyArgument, callOptions = {}) => {
+    const key = copyIfBytes(keyArgument);
+    const options = captureRange(callOptions, findOptions);
+    this.deps.checkOpen();
+    const selection = parseWhere(where);
+    const resolved = await this.resolveIndex(name, selection);
+    const rank = await this.computeRank(resolved, key, options).catch((error: unknown) => {
+      if (!isBucketGone(error)) throw error;
+      return 'gone' as const;
+    });
+    if (typeof rank === 'number') return rank;
+    // A missing key is detected without querying the index, so check that the index has not been dropped.
+    if (rank === undefined) await this.deps.buckets.renew();
+    const current = await this.resolveIndex(name, selection, rank === undefined ? undefined : resolved);
+    return this.isSameIndex(resolved, current.index) ? undefined : this.computeRank(current, key, options);
+  };
+
+  private async computeRank(resolved: IndexQueryPlan, key: Key, options: FindOptions): Promise<number | undefined> {
+    const limit = scanLimit(options);
+    const { indexRange } = resolved;
+    const bytes = toBytes(key, 'key');
+    const prefix = asBuffer(options.prefix ?? emptyBytes);
+    if (indexRange === undefined || !bytes.subarray(0, prefix.length).equals(prefix)) return undefined;
+    const { timeoutMs, consistency, available } = options;
+    const readOptions = { timeoutMs, consistency, available, ...inheritAbortSignal(options) } as ReadOptions;
+    const storedEntry = await this.deps.get(resolved.bucket.name, bytes, readOptions);
+    if (storedEntry === undefined) return undefined;
+    const storedKey = toStoredKey(resolved.bucket, bytes);
+    const [entries = []] = entriesOf([parseIndexSource(resolved.index.on)], storedKey, storedEntry.value);
+    const matchingEntries = entries.filter(
+      (entry) => entry.compare(indexRange.gte) >= 0 && entry.compare(indexRange.lt) < 0,
+    );
+    const entry = matchingEntries.at(options.reverse === true ? -1 : 0);
+    if (entry === undefined) return undefined;
+    const position = Buffer.concat([entry, storedKey]);
+    const { gte, lt } = remainingRange(withKeyPrefix(indexRange, resolved, options), options);
+    if (position.compare(gte) < 0 || position.compare(lt) >= 0) return undefined;
+    const precedingRange = options.reverse === true ? { gte: keyAfter(position), lt } : { gte, lt: position };
+    const rank = await this.countMatches(resolved, options, precedingRange);
+    return rank < limit ? rank : undefined;
+  }
+
+  private async countMatches(
+    resolved: IndexQueryPlan,
+    options: FindOptions,
+    subrange?: IndexKeyRange,
+  ): Promise<number> {
+    let sum = 0;
+    const countOf = ({ count = 0 }: ScanPair): number => count;
+    for await (const count of this.read(resolved, options, Number.POSITIVE_INFINITY, countOf, true, subrange))
+      sum += count;
+    return sum;
+  }
+
+  /** `subrange` restricts the scan to a subrange of the query. The default is the whole range, continuing from `after`. */
+  private async *read<T>(
+    { bucket, index, indexRange, isOneValue }: IndexQueryPlan,
+    options: FindOptions,
+    limit: number,
+    convert: (pair: ScanPair) => T,
+    counts = false,
+    subrange?: IndexKeyRange,
+  ): AsyncGenerator<T> {
+    if (indexRange === undefined) return;
+    const { prefix, after: _after, onMore: _onMore, everyPlace = false, ...scanOptions } = options;
+    const query: IndexQuery = {
+      indexId: index.id,
+      ...indexRange,
+      prefix: asBuffer(prefix ?? emptyBytes),
+      counts,
+      everyPlace,
+    };
+    const bounds = subrange ?? remainingRange(withKeyPrefix(indexRange, { bucket, isOneValue }, options), options);
+    yield* this.deps.scans.read(bucket, bounds, limit, scanOptions, convert, query);
+  }
+
+  /**
+   * Whether `resolved` is this index. Equal ids are not enough, because a rollback or a new bootstrap of the cluster
+   * reuses index ids.
+   */
+  private isSameIndex(resolved: IndexQueryPlan | undefined, { id }: BucketIndex): boolean {
+    return resolved?.index.id === id && !this.deps.buckets.isLost(resolved.bucket);
+  }
+
+  /** Rejects with NOT_FOUND if a fresh map has no such index either. `droppedIndex` is an index known to be dropped. */
+  private async resolveIndex(
+    name: string,
+    selection: IndexSelection,
+    droppedIndex?: IndexQueryPlan,
+  ): Promise<IndexQueryPlan> {
+    // A query that is invalid or can match nothing reaches no node, so no node would report a stale map. Refresh it
+    // here.
+    const resolved = await this.resolveIndexFromMap(name, selection, droppedIndex).catch((error: unknown) => {
+      if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
+    });
+    if (resolved?.indexRange !== undefined) return resolved;
+    await this.deps.buckets.renew();
+    return this.resolveIndexFromMap(name, selection, droppedIndex);
+  }
+
+  private async resolveIndexFromMap(
+    name: string,
+    { index: indexName, conditions }: IndexSelection,
+    droppedIndex?: IndexQueryPlan,
+  ): Promise<IndexQueryPlan> {
+    const findIndex = ({ indexes = [] }: MapBucket): BucketIndex | undefined =>
+      indexes.find((index) => index.name === indexName && !this.isSameIndex(droppedIndex, index));
+    const isExpectedBucket = (candidate: MapBucket): boolean =>
+      candidate.merging !== undefined || findIndex(candidate) !== undefined;
+    const bucket = await this.deps.buckets.find(name, isExpectedBucket);
+    const index = findIndex(bucket);
+    const isOneValue = conditions.eq !== undefined;
+    if (index !== undefined)
+      return { bucket, index, indexRange: rangeForSource(parseIndexSource(index.on), conditions), isOneValue };
+    if (bucket.merging !== undefined) {
+      throw new RingraftError(
+        'BAD_REQUEST',
+        `bucket ${name} is leaderless, and leaderless buckets do not support indexes`,
+      );
+    }
+    const names = (bucket.indexes ?? []).map((candidate) => candidate.name).join(', ');
+    const existingIndexesText = names === '' ? 'it has none' : `its indexes are: ${names}`;
+    throw new RingraftError(
+      'NOT_FOUND',
+      `bucket ${name} has no index ${JSON.stringify(indexName)}; ${existingIndexesText}`,
+    );
+  }
+}
+
+/** Encodes an index position as a continuation token. */
+const tokenOf = (position: Buffer): string => position.toString('base64url');
+
+/**
+ * For one indexed value, the keys with the prefix are adjacent, so the range is narrowed. For a range of values the
+ * nodes filter.
+ */
+function withKeyPrefix(
+  indexRange: IndexKeyRange,
+  resolved: Pick<IndexQueryPlan, 'bucket' | 'isOneValue'>,
+  { prefix }: FindOptions,
+): IndexKeyRange {
+  if (!resolved.isOneValue || prefix == null) return indexRange;
+  return rangeOfEntry(Buffer.concat([indexRange.gte, toStoredKey(resolved.bucket, asBuffer(prefix))]));
+}
+
+function remainingRange({ gte, lt }: IndexKeyRange, { after, reverse }: FindOptions): IndexKeyRange {
+  if (after === undefined) return { gte, lt };
+  const position = Buffer.from(after, 'base64url');
+  try {
+    userKeyOfIndexKey(position);
+  } catch (cause) {
+    if (!isRingraftError(cause)) throw cause;
+    throw new RingraftError(
+      'BAD_REQUEST',
+      'invalid position in "after"; pass the position from the previous page, unchanged',
+      { cause },
+    );
+  }
+  return reverse === true ? { gte, lt: position } : { gte: keyAfter(position), lt };
+}

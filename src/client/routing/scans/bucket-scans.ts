@@ -1,0 +1,270 @@
+/** Scans a bucket in key order, over all shards that may hold keys of the range. */
+import {
+  type Clock,
+  checkedOptions,
+  isNodeId,
+  type NodeId,
+  orderedPrefix,
+  type Random,
+  RingraftError,
+  supports,
+  toStoredKey,
+  userKeyOf,
+} from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { Inbox } from '../../../protocol/transport/index.js';
+import {
+  ConsistencyLevel,
+  featureLevelOf,
+  type IndexQuery,
+  type MapBucket,
+  type ScanPair,
+  supportsLeaderlessSplits,
+} from '../../../protocol/wire/index.js';
+import type { CaptureMode, RingRange, RingraftClient, ScanItem, ScanOptions } from '../../core/index.js';
+import {
+  abortSignalOf,
+  addExpiries,
+  bulkScanHook,
+  captureRange,
+  checkSnapshotLevel,
+  commonRingKey,
+  isBucketGone,
+  onProgressHook,
+  remainingTimeHook,
+  replicaScanOptions,
+  type ScanBounds,
+  scanBounds,
+  scanFilter,
+  scanLimit,
+  scanOptions,
+  snapshotHook,
+  startEagerly,
+  toScanItem,
+  toStoredBounds,
+  unsupportedConsistencyError,
+  withSizesHook,
+} from '../../core/index.js';
+import type { BucketNames } from '../cluster-map/bucket-names.js';
+import { type LevelWait, featureLevelError as lacksFeature } from '../cluster-map/feature-gates.js';
+import type { LinkBacklog } from '../links/link-backlog.js';
+import type { NodeReachability } from '../links/node-reachability.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
+import { mergedScan } from './merged-scan.js';
+import { ScanProgress } from './scan-progress.js';
+import { type Snapshots, snapshotUnsupportedError } from './snapshots.js';
+
+const pageItems = 5000;
+const pageBytes = 256 * 1024;
+/** The share of the timeout in which a refused snapshot is retried. The rest is for the last attempt and the first page. */
+const retryFraction = 0.8;
+
+export type BucketScansDeps = {
+  readonly cluster: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly inbox: Inbox;
+  readonly backlog: LinkBacklog;
+  readonly capture: CaptureMode;
+  readonly routes: RoutingTable;
+  readonly reachability: NodeReachability;
+  readonly buckets: BucketNames;
+  readonly snapshots: Snapshots;
+  readonly levels: Pick<LevelWait, 'until'>;
+  /** The default timeout of a scan. */
+  readonly timeoutMs: number;
+  readonly checkOpen: () => void;
+  readonly onMapDoubted: () => void;
+  readonly batch: RingraftClient['batch'];
+};
+
+/** Selects one node's replicas of the shards that start within these ring ranges. */
+type ReplicaSelection = { readonly nodeId: NodeId; readonly ranges: readonly RingRange[] };
+
+const startsInRanges = ({ arcStart }: RingRange, ranges: readonly RingRange[]): boolean =>
+  ranges.some((range) => arcStart >= range.arcStart && arcStart < range.arcEnd);
+
+const isLevelUnsupported = ({ merging }: MapBucket, { consistency }: ScanOptions): boolean =>
+  merging !== undefined && consistency != null && consistency !== 'one';
+
+export class BucketScans {
+  constructor(private readonly deps: BucketScansDeps) {}
+
+  scan(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
+    return startEagerly(() => this.scanItems(bucket, captureRange(options, scanOptions, this.deps.capture)));
+  }
+
+  private async *scanItems(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
+    const { buckets, checkOpen } = this.deps;
+    checkOpen();
+    const bounds = scanBounds(options);
+    const limit = scanLimit(options);
+    const isEmpty = bounds === undefined || limit === 0;
+    if (options.snapshot === true) checkSnapshotLevel(options);
+    const isSnapshotUnsupported = ({ merging }: MapBucket): boolean =>
+      merging !== undefined && options.snapshot === true;
+    if (options.filter !== undefined) await this.requireFilterSupport(options);
+    const cachedBucket = buckets.known(bucket);
+    // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
+    if (
+      cachedBucket !== undefined &&
+      (isEmpty || isLevelUnsupported(cachedBucket, options) || isSnapshotUnsupported(cachedBucket))
+    )
+      await buckets.renew();
+    const mapBucket = await buckets.find(bucket);
+    if (isSnapshotUnsupported(mapBucket)) throw snapshotUnsupportedError(mapBucket);
+    if (isEmpty) return;
+    let hasYielded = false;
+    const convert = (pair: ScanPair): ScanItem => {
+      hasYielded = true;
+      return toScanItem(pair);
+    };
+    const read = (source: MapBucket, effectiveOptions = options): AsyncGenerator<ScanItem> =>
+      effectiveOptions.snapshot === true && effectiveOptions[snapshotHook] === undefined
+        ? this.scanInNewSnapshot(source, effectiveOptions, (snapshotOptions) => read(source, snapshotOptions))
+        : this.read(source, bounds, limit, effectiveOptions, convert);
+    try {
+      yield* read(mapBucket);
+    } catch (error) {
+      const successor = hasYielded || !isBucketGone(error) ? undefined : await buckets.after(mapBucket);
+      if (successor === undefined) throw error;
+      yield* read(successor);
+    }
+  }
+
+  /** Taking the snapshot counts towards the timeout of the first page. */
+  private async *scanInNewSnapshot(
+    bucket: MapBucket,
+    options: ScanOptions,
+    read: (options: ScanOptions) => AsyncGenerator<ScanItem>,
+  ): AsyncGenerator<ScanItem> {
+    const { clock, snapshots } = this.deps;
+    const timeoutMs = options.timeoutMs ?? this.deps.timeoutMs;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    const remainingMs = (): number => Math.min(deadlineMs - clock.nowMs(), options[remainingTimeHook]?.() ?? timeoutMs);
+    const snapshot = await snapshots.takeIn(bucket, { leftMs: remainingMs, retryForMs: retryFraction * timeoutMs });
+    const timeouts = {
+      timeoutMs: Math.max(1, Math.ceil(remainingMs())),
+      stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs,
+    };
+    yield* snapshots.open.read(
+      () => read({ ...options, ...timeouts, [snapshotHook]: snapshot }),
+      snapshot.tell,
+      abortSignalOf(options),
+    );
+  }
+
+  scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
+    return startEagerly(() => {
+      const copiedRanges = ranges.map(({ arcStart, arcEnd }) => ({ arcStart, arcEnd }));
+      return this.itemsOfReplicas(bucket, nodeId, copiedRanges, captureRange(options, replicaScanOptions));
+    });
+  }
+
+  private async *itemsOfReplicas(bucket: string, nodeId: string, ranges: readonly RingRange[], options: ScanOptions) {
+    if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `invalid node id ${JSON.stringify(nodeId)}`);
+    this.deps.checkOpen();
+    const bounds = scanBounds(options);
+    if (options.filter !== undefined) await this.requireFilterSupport(options);
+    const mapBucket = await this.deps.buckets.find(bucket);
+    if (bounds === undefined) return;
+    const levelOneOptions = { ...options, consistency: 'one' } as const;
+    yield* this.read(mapBucket, bounds, scanLimit(options), levelOneOptions, toScanItem, undefined, { nodeId, ranges });
+  }
+
+  /** An older node would ignore a filter, and return every key. */
+  private async requireFilterSupport({ timeoutMs }: ScanOptions): Promise<void> {
+    const { levels, routes } = this.deps;
+    await levels.until('wildcardFilters', timeoutMs ?? this.deps.timeoutMs);
+    const level = featureLevelOf(routes.map);
+    if (!supports(level, 'wildcardFilters')) throw lacksFeature('for a filter', 'wildcardFilters', level);
+  }
+
+  async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'>): Promise<number> {
+    const validOptions = checkedOptions(options, scanOptions);
+    let keyCount = 0;
+    for await (const _ of this.scan(bucket, { ...validOptions, keysOnly: true })) keyCount++;
+    return keyCount;
+  }
+
+  /** With an `index` query, the bounds and the keys of the returned pairs are index positions. */
+  read<T>(
+    bucket: MapBucket,
+    requestedBounds: ScanBounds,
+    limit: number,
+    options: ScanOptions,
+    convert: (pair: ScanPair) => T,
+    index?: IndexQuery,
+    replicas?: ReplicaSelection,
+  ): AsyncGenerator<T> {
+    const { cluster, inbox, routes, reachability, clock, random, onMapDoubted, batch } = this.deps;
+    const { id: bucketId, name, defaultLevel, mode, merging, ringTag } = bucket;
+    const bounds = index === undefined ? toStoredBounds(bucket, requestedBounds) : requestedBounds;
+    const query = index && { ...index, prefix: toStoredKey(bucket, index.prefix) };
+    const onProgress = options[onProgressHook];
+    const { consistency } = options;
+    if (consistency != null && isLevelUnsupported(bucket, options))
+      throw unsupportedConsistencyError(bucket, consistency);
+    const snapshot = options[snapshotHook];
+    // A leaderless bucket has no leader to ask, so it is always scanned at level `one`.
+    const isLevelOne = snapshot === undefined && (merging !== undefined || (consistency ?? defaultLevel) === 'one');
+    const isAvailable = snapshot === undefined && (options.available ?? mode === 'available');
+    const { onLevel = () => {} } = options;
+    const timeoutMs = options.timeoutMs ?? this.deps.timeoutMs;
+    const stallTimeoutMs = options.stallTimeoutMs ?? timeoutMs;
+    onLevel(isLevelOne ? 'one' : 'linearizable');
+    // Index positions do not show where the keys are on the ring.
+    const ringKey =
+      query === undefined ? commonRingKey(bounds) : ringTag === undefined ? undefined : orderedPrefix(ringTag);
+    const isLeaderless = merging !== undefined;
+    const ignoresSplits = isLeaderless && !supportsLeaderlessSplits(routes.map);
+    const allRoutes = ignoresSplits ? routes.foundingShards : routes.shards;
+    const routeAt = (position: number) => (ignoresSplits ? routes.foundingRouteAt(position) : routes.routeAt(position));
+    const candidateShards = ringKey === undefined ? allRoutes : [routeAt(ringHash(ringKey))];
+    const shards =
+      replicas === undefined
+        ? candidateShards
+        : candidateShards.filter((route) => startsInRanges(route, replicas.ranges));
+    if (isLevelOne) reachability.avoidOverdue(clock.nowMs());
+    return mergedScan(
+      {
+        cluster,
+        bucketId,
+        isLeaderless,
+        ignoresSplits,
+        shards,
+        node: replicas && routes.link(replicas.nodeId),
+        snapshot,
+        query,
+        filter: scanFilter(options)?.text,
+        keysOnly: options.keysOnly ?? false,
+        reverse: options.reverse ?? false,
+        withOver: options.withOver ?? false,
+        withMemberExpiries: isLeaderless && options.withExpiry === true,
+        withSizes: options[withSizesHook] === true,
+        pageItems: Math.min(limit, pageItems),
+        pageBytes,
+        isBulk: options[bulkScanHook] === true && supports(featureLevelOf(routes.map), 'bulkScans'),
+        progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, remainingMs: options[remainingTimeHook] }),
+        inbox,
+        backlog: this.deps.backlog,
+        routes,
+        reachability,
+        clock,
+        random,
+        onMapDoubted,
+        onProgress: onProgress && query === undefined ? (key) => onProgress(userKeyOf(key)) : onProgress,
+        checkHistory: () => this.deps.buckets.checkHistory(bucket),
+        addExpiries:
+          options.withExpiry === true
+            ? (pairs) => addExpiries((requestedBounds) => batch(name, requestedBounds), pairs, options)
+            : undefined,
+        level: isLevelOne ? ConsistencyLevel.One : ConsistencyLevel.Default,
+        onFallback: isAvailable ? () => onLevel('one') : undefined,
+      },
+      bounds,
+      limit,
+      convert,
+    );
+  }
+}

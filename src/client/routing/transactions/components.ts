@@ -1,0 +1,64 @@
+/**
+ * The components that run transactions and unique writes. They hold bucket ids over many rounds, and a rollback or a
+ * new bootstrap of the cluster reuses those ids. So each set of components is bound to one history of the cluster, and
+ * sends nothing once the client has a map of another history.
+ */
+import type { Clock, Random } from '../../../base/index.js';
+import type { BucketScans } from '../scans/bucket-scans.js';
+import type { LevelWait } from '../cluster-map/feature-gates.js';
+import type { MapSource } from '../cluster-map/map-source.js';
+import { lostHistoryError } from '../pipeline/operation-errors.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
+import { UniqueChecks } from '../unique/checks.js';
+import { ValueLookups } from '../unique/value-lookups.js';
+import { UniqueWrites } from '../unique/writes.js';
+import { Coordinator } from './coordinator.js';
+import type { SubmitOperation } from './steps.js';
+
+export type TransactionComponents = {
+  readonly submit: SubmitOperation;
+  readonly coordinator: Coordinator;
+  readonly uniqueWrites: UniqueWrites;
+};
+
+export type TransactionComponentsDeps = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly maps: MapSource;
+  readonly routes: RoutingTable;
+  readonly levels: LevelWait;
+  readonly scans: BucketScans;
+  readonly submitToLeader: SubmitOperation;
+  readonly newIdentity: () => string;
+  readonly checkOpen: () => void;
+};
+
+/** Creates the components for the history of the cached map. */
+export function createTransactionComponents(deps: TransactionComponentsDeps): TransactionComponents {
+  const { clock, random, maps, routes, levels, scans, submitToLeader, newIdentity, checkOpen } = deps;
+  const { generation } = routes;
+  const checkHistory = (): void => {
+    if (routes.generation !== generation) throw lostHistoryError('no');
+  };
+  const submitInHistory: SubmitOperation = (operation, timeoutMs, scope) => {
+    checkHistory();
+    return submitToLeader(operation, timeoutMs, scope);
+  };
+  const submit = levels.onceKnown('transactions', submitInHistory);
+  const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
+  const uniqueChecks = new UniqueChecks({
+    routes,
+    lookUps: new ValueLookups({ clock, routes, scans, submit }),
+    submit,
+  });
+  const uniqueWrites = new UniqueWrites({
+    clock,
+    random,
+    maps,
+    checks: uniqueChecks,
+    coordinator,
+    checkHistory,
+    checkOpen,
+  });
+  return { submit, coordinator, uniqueWrites };
+}

@@ -1,0 +1,277 @@
+/** Implements `transact`: resolves the request's buckets, runs the coordinator and builds the result. */
+import { type Clock, type Feature, type Random, RingraftError, supports } from '../../../base/index.js';
+import {
+  featureLevelOf,
+  formatScope,
+  type KeyName,
+  type MapBucket,
+  OperationKind,
+  scopeOfKeys,
+  TransactionStatus,
+  type TransactionStepResponse,
+} from '../../../protocol/wire/index.js';
+import type { TransactionCall, TransactionResult } from '../../core/index.js';
+import {
+  type BucketResolver,
+  CallDeadline,
+  conditionsOf,
+  contentionBackoff,
+  digestsOf,
+  isBucketGone,
+  keepsTtl,
+  readOperation,
+  referencedKeys,
+  resolveTransaction,
+  sessionOfRequestId,
+  transactionResultOf,
+  type WriteCondition,
+} from '../../core/index.js';
+import { type BucketNames, mapFreshMs } from '../cluster-map/bucket-names.js';
+import type { CallOrdering } from '../call-order.js';
+import { newClientId } from '../client-id.js';
+import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
+import type { TransactionComponents } from './components.js';
+import { type FailedCondition, failedConditions, withAssumedConditions } from './conditions.js';
+import { isUniqueCheckMissingIn, type TransactionExecution } from './execution.js';
+import type { RefusableTransaction } from './recorded-refusals.js';
+import type { RequestIdentity } from './steps.js';
+import type { TransactionBatchMember } from './transaction-batch.js';
+
+export type TransactionRunnerDeps = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly levels: LevelWait;
+  readonly routes: RoutingTable;
+  readonly buckets: BucketNames;
+  /**
+   * Returns the coordinator and the other components that run transactions. They are replaced after a rollback or a new
+   * bootstrap of the cluster.
+   */
+  readonly components: () => TransactionComponents;
+  readonly callOrdering: CallOrdering;
+};
+
+type BucketsByName = ReadonlyMap<string, MapBucket>;
+type TransactionRunContext = Pick<RefusableTransaction, 'scope' | 'digests' | 'execution' | 'member'>;
+
+const scopeWaitMs = 500;
+
+export class TransactionRunner {
+  constructor(private readonly deps: TransactionRunnerDeps) {}
+
+  async run(
+    call: TransactionCall,
+    execution: TransactionExecution,
+    member: TransactionBatchMember | undefined,
+  ): Promise<TransactionResult> {
+    const { bucket, request, allowedScope } = call;
+    const { requestId } = call.options;
+    const deadline = new CallDeadline(this.deps.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
+    const timeoutMs = deadline.remainingMs();
+    if (!this.supports('transactions')) await this.requireFeature('for transactions', 'transactions', timeoutMs);
+    if (!this.supports('keptTtls') && (request.do?.some(keepsTtl) || request.else?.some(keepsTtl))) {
+      await this.requireFeature('for keepTtl', 'keptTtls', timeoutMs);
+    }
+    if (allowedScope !== undefined && allowedScope.length > 1 && !this.supports('scopedTransactions')) {
+      // After a long wait the application would have resent its request, and could not tell that nothing has happened.
+      const purpose = "for an application's transaction over several buckets";
+      await this.requireFeature(purpose, 'scopedTransactions', Math.min(timeoutMs, scopeWaitMs));
+    }
+    const bucketsByName = await this.resolveBucketsInTime(call, execution);
+    const hasScope = bucketsByName.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
+    // The attempts that share a receipt may name different keys, and have no results.
+    const digests = requestId === undefined || request.receipt ? undefined : digestsOf(call);
+    const context = {
+      execution,
+      member,
+      digests: this.supports('branchDigests') ? digests : undefined,
+      scope: hasScope ? formatScope(scopeOfKeys(referencedKeys(request, bucket))) : undefined,
+    };
+    try {
+      return transactionResultOf(await this.runInBuckets(bucketsByName, call, context), call, digests);
+    } catch (error) {
+      if (!isBucketGone(error) || !(await this.isAnyBucketRecreated(bucketsByName))) return deadline.rethrow(error);
+      const refreshedBuckets = await this.resolveBucketsInTime(call, execution);
+      return transactionResultOf(
+        await this.runInBuckets(refreshedBuckets, call, context).catch(deadline.rethrow),
+        call,
+        digests,
+      );
+    }
+  }
+
+  private async isAnyBucketRecreated(bucketsByName: BucketsByName): Promise<boolean> {
+    const { buckets } = this.deps;
+    await buckets.renew();
+    return [...bucketsByName.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
+  }
+
+  private async runInBuckets(
+    bucketsByName: BucketsByName,
+    call: TransactionCall,
+    context: TransactionRunContext,
+  ): Promise<TransactionStepResponse> {
+    const { request, allowedScope } = call;
+    const { execution, member, digests, scope } = context;
+    for (const mapBucket of bucketsByName.values()) this.deps.buckets.checkHistory(mapBucket);
+    const resolveBucket: BucketResolver = (name = call.bucket) => bucketsByName.get(name) as MapBucket;
+    const remainingMs = (): number => call.deadlineMs - this.deps.clock.nowMs();
+    const components = this.deps.components();
+    const conditions = conditionsOf(request, resolveBucket);
+    // Required comparisons have the same feature level as unique indexes.
+    if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
+      await this.requireFeature('for conditions and receipts in transactions', 'uniqueIndexes', remainingMs());
+    }
+    const maxJsonBytes = this.supports('jsonLimits') ? call.maxJsonBytes : 0;
+    const { comparisons, thenDo, elseDo, primaryKey, receipt } = resolveTransaction(request, resolveBucket);
+    // Hot path: spreads are measurably slower here.
+    const transaction = {
+      comparisons,
+      thenDo,
+      elseDo,
+      primaryKey,
+      receipt,
+      maxJsonBytes,
+      digests,
+      scope,
+      allowed: allowedScope,
+      execution,
+      member,
+    };
+    const writes = thenDo.concat(elseDo).filter(({ kind }) => kind !== OperationKind.Get);
+    if (member !== undefined) member.writtenKeys = writes;
+    else if (call.needsFence)
+      await this.deps.callOrdering.fence(writes, call, Math.max(1, remainingMs()), execution.preparationScope);
+    const { requestId } = call.options;
+    const identity = requestId === undefined ? member && this.newIdentity() : sessionOfRequestId(requestId);
+    return conditions.length === 0
+      ? this.decide(components, transaction, identity, remainingMs())
+      : this.decideWithConditions(components, conditions, transaction, identity, remainingMs());
+  }
+
+  private newIdentity(): RequestIdentity {
+    return { clientId: Buffer.from(newClientId(this.deps.random), 'latin1'), sequence: 1 };
+  }
+
+  private async decide(
+    { coordinator, uniqueWrites }: TransactionComponents,
+    transaction: RefusableTransaction,
+    identity: RequestIdentity | undefined,
+    timeoutMs: number,
+  ): Promise<TransactionStepResponse> {
+    const { clock } = this.deps;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    const speculativeResponse =
+      transaction.member && (await uniqueWrites.runSpeculatively(transaction, identity, deadlineMs));
+    const firstResponse =
+      speculativeResponse ?? (await coordinator.run(transaction, identity, deadlineMs - clock.nowMs()));
+    return isUniqueCheckMissingIn(firstResponse)
+      ? uniqueWrites.run(transaction, identity, deadlineMs - clock.nowMs())
+      : firstResponse;
+  }
+
+  /**
+   * The first round assumes that all conditions hold, so a transaction that succeeds needs no prior reads. In a batch
+   * the keys are read first, because a wrong assumption would delay all later members.
+   */
+  private async decideWithConditions(
+    components: TransactionComponents,
+    conditions: readonly WriteCondition[],
+    transaction: RefusableTransaction,
+    identity: RequestIdentity | undefined,
+    timeoutMs: number,
+  ): Promise<TransactionStepResponse> {
+    const { clock, random } = this.deps;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    const remainingMs = (): number => {
+      const timeLeftMs = deadlineMs - clock.nowMs();
+      if (timeLeftMs > 0) return timeLeftMs;
+      throw new RingraftError(
+        'BUSY',
+        'the keys in the conditions kept changing until the timeout; nothing was changed. Retry, or raise the timeout',
+      );
+    };
+    const { execution, member } = transaction;
+    const read = async ({ bucketId, key }: KeyName) =>
+      components.submit(
+        readOperation(bucketId, key, { consistency: 'linearizable' }),
+        remainingMs(),
+        execution.preparationScope,
+      );
+    let failures = member === undefined ? [] : await failedConditions(conditions, read);
+    for (let retries = 0; ; retries++) {
+      const response = await this.decide(
+        components,
+        withAssumedConditions(transaction, conditions, failures),
+        identity,
+        remainingMs(),
+      );
+      if (response.status !== TransactionStatus.Outdated) return response;
+      const assumedFailures = failures;
+      if (member === undefined || retries > 0) await execution.wait(contentionBackoff.fullJitterMs(random, retries));
+      failures = await failedConditions(conditions, read);
+      // With a receipt, the caller's own comparisons are required too. If the assumptions about the conditions still
+      // hold, one of the caller's comparisons has failed.
+      if (transaction.receipt !== undefined && areSameConditions(assumedFailures, failures)) return response;
+    }
+  }
+
+  private supports(feature: Feature): boolean {
+    return supports(featureLevelOf(this.deps.routes.map), feature);
+  }
+
+  /** Waits briefly for the feature, and throws CONFIG if the cluster still does not support it. */
+  private async requireFeature(purpose: string, feature: Feature, timeoutMs: number): Promise<void> {
+    await this.deps.levels.until(feature, timeoutMs);
+    if (!this.supports(feature)) throw featureLevelError(purpose, feature, featureLevelOf(this.deps.routes.map));
+  }
+
+  /** A call with little time still waits for one fresh map, so that it learns whether a bucket exists. */
+  private resolveBucketsInTime(call: TransactionCall, execution: TransactionExecution): Promise<BucketsByName> {
+    const { buckets, clock } = this.deps;
+    const names = bucketNamesOf(call);
+    const bucketsByName = this.findBuckets(names);
+    if (names.every((name) => buckets.known(name) !== undefined)) return bucketsByName;
+    return execution
+      .waitFor(bucketsByName, Math.max(4 * mapFreshMs, call.deadlineMs - clock.nowMs()))
+      .then((isInTime) => {
+        if (isInTime) return bucketsByName;
+        throw new RingraftError('UNREACHABLE', `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`);
+      });
+  }
+
+  private async findBuckets(names: readonly string[]): Promise<BucketsByName> {
+    const { buckets } = this.deps;
+    const bucketsByName = new Map<string, MapBucket>();
+    for (const name of names) {
+      // The client refuses a transaction on a leaderless bucket itself, so no node would report that the bucket was
+      // recreated with another mode.
+      if (buckets.known(name)?.merging !== undefined) await buckets.renew();
+      const mapBucket = buckets.known(name) ?? (await buckets.find(name));
+      if (mapBucket.merging !== undefined) {
+        throw new RingraftError(
+          'BAD_REQUEST',
+          `bucket ${name} is leaderless, and leaderless buckets do not support transactions`,
+        );
+      }
+      bucketsByName.set(name, mapBucket);
+    }
+    return bucketsByName;
+  }
+}
+
+function bucketNamesOf({ bucket, request }: TransactionCall): string[] {
+  const names = new Set<string>();
+  for (const parts of [request.if, request.do, request.else, request.receipt && [request.receipt]]) {
+    for (const part of parts ?? []) names.add(part.bucket ?? bucket);
+  }
+  return [...names];
+}
+
+const areSameConditions = (
+  leftConditions: readonly FailedCondition[],
+  rightConditions: readonly FailedCondition[],
+): boolean =>
+  leftConditions.length === rightConditions.length &&
+  leftConditions.every(({ place }, index) => place === rightConditions[index]?.place);

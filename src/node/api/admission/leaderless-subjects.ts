@@ -1,0 +1,20 @@
+/** Tells from a subject alone whether a request is for a leaderless bucket. */
+import type { ClusterMap } from '../../../protocol/wire/index.js';
+import { targetOf } from '../requests/request.js';
+
+export class LeaderlessSubjects {
+  private cachedMap: ClusterMap | undefined;
+  private bucketNames: ReadonlySet<string> = new Set();
+
+  constructor(private readonly currentMap: (() => ClusterMap) | undefined) {}
+
+  isLeaderless(subject: string, subjectRoot: string): boolean {
+    const latestMap = this.currentMap?.();
+    if (latestMap !== this.cachedMap) {
+      this.cachedMap = latestMap;
+      const buckets = latestMap?.buckets.filter(({ merging, isRemoved }) => merging !== undefined && !isRemoved);
+      this.bucketNames = new Set(buckets?.map(({ name }) => name));
+    }
+    return this.bucketNames.size > 0 && this.bucketNames.has(targetOf(subject, subjectRoot).bucket);
+  }
+}

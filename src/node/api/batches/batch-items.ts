@@ -1,0 +1,117 @@
+/** The operations of every kind of batch: how they are parsed, and how those on one key are run in order. */
+import { isRingraftError, mapKey, RingraftError } from '../../../base/index.js';
+import { type BatchOperation, type BatchResult, type CallOrder, callOrder } from '../../../client/core/index.js';
+import { inOrder } from '../../../client/routing/index.js';
+import { type OperationName, operationNames } from '../../../protocol/operations/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import { maxPublicBatch, orderHeader, parseCallOrder } from '../../../protocol/wire/index.js';
+import type { RequestContext } from '../endpoint.js';
+import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
+import { type KeyOperationHandler, keyOperations } from '../operations.js';
+import { timeoutOf } from '../requests/options.js';
+
+export type BatchItem = { readonly operation: KeyOperationHandler; readonly request: BatchOperation };
+/** An invalid operation is an error in its position. */
+export type BatchItems = readonly (BatchItem | RingraftError)[];
+
+export const isItem = (item: BatchItem | RingraftError): item is BatchItem => !(item instanceof RingraftError);
+
+/** Parsing gives each operation options of its own, which may therefore be changed. */
+export const optionsOf = ({ request }: BatchItem): { timeoutMs?: number; [callOrder]?: CallOrder } =>
+  request.options as object;
+
+function parseItem(openFields: () => RequestFieldReader, timeoutMs: number | undefined): BatchItem | RingraftError {
+  try {
+    const fields = openFields();
+    const name = fields.string('op');
+    if (name === undefined) throw badRequest(`${fields.nameOf('op')} is missing`);
+    const operation = keyOperations.get(name as OperationName);
+    if (operation === undefined)
+      throw badRequest(`unknown op ${quoted(name)}; it must be one of ${operationNames.join(', ')}`);
+    const item = { operation, request: operation.parse(fields) };
+    fields.finish();
+    if (timeoutMs !== undefined) optionsOf(item).timeoutMs ??= timeoutMs;
+    return item;
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return error;
+  }
+}
+
+/** Gives the operations of a request the order that its header states. Throws BAD_REQUEST. */
+export function applyOrder(items: BatchItems, headers: BusMessage['headers']): void {
+  const orderText = headers?.[orderHeader];
+  if (orderText === undefined) return;
+  parseCallOrder(orderText, items.length).forEach((order, index) => {
+    const item = items[index] as BatchItem | RingraftError;
+    // A fence refuses writes, so the right to read must not suffice for one.
+    if (isItem(item)) optionsOf(item)[callOrder] = item.operation.isRead ? { ...order, needsFence: false } : order;
+  });
+}
+
+/** Throws if the batch as a whole is invalid. */
+export function parseItems(fields: RequestFieldReader, headers: BusMessage['headers']): BatchItems {
+  const timeoutMs = timeoutOf(fields);
+  const openers = fields.list('ops');
+  fields.finish();
+  if (openers === undefined) throw badRequest(`${fields.nameOf('ops')} is missing`);
+  if (openers.length > maxPublicBatch) {
+    throw new RingraftError(
+      'TOO_LARGE',
+      `a batch can have at most ${maxPublicBatch} operations, not ${openers.length}`,
+    );
+  }
+  const items = openers.map((openFields) => parseItem(openFields, timeoutMs));
+  applyOrder(items, headers);
+  return items;
+}
+
+/** The operations of a batch on one key, of which at least one writes. */
+export class KeyChain {
+  private needsFence = false;
+  private writer: number | undefined;
+
+  constructor(
+    private readonly items: BatchItems,
+    readonly positions: readonly number[],
+  ) {}
+
+  /** Runs some of the operations. The earlier ones must have ended. */
+  run({ client, newWriter }: RequestContext, bucket: string, positions = this.positions): Promise<BatchResult>[] {
+    const start = (index: number): Promise<BatchResult> => {
+      const item = this.items[index] as BatchItem;
+      const options = optionsOf(item);
+      if (options[callOrder] === undefined) {
+        this.writer ??= newWriter();
+        options[callOrder] = { writer: this.writer, sequence: index + 1, needsFence: false };
+      }
+      if (this.needsFence && !item.operation.isRead) options[callOrder] = { ...options[callOrder], needsFence: true };
+      return client.run(bucket, item.request).catch(this.onError);
+    };
+    return inOrder(client, () => positions.map(start));
+  }
+
+  private readonly onError = (error: unknown): never => {
+    this.needsFence ||= isRingraftError(error) && error.happened === 'unknown';
+    throw error;
+  };
+}
+
+/** The chain of each position that is part of one. */
+export function chainsOf(items: BatchItems): ReadonlyMap<number, KeyChain> {
+  const chains = new Map<number, KeyChain>();
+  const isWrite = (item: BatchItems[number] | undefined): boolean => !!item && isItem(item) && !item.operation.isRead;
+  if (!items.some(isWrite)) return chains;
+  const byKey = new Map<string, number[]>();
+  items.forEach((item, index) => {
+    if (!isItem(item)) return;
+    const key = mapKey(item.request.key as Buffer);
+    if (byKey.get(key)?.push(index) === undefined) byKey.set(key, [index]);
+  });
+  for (const positions of byKey.values()) {
+    if (positions.length === 1 || !positions.some((index) => isWrite(items[index]))) continue;
+    const chain = new KeyChain(items, positions);
+    for (const index of positions) chains.set(index, chain);
+  }
+  return chains;
+}

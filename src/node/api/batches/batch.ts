@@ -1,0 +1,282 @@
+/**
+ * The `batch` endpoint: several operations on keys of one bucket in one request, with one outcome each in one response.
+ *
+ * Invariants:
+ * 1. The outcome of a write is never lost for lack of space. Space for the short form of every outcome is reserved at
+ *    the start, and a batch with too many operations for that is refused before anything is done.
+ * 2. Values are read no faster than they are placed in the response, so a small request cannot make a node buffer
+ *    gigabytes.
+ * 3. A value that a write removed is never lost for lack of space either. Such writes share half of the space, reserved
+ *    at the start, and one whose value exceeds its share does nothing.
+ * 4. The operations on one key take effect in the order of the request.
+ */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { type BatchOperation, type BatchResult, isBucketGone, type Settled } from '../../../client/core/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import { encodePublicResponse } from '../../../protocol/wire/index.js';
+import { type BatchItem, type BatchItems, chainsOf, isItem, type KeyChain, parseItems } from './batch-items.js';
+import type { PreparedRequest, RequestContext } from '../endpoint.js';
+import type { RequestFieldReader } from '../requests/fields.js';
+import {
+  type EncodedResponse,
+  errorFields,
+  headersOf,
+  jsonFields,
+  type ResponseFields,
+  type WireForm,
+} from '../responses/response.js';
+import { limitOldValue, responseOverheadBytes } from '../responses/response-budget.js';
+
+/** The maximum size of an outcome's short form, which has no key, value or error message. */
+export const shortFormBytes = 256;
+/**
+ * The number of value reads in the first round, which also runs all other operations that need not wait for a later
+ * read. Each further round is twice as large.
+ */
+const firstRoundGets = 64;
+
+type BatchItemOutcome = ResponseFields | RingraftError;
+
+const returnsOldValue = (item: BatchItem | RingraftError): boolean =>
+  !isRingraftError(item) && item.operation.tellsOldValue;
+
+const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 'history';
+
+/** The size of the values that were read, which is a lower bound on their encoded size. */
+const valueBytesOf = ({ value, versions = [] }: ResponseFields): number =>
+  versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
+
+export const noSpaceError = new RingraftError(
+  'TOO_LARGE',
+  'the result does not fit into the response of the batch; request it separately',
+);
+/**
+ * The error for a write that was done but whose result does not fit. The result may have a long causal context, or, for
+ * a retry, an old value that was sized for an earlier attempt with more space.
+ */
+export const doneWithoutSpaceError = new RingraftError(
+  'TOO_LARGE',
+  'the write succeeded, but its result does not fit into the response of the batch; use smaller batches',
+  { happened: 'unknown' },
+);
+
+/**
+ * The number of batched operations that weigh as much as one request. They cost a node much less than separate
+ * requests.
+ */
+export const operationsPerRequest = 4;
+
+export const batchWeight = (operations: number): number => Math.max(1, Math.ceil(operations / operationsPerRequest));
+
+export function prepareBatch(
+  fields: RequestFieldReader,
+  bucket: string,
+  form: WireForm,
+  headers: BusMessage['headers'],
+): PreparedRequest {
+  const items = parseItems(fields, headers);
+  return { weight: batchWeight(items.length), run: (context) => new BatchRun(context, bucket, form, items).run() };
+}
+
+type OnSettled = (position: number, settled: Settled<BatchResult>) => void;
+
+export class BatchRun {
+  private readonly items: BatchItems;
+  private readonly chains: ReadonlyMap<number, KeyChain>;
+  private readonly chunks: Buffer[] = [];
+  private freeBytes: number;
+  /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
+  private readonly overflowedOps = new Set<BatchOperation['op']>();
+  /** The space reserved for each write that returns an old value. */
+  private readonly reservedBytes: number;
+
+  constructor(
+    private readonly context: RequestContext,
+    private readonly bucket: string,
+    private readonly form: WireForm,
+    items: BatchItems,
+  ) {
+    this.freeBytes = context.maxPayloadBytes - responseOverheadBytes - items.length * shortFormBytes;
+    if (this.freeBytes < 0) {
+      const maxOperations = Math.floor((context.maxPayloadBytes - responseOverheadBytes) / shortFormBytes);
+      throw new RingraftError(
+        'TOO_LARGE',
+        `a response can hold the results of at most ${maxOperations} operations, not ${items.length}; split the batch`,
+      );
+    }
+    const oldValueWrites = items.filter(returnsOldValue).length;
+    this.reservedBytes = oldValueWrites === 0 ? 0 : Math.floor(this.freeBytes / (2 * oldValueWrites));
+    this.freeBytes -= oldValueWrites * this.reservedBytes;
+    this.items = items.map((item) =>
+      isItem(item) && returnsOldValue(item)
+        ? { ...item, request: limitOldValue(this.reservedBytes, form, item.request) }
+        : item,
+    );
+    this.chains = chainsOf(this.items);
+  }
+
+  async run(): Promise<EncodedResponse> {
+    const [firstRound = [], ...laterRounds] = this.planRounds();
+    const unchainedIndexes = firstRound.filter((position) => !this.chains.has(position));
+    const results: Settled<BatchResult>[] = [];
+    const storeResult: OnSettled = (position, settled) => {
+      results[position] = settled;
+    };
+    const [unchainedResults] = await Promise.all([
+      this.runUnchained(unchainedIndexes.map((position) => (this.items[position] as BatchItem).request)),
+      this.runRound(
+        firstRound.filter((position) => this.chains.has(position)),
+        storeResult,
+      ),
+    ]);
+    unchainedResults.forEach(
+      (settled, groupIndex) => void storeResult(unchainedIndexes[groupIndex] as number, settled),
+    );
+    const bucketGoneErrors = results.flatMap((settled) =>
+      !settled.ok && isBucketGone(settled.error) ? [settled.error] : [],
+    );
+    if (bucketGoneErrors[0] !== undefined && bucketGoneErrors.length === firstRound.length) throw bucketGoneErrors[0];
+    results.forEach((settled, position) => void this.settle(position, this.toOutcome(position, settled)));
+    // These results are encoded on arrival, so that a large round retains no values.
+    for (const round of laterRounds)
+      await this.runRound(round, (position, settled) => this.settle(position, this.toOutcome(position, settled)));
+    return this.buildResponse();
+  }
+
+  /** A bucket that cannot be looked up fails the whole batch, unless the chains that run meanwhile may still find it. */
+  private runUnchained(operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
+    const results = this.context.client.batch(this.bucket, operations);
+    if (this.chains.size === 0) return results;
+    return results.catch((error: Error) => operations.map(() => ({ ok: false, error })));
+  }
+
+  /** Runs a key's batch, whose values are expected to fit, in one round. Its results omit the key. */
+  async runOnKey(onEnd: (position: number, error: RingraftError | undefined) => void): Promise<EncodedResponse> {
+    await this.runRound(
+      this.planRounds()
+        .flat()
+        .sort((a, b) => a - b),
+      (position, settled) => {
+        const outcome = this.toOutcome(position, settled, false);
+        onEnd(position, isRingraftError(outcome) ? outcome : undefined);
+        this.settle(position, outcome);
+      },
+    );
+    return this.buildResponse();
+  }
+
+  /** Settles the invalid operations, and returns the positions of the others. */
+  private planRounds(): number[][] {
+    const rounds: number[][] = [[]];
+    const lastRounds = new Map<KeyChain | undefined, number[]>();
+    let freeGets = firstRoundGets;
+    for (const [position, item] of this.items.entries()) {
+      if (!isItem(item)) {
+        this.settle(position, item);
+        continue;
+      }
+      const chain = this.chains.get(position);
+      const isValueRead = readsValues(item.request);
+      if (isValueRead && freeGets-- === 0) freeGets += firstRoundGets * 2 ** (rounds.push([]) - 1);
+      const round = (isValueRead ? rounds.at(-1) : (lastRounds.get(chain) ?? rounds[0])) as number[];
+      round.push(position);
+      if (chain !== undefined) lastRounds.set(chain, round);
+    }
+    return rounds;
+  }
+
+  /** An error becomes the outcome of its operation, so that the outcomes of writes are not lost. */
+  private async runRound(positions: readonly number[], onSettled: OnSettled): Promise<void> {
+    const { context, bucket } = this;
+    const groups = new Map<KeyChain | undefined, number[]>();
+    for (const position of positions) {
+      const { operation, request } = this.items[position] as BatchItem;
+      const chain = this.chains.get(position);
+      if (operation.isRead && this.overflowedOps.has(request.op))
+        onSettled(position, { ok: false, error: noSpaceError });
+      else if (groups.get(chain)?.push(position) === undefined) groups.set(chain, [position]);
+    }
+    const completions = [...groups].flatMap(([chain, group]) => {
+      const results =
+        chain?.run(context, bucket, group) ??
+        group.map((position) => context.client.run(bucket, (this.items[position] as BatchItem).request));
+      return group.map((position, groupIndex) =>
+        (results[groupIndex] as Promise<BatchResult>).then(
+          (result) => onSettled(position, { ok: true, result }),
+          (error: Error) => onSettled(position, { ok: false, error }),
+        ),
+      );
+    });
+    await Promise.all(completions);
+  }
+
+  private toOutcome(position: number, settled: Settled<BatchResult>, hasKey = true): BatchItemOutcome {
+    try {
+      if (!settled.ok) throw settled.error;
+      const { operation, request } = this.items[position] as BatchItem;
+      const responseFields = operation.toResponseFields(settled.result, this.context.clock.wallMs());
+      return hasKey ? { key: request.key as Buffer, ...responseFields } : responseFields;
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      return error;
+    }
+  }
+
+  private settle(position: number, outcome: BatchItemOutcome): void {
+    const item = this.items[position] as BatchItem | RingraftError;
+    if (isRingraftError(outcome) && (isRingraftError(item) || !item.operation.isRead))
+      this.context.onLostWrite?.(outcome);
+    if (returnsOldValue(item)) this.freeBytes += this.reservedBytes;
+    const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
+    const fullForm = valueBytes - shortFormBytes > this.freeBytes ? undefined : this.encode(outcome);
+    const extraBytes = Math.max(0, (fullForm?.length ?? valueBytes) - shortFormBytes);
+    if (fullForm !== undefined && extraBytes <= this.freeBytes) {
+      this.freeBytes -= extraBytes;
+      this.chunks[position] = fullForm;
+    } else {
+      if (valueBytes > 0 && !isRingraftError(item)) this.overflowedOps.add(item.request.op);
+      const chunk = this.encodeShortened(item, outcome);
+      this.freeBytes -= Math.max(0, chunk.length - shortFormBytes);
+      this.chunks[position] = chunk;
+    }
+  }
+
+  /**
+   * Encodes an outcome without its key or error message. If even that is too large, encodes an error that says whether
+   * the operation happened.
+   */
+  private encodeShortened(item: BatchItem | RingraftError, outcome: BatchItemOutcome): Buffer {
+    const isRead = isRingraftError(item) || item.operation.isRead;
+    const isValueRead =
+      isRead &&
+      !isRingraftError(outcome) &&
+      (outcome.value !== undefined || valueBytesOf(outcome) > this.freeBytes + shortFormBytes);
+    const shortForm = isValueRead ? undefined : this.encode(outcome, true);
+    if (shortForm !== undefined && shortForm.length - shortFormBytes <= this.freeBytes) return shortForm;
+    if (!isRingraftError(outcome)) return this.encode(isRead ? noSpaceError : doneWithoutSpaceError);
+    return this.encode(new RingraftError(outcome.code, '', { happened: outcome.happened }));
+  }
+
+  private encode(outcome: BatchItemOutcome, isShort = false): Buffer {
+    let fields: object;
+    if (isRingraftError(outcome)) {
+      const error = errorFields(outcome);
+      fields = { error: isShort ? { ...error, message: '' } : error };
+    } else {
+      const { key: _, ...withoutKey } = outcome;
+      const responseFields = isShort ? withoutKey : outcome;
+      fields = this.form === 'protobuf' ? responseFields : jsonFields(responseFields);
+    }
+    // Concatenated protobuf messages decode as one message with all their results.
+    if (this.form === 'protobuf') return encodePublicResponse('KvBatchAnswer', { results: [fields] });
+    return Buffer.from(`${JSON.stringify(fields)},`);
+  }
+
+  private buildResponse(): EncodedResponse {
+    const headers = headersOf(this.form);
+    if (this.form === 'protobuf') return { payload: Buffer.concat(this.chunks), headers };
+    const results = Buffer.concat(this.chunks);
+    const list = results.subarray(0, Math.max(0, results.length - 1));
+    return { payload: Buffer.concat([Buffer.from('{"results":['), list, Buffer.from(']}')]), headers };
+  }
+}

@@ -1,0 +1,151 @@
+/**
+ * A key's batch: operations on one key that take effect in order, sent to a subject that the key has anyway, because a
+ * login that is limited to keys may not send `batch`.
+ *
+ * Invariants:
+ * 1. It does nothing that separate requests to its subject could not do.
+ * 2. It executes only as many operations as are likely to fit into the response. A read cannot be repeated once a later
+ *    write has been applied.
+ * 3. It stops after an operation that has expired in the queue. Another node may have a copy of that one, which the client
+ *    must fence first.
+ */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import type { ReadOptions, WriteOptions } from '../../../client/core/index.js';
+import type { OperationName } from '../../../protocol/operations/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import { isAllowedInTransaction, keyBatchHeader } from '../../../protocol/wire/index.js';
+import { BatchRun, batchWeight, shortFormBytes } from './batch.js';
+import { type BatchItem, type BatchItems, isItem, optionsOf, parseItems } from './batch-items.js';
+import type { PreparedRequest, RequestContext } from '../endpoint.js';
+import { badRequest } from '../requests/fields.js';
+import { keyOperations } from '../operations.js';
+import { ProtobufBody } from '../requests/protobuf-body.js';
+import { deductQueueTime } from '../admission/queue-time.js';
+import type { EncodedResponse } from '../responses/response.js';
+import { responseOverheadBytes } from '../responses/response-budget.js';
+import { keyInSubject } from '../requests/subject-key.js';
+
+/** This many reads after the last write run whatever the size of the value. */
+const maxUnmeasuredReads = 16;
+const measureTimeoutMs = 1000;
+const memberOverheadBytes = 4;
+
+/** `subjectOperation` is the subject's operation. Throws BAD_REQUEST or DENIED. */
+export function prepareKeyBatch(
+  subjectOperation: string,
+  target: { readonly bucket: string; readonly key: string | undefined },
+  { subject, payload, headers }: BusMessage,
+  waitedMs: number,
+): PreparedRequest {
+  if (headers?.[keyBatchHeader] !== 'true') throw badRequest(`header ${keyBatchHeader} must be true, or absent`);
+  const hasKey = target.key !== undefined;
+  if (!keyOperations.has(subjectOperation as OperationName) && subjectOperation !== (hasKey ? 'txn' : 'batch')) {
+    throw badRequest(
+      `header ${keyBatchHeader} is only valid for a single-key operation, a batch, or a txn with a key in the subject`,
+    );
+  }
+  const conflictingHeader = Object.keys(headers).find(
+    (name) => name !== keyBatchHeader && /^kv-|^Ringraft-(Mark|Drop)/i.test(name),
+  );
+  if (conflictingHeader !== undefined)
+    throw badRequest(`header ${keyBatchHeader} cannot be combined with header ${conflictingHeader}`);
+  const items = parseItems(deductQueueTime(ProtobufBody.parse('KvKeyBatchRequest', payload), waitedMs), headers);
+  const validItems = items.filter(isItem);
+  const key = target.key === undefined ? (validItems[0]?.request.key as Buffer) : keyInSubject(target.key, subject);
+  for (const item of validItems) {
+    if (!key.equals(item.request.key as Buffer)) {
+      throw new RingraftError(
+        hasKey ? 'DENIED' : 'BAD_REQUEST',
+        `all operations of a batch with header ${keyBatchHeader} must have the same key`,
+      );
+    }
+    if (!isPermitted(subjectOperation, hasKey, item)) {
+      throw new RingraftError(
+        'DENIED',
+        `a batch sent to a ${subjectOperation} subject cannot contain this ${item.operation.name}; send it separately`,
+      );
+    }
+  }
+  return {
+    weight: batchWeight(items.length),
+    run: (context) => runKeyBatch(context, subjectOperation, target.bucket, items),
+  };
+}
+
+function isPermitted(subjectOperation: string, hasKey: boolean, { operation: { name }, request }: BatchItem): boolean {
+  const options = request.options as ReadOptions & WriteOptions;
+  if (subjectOperation === 'txn') return isAllowedInTransaction(name, options);
+  // No header carries an expected value, which would reveal the value to a login that may only write.
+  return subjectOperation === 'batch' || (name === subjectOperation && !(hasKey && options.ifValue !== undefined));
+}
+
+async function runKeyBatch(
+  context: RequestContext,
+  subjectOperation: string,
+  bucket: string,
+  items: BatchItems,
+): Promise<EncodedResponse> {
+  const { client, clock, maxPayloadBytes } = context;
+  const startedMs = clock.nowMs();
+  const isLeaderless = (await client.bucketNamed(bucket)).merging !== undefined;
+  if (isLeaderless && subjectOperation === 'txn')
+    throw badRequest(`bucket ${bucket} is leaderless and does not support transactions`);
+  const validItems = items.filter(isItem);
+  const valueReads = validItems.filter(returnsValue);
+  const indexAfterWrites = validItems.findLastIndex(({ operation }) => !operation.isRead) + 1;
+  const canSkipMeasuring =
+    valueReads.length <= maxUnmeasuredReads && !validItems.slice(0, indexAfterWrites).some(returnsValue);
+  const valueBytes = canSkipMeasuring
+    ? 0
+    : await measureValueBytes(context, bucket, (valueReads[0] as BatchItem).request.key as Buffer, isLeaderless);
+  const spentMs = Math.floor(clock.nowMs() - startedMs);
+  for (const options of validItems.map(optionsOf)) options.timeoutMs &&= Math.max(1, options.timeoutMs - spentMs);
+  const fittingItems = items.slice(0, countFitting(items, valueBytes, maxPayloadBytes - responseOverheadBytes));
+  return new BatchRun(context, bucket, 'protobuf', fittingItems).runOnKey((index, error) => {
+    const item = items[index] as BatchItems[number];
+    const name = isItem(item) ? item.operation.name : undefined;
+    // The request itself counts as one operation of its endpoint.
+    if (index > 0 || name !== subjectOperation) context.countOperation(name, clock.nowMs() - startedMs, error);
+  });
+}
+
+const returnsValue = ({ operation: { answerBody } }: BatchItem): boolean =>
+  answerBody === 'value' || answerBody === 'members' || answerBody === 'versions' || answerBody === 'keys';
+
+/** The size of the key's value, by the cheapest read that is current. Infinity if that fails. */
+async function measureValueBytes(
+  { client }: RequestContext,
+  bucket: string,
+  key: Buffer,
+  isLeaderless: boolean,
+): Promise<number> {
+  try {
+    const current = await client.get(bucket, key, {
+      consistency: isLeaderless ? 'one' : 'lease',
+      timeoutMs: measureTimeoutMs,
+    });
+    return (current?.siblings ?? []).reduce((sum, { length }) => sum + length, current?.value.length ?? 0);
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return Number.POSITIVE_INFINITY;
+  }
+}
+
+/** Values get half of the space, because other clients may enlarge them meanwhile. The first operation always fits. */
+function countFitting(items: BatchItems, valueBytes: number, capacityBytes: number): number {
+  let largestBytes = valueBytes;
+  let valueCount = 0;
+  const firstUnfitIndex = items.findIndex((item, index) => {
+    if (!isItem(item)) return false;
+    if (isRingraftError(items[index - 1], 'TIMEOUT')) return true;
+    const { request } = item;
+    const readsOldVersion = request.op === 'history' || (request.options as ReadOptions).revision !== undefined;
+    if (readsOldVersion || request.op === 'lease') largestBytes = Number.POSITIVE_INFINITY;
+    else if (request.op === 'put') largestBytes = Math.max(largestBytes, request.value.length);
+    else if (request.op === 'append') largestBytes += request.value.length;
+    else if (request.op === 'add') largestBytes += request.member.length + memberOverheadBytes;
+    if (returnsValue(item)) valueCount++;
+    return (index + 1) * shortFormBytes + (valueCount === 0 ? 0 : 2 * valueCount * largestBytes) > capacityBytes;
+  });
+  return firstUnfitIndex < 0 ? items.length : Math.max(1, firstUnfitIndex);
+}

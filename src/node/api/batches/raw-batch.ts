@@ -1,0 +1,112 @@
+/**
+ * A batch of puts and deletes of the key in the subject, each in the raw form. They take effect in order, and each has its
+ * own result.
+ *
+ * Invariant: the subject permits every write. It is that of the write's operation, or that of a transaction.
+ */
+import { isRingraftError, type RingraftError } from '../../../base/index.js';
+import { callOrder, type PutResult, type RingraftClient, withBucket } from '../../../client/core/index.js';
+import { inOrder } from '../../../client/routing/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import {
+  contentTypeHeader,
+  decodeRawBatch,
+  isAllowedInTransaction,
+  type MapBucket,
+  orderHeader,
+  parseCallOrder,
+  type RawWrite,
+  type RawWriteResult,
+  rawBatchHeader,
+} from '../../../protocol/wire/index.js';
+import { operationsPerRequest } from './batch.js';
+import type { PreparedRequest, RequestContext } from '../endpoint.js';
+import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
+import { parseMarkerOptions, writeMarked } from '../marked-keys.js';
+import { type KeyOperationHandler, keyOperations } from '../operations.js';
+import { deductQueueTime } from '../admission/queue-time.js';
+import { RawRequest } from '../requests/raw-request.js';
+import { type EncodedResponse, errorFields } from '../responses/response.js';
+
+/** Submits the write before it returns. */
+type StartWrite = (client: RingraftClient, bucket: MapBucket) => Promise<RawWriteResult>;
+
+/** Throws BAD_REQUEST. */
+function prepareWrite(endpoint: string, { op, headers, payload }: RawWrite, fields: RequestFieldReader): StartWrite {
+  const parsed = (keyOperations.get(op) as KeyOperationHandler).parse(fields);
+  fields.finish();
+  const { options: parsedOptions = {} } = parsed;
+  const markerOptions = parseMarkerOptions(headers, op, parsedOptions, fields, 'raw');
+  const isPermitted = endpoint === 'txn' ? isAllowedInTransaction(op, parsedOptions) : endpoint === op;
+  if (!isPermitted || markerOptions?.dropBelow !== undefined)
+    throw badRequest(`a batch sent to a ${endpoint} subject cannot contain this ${op}; send it separately`);
+  const options = { ...parsedOptions, [callOrder]: parseCallOrder(headers[orderHeader] ?? '', 1)[0] };
+  return async (client, bucket) => {
+    if (markerOptions === undefined || bucket.ordered !== true)
+      return { revision: ((await client.run(bucket.name, { ...parsed, options })).result as PutResult).revision };
+    const value = op === 'put' ? payload : undefined;
+    return writeMarked(client, bucket, { ...markerOptions, name: op, key: parsed.key as Buffer, value, options });
+  };
+}
+
+function asOperatingError(error: unknown): RingraftError {
+  if (isRingraftError(error)) return error;
+  throw error;
+}
+
+async function runRawBatch(
+  { client, onLostWrite }: RequestContext,
+  bucketName: string,
+  writeStarters: readonly StartWrite[],
+): Promise<EncodedResponse> {
+  const outcomes = await withBucket(client, bucketName, async (bucket) => {
+    if (bucket.merging !== undefined)
+      throw badRequest(`bucket ${bucketName} is leaderless and does not support header ${rawBatchHeader}`);
+    const writeOutcomes = await Promise.all(
+      inOrder(client, () => writeStarters.map((startWrite) => startWrite(client, bucket).catch(asOperatingError))),
+    );
+    // The bucket was removed, and another may have its name.
+    if (writeOutcomes.every((outcome) => isRingraftError(outcome, 'NOT_FOUND') && outcome.happened === 'no'))
+      throw writeOutcomes[0];
+    return writeOutcomes;
+  });
+  const results = outcomes.map((outcome): RawWriteResult => {
+    if (!isRingraftError(outcome)) return outcome as RawWriteResult;
+    onLostWrite?.(outcome);
+    return { error: errorFields(outcome) };
+  });
+  return { payload: Buffer.from(JSON.stringify(results)), headers: { [contentTypeHeader]: 'application/json' } };
+}
+
+/** `waitedMs` is the time in the node's queue. Throws BAD_REQUEST unless the fault is that of a single write. */
+export function prepareRawBatch(
+  endpoint: string,
+  bucket: string,
+  key: string | undefined,
+  message: BusMessage,
+  waitedMs: number,
+): PreparedRequest {
+  const { headers = {} } = message;
+  if (headers[rawBatchHeader] !== 'true' || key === undefined || !['put', 'del', 'txn'].includes(endpoint))
+    throw badRequest(`header ${rawBatchHeader} must be true, and requires put, del or txn with the key in the subject`);
+  const conflictingHeader = Object.keys(headers).find(
+    (name) => name !== rawBatchHeader && /^(kv|ringraft)-/i.test(name),
+  );
+  if (conflictingHeader !== undefined)
+    throw badRequest(
+      `header ${quoted(conflictingHeader)} cannot be combined with ${rawBatchHeader}; set it on each write of the batch`,
+    );
+  const writeStarters = decodeRawBatch(message.payload).map((write): StartWrite => {
+    const shape = { subject: 'key', body: write.op === 'put' ? 'value' : undefined } as const;
+    const fields = new RawRequest(shape, key, { ...message, headers: write.headers, payload: write.payload });
+    try {
+      return prepareWrite(endpoint, write, deductQueueTime(fields, waitedMs));
+    } catch (error) {
+      return () => Promise.reject(error);
+    }
+  });
+  return {
+    weight: Math.ceil(writeStarters.length / operationsPerRequest),
+    run: (context) => runRawBatch(context, bucket, writeStarters),
+  };
+}

@@ -1,0 +1,71 @@
+/**
+ * Uniform access to the fields of a request in any form: headers with a raw body, a JSON object, or a protobuf message.
+ * Parsing is strict: a field that the endpoint does not read is refused, because a misspelt condition would otherwise
+ * turn a conditional write into an unconditional one. The methods throw BAD_REQUEST for invalid input.
+ */
+import { messageOf, RingraftError } from '../../../base/index.js';
+
+export type RequestFieldReader = {
+  string(name: string): string | undefined;
+  boolean(name: string): boolean | undefined;
+  /** An integer of at least `min`. */
+  integer(name: string, min: number): number | undefined;
+  bytes(name: string): Buffer | undefined;
+  /** Any JSON value. */
+  json(name: string): unknown;
+  /** Nested requests. Each is opened separately, so that an invalid one does not fail the rest. */
+  list(name: string): readonly (() => RequestFieldReader)[] | undefined;
+  /** A list of byte strings. Only the changes of an edit have one. */
+  byteStrings?(name: string): readonly Buffer[] | undefined;
+  /** A nested message. Only protobuf has such fields. */
+  nested?(name: string): RequestFieldReader | undefined;
+  /** Whether the request has a field that has not been read yet. */
+  hasUnreadFields(): boolean;
+  /** Whether all fields but `timeoutMs` have been read. A form has it if that is cheaper than looking for each option. */
+  hasOnlyTimeout?(): boolean;
+  /** The field's name in this form, for error messages. A bytes field may have two names. */
+  nameOf(name: string, isBytes?: boolean): string;
+  /** Must be called last. Throws if the request has a field that was not read. */
+  finish(): void;
+};
+
+export const badRequest = (message: string, cause?: unknown): RingraftError =>
+  new RingraftError('BAD_REQUEST', message, cause === undefined ? {} : { cause });
+
+const maxQuotedLength = 80;
+
+/** Quotes untrusted input for an error message, truncated. */
+export function quoted(text: string): string {
+  const truncated = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
+  return JSON.stringify(truncated);
+}
+
+export function requiredBytes(fields: RequestFieldReader, name: string): Buffer {
+  const bytes = fields.bytes(name);
+  if (bytes === undefined) throw badRequest(`${fields.nameOf(name, true)} is missing`);
+  return bytes;
+}
+
+export function checkedInteger(fields: RequestFieldReader, name: string, value: unknown, min: number): number {
+  if (Number.isSafeInteger(value) && (value as number) >= min) return value as number;
+  const range = min === Number.MIN_SAFE_INTEGER ? 'between -2^53 and 2^53' : `of at least ${min}`;
+  throw badRequest(`${fields.nameOf(name)} must be an integer ${range}`);
+}
+
+const base64Pattern = /^[A-Za-z0-9+/]*={0,2}$/;
+
+/** Padding is optional. */
+export function fromBase64(text: string, label: string): Buffer {
+  const remainder = text.replace(/=+$/, '').length % 4;
+  const hasValidLength = text.endsWith('=') ? text.length % 4 === 0 : remainder !== 1;
+  if (!hasValidLength || !base64Pattern.test(text)) throw badRequest(`${label} is not valid base64`);
+  return Buffer.from(text, 'base64');
+}
+
+export function parsedJson(text: string, label: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (cause) {
+    throw badRequest(`${label} is not valid JSON: ${messageOf(cause)}`, cause);
+  }
+}

@@ -1,0 +1,115 @@
+/** Reads the fields of a JSON request body. */
+import { isUtf8 } from 'node:buffer';
+import { isRecord } from '../../../base/index.js';
+import { checkEditItems } from '../../../protocol/wire/index.js';
+import { badRequest, checkedInteger, fromBase64, parsedJson, quoted, type RequestFieldReader } from './fields.js';
+
+function parsedBody(payload: Buffer): unknown {
+  // Invalid UTF-8 would be decoded as replacement characters, and stored as such.
+  if (!isUtf8(payload)) throw badRequest('the body is not valid JSON: it is not UTF-8');
+  return parsedJson(payload.toString(), 'the body');
+}
+
+function checkedText(text: string, name: string): string {
+  // A lone surrogate has no UTF-8 encoding, and would be stored as another character.
+  if (!/^\P{Surrogate}*$/u.test(text)) throw badRequest(`"${name}" is not valid Unicode: it has an unpaired surrogate`);
+  return text;
+}
+
+export class JsonBody implements RequestFieldReader {
+  private readonly readNames = new Set<string>();
+
+  private constructor(private readonly fields: Readonly<Record<string, unknown>>) {}
+
+  /** Throws BAD_REQUEST unless the payload is a JSON object. */
+  static parse(payload: Buffer): JsonBody {
+    return JsonBody.of(parsedBody(payload), 'the body');
+  }
+
+  /** Throws BAD_REQUEST unless the payload is a JSON array. Its items are opened like those of `list`. */
+  static parseList(payload: Buffer, name: string): readonly (() => RequestFieldReader)[] | undefined {
+    return new JsonBody({ [name]: parsedBody(payload) }).list(name);
+  }
+
+  private static of(value: unknown, label: string): JsonBody {
+    if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+      throw badRequest(`${label} must be a JSON object`);
+    }
+    return new JsonBody(value as Record<string, unknown>);
+  }
+
+  nameOf(name: string, isBytes = false): string {
+    return isBytes ? `"${name}" or "${name}B64"` : `"${name}"`;
+  }
+
+  private readField(name: string): unknown {
+    this.readNames.add(name);
+    return Object.hasOwn(this.fields, name) ? this.fields[name] : undefined;
+  }
+
+  string(name: string): string | undefined {
+    const value = this.readField(name);
+    if (value === undefined) return undefined;
+    if (typeof value !== 'string') throw badRequest(`"${name}" must be a string`);
+    return checkedText(value, name);
+  }
+
+  boolean(name: string): boolean | undefined {
+    const value = this.readField(name);
+    if (value !== undefined && typeof value !== 'boolean') throw badRequest(`"${name}" must be true or false`);
+    return value;
+  }
+
+  integer(name: string, min: number): number | undefined {
+    const value = this.readField(name);
+    return value === undefined ? undefined : checkedInteger(this, name, value, min);
+  }
+
+  /** Accepts `name` (text) or `nameB64` (base64), but not both. */
+  bytes(name: string): Buffer | undefined {
+    const text = this.string(name);
+    const base64 = this.string(`${name}B64`);
+    if (text !== undefined && base64 !== undefined) throw badRequest(`"${name}" cannot be combined with "${name}B64"`);
+    if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
+    return fromBase64(base64, `"${name}B64"`);
+  }
+
+  /** Each item is text or `{"base64":"..."}`, as in responses. */
+  byteStrings(name: string): readonly Buffer[] | undefined {
+    const list = this.readField(name);
+    if (list === undefined) return undefined;
+    if (!Array.isArray(list)) throw badRequest(`"${name}" must be an array`);
+    checkEditItems(list.length);
+    return list.map((item: unknown) => {
+      if (typeof item === 'string') return Buffer.from(checkedText(item, name));
+      const base64 = isRecord(item) && Object.keys(item).length === 1 ? item.base64 : undefined;
+      if (typeof base64 === 'string') return fromBase64(base64, `an item of "${name}"`);
+      throw badRequest(`an item of "${name}" must be a string or {"base64":"..."}`);
+    });
+  }
+
+  json(name: string): unknown {
+    return this.readField(name);
+  }
+
+  list(name: string): readonly (() => RequestFieldReader)[] | undefined {
+    const value = this.readField(name);
+    if (value === undefined) return undefined;
+    if (!Array.isArray(value)) throw badRequest(`"${name}" must be an array`);
+    return value.map((item: unknown) => () => JsonBody.of(item, `an item of "${name}"`));
+  }
+
+  private firstUnreadField(): string | undefined {
+    return Object.keys(this.fields).find((name) => !this.readNames.has(name));
+  }
+
+  hasUnreadFields(): boolean {
+    return this.firstUnreadField() !== undefined;
+  }
+
+  finish(): void {
+    const name = this.firstUnreadField();
+    if (name === undefined) return;
+    throw badRequest(`unknown field ${quoted(name)}; valid fields: ${[...this.readNames].join(', ')}`);
+  }
+}

@@ -1,0 +1,121 @@
+/**
+ * Turns a request in any of the three forms into `RequestFieldReader`. The raw form has the key in the subject, a raw body and
+ * headers. The other two have the bucket in the subject and a JSON or protobuf body.
+ */
+import { emptyBytes, findDuplicateField, isRingraftError } from '../../../base/index.js';
+import { type BusMessage, maxHeaderBytes } from '../../../protocol/transport/index.js';
+import { contentTypeHeader, keyBatchHeader, rawBatchHeader, scopeSeparator } from '../../../protocol/wire/index.js';
+import type { ApiEndpoint, PreparedRequest } from '../endpoint.js';
+import { badRequest, quoted, type RequestFieldReader } from './fields.js';
+import { JsonBody } from './json-body.js';
+import { prepareKeyBatch } from '../batches/key-batch.js';
+import type { EndpointBinding } from '../watch/long-poll-request.js';
+import { timeoutOf } from './options.js';
+import { ProtobufBody } from './protobuf-body.js';
+import { deductQueueTime } from '../admission/queue-time.js';
+import { prepareRawBatch } from '../batches/raw-batch.js';
+import { RawRequest } from './raw-request.js';
+import type { WireForm } from '../responses/response.js';
+import { prefixInSubject } from './subject-key.js';
+
+/** The part of the subject after `<prefix>.<op>.`: the bucket, and the key if there is one. */
+export type SubjectTarget = { readonly bucket: string; readonly key: string | undefined };
+
+export function targetOf(subject: string, subjectRoot: string): SubjectTarget {
+  const subjectRest = subject.slice(subjectRoot.length);
+  const dotIndex = subjectRest.indexOf('.');
+  return dotIndex < 0
+    ? { bucket: subjectRest, key: undefined }
+    : { bucket: subjectRest.slice(0, dotIndex), key: subjectRest.slice(dotIndex + 1) };
+}
+
+const contentTypeOf = ({ headers }: BusMessage): string | undefined =>
+  headers?.[contentTypeHeader]?.split(';')[0]?.trim().toLowerCase();
+
+/** The form of the response. It is determined before any parsing, because an error response needs it too. */
+export function formOf(endpoint: ApiEndpoint, { key }: SubjectTarget, message: BusMessage): WireForm {
+  if (message.headers?.[keyBatchHeader] !== undefined) return 'protobuf';
+  if (key !== undefined && endpoint.limitsKeys !== true) return 'raw';
+  return contentTypeOf(message) === 'application/protobuf' ? 'protobuf' : 'json';
+}
+
+/**
+ * The prefix that the subject requires of all keys in the body, or the unparsed rest of a subject that names several
+ * buckets. Throws BAD_REQUEST.
+ */
+export function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subject }: BusMessage): Buffer {
+  if (key === undefined || endpoint.limitsKeys !== true) return emptyBytes;
+  return bucket === scopeSeparator ? Buffer.from(key) : prefixInSubject(key, subject);
+}
+
+/** Reads fields before admission. Returns undefined for an invalid request, which is refused once it is admitted. */
+export function peekFields<T>(
+  { endpoint, subjectRoot }: EndpointBinding,
+  message: BusMessage,
+  read: (fields: RequestFieldReader) => T,
+): T | undefined {
+  const target = targetOf(message.subject, subjectRoot);
+  try {
+    return read(fieldsOf(endpoint, target, formOf(endpoint, target, message), message));
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return undefined;
+  }
+}
+
+/** The timeout that a request states. Without headers, only a JSON body can have one. */
+export const statedTimeoutOf = (binding: EndpointBinding, message: BusMessage): number | undefined =>
+  message.headers === undefined && !message.payload.includes('timeoutMs')
+    ? undefined
+    : peekFields(binding, message, timeoutOf);
+
+/** Throws BAD_REQUEST. */
+export function fieldsOf(
+  endpoint: ApiEndpoint,
+  target: SubjectTarget,
+  form: WireForm,
+  message: BusMessage,
+): RequestFieldReader {
+  if (message.hasBadHeaders === true)
+    throw badRequest(`the headers are malformed, or have more than ${maxHeaderBytes} bytes`);
+  const { payload } = message;
+  switch (form) {
+    case 'raw':
+      if (endpoint.raw === undefined) {
+        throw badRequest(
+          `${endpoint.name} does not accept a key in the subject; end the subject with the bucket, and send the rest in the body`,
+        );
+      }
+      return new RawRequest(endpoint.raw, target.key ?? '', message);
+    case 'protobuf':
+      return ProtobufBody.parse(endpoint.requestType, payload);
+    case 'json': {
+      const contentType = contentTypeOf(message);
+      if (contentType !== undefined && contentType !== 'application/json') {
+        throw badRequest(
+          `unsupported Content-Type ${quoted(contentType)}; it must be application/json or application/protobuf`,
+        );
+      }
+      const body = payload.length === 0 && endpoint.mayBeEmpty ? Buffer.from('{}') : payload;
+      const fields = JsonBody.parse(body);
+      const duplicateField = endpoint.refusesRepeatedFields === true ? findDuplicateField(body.toString()) : undefined;
+      if (duplicateField !== undefined) throw badRequest(`the field ${quoted(duplicateField)} is given twice`);
+      return fields;
+    }
+  }
+}
+
+/** Parses a request that has been queued for `waitedMs`. Throws BAD_REQUEST, or TIMEOUT if that has used up its time. */
+export function prepareRequest(
+  endpoint: ApiEndpoint,
+  target: SubjectTarget,
+  form: WireForm,
+  message: BusMessage,
+  waitedMs: number,
+): PreparedRequest {
+  if (message.headers?.[keyBatchHeader] !== undefined) return prepareKeyBatch(endpoint.name, target, message, waitedMs);
+  if (message.headers?.[rawBatchHeader] !== undefined)
+    return prepareRawBatch(endpoint.name, target.bucket, target.key, message, waitedMs);
+  const fields = deductQueueTime(fieldsOf(endpoint, target, form, message), waitedMs);
+  return endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
+}

@@ -1,0 +1,247 @@
+/** Responses of the NATS API: their fields, and their encoding in each form. */
+import { isUtf8 } from 'node:buffer';
+import { emptyBytes, type JsonBytes, type RingraftError, toJsonBytes } from '../../../base/index.js';
+import type { KeptVersion } from '../../../client/core/index.js';
+import type { BusHeaders } from '../../../protocol/transport/index.js';
+import {
+  contentTypeHeader,
+  encodePublicResponse,
+  errorHeaders,
+  leaderlessHeaders,
+  responseHeaders,
+} from '../../../protocol/wire/index.js';
+import { statusOf } from './status-codes.js';
+
+/**
+ * The encoding of a response. `raw` has one field as the body and the rest in headers; `json` and `protobuf` have all
+ * fields in the body.
+ */
+export type WireForm = 'raw' | 'json' | 'protobuf';
+
+export type EncodedResponse = { readonly payload: Buffer; readonly headers: BusHeaders };
+
+/** The additional fields of a response from a leaderless bucket. */
+export type LeaderlessFields = {
+  readonly context?: string;
+  readonly copies?: number;
+  readonly quorum?: string;
+  readonly overlap?: boolean;
+  readonly siblings?: readonly Buffer[];
+  readonly members?: readonly Buffer[];
+};
+
+/** All possible fields of a response. Each operation uses a subset. */
+export type ResponseFields = LeaderlessFields & {
+  readonly key?: Buffer;
+  readonly versions?: readonly KeptVersion[];
+  /** Older versions exist that are not in `versions`. */
+  readonly more?: boolean;
+  readonly value?: Buffer;
+  /** The result of an increment. */
+  readonly number?: number;
+  readonly bytes?: number;
+  readonly found?: boolean;
+  /** -1 means that the key never expires. */
+  readonly ttlMs?: number;
+  readonly count?: number;
+  readonly rank?: number;
+  readonly revision?: number;
+  readonly consistency?: string;
+  readonly stale?: boolean;
+  readonly stalenessMs?: number;
+  readonly expiresAtMs?: number;
+  readonly leftMs?: number;
+  readonly grantedMs?: number;
+  readonly keyCount?: number;
+  /** The keys that are attached to a lease. */
+  readonly keys?: readonly Buffer[];
+};
+
+/**
+ * The JSON name of each field, in output order. The result of an increment appears as `value`, since it is the key's
+ * new value.
+ */
+const jsonNames = {
+  key: 'key',
+  value: 'value',
+  number: 'value',
+  bytes: 'bytes',
+  more: 'more',
+  found: 'found',
+  ttlMs: 'ttlMs',
+  count: 'count',
+  rank: 'rank',
+  revision: 'revision',
+  consistency: 'consistency',
+  stale: 'stale',
+  stalenessMs: 'stalenessMs',
+  expiresAtMs: 'expiresAtMs',
+  leftMs: 'leftMs',
+  grantedMs: 'grantedMs',
+  keyCount: 'keyCount',
+} as const satisfies Record<Exclude<keyof ResponseFields, keyof LeaderlessFields | 'versions' | 'keys'>, string>;
+
+const jsonFieldNames = Object.entries(jsonNames).map(([name, jsonName]) => ({
+  name: name as keyof typeof jsonNames,
+  jsonName,
+}));
+
+const leaderlessFieldNames = ['siblings', 'members', 'context', 'copies', 'quorum', 'overlap'] as const;
+
+const jsonHeaders: BusHeaders = { [contentTypeHeader]: 'application/json' };
+const protobufHeaders: BusHeaders = { [contentTypeHeader]: 'application/protobuf' };
+export const headersOf = (form: WireForm): BusHeaders => (form === 'protobuf' ? protobufHeaders : jsonHeaders);
+
+/** Returns `{[name]: text}`, or `{[name + 'B64']: base64}` if the bytes are not UTF-8 or `acceptsText` rejects the text. */
+export function bytesField(
+  name: string,
+  bytes: Buffer,
+  acceptsText: (text: string) => boolean = () => true,
+): Readonly<Record<string, string>> {
+  const text = isUtf8(bytes) ? bytes.toString() : undefined;
+  return text !== undefined && acceptsText(text) ? { [name]: text } : { [`${name}B64`]: bytes.toString('base64') };
+}
+
+/** Renders each item as text, or as `{base64}` if it is not UTF-8. The values of sets and maps use the same form. */
+export const formatByteList = (list: readonly Buffer[]): readonly JsonBytes[] => list.map(toJsonBytes);
+
+/** Renders one version as JSON. Only a put has a value. */
+export const formatVersion = ({ op, value, ...version }: KeptVersion): object => ({
+  op,
+  ...version,
+  ...(op === 'put' ? bytesField('value', value) : {}),
+});
+
+function addLeaderlessFields(fields: LeaderlessFields, json: Record<string, unknown>): void {
+  for (const name of leaderlessFieldNames) {
+    const field = fields[name];
+    if (field !== undefined) json[name] = typeof field === 'object' ? formatByteList(field) : field;
+  }
+}
+
+export function jsonFields(fields: ResponseFields): Readonly<Record<string, unknown>> {
+  const json: Record<string, unknown> = {};
+  for (const { name, jsonName } of jsonFieldNames) {
+    const field = fields[name];
+    if (Buffer.isBuffer(field)) Object.assign(json, bytesField(jsonName, field));
+    else if (field !== undefined) json[jsonName] = field;
+    if (name === 'key' && fields.versions !== undefined) json.versions = fields.versions.map(formatVersion);
+  }
+  if (fields.keys !== undefined) json.keys = formatByteList(fields.keys);
+  if (fields.context !== undefined) addLeaderlessFields(fields, json);
+  return json;
+}
+
+const headerFields = Object.entries(responseHeaders).map(([name, header]) => ({
+  name: name as keyof typeof responseHeaders,
+  header,
+}));
+
+function rawResponse(fields: ResponseFields, body: keyof ResponseFields | undefined): EncodedResponse {
+  const headers: Record<string, string> = {};
+  for (const { name, header } of headerFields) {
+    const field = fields[name];
+    if (field !== undefined) headers[header] = String(field);
+  }
+  if (fields.context !== undefined) {
+    for (const [name, header] of Object.entries(leaderlessHeaders) as [keyof typeof leaderlessHeaders, string][]) {
+      const field = fields[name];
+      if (field !== undefined) headers[header] = String(typeof field === 'object' ? field.length : field);
+    }
+  }
+  if (body === 'versions') {
+    return { payload: Buffer.from(JSON.stringify((fields.versions ?? []).map(formatVersion))), headers };
+  }
+  const field = body === undefined ? undefined : fields[body];
+  if (field === undefined) return { payload: emptyBytes, headers };
+  if (typeof field === 'object' && !Buffer.isBuffer(field)) {
+    return { payload: Buffer.from(JSON.stringify(formatByteList(field))), headers };
+  }
+  return { payload: Buffer.isBuffer(field) ? field : Buffer.from(String(field)), headers };
+}
+
+/** `body` names the field that is the body in the raw form. */
+export function keyResponse(
+  form: WireForm,
+  fields: ResponseFields,
+  body: keyof ResponseFields | undefined,
+): EncodedResponse {
+  switch (form) {
+    case 'raw':
+      return rawResponse(fields, body);
+    case 'json':
+      return { payload: Buffer.from(JSON.stringify(jsonFields(fields))), headers: jsonHeaders };
+    case 'protobuf':
+      return { payload: encodePublicResponse('KvAnswer', fields), headers: protobufHeaders };
+  }
+}
+
+/**
+ * The bytes that headers take of a message's payload limit: the version line, one line per header, and an empty line.
+ */
+export function headerBytes(headers: BusHeaders): number {
+  let bytes = 'NATS/1.0\r\n\r\n'.length;
+  for (const name in headers) bytes += Buffer.byteLength(name) + Buffer.byteLength(headers[name] as string) + 4;
+  return bytes;
+}
+
+const maxMessageLength = 512;
+
+/** A header value must be one line of printable ASCII. */
+const toHeaderValue = (text: string): string => text.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, maxMessageLength);
+
+/** The round trip through a Buffer replaces half of a surrogate pair that the truncation may leave. */
+const truncateMessage = (text: string): string =>
+  text.length <= maxMessageLength ? text : `${Buffer.from(text.slice(0, maxMessageLength - 3)).toString()}...`;
+
+/**
+ * The fields of an error, in every form. The message is truncated, because it may quote a request as long as a NATS
+ * message.
+ */
+export function errorFields({ code, message, happened, fields }: RingraftError): {
+  readonly code: string;
+  readonly message: string;
+  readonly happened: string;
+  readonly scope?: string;
+  readonly missing?: string;
+  readonly option?: string;
+  readonly index?: string;
+} & Pick<ResponseFields, 'revision' | 'consistency' | 'stale' | 'stalenessMs'> &
+  LeaderlessFields {
+  const { revision, context, scope, missing, option, index } = fields;
+  const served = code === 'NOT_FOUND' ? (fields.served as ResponseFields | undefined) : undefined;
+  const baseFields = { code, message: truncateMessage(message), happened, ...served };
+  // A consistency level already shows that a read has missed its key.
+  if (code === 'NOT_FOUND' && typeof missing === 'string' && served?.consistency === undefined)
+    return { ...baseFields, missing };
+  if (code === 'DENIED' && typeof scope === 'string') return { ...baseFields, scope };
+  if (code === 'BAD_REQUEST' && typeof option === 'string') return { ...baseFields, option: truncateMessage(option) };
+  if ((code === 'NOT_UNIQUE' || code === 'TOO_LARGE') && typeof index === 'string') return { ...baseFields, index };
+  if (code !== 'CONFLICT') return baseFields;
+  if (typeof context === 'string') return { ...baseFields, context };
+  return typeof revision === 'number' ? { ...baseFields, revision } : baseFields;
+}
+
+/** The error as the headers and the statistics show it. */
+export const errorText = ({ code, message }: RingraftError): string =>
+  toHeaderValue(`${code}: ${truncateMessage(message)}`);
+
+/** In every form the headers carry the error. The body is JSON unless the request used protobuf. */
+export function errorResponse(form: WireForm, error: RingraftError): EncodedResponse & { readonly text: string } {
+  const errorBody = errorFields(error);
+  const text = errorText(error);
+  const payload =
+    form === 'protobuf'
+      ? encodePublicResponse('KvAnswer', { error: errorBody })
+      : Buffer.from(JSON.stringify({ error: errorBody }));
+  return {
+    text,
+    payload,
+    headers: {
+      ...headersOf(form),
+      [errorHeaders.error]: text,
+      [errorHeaders.errorCode]: String(statusOf(error.code)),
+      ...rawResponse(errorBody, undefined).headers,
+    },
+  };
+}

@@ -1,0 +1,121 @@
+/**
+ * Encodes the response to a transaction, which must fit into one message.
+ *
+ * Invariant: a transaction that wrote never gets an error because its response is too large. The deciding shard refuses
+ * it before the commit if its values exceed `maxJsonBytes`. If the shard could not check that, the response omits
+ * values.
+ */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import type { TransactionOutcome, TransactionRequest, TransactionResult } from '../../../client/core/index.js';
+import { encodePublicResponse } from '../../../protocol/wire/index.js';
+import { omitUndefined } from '../requests/options.js';
+import {
+  type EncodedResponse,
+  errorFields,
+  headerBytes,
+  headersOf,
+  jsonFields,
+  type ResponseFields,
+  type WireForm,
+} from '../responses/response.js';
+
+/** The maximum size of one result in JSON, apart from its key and value. */
+const maxResultBytes = 96;
+const envelopeBytes = '{"succeeded":false,"results":[]}'.length;
+
+const isWrite = ({ op }: { readonly op: string }): boolean => op !== 'get';
+
+const spaceForValues = (resultCount: number, maxPayloadBytes: number): number =>
+  maxPayloadBytes - headerBytes(headersOf('json')) - envelopeBytes - resultCount * maxResultBytes;
+
+/**
+ * The limit on the JSON size of the values read, or 0 if none is needed. A protobuf response is no larger than the
+ * shard's own.
+ */
+export function maxJsonBytesOf(request: TransactionRequest, form: WireForm, maxPayloadBytes: number): number {
+  const { do: successOps = [], else: failureOps = [] } = request;
+  const readsAndWrites = [successOps, failureOps].some((branch) => branch.some(isWrite) && !branch.every(isWrite));
+  if (form !== 'json' || !readsAndWrites) return 0;
+  return Math.max(1, spaceForValues(Math.max(successOps.length, failureOps.length), maxPayloadBytes));
+}
+
+const toResponseFields = ({
+  key,
+  found,
+  value,
+  revision,
+  number,
+  bytes,
+  expiresAtMs,
+}: TransactionOutcome): ResponseFields =>
+  omitUndefined<ResponseFields>({ key, value, number, bytes, found, revision, expiresAtMs });
+
+const asJson = (succeeded: boolean, results: readonly object[]): Buffer =>
+  Buffer.from(JSON.stringify({ succeeded, results }));
+
+const encode = (form: WireForm, succeeded: boolean, results: readonly ResponseFields[]): Buffer =>
+  form === 'protobuf'
+    ? encodePublicResponse('KvTransactionAnswer', { succeeded, results })
+    : asJson(succeeded, results.map(jsonFields));
+
+/** Includes the values that fit, in order. Each of the rest is replaced by its length and `valueOmitted`. */
+function withValuesThatFit(results: readonly ResponseFields[], maxPayloadBytes: number): readonly object[] {
+  let freeBytes = spaceForValues(results.length, maxPayloadBytes);
+  return results.map(({ value, ...metadata }) => {
+    if (value === undefined) return jsonFields(metadata);
+    const bytes = Buffer.byteLength(JSON.stringify(jsonFields({ value })));
+    if (bytes > freeBytes) return { ...jsonFields({ ...metadata, bytes: value.length }), valueOmitted: true };
+    freeBytes -= bytes;
+    return jsonFields({ value, ...metadata });
+  });
+}
+
+/** Throws TOO_LARGE only for a transaction that wrote nothing. */
+export function transactionResponse(
+  form: WireForm,
+  outcome: TransactionResult,
+  maxPayloadBytes: number,
+): EncodedResponse {
+  const { succeeded, results, receipt, receiptRevision } = outcome;
+  const headers = headersOf(form);
+  // This always fits, because the receipt came in a request that was larger than this response.
+  if (receipt !== undefined)
+    return { payload: encodePublicResponse('KvTransactionAnswer', { succeeded, receipt, receiptRevision }), headers };
+  const fits = (payload: Buffer): boolean => payload.length + headerBytes(headers) <= maxPayloadBytes;
+  const fields = results.map(toResponseFields);
+  const fullPayload = encode(form, succeeded, fields);
+  if (fits(fullPayload)) return { payload: fullPayload, headers };
+  if (!results.some(isWrite)) {
+    const message = `the values that the transaction reads exceed the message limit of ${maxPayloadBytes} bytes, so nothing was changed; read fewer keys`;
+    throw new RingraftError('TOO_LARGE', message);
+  }
+  // The keys can be dropped, because the order of the results identifies them.
+  const fieldsWithoutKeys = fields.map(({ key: _key, ...rest }) => rest);
+  const shortPayload = encode(form, succeeded, fieldsWithoutKeys);
+  if (fits(shortPayload) || form === 'protobuf') return { payload: shortPayload, headers };
+  return { payload: asJson(succeeded, withValuesThatFit(fieldsWithoutKeys, maxPayloadBytes)), headers };
+}
+
+/** The maximum size of the tag and length before an item of a repeated protobuf field. */
+const itemOverheadBytes = 6;
+
+/** Includes the responses that fit. The client gets the others by repeating their request ids. */
+export function transactionBatchResponse(
+  outcomes: readonly PromiseSettledResult<EncodedResponse>[],
+  maxPayloadBytes: number,
+): EncodedResponse {
+  const headers = headersOf('protobuf');
+  const batch: Buffer[] = [];
+  let freeBytes = maxPayloadBytes - headerBytes(headers);
+  for (const outcome of outcomes) {
+    if (outcome.status === 'rejected' && !isRingraftError(outcome.reason)) throw outcome.reason;
+    const payload =
+      outcome.status === 'fulfilled'
+        ? outcome.value.payload
+        : encodePublicResponse('KvTransactionAnswer', { error: errorFields(outcome.reason) });
+    freeBytes -= payload.length + itemOverheadBytes;
+    if (freeBytes < 0) break;
+    batch.push(payload);
+  }
+  return { payload: encodePublicResponse('KvTransactionAnswer', { batch }), headers };
+}

@@ -1,0 +1,232 @@
+/**
+ * The `txn` endpoint: comparisons, then the operations of one of two branches, in one request.
+ *
+ * Invariant: the subject limits the keys that a request may name, because NATS permissions check only subjects. It
+ * allows the keys of one bucket, those with a prefix, those of several buckets (transaction-scope.ts), or all keys if it
+ * names no bucket.
+ */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import {
+  type CallOrder,
+  callOrder,
+  forwardedOption,
+  maxPipelinedTransactions,
+  type TransactionComparison,
+  type TransactionOptions,
+  type TransactionReceipt,
+  type TransactionRequest,
+  type TransactionWork,
+  transactionOpNames,
+} from '../../../client/core/index.js';
+import { inOrder } from '../../../client/routing/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
+import {
+  checkScopeSize,
+  orderHeader,
+  parseCallOrder,
+  parseScope,
+  prefixOfTokens,
+  resentHeader,
+  scopeSeparator,
+  type TransactionScope,
+} from '../../../protocol/wire/index.js';
+import type { PreparedRequest, RequestContext } from '../endpoint.js';
+import { badRequest, quoted, type RequestFieldReader, requiredBytes } from '../requests/fields.js';
+import { omitUndefined, parseConditions, timeoutOf } from '../requests/options.js';
+import type { EncodedResponse, WireForm } from '../responses/response.js';
+import { maxJsonBytesOf, transactionBatchResponse, transactionResponse } from './transaction-response.js';
+
+/** The key prefix that the subject allows in each bucket. It is empty if the subject allows all buckets. */
+type AllowedPrefixes = ReadonlyMap<string, Buffer>;
+
+const stepsPerRequest = 4;
+
+/** Reads the key and bucket of one step. Throws DENIED if the subject does not allow them. */
+function parseStepKey(
+  fields: RequestFieldReader,
+  allowedPrefixes: AllowedPrefixes,
+): { readonly bucket: string; readonly key: Buffer } {
+  const key = requiredBytes(fields, 'key');
+  const bucket =
+    fields.string('bucket') ?? (allowedPrefixes.size === 1 ? allowedPrefixes.keys().next().value : undefined);
+  if (bucket === undefined) {
+    throw badRequest(
+      `${fields.nameOf('bucket')} is required, because the subject names ${allowedPrefixes.size === 0 ? 'no bucket' : 'several buckets'}`,
+    );
+  }
+  if (allowedPrefixes.size === 0) return { bucket, key };
+  const prefix = allowedPrefixes.get(bucket);
+  if (prefix === undefined) {
+    const buckets = `${allowedPrefixes.size === 1 ? 'bucket' : 'buckets'} ${[...allowedPrefixes.keys()].join(', ')}`;
+    throw new RingraftError(
+      'DENIED',
+      `the transaction uses bucket ${quoted(bucket)}, but its subject allows only ${buckets}`,
+    );
+  }
+  if (!key.subarray(0, prefix.length).equals(prefix)) {
+    throw new RingraftError(
+      'DENIED',
+      `the subject of the transaction allows only keys that begin with ${quoted(prefix.toString())}`,
+    );
+  }
+  return { bucket, key };
+}
+
+/** `bucket` and `prefix` are from the subject, and empty if it has none. Throws BAD_REQUEST or TOO_LARGE. */
+function subjectLimitsOf(
+  bucket: string,
+  prefix: Buffer,
+): { readonly allowedPrefixes: AllowedPrefixes; readonly scope?: TransactionScope } {
+  if (bucket === '') return { allowedPrefixes: new Map() };
+  // A stored scope has several buckets, so one bucket never contains it, whatever the prefix is.
+  if (bucket !== scopeSeparator) return { allowedPrefixes: new Map([[bucket, prefix]]), scope: [] };
+  const scope = parseScope(`${scopeSeparator}.${prefix}`);
+  checkScopeSize(scope);
+  return { allowedPrefixes: new Map(scope.map((part) => [part.bucket, prefixOfTokens(part.tokens)])), scope };
+}
+
+function parseComparison(fields: RequestFieldReader, allowedPrefixes: AllowedPrefixes): TransactionComparison {
+  const comparison = {
+    ...parseStepKey(fields, allowedPrefixes),
+    is: fields.string('is') as TransactionComparison['is'],
+    revision: fields.integer('revision', 0),
+    value: fields.bytes('value'),
+    number: fields.integer('number', Number.MIN_SAFE_INTEGER),
+  };
+  fields.finish();
+  return omitUndefined<TransactionComparison>(comparison);
+}
+
+function parseOperation(fields: RequestFieldReader, allowedPrefixes: AllowedPrefixes): TransactionWork {
+  const name = fields.string('op');
+  const op = transactionOpNames.get(name ?? '');
+  if (op === undefined) {
+    const problem = name === undefined ? `${fields.nameOf('op')} is missing` : `unknown op ${quoted(name)}`;
+    throw badRequest(`${problem}; in a transaction it must be one of ${[...transactionOpNames.keys()].join(', ')}`);
+  }
+  const takesValue = op === 'put' || op === 'append';
+  const work = {
+    op,
+    ...parseStepKey(fields, allowedPrefixes),
+    ...(takesValue ? { value: requiredBytes(fields, 'value') } : {}),
+    ...(op === 'incr' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {}),
+    ...(op === 'get' || op === 'delete' ? {} : omitUndefined({ ttlMs: fields.integer('ttlMs', 1) })),
+    ...(takesValue || op === 'incr' ? omitUndefined({ keepTtl: fields.boolean('keepTtl') }) : {}),
+    ...(op === 'get' ? {} : parseConditions(fields)),
+  };
+  fields.finish();
+  return work as TransactionWork;
+}
+
+/**
+ * Reads the receipt, a value that is stored with the commit and returned to every retry. Only protobuf requests have
+ * one, because in JSON it could make the response too large after the commit.
+ */
+function parseReceipt(fields: RequestFieldReader, allowedPrefixes: AllowedPrefixes): TransactionReceipt | undefined {
+  const receiptFields = fields.nested?.('receipt');
+  if (receiptFields === undefined) return undefined;
+  const receipt = { ...parseStepKey(receiptFields, allowedPrefixes), value: requiredBytes(receiptFields, 'value') };
+  receiptFields.finish();
+  return receipt;
+}
+
+const parseList = <T>(
+  fields: RequestFieldReader,
+  name: string,
+  allowedPrefixes: AllowedPrefixes,
+  parseItem: (itemFields: RequestFieldReader, allowedPrefixes: AllowedPrefixes) => T,
+): T[] => (fields.list(name) ?? []).map((openFields) => parseItem(openFields(), allowedPrefixes));
+
+type TransactionParseContext = ReturnType<typeof subjectLimitsOf> & {
+  readonly bucket: string;
+  readonly form: WireForm;
+  readonly isResent: boolean;
+};
+type ParsedTransaction = {
+  readonly weight: number;
+  readonly run: (requestContext: RequestContext) => Promise<EncodedResponse>;
+};
+
+export function prepareTransaction(
+  fields: RequestFieldReader,
+  bucket: string,
+  form: WireForm,
+  prefix: Buffer,
+  headers: BusMessage['headers'],
+): PreparedRequest {
+  const context = { ...subjectLimitsOf(bucket, prefix), bucket, form, isResent: headers?.[resentHeader] !== undefined };
+  const batch = (form === 'protobuf' && fields.list('batch')) || [];
+  const orderText = headers?.[orderHeader];
+  const orders = orderText === undefined ? undefined : parseCallOrder(orderText, Math.max(1, batch.length));
+  if (batch.length === 0) return parseTransaction(fields, context, orders?.[0]);
+  fields.finish();
+  if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${orderHeader}`);
+  if (batch.length > maxPipelinedTransactions) {
+    throw new RingraftError(
+      'TOO_LARGE',
+      `a batch can have at most ${maxPipelinedTransactions} transactions, not ${batch.length}`,
+    );
+  }
+  return parseBatch(batch, context, orders);
+}
+
+/** The batch stops at a transaction that is refused here, as at any other whose outcome is not stored. */
+function parseBatch(
+  batch: readonly (() => RequestFieldReader)[],
+  context: TransactionParseContext,
+  orders: readonly CallOrder[],
+): PreparedRequest {
+  const parsed: ParsedTransaction[] = [];
+  let refusals: PromiseRejectedResult[] = [];
+  try {
+    for (const [index, openFields] of batch.entries())
+      parsed.push(parseTransaction(openFields(), context, orders[index]));
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    const skippedError = new RingraftError(
+      'BUSY',
+      'an earlier transaction of the batch was refused; send this one again',
+    );
+    refusals = batch
+      .slice(parsed.length)
+      .map((_, index) => ({ status: 'rejected', reason: index === 0 ? error : skippedError }));
+  }
+  return {
+    weight: parsed.reduce((sum, { weight }) => sum + weight, 1),
+    run: async (requestContext) => {
+      const outcomes = await Promise.allSettled(
+        inOrder(requestContext.client, () => parsed.map(({ run }) => run(requestContext))),
+      );
+      return transactionBatchResponse([...outcomes, ...refusals], requestContext.maxPayloadBytes);
+    },
+  };
+}
+
+function parseTransaction(
+  fields: RequestFieldReader,
+  context: TransactionParseContext,
+  order: CallOrder | undefined,
+): ParsedTransaction {
+  const { allowedPrefixes, scope, bucket, form, isResent } = context;
+  const request: TransactionRequest = {
+    if: parseList(fields, 'if', allowedPrefixes, parseComparison),
+    do: parseList(fields, 'then', allowedPrefixes, parseOperation),
+    else: parseList(fields, 'else', allowedPrefixes, parseOperation),
+    ...omitUndefined({ receipt: parseReceipt(fields, allowedPrefixes) }),
+  };
+  const parsedOptions = omitUndefined<TransactionOptions>({
+    requestId: fields.string('requestId'),
+    timeoutMs: timeoutOf(fields),
+  });
+  const options = { ...parsedOptions, [callOrder]: order, [forwardedOption]: { isResent } };
+  fields.finish();
+  const steps = [request.if, request.do, request.else].reduce((sum, list) => sum + (list?.length ?? 0), 0);
+  return {
+    weight: 1 + Math.ceil(steps / stepsPerRequest),
+    run: async ({ client, maxPayloadBytes }) => {
+      const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
+      const result = await client.transact(bucket, request, options, maxJsonBytes, scope);
+      return transactionResponse(form, result, maxPayloadBytes);
+    },
+  };
+}

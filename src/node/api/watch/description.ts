@@ -1,0 +1,79 @@
+/**
+ * The `describe` option of a watch: returns the settings of a bucket and the source that it mirrors, if any. Mirrors
+ * and `store.ensureBucket` need these, and have only the permissions of a watcher.
+ */
+import type { RingraftClient } from '../../../client/core/index.js';
+import {
+  areLocksHeld,
+  type BucketRules,
+  decodeSourceLink,
+  decodeStoredRules,
+  encodePublicResponse,
+  findLiveBucket,
+  linkKeyOf,
+  type MapBucket,
+  mirrorsBucket,
+  normalizeBucket,
+  parseJsonRecord,
+  rulesKeyOf,
+  rulesOfBucket,
+  type SourceDescription,
+} from '../../../protocol/wire/index.js';
+import type { PreparedRequest } from '../endpoint.js';
+import { headersOf, type WireForm } from '../responses/response.js';
+
+type Client = Pick<RingraftClient, 'map' | 'get'>;
+
+/**
+ * A mirror is described as it would be after its promotion, so that the source's settings and indexes pass down a chain
+ * of mirrors.
+ */
+function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRules {
+  const localRules = rulesOfBucket(bucket);
+  if (source === undefined) return localRules;
+  const localOnlyIndexes = localRules.indexes.filter(
+    ({ name }) => !source.indexes.some((index) => index.name === name),
+  );
+  return { ...localRules, ...source, indexes: [...source.indexes, ...localOnlyIndexes] };
+}
+
+/** A missing bucket is not an error, because a mirror must still learn which cluster it has reached. */
+export async function describeBucket(client: Client, name: string, nowMs: number): Promise<SourceDescription> {
+  const { map } = await client.map();
+  const baseDescription = {
+    ...(map.lineage && { cluster: map.lineage.cluster }),
+    nowMs,
+    replication: map.replication,
+    ...(areLocksHeld(map, nowMs) && { areLocksHeld: true as const }),
+  };
+  const mapBucket = findLiveBucket(map.buckets, name);
+  if (mapBucket === undefined) return baseDescription;
+  const bucket = normalizeBucket(mapBucket);
+  const { mirror: _, ...bucketWithoutMirror } = bucket;
+  if (bucket.mirror === undefined)
+    return { ...baseDescription, bucket: bucketWithoutMirror, rules: rulesOfBucket(bucket) };
+  const hasMirrorsBucket = findLiveBucket(map.buckets, mirrorsBucket) !== undefined;
+  const readRecord = async (key: string) =>
+    parseJsonRecord(hasMirrorsBucket ? await client.get(mirrorsBucket, key) : undefined);
+  const [linkRecord, rulesRecord] = await Promise.all([readRecord(linkKeyOf(bucket)), readRecord(rulesKeyOf(bucket))]);
+  const link = decodeSourceLink(linkRecord);
+  const follows = { from: bucket.mirror.from, ...(link && { link }) };
+  return {
+    ...baseDescription,
+    bucket: bucketWithoutMirror,
+    rules: rulesOf(bucket, decodeStoredRules(rulesRecord).source),
+    follows,
+  };
+}
+
+export const descriptionWork = (bucket: string, form: WireForm): PreparedRequest => ({
+  weight: 1,
+  async run({ client, clock }) {
+    const description = await describeBucket(client, bucket, clock.wallMs());
+    const payload =
+      form === 'protobuf'
+        ? encodePublicResponse('KvWatchAnswer', { description: JSON.stringify(description) })
+        : Buffer.from(JSON.stringify({ description }));
+    return { payload, headers: headersOf(form) };
+  },
+});

@@ -1,0 +1,51 @@
+/**
+ * The founding nodes agree on the cluster id before they create replicas, so that no Raft message of an earlier cluster
+ * with the same name reaches them. The first of them by name decides, and the others wait for it.
+ *
+ * Invariants:
+ * 1. The first founder reports an id only once it has saved it. The others take an id only from the first founder.
+ * 2. The first founder takes an id that another founder has, because it may have lost its disk since it generated it.
+ * 3. It generates an id only if every founder supports that. Otherwise the manager generates one later.
+ */
+import { type NodeId, type Random, randomId } from '../../../base/index.js';
+import type { ClusterMap, FoundingResponse } from '../../../protocol/wire/index.js';
+
+type ClusterIdDecision = FoundingResponse['clusterId'];
+
+export class FoundingId {
+  private readonly firstFounder: NodeId;
+
+  /** `random` is undefined if this node must stay below the feature level of scoped subjects. */
+  constructor(
+    { nodes }: ClusterMap,
+    private readonly self: NodeId,
+    private readonly responses: ReadonlyMap<NodeId, FoundingResponse>,
+    private readonly random: Random | undefined,
+  ) {
+    this.firstFounder = nodes.map(({ id }) => id).sort()[0] as NodeId;
+  }
+
+  /** The id that this node has heard and must use. */
+  private get receivedId(): string | undefined {
+    for (const [node, { founding, clusterId }] of this.responses) {
+      const isAuthoritative =
+        founding !== 'established' && (this.self === this.firstFounder || node === this.firstFounder);
+      if (isAuthoritative && typeof clusterId === 'string') return clusterId;
+    }
+    return undefined;
+  }
+
+  /** What this node tells the other founders. */
+  get reportedId(): ClusterIdDecision {
+    const firstFounderResponse = this.responses.get(this.firstFounder);
+    if (firstFounderResponse !== undefined && firstFounderResponse.clusterId !== null) return this.receivedId;
+    return this.random === undefined ? undefined : null;
+  }
+
+  /** Requires a response from every other founder. Returns null while the first founder is undecided. */
+  decide(): ClusterIdDecision {
+    if (this.self !== this.firstFounder) return this.responses.get(this.firstFounder)?.clusterId;
+    const areUndecided = [...this.responses.values()].every(({ clusterId }) => clusterId === null);
+    return areUndecided && this.random !== undefined ? randomId(this.random).toString('hex') : this.receivedId;
+  }
+}

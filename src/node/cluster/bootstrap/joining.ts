@@ -1,0 +1,137 @@
+/** Joining an existing cluster: a new node repeats its request to the manager until it is in the map. */
+import {
+  type Clock,
+  isRingraftError,
+  type Logger,
+  type NodeId,
+  noMajorityCodes,
+  pause,
+  RingraftError,
+  waitLogLevel,
+} from '../../../base/index.js';
+import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import {
+  type ClusterMap,
+  clusterIdHeader,
+  type ErrorBody,
+  isForeignMap,
+  type ManagerRequest,
+  type MapNode,
+  managerSubject,
+  withNormalizedBuckets,
+  withPartJoining,
+} from '../../../protocol/wire/index.js';
+import { type DirectoryMarks, scopeOf, subjectInScope } from './directory-marks.js';
+import type { NameClaim } from '../node-names/name-claim.js';
+
+const requestIntervalMs = 250;
+const firstLogDelayMs = 2000;
+const logIntervalMs = 10_000;
+
+/** The attributes that a node reports when it joins. */
+export type NodeAttributes = Pick<MapNode, 'zone' | 'weight' | 'host' | 'region'>;
+
+export type JoiningDeps = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly cluster: string;
+  readonly node: { readonly id: NodeId; readonly level: number } & NodeAttributes;
+  readonly nameClaim: Pick<NameClaim, 'acquire' | 'release'>;
+  /** A directory with a cluster id joins only that cluster. */
+  readonly directory?: DirectoryMarks;
+  /** The id of the fenced cluster that an empty node has chosen. */
+  readonly scope?: string | undefined;
+  readonly stopSignal?: AbortSignal;
+};
+
+/**
+ * Resolves with a map that includes the node, waiting for a manager as long as it takes. Rejects if the node is
+ * refused, and with CLOSED if `stopSignal` is aborted.
+ */
+export async function joinCluster({
+  bus,
+  clock,
+  logger,
+  cluster,
+  node,
+  nameClaim,
+  directory,
+  scope = scopeOf(directory),
+  stopSignal,
+}: JoiningDeps): Promise<ClusterMap> {
+  const inbox = bus.newInbox();
+  let outcome: ClusterMap | RingraftError | undefined;
+  const ownClusterId = directory?.clusterId;
+  const subject = subjectInScope(managerSubject(cluster), scope);
+  const options = ownClusterId === undefined ? {} : { headers: { [clusterIdHeader]: ownClusterId } };
+  const noManagerReason = ownClusterId === undefined ? noManagerMessage : noOwnManagerMessage(ownClusterId);
+  let blocker = noManagerReason;
+  const isOwnCluster = (map: ClusterMap): boolean => ownClusterId === undefined || !isForeignMap(map, ownClusterId);
+  const onJoinResponse = ({ payload, noResponders }: BusMessage): void => {
+    const response = noResponders ? noManagerReason : parseManagerResponse(payload);
+    if (typeof response === 'string') blocker = response;
+    else if (isRingraftError(response) || isOwnCluster(response)) outcome ??= response;
+  };
+  const subscription = bus.subscribe('client', inbox, withPartJoining(onJoinResponse));
+  let currentMap: ClusterMap | undefined;
+  const onMapResponse = ({ payload }: BusMessage): void => {
+    const response = parseManagerResponse(payload);
+    if (typeof response !== 'string' && !isRingraftError(response) && isOwnCluster(response)) currentMap = response;
+  };
+  const mapSubscription = bus.subscribe('client', `${inbox}.map`, withPartJoining(onMapResponse));
+  const send = (request: ManagerRequest, replyTo: string): void =>
+    bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { ...options, replyTo });
+  const startedMs = clock.nowMs();
+  try {
+    for (let nextLogMs = startedMs + firstLogDelayMs; outcome === undefined; ) {
+      // The manager defers a name until gossip declares its node dead. If that node still runs, waiting is pointless.
+      if (currentMap !== undefined) {
+        await nameClaim.acquire(currentMap);
+        nameClaim.release();
+      } else if (blocker !== noManagerReason) send({ op: 'map' }, `${inbox}.map`);
+      send({ op: 'join', node }, inbox);
+      await pause(clock, requestIntervalMs);
+      if (stopSignal?.aborted === true)
+        throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
+      if (outcome === undefined && clock.nowMs() >= nextLogMs) {
+        nextLogMs += logIntervalMs;
+        logger[waitLogLevel(clock.nowMs() - startedMs)](
+          { cluster, obstacle: blocker },
+          'not admitted to the cluster yet: retrying',
+        );
+      }
+    }
+  } finally {
+    subscription.unsubscribe();
+    mapSubscription.unsubscribe();
+  }
+  if (isRingraftError(outcome)) throw outcome;
+  const { host, region } = outcome.nodes.find(({ id }) => id === node.id) ?? node;
+  if ((node.host !== undefined && host === undefined) || (node.region !== undefined && region === undefined)) {
+    logger.warn(
+      { cluster },
+      'the cluster has not recorded the host or region of this node: set it with `kvctl node set` once all nodes are upgraded',
+    );
+  }
+  return outcome;
+}
+
+export const noManagerMessage = 'the cluster has no manager at the moment, or no cluster has that name';
+const noOwnManagerMessage = (id: string): string =>
+  `the data directory belongs to the cluster with id ${id}, which has no manager: to join another one, start the node empty`;
+
+/** Parses the manager's response. A string describes a transient obstacle, so the request should be repeated. */
+function parseManagerResponse(payload: Buffer): ClusterMap | RingraftError | string {
+  let response: Partial<Record<'map' | 'error', unknown>>;
+  try {
+    response = JSON.parse(payload.toString()) as typeof response;
+  } catch {
+    return 'the response of the manager is not valid JSON';
+  }
+  if (response?.map !== undefined) return withNormalizedBuckets(response.map as ClusterMap);
+  if (response?.error === undefined) return 'the response of the manager contains no cluster map';
+  const { code, message } = response.error as ErrorBody;
+  const isTransient = [...noMajorityCodes, 'NOT_LEADER', 'BUSY'].includes(code);
+  return isTransient ? message : new RingraftError(code, `the cluster refuses this node: ${message}`);
+}

@@ -1,0 +1,177 @@
+/**
+ * The authoritative cluster map, on the leader of the system shard. It is read once per term, and changes are applied
+ * one at a time.
+ *
+ * Invariants:
+ * 1. A change is announced only when it is durable on a majority.
+ * 2. The changes of one keeper have consecutive epochs. After a write fails with an unknown outcome, the keeper accepts
+ *    no more changes.
+ */
+
+import { type Clock, type Random, RingraftError, supports } from '../../../base/index.js';
+import { pluralize } from '../../../base/text/index.js';
+import {
+  type ClusterMap,
+  featureLevelOf,
+  generationOf,
+  type MapChange,
+  type MapRecovery,
+} from '../../../protocol/wire/index.js';
+import type { SystemShard } from '../../multiraft/index.js';
+import { generateIdentities } from './identities.js';
+import { applyChange, checkMap } from './map-changes.js';
+import {
+  foundingRecords,
+  historyOfRecords,
+  mapOfRecords,
+  maxHistoryLength,
+  recordsOfChange,
+  recoveryRecords,
+} from './map-records.js';
+
+/** The maximum number of shard records in one log entry. */
+export const shardsPerChange = 256;
+
+export type ChangeDraft = Omit<MapChange, 'epoch' | 'atMs'>;
+
+export type MapKeeperDeps = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly system: SystemShard;
+  readonly term: number;
+  /** The node's own copy of the map. */
+  readonly ownMap?: () => ClusterMap;
+  /** Called when a change is committed. `map` is the map after it. */
+  readonly onChange: (change: MapChange, map: ClusterMap) => void;
+};
+
+export class MapKeeper {
+  private pendingWork: Promise<unknown> = Promise.resolve();
+  private failure: unknown;
+  /** Whether this keeper has added its `MapBranch` to the map: a random mark that identifies the maps of this term. */
+  private hasBranch = false;
+
+  private constructor(
+    private readonly deps: MapKeeperDeps,
+    private map: ClusterMap,
+    private readonly changes: MapChange[],
+  ) {}
+
+  /**
+   * Reads the map. If there is none, bootstraps the cluster with the map from `awaitFoundingMap`, which resolves with undefined
+   * if this node may not do so in this term. Rejects with NOT_LEADER if the term ends.
+   */
+  static async open(deps: MapKeeperDeps, awaitFoundingMap: () => Promise<ClusterMap | undefined>): Promise<MapKeeper> {
+    const { system, term, clock } = deps;
+    const records = await system.read(term);
+    const storedMap = mapOfRecords(records);
+    const ownMap = deps.ownMap?.();
+    if (ownMap !== undefined && generationOf(ownMap) > generationOf(storedMap ?? {}))
+      return MapKeeper.recover(deps, ownMap, records);
+    if (storedMap !== undefined) {
+      checkMap(storedMap);
+      return new MapKeeper(deps, storedMap, historyOfRecords(records).slice(-maxHistoryLength));
+    }
+    const foundingMap = await awaitFoundingMap();
+    if (foundingMap === undefined) throw new RingraftError('NOT_FOUND', 'the system shard holds no cluster map');
+    const foundingFields = foundingMap.foundingId === undefined ? {} : { foundedAtMs: Math.floor(clock.wallMs()) };
+    const map: ClusterMap = { ...foundingMap, ...foundingFields, epoch: 1 };
+    checkMap(map);
+    const { nodes, shards } = map;
+    const summary = `${pluralize(shards.length, 'shard')} of ${pluralize(map.replication, 'replica')} on ${nodes.map(({ id }) => id).join(', ')}`;
+    const change: MapChange = { epoch: 1, atMs: clock.wallMs(), kind: 'founded', summary };
+    const batches = foundingRecords(map, change, shardsPerChange, [...records.keys()]);
+    for (const batch of batches) await system.write(batch, term);
+    deps.onChange(change, map);
+    return new MapKeeper(deps, map, [change]);
+  }
+
+  /**
+   * Writes a recovered map to the system shard. A forced recovery gives its map to the nodes and leaves that shard
+   * unchanged. The record with the generation is written last.
+   */
+  private static async recover(
+    deps: MapKeeperDeps,
+    map: ClusterMap,
+    records: ReadonlyMap<string, string>,
+  ): Promise<MapKeeper> {
+    const { generation, atMs, fromEpoch, survivors } = map.recovery as MapRecovery;
+    const summary = `generation ${generation}: recovered by force on ${survivors.join(', ')}`;
+    const change: MapChange = { epoch: map.epoch, atMs, kind: 'recovered', summary };
+    const earlierChanges = historyOfRecords(records)
+      .filter(({ epoch }) => epoch <= fromEpoch)
+      .slice(1 - maxHistoryLength);
+    for (const batch of recoveryRecords(map, change, shardsPerChange, records, earlierChanges))
+      await deps.system.write(batch, deps.term);
+    deps.onChange(change, map);
+    return new MapKeeper(deps, map, [...earlierChanges, change]);
+  }
+
+  get current(): ClusterMap {
+    return this.map;
+  }
+
+  /** Returns the changes before epoch `before`, newest first. */
+  history(limit: number, beforeEpoch = Number.POSITIVE_INFINITY): readonly MapChange[] {
+    return this.changes
+      .filter(({ epoch }) => epoch < beforeEpoch)
+      .reverse()
+      .slice(0, limit);
+  }
+
+  /** Returns the change that the admin command with this id made, if it is still in the history. */
+  changeOf(orderId: string): MapChange | undefined {
+    return this.changes.find((change) => change.orderId === orderId);
+  }
+
+  /**
+   * Queues a change. `draft` is called with the current map when its turn comes, and returns undefined for no change.
+   * Resolves with the resulting epoch once the change is committed.
+   */
+  change(draft: (map: ClusterMap) => ChangeDraft | undefined): Promise<number> {
+    const step = this.pendingWork.then(async () => {
+      if (this.failure !== undefined) throw this.failure;
+      const draftedChange = draft(this.map);
+      if (draftedChange === undefined) return this.map.epoch;
+      return await this.commit(draftedChange);
+    });
+    this.pendingWork = step.catch(() => {});
+    return step;
+  }
+
+  private async commit(draft: ChangeDraft): Promise<number> {
+    const { clock, random, system, term, onChange } = this.deps;
+    const epoch = this.map.epoch + 1;
+    // A change of leadership only reorders replicas. Moves in flight and leaderless replicas would take a new epoch for
+    // a new placement.
+    const shards = draft.leadership !== undefined ? draft.shards : draft.shards?.map((shard) => ({ ...shard, epoch }));
+    const draftedChange: MapChange = {
+      ...draft,
+      ...(shards === undefined ? {} : { shards }),
+      epoch,
+      atMs: clock.wallMs(),
+    };
+    const draftedMap = applyChange(this.map, draftedChange);
+    const identities = generateIdentities(draftedMap, random);
+    const changeWithIdentities = identities === undefined ? draftedChange : { ...draftedChange, identities };
+    const beginsBranch = !this.hasBranch && supports(featureLevelOf(draftedMap), 'lineage');
+    const change = beginsBranch ? { ...changeWithIdentities, branchMark: random.nextU32() || 1 } : changeWithIdentities;
+    const map = change === draftedChange ? draftedMap : applyChange(this.map, change);
+    // Below the level of `orderIds`, the command id is kept only in this manager's memory.
+    const { orderId: _, ...changeWithoutId } = change;
+    const storedChange = supports(featureLevelOf(map), 'orderIds') ? change : changeWithoutId;
+    try {
+      await system.write(recordsOfChange(map, storedChange), term);
+    } catch (error) {
+      // BUSY means that nothing was written. After any other error the outcome is unknown until a later term.
+      if (!(error instanceof RingraftError && error.code === 'BUSY')) this.failure = error;
+      throw error;
+    }
+    this.map = map;
+    this.hasBranch ||= beginsBranch;
+    this.changes.push(change);
+    if (this.changes.length > maxHistoryLength) this.changes.shift();
+    onChange(storedChange, map);
+    return epoch;
+  }
+}

@@ -1,0 +1,243 @@
+/**
+ * Keeps a node's copy of the cluster map up to date. It applies the changes that the manager announces, and fetches the
+ * whole map from another node if it missed one.
+ *
+ * Invariants:
+ * 1. An adopted map is saved soon, so that a restart begins from it.
+ * 2. A change that arrives before the map it applies to is buffered until that map is here, because the node may be
+ *    partitioned before it can fetch again.
+ * 3. A change is applied only if it names this node's cluster id, or if neither has one.
+ */
+import { gunzipSync, gzipSync } from 'node:zlib';
+import {
+  type Clock,
+  emptyBytes,
+  type Logger,
+  messageOf,
+  type NodeId,
+  RingraftError,
+  type Timer,
+} from '../../../base/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import {
+  type AdminRequest,
+  adminSubject,
+  type ClusterMap,
+  type ManagerRequest,
+  type MapChange,
+  managerSubject,
+  mapChangeSubject,
+  mapSubject,
+  withNormalizedBuckets,
+  withPartJoining,
+} from '../../../protocol/wire/index.js';
+import type { Host } from '../../multiraft/index.js';
+import { applyChange, checkMap } from './map-changes.js';
+
+const fetchIntervalMs = 500;
+const requestIntervalMs = 500;
+const maxEarlyChanges = 64;
+
+export type MapSubscriberDeps = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly host: Host;
+  readonly cluster: string;
+  readonly onFatal: (error: unknown) => void;
+};
+
+export const encodeSavedMap = (map: ClusterMap): Buffer => gzipSync(JSON.stringify(map));
+
+/** Throws CORRUPT. */
+export function decodeSavedMap(bytes: Buffer): ClusterMap {
+  try {
+    return withNormalizedBuckets(JSON.parse(gunzipSync(bytes).toString()) as ClusterMap);
+  } catch (cause) {
+    throw new RingraftError(
+      'CORRUPT',
+      'the cluster map in the data directory is damaged. Start the node with an empty directory if other nodes have its data',
+      { cause, fields: { hasAdvice: true } },
+    );
+  }
+}
+
+export class MapSubscriber {
+  private readonly subscriptions: BusSubscription[] = [];
+  private readonly inbox: string;
+  /** Changes that arrived too early, keyed by epoch, in arrival order. */
+  private readonly earlyChanges = new Map<number, MapChange>();
+  /** The manager has sent its map in this incarnation. */
+  isConfirmed = false;
+  private retryTimer: Timer | undefined;
+  private nextFetchMs = Number.NEGATIVE_INFINITY;
+  private stopped = false;
+
+  constructor(private readonly deps: MapSubscriberDeps) {
+    this.inbox = deps.bus.newInbox();
+  }
+
+  private get map(): ClusterMap {
+    return this.deps.host.localMap.current;
+  }
+
+  private get epoch(): number {
+    return this.map.epoch;
+  }
+
+  start(): void {
+    const { bus, cluster } = this.deps;
+    this.subscriptions.push(
+      bus.subscribe(
+        'client',
+        mapChangeSubject(cluster),
+        withPartJoining((message) => this.receiveChange(message)),
+      ),
+      bus.subscribe(
+        'client',
+        `${this.inbox}.*`,
+        withPartJoining((message) => this.receiveMap(message)),
+      ),
+    );
+    this.pollManager();
+  }
+
+  stop(): void {
+    this.stopped = true;
+    this.retryTimer?.cancel();
+    for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
+  }
+
+  /** Requests the manager's map until it arrives. A saved map may be stale, and a founding map is not committed yet. */
+  private pollManager(): void {
+    if (this.stopped || this.isConfirmed) return;
+    this.fetchFromManager();
+    this.retryTimer = this.deps.clock.after(requestIntervalMs, () => {
+      // A node from before the cluster had an id cannot hear its peers, which may need it to elect a manager.
+      if (!this.isConfirmed && this.deps.host.localMap.clusterId === undefined) this.fetchFromAnyNode();
+      this.pollManager();
+    });
+  }
+
+  private fetchFromManager(): void {
+    const { bus, cluster } = this.deps;
+    const request: ManagerRequest = { op: 'map' };
+    bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), {
+      replyTo: `${this.inbox}.manager`,
+    });
+  }
+
+  /** Called when the node has adopted a newer map from any source. */
+  onMap(): void {
+    this.save();
+  }
+
+  /** Called when another node reports its map epoch. Fetches its map if that is newer. */
+  onPeerEpoch(epoch: number, from: NodeId): void {
+    const { bus, clock, cluster } = this.deps;
+    const nowMs = clock.nowMs();
+    if (this.stopped || epoch <= this.epoch || nowMs < this.nextFetchMs) return;
+    this.nextFetchMs = nowMs + fetchIntervalMs;
+    const request: AdminRequest = { op: 'map' };
+    bus.publish('client', adminSubject(cluster, from), Buffer.from(JSON.stringify(request)), {
+      replyTo: `${this.inbox}.any`,
+    });
+  }
+
+  private receiveChange({ payload }: BusMessage): void {
+    try {
+      const { clusterId, ...change } = JSON.parse(payload.toString()) as MapChange & { readonly clusterId?: string };
+      if (!Number.isSafeInteger(change.epoch) || change.epoch <= this.epoch) return;
+      const ownClusterId = this.deps.host.localMap.clusterId;
+      if (clusterId !== ownClusterId) {
+        // Only the whole map can tell, if this node has no id yet or a manager of release 0.3 names none.
+        if (clusterId === undefined || ownClusterId === undefined) this.fetchFromManager();
+        return;
+      }
+      // A level change is announced as `founded` only to make first-release nodes fetch the whole map. This node can
+      // apply it.
+      if (change.kind !== 'founded' || change.level !== undefined) this.bufferChange(change);
+      this.applyBuffered();
+      if (change.epoch <= this.epoch) return;
+    } catch (error) {
+      this.logDroppedChange(error);
+    }
+    this.fetchFromAnyNode();
+  }
+
+  private bufferChange(change: MapChange): void {
+    this.earlyChanges.set(change.epoch, change);
+    const [oldestEpoch] = this.earlyChanges.keys();
+    if (this.earlyChanges.size > maxEarlyChanges) this.earlyChanges.delete(oldestEpoch as number);
+  }
+
+  /** Applies the buffered changes that follow the current map, in order. */
+  private applyBuffered(): void {
+    for (
+      let change = this.earlyChanges.get(this.epoch + 1);
+      change !== undefined;
+      change = this.earlyChanges.get(this.epoch + 1)
+    ) {
+      this.earlyChanges.delete(change.epoch);
+      try {
+        this.adopt(applyChange(this.map, change));
+      } catch (error) {
+        this.logDroppedChange(error);
+      }
+    }
+    for (const epoch of this.earlyChanges.keys()) if (epoch <= this.epoch) this.earlyChanges.delete(epoch);
+  }
+
+  /** Whatever the cause, fetching the whole map resolves it. */
+  private logDroppedChange(error: unknown): void {
+    this.deps.logger.warn(
+      { error: messageOf(error) },
+      'dropped an invalid cluster map change: the node fetches the whole map instead; no action is needed',
+    );
+  }
+
+  /** Requests the map from any node, rate-limited. That node may have nothing newer either. */
+  private fetchFromAnyNode(): void {
+    const { bus, clock, cluster } = this.deps;
+    const nowMs = clock.nowMs();
+    if (nowMs < this.nextFetchMs) return;
+    this.nextFetchMs = nowMs + fetchIntervalMs;
+    bus.publish('client', mapSubject(cluster), emptyBytes, { replyTo: `${this.inbox}.any` });
+  }
+
+  private receiveMap({ subject, payload, noResponders }: BusMessage): void {
+    if (noResponders || this.stopped) return;
+    try {
+      const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
+      // Ignore a map of epoch 0, which the other node merely computed from its configuration.
+      if (map === undefined || !Number.isSafeInteger(map.epoch) || map.epoch <= 0) return;
+      if (this.deps.host.localMap.isForeign(map)) return;
+      const completeMap = withNormalizedBuckets(map);
+      checkMap(completeMap);
+      this.adopt(completeMap, subject.endsWith('.manager'));
+      this.applyBuffered();
+    } catch (error) {
+      this.deps.logger.warn(
+        { error: messageOf(error) },
+        'dropped an invalid cluster map: the node keeps its current map; if this recurs, check what else publishes on the subjects of the cluster',
+      );
+    }
+  }
+
+  private adopt(map: ClusterMap, isFromManager = false): void {
+    const { host } = this.deps;
+    try {
+      if (isFromManager) {
+        host.confirmMap(map);
+        this.isConfirmed = true;
+      } else host.adoptMap(map);
+    } catch (error) {
+      this.deps.onFatal(error);
+    }
+  }
+
+  /** Persists the map for the next start. */
+  private save(): void {
+    this.deps.host.saveMap().catch((error: unknown) => this.deps.onFatal(error));
+  }
+}

@@ -1,0 +1,154 @@
+/**
+ * Keeps a node's name to one process (docs/internals/architecture.md, "Node names"). A starting process claims the
+ * name, and is refused if another one has it. If a pause or a partition has let two processes run, one exits when they
+ * meet.
+ *
+ * Invariants:
+ * 1. A process saves no map and takes no incarnation before it has the name, so a refused one displaces nothing.
+ * 2. Of two running processes, the one with the higher incarnation stays, because the peers drop the other's messages.
+ * 3. The other nodes relay the claims of a start and their responses. Two processes that reach the cluster but not each
+ *    other would otherwise displace each other at every restart.
+ */
+import { assert, isNodeId, type NodeId, type Random, randomId, type Timer } from '../../../base/index.js';
+import type { BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { type ClusterMap, nameClaimSubject, nameRelaySubject } from '../../../protocol/wire/index.js';
+import type { NodeMetadata } from '../../../storage/state-machine/index.js';
+import { SupersededError } from '../../multiraft/index.js';
+import {
+  type Claimant,
+  clusterPositionOf,
+  decodeClaim,
+  describeProcess,
+  encodeClaim,
+  mayShareCluster,
+  outranks,
+  type ProcessLocation,
+} from './claimant.js';
+import { NameCheck, type NameCheckDeps } from './name-check.js';
+
+const announceIntervalMs = 1000;
+/** A claim arrives once through every relay. Copies within this time get one response. */
+const duplicateWithinMs = 25;
+
+export type NameClaimDeps = NameCheckDeps & {
+  readonly random: Random;
+  readonly nodeMetadata: Pick<NodeMetadata, 'lastIncarnation' | 'nextIncarnation'>;
+  readonly location: ProcessLocation;
+  /** Called with a `SupersededError`. The node must stop at once. */
+  readonly onFatal: (error: unknown) => void;
+};
+
+export class NameClaim {
+  /** Undefined while this process neither has the name nor checks it. */
+  private self: Claimant | undefined;
+  private nameCheck: NameCheck | undefined;
+  private readonly subscriptions: BusSubscription[] = [];
+  private timer: Timer | undefined;
+  private lastResponse = { to: '', atMs: 0 };
+
+  constructor(private readonly deps: NameClaimDeps) {}
+
+  /**
+   * Takes the name in the cluster of `map`. Rejects with LOCKED if another process has it, and with CLOSED if `stopping`
+   * is aborted.
+   */
+  async acquire(map: ClusterMap): Promise<void> {
+    const { bus, cluster, nodeId, nodeMetadata, random, location } = this.deps;
+    const { incarnation, directoryId } = await nodeMetadata.lastIncarnation();
+    this.self = {
+      ...location,
+      ...clusterPositionOf(map),
+      startId: randomId(random).toString('hex'),
+      directoryId,
+      incarnation,
+      phase: 'checking',
+      isStopping: false,
+    };
+    this.subscriptions.push(
+      bus.subscribe('client', nameClaimSubject(cluster, nodeId), (message) => this.receive(message)),
+    );
+    this.nameCheck = new NameCheck(this.deps, this.self);
+    try {
+      await this.nameCheck.run(() => this.send([nameClaimSubject, nameRelaySubject]));
+      this.update({ phase: 'opening' });
+    } catch (error) {
+      this.release();
+      throw error;
+    } finally {
+      this.nameCheck = undefined;
+    }
+  }
+
+  /** Allocates this start's incarnation, and announces it from now on. Requires `acquire`. */
+  async beginIncarnation(): Promise<number> {
+    const { bus, cluster, nodeMetadata } = this.deps;
+    assert(this.self?.phase === 'opening', 'a node acquires its name before it starts');
+    const { startId, directoryId = startId } = this.self;
+    const incarnation = await nodeMetadata.nextIncarnation(directoryId);
+    this.update({ phase: 'running', incarnation, directoryId });
+    this.subscriptions.push(bus.subscribe('client', nameRelaySubject(cluster, '*'), (message) => this.relay(message)));
+    bus.onConnectionChange((lane, isConnected) => {
+      if (lane === 'client' && isConnected) this.send([nameClaimSubject]);
+    });
+    this.announce();
+    return incarnation;
+  }
+
+  onMap(map: ClusterMap): void {
+    this.update(clusterPositionOf(map));
+  }
+
+  release(): void {
+    this.self = undefined;
+    this.timer?.cancel();
+    for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
+  }
+
+  private update(fields: Partial<Claimant>): void {
+    this.self &&= { ...this.self, ...fields };
+  }
+
+  private announce(): void {
+    this.send([nameClaimSubject]);
+    this.timer = this.deps.clock.after(announceIntervalMs, () => this.announce());
+  }
+
+  private send(subjects: readonly (typeof nameClaimSubject)[], inResponseTo?: string): void {
+    const { bus, cluster, nodeId, stopping } = this.deps;
+    if (this.self === undefined || !bus.isConnected('client')) return;
+    const claim = { ...this.self, isStopping: stopping?.aborted === true, inResponseTo };
+    for (const subject of subjects) bus.publish('client', subject(cluster, nodeId), encodeClaim(claim));
+  }
+
+  private relay({ subject, payload }: BusMessage): void {
+    const { bus, cluster, nodeId } = this.deps;
+    const claimedNodeId = subject.slice(subject.lastIndexOf('.') + 1);
+    if (isNodeId(claimedNodeId) && claimedNodeId !== nodeId && payload.length <= bus.maxPayloadBytes)
+      bus.publish('client', nameClaimSubject(cluster, claimedNodeId as NodeId), payload);
+  }
+
+  private receive({ payload }: BusMessage): void {
+    const { self } = this;
+    const rival = decodeClaim(payload);
+    if (self === undefined || rival === undefined || rival.startId === self.startId) return;
+    if (supersedes(rival, self)) {
+      this.release();
+      this.deps.onFatal(new SupersededError(this.deps.nodeId, describeProcess(rival, self)));
+    } else if (rival.inResponseTo === self.startId) this.nameCheck?.onResponse(rival);
+    else if (rival.inResponseTo === undefined && mayShareCluster(rival, self)) this.respondTo(rival.startId);
+  }
+
+  private respondTo(to: string): void {
+    const atMs = this.deps.clock.nowMs();
+    if (to === this.lastResponse.to && atMs - this.lastResponse.atMs < duplicateWithinMs) return;
+    this.lastResponse = { to, atMs };
+    this.send([nameClaimSubject, nameRelaySubject], to);
+  }
+}
+
+/** A node of an earlier generation is left to `generations.ts`, which also records its exclusion on disk. */
+function supersedes(rival: Claimant, self: Claimant): boolean {
+  if (self.phase !== 'running' || rival.phase !== 'running') return false;
+  if (rival.clusterId !== self.clusterId || rival.generation !== self.generation) return false;
+  return outranks(rival, self);
+}

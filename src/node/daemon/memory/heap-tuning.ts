@@ -1,0 +1,100 @@
+/**
+ * Tunes V8's garbage collector to limit a node's memory overhead.
+ *
+ * By default, V8 lets a small heap grow to several times its live size before a full collection. Here it may grow by
+ * half of the live size plus fixed headroom. The headroom is needed because buffers outside the heap count too: with a
+ * small heap, every few thousand writes of 4 KiB would trigger a collection.
+ */
+import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import type { Logger } from '../../../base/index.js';
+import type { MemoryGauge } from './memory-guard.js';
+
+export type HeapLimits = {
+  /** The headroom by which the heap may grow, in addition to half of its live size. */
+  readonly headroomBytes: number;
+  /** The size at which the young generation stops growing. If absent, V8 decides. */
+  readonly youngBytes?: number;
+};
+
+export const defaultHeapLimits: HeapLimits = { headroomBytes: 20 * 1024 * 1024 };
+const minGrowthPercent = 50;
+const maxGrowthPercent = 400;
+
+/** How much the heap may grow before the next full collection, as a percentage of its live size. */
+export function heapGrowthPercent(liveBytes: number, headroomBytes = defaultHeapLimits.headroomBytes): number {
+  return Math.min(maxGrowthPercent, minGrowthPercent + Math.round((100 * headroomBytes) / liveBytes));
+}
+
+const isMajorCollection = (entry: PerformanceEntry): boolean =>
+  (entry as { detail?: { kind?: number } }).detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
+
+/** A retained small buffer keeps its whole pool alive. Node.js 24 and newer default to pools of 64 KiB. */
+const bufferPoolBytes = 8192;
+
+/** Caps the young generation through its growth factor, because its maximum size is fixed when the process starts. */
+function capYoungGeneration(maxBytes: number): void {
+  const youngSpace = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+  const canDouble = 2 * (youngSpace?.space_size ?? 0) <= maxBytes;
+  setFlagsFromString(`--semi-space-growth-factor=${canDouble ? 2 : 1}`);
+}
+
+function exposeGarbageCollector(): (options?: { type: 'minor' }) => void {
+  setFlagsFromString('--expose-gc');
+  return runInNewContext('gc');
+}
+
+const youngPayloadBytes = 8 * 1024 * 1024;
+/** The bytes of messages received since the last collection. */
+let uncollectedBytes = 0;
+
+/**
+ * Returns a callback for the size of every received message, which triggers minor collections early. V8 starts one only
+ * when objects fill the young generation, and buffers do not count there. They do count towards full collections, which
+ * would take much of a node's time with large values.
+ */
+export function youngBufferCollector(): (payloadBytes: number) => void {
+  const collect = exposeGarbageCollector();
+  return (payloadBytes) => {
+    uncollectedBytes += payloadBytes;
+    if (uncollectedBytes < youngPayloadBytes) return;
+    uncollectedBytes = 0;
+    setImmediate(collect, { type: 'minor' });
+  };
+}
+
+/** The gauge of this process's memory for `MemoryGuard`. */
+export function processMemoryGauge(logger: Logger): MemoryGauge {
+  if (process.platform === 'linux' && process.env.MALLOC_MMAP_THRESHOLD_ === undefined)
+    logger.warn(
+      {},
+      'MALLOC_MMAP_THRESHOLD_ is not set: the C library keeps freed memory, and the memory limit may be exceeded (docs/performance.md)',
+    );
+  const collect = exposeGarbageCollector();
+  return {
+    residentBytes: () => process.memoryUsage.rss(),
+    allocatedBytes() {
+      const { used_heap_size, external_memory } = getHeapStatistics();
+      return used_heap_size + external_memory;
+    },
+    collectYoung: () => collect({ type: 'minor' }),
+    collectAll: () => collect(),
+  };
+}
+
+/** Must be called once, before the heap grows. */
+export function keepHeapSmall({ headroomBytes, youngBytes }: HeapLimits): void {
+  Buffer.poolSize = bufferPoolBytes;
+  const adjustHeapGrowth = (): void => {
+    setFlagsFromString(
+      `--heap-growing-percent=${heapGrowthPercent(getHeapStatistics().used_heap_size, headroomBytes)}`,
+    );
+  };
+  adjustHeapGrowth();
+  new PerformanceObserver((list) => {
+    uncollectedBytes = 0;
+    if (list.getEntries().some(isMajorCollection)) adjustHeapGrowth();
+    if (youngBytes !== undefined) capYoungGeneration(youngBytes);
+  }).observe({ entryTypes: ['gc'] });
+}

@@ -1,0 +1,238 @@
+/**
+ * Keeps a node within its memory limit through backpressure. Writes in flight have a limit of their own. Above a
+ * high-water mark below the limit, the guard forces garbage collection. If that does not help, writes are refused until
+ * it does. Halfway between the mark and the limit, the node also lets its replicas lag, as it does while its disk is
+ * behind.
+ *
+ * Invariants:
+ * 1. Memory does not count as full while the resident size is below the mark.
+ * 2. Nor does it while the node holds no more than it does when idle. Resident memory beyond that is free memory kept
+ *    by the C library, which the next writes reuse. It might never be returned to the system.
+ * 3. However full memory is, replicas accept small appends and an occasional large one, because deletes must get
+ *    through the log.
+ * 4. Full collections take at most a fifth of the time, or half of it close to the limit.
+ * 5. The engine's indexes and filters, which grow with the data, count against the limit. Beyond their own share they
+ *    take memory from the value cache, and then from writes. Deletes, and replicas that move away, make them smaller.
+ *    The same holds for the write buffers that long reads keep alive after they were flushed. The indexes of replaced files
+ *    that they keep take memory from the cache only, or a comparison of replicas would stop writes for minutes.
+ */
+import type { Clock, Logger } from '../../../base/index.js';
+import { formatBytes } from '../../../base/text/index.js';
+import type { Engine } from '../../../storage/engine/index.js';
+import type { MemoryAdmission } from '../../multiraft/index.js';
+
+export type MemoryLimits = {
+  readonly boundBytes: number;
+  /** The high-water mark. The memory above it is for writes already accepted, and for entries from other leaders. */
+  readonly highWaterBytes: number;
+  /** The memory held by a nearly idle node with full caches, without the overhead of the value cache. */
+  readonly idleBytes: number;
+  /** The size of the value cache while the engine is within its shares. */
+  readonly cacheBytes: number;
+  /** The share of the engine's indexes and filters. */
+  readonly tableIndexBytes: number;
+  /** The size of the engine's write buffers together, while no read keeps a flushed one alive. */
+  readonly writeBufferBytes: number;
+  /**
+   * The limit on accepted, unanswered writes. Each is in memory several times: as a message, as an entry, and once per
+   * follower.
+   */
+  readonly maxInflightBytes: number;
+  /** The limit on entries that arrive while the log is writing earlier ones. */
+  readonly maxUnloggedBytes: number;
+  /** The limit on applied data that waits for the engine. */
+  readonly maxPendingWriteBytes: number;
+};
+
+/**
+ * The places where entries pile up in a follower whose disk is slower than the majority's, and the value cache's
+ * overhead, and the engine's own memory.
+ */
+export type NodeMemoryBacklog = {
+  readonly wal: { readonly writingSinceMs: number | undefined };
+  readonly store: { readonly pendingWriteBytes: number; readonly cacheOverheadBytes: number };
+  readonly engine: Pick<Engine, 'memoryUse'>;
+};
+
+export type MemoryGauge = {
+  residentBytes(): number;
+  /** The size of the heap and its buffers, including garbage. */
+  allocatedBytes(): number;
+  /** Runs a minor collection, which is quick and enough to free refused messages. */
+  collectYoung(): void;
+  collectAll(): void;
+};
+
+export type MemoryGuardDeps = { readonly clock: Clock; readonly logger: Logger; readonly gauge: MemoryGauge };
+
+/** At `full`, writes are refused. At `tight`, large appends are dropped too. */
+type MemoryPressure = 'roomy' | 'full' | 'tight';
+
+const checkIntervalMs = 25;
+/** Memory is also checked whenever this many bytes of writes and entries have arrived. */
+const checkEveryBytes = 1024 * 1024;
+/** The pause after a full collection, as a multiple of its duration. */
+const pauseFactors = { full: 4, tight: 1 };
+/** The pause between full collections while memory stays full and its usage does not change. */
+const idlePauseMs = 1000;
+const maxSmallAppendBytes = 16 * 1024;
+const largeAppendIntervalMs = 250;
+const warnIntervalMs = 60_000;
+const engineCheckIntervalMs = 1000;
+/** The cache shrinks in steps of this fraction, so that not every flush and compaction resizes it. */
+const cacheStep = 1 / 16;
+const minCacheFraction = 0.25;
+
+export class MemoryGuard implements MemoryAdmission {
+  private pressure: MemoryPressure = 'roomy';
+  private bytesSinceCheck = 0;
+  /** The last full collection: when it ended, how long it took, and the memory still held after it. */
+  private lastCollection = { atMs: Number.NEGATIVE_INFINITY, durationMs: 0, heldBytes: 0 };
+  private lastLargeAppendMs = Number.NEGATIVE_INFINITY;
+  private lastWarningMs = Number.NEGATIVE_INFINITY;
+  private refusedWrites = 0;
+  private droppedAppends = 0;
+  /** The bytes that have arrived since the log began its current write. */
+  private unloggedBacklog: { sinceMs: number | undefined; bytes: number } = { sinceMs: undefined, bytes: 0 };
+  /** The log and store of the node's current incarnation. */
+  backlog: NodeMemoryBacklog | undefined;
+  cacheFraction = 1;
+  /** Called when `cacheFraction` has changed. */
+  onCacheFractionChange: (() => void) | undefined;
+  /** The engine's indexes, filters and write buffers beyond their shares. */
+  private engineExcessBytes = 0;
+  private lastEngineCheckMs = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly deps: MemoryGuardDeps,
+    private readonly limits: MemoryLimits,
+  ) {}
+
+  get counters(): Readonly<Record<string, number>> {
+    return {
+      memoryBoundBytes: this.limits.boundBytes,
+      memoryFull: this.pressure === 'roomy' ? 0 : 1,
+      memoryRefusals: this.refusedWrites,
+      memoryDroppedAppends: this.droppedAppends,
+    };
+  }
+
+  /** Starts the periodic check, which runs for the lifetime of the process. */
+  start(): void {
+    this.checkEngineMemory();
+    this.checkMemory();
+    this.deps.clock.after(checkIntervalMs, () => this.start());
+  }
+
+  private checkEngineMemory(): void {
+    const nowMs = this.deps.clock.nowMs();
+    if (nowMs - this.lastEngineCheckMs < engineCheckIntervalMs) return;
+    const engineMemory = this.backlog?.engine.memoryUse?.();
+    if (engineMemory === undefined) return;
+    this.lastEngineCheckMs = nowMs;
+    const { cacheBytes, tableIndexBytes, writeBufferBytes } = this.limits;
+    this.engineExcessBytes =
+      Math.max(0, engineMemory.tableIndexBytes - tableIndexBytes) +
+      Math.max(0, engineMemory.writeBufferBytes - writeBufferBytes);
+    const unusedShareBytes = Math.max(0, tableIndexBytes - engineMemory.tableIndexBytes);
+    const retainedBytes = Math.max(0, engineMemory.retainedIndexBytes - unusedShareBytes);
+    const steps = Math.ceil((this.engineExcessBytes + retainedBytes) / Math.max(1, cacheBytes * cacheStep));
+    const cacheFraction = Math.max(minCacheFraction, 1 - steps * cacheStep);
+    if (cacheFraction === this.cacheFraction) return;
+    this.cacheFraction = cacheFraction;
+    this.onCacheFractionChange?.();
+  }
+
+  writeRefusalReason(bytes: number, inflightBytes: number): string | undefined {
+    const { boundBytes, maxInflightBytes } = this.limits;
+    this.recordReceivedBytes(bytes);
+    const isWithinLimit = inflightBytes === 0 || inflightBytes + bytes <= maxInflightBytes;
+    if (isWithinLimit && this.pressure === 'roomy') return undefined;
+    this.refusedWrites++;
+    if (this.pressure === 'roomy')
+      return `nothing was written: the node has ${formatBytes(inflightBytes)} of writes in flight, the maximum for its memory limit. Retry later`;
+    this.warnAtLimit();
+    return `nothing was written: the node is at its memory limit of ${formatBytes(boundBytes)}. Retry later, or raise the limit`;
+  }
+
+  acceptsEntries(entries: readonly { readonly data: Uint8Array }[]): boolean {
+    let bytes = 0;
+    for (const { data } of entries) bytes += data.length;
+    this.recordReceivedBytes(bytes);
+    if (bytes <= maxSmallAppendBytes) return true;
+    const isAccepted = this.hasLogCapacity() && this.acceptsLargeAppend();
+    if (isAccepted) this.unloggedBacklog.bytes += bytes;
+    else this.droppedAppends++;
+    return isAccepted;
+  }
+
+  private hasLogCapacity(): boolean {
+    const sinceMs = this.backlog?.wal.writingSinceMs;
+    if (sinceMs === undefined || sinceMs !== this.unloggedBacklog.sinceMs) this.unloggedBacklog = { sinceMs, bytes: 0 };
+    return this.unloggedBacklog.bytes < this.limits.maxUnloggedBytes;
+  }
+
+  private acceptsLargeAppend(): boolean {
+    const isEngineBehind = (this.backlog?.store.pendingWriteBytes ?? 0) > this.limits.maxPendingWriteBytes;
+    if (this.pressure !== 'tight' && !isEngineBehind) return true;
+    const nowMs = this.deps.clock.nowMs();
+    if (nowMs - this.lastLargeAppendMs < largeAppendIntervalMs) return false;
+    this.lastLargeAppendMs = nowMs;
+    return true;
+  }
+
+  private recordReceivedBytes(bytes: number): void {
+    this.bytesSinceCheck += bytes;
+    if (this.bytesSinceCheck >= checkEveryBytes) this.checkMemory();
+  }
+
+  private checkMemory(): void {
+    const { clock, gauge } = this.deps;
+    const hasReceivedMuch = this.bytesSinceCheck >= checkEveryBytes;
+    this.bytesSinceCheck = 0;
+    this.pressure = this.currentPressure();
+    if (this.pressure === 'roomy') return;
+    if (this.isCollectionDue(this.pressure)) {
+      const startMs = clock.nowMs();
+      gauge.collectAll();
+      const atMs = clock.nowMs();
+      this.lastCollection = { atMs, durationMs: atMs - startMs, heldBytes: gauge.allocatedBytes() };
+    } else if (hasReceivedMuch) gauge.collectYoung();
+    this.pressure = this.currentPressure();
+  }
+
+  private currentPressure(): MemoryPressure {
+    const { gauge } = this.deps;
+    const { highWaterBytes, boundBytes, idleBytes } = this.limits;
+    const residentBytes = gauge.residentBytes();
+    if (residentBytes < highWaterBytes) return 'roomy';
+    // The cache's overhead is allowed for, because refusing writes does not reduce it.
+    const overheadBytes = this.backlog?.store.cacheOverheadBytes ?? 0;
+    if (gauge.allocatedBytes() + this.engineExcessBytes <= idleBytes + overheadBytes) return 'roomy';
+    return residentBytes < (highWaterBytes + boundBytes) / 2 ? 'full' : 'tight';
+  }
+
+  private isCollectionDue(pressure: 'full' | 'tight'): boolean {
+    const { clock, gauge } = this.deps;
+    const { atMs, durationMs, heldBytes } = this.lastCollection;
+    const hasChanged = Math.abs(gauge.allocatedBytes() - heldBytes) >= checkEveryBytes;
+    return clock.nowMs() - atMs >= Math.max(pauseFactors[pressure] * durationMs, hasChanged ? 0 : idlePauseMs);
+  }
+
+  private warnAtLimit(): void {
+    const { clock, logger, gauge } = this.deps;
+    if (clock.nowMs() - this.lastWarningMs < warnIntervalMs) return;
+    this.lastWarningMs = clock.nowMs();
+    const { boundBytes } = this.limits;
+    const fields = {
+      boundBytes,
+      residentBytes: gauge.residentBytes(),
+      heldBytes: gauge.allocatedBytes(),
+      ...this.backlog?.engine.memoryUse?.(),
+    };
+    logger.warn(
+      fields,
+      'memory is at its limit: writes get BUSY until usage falls. If this lasts, raise --memory or add nodes',
+    );
+  }
+}

@@ -1,0 +1,49 @@
+/** The dependencies of a `Host`. Clock, randomness, bus, log and store are ports, so a simulation can supply its own. */
+import type { Clock, Logger, Random, ShardId } from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
+import type { NodeMetadata, SnapshotFiles, StateMachine } from '../../storage/state-machine/index.js';
+import type { Wal } from '../../storage/wal/index.js';
+import type { ProcessStats } from './administration/status.js';
+import type { DiskSpaceMonitor } from './disks/disk-space-monitor.js';
+import type { MemoryAdmission } from './groups/memory-admission.js';
+import type { LocalMap } from './map/local-map.js';
+import type { CpuState } from './operations/writes/proposal-pacing.js';
+import type { TracedOperation } from './operations/metrics/operation-metrics.js';
+import type { DirectoryLevel } from './replicas/directory-level.js';
+
+export type HostDeps = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly bus: Bus;
+  readonly wal: Wal;
+  readonly store: StateMachine;
+  /** A separate store for leaderless buckets, on the same engine. If absent, they are not served. */
+  readonly leaderlessStore?: StateMachine;
+  readonly nodeMetadata: NodeMetadata;
+  readonly snapshotFiles: SnapshotFiles;
+  /** The disk space monitor. If absent, the disk never counts as full. */
+  readonly diskSpace?: DiskSpaceMonitor;
+  /** Absent if the node has no memory limit. */
+  readonly memory?: MemoryAdmission | undefined;
+  /** If absent, the node never competes for a core. */
+  readonly cpu?: CpuState | undefined;
+  readonly localMap: LocalMap;
+  /** Persists a copy of the map for the next start. Absent if the map never changes. */
+  readonly saveMap?: (map: ClusterMap) => Promise<void>;
+  /** Returns why a shard's state was dropped when the engine was rebuilt (`renewState`), or undefined if it was not. */
+  readonly lostStateReason?: (shardId: ShardId) => string | undefined;
+  /** Called at most once, with the reason, to restart the node on a new engine. See `StateDamageHandlerDeps`. */
+  readonly renewState?: (reason: string) => void;
+  /** Stops the node gracefully and starts it again. */
+  readonly restart?: () => void;
+  /** Absent if the map, and therefore the feature level, never changes. */
+  readonly directoryLevel?: DirectoryLevel;
+  /** Receives the operations whose clients sent a trace context. Absent if tracing is off. */
+  readonly onTraced?: ((tracedOperation: TracedOperation) => void) | undefined;
+  /** The source of process metrics. Defaults to the running process. */
+  readonly processStats?: ProcessStats;
+  /** Called at most once. The node must stop immediately and send no more responses. */
+  readonly onFatal: (error: unknown) => void;
+};

@@ -1,0 +1,263 @@
+/**
+ * Reads at levels `one` and `quorum`, which any replica answers from its applied state, whether or not it leads.
+ *
+ * Invariants:
+ * 1. A response shows only committed entries, and a state between its `appliedIndex` and its `shownIndex`. With a
+ *    single index for both bounds, a quorum read would prove too much or a session could go back in time. A key locked
+ *    by a transaction that may have committed can be older than what a session has seen.
+ * 2. At level `quorum`, `touchedIndex` covers every unapplied entry in this replica's log, committed or not. From a
+ *    majority of responses, a client can therefore tell whether it has seen the newest acknowledged write
+ *    (docs/internals/consistency.md, "Reads"; src/client/routing/reads/quorum-proof.ts).
+ * 3. A replica serves no reads while its state is being replaced, or while it is damaged and other replicas can serve
+ *    them.
+ */
+import { type Clock, mapKey } from '../../../../base/index.js';
+import type { Bus, LargeResponses, ResponseTurn } from '../../../../protocol/transport/index.js';
+import {
+  CommandKind,
+  ConsistencyLevel,
+  decodeCommandBatch,
+  decodeTransactionStep,
+  type KeyName,
+  keysOfPage,
+  keysOfStep,
+  type LogCommand,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+} from '../../../../protocol/wire/index.js';
+import { EntryType, type RaftEntry } from '../../../../raft/index.js';
+import type { ReadValue, StateMachine } from '../../../../storage/state-machine/index.js';
+import type { RaftGroup } from '../../groups/group.js';
+import type { RaftGroups } from '../../groups/groups.js';
+import type { PendingNodeOperation } from '../../groups/pending.js';
+import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
+import { mayHideWrite } from '../../transactions/lock-resolver.js';
+import type { OperationResponder } from '../operation-responder.js';
+import { largeValueBytes } from '../result-outbox.js';
+import {
+  busyResult,
+  damagedReadMessage,
+  errorResult,
+  keyMovedResult,
+  readKeyOf,
+  readNow,
+  readResult,
+  stateReplacedResult,
+} from '../results.js';
+
+export type LocalReplicaReadsDeps = {
+  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+  readonly clock: Clock;
+  readonly store: StateMachine;
+  readonly largeResponses: LargeResponses;
+  readonly responder: Pick<OperationResponder, 'respond'>;
+  readonly groups: RaftGroups;
+  readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
+};
+
+/** The `touchedIndex` of a locked key. The transaction's outcome will appear in a future entry. */
+const undecidedIndex = 2 ** 48 - 1;
+
+/** Combines a bucket and a key into one string. */
+const qualifiedKeyOf = (bucketId: number, key: Buffer): string => `${bucketId} ${mapKey(key)}`;
+
+export class LocalReplicaReads {
+  /** Caches the keys that each entry touches. */
+  private readonly keysByEntry = new WeakMap<RaftEntry, ReadonlySet<string>>();
+
+  constructor(private readonly deps: LocalReplicaReadsDeps) {}
+
+  /** Returns true if the operation was or will be answered, and false if it needs confirmation by the leader. */
+  serve(group: RaftGroup, pendingOp: PendingNodeOperation, turn?: ResponseTurn): boolean {
+    const shouldSendNow = turn !== undefined;
+    const { clock, store, responder } = this.deps;
+    const { operation } = pendingOp;
+    const { requestId, level } = operation;
+    if (!group.isReadable) {
+      const stateText = group.defersToReplacement ? 'is damaged' : 'is still catching up';
+      responder.respond(
+        pendingOp,
+        errorResult(requestId, 'BUSY', `this replica ${stateText}; retry, so that another replica can serve the read`),
+      );
+      return true;
+    }
+    if (store.openShards.hasMovedKey(group.shardId, operation.key)) {
+      responder.respond(pendingOp, keyMovedResult(requestId), shouldSendNow);
+      return true;
+    }
+    const isHiddenByLock = mayHideWrite(store.transactionsIn(group.shardId).lockOf(operation));
+    const { appliedIndex } = group.raft;
+    const ageMs = group.raft.dataAgeMs(clock.nowMs());
+    if (level === ConsistencyLevel.One) {
+      // A locked key is not served to a session that has used this shard, because that session may already have seen
+      // the transaction's outcome.
+      if (appliedIndex < operation.atLeastIndex || (isHiddenByLock && operation.atLeastIndex > 0)) {
+        // The session's `atLeastIndex` may come from the other half of a split, and this shard may never reach it. The
+        // leader has all the data anyway.
+        if (group.raft.isLeader && store.openShards.positionOf(group.shardId).storedArc !== undefined) return false;
+        // `atLeastIndex` may also come from a history that was rolled back. The leader confirms its leadership and
+        // answers.
+        if (group.raft.isLeader && operation.atLeastIndex > group.raft.lastIndex) return false;
+        responder.respond(
+          pendingOp,
+          errorResult(requestId, 'BUSY', 'this replica is behind what the client has already seen; retry shortly'),
+        );
+        return true;
+      }
+      if (operation.maxStalenessMs > 0 && (ageMs === undefined || ageMs > operation.maxStalenessMs)) {
+        // A leader can confirm that its data is current.
+        if (group.raft.isLeader) return false;
+        const ageText = ageMs === undefined ? 'of unknown age' : `up to ${Math.ceil(ageMs)} ms old`;
+        responder.respond(
+          pendingOp,
+          errorResult(
+            requestId,
+            'TOO_STALE',
+            `the data of this replica is ${ageText}; raise the maximum staleness, or retry when the shard has a leader`,
+          ),
+        );
+        return true;
+      }
+    }
+    const replicaMetadata = this.replicaMetadataOf(group, operation, ageMs, isHiddenByLock);
+    const cacheHit = readNow(store, operation, clock.wallMs(), shouldSendNow ? undefined : largeValueBytes);
+    if (typeof cacheHit === 'number') {
+      this.queueLargeRead(group, pendingOp, cacheHit);
+      return true;
+    }
+    if (cacheHit !== undefined) {
+      this.deps.quotas?.recordRead(group, operation, cacheHit.value);
+      responder.respond(
+        pendingOp,
+        { ...readResult(operation, cacheHit.value, level, appliedIndex), ...replicaMetadata },
+        shouldSendNow,
+      );
+      return true;
+    }
+    const { installCount } = group;
+    this.lookUp(group, pendingOp, turn, (error, value) => {
+      if (store.openShards.hasMovedKey(group.shardId, operation.key))
+        responder.respond(pendingOp, keyMovedResult(requestId));
+      else if (error === undefined && (!group.isReadable || group.installCount !== installCount)) {
+        responder.respond(pendingOp, stateReplacedResult(requestId), shouldSendNow);
+      } else if (error === undefined) {
+        this.deps.quotas?.recordRead(group, operation, value);
+        const shownIndex = group.raft.appliedIndex;
+        responder.respond(
+          pendingOp,
+          { ...readResult(operation, value, level, appliedIndex), ...replicaMetadata, shownIndex },
+          shouldSendNow,
+        );
+      } else
+        responder.respond(
+          pendingOp,
+          errorResult(requestId, group.hasHealthyReplacement ? 'BUSY' : 'CORRUPT', damagedReadMessage(error)),
+        );
+      // This response is produced outside a turn, so a turn is needed to send it.
+      this.deps.groups.scheduleTurn();
+    });
+    return true;
+  }
+
+  /**
+   * Looks up the value. `turn` is set once the read has reached the front of the queue of large responses. Without it,
+   * a large value does not reach `done`: the read is queued, and served again when it can be sent.
+   */
+  private lookUp(
+    group: RaftGroup,
+    pendingOp: PendingNodeOperation,
+    turn: ResponseTurn | undefined,
+    done: (damage: Error | undefined, value: ReadValue) => void,
+  ): void {
+    const { bus, clock, store } = this.deps;
+    const keys = [readKeyOf(pendingOp.operation, bus.maxPayloadBytes)];
+    const onSent = turn?.defer();
+    let largeBytes: number | undefined;
+    const onSkipped = (_: number, bytes: number): void => {
+      largeBytes = bytes;
+    };
+    const onFound = (damage: Error | undefined, [value]: readonly ReadValue[]): void => {
+      if (largeBytes === undefined) done(damage, value);
+      else this.queueLargeRead(group, pendingOp, largeBytes);
+      onSent?.();
+    };
+    if (pendingOp.operation.kind === OperationKind.Exists) store.reader.getHeads(keys, clock.wallMs(), onFound);
+    else
+      store.getMany(
+        keys,
+        clock.wallMs(),
+        onFound,
+        turn === undefined ? { maxBytes: largeValueBytes, onSkipped } : undefined,
+      );
+  }
+
+  /** Queues a large value to be read when it can be sent, as `LeaderReads` does. */
+  private queueLargeRead(group: RaftGroup, pendingOp: PendingNodeOperation, bytes: number): void {
+    const refuse = (): void => this.deps.responder.respond(pendingOp, busyResult(pendingOp.operation.requestId), true);
+    const send = (turn: ResponseTurn): void => {
+      if (!this.serve(group, pendingOp, turn)) refuse();
+    };
+    this.deps.largeResponses.add(pendingOp.replyTo, { bytes, bufferedBytes: 0, send, refuse });
+  }
+
+  private replicaMetadataOf(
+    group: RaftGroup,
+    { level, bucketId, key }: Operation,
+    ageMs: number | undefined,
+    isHiddenByLock: boolean,
+  ): Partial<OperationResult> {
+    // On the wire, 0 means that the age is unknown.
+    const wireAgeMs = ageMs === undefined ? 0 : Math.max(1, Math.ceil(ageMs));
+    if (level === ConsistencyLevel.One) return { ageMs: wireAgeMs, maybeStale: true };
+    const { configuration } = group.raft;
+    return {
+      ageMs: wireAgeMs,
+      maybeStale: true,
+      replica: {
+        replicaId: group.replicaId,
+        touchedIndex: isHiddenByLock ? undecidedIndex : this.newestIndexTouching(group, qualifiedKeyOf(bucketId, key)),
+        voters: configuration.voters,
+        outgoing: configuration.outgoing,
+      },
+    };
+  }
+
+  /** The index of the newest unapplied entry that touches the key, or 0 if there is none. */
+  newestIndexTouching(group: RaftGroup, qualifiedKey: string): number {
+    const entries = group.raft.unappliedEntries;
+    for (let position = entries.length - 1; position >= 0; position--) {
+      const entry = entries[position] as RaftEntry;
+      const keys = this.keysOf(entry);
+      if (keys === anyKey || keys.has(qualifiedKey)) return entry.index;
+    }
+    return 0;
+  }
+
+  private keysOf(entry: RaftEntry): ReadonlySet<string> {
+    if (entry.type !== EntryType.Normal) return noKeys;
+    let keys = this.keysByEntry.get(entry);
+    if (keys === undefined) {
+      const { commands } = decodeCommandBatch(entry.data);
+      const qualifiedKeys = Array.from(keysIn(commands), ({ bucketId, key }) => qualifiedKeyOf(bucketId, key));
+      keys = commands[0]?.kind === CommandKind.Split ? anyKey : new Set(qualifiedKeys);
+      this.keysByEntry.set(entry, keys);
+    }
+    return keys;
+  }
+}
+
+const noKeys: ReadonlySet<string> = new Set();
+
+/** A split entry counts as touching every key, because the other half may have written any of them since. */
+const anyKey: ReadonlySet<string> = new Set();
+
+function* keysIn(commands: readonly LogCommand[]): Generator<KeyName> {
+  for (const command of commands) {
+    const { kind, bucketId, value } = command;
+    if (kind === CommandKind.Transaction) yield* keysOfStep(decodeTransactionStep(value));
+    else if (kind === CommandKind.PutPage || kind === CommandKind.RestorePage)
+      for (const key of keysOfPage(value, kind === CommandKind.RestorePage)) yield { bucketId, key };
+    else yield command;
+  }
+}

@@ -1,0 +1,323 @@
+/**
+ * Validates client operations and builds the error results. It has no side effects.
+ *
+ * Invariant: an operation that the state machine could not process or store is refused here. Once in the log, it would
+ * crash every replica at every restart.
+ */
+
+import {
+  emptyBytes,
+  levelFor,
+  type NodeId,
+  orderedPrefixBytes,
+  supports,
+  systemBucketId,
+} from '../../../../base/index.js';
+import {
+  ConditionKind,
+  ConsistencyLevel,
+  isLeaseKind,
+  isLoggedRead,
+  isReadKind,
+  isValidStamp,
+  longestValueInEdit,
+  type MapBucket,
+  maxTtlMs,
+  type Operation,
+  type OperationBatch,
+  OperationKind,
+  type OperationResult,
+  replayedValueOf,
+} from '../../../../protocol/wire/index.js';
+import { parseInteger, type StateMachine } from '../../../../storage/state-machine/index.js';
+import type { Wal } from '../../../../storage/wal/index.js';
+import { commandKindOf } from '../../groups/command-builder.js';
+import type { RaftGroup } from '../../groups/group.js';
+import type { MemoryAdmission } from '../../groups/memory-admission.js';
+import type { HostLimits, HostOptions } from '../../groups/options.js';
+import type { LocalMap } from '../../map/local-map.js';
+import { type OperationResponder, writtenBytesOf } from '../operation-responder.js';
+import { needsLeases, validateLeaseOperation } from './lease-checks.js';
+import { validateOrderedOperation } from './ordered-checks.js';
+import { bucketLimitMessage, exceedsBucketLimit, needsLoggedRefusal } from './oversized-writes.js';
+import { isPageKind, validatePage } from './page-checks.js';
+import { errorResult } from '../results.js';
+import { type ValueLimitDeps, validateRestoredSize, validateValueSize } from './value-limit.js';
+
+export const isRead = ({ kind }: Operation): boolean => isReadKind(kind);
+/** Whether the operation exists only for leaderless buckets. */
+const isLeaderlessOnlyKind = (kind: OperationKind): boolean =>
+  kind === OperationKind.TakeOver ||
+  kind === OperationKind.Edit ||
+  (kind >= OperationKind.Add && kind <= OperationKind.Disable);
+/** Whether the operation goes through the log, which a logged read does too. */
+export const isWrite = ({ kind }: Operation): boolean => commandKindOf(kind) !== undefined;
+
+/** Whether the write applies the bucket's default TTL, if there is one. */
+export const appliesDefaultTtl = (kind: OperationKind): boolean =>
+  kind === OperationKind.Put ||
+  kind === OperationKind.Increment ||
+  kind === OperationKind.Append ||
+  kind === OperationKind.PutPage;
+
+export const keepTtlMessage = 'only a put, an increment or an append can keep a TTL';
+
+export const isTransactionOperation = ({ kind }: Operation): boolean =>
+  kind === OperationKind.Transaction || kind === OperationKind.Decision;
+
+const clientIdBytes = 8;
+/** The state machine stores numbers in 48 bits. */
+const isStorable = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48;
+
+const conditionKinds: ReadonlySet<number> = new Set(Object.values(ConditionKind));
+
+/** Returns why the whole batch is invalid, if it is. */
+export const validateBatch = ({ clientId, ackedBelow }: OperationBatch): string | undefined =>
+  clientId.length === clientIdBytes && isStorable(ackedBelow)
+    ? undefined
+    : 'a client id must have 8 bytes, and a sequence number must be below 2^48';
+
+/** Returns why the operation is malformed, regardless of bucket and node. */
+function validateStructure(operation: Operation): string | undefined {
+  const { kind, clientId, condition, level } = operation;
+  const isKnownKind = isRead(operation) || isWrite(operation) || isLeaderlessOnlyKind(kind) || isLeaseKind(kind);
+  if (!isKnownKind || kind === OperationKind.Refuse) return `unknown kind of operation: ${kind}`;
+  if (clientId.length !== 0 && clientId.length !== clientIdBytes) return 'a client id must have 8 bytes';
+  if (kind === OperationKind.Increment && Number.isNaN(parseInteger(operation.value))) {
+    return 'the increment must be an integer between -2^53 and 2^53';
+  }
+  if (!conditionKinds.has(condition) || !Number.isSafeInteger(operation.expectedRevision)) {
+    return `unknown condition ${condition}, or a revision beyond 2^53`;
+  }
+  if (!isStorable(operation.sequence)) return 'a sequence number must be below 2^48';
+  if (operation.maxOldValueBytes > 0 && clientId.length === 0 && kind !== OperationKind.Transaction) {
+    return 'a write that returns the old value requires its own client id, under which its response is recorded';
+  }
+  if (!(operation.ttlMs <= maxTtlMs)) return 'a TTL must be at most ten years';
+  if (operation.keepsTtl === true && !appliesDefaultTtl(kind)) return keepTtlMessage;
+  if (needsLeases(operation)) return validateLeaseOperation(operation);
+  return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
+}
+
+/** Returns why the stamp is invalid, or missing from a fence. */
+function validateStamp(operation: Operation, bucket: MapBucket | undefined): string | undefined {
+  const { kind, stamp, sequence, bucketId, value } = operation;
+  if (kind === OperationKind.Fence && (stamp === undefined || bucketId !== systemBucketId || value.length > 0))
+    return 'invalid write fence: it requires an ordering stamp, bucket 0 and an empty value';
+  if (stamp === undefined) return undefined;
+  if (!isValidStamp(stamp)) return 'invalid ordering stamp on a write';
+  const isLogged = isWrite(operation) && bucket?.merging === undefined;
+  return isLogged && sequence > 0
+    ? undefined
+    : 'an ordering stamp requires a write with a sequence number, in a sharded or ordered bucket';
+}
+
+/** Whether the operation exists only to keep calls in order. It changes no key. */
+const isOrderingKind = (kind: OperationKind): boolean => kind === OperationKind.FenceKey || isLoggedRead(kind);
+
+/** Returns why the operation's place in the order of calls is invalid. A leaderless bucket ignores a call sequence. */
+function validateCallOrder(operation: Operation, bucket: MapBucket | undefined): string | undefined {
+  const { kind, sequence, callSequence = 0, writer = 0, predecessor = 0 } = operation;
+  if (callSequence === 0 && predecessor === 0 && !isOrderingKind(kind)) return undefined;
+  if (callSequence === 0 || !isStorable(callSequence) || !isStorable(writer) || predecessor >= callSequence)
+    return 'a call sequence must be above its predecessor and below 2^48, and a writer below 2^48';
+  if (!isWrite(operation) || bucket?.merging !== undefined) {
+    const needsLog = predecessor > 0 || isOrderingKind(kind);
+    return needsLog ? 'key fences and batches require a write in a sharded or ordered bucket' : undefined;
+  }
+  if (kind === OperationKind.FenceKey) return predecessor > 0 ? 'a key fence cannot have a predecessor' : undefined;
+  return sequence === 0 ? 'a write with a call sequence also requires a sequence number' : undefined;
+}
+
+/** Returns which size limit the key or value exceeds, if any. */
+export function validateSize(
+  operation: Pick<Operation, 'key' | 'value' | 'expectedValue'>,
+  bucket: MapBucket,
+  deps: ValueLimitDeps & { readonly options: { readonly limits: HostLimits } },
+): string | undefined {
+  const { limits } = deps.options;
+  const prefixBytes = bucket.ringTag === undefined ? 0 : orderedPrefixBytes;
+  if (operation.key.length - prefixBytes > limits.maxKeyBytes)
+    return `a key can have at most ${limits.maxKeyBytes} bytes`;
+  const sizeError = validateValueSize(deps, Math.max(operation.value.length, operation.expectedValue.length), bucket);
+  if (sizeError !== undefined) return sizeError;
+  return exceedsBucketLimit(operation, bucket) ? bucketLimitMessage(bucket) : undefined;
+}
+
+/** The error message for a write to a mirror. */
+export const readOnlyMirrorMessage = ({ name, mirror }: MapBucket): string =>
+  `bucket ${name} is a read-only mirror of bucket ${mirror?.bucket} of ${mirror?.from}; write to the source, or make the mirror writable with kvctl mirror promote`;
+
+/** The error message for an operation above this node's feature level. The cluster may have reached it a moment ago. */
+const featureLevelMessage = (featureName: string, level: number): string =>
+  `${featureName} requires feature level ${level}, which is not active on this node yet; upgrade all nodes, then retry`;
+
+/** The error message for a write on a full disk. */
+function fullDiskMessage(node: NodeId, isLogFull: boolean): string {
+  const acceptedText = isLogFull ? 'even deletes are refused' : 'only reads and deletes are accepted';
+  return `nothing was written: the disk of ${node} is full, and ${acceptedText} until disk space is freed`;
+}
+
+/**
+ * Whether the operation counts against the memory limit. Removals do not, unless they return the value. Neither do
+ * transaction decisions, fences and lease operations.
+ */
+const countsAgainstMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
+  !isReadKind(kind) &&
+  !isLeaseKind(kind) &&
+  (kind !== OperationKind.Delete || maxOldValueBytes > 0) &&
+  kind !== OperationKind.Purge &&
+  kind !== OperationKind.Trim &&
+  kind !== OperationKind.Fence &&
+  kind !== OperationKind.FenceKey &&
+  kind !== OperationKind.Decision;
+
+export type OperationValidatorDeps = {
+  readonly options: Pick<HostOptions, 'nodeId' | 'limits'>;
+  readonly localMap: LocalMap;
+  readonly bus: ValueLimitDeps['bus'];
+  readonly store: Pick<StateMachine, 'isDropped' | 'pendingWriteBytes'>;
+  readonly wal: Pick<Wal, 'fullSinceMs'>;
+  readonly responder: OperationResponder;
+  readonly memory?: MemoryAdmission | undefined;
+};
+
+export class OperationValidator {
+  constructor(private readonly deps: OperationValidatorDeps) {}
+
+  /** Returns an error if no replica on this node accepts the operation. `mapEpoch` is that of the sender's map. */
+  checkNodeAccepts(operation: Operation, bucket: MapBucket | undefined, mapEpoch: number): OperationResult | undefined {
+    const { localMap, store } = this.deps;
+    const { requestId } = operation;
+    const structureError =
+      validateStructure(operation) ?? validateStamp(operation, bucket) ?? validateCallOrder(operation, bucket);
+    if (structureError !== undefined) return errorResult(requestId, 'BAD_REQUEST', structureError);
+    // A started transaction must finish even if its bucket was removed. `StepValidator` checks the buckets of other
+    // steps.
+    const needsBucket = !isTransactionOperation(operation) && operation.kind !== OperationKind.Fence;
+    if (needsBucket && (bucket === undefined || store.isDropped(bucket.id))) {
+      const { code, message } = localMap.missingBucketError(operation.bucketId, mapEpoch);
+      return errorResult(requestId, code, message);
+    }
+    if (operation.key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
+    const orderedError = bucket === undefined ? undefined : validateOrderedOperation(operation, bucket);
+    if (orderedError !== undefined) return errorResult(requestId, 'BAD_REQUEST', orderedError);
+    const pageError = bucket && isPageKind(operation.kind) ? validatePage(operation, bucket, this.deps) : undefined;
+    if (pageError !== undefined) return errorResult(requestId, 'BAD_REQUEST', pageError);
+    const sizeError = bucket === undefined ? undefined : this.validateSize(operation, bucket);
+    if (sizeError !== undefined) return errorResult(requestId, 'TOO_LARGE', sizeError);
+    const retryReason = this.retryLaterReason(operation, bucket);
+    return retryReason === undefined ? undefined : errorResult(requestId, 'BUSY', retryReason);
+  }
+
+  private validateSize(operation: Operation, bucket: MapBucket): string | undefined {
+    const { deps } = this;
+    const { kind, value } = operation;
+    if (kind === OperationKind.Replay)
+      return validateSize({ ...operation, value: replayedValueOf(value) ?? emptyBytes }, bucket, deps);
+    // `StepValidator` checks a transaction's values one by one, and `validatePage` those of a page. Restored values
+    // were accepted when they were first written.
+    if (isTransactionOperation(operation) || kind >= OperationKind.Restore) {
+      return (
+        validateSize({ ...operation, value: emptyBytes }, bucket, deps) ??
+        (kind === OperationKind.Restore ? validateRestoredSize(deps, value) : undefined)
+      );
+    }
+    if (kind === OperationKind.Edit) return this.validateEditSize(operation, bucket);
+    const isLeftToShard = needsLoggedRefusal(operation, bucket, deps.localMap.featureLevel);
+    return validateSize(operation, isLeftToShard ? { ...bucket, maxValueBytes: 0 } : bucket, deps);
+  }
+
+  /**
+   * The value size limit applies to each member and each value of an edit. A malformed edit is refused where it is
+   * applied.
+   */
+  private validateEditSize(operation: Operation, bucket: MapBucket): string | undefined {
+    if (validateSize(operation, bucket, this.deps) === undefined) return undefined;
+    return validateSize({ ...operation, value: longestValueInEdit(operation.value) }, bucket, this.deps);
+  }
+
+  /** Returns why the client should retry later, if it should. */
+  private retryLaterReason(operation: Operation, bucket: MapBucket | undefined): string | undefined {
+    const { options, localMap, store, responder, memory } = this.deps;
+    const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
+    if (operation.maxOldValueBytes > 0 && !supports(localMap.featureLevel, 'oldValues')) {
+      return featureLevelMessage('returning the old value', levelFor('oldValues'));
+    }
+    if (operation.kind === OperationKind.Purge && !supports(localMap.featureLevel, 'history')) {
+      return featureLevelMessage('a purge', levelFor('history'));
+    }
+    if (needsLeases(operation) && !supports(localMap.featureLevel, 'leases')) {
+      return featureLevelMessage('a lease', levelFor('leases'));
+    }
+    if (operation.kind === OperationKind.Restore && !supports(localMap.featureLevel, 'backups')) {
+      return featureLevelMessage('a restore', levelFor('backups'));
+    }
+    if (isPageKind(operation.kind) && !supports(localMap.featureLevel, 'keyPages')) {
+      return featureLevelMessage('a bulk write', levelFor('keyPages'));
+    }
+    if (operation.kind === OperationKind.Edit && !supports(localMap.featureLevel, 'edits')) {
+      return featureLevelMessage('an edit', levelFor('edits'));
+    }
+    if (operation.keepsTtl === true && !supports(localMap.featureLevel, 'keptTtls')) {
+      return featureLevelMessage('keeping a TTL', levelFor('keptTtls'));
+    }
+    if (isTransactionOperation(operation) && !supports(localMap.featureLevel, 'transactions')) {
+      return featureLevelMessage('a transaction', levelFor('transactions'));
+    }
+    if (operation.stamp !== undefined && !supports(localMap.featureLevel, 'writeStamps')) {
+      return featureLevelMessage('ordering JetStream writes', levelFor('writeStamps'));
+    }
+    if (operation.callSequence && bucket?.merging === undefined && !supports(localMap.featureLevel, 'callOrder')) {
+      return featureLevelMessage('keeping the order of calls', levelFor('callOrder'));
+    }
+    if (responder.inflight >= maxInflightOperations)
+      return `this node is overloaded: ${responder.inflight} operations are in flight; retry later`;
+    if (memory !== undefined && countsAgainstMemory(operation)) {
+      const memoryRefusal = memory.writeRefusalReason(writtenBytesOf(operation), responder.bytesAheadOf(operation));
+      if (memoryRefusal !== undefined) return memoryRefusal;
+    }
+    return isWrite(operation) && store.pendingWriteBytes > maxPendingWriteBytes
+      ? 'the disk of this node is not keeping up with writes; retry later'
+      : undefined;
+  }
+
+  /** Returns an error if this Raft-replicated bucket does not support the operation. */
+  checkBucketSupports(operation: Operation, bucket: MapBucket): OperationResult | undefined {
+    const { requestId, kind, merging } = operation;
+    if (
+      bucket.mirror !== undefined &&
+      isWrite(operation) &&
+      !isTransactionOperation(operation) &&
+      !isOrderingKind(kind)
+    ) {
+      return errorResult(requestId, 'BAD_REQUEST', readOnlyMirrorMessage(bucket));
+    }
+    if (!isLeaderlessOnlyKind(kind) && merging.length === 0) return undefined;
+    return errorResult(
+      requestId,
+      'BAD_REQUEST',
+      `this operation or option requires a leaderless bucket, and ${bucket.name} is not leaderless`,
+    );
+  }
+
+  /** Whether a node with a full disk accepts this write, because it frees space and the log can hold it. */
+  isAllowedOnFullDisk({ kind, maxOldValueBytes }: Operation): boolean {
+    const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim;
+    // A removal may need a fence first.
+    const isNeeded = isRemoval || kind === OperationKind.Fence || kind === OperationKind.FenceKey;
+    // A removal that returns the old value keeps that value on disk, with its request record.
+    return isNeeded && maxOldValueBytes === 0 && this.deps.wal.fullSinceMs === undefined;
+  }
+
+  /** Returns an error if the leader cannot accept the operation, because its state is stuck or its disk is full. */
+  checkShardWritable(operation: Operation, group: RaftGroup): OperationResult | undefined {
+    const { options, wal, responder } = this.deps;
+    const { requestId } = operation;
+    if (group.isStuck) return responder.stuckResult(requestId, group);
+    if (group.fullDiskPolicy === 'taken' || !isWrite(operation)) return undefined;
+    if (this.isAllowedOnFullDisk(operation)) return undefined;
+    if (group.fullDiskPolicy === 'elsewhere') return responder.notLeaderResult(requestId, undefined, false);
+    return errorResult(requestId, 'DISK_FULL', fullDiskMessage(options.nodeId, wal.fullSinceMs !== undefined));
+  }
+}

@@ -1,0 +1,36 @@
+/**
+ * Writes with a request id whose value exceeds the limit of their bucket. The limit can change between two requests with one id, so the
+ * shard decides: it repeats the first outcome if it has one, and otherwise records the refusal.
+ */
+import { emptyBytes, supports } from '../../../../base/index.js';
+import { ConditionKind, type MapBucket, type Operation, OperationKind } from '../../../../protocol/wire/index.js';
+import { commandKindOf } from '../../groups/command-builder.js';
+
+export const bucketLimitMessage = ({ name, maxValueBytes }: MapBucket): string =>
+  `a value in bucket ${name} can have at most ${maxValueBytes} bytes`;
+
+export const exceedsBucketLimit = ({ value }: Pick<Operation, 'value'>, { maxValueBytes }: MapBucket): boolean =>
+  maxValueBytes > 0 && value.length > maxValueBytes;
+
+const takesValue = (kind: OperationKind): boolean =>
+  kind === OperationKind.Put || kind === OperationKind.Append || kind === OperationKind.Increment;
+
+export const needsLoggedRefusal = (write: Operation, bucket: MapBucket, level: number): boolean =>
+  exceedsBucketLimit(write, bucket) &&
+  write.clientId.length > 0 &&
+  takesValue(write.kind) &&
+  bucket.merging === undefined &&
+  supports(level, 'recordedRefusals');
+
+/**
+ * The write keeps its key and request id. Its value becomes the error message, and `expectedRevision` holds its
+ * original kind.
+ */
+export function convertToRefusal(write: Operation, message: string): void {
+  write.expectedRevision = commandKindOf(write.kind) ?? 0;
+  write.kind = OperationKind.Refuse;
+  write.value = Buffer.from(message);
+  write.condition = ConditionKind.None;
+  write.expectedValue = emptyBytes;
+  delete write.lease;
+}

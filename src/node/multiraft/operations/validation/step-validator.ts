@@ -1,0 +1,279 @@
+/**
+ * Validates the steps of transactions (two-phase commit) before they are proposed, and adds the bucket settings that
+ * the leader knows, such as TTL and history.
+ *
+ * Invariant: as with other writes, a step that the state machine could not process is refused here.
+ */
+
+import { emptyBytes, mapKey, messageOf, type ShardId, systemBucketId } from '../../../../base/index.js';
+import { ringHash } from '../../../../protocol/ring/index.js';
+import {
+  Branch,
+  type BucketIndex,
+  ComparedPart,
+  ComparisonOperator,
+  decodeTransactionStep,
+  encodeIndexIds,
+  encodeTransactionStep,
+  enforcesUniqueness,
+  gatesBucketId,
+  hasIndexId,
+  isCopyOperation,
+  type KeyName,
+  keysOfStep,
+  type MapBucket,
+  maxTtlMs,
+  mirrorsBucket,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+  StepKind,
+  type TransactionOperation,
+  type TransactionStep,
+} from '../../../../protocol/wire/index.js';
+import {
+  gatesOfValue,
+  isWriteInTransaction,
+  parseInteger,
+  type StateMachine,
+  validateUniqueLists,
+} from '../../../../storage/state-machine/index.js';
+import type { HostLimits } from '../../groups/options.js';
+import type { LocalMap } from '../../map/local-map.js';
+import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
+import { errorResult } from '../results.js';
+import { appliesDefaultTtl, keepTtlMessage, readOnlyMirrorMessage, validateSize } from './operation-validator.js';
+import { appendLimitOf, type ValueLimitDeps, validateRestoredSize } from './value-limit.js';
+
+const identityBytes = 8;
+const stepKinds: ReadonlySet<number> = new Set(Object.values(StepKind));
+const branches: ReadonlySet<number> = new Set(Object.values(Branch));
+const parts: ReadonlySet<number> = new Set(Object.values(ComparedPart));
+const operators: ReadonlySet<number> = new Set(Object.values(ComparisonOperator));
+
+/** Whether the coordinator needs the step's response. */
+const needsResponse = (kind: StepKind): boolean => kind !== StepKind.Finish && kind !== StepKind.Forget;
+/** Whether the step has comparisons and operations. */
+const hasOperations = (kind: StepKind): boolean =>
+  kind === StepKind.Transact || kind === StepKind.Prepare || kind === StepKind.Decide;
+
+function validateStepOperation({ kind, value, ttlMs, keepsTtl }: TransactionOperation): string | undefined {
+  if (isWriteInTransaction(kind) === undefined && !isCopyOperation({ kind }))
+    return `a transaction does not support operations of kind ${kind}`;
+  if (kind === OperationKind.Increment && Number.isNaN(parseInteger(value)))
+    return 'the increment must be an integer between -2^53 and 2^53';
+  if (keepsTtl === true && !appliesDefaultTtl(kind)) return keepTtlMessage;
+  return ttlMs <= maxTtlMs ? undefined : 'a TTL must be at most ten years';
+}
+
+function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Operation): string | undefined {
+  const { kind, attempt, home, comparisons, thenDo, elseDo, requestClient, branch } = step;
+  if (!stepKinds.has(kind) || !branches.has(branch)) return `invalid transaction step: unknown kind ${kind}`;
+  if (needsResponse(kind) && (sequence === 0 || maxOldValueBytes === 0)) {
+    return 'invalid transaction step: it requires a sequence number and a maximum response size';
+  }
+  const attempts = kind === StepKind.Forget ? step.attempts : [attempt];
+  if (kind !== StepKind.Transact && attempts.some(({ length }) => length !== identityBytes)) {
+    return 'invalid transaction step: an attempt id must have 8 bytes';
+  }
+  if (kind === StepKind.Prepare && home === null)
+    return 'invalid transaction step: a transaction over several shards requires a primary shard';
+  if (requestClient.length !== 0 && requestClient.length !== identityBytes)
+    return 'invalid transaction step: the hash of the request id must have 8 bytes';
+  if (!comparisons.every(({ part, operator }) => parts.has(part) && operators.has(operator)))
+    return 'invalid transaction step: unknown comparison';
+  for (const operation of [...thenDo, ...elseDo]) {
+    const validationError = validateStepOperation(operation);
+    if (validationError !== undefined) return validationError;
+  }
+  return undefined;
+}
+
+export type StepValidatorDeps = {
+  /** See `ClusterTime`. */
+  readonly clock: { readonly disputedMs: number };
+  readonly options: { readonly limits: HostLimits };
+  readonly localMap: LocalMap;
+  readonly bus: ValueLimitDeps['bus'];
+  readonly store: Pick<StateMachine, 'isDropped' | 'getCached'>;
+};
+
+/** A mutable view. A decoded step belongs to the validator, which may change it. */
+type MutableView<T> = { -readonly [Name in keyof T]: T[Name] };
+
+/** A mirror holds whatever its source holds. Its own TTL and size limit apply only after its promotion. */
+const effectiveSettings = (bucket: MapBucket): MapBucket =>
+  bucket.mirror === undefined ? bucket : { ...bucket, ttlMs: 0, maxValueBytes: 0 };
+
+/** A unique index does not block a mirror. Changes arrive one by one, so two keys may briefly share a value. */
+const isCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
+  mirror !== undefined && kind === OperationKind.Put && indexes?.some(enforcesUniqueness) === true;
+
+function markChecked(operation: MutableView<TransactionOperation>, indexes: readonly BucketIndex[]): void {
+  operation.isUnique = true;
+  operation.checkedIndexes = encodeIndexIds(indexes);
+}
+
+export class StepValidator {
+  constructor(private readonly deps: StepValidatorDeps) {}
+
+  /**
+   * Returns the error if the step is refused. Otherwise it updates the operation to the form in which the step is
+   * logged.
+   */
+  validateAndComplete(operation: Operation, shardId: ShardId, mapEpoch: number): OperationResult | undefined {
+    const { requestId } = operation;
+    let step: TransactionStep;
+    try {
+      step = decodeTransactionStep(operation.value);
+    } catch (error) {
+      return errorResult(requestId, 'BAD_REQUEST', messageOf(error));
+    }
+    const validationError = validateStep(step, operation);
+    if (validationError !== undefined) return errorResult(requestId, 'BAD_REQUEST', validationError);
+    // A step without comparisons and operations finishes a started transaction, and must pass even if a bucket was
+    // removed meanwhile.
+    if (!hasOperations(step.kind)) return undefined;
+    for (const keyName of keysOfStep(step)) {
+      const refusal = this.checkStepKey(requestId, keyName, shardId, mapEpoch);
+      if (refusal !== undefined) return refusal;
+    }
+    if (step.thenDo.some(isCopyOperation) || step.elseDo.some(isCopyOperation)) {
+      const copyError = validateCopyStep(step, (id) => this.deps.localMap.bucket(id) as MapBucket);
+      if (copyError !== undefined) return errorResult(requestId, 'BAD_REQUEST', copyError);
+    }
+    for (const { part, bucketId } of step.comparisons) {
+      const bucket = part === ComparedPart.LastRevision ? this.deps.localMap.bucket(bucketId) : undefined;
+      if (bucket !== undefined && bucket.ordered !== true)
+        return errorResult(
+          requestId,
+          'BAD_REQUEST',
+          `this comparison requires an ordered bucket, and ${bucket.name} is not ordered`,
+        );
+    }
+    let isChanged = false;
+    for (const stepOperation of [...step.thenDo, ...step.elseDo]) {
+      const { bucketId, key, ttlMs, kind } = stepOperation;
+      // A copied version was accepted when it was first written.
+      const value = isCopyOperation(stepOperation) ? emptyBytes : stepOperation.value;
+      const bucket = effectiveSettings(this.deps.localMap.bucket(bucketId) as MapBucket);
+      const sizeError =
+        validateSize({ key, value, expectedValue: emptyBytes }, bucket, this.deps) ??
+        (kind === OperationKind.Replay ? validateRestoredSize(this.deps, stepOperation.value) : undefined) ??
+        this.validateLegacyUniqueCheck(stepOperation, bucket);
+      if (sizeError !== undefined) return errorResult(requestId, 'TOO_LARGE', sizeError);
+      if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isMirrorWrite(step)) {
+        return errorResult(requestId, 'BAD_REQUEST', readOnlyMirrorMessage(bucket));
+      }
+      if (isCheckedAtSource(stepOperation, bucket)) {
+        markChecked(stepOperation, (bucket.indexes ?? []).filter(enforcesUniqueness));
+        isChanged = true;
+      } else if (this.skippedUniqueIndex(stepOperation, step, bucket)) {
+        (stepOperation as MutableView<TransactionOperation>).isUnique = false;
+        isChanged = true;
+      }
+      const needsDefaultTtl = ttlMs === 0 && appliesDefaultTtl(kind) && bucket.ttlMs > 0;
+      const needsBucketSettings = kind === OperationKind.Append || (bucket.history ?? 0) > 1;
+      if (!needsDefaultTtl && !needsBucketSettings) continue;
+      isChanged = true;
+      this.addBucketSettings(stepOperation, bucket, needsDefaultTtl);
+    }
+    if (this.extendTtlsForSkew(step)) isChanged = true;
+    // The step is re-encoded only if it was changed, which is rare.
+    if (isChanged) operation.value = encodeTransactionStep(step);
+    return undefined;
+  }
+
+  /**
+   * Returns an error if a put has more list elements than a unique index holds, because a client of release 0.2 does
+   * not check the further ones for uniqueness. A key may keep a list that it already has. The key's current value is in
+   * the cache, because the shard has just read it to refuse the client's first attempt.
+   */
+  private validateLegacyUniqueCheck(operation: TransactionOperation, { indexes = [] }: MapBucket): string | undefined {
+    const { kind, bucketId, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
+    if (isUnique !== true || checkedIndexes.length > 0 || kind !== OperationKind.Put) return undefined;
+    return validateUniqueLists(indexes.filter(enforcesUniqueness), key, value, () => {
+      const cachedEntry = this.deps.store.getCached(bucketId, key, 0);
+      return typeof cachedEntry === 'object' ? cachedEntry.value?.value : undefined;
+    });
+  }
+
+  /**
+   * Whether the coordinator skipped a unique index, because its map may lack the newest one. Below feature level 15 the
+   * shard cannot detect this, and a client of release 0.2 does not list the indexes it has checked. They are then
+   * inferred from the step's gates (the internal keys on which writes of the same unique value conflict), except in a
+   * Prepare step, which does not name all gates.
+   */
+  private skippedUniqueIndex(operation: TransactionOperation, step: TransactionStep, { indexes }: MapBucket): boolean {
+    const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
+    if (isUnique !== true || indexes === undefined) return false;
+    const uncheckedIndexes = indexes.filter(
+      (index) => enforcesUniqueness(index) && !hasIndexId(checkedIndexes, index.id),
+    );
+    if (checkedIndexes.length > 0) return uncheckedIndexes.length > 0;
+    if (kind !== OperationKind.Put || step.kind === StepKind.Prepare) return false;
+    const gates = [...step.keys, ...step.thenDo, ...step.elseDo].filter(({ bucketId }) => bucketId === gatesBucketId);
+    const lockedGates = new Set(gates.map((gate) => mapKey(gate.key)));
+    return gatesOfValue(uncheckedIndexes, key, value).some((gate) => !lockedGates.has(mapKey(gate)));
+  }
+
+  /**
+   * While the nodes' clocks disagree, a TTL counts from the latest of them. Returns whether the step may have been
+   * changed.
+   */
+  private extendTtlsForSkew({ thenDo, elseDo }: TransactionStep): boolean {
+    const { disputedMs } = this.deps.clock;
+    if (disputedMs === 0) return false;
+    for (const stepOperation of [...thenDo, ...elseDo])
+      if (stepOperation.ttlMs > 0) (stepOperation as MutableView<TransactionOperation>).ttlMs += disputedMs;
+    return true;
+  }
+
+  /** Whether the step also records a mirror's position, which identifies it as a write of the mirror's replicator. */
+  private isMirrorWrite({ thenDo }: TransactionStep): boolean {
+    return thenDo.some(({ bucketId }) => this.deps.localMap.bucket(bucketId)?.name === mirrorsBucket);
+  }
+
+  private checkStepKey(
+    requestId: number,
+    { bucketId, key }: KeyName,
+    shardId: ShardId,
+    mapEpoch: number,
+  ): OperationResult | undefined {
+    const { localMap, store } = this.deps;
+    const bucket = localMap.bucket(bucketId);
+    if (bucket === undefined || bucketId === systemBucketId || store.isDropped(bucketId)) {
+      const { code, message } = localMap.missingBucketError(bucketId, mapEpoch);
+      return errorResult(requestId, code, message);
+    }
+    if (bucket.merging !== undefined) {
+      return errorResult(
+        requestId,
+        'BAD_REQUEST',
+        `bucket ${bucket.name} is leaderless and does not support transactions`,
+      );
+    }
+    const validationError = key.length === 0 ? 'the key is empty' : validateBucketKey(bucket, key);
+    if (validationError !== undefined) return errorResult(requestId, 'BAD_REQUEST', validationError);
+    // Keys are checked against the shards as they were at bootstrap. A key that a split has since moved away is left to
+    // the state machine, which may already have applied this step.
+    return localMap.founding.shardAt(ringHash(key)) === localMap.founding.shardAt(localMap.arcOf(shardId).start)
+      ? undefined
+      : errorResult(
+          requestId,
+          'WRONG_SHARD',
+          'a key of the transaction step belongs to another shard; retry with the current cluster map',
+        );
+  }
+
+  private addBucketSettings(operation: TransactionOperation, bucket: MapBucket, usesBucketTtl: boolean): void {
+    const mutableOperation = operation as MutableView<TransactionOperation>;
+    if (usesBucketTtl) mutableOperation.ttlMs = bucket.ttlMs;
+    if (operation.kind === OperationKind.Append) mutableOperation.maxValueBytes = appendLimitOf(this.deps, bucket);
+    // A copied version brings its source's setting, which the mirror may not have adopted yet.
+    mutableOperation.maxVersions = Math.max(
+      bucket.history ?? 0,
+      isCopyOperation(operation) ? operation.maxVersions : 0,
+    );
+  }
+}

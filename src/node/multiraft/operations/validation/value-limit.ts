@@ -1,0 +1,88 @@
+/**
+ * The size limit of a value on this node. It follows the cluster's feature level and the `max_payload` of the node's
+ * nats-servers, both of which can change while the node runs.
+ *
+ * Invariant: only the node that accepts a write applies the limit. Replication and snapshots carry values of any size.
+ */
+import { isRingraftError, levelFor, supports } from '../../../../base/index.js';
+import type { Bus } from '../../../../protocol/transport/index.js';
+import {
+  decodeRestoredKey,
+  defaultMaxValueBytes,
+  largePayloadBytes,
+  type MapBucket,
+  maxLargeValueBytes,
+  maxOrdinaryValueBytes,
+  needsPayloadMessage,
+  payloadForValue,
+} from '../../../../protocol/wire/index.js';
+import type { HostLimits } from '../../groups/options.js';
+
+export type ValueLimitDeps = {
+  readonly options: { readonly limits: Pick<HostLimits, 'maxValueBytes'> };
+  readonly localMap: { readonly featureLevel: number };
+  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+};
+
+const supportsLargeValues = ({ localMap, bus }: ValueLimitDeps): boolean =>
+  supports(localMap.featureLevel, 'largeValues') && bus.maxPayloadBytes >= largePayloadBytes;
+
+function valueLimitOf(deps: ValueLimitDeps): number {
+  const configuredBytes = deps.options.limits.maxValueBytes;
+  if (configuredBytes !== undefined && configuredBytes <= maxOrdinaryValueBytes) return configuredBytes;
+  if (supportsLargeValues(deps)) return configuredBytes ?? maxLargeValueBytes;
+  return configuredBytes === undefined ? defaultMaxValueBytes : maxOrdinaryValueBytes;
+}
+
+/** The size to which appends may grow a value. */
+export const appendLimitOf = (deps: ValueLimitDeps, bucket: MapBucket | undefined): number =>
+  Math.min(bucket?.maxValueBytes || maxLargeValueBytes, valueLimitOf(deps));
+
+/** What the cluster lacks for a large value. */
+function missingRequirementMessage({ localMap, bus }: ValueLimitDeps, payloadBytes: number): string {
+  const levelText = `requires feature level ${levelFor('largeValues')} (the cluster has ${localMap.featureLevel})`;
+  const payloadText = `${needsPayloadMessage(payloadBytes)} (the server of this node has ${bus.maxPayloadBytes})`;
+  if (supports(localMap.featureLevel, 'largeValues')) return payloadText;
+  return bus.maxPayloadBytes >= payloadBytes ? levelText : `${levelText}, and ${payloadText}`;
+}
+
+/** Returns why the node refuses a value of this size, if it does. */
+export function validateValueSize(deps: ValueLimitDeps, bytes: number, bucket: MapBucket): string | undefined {
+  const limitBytes = valueLimitOf(deps);
+  if (bytes <= limitBytes) return undefined;
+  const limitMessage = `a value can have at most ${limitBytes} bytes`;
+  if (bytes > (deps.options.limits.maxValueBytes ?? maxLargeValueBytes)) return limitMessage;
+  return `${limitMessage}; a value of ${bytes} bytes ${missingRequirementMessage(deps, payloadForValue(bytes, bucket.merging !== undefined))}`;
+}
+
+/** The end of the error message for an append beyond the limit. It is empty unless large values would raise that. */
+export function appendAdviceOf(deps: ValueLimitDeps, bucket: MapBucket | undefined): string {
+  const limitBytes = appendLimitOf(deps, bucket);
+  const maxPossibleBytes = Math.min(
+    bucket?.maxValueBytes || maxLargeValueBytes,
+    deps.options.limits.maxValueBytes ?? maxLargeValueBytes,
+  );
+  return limitBytes < maxPossibleBytes
+    ? `; a value of more than ${limitBytes} bytes ${missingRequirementMessage(deps, largePayloadBytes)}`
+    : '';
+}
+
+/**
+ * Restored versions were accepted when they were first written, so no setting limits them. A large value
+ * still needs a cluster that can serve it.
+ */
+export function validateRestoredSize(deps: ValueLimitDeps, restoredRecord: Buffer): string | undefined {
+  if (restoredRecord.length <= maxOrdinaryValueBytes || supportsLargeValues(deps)) return undefined;
+  try {
+    const largeVersion = decodeRestoredKey(restoredRecord).versions.find(
+      ({ value }) => value.length > maxOrdinaryValueBytes,
+    );
+    return (
+      largeVersion &&
+      `a value of ${largeVersion.value.length} bytes ${missingRequirementMessage(deps, largePayloadBytes)}`
+    );
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return error.message;
+  }
+}

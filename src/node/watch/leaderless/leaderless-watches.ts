@@ -1,0 +1,91 @@
+/** The watches of leaderless buckets, which are served from this node's own replicas where it has them. */
+import { type BucketId, type Clock, RingraftError } from '../../../base/index.js';
+import { leaderlessShards, type MapBucket } from '../../../protocol/wire/index.js';
+import type { LeaderlessBucket, WatchedReplicas } from '../../leaderless/index.js';
+import { identityIn } from '../identity-check.js';
+import { LeaderlessRequest } from './leaderless-request.js';
+import { KeyChangeListeners } from './listeners.js';
+import { type PageServer, queryAfter } from '../page-server.js';
+import type { WatchResult } from '../response-format.js';
+import { parseTokenHead, selectionHashOf } from '../resume-token.js';
+import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from '../watch-source.js';
+import { bucketRemovedError, type WatchedMap } from '../watched-map.js';
+import type { WatchWaiter } from '../watcher-groups.js';
+
+export type LeaderlessWatchesDeps = {
+  readonly clock: Clock;
+  readonly cluster: string;
+  readonly map: WatchedMap;
+  readonly pageServer: PageServer;
+  /** Observes the watch requests of other sites, and the responses to them. */
+  readonly otherSites?: {
+    onRequest(bucket: MapBucket, since: string | undefined, settledToken: string | undefined): void;
+    onPageSent(bucket: MapBucket, result: WatchResult): void;
+  };
+  /** The data source for leaderless buckets; undefined if this node serves none. */
+  readonly replicas?: WatchedReplicas | undefined;
+  /** Throws if the bucket was removed, or this node is stopping. */
+  readonly checkBucket: (bucket: MapBucket) => void;
+};
+
+type LeaderlessQuery = CheckedWatchQuery<LeaderlessBucket>;
+
+export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
+  private readonly listeners: KeyChangeListeners;
+
+  constructor(private readonly deps: LeaderlessWatchesDeps) {
+    this.listeners = new KeyChangeListeners(deps.clock);
+    deps.replicas?.onKeyChange((bucketId, key) => this.listeners.onChange(bucketId, key));
+  }
+
+  get waitingCount(): number {
+    return this.listeners.size;
+  }
+
+  watch(query: LeaderlessQuery, waiter: WatchWaiter): void {
+    const group = { pageFormat: query.pageFormat, waiters: [waiter] };
+    void this.deps.pageServer.serve(group, (page) => this.build(query, waiter, page), waiter.responseSink);
+  }
+
+  private async build(query: LeaderlessQuery, waiter: WatchWaiter, page: PageInProgress): Promise<WatchSourcePage> {
+    const { clock, cluster, map, checkBucket } = this.deps;
+    const { bucket, selection, pageFormat, isForSite = false } = query;
+    const { responseSink, deadlineMs } = waiter;
+    checkBucket(bucket);
+    const deps = { clock, replicas: this.replicasFor(query), selectionNumber: selectionHashOf(cluster, selection) };
+    const identity = pageFormat.hasLineage === true && !isForSite ? identityIn(map.current, bucket.id) : undefined;
+    const activeQuery = { ...query, ...page, identity, timeoutMs: Math.max(0, deadlineMs - clock.nowMs()) };
+    const otherSites = isForSite ? this.deps.otherSites : undefined;
+    otherSites?.onRequest(bucket, query.since, query.settledToken);
+    const result = await this.listeners.withListener(bucket.id, selection, (listener) => {
+      if (responseSink.isCancelled === true) listener.release(undefined);
+      else responseSink.onCancel = () => listener.release(undefined);
+      return new LeaderlessRequest({ ...deps, listener }, activeQuery).run();
+    });
+    otherSites?.onPageSent(bucket, result);
+    return { result, follow: () => this.watch(queryAfter(query, result), waiter), leader: () => undefined };
+  }
+
+  /** Throws BUSY if they cannot serve the request yet. */
+  private replicasFor({ since }: LeaderlessQuery): WatchedReplicas {
+    const { replicas, map } = this.deps;
+    if (replicas === undefined) throw new RingraftError('BUSY', 'this node is still starting; retry shortly');
+    // The token is from a node that has finished a split which this node is still making.
+    const shardCount = (since !== undefined && parseTokenHead(since)?.shards) || 0;
+    if (shardCount > replicas.arcs.shards.length && map.current && shardCount <= leaderlessShards(map.current).length) {
+      throw new RingraftError('BUSY', 'this node is splitting its leaderless replicas; retry shortly');
+    }
+    return replicas;
+  }
+
+  onMap(): void {
+    const { map } = this.deps;
+    for (const id of this.listeners.bucketIds as readonly BucketId[]) {
+      if (map.isRemoved({ id })) this.listeners.release(id, bucketRemovedError(map, id));
+    }
+  }
+
+  stop(): void {
+    this.listeners.release();
+  }
+}

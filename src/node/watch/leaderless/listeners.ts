@@ -1,0 +1,98 @@
+/**
+ * Change notifications for watch requests on leaderless buckets. A request registers its listener before it reads, so
+ * that it misses no change between the read and the wait.
+ */
+import { type Clock, isRingraftError, type RingraftError } from '../../../base/index.js';
+import { PrefixIndex, type Selection } from '../prefix-index.js';
+
+export class KeyChangeListener {
+  private isNotified = false;
+  private wake: (() => void) | undefined;
+  private failure: RingraftError | undefined;
+  /** Set by `release`. The request must not wait from then on. */
+  isReleased = false;
+
+  constructor(
+    private readonly clock: Clock,
+    readonly filter?: Selection['filter'],
+  ) {}
+
+  notify(): void {
+    this.isNotified = true;
+    this.wake?.();
+  }
+
+  release(reason: RingraftError | undefined): void {
+    this.isReleased = true;
+    this.failure = reason;
+    this.notify();
+  }
+
+  /**
+   * Resolves once a key has changed since the last call, or since the listener was created, or when the timeout
+   * expires.
+   */
+  async waitForChange(timeoutMs: number): Promise<void> {
+    if (!this.isNotified) {
+      await new Promise<void>((resolve) => {
+        const timer = this.clock.after(timeoutMs, resolve);
+        this.wake = () => {
+          timer.cancel();
+          resolve();
+        };
+      });
+    }
+    this.isNotified = false;
+    this.wake = undefined;
+    if (isRingraftError(this.failure)) throw this.failure;
+  }
+}
+
+export class KeyChangeListeners {
+  private readonly buckets = new Map<number, PrefixIndex<KeyChangeListener>>();
+
+  constructor(private readonly clock: Clock) {}
+
+  get size(): number {
+    let size = 0;
+    for (const bucketListeners of this.buckets.values()) size += bucketListeners.all.size;
+    return size;
+  }
+
+  onChange(bucketId: number, key: Buffer): void {
+    if (this.buckets.size === 0) return;
+    for (const listener of this.buckets.get(bucketId)?.matching(key) ?? []) {
+      if (listener.filter?.matches(key) !== false) listener.notify();
+    }
+  }
+
+  /** Registers a listener for the duration of `use`. */
+  async withListener<T>(
+    bucketId: number,
+    selection: Selection,
+    use: (listener: KeyChangeListener) => Promise<T>,
+  ): Promise<T> {
+    const listener = new KeyChangeListener(this.clock, selection.filter);
+    const bucketListeners = this.buckets.get(bucketId) ?? new PrefixIndex<KeyChangeListener>();
+    this.buckets.set(bucketId, bucketListeners);
+    bucketListeners.add(selection, listener);
+    try {
+      return await use(listener);
+    } finally {
+      bucketListeners.remove(selection, listener);
+      if (bucketListeners.all.size === 0) this.buckets.delete(bucketId);
+    }
+  }
+
+  /** Releases the listeners of one bucket, or of all buckets. */
+  release(bucketId?: number, reason?: RingraftError): void {
+    for (const [id, bucketListeners] of this.buckets) {
+      if (bucketId !== undefined && id !== bucketId) continue;
+      for (const listener of [...bucketListeners.all]) listener.release(reason);
+    }
+  }
+
+  get bucketIds(): readonly number[] {
+    return [...this.buckets.keys()];
+  }
+}

@@ -1,0 +1,379 @@
+/**
+ * The cursor: a watcher's position while one of its requests is served. It is decoded from the resume token, advanced
+ * by live changes (`watch-request.ts`) or by a backfill (`backfill.ts`), and encoded as the next token.
+ */
+import { type Clock, type NodeId, RingraftError, type ShardId } from '../../../base/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import { changeNames, KeyChange, type ResetReason, type ShardChanges } from '../../../protocol/wire/index.js';
+import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
+import type { BucketFeed, ShardFeed } from './bucket-feed.js';
+import type { BucketWatch, ShardAt } from './bucket-watch.js';
+import type { ChangeRequests } from '../change-requests.js';
+import { HoldDeadline } from './hold-deadline.js';
+import type { LeaderResolver } from '../leader-resolver.js';
+import type { WatchResult } from '../response-format.js';
+import {
+  type BackfillProgress,
+  decodeToken,
+  encodeToken,
+  hasIdentity,
+  highestRevisionsOf,
+  type Revisions,
+} from '../resume-token.js';
+import { convertAfterSplits } from './split-positions.js';
+import { TokenProof } from './token-proof.js';
+import type { ActiveWatchQuery } from '../watch-source.js';
+import type { WakePositions } from '../watcher-groups.js';
+
+export type CursorQuery = ActiveWatchQuery & {
+  readonly selectionNumber: number;
+  readonly maxTokenLength?: number | undefined;
+  /** The position of a group that was woken from waiting; undefined for a request that has just arrived. */
+  readonly wakePositions: WakePositions | undefined;
+  /**
+   * Called when the watcher is caught up and there is nothing to send. From this call on, every matching change wakes
+   * it.
+   */
+  readonly onWait: () => void;
+};
+
+/** The dependencies that all watchers of a bucket share. */
+export type WatchRequestDeps = {
+  readonly clock: Clock;
+  readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
+  readonly changeRequests: Pick<ChangeRequests, 'send'>;
+  readonly leaders: LeaderResolver;
+  readonly shardAt: ShardAt;
+  /** The number of shards that the cluster was bootstrapped with. */
+  readonly minShards: number;
+  readonly watch: BucketWatch;
+};
+
+const retryDelayMs = 50;
+/** The size limit of one leader's response for one watcher. */
+const maxChangeBytes = 256 * 1024;
+
+export class WatchCursor {
+  readonly shards: readonly ShardFeed[];
+  readonly holdDeadline: HoldDeadline;
+  readonly feed: BucketFeed;
+  /** `since` and `ahead` hold one revision per entry of `shards`: see `Place`. */
+  private resumePosition: { since: number[]; ahead: number[]; backfillProgress: BackfillProgress | undefined };
+  /**
+   * Whether the watcher may already have changes up to `ahead`. An example is a mirror that was interrupted within a
+   * page.
+   */
+  readonly mayHaveAhead: boolean;
+  /** The watcher has been told that it is caught up at `since`. */
+  private wasCaughtUpSent: boolean;
+  /** Set if the watcher must discard what it has. */
+  private reset: { readonly reason: ResetReason | undefined } | undefined;
+  readonly proof: TokenProof;
+  /**
+   * The request's token had no failover numbers, so its revisions may stay ahead of the shards' forever. The next token
+   * gets failover numbers only if all are known.
+   */
+  private readonly mayLackFailoverNumbers: boolean;
+  /** The last response that `told` built lacks its failover numbers: see `named`. */
+  private lacksFailoverNumbers = false;
+  /** The watcher has no usable position yet. */
+  private hasNoPosition: boolean;
+  /** The indexes of the shards whose leaders must report their revisions before anything is sent. */
+  readonly unverifiedShards: readonly number[] = [];
+
+  constructor(
+    readonly deps: WatchRequestDeps,
+    readonly query: CursorQuery,
+  ) {
+    const { watch, clock, shardAt } = deps;
+    const { selection, bucket, since, selectionNumber, wakePositions, foreignReason } = query;
+    const { shards } = watch.feed;
+    this.feed = watch.feed;
+    const exactShardId = selection.isExact ? shardAt(ringHash(selection.prefix)) : undefined;
+    this.shards = exactShardId === undefined ? shards : shards.filter(({ shardId }) => shardId === exactShardId);
+    const holdOptions = {
+      timeoutMs: query.timeoutMs,
+      hasWaited: wakePositions !== undefined,
+      hasHeartbeats: query.hasHeartbeats === true,
+    };
+    this.holdDeadline = new HoldDeadline(clock, watch.feed, this.shards, holdOptions);
+    const startRevisions = this.shards.map((shard) =>
+      wakePositions === undefined ? 0 : (wakePositions.get(shard) ?? shard.revision),
+    );
+    this.resumePosition = { since: startRevisions, ahead: [...startRevisions], backfillProgress: undefined };
+    this.wasCaughtUpSent = wakePositions !== undefined;
+    const tokenPosition =
+      since === undefined || (foreignReason !== undefined && hasIdentity(since)) ? undefined : decodeToken(since);
+    if (tokenPosition !== undefined && tokenPosition.selection !== selectionNumber) {
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'the resume token belongs to a watch of other keys or of another cluster; use the same prefix and filter, or start without a token',
+      );
+    }
+    const shardIds = this.shards.map(({ shardId }) => shardId);
+    const { position, unverifiedShards, claims, isExpired } = convertAfterSplits(
+      tokenPosition?.bucketId === bucket.id ? tokenPosition : undefined,
+      shardIds,
+      deps.minShards,
+    );
+    this.unverifiedShards = unverifiedShards;
+    this.mayHaveAhead = tokenPosition?.ahead !== undefined && tokenPosition.isAheadUnsent !== true;
+    const isSameLayout = position?.bucketId === bucket.id && position.since.length === this.shards.length;
+    this.hasNoPosition = wakePositions === undefined && !isSameLayout;
+    if (since !== undefined && this.isNew) this.reset = { reason: isExpired ? 'expired' : foreignReason };
+    this.proof = new TokenProof({ clock, feed: watch.feed, shards: this.shards }, claims);
+    this.mayLackFailoverNumbers = isSameLayout && claims === undefined;
+    if (position === undefined || this.isNew) return;
+    this.resumePosition = {
+      since: [...position.since],
+      ahead: [...(position.ahead ?? position.since)],
+      backfillProgress: position.backfillProgress,
+    };
+    this.wasCaughtUpSent = position.isCaughtUpSent;
+  }
+
+  get since(): Revisions {
+    return this.resumePosition.since;
+  }
+
+  get ahead(): Revisions {
+    return this.resumePosition.ahead;
+  }
+
+  /** The progress of the backfill, if one is running. */
+  get backfillProgress(): BackfillProgress | undefined {
+    return this.resumePosition.backfillProgress;
+  }
+
+  get isNew(): boolean {
+    return this.hasNoPosition;
+  }
+
+  get isCaughtUpSent(): boolean {
+    return this.wasCaughtUpSent;
+  }
+
+  get isReset(): boolean {
+    return this.reset !== undefined;
+  }
+
+  /** Whether a caught-up watcher still has all that the feed has, so that it can wait for the feed's next change. */
+  get isAtHead(): boolean {
+    const { feed, since } = this;
+    const isShardAtHead = (shard: ShardFeed, shardIndex: number): boolean =>
+      shard.revision === since[shardIndex] && feed.isInContact(shard);
+    return !this.deps.watch.isReleased && this.shards.every(isShardAtHead);
+  }
+
+  /** All of a caught-up watcher's position. */
+  get position(): WakePositions {
+    return new Map(this.shards.map((shard, shardIndex) => [shard, this.since[shardIndex] as number]));
+  }
+
+  /** Records that the watcher has been sent the shard's changes up to the revision. */
+  advance(shardIndex: number, revision: number): void {
+    this.resumePosition.since[shardIndex] = Math.max(this.since[shardIndex] as number, revision);
+  }
+
+  /** Records that the watcher is not caught up before it has reached the revision. */
+  requireRevision(shardIndex: number, revision: number): void {
+    this.resumePosition.ahead[shardIndex] = Math.max(this.ahead[shardIndex] as number, revision);
+  }
+
+  /** Starts a backfill, or records its progress. */
+  setBackfillProgress(backfillProgress: BackfillProgress): void {
+    this.resumePosition.backfillProgress = backfillProgress;
+  }
+
+  /** Ends the backfill, or skips it. The watcher goes on with the changes after these revisions. */
+  startLive(revisions: Revisions): void {
+    this.resumePosition.since = [...revisions];
+    this.resumePosition.backfillProgress = undefined;
+    this.hasNoPosition = false;
+  }
+
+  /** Discards the page so far, and makes the watcher discard all that it has. */
+  startOver(reason: ResetReason): void {
+    this.query.events.clear();
+    this.resumePosition.since = this.shards.map(() => 0);
+    this.reset = { reason: reason === 'diverged' ? reason : (this.reset?.reason ?? reason) };
+  }
+
+  /** Makes the response report `isCaughtUp` even if nothing has changed. */
+  clearCaughtUpSent(): void {
+    this.wasCaughtUpSent = false;
+  }
+
+  get remainingMs(): number {
+    const isEnded = this.deps.watch.isReleased || this.query.readAdmission.request?.isCancelled === true;
+    return isEnded ? 0 : this.holdDeadline.remainingMs;
+  }
+
+  backOff(): Promise<void> {
+    this.query.readAdmission.release();
+    return new Promise((resolve) => this.deps.clock.after(Math.min(retryDelayMs, this.remainingMs), resolve));
+  }
+
+  /**
+   * Fetches one page of the removals after `revision`; undefined if the shard's leader does not respond, or is busy.
+   */
+  async removalsAfter({ shardId }: ShardFeed, revision: number): Promise<ShardChanges | undefined> {
+    const { changeRequests, leaders } = this.deps;
+    const node = leaders.nodeFor(shardId);
+    if (node === undefined) return undefined;
+    const response = await changeRequests.send(node, {
+      shards: [shardId],
+      since: [revision + 1],
+      waitMs: 0,
+      isFresh: false,
+      removals: true,
+      isOver: false,
+      bucketId: this.query.bucket.id,
+    });
+    const removals = response?.shards[0];
+    if (response === undefined || response.notLed.length > 0) leaders.recordNotLeader(shardId, node, undefined);
+    return removals;
+  }
+
+  /**
+   * Fetches the changes after the given revisions, by shard index, with one request per leader. A shard is missing from
+   * the result if its leader was unreachable, and is `later` if the leader's response was full.
+   */
+  async changesAfter(revisions: ReadonlyMap<number, number>): Promise<ReadonlyMap<number, ShardChanges | 'later'>> {
+    const { changeRequests, leaders } = this.deps;
+    const {
+      bucket,
+      selection: { prefix, isExact },
+    } = this.query;
+    const changesByShard = new Map<number, ShardChanges | 'later'>();
+    const shardAt = (shardIndex: number): ShardId => (this.shards[shardIndex] as ShardFeed).shardId;
+    const requestFrom = async (node: NodeId, shardIndexes: readonly number[]): Promise<void> => {
+      const shards = shardIndexes.map(shardAt);
+      const since = shardIndexes.map((shardIndex) => (revisions.get(shardIndex) as number) + 1);
+      const request = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: bucket.id };
+      const response = await changeRequests.send(node, { ...request, prefix, isExact, maxBytes: maxChangeBytes });
+      const responseByShard = new Map(response?.shards.map((shardChanges) => [shardChanges.shard, shardChanges]));
+      for (const shardIndex of shardIndexes) {
+        const shardChanges = responseByShard.get(shardAt(shardIndex));
+        const notLedIndex = shardChanges === undefined ? (response?.notLed.indexOf(shardAt(shardIndex)) ?? -1) : -1;
+        if (responseByShard.size > 0 && notLedIndex < 0) changesByShard.set(shardIndex, shardChanges ?? 'later');
+        else
+          leaders.recordNotLeader(
+            shardAt(shardIndex),
+            node,
+            (response?.leaders[notLedIndex] || undefined) as NodeId | undefined,
+          );
+      }
+    };
+    const byNode = new Map<NodeId, number[]>();
+    for (const shardIndex of revisions.keys()) {
+      const node = leaders.nodeFor(shardAt(shardIndex));
+      if (node === undefined) continue;
+      const shardIndexes = byNode.get(node) ?? [];
+      shardIndexes.push(shardIndex);
+      byNode.set(node, shardIndexes);
+    }
+    await Promise.all([...byNode].map(([node, shardIndexes]) => requestFrom(node, shardIndexes)));
+    return changesByShard;
+  }
+
+  /**
+   * Raises `ahead` to the leaders' current revisions, so that the watcher is not caught up before it has reached them.
+   * Returns the indexes of the shards for which that failed.
+   */
+  async syncWithLeaders(shardIndexes: readonly number[]): Promise<readonly number[]> {
+    const { shards, feed, ahead } = this;
+    const silentShards = new Set(await feed.confirm(shardIndexes.map((shardIndex) => shards[shardIndex] as ShardFeed)));
+    const isSilent = (shardIndex: number): boolean =>
+      silentShards.has(shards[shardIndex] as ShardFeed) || !this.proof.isProven(shardIndex);
+    // A reset replaces the array. The revisions then belong to the history that the watcher has left.
+    for (const shardIndex of shardIndexes)
+      if (!isSilent(shardIndex) && ahead === this.ahead)
+        this.requireRevision(shardIndex, shards[shardIndex]?.revision ?? 0);
+    return shardIndexes.filter(isSilent);
+  }
+
+  /** Repeats `syncWithLeaders` until all leaders have responded. Returns false on timeout. */
+  async syncUntilDone(shardIndexes = this.shardIndexes): Promise<boolean> {
+    let silentShards = await this.syncWithLeaders(shardIndexes);
+    while (silentShards.length > 0) {
+      if (this.remainingMs === 0) return false;
+      await this.backOff();
+      silentShards = await this.syncWithLeaders(silentShards);
+    }
+    return true;
+  }
+
+  get shardIndexes(): readonly number[] {
+    return [...this.shards.keys()];
+  }
+
+  add(change: ChangeRingEntry): boolean {
+    const { kind, key, value, revision, expiresAtMs, isLeased } = change;
+    const event = { op: changeNames[kind], key, revision, expiresAtMs };
+    if (kind !== KeyChange.Put) return this.query.events.add(event);
+    return this.query.events.add({ ...event, ...(value && { value }), ...(isLeased && { isLeased }) });
+  }
+
+  buildResult(isCaughtUp: boolean): WatchResult {
+    const { since, ahead, backfillProgress } = this;
+    const { identity, maxTokenLength = Number.POSITIVE_INFINITY } = this.query;
+    const candidateNumbers =
+      identity &&
+      highestRevisionsOf(this).map((revision, shardIndex) => this.proof.failoverNumberAt(shardIndex, revision));
+    const failoverNumbers = candidateNumbers?.every((failoverNumber) => failoverNumber !== undefined)
+      ? candidateNumbers
+      : undefined;
+    this.lacksFailoverNumbers =
+      candidateNumbers !== undefined && failoverNumbers === undefined && !this.mayLackFailoverNumbers;
+    const isAhead = ahead.some((revision, shardIndex) => revision > (since[shardIndex] as number));
+    const resumePosition = {
+      bucketId: this.query.bucket.id,
+      selection: this.query.selectionNumber,
+      since,
+      backfillProgress,
+      ahead: isAhead ? ahead : undefined,
+      isAheadUnsent: isAhead && !this.mayHaveAhead,
+      isCaughtUpSent: isCaughtUp,
+      identity,
+    };
+    const token = encodeToken({ ...resumePosition, failoverNumbers });
+    const { isReset } = this;
+    const resetReason = this.reset?.reason;
+    return {
+      since: token.length > maxTokenLength ? encodeToken(resumePosition) : token,
+      isCaughtUp,
+      isReset,
+      ...(resetReason && { resetReason }),
+    };
+  }
+
+  /**
+   * Completes a response from `told` with the failover number of each shard. Throws NO_LEADER if one is unavailable;
+   * the watcher then repeats its request.
+   */
+  async withFailoverNumbers(result: WatchResult): Promise<WatchResult> {
+    if (!this.lacksFailoverNumbers) return result;
+    await this.proof.fetchFailoverNumbers(highestRevisionsOf(this));
+    const completedResult = this.buildResult(result.isCaughtUp);
+    if (!this.lacksFailoverNumbers) return completedResult;
+    throw new RingraftError('NO_LEADER', 'a shard leader stopped responding; retry the watch');
+  }
+
+  /** Validates the token's claims (`TokenProof.checkClaims`). If one is refuted, resets the cursor and returns true. */
+  async resetIfRefuted(isUrgent: boolean): Promise<boolean> {
+    let isRefuted = await this.proof.checkClaims(isUrgent);
+    while (isUrgent && !this.proof.isComplete && this.remainingMs > 0) {
+      await this.backOff();
+      isRefuted = await this.proof.checkClaims(isUrgent);
+    }
+    if (!isRefuted) return false;
+    this.startOver('diverged');
+    this.resumePosition.ahead = [...this.since];
+    this.resumePosition.backfillProgress = undefined;
+    this.wasCaughtUpSent = false;
+    this.hasNoPosition = true;
+    return true;
+  }
+}

@@ -1,0 +1,101 @@
+/** The subscriptions of a lane. They outlive its connections, and are retried while the server denies them. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { RingraftError } from '../../../base/index.js';
+import type { BusMessage, BusSubscription } from '../bus.js';
+import type { Connection, PermissionViolation, Subscription } from '../connections/connection.js';
+
+/** The retry interval for denied subscriptions. Permissions can change on an open connection without notice. */
+const resubscribeIntervalMs = 2000;
+
+/** A subscription that outlives individual connections. */
+type LaneListener = {
+  readonly subject: string;
+  readonly queue: string | undefined;
+  readonly callback: (message: BusMessage) => void;
+  bindings: { readonly subscription: Subscription; readonly connection: Connection }[];
+  refusal: RingraftError | undefined;
+};
+
+function unsubscribe(listener: LaneListener): void {
+  for (const { subscription, connection } of listener.bindings.splice(0)) connection.unsubscribe(subscription);
+}
+
+export class LaneSubscriptions {
+  private readonly listeners = new Set<LaneListener>();
+  private isResubscribing = false;
+
+  constructor(
+    private readonly currentConnection: () => Connection | undefined,
+    private readonly closeSignal: AbortSignal,
+    private readonly onDenied: (error: RingraftError) => void,
+  ) {}
+
+  /** Repeats all subscriptions on a new connection. */
+  resubscribeOn(connection: Connection): void {
+    for (const listener of this.listeners) this.listen(listener, connection);
+  }
+
+  private listen(listener: LaneListener, connection: Connection): void {
+    const subscription = connection.subscribe(listener.subject, listener.queue, listener.callback);
+    listener.bindings = [
+      ...listener.bindings.filter((other) => !other.connection.isClosed),
+      { subscription, connection },
+    ];
+  }
+
+  subscribe(subject: string, queue: string | undefined, callback: (message: BusMessage) => void): BusSubscription {
+    const listener: LaneListener = { subject, queue, callback, bindings: [], refusal: undefined };
+    this.listeners.add(listener);
+    const connection = this.currentConnection();
+    if (connection !== undefined && !this.closeSignal.aborted) this.listen(listener, connection);
+    return {
+      get refusal() {
+        return listener.refusal;
+      },
+      unsubscribe: () => {
+        this.listeners.delete(listener);
+        unsubscribe(listener);
+      },
+      drain: async () => {
+        this.listeners.delete(listener);
+        await Promise.all(listener.bindings.map(({ subscription, connection }) => connection.drain(subscription)));
+      },
+    };
+  }
+
+  onViolation({ operation, subject }: PermissionViolation): void {
+    const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}`, {
+      fields: { subject },
+    });
+    const deniedListeners = [...this.listeners].filter(
+      (listener) => operation === 'subscription' && listener.subject === subject,
+    );
+    const isAlreadyDenied = deniedListeners.length > 0 && deniedListeners.every(({ refusal }) => refusal !== undefined);
+    for (const listener of deniedListeners) listener.refusal = error;
+    if (deniedListeners.length > 0) void this.retryDenied();
+    if (!isAlreadyDenied) this.onDenied(error);
+  }
+
+  /** Retries denied subscriptions until the server allows them all. */
+  private async retryDenied(): Promise<void> {
+    if (this.isResubscribing) return;
+    this.isResubscribing = true;
+    for (;;) {
+      await sleep(resubscribeIntervalMs, undefined, { signal: this.closeSignal }).catch(() => {});
+      const connection = this.currentConnection();
+      const deniedListeners = [...this.listeners].filter(({ refusal }) => refusal !== undefined);
+      if (deniedListeners.length === 0 || this.closeSignal.aborted) break;
+      if (connection === undefined) continue;
+      const previousRefusals = new Map(deniedListeners.map((listener) => [listener, listener.refusal]));
+      for (const listener of deniedListeners) {
+        unsubscribe(listener);
+        this.listen(listener, connection);
+      }
+      // The server sends a denial before the pong.
+      if (!(await connection.flush())) continue;
+      for (const [listener, refusal] of previousRefusals)
+        if (listener.refusal === refusal) listener.refusal = undefined;
+    }
+    this.isResubscribing = false;
+  }
+}

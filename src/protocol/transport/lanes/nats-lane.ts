@@ -1,0 +1,343 @@
+/**
+ * One lane: a connection to NATS that is replaced whenever it ends or its server is about to shut down.
+ *
+ * Invariants:
+ * 1. Until the lane is closed, there is always a connection or an attempt to make one. Nothing that a server sends ends
+ *    the lane.
+ * 2. All waiting uses the monotonic clock.
+ * 3. Every subscription exists on every connection in use. When a server shuts down gracefully (lame duck mode), or the lane
+ *    moves, there are briefly two, so a message may be received twice. None is lost between the lane and either server,
+ *    but the old server drops what reaches it from other servers after the subscription has moved.
+ * 4. A spare connection has no subscriptions until it takes over.
+ */
+import { setMaxListeners } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import type { Lane, TlsServer } from '../bus.js';
+import { type Connection, isLoginRefusal } from '../connections/connection.js';
+import type { DialRefusal } from '../connections/dial-refusal.js';
+import { LaneSubscriptions } from './lane-subscriptions.js';
+import type { MovableLane } from './movable-lane.js';
+import { type Dial, type DialAttempt, isConnection, type ServerFilter } from '../connections/nats-dial.js';
+import type { NatsOptions } from '../nats-options.js';
+import { closeWhenSilent } from '../connections/pings.js';
+import { type PooledServer, ServerPool, shuffled } from './server-pool.js';
+import { TrafficMeter } from './traffic-meter.js';
+
+const defaultConnectTimeoutMs = 5000;
+/** The pause between two rounds through all servers. It is longer after a refusal, which costs the server more. */
+const retryMs = 100;
+const refusedRetryMs = 1000;
+/** Limits one attempt regardless of the caller's timeout, because another server may respond. */
+const maxAttemptMs = 10_000;
+/**
+ * How long a moving Raft lane keeps both connections, so that the other servers learn its new place. Its users tolerate
+ * duplicates, but take "no responders" for a dead node.
+ */
+const raftOverlapMs = 50;
+export const defaultPayloadBytes = 1024 * 1024;
+
+type DialledConnection<C> = { readonly connection: C; readonly server: PooledServer };
+
+export type LaneEvents = {
+  readonly connectionChanged: (lane: Lane, connected: boolean) => void;
+  readonly failed: (lane: Lane, error: RingraftError) => void;
+  /** Called when `maxPayloadBytes` changes. */
+  readonly limitChanged: () => void;
+  /** Present if the lane is a leaf connection. Called when a subject gets its first subscriber or loses its last. */
+  readonly interestChanged?: (subject: string) => void;
+};
+
+/** A dial throws if a certificate or key file is missing, as it may be briefly while it is renewed. */
+function asRingraftError(error: unknown): RingraftError {
+  if (isRingraftError(error)) return error;
+  throw error;
+}
+
+const mergeRefusals = (refusals: ReadonlyMap<PooledServer, DialRefusal>): RingraftError => {
+  const addressesByMessage = new Map<string, string[]>();
+  for (const [{ shown: displayAddress }, { what: messageTemplate }] of refusals)
+    addressesByMessage.set(messageTemplate, [...(addressesByMessage.get(messageTemplate) ?? []), displayAddress]);
+  const sentences = [...addressesByMessage].map(([messageTemplate, displayAddress]) =>
+    messageTemplate.replace('PLACES', () => displayAddress.sort().join(', ')),
+  );
+  const allRefusals = [...refusals.values()];
+  const primaryRefusal = allRefusals.find(({ code }) => code === 'DENIED') ?? allRefusals[0];
+  return new RingraftError(primaryRefusal?.code ?? 'UNREACHABLE', sentences.join('; '), {
+    cause: primaryRefusal?.cause,
+  });
+};
+
+export const attemptTimeoutMsOf = ({ connectTimeoutMs }: NatsOptions): number =>
+  Math.min(connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
+
+export class NatsLane<C extends Connection = Connection> implements MovableLane {
+  /** The connection to publish on. Undefined while the lane is disconnected. */
+  connection: C | undefined;
+  maxPayloadBytes = defaultPayloadBytes;
+  readonly pool: ServerPool;
+  readonly traffic = new TrafficMeter(async () => this.connection?.flush());
+  private readonly closeController = new AbortController();
+  readonly subscriptions = new LaneSubscriptions(
+    () => this.connection,
+    this.closeController.signal,
+    (error) => this.events.failed(this.name, error),
+  );
+  /** The last informative failure of each server since the lane was last connected. */
+  private readonly lastRefusals = new Map<PooledServer, DialRefusal>();
+  /** The spare connection, which may have become unusable. */
+  private spareDial: DialledConnection<C> | undefined;
+  private usesTls = false;
+  private isDialling = false;
+  private isReportingLimit = false;
+
+  constructor(
+    readonly name: Lane,
+    private readonly options: NatsOptions,
+    private readonly events: LaneEvents,
+    private readonly dialServer: Dial<C>,
+  ) {
+    this.pool = new ServerPool(options.servers);
+    // `find` adds a listener for each address.
+    setMaxListeners(0, this.closeController.signal);
+  }
+
+  /** Makes the first connection. Retries until the timeout, since servers and clients may start together. */
+  async open(): Promise<void> {
+    const deadlineMs = performance.now() + (this.options.connectTimeoutMs ?? defaultConnectTimeoutMs);
+    for (;;) {
+      const refusals = await this.dialAll();
+      if (refusals === undefined) return;
+      if (this.isClosed) throw new RingraftError('CLOSED', 'the connection to NATS was closed');
+      const error = mergeRefusals(refusals);
+      if (error.code === 'DENIED' || performance.now() >= deadlineMs) throw error;
+      await this.pause(retryMs);
+    }
+  }
+
+  /** The id of the connected server. */
+  get server(): string | undefined {
+    return this.connection?.info?.server_id;
+  }
+
+  async moveTo(server: string): Promise<boolean> {
+    if (this.server !== server) await this.moveToMatching(this.pool.configured, (info) => info.server_id === server);
+    return this.server === server;
+  }
+
+  moveToRandomServer(): Promise<void> {
+    return this.moveToMatching(
+      shuffled(this.pool.configured, Math.random).slice(0, 1),
+      (info) => info.server_id !== this.server,
+    );
+  }
+
+  private async moveToMatching(servers: readonly PooledServer[], acceptsServer: ServerFilter): Promise<void> {
+    const previousConnection = this.connection;
+    if (previousConnection === undefined) return;
+    const dialled = await this.dialFirstMatching(servers, acceptsServer);
+    if (this.connection !== previousConnection || this.isDialling || this.isClosed) dialled?.connection.destroy();
+    else if (dialled !== undefined) this.useConnection(dialled.connection, dialled.server);
+  }
+
+  get spareConnection(): C | undefined {
+    const connection = this.spareDial?.connection;
+    const { ldm, server_id: server } = connection?.info ?? {};
+    return connection?.isClosed || ldm === true || server === this.server ? undefined : connection;
+  }
+
+  async openSpare(): Promise<void> {
+    this.closeSpare();
+    this.spareDial = await this.dialFirstMatching(this.pool.configured, (info) => info.server_id !== this.server);
+    if (this.isClosed) this.closeSpare();
+  }
+
+  closeSpare(): void {
+    this.spareDial?.connection.destroy();
+    this.spareDial = undefined;
+  }
+
+  /** Dials all the servers at once, so that a frozen one delays nothing. */
+  private dialFirstMatching(
+    servers: readonly PooledServer[],
+    acceptsServer: ServerFilter,
+  ): Promise<DialledConnection<C> | undefined> {
+    return new Promise((resolve, reject) => {
+      let isFound = false;
+      const attempts = servers.map(async (server) => {
+        const connection = await this.dial(server, acceptsServer).catch(asRingraftError);
+        if (isRingraftError(connection) || !isConnection(connection)) return;
+        if (isFound) connection.destroy();
+        else resolve({ connection, server });
+        isFound = true;
+      });
+      Promise.all(attempts).then(() => resolve(undefined), reject);
+    });
+  }
+
+  get tlsServers(): readonly TlsServer[] {
+    return this.usesTls ? this.pool.all : [];
+  }
+
+  private get isLeaf(): boolean {
+    return this.events.interestChanged !== undefined;
+  }
+
+  /** Tries each server once. Returns undefined as soon as one accepts, otherwise the reason for each failure. */
+  private async dialAll(): Promise<ReadonlyMap<PooledServer, DialRefusal> | undefined> {
+    const refusals = new Map<PooledServer, DialRefusal>();
+    for (let remainingServers = this.pool.size; remainingServers > 0 && !this.isClosed; remainingServers--) {
+      const server = this.pool.next();
+      const attempt = await this.dial(server);
+      if (isConnection(attempt)) {
+        this.useConnection(attempt, server);
+        return undefined;
+      }
+      if (attempt.isReasonLost !== true) this.lastRefusals.set(server, attempt);
+      refusals.set(server, this.lastRefusals.get(server) ?? attempt);
+    }
+    return refusals;
+  }
+
+  /** Opens a connection that the lane does not use yet. */
+  async dial(server: PooledServer, acceptsServer?: ServerFilter): Promise<DialAttempt<C>> {
+    const { signal } = this.closeController;
+    const settings = {
+      lane: this.name,
+      timeoutMs: attemptTimeoutMsOf(this.options),
+      signal,
+      isLeaf: this.isLeaf,
+      acceptsServer,
+    };
+    const attempt = await this.dialServer(server, this.options, settings);
+    if (!isConnection(attempt)) return attempt;
+    const isLameDuck = attempt.info?.ldm === true;
+    if (!isLameDuck && !this.isClosed) {
+      void closeWhenSilent(attempt);
+      return attempt;
+    }
+    attempt.destroy();
+    return { code: 'UNREACHABLE', what: 'NATS at PLACES is shutting down', cause: undefined };
+  }
+
+  private useConnection(connection: C, server: PooledServer): void {
+    const previousConnection = this.connection;
+    this.connection = connection;
+    this.usesTls = connection.isEncrypted;
+    this.lastRefusals.clear();
+    this.pool.moveToEnd(server);
+    this.applyServerInfo(connection, server);
+    this.subscriptions.resubscribeOn(connection);
+    connection.events = {
+      onInfo: () => this.onInfo(connection, server),
+      onViolation: (violation) => this.subscriptions.onViolation(violation),
+      onInterest: (subject) => this.events.interestChanged?.(subject),
+      onError: (text) => void this.onServerError(connection, text),
+    };
+    void connection.closed.then((error) => this.onEnd(connection, error));
+    if (previousConnection === undefined) this.events.connectionChanged(this.name, true);
+    else void this.retireConnection(previousConnection, connection);
+  }
+
+  /** Closes the former connection without losing messages in either direction. */
+  private async retireConnection(previousConnection: C, nextConnection: C): Promise<void> {
+    // The new server must have the subscriptions before the former one drops them.
+    await nextConnection.flush();
+    if (this.name === 'raft') await this.pause(raftOverlapMs);
+    await previousConnection.close();
+  }
+
+  private applyServerInfo({ info }: C, server: PooledServer): void {
+    if (info === undefined) return;
+    // These are the addresses for clients.
+    if (!this.isLeaf) this.pool.updateDiscovered(server, info.connect_urls ?? []);
+    if (info.max_payload === this.maxPayloadBytes) return;
+    this.maxPayloadBytes = info.max_payload;
+    this.events.limitChanged();
+  }
+
+  private onInfo(connection: C, server: PooledServer): void {
+    if (connection !== this.connection) return;
+    this.applyServerInfo(connection, server);
+    if (connection.info?.ldm === true) void this.keepDialling();
+  }
+
+  /** The server reports every subscription above its limit. Those that were sent together become one error. */
+  private async onServerError(connection: C, text: string): Promise<void> {
+    const message = `NATS reports: ${text}`;
+    if (!/^maximum subscriptions exceeded/i.test(text)) return this.reportError('UNREACHABLE', message);
+    if (this.isReportingLimit) return;
+    this.isReportingLimit = true;
+    await connection.flush();
+    this.isReportingLimit = false;
+    this.events.failed(
+      this.name,
+      new RingraftError('UNREACHABLE', message, { fields: { limit: 'max_subscriptions' } }),
+    );
+  }
+
+  private onEnd(connection: C, error: unknown): void {
+    if (connection !== this.connection || this.isClosed) return;
+    const spareDial = this.spareConnection && this.spareDial;
+    this.connection = undefined;
+    this.events.connectionChanged(this.name, false);
+    if (error instanceof Error && !('syscall' in error)) {
+      const code = isLoginRefusal(error.message) ? 'DENIED' : 'UNREACHABLE';
+      this.reportError(code, `NATS closed the connection: ${error.message}`);
+    }
+    if (spareDial === undefined) void this.keepDialling();
+    else {
+      this.spareDial = undefined;
+      this.useConnection(spareDial.connection, spareDial.server);
+    }
+  }
+
+  /** Connects, retrying until it succeeds or the lane is closed. */
+  async keepDialling(): Promise<void> {
+    if (this.isDialling) return;
+    this.isDialling = true;
+    let lastReported = '';
+    while (!this.isClosed) {
+      const refusals = await this.dialAll().catch(asRingraftError);
+      if (refusals === undefined || this.isClosed) break;
+      const error = isRingraftError(refusals) ? refusals : mergeRefusals(refusals);
+      const allRefusals = isRingraftError(refusals) ? [] : [...refusals.values()];
+      // A leaf lane has no `open` that would report a port with the wrong settings.
+      const isWrongPort = this.isLeaf && allRefusals.some((refusal) => refusal.isRejection !== undefined);
+      const isRefused =
+        isRingraftError(refusals) ||
+        allRefusals.some((refusal) => refusal.isPersistent || (this.isLeaf && refusal.isRejection));
+      // The server may have been restarted with `handshake_first`.
+      const isOutOfOrder = this.usesTls && allRefusals.some((refusal) => refusal.isTlsOrderMismatch);
+      if (
+        (isRefused || isOutOfOrder || isWrongPort) &&
+        error.message !== lastReported &&
+        this.connection === undefined
+      ) {
+        lastReported = error.message;
+        this.reportError(error.code, error.message);
+      }
+      await this.pause(isRefused ? refusedRetryMs : retryMs + Math.random() * retryMs);
+    }
+    this.isDialling = false;
+  }
+
+  private reportError(code: RingraftError['code'], message: string): void {
+    this.events.failed(this.name, new RingraftError(code, message));
+  }
+
+  private async pause(delayMs: number): Promise<void> {
+    await sleep(delayMs, undefined, { signal: this.closeController.signal }).catch(() => {});
+  }
+
+  private get isClosed(): boolean {
+    return this.closeController.signal.aborted;
+  }
+
+  /** Sends what is pending, then closes the connection. */
+  async close(): Promise<void> {
+    this.closeController.abort();
+    this.closeSpare();
+    await this.connection?.close();
+  }
+}

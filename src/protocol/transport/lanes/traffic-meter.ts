@@ -1,0 +1,48 @@
+/**
+ * Tracks how much of a lane's output has reached the server. Buffers in the kernel and along the path hide that from
+ * the sender, so the meter puts a ping behind every `windowBytes` of output, and the pong confirms what came before.
+ *
+ * Invariant: once every ping has been answered or lost, less than `windowBytes` is unconfirmed.
+ */
+import type { LaneTraffic } from '../bus.js';
+
+/** A quarter of a second at 2 Mbit/s. */
+const windowBytes = 64 * 1024;
+/** An estimate of a message's control line and headers. */
+const overheadBytes = 128;
+
+export class TrafficMeter implements LaneTraffic {
+  sentBytes = 0;
+  private pingedBytes = 0;
+  private confirmedBytes = 0;
+  private receivedBytes = 0;
+
+  /** `roundTrip` settles when the server has answered a ping, or the connection is lost. */
+  constructor(private readonly roundTrip: () => Promise<unknown>) {}
+
+  get movedBytes(): number {
+    return this.confirmedBytes + this.receivedBytes;
+  }
+
+  hasLeft(position: number): boolean {
+    return position - this.confirmedBytes < windowBytes;
+  }
+
+  onSent(payloadBytes: number): void {
+    this.sentBytes += payloadBytes + overheadBytes;
+    if (this.sentBytes - this.pingedBytes >= windowBytes) this.ping();
+  }
+
+  onReceived(payloadBytes: number): void {
+    this.receivedBytes += payloadBytes + overheadBytes;
+  }
+
+  private ping(): void {
+    const position = this.sentBytes;
+    this.pingedBytes = position;
+    const confirm = (): void => {
+      this.confirmedBytes = Math.max(this.confirmedBytes, position);
+    };
+    this.roundTrip().then(confirm, confirm);
+  }
+}

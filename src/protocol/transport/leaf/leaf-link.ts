@@ -1,0 +1,172 @@
+/**
+ * A leaf-node connection to NATS, which can deliver a message to one subject under another. JetStream clients read the
+ * key from the subject of a delivered message, and a client connection cannot set that. If a reply subject from a leaf
+ * node has the form `$JS.ACK.<seven tokens>@<subject>`, nats-server shows the subscriber that subject
+ * (`processMsgResults` in its server/client.go).
+ *
+ * Invariants:
+ * 1. A message is sent only to a subject that this login may publish to, because some servers do not check that. The
+ *    server announces subscribers only for such subjects.
+ * 2. The link is usable only after a test message has arrived under another subject on the current connection.
+ */
+import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../../base/index.js';
+import type { Bus, BusMessage, BusSubscription, PublishOptions } from '../bus.js';
+import { portAdvice } from './leaf-advice.js';
+import { type LaneEvents, NatsLane } from '../lanes/nats-lane.js';
+import type { NatsOptions } from '../nats-options.js';
+import { StandbyLink } from './standby-link.js';
+import type { WireConnection } from '../wire-client/wire-connection.js';
+import { dialWire } from '../wire-client/wire-dial.js';
+
+/** The interface of a leaf connection to the JetStream consumers and to standbys. */
+export type LeafPort = {
+  /** Why nothing can be delivered now. Undefined if the link is usable. */
+  readonly problem: string | undefined;
+  /** Called with a subject whose subscribers have changed, or with undefined if those of any subject may have. */
+  onChange: (subject: string | undefined) => void;
+  /** Whether the link is usable, and a client subscribes to exactly this subject. */
+  hasSubscriber(subject: string): boolean;
+  /**
+   * Requires that it `hasSubscriber` the subject, or a wildcard that matches it, or that the link is usable and a message on the
+   * client connection has arrived there. Returns false, and sends nothing, if the message exceeds the server's limit.
+   */
+  publish(subject: string, payload: Buffer, options: PublishOptions): boolean;
+  /**
+   * Joins a queue group as a standby, which gets a message only if no client connection is in the group. While the
+   * subscription has a `refusal`, it gets nothing.
+   */
+  subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription;
+  /** Moves the standby subscriptions to the best configured server behind `server`, a result of `Bus.serverOf`. */
+  followServer(server: string): void;
+  /** Whether standby subscriptions work now, and get no client's message while the group has a member at `server`. */
+  isStandbyFor(server: string): boolean;
+  /** The listener is called when the connection of the standby subscriptions fails. */
+  onStandbyLost(listener: () => void): void;
+  /** Why the link does not stand behind the followed server. */
+  readonly standbyProblem?: string | undefined;
+  /** Resolves when the server has read everything published so far, or the connection has ended. */
+  flush(): Promise<unknown>;
+  close(): Promise<void>;
+};
+
+const testSubject = 'ringraft.self-test';
+const testIntervalMs = 20;
+/** After this many attempts the test counts as failed, and is repeated more slowly. */
+const maxQuickTests = 100;
+const retestMs = 2000;
+
+export class LeafLink implements LeafPort {
+  problem: string | undefined;
+  onChange: LeafPort['onChange'] = () => {};
+  private readonly lane: NatsLane<WireConnection>;
+  private readonly standby: StandbyLink;
+  private readonly closeController = new AbortController();
+
+  /** Connects in the background. `bus` receives the test message. `onProblem` is called when `problem` changes. */
+  constructor(
+    private readonly options: NatsOptions,
+    private readonly bus: Bus,
+    private readonly onProblem: (problem: string | undefined) => void,
+  ) {
+    this.problem = this.notConnectedMessage;
+    this.standby = new StandbyLink(options, bus);
+    const events: LaneEvents = {
+      connectionChanged: (_, isConnected) => {
+        if (isConnected) void this.runSelfTest(this.lane.connection as WireConnection);
+        else this.setProblem(this.notConnectedMessage);
+      },
+      failed: (_, { message }) => {
+        if (this.problem !== undefined) this.setProblem(message);
+      },
+      limitChanged: () => {},
+      interestChanged: (subject) => this.onChange(subject),
+    };
+    this.lane = new NatsLane('client', options, events, dialWire);
+    void this.lane.keepDialling();
+  }
+
+  private get notConnectedMessage(): string {
+    const servers = this.options.servers.map((server) => parseNatsAddress(server).shown);
+    return `no leaf connection to NATS at ${servers.join(', ')} (${portAdvice})`;
+  }
+
+  private setProblem(problem: string | undefined): void {
+    if (problem === this.problem) return;
+    this.problem = problem;
+    this.onProblem(problem);
+    this.onChange(undefined);
+  }
+
+  private async runSelfTest(connection: WireConnection): Promise<void> {
+    const { closeController } = this;
+    const inbox = this.bus.newInbox();
+    let receivedSubject: string | undefined;
+    const subscription = this.bus.subscribe('client', inbox, ({ subject }) => {
+      receivedSubject = subject;
+    });
+    for (
+      let attempt = 1;
+      receivedSubject !== testSubject && !connection.isClosed && !closeController.signal.aborted;
+      attempt++
+    ) {
+      const replyTo = `$JS.ACK.test.test.1.1.1.1.0@${testSubject}`;
+      if (connection.subscribedSubjects.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
+      if (attempt === maxQuickTests) {
+        const hint =
+          `it is in the account ${connection.info?.remote_account}, but must be in the account of the nodes ` +
+          '(leafnodes.authorization.account), with permissions to publish to inboxes';
+        this.setProblem(
+          receivedSubject === undefined
+            ? `a test message on the leaf connection did not arrive: ${hint}`
+            : 'this nats-server cannot deliver messages from a leaf connection under another subject, which JetStream consumers require; use another version of nats-server',
+        );
+      }
+      await pauseUnlessAborted(
+        systemClock,
+        attempt < maxQuickTests ? testIntervalMs : retestMs,
+        closeController.signal,
+      );
+    }
+    subscription.unsubscribe();
+    if (receivedSubject === testSubject && !connection.isClosed) this.setProblem(undefined);
+  }
+
+  hasSubscriber(subject: string): boolean {
+    return this.problem === undefined && this.lane.connection?.subscribedSubjects.has(subject) === true;
+  }
+
+  publish(subject: string, payload: Buffer, options: PublishOptions): boolean {
+    return (this.lane.connection as WireConnection).publish(subject, payload, payload.length, options);
+  }
+
+  subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription {
+    return this.standby.subscribe({ subject, queue, handler });
+  }
+
+  followServer(server: string): void {
+    this.standby.followServer(server);
+  }
+
+  isStandbyFor(server: string): boolean {
+    return this.standby.isStandbyFor(server);
+  }
+
+  onStandbyLost(listener: () => void): void {
+    this.standby.lossListeners.push(listener);
+  }
+
+  get standbyProblem(): string | undefined {
+    const { problem } = this.standby;
+    // A wrong port or login affects both connections, and this one's problem names the setting.
+    return problem && (this.problem ?? problem);
+  }
+
+  async flush(): Promise<unknown> {
+    return this.lane.connection?.flush();
+  }
+
+  async close(): Promise<void> {
+    this.closeController.abort();
+    await Promise.all([this.lane.close(), this.standby.close()]);
+  }
+}

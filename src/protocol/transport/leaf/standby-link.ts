@@ -1,0 +1,264 @@
+/**
+ * Standby subscriptions, on a leaf connection of their own. It moves with the receiver, which must not interrupt the
+ * deliveries to JetStream clients.
+ *
+ * Invariants:
+ * 1. A connection gets subscriptions only after its self-test, and only at a server behind the followed one.
+ * 2. A move leaves no gap: the former connection is drained after the next one has subscribed.
+ * 3. A subject that the server would not deliver is not subscribed to. Other servers would still send its messages
+ *    there, and clients would time out instead of getting "no responders".
+ */
+import { randomBytes } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
+import { isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
+import type { Bus, BusSubscription } from '../bus.js';
+import type { ServerInfo } from '../connections/connection.js';
+import { LeafQueues, type QueueMember } from './leaf-queues.js';
+import { isConnection } from '../connections/nats-dial.js';
+import { attemptTimeoutMsOf } from '../lanes/nats-lane.js';
+import type { NatsOptions } from '../nats-options.js';
+import { closeWhenSilent } from '../connections/pings.js';
+import { type PooledServer, ServerPool } from '../lanes/server-pool.js';
+import {
+  fitnessAmong,
+  isJetStreamDefault,
+  permitsSubject,
+  standbyFitness,
+  supportsRemoteStandbys,
+} from './standby-rules.js';
+import { testDefaultSubjects, testStandby } from './standby-self-test.js';
+import type { WireConnection } from '../wire-client/wire-connection.js';
+import { dialWire } from '../wire-client/wire-dial.js';
+
+/** The pause grows slowly, because behind a load balancer it takes several attempts to reach one server. */
+const retryBackoff = { firstMs: 50, factor: 1.5, maxMs: 30_000 };
+/** The time for the other servers to learn of the subscriptions that replace those of a former connection. */
+const overlapMs = 100;
+const noServerProblem =
+  "the standby has no leaf connection to the receiver's nats-server: if this persists, jetstreamLeafServers must name that server or, " +
+  'from nats-server 2.10.23 on, another of its cluster';
+
+type StandbyConnection = {
+  readonly info: ServerInfo;
+  readonly queues: LeafQueues;
+  defaultSubjects: 'untested' | 'testing' | 'delivered' | 'denied';
+};
+
+function denialReason({ info, defaultSubjects }: StandbyConnection, { subject }: QueueMember): string | undefined {
+  if (!permitsSubject(subject, info.import))
+    return `NATS does not permit the leaf connection to subscribe to ${subject}`;
+  if (!isJetStreamDefault(subject) || defaultSubjects === 'delivered') return undefined;
+  if (defaultSubjects !== 'denied') return `the leaf connection is being tested for ${subject}`;
+  return `NATS does not send ${subject} to leaf connections: set default_js_domain: { "${info.remote_account}": "" }`;
+}
+
+export class StandbyLink {
+  readonly lossListeners: (() => void)[] = [];
+  private readonly members = new Set<QueueMember>();
+  /** All open connections: the current one, those under test, and former ones. */
+  private readonly links = new Set<StandbyConnection>();
+  /** The addresses of the servers from before 2.10.23. */
+  private readonly oldServers = new Set<PooledServer>();
+  private currentLink: StandbyConnection | undefined;
+  private followedServer: string | undefined;
+  private lastFailure: string | undefined;
+  private readonly closeController = new AbortController();
+  /** Aborted and replaced when a new attempt is promising. Undefined until the link is first used. */
+  private retryController: AbortController | undefined;
+
+  constructor(
+    private readonly options: NatsOptions,
+    private readonly bus: Bus,
+  ) {
+    setMaxListeners(0, this.closeController.signal);
+  }
+
+  get problem(): string | undefined {
+    if (this.currentLink !== undefined) return undefined;
+    const [oldServer] = this.oldServers;
+    if (oldServer === undefined || !this.followedServer?.includes('@')) return this.lastFailure ?? noServerProblem;
+    return `NATS has servers from both before and after 2.10.23: upgrade ${oldServer.shown}`;
+  }
+
+  subscribe(member: QueueMember): BusSubscription {
+    this.start();
+    this.members.add(member);
+    this.subscribeMember(member);
+    const currentDenial = (): string | undefined => this.currentLink && denialReason(this.currentLink, member);
+    return {
+      get refusal() {
+        const reason = currentDenial();
+        return reason === undefined
+          ? undefined
+          : new RingraftError('DENIED', reason, { fields: { subject: member.subject } });
+      },
+      unsubscribe: () => {
+        this.members.delete(member);
+        for (const { queues } of this.links) queues.remove(member);
+      },
+      drain: async () => {
+        this.members.delete(member);
+        await Promise.all([...this.links].map(({ queues }) => queues.drain(member)));
+      },
+    };
+  }
+
+  followServer(server: string): void {
+    if (server === this.followedServer) return;
+    this.followedServer = server;
+    this.lastFailure = undefined;
+    if (this.fitnessAt(this.currentLink?.info) === standbyFitness.none) this.switchLink(undefined);
+    if (this.retryController === undefined) this.start();
+    else this.retryNow();
+  }
+
+  isStandbyFor(server: string): boolean {
+    this.start();
+    return this.fitnessAt(this.currentLink?.info, server) !== standbyFitness.none;
+  }
+
+  private start(): void {
+    if (this.retryController !== undefined) return;
+    this.retryNow();
+    this.bus.onConnectionChange((lane, isConnected) => {
+      if (lane === 'client' && isConnected) this.retryNow();
+    });
+    // Each address has its own loop, so that a frozen server delays no other.
+    for (const server of new ServerPool(this.options.servers).all) void this.dialLoop(server);
+  }
+
+  private retryNow(): void {
+    this.retryController?.abort();
+    this.retryController = new AbortController();
+    setMaxListeners(0, this.retryController.signal);
+  }
+
+  private fitnessAt(info: ServerInfo | undefined, receiver = this.followedServer): number {
+    return info === undefined ? standbyFitness.none : fitnessAmong(this.oldServers.size > 0, info, receiver);
+  }
+
+  private recordServerVersion(server: PooledServer, info: ServerInfo): void {
+    if (supportsRemoteStandbys(info)) this.oldServers.delete(server);
+    else this.oldServers.add(server);
+    if (this.currentLink === undefined || this.fitnessAt(this.currentLink?.info) !== standbyFitness.none) return;
+    this.switchLink(undefined);
+    this.retryNow();
+    for (const listener of this.lossListeners) listener();
+  }
+
+  private isBetter(info: ServerInfo): boolean {
+    return !this.closeController.signal.aborted && this.fitnessAt(info) > this.fitnessAt(this.currentLink?.info);
+  }
+
+  private async dialLoop(server: PooledServer): Promise<void> {
+    for (let delayMs = retryBackoff.firstMs; !this.closeController.signal.aborted; ) {
+      const { signal } = this.retryController as AbortController;
+      if (this.fitnessAt(this.currentLink?.info) < standbyFitness.best) {
+        const link = await this.dial(server);
+        if (link !== undefined) await this.testAndAdopt(link);
+      }
+      await pauseUnlessAborted(systemClock, delayMs, signal);
+      delayMs = signal.aborted ? retryBackoff.firstMs : Math.min(delayMs * retryBackoff.factor, retryBackoff.maxMs);
+    }
+  }
+
+  private async dial(server: PooledServer): Promise<StandbyConnection | undefined> {
+    // A server closes a leaf connection when another one with its name arrives.
+    const options = { ...this.options, name: `${this.options.name} standby ${randomBytes(4).toString('hex')}` };
+    let isBetterServer = false;
+    const acceptsServer = (info: ServerInfo): boolean => {
+      this.recordServerVersion(server, info);
+      isBetterServer = this.isBetter(info);
+      return isBetterServer;
+    };
+    const dialLimits = { timeoutMs: attemptTimeoutMsOf(options), signal: this.closeController.signal };
+    try {
+      const attempt = await dialWire(server, options, {
+        ...dialLimits,
+        lane: 'client',
+        isLeaf: true,
+        namesCluster: true,
+        acceptsServer,
+      });
+      if (isConnection(attempt)) return this.createLink(attempt);
+      if (isBetterServer) this.lastFailure = attempt.what.replace('PLACES', () => server.shown);
+    } catch (error) {
+      // Certificate and key files may be missing briefly while they are renewed.
+      if (!isRingraftError(error)) throw error;
+      this.lastFailure = error.message;
+    }
+    return undefined;
+  }
+
+  private createLink(connection: WireConnection): StandbyConnection {
+    const info = connection.info as ServerInfo;
+    const link: StandbyConnection = { queues: new LeafQueues(connection), info, defaultSubjects: 'untested' };
+    let isRefused = false;
+    // After an error, such as too many subscriptions, it is unknown which subscriptions the server has.
+    const onError = (text: string): void => {
+      this.lastFailure = `NATS reports on the standby's leaf connection: ${text}`;
+      isRefused = !/stale connection/i.test(text);
+      connection.destroy();
+    };
+    connection.events = { onInfo: () => {}, onError, onViolation: ({ subject }) => onError(`${subject} is denied`) };
+    this.links.add(link);
+    void closeWhenSilent(connection);
+    void connection.closed.then(() => {
+      this.links.delete(link);
+      if (link !== this.currentLink) return;
+      this.currentLink = undefined;
+      if (!isRefused) this.retryNow();
+      for (const listener of this.lossListeners) listener();
+    });
+    return link;
+  }
+
+  /** Tests a new connection, and moves to it if it is still better than the current one. */
+  private async testAndAdopt(link: StandbyConnection): Promise<void> {
+    const { connection } = link.queues;
+    const isBetterServer = (): boolean => !connection.isClosed && this.isBetter(link.info);
+    const isBehindOwnServer = this.fitnessAt(link.info, this.bus.serverOf?.('client') ?? '') !== standbyFitness.none;
+    const problem = isBetterServer() ? await testStandby(link.queues, this.bus, isBehindOwnServer) : undefined;
+    const needsDefaultSubjects = [...this.members].some(({ subject }) => isJetStreamDefault(subject));
+    if (problem === undefined && needsDefaultSubjects && isBetterServer()) await this.probeDefaultSubjects(link);
+    if (isBetterServer()) this.lastFailure = problem;
+    if (problem === undefined && isBetterServer()) this.switchLink(link);
+    else connection.destroy();
+  }
+
+  private async probeDefaultSubjects(link: StandbyConnection): Promise<void> {
+    link.defaultSubjects = 'testing';
+    const isDelivered = await testDefaultSubjects(link.queues, this.bus);
+    if (isDelivered === undefined) link.queues.connection.destroy();
+    else link.defaultSubjects = isDelivered ? 'delivered' : 'denied';
+    if (link === this.currentLink) for (const member of this.members) this.subscribeMember(member);
+  }
+
+  private subscribeMember(member: QueueMember): void {
+    const link = this.currentLink;
+    if (link === undefined) return;
+    if (denialReason(link, member) === undefined) link.queues.add(member);
+    else if (link.defaultSubjects === 'untested' && isJetStreamDefault(member.subject))
+      void this.probeDefaultSubjects(link);
+  }
+
+  private switchLink(nextLink: StandbyConnection | undefined): void {
+    const previousLink = this.currentLink;
+    this.currentLink = nextLink;
+    for (const member of this.members) this.subscribeMember(member);
+    if (previousLink !== undefined) void this.retireLink(previousLink, nextLink);
+  }
+
+  private async retireLink(previousLink: StandbyConnection, nextLink: StandbyConnection | undefined): Promise<void> {
+    await nextLink?.queues.connection.flush();
+    await pauseUnlessAborted(systemClock, overlapMs, this.closeController.signal);
+    await previousLink.queues.close();
+  }
+
+  async close(): Promise<void> {
+    this.closeController.abort();
+    this.retryController?.abort();
+    this.currentLink = undefined;
+    await Promise.all([...this.links].map(({ queues }) => queues.close()));
+  }
+}

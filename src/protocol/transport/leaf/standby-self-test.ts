@@ -1,0 +1,87 @@
+/** The self-test of a leaf connection as a standby. The node's client connection publishes the test messages. */
+import { emptyBytes, pause, systemClock } from '../../../base/index.js';
+import type { Bus, BusMessage } from '../bus.js';
+import type { ServerInfo } from '../connections/connection.js';
+import type { LeafQueues } from './leaf-queues.js';
+import { permitsSubject } from './standby-rules.js';
+
+const pollMs = 10;
+const maxPolls = 200;
+/** An ordinary member of the queue group would get none of this many messages once in 2^32 tests. */
+const precedenceTestMessages = 32;
+/** A server with gateways announces this subject to every leaf connection. */
+const gatewayReplySubject = '_GR_.>';
+
+/** Resolves with false if the connection ends or the time is up first. */
+async function pollUntil({ connection }: LeafQueues, isDone: () => boolean, step = (): void => {}): Promise<boolean> {
+  for (let polls = 0; polls < maxPolls && !isDone() && !connection.isClosed; polls++) {
+    step();
+    await pause(systemClock, pollMs);
+  }
+  return isDone();
+}
+
+/**
+ * Whether a message arrives on a new subscription. If so, the publisher's server knows all earlier subscriptions of the
+ * connection, and all earlier messages have arrived.
+ */
+async function roundTrip(queues: LeafQueues, bus: Bus): Promise<boolean> {
+  const receivedMessages: BusMessage[] = [];
+  const member = {
+    subject: bus.newInbox(),
+    queue: 'test',
+    handler: (message: BusMessage) => receivedMessages.push(message),
+  };
+  queues.add(member);
+  const publish = (): void => bus.publish('client', member.subject, emptyBytes);
+  const hasArrived = await pollUntil(queues, () => receivedMessages.length > 0, publish);
+  queues.remove(member);
+  return hasArrived;
+}
+
+/** Returns why the connection cannot be a standby, or undefined if it can. */
+export async function testStandby(queues: LeafQueues, bus: Bus, isBehindBus: boolean): Promise<string | undefined> {
+  const info = queues.connection.info as ServerInfo;
+  if (queues.connection.subscribedSubjects.has(gatewayReplySubject)) {
+    return 'NATS has gateways, so a standby would receive a share of the requests from other NATS clusters';
+  }
+  // `allow_responses` does not cover a request that arrived on another connection.
+  if (!permitsSubject('_INBOX.>', info.export))
+    return "a standby cannot respond: let the nodes' login publish to _INBOX.>";
+  const counts = { standby: 0, clientSubscription: 0 };
+  const member = { subject: bus.newInbox(), queue: 'test', handler: () => counts.standby++ };
+  queues.add(member);
+  const clientSubscription = bus.subscribe('client', member.subject, () => counts.clientSubscription++, {
+    queue: member.queue,
+  });
+  try {
+    const lostMessageProblem = `a test message did not reach the standby in the account ${info.remote_account}: check leafnodes.authorization`;
+    if (!(await roundTrip(queues, bus))) return lostMessageProblem;
+    // The precedence can be tested only if the connection stands behind this node's own server too.
+    if (!isBehindBus) return undefined;
+    for (let sentCount = 0; sentCount < precedenceTestMessages; sentCount++)
+      bus.publish('client', member.subject, emptyBytes);
+    if (!(await pollUntil(queues, () => counts.clientSubscription + counts.standby >= precedenceTestMessages)))
+      return lostMessageProblem;
+    return counts.standby === 0 ? undefined : `nats-server ${info.version} does not prefer clients to leaf connections`;
+  } finally {
+    clientSubscription.unsubscribe();
+    queues.remove(member);
+  }
+}
+
+/** Whether JetStream's default subjects reach the connection. Undefined if no message does. */
+export async function testDefaultSubjects(queues: LeafQueues, bus: Bus): Promise<boolean | undefined> {
+  let receivedCount = 0;
+  // The server would close the connection for a denied subject without a wildcard.
+  const member = { subject: '$JS.API.*', queue: bus.newInbox(), handler: () => receivedCount++ };
+  queues.add(member);
+  try {
+    if (!(await roundTrip(queues, bus))) return undefined;
+    // A node may publish to no other of these subjects.
+    bus.publish('client', '$JS.API.INFO', emptyBytes);
+    return (await roundTrip(queues, bus)) ? receivedCount > 0 : undefined;
+  } finally {
+    queues.remove(member);
+  }
+}

@@ -1,0 +1,227 @@
+/**
+ * Opens one connection with the `nats` package, which does the greeting, TLS and the login. Its reconnects are off,
+ * because they send stale messages, wait by the wall clock and outlast `close`. `NatsLane` replaces the connection.
+ *
+ * The package cannot abort an attempt, and leaves the socket open if the server never greets. So the attempt obtains
+ * that socket from Node.js, to observe and to close it. It never writes to it.
+ */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { createConnection, type Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { type Connection, errorText, NotNatsError, parseInfo, type ServerInfo } from '../connections/connection.js';
+import {
+  type DialProgress,
+  type DialRefusal,
+  DialTimeout,
+  explainDialFailure,
+  malformedLoginRefusal,
+  noServerMessage,
+  noTlsRefusal,
+  unreachableRefusal,
+  untrustedRefusal,
+  withRejection,
+  wrongServerRefusal,
+} from '../connections/dial-refusal.js';
+import { LibraryConnection } from './library-connection.js';
+import {
+  type Dial,
+  type DialAttempt,
+  type DialTarget,
+  dialAddresses,
+  isConnection,
+  tlsOptionsOf,
+  withCurrentLogin,
+} from '../connections/nats-dial.js';
+import type { Auth, ConnectionOptions, NatsConnection } from '../nats-package.js';
+
+type NatsPackage = typeof import('../nats-package.js');
+
+const socketChannel = 'net.client.socket';
+const maxGreetingBytes = 1024 * 1024;
+
+class LibraryAttempt implements DialProgress {
+  hasConnected = false;
+  hasReceivedInfo = false;
+  isEncrypted = false;
+  lastError: string | undefined;
+  /** The package cannot connect safely, or not at all, as when a proxy ends TLS and the greeting does not mention it. */
+  needsWireFallback = false;
+  private socket: Socket | undefined;
+  private greeting = '';
+  /**
+   * TLS protects all that follows the greeting. The package does not ensure that: it stays in plain text if
+   * `tls_available` is merely truthy, and parses whatever arrived with the greeting as if TLS had protected it.
+   */
+  private isTlsGuaranteed = false;
+  /** Set if this side has ended the attempt. */
+  private refusal: DialRefusal | undefined;
+
+  constructor(
+    private readonly nats: NatsPackage,
+    private readonly target: DialTarget,
+  ) {}
+
+  /** The server offers TLS to an attempt without TLS options, so the package would verify it as "localhost". */
+  get isMissingTlsOptions(): boolean {
+    return this.isEncrypted && !this.target.requiresTls;
+  }
+
+  async run(): Promise<DialAttempt<LibraryConnection>> {
+    const { abortSignal, options, settings } = this.target;
+    abortSignal.addEventListener('abort', () => this.socket?.destroy());
+    try {
+      const client = await (options.tls?.handshakeFirst === true ? this.connectTlsFirst() : this.connect());
+      const connection = new LibraryConnection(client, this.nats.headers, this.socket, this.isEncrypted, false);
+      void connection.closed.then(() => client.close());
+      if (settings.acceptsServer?.(connection.info as ServerInfo) !== false) return connection;
+      connection.destroy();
+      return withRejection(wrongServerRefusal, this);
+    } catch (error) {
+      this.socket?.destroy();
+      return withRejection(
+        this.refusal ?? this.toRefusal(abortSignal.aborted ? new DialTimeout() : (error as Error)),
+        this,
+      );
+    }
+  }
+
+  private async connect(): Promise<NatsConnection> {
+    // The package creates its socket before this turn ends, and no other code runs in it.
+    await nextTurn();
+    this.target.abortSignal.throwIfAborted();
+    const onSocket = (message: unknown): void => {
+      if (this.socket === undefined) this.observeSocket((message as { readonly socket: Socket }).socket);
+    };
+    subscribe(socketChannel, onSocket);
+    const stopObserving = (): boolean => unsubscribe(socketChannel, onSocket);
+    process.nextTick(stopObserving);
+    try {
+      return await this.nats.connect(this.connectOptions());
+    } finally {
+      // A failure without a socket reaches the program within this turn, and the next socket would be the program's.
+      stopObserving();
+    }
+  }
+
+  /** The package passes its TLS options on to Node.js, which accepts a socket among them. */
+  private async connectTlsFirst(): Promise<NatsConnection> {
+    const socket = createConnection({ host: this.target.address, port: this.target.server.port, noDelay: true });
+    this.socket = socket;
+    await new Promise((resolve, reject) => socket.on('connect', resolve).on('error', reject).on('close', reject));
+    this.hasConnected = true;
+    this.isEncrypted = true;
+    this.isTlsGuaranteed = true;
+    return this.nats.connect(this.connectOptions({ handshakeFirst: true, socket }));
+  }
+
+  private observeSocket(socket: Socket): void {
+    this.socket = socket;
+    socket.once('connect', () => {
+      this.hasConnected = true;
+      // The package removes all listeners now, and again after the greeting.
+      process.nextTick(() => socket.on('data', (bytes: Buffer) => this.onGreeting(bytes)));
+    });
+  }
+
+  private onGreeting(bytes: Buffer): void {
+    if (this.hasReceivedInfo) return;
+    this.greeting += bytes.toString('latin1');
+    if (this.greeting.length > maxGreetingBytes)
+      this.socket?.destroy(new NotNatsError('the INFO message of the server is too long'));
+    const [, json = '', error] = /^INFO (.*)\r\n(?:-ERR (.*)\r\n)?/i.exec(this.greeting) ?? [];
+    const info = parseInfo(json);
+    if (info === undefined) return;
+    this.hasReceivedInfo = true;
+    this.isEncrypted = info.tls_required === true || info.tls_available === true;
+    this.isTlsGuaranteed = this.isEncrypted && this.greeting.indexOf('\r\n') === this.greeting.length - 2;
+    // A server at its connection limit hangs up at once, and the package reports only its failed write.
+    this.lastError = error && errorText(error);
+  }
+
+  private connectOptions(extraTlsOptions?: object): ConnectionOptions {
+    const { address, server, options, settings } = this.target;
+    return {
+      servers: `${address.includes(':') ? `[${address}]` : address}:${server.port}`,
+      name: `${options.name} (${settings.lane})`,
+      authenticator: (nonce) => this.credentials(nonce),
+      ...(this.target.requiresTls && { tls: { ...this.tlsOptions(), ...extraTlsOptions } }),
+      // The package would query DNS directly, and miss the hosts file.
+      resolve: false,
+      reconnect: false,
+      ignoreClusterUpdates: true,
+      // `target.abortSignal` and `closeWhenSilent` decide when a server is too slow.
+      timeout: 2 * settings.timeoutMs,
+      maxPingOut: Number.MAX_SAFE_INTEGER,
+    };
+  }
+
+  private tlsOptions(): object {
+    try {
+      return tlsOptionsOf(this.target.options, this.target.server);
+    } catch (cause) {
+      this.refusal = untrustedRefusal(cause);
+      throw cause;
+    }
+  }
+
+  private credentials(nonce: string | undefined): Auth {
+    this.hasReceivedInfo = true;
+    if (this.isMissingTlsOptions) throw new Error("the server's name is not verified");
+    if (this.target.requiresTls && !this.isTlsGuaranteed) {
+      this.needsWireFallback = true;
+      throw new Error('cannot verify that the connection is encrypted');
+    }
+    try {
+      return this.target.login(nonce) as Auth;
+    } catch (cause) {
+      this.refusal = malformedLoginRefusal(cause);
+      throw cause;
+    }
+  }
+
+  private toRefusal(error: Error): DialRefusal {
+    const { ErrorCode, NatsError } = this.nats;
+    if (error instanceof DialTimeout) return explainDialFailure(this, error);
+    // Errors of sockets and of TLS have a code. The package's error for a malformed greeting has none.
+    if (!(error instanceof NatsError))
+      return explainDialFailure(this, 'code' in error ? error : new NotNatsError(error.message));
+    switch (error.code) {
+      case ErrorCode.ServerOptionNotAvailable:
+        this.needsWireFallback = this.isEncrypted;
+        return noTlsRefusal;
+      case ErrorCode.Tls:
+        return untrustedRefusal(error.chainedError ?? error);
+      case ErrorCode.Timeout:
+        return explainDialFailure(this, new DialTimeout());
+      case ErrorCode.ConnectionRefused:
+        // It also has this code if the peer hangs up.
+        return explainDialFailure(this, this.hasConnected ? undefined : error.chainedError);
+      default:
+        this.lastError = errorText(error.message);
+        return explainDialFailure(this, error);
+    }
+  }
+}
+
+async function openWithoutPackage(target: DialTarget): Promise<DialAttempt<Connection>> {
+  const { openWire } = await import('../wire-client/wire-dial.js');
+  return target.abortSignal.aborted
+    ? unreachableRefusal(noServerMessage)
+    : openWire(target, target.options.tls?.handshakeFirst === true);
+}
+
+async function openConnection(nats: NatsPackage, target: DialTarget): Promise<DialAttempt<Connection>> {
+  // The package parses the address as a URL, which cannot have an IPv6 zone.
+  if (target.address.includes('%')) return openWithoutPackage(target);
+  const attempt = new LibraryAttempt(nats, target);
+  const outcome = await attempt.run();
+  if (isConnection(outcome)) return outcome;
+  // The package takes TLS options only together with the requirement of TLS.
+  if (attempt.isMissingTlsOptions) return openConnection(nats, { ...target, requiresTls: true });
+  return attempt.needsWireFallback ? openWithoutPackage(target) : outcome;
+}
+
+export const dialLibrary: Dial<Connection> = async (server, options, settings) => {
+  const nats = await import('../nats-package.js');
+  return dialAddresses(server, withCurrentLogin(options), settings, (target) => openConnection(nats, target));
+};

@@ -1,0 +1,30 @@
+/** A node's bus, on Ringraft's own reader and writer (docs/internals/architecture.md, "NATS connections"). */
+import type { Bus, Lane } from '../bus.js';
+import type { MovableLanes } from '../lanes/movable-lane.js';
+import { type connectNats, connectWith, NatsBus } from '../nats-bus.js';
+import { NatsLane } from '../lanes/nats-lane.js';
+import { NatsRouteWatch, type WatchRoutes } from '../lanes/route-watch.js';
+import { dialWire } from './wire-dial.js';
+
+/** Behaves like `connectNats`. */
+export const connectWire: typeof connectNats = (options, laneNames, onPayload) =>
+  connectWith(dialWire, options, laneNames, onPayload);
+
+function natsLaneOf(bus: Bus, name: Lane): NatsLane | undefined {
+  const lane = bus instanceof NatsBus ? bus.lane(name) : undefined;
+  return lane instanceof NatsLane ? lane : undefined;
+}
+
+/** Requires a bus with all lanes. Returns undefined unless the bus opens its own connections to NATS. */
+export function movableLanesOf(bus: Bus): MovableLanes | undefined {
+  const raft = natsLaneOf(bus, 'raft');
+  const snapshot = natsLaneOf(bus, 'snapshot');
+  const client = natsLaneOf(bus, 'client');
+  return raft && snapshot && client && { raft, snapshot, client };
+}
+
+/** Returns undefined unless the bus opens its own connections to NATS. */
+export function routeWatcherOf(bus: Bus): WatchRoutes | undefined {
+  const lane = natsLaneOf(bus, 'client');
+  return lane && ((subject, source) => new NatsRouteWatch(lane, subject, source));
+}

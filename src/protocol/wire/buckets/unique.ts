@@ -1,0 +1,55 @@
+/**
+ * Unique indexes (docs/internals/protocol.md, "Unique indexes"). A transaction that adds a unique value also writes the
+ * value's *gate*: a key in a reserved bucket that the cluster map does not list. Two transactions that add the same
+ * value conflict on that key.
+ */
+import { createHash } from 'node:crypto';
+import type { BucketId } from '../../../base/index.js';
+import { type BucketIndex, type MapBucket, normalizeBucket } from './buckets.js';
+
+/** Whether the index already refuses new duplicates. */
+export const enforcesUniqueness = ({ unique }: BucketIndex): boolean => unique === 'checking' || unique === 'kept';
+
+/** The unique indexes of a bucket, as a shard receives them in its log, in JSON. */
+export type UniqueRule = {
+  /** The epoch of the cluster map that the rule comes from. A shard keeps the newest rule. */
+  readonly epoch: number;
+  readonly indexes: readonly { readonly id: number; readonly on: string }[];
+};
+
+export const encodeUniqueRule = (rule: UniqueRule): Buffer => Buffer.from(JSON.stringify(rule));
+export const decodeUniqueRule = (bytes: Buffer): UniqueRule => JSON.parse(bytes.toString()) as UniqueRule;
+
+/**
+ * The manager never assigns this id to a bucket. A cluster whose configuration did assign it cannot have unique
+ * indexes.
+ */
+export const gatesBucketId = 0xffff as BucketId;
+export const gatesBucket: MapBucket = normalizeBucket({ id: gatesBucketId, name: 'gates' });
+
+const gateBytes = 2;
+
+/**
+ * The *gate* of a unique value: the key that every transaction writes when it adds the value, so that two such
+ * transactions conflict. Values are hashed onto 65,536 shared gates, which are never deleted. `entry` is the value as
+ * the index encodes it.
+ */
+export const gateOf = (indexId: number, entry: Buffer): Buffer =>
+  createHash('sha256').update(`${indexId} `).update(entry).digest().subarray(0, gateBytes);
+
+/** The maximum number of `entries` in one query of an index. */
+export const maxQueriedEntries = 1024;
+
+const indexIdBytes = 6;
+
+export function encodeIndexIds(indexes: readonly { readonly id: number }[]): Buffer {
+  const bytes = Buffer.allocUnsafe(indexIdBytes * indexes.length);
+  for (const [index, { id }] of indexes.entries()) bytes.writeUIntBE(id, indexIdBytes * index, indexIdBytes);
+  return bytes;
+}
+
+export function hasIndexId(ids: Buffer, id: number): boolean {
+  for (let offset = 0; offset + indexIdBytes <= ids.length; offset += indexIdBytes)
+    if (ids.readUIntBE(offset, indexIdBytes) === id) return true;
+  return false;
+}

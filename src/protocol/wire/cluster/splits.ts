@@ -1,0 +1,68 @@
+/**
+ * Shard splits. The lower half keeps the shard's id, the upper half gets the next free id, and shards are never merged.
+ * So the number of shards at any time determines the arc that each shard had then.
+ */
+import { levelFor, RingraftError, type ShardId, supports } from '../../../base/index.js';
+import { type ClusterMap, featureLevelOf, type MapShard } from './cluster-map.js';
+
+export const maxShardCount = 4096;
+/** The space that a page of a watch reserves for each shard in its resume token. */
+export const tokenBytesPerShard = 24;
+
+/** A record in a shard's log: from position `at` on, its arc belongs to the shard `into`. */
+export type SplitRecord = { readonly at: number; readonly into: ShardId };
+
+export const encodeSplitRecord = ({ at: position, into }: SplitRecord): Buffer =>
+  Buffer.from(JSON.stringify({ at: position, into }));
+export const decodeSplitRecord = (bytes: Buffer): SplitRecord => JSON.parse(bytes.toString()) as SplitRecord;
+
+/** Whether the shard existed when the cluster had `shardCount` shards. */
+export const existedAtCount = ({ id, split }: Pick<MapShard, 'id' | 'split'>, shardCount: number): boolean =>
+  split === undefined || id <= shardCount;
+
+/** The shards and their arcs when the cluster had `shardCount` shards, in ring order. */
+export function shardsAtCount({ shards }: Pick<ClusterMap, 'shards'>, shardCount: number): readonly MapShard[] {
+  if (shards.every((shard) => existedAtCount(shard, shardCount))) return shards;
+  const mergedShards: MapShard[] = [];
+  for (const shard of shards.toSorted((shard, other) => shard.arcStart - other.arcStart)) {
+    if (existedAtCount(shard, shardCount)) mergedShards.push(shard);
+    else mergedShards.push({ ...(mergedShards.pop() as MapShard), arcEnd: shard.arcEnd });
+  }
+  return mergedShards;
+}
+
+/** The shards and their arcs at bootstrap. */
+export const foundingShards = (map: Pick<ClusterMap, 'shards'>): readonly MapShard[] => shardsAtCount(map, 0);
+
+export const supportsLeaderlessSplits = (map: Pick<ClusterMap, 'level'>): boolean =>
+  supports(featureLevelOf(map), 'leaderlessSplits');
+
+/** The shards of leaderless buckets. Below feature level 15 they ignore all splits. */
+export const leaderlessShards = (map: Pick<ClusterMap, 'shards' | 'level'>): readonly MapShard[] =>
+  supportsLeaderlessSplits(map) ? map.shards : foundingShards(map);
+
+/** The number of shards in the map of that epoch. */
+export const shardCountAt = ({ shards }: Pick<ClusterMap, 'shards'>, epoch: number): number =>
+  shards.filter(({ split }) => split === undefined || split.epoch <= epoch).length;
+
+/** Both halves of every split in progress. */
+export const splittingShards = ({ shards }: Pick<ClusterMap, 'shards'>): ReadonlySet<ShardId> =>
+  new Set(shards.flatMap(({ id, split, isSplitting }) => (isSplitting && split !== undefined ? [id, split.from] : [])));
+
+/** The default position at which a shard is split. */
+export const defaultSplitPosition = ({ arcStart, arcEnd }: MapShard): number =>
+  arcStart + Math.floor((arcEnd - arcStart) / 2);
+
+/** Finds a mirror that keeps shards from being split, because its follower may be a node that cannot handle a split. */
+export const mirrorBlockingSplits = (map: ClusterMap) =>
+  supports(featureLevelOf(map), 'mirrorSplits')
+    ? undefined
+    : map.buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);
+
+export const formatRingPosition = (position: number): string => position.toString(16).padStart(8, '0');
+
+export function checkSplitLevel(map: ClusterMap): void {
+  if (supports(featureLevelOf(map), 'splits')) return;
+  const message = `splits require feature level ${levelFor('splits')}, but the cluster has ${featureLevelOf(map)}; kvctl cluster status shows which nodes to upgrade`;
+  throw new RingraftError('CONFIG', message);
+}

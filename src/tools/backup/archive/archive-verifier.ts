@@ -1,0 +1,66 @@
+/**
+ * Checks that every file that a continuous archive's next recovery point builds on still exists. Each check lists the
+ * archive's current backup and, round-robin, one of that backup's bases, so its cost does not grow with the chain.
+ */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import type { Storage } from '../../backup-targets/index.js';
+import { Catalog } from '../catalog.js';
+import { mapConcurrently } from '../map-concurrently.js';
+import type { Manifest } from '../manifest.js';
+import { pointsBefore, pointsIn, type RestorePoint, readPoint } from './restore-points.js';
+import { verifyLayer } from '../verify.js';
+
+export class ArchiveVerifier {
+  /** The sizes of the points that this process has written or verified, by file name. */
+  private sizes = new Map<string, number | undefined>();
+  private nextBaseIndex = 0;
+
+  constructor(private readonly store: Storage) {}
+
+  recordWritten(name: string, bytes: number): void {
+    this.sizes.set(name, bytes);
+  }
+
+  /**
+   * Returns a description of the first fault found, or undefined. `lastMs` is the time of the last point, or of the
+   * backup if it has none. Rejects if the storage fails.
+   */
+  async findChainProblem(backup: Manifest, lastMs: number): Promise<string | undefined> {
+    const catalog = await Catalog.open(this.store, backup.id);
+    try {
+      await this.checkPoints(catalog, backup, lastMs);
+    } catch (error) {
+      if (isRingraftError(error, 'CORRUPT')) return error.message;
+      throw error;
+    }
+    return (await catalog.validateBackup(backup.id)) ?? this.checkNextBase(backup);
+  }
+
+  private async checkNextBase({ bases = [] }: Manifest): Promise<string | undefined> {
+    const id = bases[this.nextBaseIndex++ % Math.max(1, bases.length)];
+    return id === undefined ? undefined : (await Catalog.open(this.store, id)).validateBackup(id);
+  }
+
+  private async checkPoints({ names, sizes }: Catalog, backup: Manifest, lastMs: number): Promise<void> {
+    if (lastMs === backup.takenAtMs) return;
+    const points = pointsIn(names);
+    const lastPoint = points.find(({ takenAtMs }) => takenAtMs === lastMs);
+    if (lastPoint === undefined) {
+      throw new RingraftError(
+        'CORRUPT',
+        `restore point ${new Date(lastMs).toISOString()} of backup ${backup.id} is missing`,
+      );
+    }
+    const requiredPoints = [lastPoint, ...pointsBefore(lastPoint, points, backup)];
+    const isVerified = ({ name }: RestorePoint): boolean =>
+      this.sizes.has(name) && (sizes.get(name) === undefined || sizes.get(name) === this.sizes.get(name));
+    await mapConcurrently(
+      requiredPoints.filter((point) => !isVerified(point)),
+      async (point) => {
+        const [badFile] = await verifyLayer(await readPoint(this.store, point));
+        if (badFile !== undefined) throw new RingraftError('CORRUPT', `${point.name} is damaged (checksum mismatch)`);
+      },
+    );
+    this.sizes = new Map(requiredPoints.map(({ name }) => [name, sizes.get(name)]));
+  }
+}

@@ -1,0 +1,231 @@
+/**
+ * Restores the keys of Raft buckets with their original revisions and history. No watcher sees these writes, because
+ * the bucket has a temporary name until it is complete.
+ *
+ * Invariant: before the first key is restored, every shard's revision floor is raised above the revisions of the old
+ * cluster, so every later write gets a greater revision.
+ */
+import { type Clock, isRingraftError, RingraftError, supports } from '../../../base/index.js';
+import type { RingraftClient, Settled } from '../../../client/core/index.js';
+import { orderedCallsOf } from '../../../client/routing/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import { featureLevelOf, type MapBucket, type RestoredKey, type Version } from '../../../protocol/wire/index.js';
+import type { BackupChain } from '../chain.js';
+import { LatestLines } from '../data-files/latest-lines.js';
+import type { BackupFile, Manifest } from '../manifest.js';
+import { filesWith, finishLayer, readLines } from '../data-files/read-lines.js';
+import { type BackupLine, leaseIn, restoredKey } from '../data-files/line-format.js';
+
+const keysPerBatch = 1000;
+const bytesPerBatch = 1024 * 1024;
+const batchesInFlight = 6;
+const maxConcurrentFiles = 2;
+const writeTimeoutMs = 30_000;
+
+/**
+ * An upper bound on the revisions that a shard assigns per millisecond. The floor allows for them, because clients may
+ * have seen revisions that the old cluster assigned after the backup.
+ */
+const revisionsPerMs = 100;
+export const spareRevisions = 1_000_000;
+const maxFloor = 2 ** 46;
+
+export const revisionFloorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): number => {
+  const floor = revision + spareRevisions + revisionsPerMs * Math.max(0, nowMs - takenAtMs);
+  return floor < maxFloor ? floor : revision + spareRevisions;
+};
+
+/** A key without versions, which only raises the revision floor. */
+const floorKey = (floor: number): RestoredKey => ({ key: Buffer.from('floor'), versions: [], floor, expiresAtMs: 0 });
+
+/**
+ * Makes an ordered bucket continue above the one that it is about to replace. That one's sequence may have leapt past
+ * the floor since the backup, as in a forced recovery.
+ */
+export async function raiseFloorAbove(client: RingraftClient, replaced: MapBucket, target: string): Promise<void> {
+  const { head } = await orderedCallsOf(client).versions(replaced, 0, 0);
+  const [outcome] = await client.restoreMany(target, [floorKey(head.revision + spareRevisions)], writeTimeoutMs);
+  if (outcome?.ok === false) throw outcome.error;
+}
+
+export type KeyRestorerDeps = {
+  readonly client: RingraftClient;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+  readonly onFile: (file: BackupFile) => void;
+};
+
+/** Maps a bucket's id in the backup to the name of the bucket that receives its keys. */
+export type BucketNamesById = ReadonlyMap<number, string>;
+
+export class KeyRestorer {
+  private readonly inFlight = new Set<Promise<void>>();
+  private failure: unknown;
+  readonly counts = new Map<number, number>();
+  /** The number of leased keys that were not restored, by bucket id. */
+  readonly leasedKeysSkipped = new Map<number, number>();
+  private keepsLeasedRevisions = false;
+  private leasedWriteQueue: Promise<unknown> = Promise.resolve();
+  private readonly floor: number;
+
+  constructor(
+    private readonly deps: KeyRestorerDeps,
+    private readonly chain: BackupChain,
+    private readonly targets: BucketNamesById,
+  ) {
+    this.floor = revisionFloorOf(chain.newest.manifest, deps.clock.wallMs());
+  }
+
+  /**
+   * Raises the revision floor of each ordered bucket and each shard by sending it a dummy key without versions, which is
+   * not stored.
+   */
+  async raiseFloors(): Promise<void> {
+    let target: string | undefined;
+    for (const { id, ordered } of this.chain.newest.manifest.buckets) {
+      const name = this.targets.get(id);
+      if (name === undefined || ordered !== true) target ??= name;
+      else await this.send(name, [floorKey(this.floor)]);
+    }
+    if (target === undefined) return;
+    const { map } = await this.deps.client.map();
+    const uncoveredShards = new Set(map.shards);
+    const keys: RestoredKey[] = [];
+    for (let number = 0; uncoveredShards.size > 0; number++) {
+      const key = Buffer.from(`floor-${number}`);
+      const ringPosition = ringHash(key);
+      for (const shard of uncoveredShards) {
+        if (ringPosition < shard.arcStart || ringPosition >= shard.arcEnd) continue;
+        uncoveredShards.delete(shard);
+        keys.push({ key, versions: [], floor: this.floor, expiresAtMs: 0 });
+      }
+    }
+    await this.send(target, keys);
+  }
+
+  private get bucketIds(): ReadonlySet<number> {
+    return new Set(this.targets.keys());
+  }
+
+  /** Restores the latest state of each key, reading the newest layer first. */
+  async restore(): Promise<void> {
+    const latestLines = new LatestLines(this.chain.length - 1);
+    for await (const layer of this.chain.layers()) {
+      const remainingFiles = [...filesWith(layer.manifest, 'keys', this.bucketIds)];
+      const runWorker = async (): Promise<void> => {
+        for (let file = remainingFiles.shift(); file !== undefined; file = remainingFiles.shift()) {
+          await this.restoreFile(await readLines(layer, file), (line) => latestLines.acceptIfLatest(line));
+          this.deps.onFile(file);
+        }
+      };
+      await Promise.all(Array.from({ length: maxConcurrentFiles }, runWorker));
+      await finishLayer(layer, latestLines, this.bucketIds, this.deps.onFile);
+    }
+    await this.waitForBatches();
+  }
+
+  private async waitForBatches(): Promise<void> {
+    await Promise.all(this.inFlight);
+    if (this.failure !== undefined) throw this.failure;
+  }
+
+  private async restoreFile(
+    lines: Iterable<BackupLine>,
+    isLatest: (line: BackupLine) => boolean = () => true,
+  ): Promise<void> {
+    const batchByBucket = new Map<number, { keys: RestoredKey[]; bytes: number }>();
+    const nowMs = this.deps.clock.wallMs();
+    for (const line of lines) {
+      const { bucket } = line;
+      const key = this.targets.has(bucket) && isLatest(line) ? restoredKey(line, this.floor, nowMs) : undefined;
+      if (key === undefined) continue;
+      const batch = batchByBucket.get(bucket) ?? { keys: [], bytes: 0 };
+      batchByBucket.set(bucket, batch);
+      batch.keys.push(key);
+      for (const { value } of key.versions) batch.bytes += value.length;
+      if (batch.keys.length < keysPerBatch && batch.bytes < bytesPerBatch) continue;
+      batchByBucket.delete(bucket);
+      await this.enqueueBatch(bucket, batch.keys);
+    }
+    for (const [bucket, { keys }] of batchByBucket) await this.enqueueBatch(bucket, keys);
+  }
+
+  /** Sends a batch. Waits for a free slot among the batches in flight, but not for the response. */
+  private async enqueueBatch(bucket: number, keys: readonly RestoredKey[]): Promise<void> {
+    while (this.inFlight.size >= batchesInFlight) await Promise.race(this.inFlight);
+    if (this.deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    if (this.failure !== undefined) throw this.failure;
+    const pendingSend = this.send(this.targets.get(bucket) as string, keys).then(
+      (leasedKeysSkipped) => {
+        this.inFlight.delete(pendingSend);
+        this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + keys.length - leasedKeysSkipped);
+        this.leasedKeysSkipped.set(bucket, (this.leasedKeysSkipped.get(bucket) ?? 0) + leasedKeysSkipped);
+      },
+      (error: unknown) => {
+        this.inFlight.delete(pendingSend);
+        this.failure ??= error;
+      },
+    );
+    this.inFlight.add(pendingSend);
+  }
+
+  /** Returns the number of keys that were left out because their lease ended before they were written. */
+  private async send(target: string, keys: readonly RestoredKey[]): Promise<number> {
+    const outcomes = await this.write(target, keys);
+    for (const outcome of outcomes) {
+      if (!outcome.ok && !isRingraftError(outcome.error, 'LEASE_OVER')) throw outcome.error;
+    }
+    return outcomes.filter(({ ok }) => !ok).length;
+  }
+
+  private async write(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
+    const { client } = this.deps;
+    if (keys[0]?.lease === undefined || this.keepsLeasedRevisions)
+      return client.restoreMany(target, keys, writeTimeoutMs);
+    // Without the feature `leaseRecords`, a key's lease record is stored under the key's revision, so a restored one
+    // could overwrite that of a live key. The keys therefore get new revisions, in the order of their old ones, which
+    // preserves the order of a lock's waiters.
+    const pendingWrite = this.leasedWriteQueue.then(() => this.putInOrder(target, keys));
+    this.leasedWriteQueue = pendingWrite.catch(() => {});
+    return pendingWrite;
+  }
+
+  private async putInOrder(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
+    const { client, clock } = this.deps;
+    const outcomes: Settled<unknown>[] = [];
+    for (const { key, versions, lease, expiresAtMs } of keys) {
+      const ttlOption = expiresAtMs > 0 && { ttlMs: Math.max(1, expiresAtMs - clock.wallMs()) };
+      const options = { lease: lease as Buffer, ...ttlOption, timeoutMs: writeTimeoutMs };
+      try {
+        outcomes.push({ ok: true, result: await client.put(target, key, (versions[0] as Version).value, options) });
+      } catch (error) {
+        if (!isRingraftError(error, 'LEASE_OVER')) throw error;
+        outcomes.push({ ok: false, error });
+      }
+    }
+    return outcomes;
+  }
+
+  /** Grants each lease again with its full TTL, and then restores the keys attached to it. */
+  async restoreLeases(): Promise<void> {
+    const layer = this.chain.newest;
+    this.keepsLeasedRevisions = supports(featureLevelOf((await this.deps.client.map()).map), 'leaseRecords');
+    const bucketsWithTtl = new Set<number>(layer.manifest.buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
+    const withoutBucketTtl = (line: BackupLine): BackupLine => {
+      const { expiresAtMs: _, ...lineWithoutExpiry } = line;
+      return bucketsWithTtl.has(line.bucket) && line.isOwnExpiry !== true ? lineWithoutExpiry : line;
+    };
+    for (const file of filesWith(layer.manifest, 'leases', this.bucketIds)) {
+      const lines = Array.from(await readLines(layer, file), withoutBucketTtl);
+      for (const line of lines) {
+        const target = this.targets.get(line.bucket);
+        const name = leaseIn(line);
+        if (line.ttlMs === undefined || name === undefined || target === undefined) continue;
+        await this.deps.client.grant(target, name, line.ttlMs, { timeoutMs: writeTimeoutMs });
+      }
+      await this.restoreFile(lines);
+      await this.waitForBatches();
+      this.deps.onFile(file);
+    }
+  }
+}

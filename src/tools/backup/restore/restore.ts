@@ -1,0 +1,353 @@
+/**
+ * Restores from a backup: whole buckets, into a cluster with any number of nodes and shards, or the keys of one bucket
+ * that have a given prefix.
+ *
+ * Invariants:
+ * 1. A whole bucket is restored under a temporary name, and renamed when it is complete. Until then, users see no
+ *    change.
+ * 2. No two restores fill the same bucket. A later restore removes the temporary bucket of an earlier one, which then
+ *    fails.
+ * 3. The checksum of every file that the restore needs is verified before the cluster is changed.
+ */
+import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../../../base/index.js';
+import { createUniqueIndex, fetchBuckets, runBucketCommand, type ShownBucket } from '../../../client/admin/index.js';
+import type { RingraftClient } from '../../../client/core/index.js';
+import {
+  checkNewBucketName,
+  findLiveBucket,
+  type MapBucket,
+  mirrorsBucket,
+  type RequestedBucketSettings,
+  storedSettings,
+} from '../../../protocol/wire/index.js';
+import type { BackupChain } from '../chain.js';
+import { type BackupFile, isTemporaryBucket, temporaryBucketName } from '../manifest.js';
+import { checkFiles, countLeased, keyLines, leaderlessLines } from '../data-files/read-lines.js';
+import { putRecords } from './put-records.js';
+import { KeyRestorer, type KeyRestorerDeps, raiseFloorAbove } from './key-restorer.js';
+
+const managerTimeoutMs = 10_000;
+
+export type RestoreOptions = {
+  /** The bucket to restore. The default is all user buckets in the backup. */
+  readonly bucket: string | undefined;
+  /** A new name for the restored bucket. */
+  readonly as: string | undefined;
+  /** If set, only keys with this prefix are restored, as new writes to an existing bucket. */
+  readonly prefix: Buffer | undefined;
+  /** Whether an existing bucket of the same name is replaced even if it has keys. */
+  readonly shouldReplace: boolean;
+};
+
+export type RestoredBucket = {
+  readonly bucket: string;
+  readonly keys: number;
+  /** The number of leased keys that were not restored, if any. */
+  readonly leasedLeftOut?: number;
+  /** The cluster that the bucket mirrored when it was backed up. The restored bucket is not a mirror. */
+  readonly followed?: string;
+  /**
+   * Unique indexes that refuse new duplicates, but still contain the duplicates that the original bucket had. Absent if
+   * there are none.
+   */
+  readonly indexesWithDuplicates?: readonly string[];
+  /**
+   * Unique indexes that refuse new duplicates, but are incomplete: the indexed list of some key has more elements than
+   * the index can hold. Absent if there are none.
+   */
+  readonly indexesWithLongLists?: readonly string[];
+};
+
+type RestoreTarget = {
+  readonly bucket: ShownBucket;
+  /** The bucket's final name. `temporaryName` is its name during the restore. */
+  readonly name: string;
+  readonly temporaryName: string;
+};
+
+/**
+ * Whether a bucket holds user data. Temporary buckets do not. Nor does the bucket with the mirrors' positions, because
+ * those are valid only for the original buckets.
+ */
+export const isUserBucket = (name: string): boolean => !isTemporaryBucket(name) && name !== mirrorsBucket;
+
+const isLeaderless = ({ bucket }: RestoreTarget): boolean => bucket.mode === 'leaderless';
+
+const leftOutField = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
+
+type IndexProblems = Pick<RestoredBucket, 'indexesWithDuplicates' | 'indexesWithLongLists'>;
+
+export type PlanDeps = Pick<KeyRestorerDeps, 'client' | 'signal'> & {
+  /** Called for each file that passes its checksum. */
+  readonly onChecked?: (file: BackupFile) => void;
+};
+
+export type RestoreDeps = KeyRestorerDeps &
+  PlanDeps & {
+    readonly random: Random;
+    /** Called after the checks, before the first change. */
+    readonly onBegin?: () => void;
+  };
+
+export type PlannedRestore = {
+  /** The name of the restored bucket. */
+  readonly bucket: string;
+  /** `write` means that keys are written into an existing bucket. */
+  readonly action: 'create' | 'replace' | 'write';
+};
+
+function selectBuckets({ newest: { manifest } }: BackupChain, { bucket }: RestoreOptions): readonly ShownBucket[] {
+  const selectedBuckets = manifest.buckets.filter(({ name }) =>
+    bucket === undefined ? isUserBucket(name) : name === bucket,
+  );
+  if (selectedBuckets.length === 0)
+    throw new RingraftError(
+      'NOT_FOUND',
+      `backup ${manifest.id} has no bucket ${bucket}. \`kvctl backup ls -o json\` lists the buckets of each backup`,
+    );
+  return selectedBuckets;
+}
+
+/** Makes the checks that precede a restore, and changes nothing. */
+export async function planRestore(
+  { client, signal, onChecked }: PlanDeps,
+  chain: BackupChain,
+  options: RestoreOptions,
+): Promise<readonly PlannedRestore[]> {
+  const selectedBuckets = selectBuckets(chain, options);
+  const targets = selectedBuckets.map((bucket) => ({ bucket, name: options.as ?? bucket.name }));
+  const isPartial = options.prefix !== undefined;
+  if (isPartial) for (const { name } of targets) await client.bucketNamed(name);
+  else if (options.as !== undefined) checkNewBucketName(options.as);
+  const existingBuckets = isPartial ? [] : await checkTargetBuckets(client, targets, options.shouldReplace);
+  await checkFiles(chain, new Set(selectedBuckets.map(({ id }) => id)), (file) => {
+    if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    onChecked?.(file);
+  });
+  return targets.map(({ name }) => {
+    if (isPartial) return { bucket: name, action: 'write' };
+    return { bucket: name, action: findLiveBucket(existingBuckets, name) === undefined ? 'create' : 'replace' };
+  });
+}
+
+export async function restoreBackup(
+  deps: RestoreDeps,
+  chain: BackupChain,
+  options: RestoreOptions,
+): Promise<readonly RestoredBucket[]> {
+  const { as, prefix } = options;
+  await planRestore(deps, chain, options);
+  deps.onBegin?.();
+  const selectedBuckets = selectBuckets(chain, options);
+  const runId = randomId(deps.random).toString('hex');
+  const targets = selectedBuckets.map(
+    (target): RestoreTarget => ({
+      bucket: target,
+      name: as ?? target.name,
+      temporaryName: temporaryBucketName(target.id, runId),
+    }),
+  );
+  if (prefix !== undefined) return [await restoreKeys(deps, chain, targets[0] as RestoreTarget, prefix)];
+  const existingBuckets = await checkTargetBuckets(deps.client, targets, options.shouldReplace);
+  try {
+    for (const target of targets) await createTemporaryBucket(deps.client, target, existingBuckets);
+    const { counts, leasedKeysSkipped } = await fillBuckets(deps, chain, targets).catch(async (error: unknown) => {
+      if (isRingraftError(error, 'NOT_FOUND')) await checkTemporaryBuckets(deps.client, targets);
+      throw error;
+    });
+    const indexProblems = new Map<number, IndexProblems>();
+    for (const target of targets) indexProblems.set(target.bucket.id, await addIndexes(deps, target));
+    if (deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    // The check is repeated: a client may have written to an empty bucket meanwhile.
+    const currentBuckets = await checkTargetBuckets(deps.client, targets, options.shouldReplace);
+    await checkTemporaryBuckets(deps.client, targets);
+    for (const { bucket, name, temporaryName } of targets) {
+      const replacedBucket = findLiveBucket(currentBuckets, name);
+      if (bucket.ordered === true && replacedBucket?.ordered === true)
+        await raiseFloorAbove(deps.client, replacedBucket, temporaryName);
+    }
+    await renameTemporaryBuckets(deps.client, targets);
+    return targets.map(({ name, bucket: { id, mirror } }) => ({
+      bucket: name,
+      keys: counts.get(id) ?? 0,
+      ...leftOutField(leasedKeysSkipped.get(id) ?? 0),
+      ...(mirror && { followed: mirror.from }),
+      ...indexProblems.get(id),
+    }));
+  } catch (error) {
+    for (const { temporaryName } of targets) await removeBucketIfExists(deps.client, temporaryName).catch(() => {});
+    throw error;
+  }
+}
+
+async function checkTemporaryBuckets(client: RingraftClient, targets: readonly RestoreTarget[]): Promise<void> {
+  const { buckets } = await fetchBuckets(client, managerTimeoutMs);
+  const missingTarget = targets.find(({ temporaryName }) => findLiveBucket(buckets, temporaryName) === undefined);
+  if (missingTarget === undefined) return;
+  throw new RingraftError(
+    'CONFLICT',
+    `nothing was restored: another restore or an administrator removed the temporary bucket ${missingTarget.temporaryName}. Make sure that no other restore is running, and try again`,
+  );
+}
+
+/** Renames the buckets one at a time. An error lists those that were already restored. */
+async function renameTemporaryBuckets(client: RingraftClient, targets: readonly RestoreTarget[]): Promise<void> {
+  const restoredNames: string[] = [];
+  for (const { name, temporaryName } of targets) {
+    try {
+      await runBucketCommand(
+        client,
+        { op: 'renameBucket', name: temporaryName, to: name, replace: true },
+        managerTimeoutMs,
+      );
+    } catch (cause) {
+      if (!isRingraftError(cause)) throw cause;
+      // The rename may have succeeded: if its response is lost, the retry no longer finds the temporary bucket.
+      const message = `${messageOf(cause)}; buckets restored so far: ${[...restoredNames, `perhaps ${name}`].join(', ')}. Check that bucket, and restore the remaining ones by name`;
+      throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
+    }
+    restoredNames.push(name);
+  }
+}
+
+async function restoreKeys(
+  deps: KeyRestorerDeps,
+  chain: BackupChain,
+  target: RestoreTarget,
+  prefix: Buffer,
+): Promise<RestoredBucket> {
+  const { bucket, name } = target;
+  const { merging } = await deps.client.bucketNamed(name);
+  const lines = isLeaderless(target)
+    ? leaderlessLines(chain, bucket.id, deps.onFile)
+    : keyLines(chain, bucket.id, deps.onFile);
+  const leftOut = await countLeased(chain, bucket.id, prefix);
+  const keys = await putRecords(deps, name, { lines, prefix, merge: merging?.kind });
+  return { bucket: name, keys, ...leftOutField(leftOut) };
+}
+
+/**
+ * Throws CONFLICT if a target bucket has keys and `shouldReplace` is false, or only one of the two buckets is ordered. Locks
+ * would then move to other shards, which do not know who still holds them. Returns the cluster's buckets.
+ */
+async function checkTargetBuckets(
+  client: RingraftClient,
+  targets: readonly Pick<RestoreTarget, 'name' | 'bucket'>[],
+  shouldReplace: boolean,
+): Promise<readonly MapBucket[]> {
+  const { buckets } = await fetchBuckets(client, managerTimeoutMs);
+  for (const { name, bucket } of targets) {
+    const existingBucket = findLiveBucket(buckets, name);
+    const isSameKind = existingBucket?.ordered === bucket.ordered;
+    if (existingBucket === undefined || (shouldReplace && isSameKind)) continue;
+    for await (const _ of client.scan(name, { keysOnly: true, limit: 1 })) {
+      const advice = isSameKind
+        ? 'Use --replace, which deletes its keys'
+        : 'It cannot be replaced, because only one of the two buckets is ordered. Remove it first, which deletes its keys';
+      const message = `bucket ${name} already exists and has keys. ${advice}, or restore under another name with --as`;
+      throw new RingraftError('CONFLICT', message);
+    }
+  }
+  return buckets;
+}
+
+async function removeBucketIfExists(client: RingraftClient, name: string): Promise<void> {
+  try {
+    await runBucketCommand(client, { op: 'removeBucket', name }, managerTimeoutMs);
+  } catch (error) {
+    if (!isRingraftError(error, 'NOT_FOUND')) throw error;
+  }
+}
+
+async function createTemporaryBucket(
+  client: RingraftClient,
+  { bucket, name: finalName, temporaryName }: RestoreTarget,
+  existingBuckets: readonly MapBucket[],
+): Promise<void> {
+  // These temporary buckets were left by an interrupted restore.
+  const leftoverBuckets = existingBuckets.filter(
+    ({ name }) => isTemporaryBucket(name) && name.startsWith(temporaryBucketName(bucket.id, '')),
+  );
+  for (const { name } of leftoverBuckets) await removeBucketIfExists(client, name);
+  const { map } = await client.map();
+  const ringTag = bucket.ordered === true ? findLiveBucket(existingBuckets, finalName)?.ringTag : undefined;
+  await runBucketCommand(
+    client,
+    { op: 'createBucket', name: temporaryName, ...settingsOf(bucket, map.replication), ...(ringTag && { ringTag }) },
+    managerTimeoutMs,
+  );
+}
+
+/**
+ * The settings for creating the bucket. A leaderless bucket omits those that need a leader, and its quorums are capped,
+ * because this cluster may have fewer replicas.
+ */
+function settingsOf(bucket: ShownBucket, replication: number): RequestedBucketSettings {
+  const { defaultLevel, history = 1, announce = false, ...commonSettings } = storedSettings(bucket);
+  if (commonSettings.mode !== 'leaderless') return { ...commonSettings, defaultLevel, history, announce };
+  const { merge, strict } = bucket;
+  const writeQuorum = Math.min(bucket.writeQuorum ?? replication, replication);
+  const readQuorum = Math.min(bucket.readQuorum ?? replication, replication);
+  return {
+    ...commonSettings,
+    writeQuorum,
+    readQuorum,
+    ...(merge === undefined ? {} : { merge }),
+    ...(strict === undefined ? {} : { strict }),
+  };
+}
+
+/** Writes the keys, and returns how many were restored and left out in each bucket. */
+async function fillBuckets(
+  deps: KeyRestorerDeps,
+  chain: BackupChain,
+  targets: readonly RestoreTarget[],
+): Promise<Pick<KeyRestorer, 'counts' | 'leasedKeysSkipped'>> {
+  const raftTargets = targets.filter((target) => !isLeaderless(target));
+  const targetNames = new Map(raftTargets.map(({ bucket, temporaryName }) => [bucket.id, temporaryName]));
+  const restorer = new KeyRestorer(deps, chain, targetNames);
+  await restorer.raiseFloors();
+  await restorer.restore();
+  const counts = new Map(restorer.counts);
+  for (const { bucket, temporaryName } of targets.filter(isLeaderless)) {
+    const lines = leaderlessLines(chain, bucket.id, deps.onFile);
+    counts.set(
+      bucket.id,
+      await putRecords(deps, temporaryName, { lines, prefix: Buffer.alloc(0), merge: bucket.merge }),
+    );
+  }
+  // Leases come last, because their TTLs start to run when they are restored.
+  await restorer.restoreLeases();
+  for (const [id, count] of restorer.counts) counts.set(id, count);
+  return { counts, leasedKeysSkipped: restorer.leasedKeysSkipped };
+}
+
+/**
+ * Recreates the indexes. The restored data may violate a unique index: a mirror may have duplicates, as may a former
+ * mirror that was promoted by force, and any bucket of release 0.2 may have an indexed list with too many elements.
+ */
+async function addIndexes(
+  { client, clock, signal }: KeyRestorerDeps,
+  { bucket, temporaryName: name }: RestoreTarget,
+): Promise<IndexProblems> {
+  const duplicateIndexes: string[] = [];
+  const overfilledIndexes: string[] = [];
+  for (const { name: index, on, unique } of bucket.indexes ?? []) {
+    const indexSpec = { name, index, on };
+    try {
+      if (unique === undefined) await runBucketCommand(client, { op: 'createIndex', ...indexSpec }, managerTimeoutMs);
+      else await createUniqueIndex(client, indexSpec, { clock, signal, timeoutMs: managerTimeoutMs });
+    } catch (error) {
+      if (!isRingraftError(error, 'NOT_UNIQUE')) throw error;
+      const hasDuplicates = (error.fields.keys as readonly unknown[]).length > 0;
+      if (hasDuplicates && unique === true && bucket.mirror === undefined) throw error;
+      await runBucketCommand(client, { op: 'createIndex', ...indexSpec, unique: true }, managerTimeoutMs);
+      await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, managerTimeoutMs);
+      (hasDuplicates ? duplicateIndexes : overfilledIndexes).push(index);
+    }
+  }
+  return {
+    ...(duplicateIndexes.length > 0 && { indexesWithDuplicates: duplicateIndexes }),
+    ...(overfilledIndexes.length > 0 && { indexesWithLongLists: overfilledIndexes }),
+  };
+}

@@ -1,0 +1,87 @@
+/** The arguments that the backup commands share: the directory, the encryption key and the backup id. */
+import { readFileSync } from 'node:fs';
+import { isRingraftError, messageOf, RingraftError } from '../../../../base/index.js';
+import { type BackupChain, keyCountOf, type Manifest, totalBytesOf } from '../../../backup/index.js';
+import { openStorage, parseEncryptionKey, type Storage } from '../../../backup-targets/index.js';
+import { type ProgressReporter, startProgress } from '../../../terminal/index.js';
+import { type Arguments, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import type { Argv } from '../../frame/yargs.js';
+
+export const withDirectory = (parser: Argv): Argv =>
+  parser
+    .positional('directory', {
+      type: 'string',
+      demandOption: true,
+      describe: 'Backup directory, or s3://BUCKET/FOLDER',
+    })
+    .option('key-file', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'File with the encryption key; without this key the backups cannot be restored',
+    });
+
+export const withBackupId = (parser: Argv): Argv =>
+  withDirectory(parser)
+    .option('id', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Backup id from `backup ls` [default: the newest]',
+    })
+    .option('from-cluster', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Cluster id from `backup ls`, if the directory holds backups of several clusters',
+    });
+
+export const plaintextOption = {
+  type: 'boolean',
+  describe: 'Write unencrypted even though the directory holds encrypted backups',
+} as const;
+
+export function allowsPlaintext(args: Arguments): boolean {
+  if (!flagArg(args, 'plaintext')) return false;
+  if (optionalStringArg(args, 'keyFile') === undefined) return true;
+  throw new RingraftError('BAD_REQUEST', '--plaintext cannot be combined with --key-file. Use one of them');
+}
+
+function readEncryptionKey(path: string | undefined): Buffer | undefined {
+  if (path === undefined) return undefined;
+  try {
+    return parseEncryptionKey(readFileSync(path), path);
+  } catch (error) {
+    if (isRingraftError(error)) throw error;
+    throw new RingraftError('CONFIG', `cannot read --key-file: ${messageOf(error)}`, { cause: error });
+  }
+}
+
+export const openBackupStorage = ({ io }: Pick<Context, 'io'>, args: Arguments): Storage =>
+  openStorage(stringArg(args, 'directory'), {
+    env: io.env,
+    encryptionKey: readEncryptionKey(optionalStringArg(args, 'keyFile')),
+  });
+
+/** Backups smaller than this need no progress bar. */
+const minProgressBytes = 16 * 1024 * 1024;
+
+export function fileProgress({ io }: Pick<Context, 'io'>, label: string, chain: BackupChain): ProgressReporter {
+  const { bytes } = chain;
+  return bytes < minProgressBytes ? { advance: () => {}, stop: () => {} } : startProgress(io, label, bytes, 'bytes');
+}
+
+/** The fields of a backup in JSON output. */
+export const backupFields = (manifest: Manifest): object => ({
+  id: manifest.id,
+  cluster: manifest.cluster,
+  ...(manifest.clusterId === undefined ? {} : { clusterId: manifest.clusterId }),
+  takenAtMs: manifest.takenAtMs,
+  buckets: manifest.buckets.map(({ name }) => name),
+  records: keyCountOf(manifest),
+  files: manifest.files.length,
+  bytes: totalBytesOf(manifest),
+  isFull: manifest.bases === undefined,
+  ...(manifest.consistency === undefined ? {} : { consistency: manifest.consistency }),
+  ...(manifest.missing === undefined ? {} : { missing: manifest.missing }),
+  ...(manifest.bases === undefined ? {} : { base: manifest.bases[0] }),
+  ...(manifest.fullBecause === undefined ? {} : { fullBecause: manifest.fullBecause }),
+});

@@ -1,0 +1,61 @@
+/**
+ * Shared code of `export` and `backup create` with `--consistency one`: the `--partial` option and the report of what
+ * was not saved.
+ */
+
+import { RingraftError } from '../../../../base/index.js';
+import { formatCount } from '../../../../base/text/index.js';
+import { ringSize } from '../../../../protocol/ring/index.js';
+import type { MissingRange } from '../../../backup/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { type Arguments, flagArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { missingRangesText, Survivors } from './survivors.js';
+import { fetchNodeMap } from '../../connection/without-majority.js';
+
+export const partialOption = {
+  type: 'boolean',
+  describe: 'With --consistency one: if some shards have no replica left, save the rest and exit with code 8',
+} as const;
+
+/** An environment variable meant for reads must not weaken an export or a backup. */
+export const salvageOptionNames = ['consistency', 'partial'];
+
+export const levelOneCaveat =
+  'the newest acknowledged writes may be missing, and a transaction may be only partly included';
+
+export function isSalvage(context: Context, args: Arguments): boolean {
+  if (context.args.consistency === 'one') return true;
+  if (flagArg(args, 'partial')) throw new RingraftError('BAD_REQUEST', '--partial requires --consistency one');
+  return false;
+}
+
+export async function findSurvivors(context: Context, args: Arguments): Promise<Survivors> {
+  const { io, clock, signal, timeoutMs, stallTimeoutMs } = context;
+  const client = await context.connect();
+  const warn = (line: string): void => void io.err.write(`kvctl: ${line}\n`);
+  const deps = { client, clock, signal, timeoutMs, stallTimeoutMs, warn, isPartial: flagArg(args, 'partial') };
+  return Survivors.find(deps, await fetchNodeMap(context, client));
+}
+
+/**
+ * Describes the missing ranges. Keys are spread evenly over the ring, so the missing share of the ring approximates
+ * that of the keys.
+ */
+export function missingShareText(missing: readonly MissingRange[]): string {
+  let [missingPositions, coveredEnd] = [0, 0];
+  for (const { arcStart, arcEnd } of missing) {
+    missingPositions += Math.max(0, arcEnd - Math.max(arcStart, coveredEnd));
+    coveredEnd = Math.max(coveredEnd, arcEnd);
+  }
+  return `it lacks ${Math.ceil((100 * missingPositions) / ringSize)}% of the ring: ${missingRangesText(missing)}`;
+}
+
+/** Reports log entries that were not saved, and returns the exit code. */
+export function finishSalvage({ io }: Context, { unappliedEntries, missing }: Survivors): number {
+  if (unappliedEntries > 0) {
+    const entriesText = `${formatCount(unappliedEntries)} log ${unappliedEntries === 1 ? 'entry' : 'entries'}`;
+    io.err.write(`kvctl: not saved: ${entriesText} not known to be committed, which \`kvctl cluster recover\` keeps\n`);
+  }
+  return missing.length > 0 ? exitCodes.incomplete : exitCodes.ok;
+}

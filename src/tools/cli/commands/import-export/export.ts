@@ -1,0 +1,195 @@
+/** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
+import { RingraftError } from '../../../../base/index.js';
+import { pluralize } from '../../../../base/text/index.js';
+import { bulkScanHook, type ScanItem, type ScanOptions, withLifetimesHook } from '../../../../client/core/index.js';
+import {
+  type ExportFormat,
+  type ExportOptions,
+  exportFormats,
+  type FileOutput,
+  formatOfPath,
+  hasUnsupportedExtension,
+  headingOf,
+  openAtomicFile,
+  recordText,
+} from '../../../import-export/index.js';
+import { exitCodes, write } from '../../../terminal/index.js';
+import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { namesOtherBucket } from './bucket-as-file.js';
+import { refuseUrls } from './file-arguments.js';
+import { fetchMergeKind } from './merge-kind.js';
+import { prefixOf, withPrefix } from '../../options/prefix.js';
+import {
+  findSurvivors,
+  finishSalvage,
+  isSalvage,
+  levelOneCaveat,
+  missingShareText,
+  partialOption,
+  salvageOptionNames,
+} from '../backup/salvage.js';
+import { releasedOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
+import { exportAdvice, withMajorityAdvice } from '../../connection/without-majority.js';
+
+const stdoutOutput = ({ io }: Context): FileOutput => ({
+  write: (text) => write(io.out, text),
+  finish: async () => {},
+  abandon: async () => {},
+});
+
+/** Output is buffered up to this size before it is written. */
+const flushThresholdBytes = 64 * 1024;
+
+/**
+ * Resolves with the number of records written. One record is always held back, because the last one carries the total
+ * as an end marker. Leased keys are only counted: no format can record the lease, so an import would make them
+ * permanent.
+ */
+async function writeRecords(
+  items: AsyncIterable<ScanItem>,
+  output: FileOutput,
+  options: ExportOptions,
+  signal: AbortSignal,
+): Promise<{ readonly count: number; readonly leasedCount: number }> {
+  let leasedCount = 0;
+  let text = headingOf(options);
+  let count = 0;
+  let pendingItem: ScanItem | undefined;
+  for await (const item of items) {
+    if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    if (item.lease !== undefined) {
+      leasedCount++;
+      continue;
+    }
+    if (pendingItem !== undefined) text += recordText(pendingItem, { isFirst: count === 1, total: undefined }, options);
+    pendingItem = item;
+    count++;
+    if (text.length < flushThresholdBytes) continue;
+    await output.write(text);
+    text = '';
+  }
+  if (pendingItem !== undefined) text += recordText(pendingItem, { isFirst: count === 1, total: count }, options);
+  await output.write(text);
+  return { count, leasedCount };
+}
+
+/** The keys to export. `finish` reports what the export may lack, and returns the exit code. */
+type ExportSource = { readonly items: AsyncIterable<ScanItem>; readonly finish: () => number };
+
+const levelOneWarning = `read at level one: ${levelOneCaveat}\n`;
+
+async function survivingKeys(context: Context, args: Arguments, prefix: ScanOptions): Promise<ExportSource> {
+  const survivors = await findSurvivors(context, args);
+  const bucket = await (await context.connect()).bucketNamed(context.args.bucket);
+  survivors.check([bucket], prefix);
+  const finish = (): number => {
+    const { missing } = survivors;
+    context.io.err.write(levelOneWarning);
+    if (missing.length > 0) context.io.err.write(`kvctl: the export is incomplete: ${missingShareText(missing)}\n`);
+    return finishSalvage(context, survivors);
+  };
+  return { items: survivors.scan(bucket, prefix), finish };
+}
+
+async function currentKeys(context: Context, prefix: ScanOptions): Promise<ExportSource> {
+  const { timeoutMs, stallTimeoutMs } = context;
+  const client = await context.connectKeys();
+  // In a bucket of mode `available`, the scan falls back to a weaker consistency level when a shard has no leader.
+  const levels = new Set<string>();
+  const scanOptions = {
+    timeoutMs,
+    stallTimeoutMs,
+    withExpiry: true,
+    [withLifetimesHook]: true,
+    [bulkScanHook]: true,
+    ...prefix,
+    onLevel: (level: string) => levels.add(level),
+  };
+  const finish = (): number => {
+    if (levels.size > 1) context.io.err.write(levelOneWarning);
+    return exitCodes.ok;
+  };
+  return { items: releasedOnExit(context, scanOptions, client.scan(context.args.bucket, scanOptions)), finish };
+}
+
+async function runExport(context: Context, args: Arguments): Promise<number> {
+  refuseUrls(args, ['file']);
+  const path = optionalStringArg(args, 'file');
+  const prefix = prefixOf(context, args);
+  const snapshot = snapshotOptionOf(context, args);
+  const isLevelOne = isSalvage(context, args);
+  await (isLevelOne ? context.connect() : context.connectKeys());
+  if (!isLevelOne && (await namesOtherBucket(context, path))) {
+    const explanation = `${path} is read as the file name, so this exports bucket ${context.args.bucket}`;
+    context.warn(`${explanation}. To export bucket ${path}, use -b ${path}`);
+  }
+  const format = (optionalStringArg(args, 'format') as ExportFormat | undefined) ?? formatOfPath(path) ?? 'ndjson';
+  let formulaCount = 0;
+  const options = {
+    format,
+    // NDJSON can always represent siblings, so it needs no lookup of the bucket's merge kind.
+    withSiblings: format !== 'ndjson' && (await fetchMergeKind(context, prefix.prefix)) === 'siblings',
+    withRevisions: flagArg(args, 'revisions'),
+    keyEncoding: context.args.keyEncoding,
+    valueEncoding: context.args.valueEncoding,
+    isBare: flagArg(args, 'bare'),
+    onFormula: () => void formulaCount++,
+  };
+  const output = path === undefined || path === '-' ? stdoutOutput(context) : await openAtomicFile(path);
+  let count: number;
+  let leasedCount: number;
+  let source: ExportSource;
+  try {
+    source = await (isLevelOne
+      ? survivingKeys(context, args, prefix)
+      : currentKeys(context, { ...prefix, ...snapshot }));
+    ({ count, leasedCount } = await writeRecords(source.items, output, options, context.io.signal));
+    await output.finish();
+  } catch (error) {
+    await output.abandon();
+    if (path !== undefined && path !== '-') context.io.err.write(`nothing was exported, and ${path} was not changed\n`);
+    throw isLevelOne ? error : withMajorityAdvice(error, exportAdvice);
+  }
+  context.io.err.write(`exported ${pluralize(count, 'key')}\n`);
+  if (leasedCount > 0)
+    context.io.err.write(
+      `skipped ${pluralize(leasedCount, 'key')} attached to a lease. To save leases, use \`kvctl backup create\`\n`,
+    );
+  if (args.format === undefined && path !== undefined && hasUnsupportedExtension(path)) {
+    context.io.err.write(
+      `${path} was written as NDJSON, because its extension is not one of ${exportFormats.join(', ')}\n`,
+    );
+  }
+  if (formulaCount > 0) {
+    const cellsText = `${pluralize(formulaCount, 'cell')} that a spreadsheet would run as a formula`;
+    context.io.err.write(`encoded ${cellsText}. An import decodes them; use --bare to write them unencoded\n`);
+  }
+  return source.finish();
+}
+
+export const exportCommand: CliCommand = {
+  command: 'export [file] [PREFIX]',
+  describe: 'Export the keys of a bucket to a file; includes TTLs, and writes to standard output by default',
+  builder: (parser) =>
+    withPrefix(
+      parser.positional('file', {
+        type: 'string',
+        describe: 'Output file; the extension selects the format, and .gz compresses it',
+      }),
+    )
+      .option('format', { choices: exportFormats, describe: 'Output format, overriding the file extension' })
+      .option('revisions', { type: 'boolean', describe: 'Include the revision of each key' })
+      .option('bare', {
+        type: 'boolean',
+        describe: 'In CSV and TSV, do not escape text that a spreadsheet would run as a formula',
+      })
+      .option('partial', partialOption)
+      .option('snapshot', snapshotOption)
+      .example('$0 export -b cities cities.csv', 'write a file that `kvctl import` can read')
+      .example('$0 export -b cities iceland.csv IS/', 'export only the keys with the prefix IS/')
+      .example('$0 export --consistency one saved.ndjson', 'without a majority: export from the surviving replicas')
+      .example('$0 export - | gzip > backup.ndjson.gz', 'write to standard output; a .gz file name also compresses'),
+  commandLineOnly: salvageOptionNames,
+  run: runExport,
+};

@@ -1,0 +1,458 @@
+/** kvctl import: bulk-loads a bucket from a file, from standard input or from a JetStream key-value bucket. */
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import { resolve } from 'node:path';
+import { Readable } from 'node:stream';
+import { mapKey, messageOf, RingraftError, withUnknownOutcome } from '../../../../base/index.js';
+import { formatCount, parseCount, pluralize } from '../../../../base/text/index.js';
+import type { JetStreamEntry } from '../../../../client/connection/index.js';
+import { parseIndexSource, uniqueValuesOf } from '../../../../protocol/indexes/index.js';
+import { enforcesUniqueness, type MapBucket } from '../../../../protocol/wire/index.js';
+import {
+  balanceText,
+  checkExportMarkers,
+  crdtKinds,
+  DistinctKeys,
+  DryRunClient,
+  filterRecords,
+  type ImportedRecord,
+  type ImportFormat,
+  type ImportOptions,
+  type ImportSource,
+  inGroups,
+  isInputError,
+  leftOutReasons,
+  openRecords,
+  type ParsedRecord,
+  parseTypes,
+  peekFirstKey,
+  type Quoting,
+  type RecordGroups,
+  RejectsFile,
+  type RowBalance,
+  RowLedger,
+  refuseTextOptions,
+  type StoreRecordsOptions,
+  type StoreRecordsResult,
+  storeRecords,
+} from '../../../import-export/index.js';
+import {
+  escapeKeepingLines,
+  exitCodes,
+  json,
+  type ProgressReporter,
+  startProgress,
+  write,
+} from '../../../terminal/index.js';
+import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { namesOtherBucket } from './bucket-as-file.js';
+import { deletionAdvice, importCommandLine, maxKeysToDelete } from './import-command-line.js';
+import { findTarget, ImportPreview, RejectedRecords } from './import-dry-run.js';
+import { withImportOptions } from './import-options.js';
+import { refuseUrls } from './file-arguments.js';
+import { tryFetchBucket } from './merge-kind.js';
+
+async function openInput(
+  context: Context,
+  path: string | undefined,
+): Promise<{ input: Readable; totalBytes?: number }> {
+  if (path === undefined || path === '-') return { input: Readable.from(context.io.in) };
+  if (await namesOtherBucket(context, path)) {
+    const explanation = `${path} is read as the file name, so this imports into bucket ${context.args.bucket}`;
+    context.warn(`${explanation}. To import into bucket ${path}, use -b ${path}`);
+  }
+  try {
+    const stats = await stat(path);
+    const input = createReadStream(path);
+    await new Promise((resolve, reject) => input.once('open', resolve).once('error', reject));
+    // A pipe or a device has no size.
+    return stats.isFile() && stats.size > 0 ? { input, totalBytes: stats.size } : { input };
+  } catch (cause) {
+    throw new RingraftError('BAD_REQUEST', `cannot read ${path}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+/** Passes the input through and reports its bytes to the progress bar. */
+async function* withProgress(input: Readable, progress: ProgressReporter): AsyncGenerator<Uint8Array> {
+  for await (const chunk of input as AsyncIterable<Uint8Array>) {
+    progress.advance(chunk.length);
+    yield chunk;
+  }
+}
+
+const optionalCount = (args: Arguments, name: string, option: string, min: number): number | undefined => {
+  const text = optionalStringArg(args, name);
+  return text === undefined ? undefined : parseCount(text, option, min);
+};
+
+const parseFromLine = (args: Arguments): number => optionalCount(args, 'fromLine', '--from-line', 1) ?? 1;
+
+const optionalKey = (context: Context, args: Arguments, name: string): Buffer | undefined => {
+  const text = optionalStringArg(args, name);
+  return text === undefined ? undefined : context.parseKey(text);
+};
+
+function parseDelimiter(args: Arguments): string | undefined {
+  const text = optionalStringArg(args, 'delimiter');
+  if (text === '\\t' || text?.toLowerCase() === 'tab') return '\t';
+  if (text === undefined || /^[^"\\\r\n]+$/.test(text)) return text;
+  const rule = '`tab`, or one or more characters other than a quotation mark, backslash or line break';
+  throw new RingraftError('BAD_REQUEST', `invalid --delimiter ${JSON.stringify(text)}: it must be ${rule}`);
+}
+
+function parseComment(args: Arguments): string | undefined {
+  const text = optionalStringArg(args, 'comment');
+  if (text !== '') return text;
+  throw new RingraftError('BAD_REQUEST', "--comment must not be empty. Put # in quotes: --comment '#'");
+}
+
+function parseTypeOptions(args: Arguments): Pick<ImportOptions, 'types' | 'hasDecimalComma'> {
+  const hasDecimalComma = flagArg(args, 'decimalComma') || undefined;
+  if (args.types !== undefined) return { types: parseTypes(stringListArg(args, 'types')), hasDecimalComma };
+  if (hasDecimalComma) throw new RingraftError('BAD_REQUEST', '--decimal-comma requires --types, such as --types auto');
+  return {};
+}
+
+/** Collects what the import reports when it ends. */
+type ImportReport = {
+  readonly notes: string[];
+  readonly account: RowLedger;
+  /** Called once keys are or may be stored, so that no later error claims `happened: no`. */
+  readonly onEffect: () => void;
+};
+
+type ImportJob = ImportReport & {
+  readonly openedRecords: ImportSource;
+  readonly records: RecordGroups;
+  readonly rejectsFile: RejectsFile | undefined;
+  /** Counts distinct keys. The key of every write is added to it. */
+  readonly keys: DistinctKeys;
+  /** The first keys that were written, if the file may be misread. */
+  readonly firstKeys: Buffer[];
+};
+
+function importOptions(context: Context, args: Arguments, { notes, account }: ImportReport): ImportOptions {
+  return {
+    format: optionalStringArg(args, 'format') as ImportFormat | undefined,
+    path: optionalStringArg(args, 'file'),
+    encoding: optionalStringArg(args, 'encoding'),
+    key: optionalStringArg(args, 'key'),
+    value: optionalStringArg(args, 'value'),
+    delimiter: parseDelimiter(args),
+    quoting: optionalStringArg(args, 'quoting') as Quoting | undefined,
+    hasHeading: args.header === undefined ? undefined : flagArg(args, 'header'),
+    columns: args.columns === undefined ? undefined : stringListArg(args, 'columns').map((name) => name.trim()),
+    skipLines: optionalCount(args, 'skipLines', '--skip-lines', 0),
+    toLine: optionalCount(args, 'toLine', '--to-line', 1),
+    comment: parseComment(args),
+    ...parseTypeOptions(args),
+    commandWith: (addedOptions) => importCommandLine(context, args, addedOptions),
+    rows: optionalStringArg(args, 'rows'),
+    fromLine: parseFromLine(args),
+    keyEncoding: context.args.keyEncoding,
+    valueEncoding: context.args.valueEncoding,
+    redisDatabase: optionalCount(args, 'redisDatabase', '--redis-database', 0),
+    redisLeftOut: optionalStringArg(args, 'redisLeftOut'),
+    nowMs: context.clock.wallMs(),
+    notify: (text) => notes.push(text),
+    onSkipped: (reason, rows) => {
+      account.recordRead(rows);
+      account.recordSkipped(reason, rows);
+    },
+  };
+}
+
+/** Numbers the JetStream entries. An entry's number is used where a file would have a line number. */
+async function* withLineNumbers(entries: AsyncIterable<JetStreamEntry>): AsyncGenerator<ParsedRecord> {
+  let line = 0;
+  for await (const entry of entries) yield { ...entry, line: ++line };
+}
+
+async function runImport(context: Context, args: Arguments): Promise<number> {
+  let hasEffect = false;
+  const onEffect = (): void => {
+    hasEffect = true;
+  };
+  try {
+    return await importSource(context, args, { notes: [], account: new RowLedger(), onEffect });
+  } catch (error) {
+    throw hasEffect ? withUnknownOutcome(error, undefined, { isPartlyStored: true }) : error;
+  }
+}
+
+async function importSource(context: Context, args: Arguments, report: ImportReport): Promise<number> {
+  refuseUrls(args, ['file', 'skipErrors', 'redisLeftOut']);
+  const options = importOptions(context, args, report);
+  const outputPaths = [options.redisLeftOut, optionalStringArg(args, 'skipErrors')].map(
+    (path) => path && resolve(path),
+  );
+  if (outputPaths[0] !== undefined && outputPaths[0] === outputPaths[1] && !outputPaths[0].startsWith('/dev/')) {
+    throw new RingraftError('BAD_REQUEST', '--skip-errors and --redis-left-out cannot use the same file');
+  }
+  const natsBucket = optionalStringArg(args, 'fromNatsKv');
+  if (natsBucket !== undefined) {
+    if (args.file !== undefined)
+      throw new RingraftError('BAD_REQUEST', '--from-nats-kv cannot be combined with a file');
+    refuseTextOptions('a JetStream bucket', options);
+    const entries = context.readJetStreamBucket(natsBucket, optionalStringArg(args, 'fromServer'));
+    const progress = startProgress(context.io, 'importing', undefined, 'keys');
+    return importAll(
+      context,
+      args,
+      { description: `bucket ${natsBucket} of JetStream`, records: inGroups(withLineNumbers(entries)) },
+      progress,
+      report,
+    );
+  }
+  const { input, totalBytes } = await openInput(context, optionalStringArg(args, 'file'));
+  const progress = startProgress(context.io, 'importing', totalBytes, 'bytes');
+  try {
+    const openedRecords = await openRecords(withProgress(input, progress), options);
+    return await importAll(context, args, openedRecords, progress, report);
+  } finally {
+    progress.stop();
+    input.destroy();
+  }
+}
+
+async function importAll(
+  context: Context,
+  args: Arguments,
+  openedRecords: ImportSource,
+  progress: ProgressReporter,
+  report: ImportReport,
+): Promise<number> {
+  const { err } = context.io;
+  const selection = {
+    fromLine: parseFromLine(args),
+    prefix: optionalKey(context, args, 'prefix'),
+    addPrefix: optionalKey(context, args, 'addPrefix'),
+    skipsErrors: args.skipErrors !== undefined,
+  };
+  const rejectsPath = optionalStringArg(args, 'skipErrors');
+  const rejectsFile =
+    rejectsPath === undefined
+      ? undefined
+      : await RejectsFile.open(rejectsPath, optionalStringArg(args, 'file'), openedRecords);
+  const keys = await DistinctKeys.create();
+  let exitCode: number | undefined;
+  try {
+    const allRecords = checkExportMarkers(
+      rejectsFile?.withBackpressure(openedRecords.records) ?? openedRecords.records,
+      (text) => report.notes.push(text),
+    );
+    const job = {
+      ...report,
+      openedRecords,
+      records: filterRecords(allRecords, selection, report.account),
+      rejectsFile,
+      keys,
+      firstKeys: [],
+    };
+    exitCode = flagArg(args, 'dryRun')
+      ? await runDryRun(context, args, job, progress)
+      : await runStore(context, args, job, progress);
+    return exitCode;
+  } finally {
+    progress.stop();
+    keys.close();
+    for (const text of report.notes) err.write(`${escapeKeepingLines(text)}\n`);
+    const hasAllRows = !flagArg(args, 'dryRun') && selection.fromLine === 1 && selection.prefix === undefined;
+    const isOk = exitCode === exitCodes.ok;
+    const hasReadNothing = report.account.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
+    await rejectsFile?.close(err, { hasStoredAll: isOk && hasAllRows, hasReadNothing });
+  }
+}
+
+type StoredCounts = Pick<StoreRecordsResult, 'stored' | 'replaced' | 'present' | 'expired'>;
+
+/** Accounts for every row read. If a key was written several times, all writes but the last count as replaced. */
+function balanceOf(
+  job: ImportJob,
+  counts: StoredCounts,
+  isFinished: boolean,
+  putAside = job.rejectsFile?.count ?? 0,
+): RowBalance {
+  const { account, keys, notes } = job;
+  const stored = keys.count();
+  if (keys.failure !== undefined) {
+    notes.push(`rows that were replaced may be counted as stored, because TMPDIR is not writable: ${keys.failure}`);
+  }
+  const replaced = counts.replaced + counts.stored - stored;
+  const balance = account.balance({ ...counts, stored, replaced, putAside }, isFinished);
+  const outsidePrefixCount = balance.leftOut[leftOutReasons.prefix];
+  if (outsidePrefixCount !== undefined) notes.push(`skipped ${pluralize(outsidePrefixCount, 'key')} outside --prefix`);
+  return balance;
+}
+
+/** The fields for `-o json`. As in release 0.2, `present` and `expired` are omitted when they are 0. */
+function balanceFields({ present, expired, unfinished, ...otherCounts }: RowBalance): object {
+  return {
+    ...otherCounts,
+    ...Object.fromEntries(Object.entries({ present, expired, unfinished }).filter(([, rows]) => rows > 0)),
+  };
+}
+
+function uniqueValueExtractor(
+  bucket: MapBucket | undefined,
+): ((record: ImportedRecord) => readonly string[]) | undefined {
+  const sources = (bucket?.indexes ?? []).filter(enforcesUniqueness).map(({ on }) => parseIndexSource(on));
+  if (sources.length === 0) return undefined;
+  return ({ key, value }) =>
+    uniqueValuesOf(sources, key, value).flatMap(({ entries }, index) =>
+      entries.map((entry) => `${index} ${mapKey(entry)}`),
+    );
+}
+
+/** The options that an import and its dry run share. */
+function storeOptions(
+  context: Context,
+  args: Arguments,
+  job: ImportJob,
+  bucket: MapBucket | undefined,
+): StoreRecordsOptions {
+  const merge = bucket?.merging?.kind;
+  return {
+    timeoutMs: Math.max(context.timeoutMs, 30_000),
+    signal: context.signal,
+    onStored: (stored) => {
+      for (const { key } of stored) {
+        job.keys.add(key);
+        if (job.openedRecords.mayBeMisread && job.firstKeys.length < maxKeysToDelete) job.firstKeys.push(key);
+      }
+    },
+    ifAbsent: flagArg(args, 'ifAbsent'),
+    merge: crdtKinds.find((kind) => kind === merge),
+    holdsSiblings: merge === 'siblings',
+    uniqueValuesOf: uniqueValueExtractor(bucket),
+    wallMs: () => context.clock.wallMs(),
+  };
+}
+
+async function runStore(
+  context: Context,
+  args: Arguments,
+  job: ImportJob,
+  progress: ProgressReporter,
+): Promise<number> {
+  const { io } = context;
+  const client = await context.connectKeys();
+  const maxRate = optionalCount(args, 'maxRate', '--max-rate', 1);
+  const startedMs = performance.now();
+  const isApplication = (await context.connectApplication()) !== undefined;
+  const { key: firstKey, groups: records } = isApplication ? await peekFirstKey(job.records) : { groups: job.records };
+  const bucket = await tryFetchBucket(context, firstKey);
+  // The line to resume from is known only when the writes in flight have ended.
+  context.disableInterruptTimeout();
+  const storeResult = await storeRecords(client, context.args.bucket, records, {
+    ...storeOptions(context, args, job, bucket),
+    putAside: job.rejectsFile?.add,
+    rateLimit: maxRate === undefined ? undefined : { maxRate, pause: (ms) => context.pause(ms) },
+  });
+  progress.stop();
+  const balance = balanceOf(job, storeResult, storeResult.failure === undefined && !io.signal.aborted);
+  const { stored, present, expired } = balance;
+  const hasEffect = stored > 0 || storeResult.hasUnknownWrites;
+  if (hasEffect) job.onEffect();
+  if (job.firstKeys.length > 0) job.notes.push(deletionAdvice(context, args, job.firstKeys, stored));
+  const advice = hasEffect ? resumeAdvice(stored, storeResult, balance.putAside > 0) : 'nothing was stored';
+  if (storeResult.failure !== undefined) {
+    io.err.write(balance.read === 0 ? `${advice}\n` : `${balanceText(balance)}\n${advice}\n`);
+    throw storeResult.failure;
+  }
+  const seconds = (performance.now() - startedMs) / 1000;
+  if (context.args.output === 'json')
+    await write(io.out, json({ imported: stored, seconds, ...balanceFields(balance) }));
+  const rate = formatCount(stored / Math.max(seconds, 0.001));
+  io.err.write(
+    `imported ${pluralize(stored, 'key')} in ${seconds.toFixed(1)} s (${rate}/s)\n${balanceText(balance)}\n`,
+  );
+  if (present > 0) io.err.write(`skipped ${pluralize(present, 'key')} that already existed\n`);
+  if (expired > 0) io.err.write(`skipped ${pluralize(expired, 'key')} whose TTL had expired\n`);
+  if (!io.signal.aborted) return exitCodes.ok;
+  io.err.write(`${advice}\n`);
+  return exitCodes.interrupted;
+}
+
+/** An import that resumes at a fault in the input would fail again, so the advice asks for the repair first. */
+function repairAdvice(failure: unknown): string {
+  if (!isInputError(failure)) return '';
+  const { line } = failure.fields;
+  return `correct ${line === undefined ? 'the error' : `line ${line}`} and `;
+}
+
+function resumeAdvice(stored: number, storeResult: StoreRecordsResult, hasRejects: boolean): string {
+  const { allBefore, lastStoredLine, hasUnknownWrites, failure } = storeResult;
+  if (stored === 0) return 'stopped: no record is confirmed as stored. It is safe to import the file again';
+  const rejectsAdvice = hasRejects ? ' and another file for --skip-errors' : '';
+  const resumeText =
+    allBefore > 1 ? `, or to ${repairAdvice(failure)}continue with --from-line ${allBefore}${rejectsAdvice}` : '';
+  const line = `line ${formatCount(allBefore)}`;
+  const hasLaterRecords = lastStoredLine >= allBefore;
+  const laterRecordsText = `. Every record before ${line} is done, and some later ones ${hasLaterRecords ? 'are' : 'may be'} stored too`;
+  const storedRangeText = hasLaterRecords || hasUnknownWrites ? laterRecordsText : `, all before ${line}`;
+  return `stopped: ${pluralize(stored, 'record')} stored${storedRangeText}. It is safe to import the file again${resumeText}`;
+}
+
+/** Which of these a bucket accepts is unknown without the bucket. */
+async function* withoutLeaderlessFields(groups: RecordGroups): RecordGroups {
+  for await (const group of groups)
+    yield group.map((record) => ({ ...record, siblings: undefined, memberExpiries: undefined }));
+}
+
+/** Runs the import against a client that only reads, and fails as the import would. */
+async function runDryRun(
+  context: Context,
+  args: Arguments,
+  job: ImportJob,
+  progress: ProgressReporter,
+): Promise<number> {
+  const { io } = context;
+  optionalCount(args, 'maxRate', '--max-rate', 1);
+  const [preview, refusals] = [new ImportPreview(), new RejectedRecords()];
+  let records = preview.observe(job.records);
+  const { target, unreachableReason, missingBucketError } = await findTarget(context, async () => {
+    const { key, groups } = await peekFirstKey(records);
+    records = groups;
+    return key;
+  });
+  const client = new DryRunClient(target);
+  const rejects = job.rejectsFile ?? refusals;
+  const options = {
+    ...storeOptions(context, args, job, target?.bucket),
+    putAside: rejects.add,
+    appliesInOrder: true,
+  };
+  const storeResult = await storeRecords(
+    client,
+    context.args.bucket,
+    target ? records : withoutLeaderlessFields(records),
+    options,
+  );
+  progress.stop();
+  if (io.signal.aborted) return exitCodes.interrupted;
+  const balance = balanceOf(job, storeResult, storeResult.failure === undefined, rejects.count);
+  const failure = refusals.firstErrorOr(storeResult.failure) ?? missingBucketError;
+  const { description } = job.openedRecords;
+  if (context.args.output !== 'json') {
+    if (failure === undefined || balance.stored > 0)
+      await write(io.out, escapeKeepingLines(`${description}: ${preview.text(context)}`));
+  } else if (failure === undefined)
+    await write(io.out, json({ is: description, ...preview.fields, ...balanceFields(balance) }));
+  io.err.write(`${balanceText(balance, 'to store')}\n${escapeKeepingLines(refusals.text(storeResult.failure))}`);
+  if (unreachableReason !== undefined)
+    io.err.write(`only the file was checked, not the bucket: ${unreachableReason}\n`);
+  const unchecked = [...client.skippedChecks, 'free disk space', 'writes by other clients'];
+  if (target !== undefined && failure === undefined) io.err.write(`not checked: ${unchecked.join('; ')}\n`);
+  io.err.write('nothing was stored: --dry-run\n');
+  if (failure !== undefined) throw failure;
+  return exitCodes.ok;
+}
+
+export const importCommand: CliCommand = {
+  command: 'import [file]',
+  describe: 'Import keys from a file or JetStream bucket (reads standard input by default)',
+  builder: withImportOptions,
+  run: runImport,
+};

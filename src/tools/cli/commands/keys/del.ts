@@ -1,0 +1,123 @@
+/** kvctl del: deletes keys, by name or by prefix. */
+import { RingraftError } from '../../../../base/index.js';
+import { formatShortList, pluralize, shellQuote } from '../../../../base/text/index.js';
+import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
+import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { warnIfBucket } from '../../connection/bucket-hints.js';
+import { keyFields, reportMissing, withRequestId, writeOptions } from '../../options/key-options.js';
+import {
+  leaderlessOptionNames,
+  warnIfQuorumMissed,
+  withLeaderlessWriteOptions,
+  writeResultFields,
+} from '../../options/leaderless-options.js';
+import { deleteWithPrefix } from './delete-prefix.js';
+import { allowVariadic, refuseSingleKeyOptions, reportKeyOutcomes, variadicPositional } from '../../options/several-keys.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
+
+async function deleteKey(context: Context, args: Arguments, name: string): Promise<number> {
+  const key = context.parseKey(name);
+  const client = await context.connectKeys();
+  const deleteResult = await client.delete(context.args.bucket, key, writeOptions(context, args));
+  const { found } = deleteResult;
+  if (context.args.output === 'json') {
+    await write(context.io.out, json({ ...keyFields(key), found, ...writeResultFields(deleteResult) }));
+  }
+  warnIfQuorumMissed(context, deleteResult, 'stored on');
+  const exitCode = found ? exitCodes.ok : reportMissing(context, name);
+  if (!found) await warnIfBucket(context, name, 'a key');
+  return exitCode;
+}
+
+async function deleteKeys(context: Context, args: Arguments, names: readonly string[]): Promise<number> {
+  refuseSingleKeyOptions(args, {
+    revision: '--revision cannot be used with several keys. Delete one key at a time',
+    requestId: '--request-id cannot be used with several keys. Delete one key at a time',
+  });
+  const keys = names.map((name) => context.parseKey(name));
+  const client = await context.connectKeys();
+  const outcomes = await client.deleteMany(context.args.bucket, keys, writeOptions(context, args));
+  const exitCode = await reportKeyOutcomes(context, { names, keys, outcomes }, (deleteResult) => ({
+    item: { found: deleteResult.found, ...writeResultFields(deleteResult) },
+    isMissing: !deleteResult.found,
+  }));
+  const deletedNames = names.filter((_, index) => outcomes[index]?.ok === true && outcomes[index].result.found);
+  const isFirstKeyABucket = await warnIfBucket(context, names[0] as string, 'a key');
+  // In etcdctl two keys are a range, and in `nats kv` the first is the bucket.
+  const isPartial = deletedNames.length < names.length && context.args.output !== 'json';
+  if (deletedNames.length > 0 && (isFirstKeyABucket || isPartial || context.io.err.isTTY === true)) {
+    const keyList = escapeToOneLine(formatShortList(deletedNames.map(shellQuote)));
+    context.io.err.write(
+      `deleted ${pluralize(deletedNames.length, 'key')} of bucket ${context.args.bucket}: ${keyList}\n`,
+    );
+  }
+  return exitCode;
+}
+
+const prefixConflictMessage = (option: string): string =>
+  `${option} cannot be combined with --prefix. Name the keys instead`;
+
+async function deleteByPrefix(context: Context, args: Arguments, prefix: string): Promise<number> {
+  refuseSingleKeyOptions(args, {
+    revision: prefixConflictMessage('--revision'),
+    requestId: prefixConflictMessage('--request-id'),
+    field: prefixConflictMessage('--field'),
+    context: prefixConflictMessage('--context'),
+  });
+  if (flagArg(args, 'purge')) {
+    throw new RingraftError('BAD_REQUEST', prefixConflictMessage('--purge'));
+  }
+  if (prefix === '') {
+    throw new RingraftError(
+      'BAD_REQUEST',
+      '--prefix must not be empty, because it would match every key. Nothing was deleted',
+    );
+  }
+  const options = writeOptions(context, args);
+  return deleteWithPrefix(context, prefix, {
+    isConfirmed: flagArg(args, 'yes'),
+    isDryRun: flagArg(args, 'dryRun'),
+    options,
+  });
+}
+
+export const del: CliCommand = withWriteAdvice({
+  command: ['del [keys..]', 'rm', 'delete'],
+  describe: 'Delete keys: by name, or all keys with a prefix',
+  builder: (parser) =>
+    withLeaderlessWriteOptions(withRequestId(allowVariadic(parser)))
+      .positional('keys', { ...variadicPositional, describe: 'The keys' })
+      .option('revision', { type: 'string', requiresArg: true, describe: 'Only if the key still has this revision' })
+      .option('prefix', {
+        alias: 'p',
+        type: 'string',
+        requiresArg: true,
+        describe: 'Delete all keys with this prefix',
+      })
+      .option('purge', {
+        type: 'boolean',
+        describe: 'Also delete the history of the key, even if the key is already deleted',
+      })
+      .option('dry-run', { type: 'boolean', describe: 'With --prefix: only print the number of matching keys' })
+      .option('yes', { alias: 'y', type: 'boolean', describe: 'With --prefix: do not ask for confirmation' })
+      .example('$0 del greeting', 'exit code 3 if the key does not exist')
+      .example('$0 del paris rome oslo', 'one request; exit code 3 if any key does not exist')
+      .example('$0 del --prefix user/17/', 'show the count and ask for confirmation')
+      .example('$0 del -b settings theme --purge', 'delete the key and its history'),
+  // An environment variable set for other commands must not make this one delete more keys, or turn it into a dry run.
+  commandLineOnly: ['prefix', 'dry-run', 'purge', ...leaderlessOptionNames],
+  async run(context, args) {
+    const names = stringListArg(args, 'keys');
+    const prefix = optionalStringArg(args, 'prefix');
+    const [firstName] = names;
+    if (prefix !== undefined && firstName !== undefined) {
+      throw new RingraftError('BAD_REQUEST', 'keys cannot be combined with --prefix. Pass one or the other');
+    }
+    if (prefix !== undefined) return deleteByPrefix(context, args, prefix);
+    if (firstName === undefined)
+      throw new RingraftError('BAD_REQUEST', 'del requires one or more keys, or --prefix PREFIX');
+    if (flagArg(args, 'dryRun')) throw new RingraftError('BAD_REQUEST', '--dry-run requires --prefix');
+    return names.length === 1 ? deleteKey(context, args, firstName) : deleteKeys(context, args, names);
+  },
+});

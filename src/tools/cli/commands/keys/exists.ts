@@ -1,0 +1,27 @@
+/** kvctl exists: checks whether a key exists. */
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
+import { keyFields, metadataFields, readOptions, warnIfStale, withReadOptions } from '../../options/key-options.js';
+import { leaderlessOptionNames } from '../../options/leaderless-options.js';
+import { withReadAdvice } from '../../connection/without-majority.js';
+
+export const exists: CliCommand = withReadAdvice({
+  command: 'exists <key>',
+  describe: 'Check whether a key exists',
+  builder: (parser) =>
+    withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
+      .example('$0 exists paris', 'print true, or false with exit code 3')
+      .example('$0 exists paris -o json', 'include the revision'),
+  commandLineOnly: leaderlessOptionNames,
+  async run(context, args) {
+    const key = context.parseKey(stringArg(args, 'key'));
+    const client = await context.connectKeys();
+    const found = await client.exists(context.args.bucket, key, readOptions(context, args));
+    if (found !== undefined) warnIfStale(context, found);
+    const isPresent = found !== undefined;
+    const facts = found === undefined ? {} : metadataFields(found);
+    const isJson = context.args.output === 'json';
+    await write(context.io.out, isJson ? json({ ...keyFields(key), found: isPresent, ...facts }) : `${isPresent}\n`);
+    return isPresent ? exitCodes.ok : exitCodes.notFound;
+  },
+});

@@ -1,0 +1,75 @@
+/** kvctl incr: atomically increments an integer value. */
+import { isRingraftError, RingraftError } from '../../../../base/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { keepTtlOption, keyFields, ttlOption, withRequestId, writeOptions } from '../../options/key-options.js';
+import {
+  leaderlessOptionNames,
+  warnIfQuorumMissed,
+  withLeaderlessWriteOptions,
+  writeResultFields,
+} from '../../options/leaderless-options.js';
+import { formatValueCell } from '../../output/table-cells.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
+
+function parseIncrement(text: string | undefined): number {
+  if (text === undefined) return 1;
+  const amount = /^[+-]?\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
+  if (!Number.isSafeInteger(amount))
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `invalid increment ${JSON.stringify(text)}: must be an integer between -2^53 and 2^53`,
+    );
+  return amount;
+}
+
+const integerPattern = /^-?\d{1,16}$/;
+
+/**
+ * Reads the value that could not be incremented and adds it to the error, because the node's error does not include it.
+ */
+async function withCurrentValue(context: Context, key: Buffer, refusal: unknown): Promise<unknown> {
+  if (!isRingraftError(refusal, 'BAD_REQUEST')) return refusal;
+  const client = await context.connectKeys();
+  const entry = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs }).catch(() => undefined);
+  // The error of a leaderless bucket already explains what the bucket accepts.
+  if (entry === undefined || entry.context !== undefined) return refusal;
+  const value = formatValueCell(entry.value);
+  const reason = integerPattern.test(value)
+    ? `the result would be outside the range of -2^53 to 2^53; the value is ${value}`
+    : `the value is not an integer: ${JSON.stringify(value)}`;
+  return new RingraftError('BAD_REQUEST', `not incremented: ${reason}`, { cause: refusal });
+}
+
+export const incr: CliCommand = withWriteAdvice({
+  command: 'incr <key> [by]',
+  describe: 'Increment an integer value and print the result',
+  builder: (parser) =>
+    withLeaderlessWriteOptions(withRequestId(parser))
+      .positional('key', { type: 'string', describe: 'The key; a missing key starts at 0' })
+      .positional('by', { type: 'string', describe: 'The increment, which may be negative [default: 1]' })
+      .option('ttl', ttlOption)
+      .option('keep-ttl', keepTtlOption)
+      .example('$0 incr visits', 'increment by 1')
+      .example('$0 incr stock -- -5', 'decrement by 5')
+      .example('$0 incr visits --request-id order-17', 'idempotent: a retry does not count twice'),
+  commandLineOnly: leaderlessOptionNames,
+  async run(context, args) {
+    const key = context.parseKey(stringArg(args, 'key'));
+    const increment = parseIncrement(optionalStringArg(args, 'by'));
+    const client = await context.connectKeys();
+    const incrementing = client.incr(context.args.bucket, key, increment, writeOptions(context, args));
+    const incrResult = await incrementing.catch(async (error: unknown) => {
+      throw await withCurrentValue(context, key, error);
+    });
+    const { value } = incrResult;
+    const isJson = context.args.output === 'json';
+    await write(
+      context.io.out,
+      isJson ? json({ ...keyFields(key), value, ...writeResultFields(incrResult) }) : `${value}\n`,
+    );
+    warnIfQuorumMissed(context, incrResult, 'stored on');
+    return exitCodes.ok;
+  },
+});

@@ -1,0 +1,50 @@
+/** kvctl revert: writes an older version of a key again. */
+import { RingraftError } from '../../../../base/index.js';
+import { formatShortList, parseCount, shellQuote } from '../../../../base/text/index.js';
+import type { HistoryResult } from '../../../../client/core/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
+import { keepTtlOption, reportMissing, ttlOption, writeOptions } from '../../options/key-options.js';
+import { reportWritten } from './key-writes.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
+
+/** Explains why the history has no value with this revision. */
+function notRevertibleError({ versions }: HistoryResult, revision: number, bucket: string, key: string): RingraftError {
+  const revertibleRevisions = versions.filter(({ op }) => op === 'put').map((version) => String(version.revision));
+  const problem = versions.some((version) => version.revision === revision)
+    ? `revision ${revision} of ${shellQuote(key)} is a deletion, and has no value`
+    : `revision ${revision} of ${shellQuote(key)} is not in its history`;
+  const advice =
+    versions.length > 1
+      ? `The revisions with a value are ${formatShortList(revertibleRevisions.toReversed()) || 'gone'}`
+      : `The key has no older version. A bucket keeps older versions only after kvctl bucket config ${bucket} --history N`;
+  return new RingraftError('NOT_FOUND', `not reverted: ${problem}. ${advice}`);
+}
+
+export const revert: CliCommand = withWriteAdvice({
+  command: 'revert <key> <revision>',
+  describe: 'Restore an older value of a key: writes it as a new version, also if the key was deleted',
+  builder: (parser) =>
+    parser
+      .positional('key', { type: 'string', describe: 'The key' })
+      .positional('revision', { type: 'string', describe: 'The revision to restore, as `kvctl history` lists it' })
+      .option('ttl', ttlOption)
+      .option('keep-ttl', keepTtlOption)
+      .example('$0 revert -b settings theme 7', 'exit code 3 and no change if that revision is no longer kept'),
+  async run(context, args) {
+    const { bucket } = context.args;
+    const { timeoutMs } = context;
+    const name = stringArg(args, 'key');
+    const key = context.parseKey(name);
+    const revision = parseCount(stringArg(args, 'revision'), 'the revision', 1);
+    // For other writes, `revision` is a condition.
+    const options = writeOptions(context, { ...args, revision: undefined });
+    const client = await context.connectKeys();
+    const history = await client.history(bucket, key, { timeoutMs, consistency: 'linearizable' });
+    if (history === undefined) return reportMissing(context, name);
+    const oldVersion = history.versions.find((version) => version.revision === revision);
+    if (oldVersion?.op !== 'put') throw notRevertibleError(history, revision, bucket, name);
+    await reportWritten(context, key, await client.put(bucket, key, oldVersion.value, options));
+    return exitCodes.ok;
+  },
+});

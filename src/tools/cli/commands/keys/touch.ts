@@ -1,0 +1,43 @@
+/** kvctl touch: sets or removes the TTL of a key. */
+import { RingraftError } from '../../../../base/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import { keyFields, reportMissing, withRequestId, writeOptions } from '../../options/key-options.js';
+import {
+  leaderlessOptionNames,
+  warnIfQuorumMissed,
+  withLeaderlessWriteOptions,
+  writeResultFields,
+  writeResultText,
+} from '../../options/leaderless-options.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
+
+export const touch: CliCommand = withWriteAdvice({
+  command: 'touch <key>',
+  describe: 'Set or remove the TTL of a key',
+  builder: (parser) =>
+    withLeaderlessWriteOptions(withRequestId(parser))
+      .positional('key', { type: 'string', describe: 'The key' })
+      .option('ttl', { type: 'string', requiresArg: true, describe: 'New TTL, counted from now (10s, 5m, 1h)' })
+      .option('forever', { type: 'boolean', describe: 'Remove the TTL' })
+      .conflicts('ttl', 'forever')
+      .example('$0 touch lock --ttl 30s', 'like EXPIRE in Redis; exit code 3 if the key does not exist')
+      .example('$0 touch session --forever', 'like PERSIST in Redis'),
+  commandLineOnly: leaderlessOptionNames,
+  async run(context, args) {
+    if (optionalStringArg(args, 'ttl') === undefined && !flagArg(args, 'forever')) {
+      throw new RingraftError('BAD_REQUEST', 'touch requires --ttl DURATION or --forever');
+    }
+    const key = context.parseKey(stringArg(args, 'key'));
+    const { ttlMs, ...options } = writeOptions(context, args);
+    const client = await context.connectKeys();
+    const touchResult = await client.touch(context.args.bucket, key, ttlMs, options);
+    const { found } = touchResult;
+    const { output } = context.args;
+    if (output === 'json')
+      await write(context.io.out, json({ ...keyFields(key), found, ...writeResultFields(touchResult) }));
+    else if (output === 'table' && found) await write(context.io.out, `${writeResultText(touchResult)}\n`);
+    warnIfQuorumMissed(context, touchResult, 'stored on');
+    return found ? exitCodes.ok : reportMissing(context, stringArg(args, 'key'));
+  },
+});

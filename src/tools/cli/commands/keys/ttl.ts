@@ -1,0 +1,92 @@
+/** kvctl ttl: prints the remaining TTL of a key. */
+
+import { isRingraftError } from '../../../../base/index.js';
+import { formatAge } from '../../../../base/text/index.js';
+import { type KeyClient, withLifetimesHook } from '../../../../client/core/index.js';
+import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import {
+  keyFields,
+  metadataFields,
+  readOptions,
+  reportMissing,
+  warnIfStale,
+  withReadOptions,
+} from '../../options/key-options.js';
+import { leaderlessOptionNames } from '../../options/leaderless-options.js';
+import { withReadAdvice } from '../../connection/without-majority.js';
+
+const units = [
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['m', 60_000],
+  ['s', 1000],
+] as const;
+
+/** Rounds to two units, so that a TTL of two hours is not shown as one hour a moment after it was set. */
+function formatRemaining(ms: number): string {
+  const largestUnitIndex = units.findIndex(([, unitMs]) => ms >= unitMs);
+  const stepMs = units[largestUnitIndex + 1]?.[1];
+  if (largestUnitIndex < 0 || stepMs === undefined) return formatAge(ms);
+  const roundedMs = Math.round(ms / stepMs) * stepMs;
+  const amounts = units.map(([unit, unitMs], index) => [
+    Math.floor((roundedMs % (units[index - 1]?.[1] ?? Infinity)) / unitMs),
+    unit,
+  ]);
+  return amounts
+    .filter(([amount]) => amount !== 0)
+    .flat()
+    .join(' ');
+}
+
+const maxLeaseSearchMs = 1000;
+
+/** Only a scan reports the lease of a key. It needs every shard, so its failure does not fail the command. */
+async function describeKeyWithoutTtl(context: Context, client: KeyClient, key: Buffer): Promise<string> {
+  const timeoutMs = Math.min(context.timeoutMs, maxLeaseSearchMs);
+  const options = { prefix: key, limit: 1, keysOnly: true, withExpiry: true, [withLifetimesHook]: true, timeoutMs };
+  try {
+    for await (const { key: firstKey, lease } of client.scan(context.args.bucket, options)) {
+      if (lease !== undefined && firstKey.equals(key))
+        return `until the lease ${escapeToOneLine(context.keyText(lease.name))} ends`;
+    }
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    context.warn(
+      `the key has no TTL, but may be attached to a lease: ${escapeToOneLine(error.message)}. Repeat the command to find out`,
+    );
+  }
+  return 'for ever';
+}
+
+export const ttl: CliCommand = withReadAdvice({
+  command: 'ttl <key>',
+  describe: 'Get the remaining TTL of a key',
+  builder: (parser) =>
+    withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
+      .example('$0 ttl lock', 'print a duration, the lease of the key, or "for ever"')
+      .example('$0 ttl lock -o raw', 'print milliseconds, or -1 if there is no TTL (also for a leased key)'),
+  commandLineOnly: leaderlessOptionNames,
+  async run(context, args) {
+    const key = context.parseKey(stringArg(args, 'key'));
+    const client = await context.connectKeys();
+    const metadata = await client.exists(context.args.bucket, key, readOptions(context, args));
+    if (metadata === undefined) return reportMissing(context, stringArg(args, 'key'));
+    warnIfStale(context, metadata);
+    const { expiresAtMs } = metadata;
+    const ttlMs = expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - context.clock.wallMs());
+    const { out } = context.io;
+    if (context.args.output === 'json')
+      await write(out, json({ ...keyFields(key), ttlMs, ...metadataFields(metadata) }));
+    else if (context.args.output === 'raw') await write(out, `${ttlMs}\n`);
+    else if (ttlMs >= 0) await write(out, `${formatRemaining(ttlMs)}\n`);
+    // A leaderless bucket has no leases.
+    else
+      await write(
+        out,
+        `${metadata.context === undefined ? await describeKeyWithoutTtl(context, client, key) : 'for ever'}\n`,
+      );
+    return exitCodes.ok;
+  },
+});

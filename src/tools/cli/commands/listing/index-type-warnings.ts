@@ -1,0 +1,109 @@
+/**
+ * Warns when an index holds numbers or booleans as JSON strings, as after the import of a table without `--types`. A
+ * condition such as `age>=18` then misses them. The checks read a sample, and a check that fails is dropped.
+ */
+import { isRingraftError } from '../../../../base/index.js';
+import type { FindOptions, ScanItem } from '../../../../client/core/index.js';
+import {
+  type Conditions,
+  type IndexSelection,
+  indexedValues,
+  parseIndexSource,
+} from '../../../../protocol/indexes/index.js';
+import type { Context } from '../../frame/context.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
+
+const maxSampleKeys = 50;
+/** A sample ends with the value that takes it past this size. */
+const maxSampleBytes = 1_000_000;
+
+type SampledEntry = Pick<ScanItem, 'key' | 'value'>;
+
+const isNumber = (text: string): boolean => /^-?(0|[1-9]\d{0,14})([.,]\d+)?$/.test(text);
+const isBoolean = (text: string): boolean => /^(true|false)$/i.test(text);
+
+/** The strings that begin with a minus sign or a digit. */
+const numberLikeRange: Conditions = { gte: '-', lt: ':' };
+
+const remedy = (typeName: string): string =>
+  `Store them as JSON ${typeName}; for a CSV or TSV file, import it again with --types auto`;
+
+/** The non-empty strings that an index on `path` holds for the items. */
+function stringsIn(items: readonly SampledEntry[], path: string): readonly string[] {
+  const source = parseIndexSource(path);
+  if (source.type === 'key') return [];
+  const values = items.flatMap(({ key, value }) => indexedValues(source, key, value));
+  return values.filter((value): value is string => typeof value === 'string' && value !== '');
+}
+
+async function collectSample(items: AsyncIterable<SampledEntry>): Promise<readonly SampledEntry[]> {
+  const sample: SampledEntry[] = [];
+  let bytes = 0;
+  for await (const item of items) {
+    sample.push(item);
+    bytes += item.value.length;
+    if (bytes > maxSampleBytes) break;
+  }
+  return sample;
+}
+
+/** Reads the values one by one, because a scan with values would first fetch a page from every shard. */
+async function* readFirstEntries(context: Context, bucket: string): AsyncGenerator<SampledEntry> {
+  const { timeoutMs } = context;
+  const client = await context.connectKeys();
+  for await (const { key } of client.scan(bucket, { keysOnly: true, limit: maxSampleKeys, timeoutMs })) {
+    const entry = await client.get(bucket, key, { timeoutMs });
+    if (entry !== undefined) yield { key, value: entry.value };
+  }
+}
+
+function ignoreRingraftError(error: unknown): undefined {
+  if (!isRingraftError(error)) throw error;
+  return undefined;
+}
+
+/** For a new index: examines the first keys of the bucket. */
+export async function warnOfTextInBucket(context: Context, bucket: string, path: string): Promise<void> {
+  const strings = stringsIn(
+    (await collectSample(readFirstEntries(context, bucket)).catch(ignoreRingraftError)) ?? [],
+    path,
+  );
+  const typeName = strings.every(isNumber) ? 'numbers' : strings.every(isBoolean) ? 'booleans' : undefined;
+  if (strings.length === 0 || typeName === undefined) return;
+  const problem = `${path} holds ${typeName} as text, such as ${JSON.stringify(strings[0])}`;
+  context.warn(`${problem}, so conditions on ${typeName} will not match them. ${remedy(typeName)}`);
+}
+
+async function checkIndexForText(
+  context: Context,
+  { index, conditions }: IndexSelection,
+  options: FindOptions,
+): Promise<void> {
+  const operands = Object.values(conditions);
+  const isListing = operands.length === 0;
+  const booleanOperand = operands.find((operand) => typeof operand === 'boolean');
+  if (!isListing && booleanOperand === undefined && !operands.some((operand) => typeof operand === 'number')) return;
+  const spellings = booleanOperand ? ['true', 'TRUE', 'True'] : ['false', 'FALSE', 'False'];
+  const probes = booleanOperand === undefined ? [numberLikeRange] : spellings.map((eq) => ({ eq }));
+  const client = await context.connectKeys();
+  const { bucket: name } = context.args;
+  const fetchSample = (probe: Conditions) =>
+    collectSample(client.find(name, { [index]: probe }, { ...options, limit: maxSampleKeys }));
+  const items = (await Promise.all(probes.map(fetchSample))).flat();
+  if (items.length === 0) return;
+  const { bucket } = await lookUpBucket(context, name, items[0]?.key);
+  const path = bucket?.indexes?.find((candidate) => candidate.name === index)?.on;
+  const strings = path === undefined ? [] : stringsIn(items, path);
+  const example = strings.find(booleanOperand === undefined ? isNumber : isBoolean);
+  // A listing of codes, some of which happen to be numbers, is in the order that the user expects.
+  if (example === undefined || (isListing && !strings.every(isNumber))) return;
+  const typeName = booleanOperand === undefined ? 'numbers' : 'booleans';
+  const effect = isListing ? 'they are sorted as text ("10" before "9")' : 'this query does not match them';
+  context.warn(
+    `index ${index} holds ${typeName} as text, such as ${JSON.stringify(example)}, so ${effect}. ${remedy(typeName)}`,
+  );
+}
+
+/** For a query: examines the strings in its index. */
+export const warnOfTextInIndex = (context: Context, query: IndexSelection, options: FindOptions): Promise<void> =>
+  checkIndexForText(context, query, options).catch(ignoreRingraftError);

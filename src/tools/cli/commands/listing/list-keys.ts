@@ -1,0 +1,111 @@
+/** The shared implementation of `scan` and `keys`: lists keys in order, with or without values. */
+
+import { parseCount, pluralize } from '../../../../base/text/index.js';
+import type { ScanItem, ScanOptions } from '../../../../client/core/index.js';
+import { CoalescingWriter, exitCodes } from '../../../terminal/index.js';
+import { type Arguments, flagArg, optionalStringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import type { OutputFormat } from '../../frame/output-formats.js';
+import type { Argv } from '../../frame/yargs.js';
+import { filterOption, withFilter } from '../../options/key-filter.js';
+import { prefixOf, withPrefix } from '../../options/prefix.js';
+import { explainEmptyList } from '../../options/prefix-hints.js';
+import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
+import { type ItemPrinter, itemPrinter } from './scan-output.js';
+import { nextPageOptions, parseKeyRange, withPagingOptions, withRangeOptions } from '../../options/scan-range.js';
+import { releasedOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
+
+type PrintOutcome = {
+  readonly count: number;
+  /** The number of printed keys that have siblings. */
+  readonly keysWithSiblings: number;
+  /** The last key printed, if more keys may follow. */
+  readonly lastKey: Buffer | undefined;
+  readonly failure?: unknown;
+};
+
+/** Prints items until the scan ends, `limit` is reached or the user presses Ctrl-C. */
+async function printItems(
+  { io: { out, signal } }: Context,
+  items: AsyncIterable<ScanItem>,
+  printer: ItemPrinter,
+  limit: number,
+): Promise<PrintOutcome> {
+  const writes = new CoalescingWriter(out);
+  let [count, keysWithSiblings] = [0, 0];
+  let lastKey: Buffer | undefined;
+  const finish = async (
+    remainingText: string,
+    outcome: Omit<PrintOutcome, 'count' | 'keysWithSiblings'>,
+  ): Promise<PrintOutcome> => {
+    await writes.add(remainingText);
+    await writes.flush();
+    return { count, keysWithSiblings, ...outcome };
+  };
+  try {
+    for await (const item of items) {
+      if (count === limit) return await finish(printer.end(), { lastKey });
+      if (signal.aborted) return await finish(printer.abort(), { lastKey });
+      const backpressure = writes.add(printer.add(item));
+      if (backpressure !== undefined) await backpressure;
+      lastKey = item.key;
+      count++;
+      if (item.siblings !== undefined) keysWithSiblings++;
+    }
+  } catch (failure) {
+    return finish(printer.abort(), { lastKey, failure });
+  }
+  return finish(printer.end(), { lastKey: undefined });
+}
+
+/** Adds the listing options to a command that declares `[PREFIX]`. */
+export const withListingOptions = (parser: Argv): Argv =>
+  withPagingOptions(withRangeOptions(withFilter(withPrefix(parser))))
+    .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'Maximum number of results' })
+    .option('available', availableOption)
+    .option('snapshot', snapshotOption)
+    .option('reverse', { alias: 'r', type: 'boolean', describe: 'List in descending key order' });
+
+type ListingOptions = { readonly keysOnly: boolean; readonly output: OutputFormat };
+
+export async function listKeys(
+  context: Context,
+  args: Arguments,
+  { keysOnly, output }: ListingOptions,
+): Promise<number> {
+  const limitText = optionalStringArg(args, 'limit');
+  const limit = limitText === undefined ? Number.POSITIVE_INFINITY : parseCount(limitText, '--limit', 1);
+  const options: ScanOptions = {
+    keysOnly,
+    reverse: flagArg(args, 'reverse'),
+    ...scanConsistencyOptions(context, args),
+    ...snapshotOptionOf(context, args),
+    ...prefixOf(context, args),
+    ...filterOption(args),
+    ...parseKeyRange(context, args),
+    // Request one extra item to find out whether more follow.
+    ...(limitText === undefined ? {} : { limit: limit + 1 }),
+  };
+  const client = await context.connectKeys();
+  const items = releasedOnExit(context, options, client.scan(context.args.bucket, options));
+  const { count, keysWithSiblings, lastKey, failure } = await printItems(
+    context,
+    items,
+    itemPrinter(context, output, keysOnly),
+    limit,
+  );
+  const { io } = context;
+  if (keysWithSiblings > 0 && output !== 'json') {
+    const verb = keysWithSiblings === 1 ? 'has' : 'have';
+    io.err.write(
+      `${pluralize(keysWithSiblings, 'key')} ${verb} siblings (concurrent values); \`kvctl get KEY\` shows how to resolve them\n`,
+    );
+  }
+  // The hint would lead a reader who has lost a snapshot to continue at another moment.
+  if (lastKey !== undefined && (failure === undefined || options.snapshot !== true))
+    io.err.write(`there are more keys: ${nextPageOptions(context, lastKey)}\n`);
+  if (failure !== undefined) throw failure;
+  if (count === 0 && output === 'table') io.err.write('no keys\n');
+  if (count === 0) await explainEmptyList(context, args);
+  return io.signal.aborted ? exitCodes.interrupted : exitCodes.ok;
+}

@@ -1,0 +1,79 @@
+/** kvctl demo: runs the self-checking tour on a temporary cluster. It touches no other cluster. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parseCount, shellQuote } from '../../../../base/text/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
+import { makeOrders } from '../../quickstart/orders.js';
+import { runTour } from '../../quickstart/tour.js';
+
+const defaultRecords = 100_000;
+
+const demoConfig = {
+  cluster: 'demo',
+  nodes: ['a', 'b', 'c'].map((zone, index) => ({ id: `n${index + 1}`, zone })),
+  buckets: ['default', 'orders'].map((name, index) => ({ name, id: index + 1 })),
+};
+
+/**
+ * Returns a signal that aborts on Ctrl-C, SIGTERM or SIGHUP. The last two would otherwise end this process and leave
+ * its cluster running.
+ */
+function terminationSignal(interruptSignal: AbortSignal): { readonly signal: AbortSignal; removeListeners(): void } {
+  const controller = new AbortController();
+  const abort = (): void => controller.abort();
+  const signals = ['SIGTERM', 'SIGHUP'] as const;
+  for (const name of signals) process.on(name, abort);
+  return {
+    signal: AbortSignal.any([interruptSignal, controller.signal]),
+    removeListeners() {
+      for (const name of signals) process.off(name, abort);
+    },
+  };
+}
+
+export const demo: CliCommand = {
+  command: 'demo',
+  describe: 'Run a failover demo on a temporary cluster: store records, kill a leader, verify that none is lost',
+  builder: (parser) =>
+    parser
+      .option('records', {
+        type: 'string',
+        requiresArg: true,
+        default: String(defaultRecords),
+        describe: 'Number of records to store',
+      })
+      .option('keep', { type: 'boolean', describe: 'Leave the cluster running, with its data' }),
+  async run(context, args) {
+    const recordCount = parseCount(stringArg(args, 'records'), '--records', 1);
+    const shouldKeep = flagArg(args, 'keep');
+    const directory = mkdtempSync(join(tmpdir(), 'ringraft-demo-'));
+    const configPath = join(directory, 'demo.config.json');
+    writeFileSync(configPath, JSON.stringify(demoConfig));
+    const commandPrefix = `kvctl --state-dir ${shellQuote(directory)}`;
+    const { signal, removeListeners } = terminationSignal(context.signal);
+    let exitCode: number = exitCodes.error;
+    try {
+      exitCode = await runTour({
+        io: { ...context.io, signal },
+        connect: (state, timeoutMs) => context.connectLocal(state, timeoutMs),
+        configPath,
+        stateDirectory: directory,
+        loadData: () => makeOrders(recordCount),
+        afterTour: shouldKeep ? 'stay' : 'end',
+        suggestedCommands: [
+          `${commandPrefix} scan -b orders --prefix oslo/ --limit 10`,
+          `${commandPrefix} ui`,
+          `${commandPrefix} status`,
+          `${commandPrefix} down`,
+        ],
+        isDisposable: true,
+      });
+      return exitCode;
+    } finally {
+      removeListeners();
+      if (!shouldKeep || exitCode !== exitCodes.ok) rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+    }
+  },
+};

@@ -1,0 +1,430 @@
+/**
+ * kvctl up: bootstraps or restarts the local cluster. An existing cluster keeps the settings that it was bootstrapped
+ * with. Options that conflict with them are rejected before anything changes.
+ */
+import { existsSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { isRingraftError, pause, RingraftError } from '../../../../base/index.js';
+import { parseCount, pluralize, shellQuote } from '../../../../base/text/index.js';
+import { loadConfig } from '../../../../protocol/config/index.js';
+import {
+  type Backend,
+  type BootstrappedCluster,
+  backends,
+  type Connect,
+  checkConfigFile,
+  checkCounts,
+  commandLineFor,
+  defaultConfigName,
+  findNatsServer,
+  installNatsServer,
+  isClusterRunning,
+  isSecuredDirectory,
+  type LocalProcess,
+  type LocalState,
+  prepareStateDirectory,
+  readAddress,
+  readBootstrappedCluster,
+  readState,
+  type StartOptions,
+  saveAddress,
+  serverText,
+  startLocalCluster,
+  startMissingNodes,
+  stopLocalCluster,
+  waitUntilReady,
+  withStartLock,
+} from '../../../local-cluster/index.js';
+import { fileNames } from '../../../security/index.js';
+import { exitCodes, type Gauge, startGauge, write } from '../../../terminal/index.js';
+import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { engineLine } from '../../output/engine-line.js';
+import { writeInitialConfig } from '../setup/initial-config.js';
+import { localJetStreamSettings, securedJetStreamNote } from '../setup/jetstream-access.js';
+import { addressNotes, configuredPortOf, firstPortOf, preferredPorts } from './local-address.js';
+
+const keepAliveMs = 3_600_000;
+/** Progress is shown only after this delay, which a normal start does not reach. */
+const progressDelayMs = 3000;
+/**
+ * The wait after a failed start before counting the running nodes. Nodes that fail for the same reason exit shortly
+ * after one another.
+ */
+const failureSettleMs = 1000;
+
+const optionalCount = (args: Arguments, name: string, min: number): number | undefined => {
+  const optionText = optionalStringArg(args, name);
+  return optionText === undefined ? undefined : parseCount(optionText, `--${name}`, min);
+};
+
+const topologies = ['single', 'clustered'] as const;
+
+/** The requested options. A field is undefined if its option was not given. */
+type UpOptions = {
+  readonly port: number | undefined;
+  readonly nodes: number | undefined;
+  readonly shards: number | undefined;
+  readonly fresh: boolean;
+  readonly config: string | undefined;
+  readonly secureDirectory: string | undefined;
+  readonly topology: (typeof topologies)[number] | undefined;
+  readonly backend: Backend | undefined;
+  /** The port that a new cluster tries first, or 0. */
+  readonly firstPort: number;
+  /** The configuration file to use if it exists and no other is named. */
+  readonly defaultConfig: string;
+};
+
+function parseUpOptions(context: Context, args: Arguments): Omit<UpOptions, 'defaultConfig'> {
+  const secureOption = optionalStringArg(args, 'secure');
+  if (secureOption !== undefined && context.args.config !== undefined) {
+    throw new RingraftError(
+      'BAD_REQUEST',
+      '--secure cannot be combined with --config, because the directory has its own configuration',
+    );
+  }
+  const topology = args.topology as UpOptions['topology'];
+  const backend = args.backend as Backend | undefined;
+  if (topology !== 'clustered' && backend === 'netns') {
+    throw new RingraftError('BAD_REQUEST', '--backend requires --topology clustered');
+  }
+  if (backend === 'netns' && secureOption !== undefined) throw netnsSecurityError();
+  const port = optionalCount(args, 'port', 0);
+  if (port !== undefined && port > 65_535)
+    throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
+  return {
+    port,
+    firstPort: firstPortOf(context),
+    nodes: optionalCount(args, 'nodes', 1),
+    shards: optionalCount(args, 'shards', 1),
+    fresh: flagArg(args, 'fresh'),
+    config: context.args.config === undefined ? undefined : context.configPath,
+    secureDirectory: secureOption === undefined ? undefined : resolve(secureOption),
+    topology,
+    backend,
+  };
+}
+
+/** The server's certificate does not cover the addresses of the namespaces. */
+const netnsSecurityError = (): RingraftError =>
+  new RingraftError('BAD_REQUEST', '--backend netns cannot run a secured cluster. Use --backend proxy');
+
+/** Returns the directory with the keys of the last cluster. Damaged files must not prevent a new cluster. */
+function lastSecureDirectory({ stateDirectory, configPath }: Context): string | undefined {
+  try {
+    return readBootstrappedCluster(stateDirectory, configPath)?.secureDirectory;
+  } catch {
+    return undefined;
+  }
+}
+
+/** A login of a secured local cluster in `--config` selects that cluster. It does not describe a new one. */
+function withoutLogin(baseContext: Context, args: Arguments): Context {
+  const { config, stateDir } = baseContext.args;
+  if (
+    config === undefined ||
+    stateDir !== undefined ||
+    flagArg(args, 'fresh') ||
+    existsSync(baseContext.ownStateDirectory)
+  )
+    return baseContext;
+  const plainContext = baseContext.withoutConfig();
+  return lastSecureDirectory(plainContext) === dirname(baseContext.configPath) ? plainContext : baseContext;
+}
+
+/**
+ * In a subdirectory, only a plain `kvctl up` starts the cluster of a parent. Options that describe a cluster create one
+ * in the working directory, so that `--fresh` never deletes the data of another, and `--foreground` never stops it.
+ */
+function contextFor(baseContext: Context, requested: Omit<UpOptions, 'defaultConfig'>, isForeground: boolean): Context {
+  const { stateDirectory, ownStateDirectory, io } = baseContext;
+  if (stateDirectory === ownStateDirectory) return baseContext;
+  const { port, nodes, shards, config, secureDirectory, topology, fresh } = requested;
+  const options = [port, nodes, shards, config, secureDirectory, topology, baseContext.args.cluster];
+  if (!fresh && !isForeground && options.every((option) => option === undefined)) {
+    io.err.write(`using the local cluster in ${stateDirectory}. For a separate one here, run \`kvctl init\` first\n`);
+    return baseContext;
+  }
+  const projectDirectory = dirname(stateDirectory);
+  io.err.write(
+    `note: this starts a separate cluster. To apply these options to the one in ${projectDirectory}, run the command there\n`,
+  );
+  return baseContext.withoutSearch();
+}
+
+/** Throws CONFLICT if the requested options differ from those of the running cluster. */
+function checkMatchesRunning(
+  state: LocalState,
+  bootstrapped: BootstrappedCluster | undefined,
+  requested: UpOptions,
+): void {
+  const throwConflict = (detail: string): never => {
+    throw new RingraftError(
+      'CONFLICT',
+      `a local cluster is already running ${detail}. Stop it first with \`kvctl down\``,
+    );
+  };
+  const { port, secureDirectory, topology, backend = 'proxy', fresh, config } = requested;
+  if (secureDirectory !== undefined && state.secureDirectory !== secureDirectory) {
+    throwConflict(
+      state.secureDirectory === undefined ? 'without security' : `with the keys in ${state.secureDirectory}`,
+    );
+  }
+  if (fresh) throwConflict('here, and --fresh would delete its data');
+  if (port !== undefined && port !== 0 && state.brokers.every(({ url }) => Number(new URL(url).port) !== port)) {
+    throwConflict(`at ${serverText(state)}`);
+  }
+  const runningBackend = state.topology?.backend;
+  if (topology !== undefined && runningBackend !== (topology === 'clustered' ? backend : undefined)) {
+    throwConflict(
+      runningBackend === undefined ? 'with one nats-server' : `with a nats-server for each node (${runningBackend})`,
+    );
+  }
+  if (bootstrapped === undefined) return;
+  checkCounts(bootstrapped, requested);
+  if (config !== undefined) checkConfigFile(bootstrapped, config, config === state.source);
+}
+
+/**
+ * Waits until the cluster is ready, and shows what it waits for if that takes unusually long. Then lists the nodes that
+ * do not use RocksDB.
+ */
+async function untilReadyWithProgress(context: Context, state: LocalState): Promise<void> {
+  const { clock, io } = context;
+  const startedMs = clock.nowMs();
+  let gauge: Gauge | undefined;
+  const showProgress = (waitingFor: string): void => {
+    if (clock.nowMs() - startedMs < progressDelayMs) return;
+    gauge ??= startGauge(io, 'waiting', '');
+    gauge.show(0, undefined, waitingFor);
+  };
+  const connect: Connect = (local, timeoutMs) => context.connectLocal(local, timeoutMs);
+  const statuses = await waitUntilReady(context.stateDirectory, state, connect, context, showProgress).finally(() =>
+    gauge?.stop(),
+  );
+  io.err.write(engineLine(statuses.map(({ nodeId, engine }) => ({ id: nodeId, engine }))));
+}
+
+/**
+ * If a cluster is running, checks it against the requested options and starts its stopped nodes. Returns undefined if
+ * none is running.
+ */
+async function restartStoppedNodes(
+  context: Context,
+  bootstrapped: BootstrappedCluster | undefined,
+  requested: UpOptions,
+): Promise<LocalState | undefined> {
+  const { io, stateDirectory, processes } = context;
+  const existingState = readState(stateDirectory);
+  if (existingState !== undefined && isClusterRunning(existingState, processes))
+    checkMatchesRunning(existingState, bootstrapped, requested);
+  const restartResult = startMissingNodes(stateDirectory, processes);
+  if (restartResult === undefined) return undefined;
+  const { state, started } = restartResult;
+  io.err.write(`the local cluster "${state.cluster}" is already running at ${serverText(state)}\n`);
+  if (started.length === 0) return state;
+  io.err.write(`starting ${started.join(', ')} again ...\n`);
+  await untilReadyWithProgress(context, state);
+  return state;
+}
+
+/** Returns the configuration path for a new cluster. Writes a default configuration if the user has none. */
+function defaultConfigPath(context: Context, args: Arguments, defaultConfig: string): string {
+  const { stateDirectory, io } = context;
+  if (existsSync(defaultConfig)) return defaultConfig;
+  io.err.write(`creating a new cluster, with its data in ${stateDirectory}\n`);
+  return writeInitialConfig(context, args);
+}
+
+/** An existing cluster starts with the settings that it was bootstrapped with, a new one with the requested options. */
+function startOptions(
+  context: Context,
+  args: Arguments,
+  bootstrapped: BootstrappedCluster | undefined,
+  requested: UpOptions,
+): StartOptions {
+  const { topology, backend = 'proxy', port = 0, nodes, shards, config, defaultConfig } = requested;
+  const secureDirectory =
+    requested.secureDirectory ?? (config === undefined ? bootstrapped?.secureDirectory : undefined);
+  if (backend === 'netns' && secureDirectory !== undefined) throw netnsSecurityError();
+  const isSecured = secureDirectory !== undefined;
+  const source =
+    config ?? bootstrapped?.source ?? (isSecured ? defaultConfig : defaultConfigPath(context, args, defaultConfig));
+  const configPath = isSecured ? join(secureDirectory, fileNames.nodes) : source;
+  if (bootstrapped !== undefined) {
+    checkCounts(bootstrapped, requested);
+    checkConfigFile(bootstrapped, configPath, isSecured || source === bootstrapped.source);
+  }
+  return {
+    configPath,
+    source,
+    secureDirectory,
+    stateDirectory: context.stateDirectory,
+    port,
+    nodes,
+    shards,
+    fresh: requested.fresh,
+    isBootstrapped: bootstrapped !== undefined,
+    backend: topology === 'clustered' ? backend : undefined,
+    addedSettings: isSecured ? undefined : localJetStreamSettings(loadConfig(configPath)),
+  };
+}
+
+/**
+ * Cleans up after a failed start. An existing cluster with a running majority is left running, because it can serve.
+ * Otherwise all processes are stopped.
+ */
+async function cleanUpFailedStart(context: Context, isBootstrapped: boolean): Promise<void> {
+  const { stateDirectory, processes, clock, io } = context;
+  await pause(clock, failureSettleMs);
+  const nodes = readState(stateDirectory)?.nodes ?? [];
+  const runningIds = nodes.filter((node) => processes.isRunning(node)).map(({ id }) => id);
+  if (!isBootstrapped || 2 * runningIds.length <= nodes.length) {
+    await stopLocalCluster(stateDirectory, context);
+    return;
+  }
+  io.err.write(
+    `still running: ${runningIds.join(', ')}. Check the cluster with \`kvctl status\`, or stop it with \`kvctl down\`\n`,
+  );
+}
+
+/** Returns a warning if the cluster will be less protected than the user may expect. */
+function securityWarning(options: StartOptions, lastKeysDirectory: string | undefined): string | undefined {
+  const { secureDirectory, stateDirectory, configPath, backend, fresh } = options;
+  if (secureDirectory !== undefined) {
+    return backend && 'the routes between the nats-servers need no login, so use --topology clustered only for tests';
+  }
+  const keysDirectory = isSecuredDirectory(dirname(configPath)) ? dirname(configPath) : lastKeysDirectory;
+  if (keysDirectory === undefined) return undefined;
+  const restartCommand = (upCommand: string): string =>
+    commandLineFor(stateDirectory, 'down', `${upCommand} --secure ${shellQuote(keysDirectory)}`);
+  return fresh && lastKeysDirectory !== undefined
+    ? `the new cluster is NOT secured, unlike the previous one. To keep security, run \`${restartCommand('up --fresh')}\``
+    : `with --config, the cluster is not secured. To secure it, run \`${restartCommand('up')}\``;
+}
+
+/** Starts the processes at the cluster's last address if that is free, and saves the address. */
+async function startAtAddress(context: Context, options: StartOptions, { port, firstPort }: UpOptions) {
+  const { stateDirectory, secureDirectory } = options;
+  const configuredPort = secureDirectory === undefined ? undefined : configuredPortOf(secureDirectory);
+  const portChoice = { port, firstPort, savedAddress: readAddress(stateDirectory), configuredPort };
+  const state = await startLocalCluster({ ...options, preferred: preferredPorts(portChoice) }, process.env, context);
+  saveAddress(stateDirectory, state, configuredPort);
+  return { state, notes: addressNotes(portChoice, state, stateDirectory) };
+}
+
+async function startAllProcesses(
+  context: Context,
+  args: Arguments,
+  bootstrapped: BootstrappedCluster | undefined,
+  requested: UpOptions,
+): Promise<LocalState> {
+  if (flagArg(args, 'installNats')) await installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
+  // Throws if nats-server is missing, before anything is started or written.
+  findNatsServer(process.env);
+  const lastKeysDirectory = lastSecureDirectory(context);
+  const options = startOptions(context, args, bootstrapped, requested);
+  const warning = securityWarning(options, lastKeysDirectory);
+  if (warning !== undefined) context.io.err.write(`warning: ${warning}\n`);
+  try {
+    const { state, notes } = await startAtAddress(context, options, requested);
+    for (const note of notes) context.io.err.write(`note: ${note}\n`);
+    const { brokers, nodes } = state;
+    const serversText = brokers.length === 1 ? 'nats-server' : `${brokers.length} nats-servers`;
+    context.io.err.write(`starting ${serversText} and ${pluralize(nodes.length, 'node')} ...\n`);
+    await untilReadyWithProgress(context, state);
+    const { secureDirectory, configPath } = state;
+    if (secureDirectory !== undefined)
+      context.io.err.write(securedJetStreamNote(loadConfig(configPath), secureDirectory));
+    context.io.err.write(`the cluster "${state.cluster}" is ready\n`);
+    return state;
+  } catch (error) {
+    // After CONFLICT the running processes were not started by this command, so leave them alone.
+    if (!isRingraftError(error, 'CONFLICT')) await cleanUpFailedStart(context, options.isBootstrapped === true);
+    throw error;
+  }
+}
+
+/** Waits for any other `kvctl up` of this cluster, and then starts what is still missing. */
+function startExclusively(context: Context, args: Arguments, requested: UpOptions): Promise<LocalState> {
+  const { io, stateDirectory } = context;
+  let hasWaited = false;
+  const onWait = ({ pid }: LocalProcess): void => {
+    if (!hasWaited) io.err.write('waiting for another `kvctl up` ...\n');
+    hasWaited = true;
+    if (io.signal.aborted) throw new RingraftError('BUSY', `process ${pid} is starting the local cluster`);
+  };
+  // This precedes the lock file, because only an empty directory is ignored as a whole.
+  prepareStateDirectory(stateDirectory);
+  return withStartLock(stateDirectory, onWait, async () => {
+    const bootstrapped = requested.fresh ? undefined : readBootstrappedCluster(stateDirectory, requested.defaultConfig);
+    return (
+      (await restartStoppedNodes(context, bootstrapped, requested)) ??
+      (await startAllProcesses(context, args, bootstrapped, requested))
+    );
+  });
+}
+
+export const up: CliCommand = {
+  command: 'up',
+  describe: 'Start a local cluster: a nats-server and three nodes, or the nodes of the configuration',
+  builder: (parser) =>
+    parser
+      .option('port', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Port of nats-server; 0 picks a free one [default: the last one, at first 4222 if it is free]',
+      })
+      .option('nodes', { type: 'string', requiresArg: true, describe: 'Number of nodes, overriding the configuration' })
+      .option('shards', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Number of shards, overriding the configuration',
+      })
+      .option('secure', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Use the keys and permissions that `kvctl init --secure` wrote to this directory',
+      })
+      .option('topology', {
+        choices: topologies,
+        defaultDescription: '"single"',
+        describe: 'One shared nats-server, or one per node so that `kvctl fault` can partition them',
+      })
+      .option('backend', {
+        choices: backends,
+        defaultDescription: '"proxy"',
+        describe: 'How partitions are injected: proxies, or network namespaces (needs root)',
+      })
+      .option('install-nats', {
+        type: 'boolean',
+        describe: 'Install nats-server first if it is missing (apt, brew)',
+      })
+      .option('fresh', {
+        type: 'boolean',
+        describe: 'Delete the data of the previous cluster first; the new one is secured only with --secure',
+      })
+      .option('foreground', { type: 'boolean', describe: 'Run in the foreground, and stop the cluster at Ctrl-C' })
+      .example('$0 up', 'start three nodes in the background, or the stopped nodes of a running cluster')
+      .example('$0 up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster')
+      .example('$0 up --topology clustered --nodes 5', 'start a cluster for partition tests'),
+  async run(baseContext, args) {
+    const selectedContext = withoutLogin(baseContext, args);
+    const requested = parseUpOptions(selectedContext, args);
+    const context = contextFor(selectedContext, requested, flagArg(args, 'foreground'));
+    const { io, stateDirectory, ownStateDirectory, configPath } = context;
+    const defaultConfig =
+      stateDirectory === ownStateDirectory ? configPath : join(dirname(stateDirectory), defaultConfigName);
+    const state = await startExclusively(context, args, { ...requested, defaultConfig });
+    await write(io.out, `${serverText(state)}\n`);
+    // Print the hint only on a terminal. Scripts want just the address.
+    if (io.out.isTTY === true) io.err.write('`kvctl ui` starts the web console\n');
+    if (!flagArg(args, 'foreground')) return exitCodes.ok;
+    io.err.write('press Ctrl-C to stop the cluster\n');
+    // The timer keeps the event loop alive; nothing else does.
+    while (!io.signal.aborted) await context.pause(keepAliveMs);
+    await stopLocalCluster(stateDirectory, context);
+    return exitCodes.ok;
+  },
+};

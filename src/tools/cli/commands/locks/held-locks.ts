@@ -1,0 +1,115 @@
+/**
+ * Shared code of `kvctl lock` and `kvctl elect`: their options, waiting, and running a command while a lock is held.
+ */
+import { systemRandom } from '../../../../base/index.js';
+import { parseDuration } from '../../../../base/text/index.js';
+import type { Held, HoldOptions, LockDeps } from '../../../../client/locks/index.js';
+import { locksHeldMessage } from '../../../../protocol/wire/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { type Arguments, optionalStringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import type { Argv } from '../../frame/yargs.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import { Job } from './job.js';
+
+const defaultTtl = '10s';
+
+export const withLockOptions = (parser: Argv): Argv =>
+  parser
+    .option('ttl', {
+      type: 'string',
+      requiresArg: true,
+      describe: `Lease TTL: how long other clients wait if this process dies [default: ${defaultTtl}]`,
+    })
+    .option('wait', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Give up after this duration (exit code 6); 0 tries once [default: no limit]',
+    });
+
+export function parseLockOptions(context: Context, args: Arguments): HoldOptions {
+  const waitText = optionalStringArg(args, 'wait');
+  return {
+    ttlMs: parseDuration(optionalStringArg(args, 'ttl') ?? defaultTtl),
+    waitMs: waitText === undefined ? undefined : parseDuration(waitText, 0),
+    signal: context.signal,
+  };
+}
+
+export async function lockDeps(context: Context, name: string): Promise<LockDeps> {
+  const client = await context.connectKeys();
+  // After a forced recovery no lock is granted for up to a day. Warn, so that the command does not hang silently.
+  const bucketLookup = await lookUpBucket(context, context.args.bucket, Buffer.from(name)).catch(() => undefined);
+  if (bucketLookup?.areLocksHeld === true) context.io.err.write(`kvctl: ${locksHeldMessage}\n`);
+  return {
+    clock: context.clock,
+    random: systemRandom,
+    keyClient: client,
+    bucket: context.args.bucket,
+    watchChanges: (watched, signal) => context.watchChanges(watched, undefined, signal),
+  };
+}
+
+const forwardedSignals = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
+
+/**
+ * Forwards signals to the command until the returned function is called. If a signal ended kvctl, the command would
+ * keep running without the lock.
+ */
+function forwardSignals(forward: (signal: NodeJS.Signals) => void): () => void {
+  const previousListeners = process.rawListeners('SIGINT') as NodeJS.SignalsListener[];
+  process.removeAllListeners('SIGINT');
+  for (const signal of forwardedSignals) process.on(signal, forward);
+  return () => {
+    for (const signal of forwardedSignals) process.off(signal, forward);
+    for (const listener of previousListeners) process.on('SIGINT', listener);
+  };
+}
+
+/** Resolves with the command's exit code as a shell reports it, or with the conflict exit code if the lock was lost. */
+export async function runWhileHeld(context: Context, heldLock: Held, commandArgs: readonly string[]): Promise<number> {
+  const { io, args } = context;
+  // Ctrl-C may have come while the lock was being granted.
+  if (context.signal.aborted) return exitCodes.interrupted;
+  const variables = { KV_LOCK: heldLock.name, KV_FENCING: String(heldLock.fencing), KV_BUCKET: args.bucket };
+  const job = new Job(commandArgs, { ...io.env, ...variables });
+  const restoreSignals = forwardSignals((signal) => {
+    // A terminal sends SIGINT and SIGQUIT to the command directly, so kvctl does not forward them. They still count as
+    // a request to end the job, because a shell's background processes ignore them.
+    const isFromTerminal = io.in.isTTY === true && job.sharesTerminal && (signal === 'SIGINT' || signal === 'SIGQUIT');
+    if (isFromTerminal) job.recordEndRequest();
+    else job.forwardSignal(signal);
+  });
+  const onLockLost = (): void => {
+    io.err.write(
+      `kvctl: lock ${heldLock.name} was lost, and another client may hold it now. Terminating the command\n`,
+    );
+    job.terminate();
+  };
+  try {
+    const exited = job.run();
+    heldLock.signal.addEventListener('abort', onLockLost);
+    if (heldLock.signal.aborted) onLockLost();
+    const exitCode = await exited;
+    return heldLock.signal.aborted ? exitCodes.conflict : exitCode;
+  } finally {
+    heldLock.signal.removeEventListener('abort', onLockLost);
+    restoreSignals();
+  }
+}
+
+/** Holds the lock until Ctrl-C or until it is lost, and returns the exit code. */
+export async function holdUntilInterrupted(context: Context, heldLock: Held): Promise<number> {
+  await new Promise<void>((resolve) => {
+    for (const signal of [context.signal, heldLock.signal]) {
+      if (signal.aborted) resolve();
+      signal.addEventListener('abort', () => resolve());
+    }
+  });
+  if (!heldLock.signal.aborted) return exitCodes.interrupted;
+  context.io.err.write(`kvctl: lock ${heldLock.name} was lost, and another client may hold it now\n`);
+  return exitCodes.conflict;
+}
+
+/** Ignores a failed release, because the lock's lease then expires by itself. */
+export const releaseQuietly = (heldLock: Held): Promise<void> => heldLock.release().catch(() => {});

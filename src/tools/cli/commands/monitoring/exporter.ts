@@ -1,0 +1,92 @@
+/** kvctl exporter: a Prometheus exporter that serves the metrics of all nodes and of the cluster at one endpoint. */
+
+import { tryFetchView } from '../../../../client/admin/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
+import type { ClusterHealth } from '../../../../protocol/health/index.js';
+import {
+  type ClusterMetrics,
+  metricsContentType,
+  metricsText,
+  openHttpEndpoint,
+  type TextPage,
+} from '../../../../protocol/metrics/index.js';
+import type { ClusterView } from '../../../../protocol/wire/index.js';
+import { checkManagedCluster, fetchHealth, shardsWithoutLeader } from '../../../health/index.js';
+import { exitCodes, write } from '../../../terminal/index.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
+
+const defaultAddress = '127.0.0.1:9717';
+
+function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): ClusterMetrics['gauges'] {
+  const { map, margin, underReplicated } = health;
+  const shardsWithNoLeader = shardsWithoutLeader(health);
+  const findings = view === undefined ? [] : checkManagedCluster(view, health);
+  const problemCount = findings.filter(({ severity }) => severity === 'problem').length;
+  return [
+    { name: 'nodes', help: 'Nodes in the cluster', value: map.nodes.length },
+    { name: 'shards', help: 'Shards in the cluster', value: map.shards.length },
+    { name: 'shards_without_leader', help: 'Shards without a reachable leader', value: shardsWithNoLeader.length },
+    {
+      name: 'margin',
+      help: 'Node failures that the cluster can survive; -1 if a shard is already unavailable',
+      value: margin,
+    },
+    {
+      name: 'shards_under_replicated',
+      help: 'Shards with fewer caught-up replicas than configured',
+      value: underReplicated.length,
+    },
+    { name: 'managed', help: '1 if the cluster has a manager, otherwise 0', value: view === undefined ? 0 : 1 },
+    ...(view === undefined
+      ? []
+      : [
+          { name: 'moves', help: 'Replicas that are being moved', value: view.moves.length },
+          { name: 'problems', help: 'Problems that `kvctl cluster status` reports', value: problemCount },
+        ]),
+  ];
+}
+
+async function scrape(client: RingraftClient, timeoutMs: number): Promise<TextPage> {
+  const [health, view] = await Promise.all([
+    fetchHealth(client, timeoutMs),
+    // The node metrics are exported even if no manager responds.
+    tryFetchView(client, Math.min(timeoutMs, managerTimeoutMs)),
+  ]);
+  const { map, nodes } = health;
+  const clusterMetrics = {
+    cluster: map.cluster,
+    silentNodes: nodes.filter(({ status }) => status === undefined).map(({ id }) => id),
+    gauges: clusterGauges(health, view),
+  };
+  const statuses = nodes.flatMap(({ status }) => status ?? []);
+  return { status: 200, text: await metricsText(statuses, clusterMetrics), type: metricsContentType };
+}
+
+/** Stays well below Prometheus' default scrape timeout of ten seconds. */
+const managerTimeoutMs = 2000;
+
+export const exporter: CliCommand = {
+  command: 'exporter',
+  describe: 'Run a Prometheus exporter for the whole cluster; runs until Ctrl-C',
+  builder: (parser) =>
+    parser
+      .option('http', {
+        type: 'string',
+        requiresArg: true,
+        default: defaultAddress,
+        describe: 'Listen address: PORT or HOST:PORT',
+      })
+      .example('$0 exporter', `serve http://${defaultAddress}/metrics`)
+      .example('$0 exporter --http 0.0.0.0:9717', 'allow scraping from other machines'),
+  async run(context, args) {
+    context.runAsService();
+    const client = await context.connect();
+    const endpoint = await openHttpEndpoint(stringArg(args, 'http'), {
+      '/metrics': () => scrape(client, context.timeoutMs),
+    });
+    await write(context.io.out, `${endpoint.url}/metrics\n`);
+    await context.waitForInterrupt();
+    await endpoint.close();
+    return exitCodes.interrupted;
+  },
+};

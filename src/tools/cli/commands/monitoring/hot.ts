@@ -1,0 +1,54 @@
+/** kvctl hot: shows the hot keys and hot shards. */
+
+import { formatCount } from '../../../../base/text/index.js';
+import { bucketNameById, fetchTraffic } from '../../../../client/admin/index.js';
+import { colorsFor, escapeToOneLine, exitCodes, json, table, write } from '../../../terminal/index.js';
+import type { CliCommand } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { hotSpotAdvice, type Rates, trafficOf } from '../../diagnostics/hot-keys.js';
+
+const maxKeys = 10;
+const maxShards = 5;
+
+const rateCells = ({ readsPerSecond, writesPerSecond }: Rates): readonly string[] =>
+  [readsPerSecond, writesPerSecond].map((rate) => formatCount(Math.round(rate)));
+
+const rateColumns = ['READS/S', 'WRITES/S'].map((name) => ({ name, right: true }));
+
+async function run(context: Context): Promise<number> {
+  const { io, args, timeoutMs } = context;
+  context.warnOfBucketOption();
+  const { map, nodes, silent } = await fetchTraffic(await context.connect(), timeoutMs);
+  const traffic = trafficOf(nodes);
+  const formatKey = (key: Buffer): string => escapeToOneLine(context.keyText(key));
+  const advice = hotSpotAdvice(traffic, map, formatKey);
+  const keys = traffic.keys.map((item) => ({ ...item, bucket: bucketNameById(map, item.bucketId) }));
+  if (args.output === 'json') {
+    const jsonKeys = keys.map(({ key, bucketId: _, ...rates }) => ({ key: context.keyText(key), ...rates }));
+    const tags = traffic.tags.map(({ key, bucketId: _, ...rates }) => ({ tag: context.keyText(key), ...rates }));
+    await write(io.out, json({ ...traffic, keys: jsonKeys, tags, advice, silent }));
+    return exitCodes.ok;
+  }
+  if (traffic.shards.length === 0) {
+    await write(io.out, 'too little traffic in the last 30 seconds to find hot keys or shards\n');
+    return exitCodes.ok;
+  }
+  const colors = colorsFor(io.out, io.env);
+  const keyRows = keys.slice(0, maxKeys).map((item) => [formatKey(item.key), item.bucket, ...rateCells(item)]);
+  const shardRows = traffic.shards.slice(0, maxShards).map((item) => [String(item.shardId), ...rateCells(item)]);
+  const sections = [
+    keys.length === 0 ? 'no hot keys\n' : table([{ name: 'KEY' }, { name: 'BUCKET' }, ...rateColumns], keyRows, colors),
+    '\n',
+    table([{ name: 'SHARD' }, ...rateColumns], shardRows, colors),
+    ...(advice.length === 0 ? [] : ['\n', ...advice.map((sentence) => `${sentence}\n`)]),
+    ...(silent.length === 0 ? [] : [`\nno response from ${silent.join(', ')}, so these results may be incomplete\n`]),
+  ];
+  await write(io.out, sections.join(''));
+  return exitCodes.ok;
+}
+
+export const hot: CliCommand = {
+  command: 'hot',
+  describe: 'Show hot keys and hot shards: over the last 30 seconds, with advice',
+  run,
+};

@@ -1,0 +1,439 @@
+/** kvctl status: the health of the cluster: which nodes run, which lead shards, and how far followers lag. */
+
+import { highest, type NodeId } from '../../../../base/index.js';
+import { formatBytes, formatShortList } from '../../../../base/text/index.js';
+import { checkCredentials } from '../../../../client/connection/index.js';
+import type { ClusterHealth } from '../../../../protocol/health/index.js';
+import {
+  type ComparedDiskSpeed,
+  clusterIdOf,
+  type LastBackup,
+  type LeadersView,
+  leadersViewOf,
+  type MemoryParts,
+  type NodeCondition,
+  type NodeStatus,
+  type ReplicaDifference,
+  type StrayNode,
+  usesScopedSubjects,
+} from '../../../../protocol/wire/index.js';
+import {
+  type ClusterVerdict,
+  type CredentialFinding,
+  checkBackupAge,
+  checkClock,
+  checkCredentialExpiry,
+  checkDiskRollback,
+  checkDiskSpeed,
+  checkFreeSpace,
+  checkLeaderlessReplicas,
+  checkLeafPorts,
+  checkMajorities,
+  checkPlacement,
+  checkRecovery,
+  checkReplicas,
+  checkStrays,
+  fetchConfirmedHealth,
+  headlineOf,
+  lastBackupOf,
+  type ReceiversView,
+  type RecoveryFinding,
+  type ReplicaBacklog,
+  receiversOf,
+  replicaBacklogOf,
+  type Severity,
+  type SurveyedNode,
+  straysOf,
+  verdictOf,
+} from '../../../health/index.js';
+import { commandLineFor, readMembership, serverText } from '../../../local-cluster/index.js';
+import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import { type CliCommand, flagArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { engineLine } from '../../output/engine-line.js';
+import { findingText } from '../../diagnostics/findings.js';
+import { memoryLine, memoryTable } from './memory-lines.js';
+import { differenceText } from '../../diagnostics/replica-differences.js';
+import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
+
+type NodeRow = {
+  readonly id: NodeId;
+  readonly running: boolean;
+  readonly pid: number | null;
+  readonly memoryBytes: number | null;
+  /** Absent if the node is down or runs an older release. */
+  readonly memoryParts?: MemoryParts;
+  readonly replicas: number;
+  readonly leaders: number;
+  readonly maxLagEntries: number;
+  readonly walBytes: number | null;
+  /** Null if the node is down or runs an older release. */
+  readonly diskSpeed: ComparedDiskSpeed | null;
+  readonly disk: NodeStatus['disk'] | null;
+  /** The storage engine. Null if the node is down or runs an older release. */
+  readonly engine: string | null;
+  /** The damaged replicas, which wait to be replaced. */
+  readonly damaged: readonly { readonly shardId: number; readonly reason: string | null }[];
+  /** The number of damaged replicas plus their replacements that do not vote yet. */
+  readonly rebuilding: number;
+  /** Set if every replica of the node is damaged, or is a learner with an empty log. */
+  readonly isEmpty?: true;
+  /** The node's leaderless replicas that wait to be filled, repaired or handed off. Null if the node is down. */
+  readonly waitingCopies: ReplicaBacklog | null;
+  readonly clockErrorMs?: number;
+  /**
+   * How often since its start the node has detected that its disk was rolled back to an older copy. Absent if never.
+   */
+  readonly rollbacksFound?: number;
+  /** The shards that the node leads and whose replicas have diverged. */
+  readonly differing: readonly DivergedShard[];
+  /** The node's leafnode ports that need no login. Absent if there are none. */
+  readonly openLeafPorts?: readonly string[];
+  /** Why the node cannot serve JetStream consumers. Absent if it can. */
+  readonly leafProblem?: string;
+  /** The mirrors that this node replicates from their sources. Absent if there are none. */
+  readonly mirrors?: NodeStatus['mirrors'];
+  /** Every certificate and login that the node depends on, whether or not it expires soon. */
+  readonly credentials?: NodeStatus['credentials'];
+  /** The last backup, as recorded in the node's replica of the system shard. */
+  readonly lastBackup?: NodeStatus['lastBackup'];
+};
+
+type DivergedShard = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
+
+/** A replica that a move is filling is not being rebuilt. */
+function countRebuilding({ shards }: NodeStatus, id: NodeId, { allShards }: ClusterHealth): number {
+  const replacementShards = allShards.filter(({ excluded }) =>
+    excluded.some(({ node, reason }) => node === id && reason.type === 'learner'),
+  );
+  return replacementShards.length + shards.filter(({ role }) => role === 'damaged').length;
+}
+
+function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: ClusterHealth): NodeRow {
+  if (status === undefined) {
+    const emptyStats = { memoryBytes: null, replicas: 0, leaders: 0, maxLagEntries: 0, walBytes: null };
+    return {
+      id,
+      running: false,
+      pid,
+      ...emptyStats,
+      diskSpeed: null,
+      disk: null,
+      engine: null,
+      damaged: [],
+      rebuilding: 0,
+      waitingCopies: null,
+      differing: [],
+    };
+  }
+  const ledShards = status.shards.filter(({ role }) => role === 'leader');
+  const unusableReplicas = status.shards.filter(
+    ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
+  );
+  return {
+    id,
+    running: true,
+    pid: status.pid,
+    memoryBytes: status.memory.residentBytes,
+    ...(status.memory.parts && { memoryParts: status.memory.parts }),
+    replicas: status.shards.length,
+    leaders: health.allShards.filter(({ leader }) => leader === id).length,
+    maxLagEntries: highest(
+      ledShards.map(({ lagEntries }) => lagEntries ?? 0),
+      0,
+    ),
+    walBytes: status.wal.bytesOnDisk,
+    diskSpeed: status.diskSpeed ?? null,
+    disk: status.disk ?? null,
+    engine: status.engine ?? null,
+    damaged: status.shards
+      .filter(({ role }) => role === 'damaged')
+      .map(({ shardId, damage }) => ({ shardId, reason: damage })),
+    rebuilding: countRebuilding(status, id, health),
+    ...(unusableReplicas.length > 0 && unusableReplicas.length === status.shards.length && { isEmpty: true }),
+    waitingCopies: replicaBacklogOf(status),
+    ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
+    ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
+    differing: ledShards.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
+    ...(status.mirrors && { mirrors: status.mirrors }),
+    ...(status.openLeafPorts && { openLeafPorts: status.openLeafPorts }),
+    ...(status.leafProblem && { leafProblem: status.leafProblem }),
+    ...(status.credentials && { credentials: status.credentials }),
+    ...(status.lastBackup === undefined ? {} : { lastBackup: status.lastBackup }),
+  };
+}
+
+type StatusFinding = { readonly severity: Severity; readonly message: string };
+
+type StatusReport = {
+  readonly cluster: string;
+  /** Null if the cluster has no id yet. */
+  readonly clusterId: string | null;
+  /** The running nodes of other clusters with the same name. */
+  readonly strays: readonly StrayNode[];
+  readonly natsUrl: string | null;
+  /** Whether the verdict is `healthy`. */
+  readonly healthy: boolean;
+  readonly verdict: ClusterVerdict;
+  /** The lines below the tables. With a problem among them, the verdict is not `healthy`. */
+  readonly findings: readonly StatusFinding[];
+  /** The number of shards without a leader. */
+  readonly leaderless: number;
+  readonly leaders: LeadersView;
+  readonly receivers: ReceiversView;
+  /** Lost majorities, and the remaining steps of a forced recovery. Absent if there are none. */
+  readonly recovery?: readonly (RecoveryFinding & { readonly message: string })[];
+  /** Null if no backup is recorded. Absent if no responding node knows. */
+  readonly lastBackup?: LastBackup | null;
+  /** Expiry warnings for the credentials of the nodes and of kvctl. They do not affect `healthy`. */
+  readonly expiryWarnings: readonly (CredentialFinding & { readonly message: string })[];
+  readonly nodes: readonly NodeRow[];
+  readonly shards: readonly {
+    readonly id: number;
+    readonly leader: string | null;
+    readonly replicas: readonly string[];
+    readonly margin: number;
+  }[];
+};
+
+const isNodeWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }: NodeRow): boolean =>
+  running &&
+  rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
+  !mirrors.some(({ isDiverged }) => isDiverged);
+
+/** A running node can lack data too: a supervisor may have restarted it after it lost its disk. */
+const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || isEmpty === true;
+
+/** The conditions appear only in the table. `kvctl node ls` has them as JSON. */
+type StatusObservation = { readonly report: StatusReport; readonly conditions: ReadonlyMap<NodeId, NodeCondition> };
+
+/** Short, because it delays every `status` of a cluster below the feature level of scoped subjects. */
+const clusterDiscoveryMs = 250;
+
+/** Nodes of release 0.3 and older report no strays, so kvctl looks for a second cluster itself. */
+async function duplicateClusterFindings(context: Context, { map }: ClusterHealth): Promise<readonly StatusFinding[]> {
+  const ids = usesScopedSubjects(map) ? [] : await context.findServingClusters(clusterDiscoveryMs);
+  return ids.length > 1 ? [{ severity: 'problem', message: duplicateClustersText(map.cluster, ids) }] : [];
+}
+
+async function fetchStatus(context: Context): Promise<StatusObservation> {
+  const client = await context.connect();
+  const { local } = context;
+  const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
+  const [credentials, health] = await Promise.all([
+    checkCredentials(context.login, context.clock),
+    fetchConfirmedHealth(client, context.clock, context.timeoutMs),
+  ]);
+  const { map, shards } = health;
+  const nodes = health.nodes.map((node) => nodeRow(node, pids.get(node.id) ?? null, health));
+  const expiryFindings = checkCredentialExpiry([...nodes, { id: 'kvctl', credentials }]);
+  const lastBackup = lastBackupOf(nodes);
+  const leaderless = shards.filter(({ leader }) => leader === null).length;
+  const nodesWithoutData = nodes.filter(isWithoutData).map(({ id }) => id);
+  const recovery = [...checkMajorities(health, nodesWithoutData), ...checkRecovery(map, context.clock.wallMs())];
+  const findings = [
+    ...(await duplicateClusterFindings(context, health)),
+    ...findingsOf(health, nodes, [...checkBackupAge(lastBackup), ...recovery, ...expiryFindings]),
+  ];
+  const problems = findings.filter(({ severity }) => severity === 'problem').map(({ message }) => message);
+  const verdict = verdictOf(health, problems);
+  const report: StatusReport = {
+    cluster: map.cluster,
+    clusterId: clusterIdOf(map) ?? null,
+    strays: straysOf(health.nodes),
+    natsUrl: local === undefined ? null : serverText(local),
+    healthy: verdict.state === 'healthy',
+    verdict,
+    findings,
+    leaderless,
+    leaders: leadersViewOf(map),
+    receivers: receiversOf(health.nodes),
+    ...(recovery.length > 0 && {
+      recovery: recovery.map((finding) => ({ ...finding, message: findingText(finding) })),
+    }),
+    ...(lastBackup === undefined ? {} : { lastBackup }),
+    expiryWarnings: expiryFindings.map((finding) => ({ ...finding, message: findingText(finding) })),
+    nodes,
+    shards: shards.map(({ shard: { id, replicas }, leader, margin }) => ({
+      id,
+      leader,
+      replicas: replicas.map(({ nodeId }) => nodeId),
+      margin,
+    })),
+  };
+  return { report, conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])) };
+}
+
+const formatOrDash = (value: number | null, format: (value: number) => string = String): string =>
+  value === null ? '-' : format(value);
+
+const isLeaving = (condition: NodeCondition | undefined): condition is 'draining' | 'drained' =>
+  condition === 'draining' || condition === 'drained';
+
+function formatNodeTable(
+  nodes: readonly NodeRow[],
+  conditions: StatusObservation['conditions'],
+  colors: Colors,
+): string {
+  const isRebuilding = nodes.some(({ rebuilding }) => rebuilding > 0);
+  const columns = ['NODE', 'STATE', 'PID', 'MEMORY', 'REPLICAS', 'LEADERS', 'LAG', 'LOG'];
+  if (isRebuilding) columns.push('REBUILDING');
+  const hasLeaving = [...conditions.values()].some(isLeaving);
+  if (hasLeaving) columns.push('CONDITION');
+  const conditionText = (condition: NodeCondition | undefined): string =>
+    isLeaving(condition) ? colors.yellow(condition) : '-';
+  const rows = nodes.map((node) => [
+    node.id,
+    node.running ? colors.green('up') : colors.red('down'),
+    formatOrDash(node.pid),
+    formatOrDash(node.memoryBytes, formatBytes),
+    node.replicas,
+    node.leaders,
+    node.maxLagEntries,
+    formatOrDash(node.walBytes, formatBytes),
+    ...(isRebuilding ? [node.rebuilding > 0 ? colors.red(String(node.rebuilding)) : '0'] : []),
+    ...(hasLeaving ? [conditionText(conditions.get(node.id))] : []),
+  ]);
+  return table(
+    columns.map((name, index) => ({ name, right: index > 1 })),
+    rows,
+    colors,
+  );
+}
+
+function formatShardTable(shards: StatusReport['shards'], colors: Colors): string {
+  const rows = shards.map(({ id, leader, replicas }) => [id, leader ?? colors.red('none'), replicas.join(' ')]);
+  return table([{ name: 'SHARD', right: true }, { name: 'LEADER' }, { name: 'REPLICAS' }], rows, colors);
+}
+
+const divergenceLines = (nodes: readonly NodeRow[]): readonly string[] =>
+  nodes
+    .flatMap(({ differing }) => differing)
+    .map(({ shardId, ...sides }) => `shard ${shardId} is inconsistent: ${differenceText(sides)}`);
+
+const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
+  nodes.flatMap(({ id, damaged }) =>
+    [...new Set(damaged.map(({ reason }) => reason))].map((damageReason) => {
+      const ids = damaged.filter(({ reason }) => reason === damageReason).map(({ shardId }) => shardId);
+      return `${id} does not serve ${ids.length === 1 ? 'shard' : 'shards'} ${formatShortList(ids)}: ${damageReason ?? 'damaged'}`;
+    }),
+  );
+
+/**
+ * A diverged mirror is a problem, because it needs the operator. Other failures may be transient, so they are warnings.
+ */
+const mirrorFindings = (nodes: readonly NodeRow[]): readonly StatusFinding[] =>
+  nodes
+    .flatMap(({ mirrors = [] }) => mirrors)
+    .filter(({ problem }) => problem !== undefined)
+    .map(({ bucket, problem, isDiverged }) => ({
+      severity: isDiverged ? 'problem' : 'warning',
+      message: `mirror ${bucket}: ${problem}`,
+    }));
+
+/** Everything that is listed below the tables, beginning with `leadingFindings`. */
+function findingsOf(
+  health: ClusterHealth,
+  nodes: readonly NodeRow[],
+  leadingFindings: readonly Parameters<typeof findingText>[0][],
+): readonly StatusFinding[] {
+  const healthFindings = [
+    ...leadingFindings,
+    ...checkStrays(health.nodes),
+    ...checkReplicas(health),
+    ...health.nodes.flatMap(({ status }) => checkPlacement(status?.placement)),
+    ...checkLeafPorts(nodes),
+    ...nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
+      ...checkFreeSpace(id, disk ?? undefined, false),
+      ...checkDiskSpeed(id, diskSpeed ?? undefined),
+      ...checkLeaderlessReplicas(id, waitingCopies ?? undefined),
+      ...checkClock(id, clockErrorMs),
+      ...checkDiskRollback(id, rebuilding, rollbacksFound),
+    ]),
+  ];
+  return [
+    ...healthFindings.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
+    ...divergenceLines(nodes).map((message): StatusFinding => ({ severity: 'problem', message })),
+    ...mirrorFindings(nodes),
+    ...damageLines(nodes).map((message): StatusFinding => ({ severity: 'warning', message })),
+  ];
+}
+
+function findingLine({ severity, message }: StatusFinding, colors: Colors): string {
+  if (severity === 'notice') return `${message}\n`;
+  return `${severity === 'problem' ? colors.red('problem:') : colors.yellow('warning:')} ${message}\n`;
+}
+
+function verdictLine(verdict: ClusterVerdict, colors: Colors): string {
+  const { state } = verdict;
+  const headline = headlineOf(verdict);
+  const color = { healthy: colors.green, degraded: colors.yellow, down: colors.red }[state];
+  return `${headline.replace(/^\w+:/, (word) => color(word))}\n`;
+}
+
+type StatusSections = { readonly withShards: boolean; readonly withMemory: boolean };
+
+function render(
+  { report, conditions }: StatusObservation,
+  { withShards, withMemory }: StatusSections,
+  colors: Colors,
+): string {
+  const { cluster, leaderless, nodes, shards, findings } = report;
+  const leadersText = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
+  return [
+    verdictLine(report.verdict, colors),
+    `cluster ${cluster}, ${leadersText}\n`,
+    formatNodeTable(nodes, conditions, colors),
+    withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
+    // The message describes the cluster map, which cannot change without a majority and may name stopped nodes.
+    `leaders: ${leaderless === shards.length ? 'none' : report.leaders.message}\n`,
+    `receivers: ${report.receivers.message}\n`,
+    engineLine(nodes),
+    report.clusterId === null ? '' : `cluster id: ${report.clusterId}\n`,
+    withShards ? formatShardTable(shards, colors) : '',
+    ...findings.map((finding) => findingLine(finding, colors)),
+  ].join('');
+}
+
+const verdictExitCodes = {
+  healthy: exitCodes.ok,
+  degraded: exitCodes.error,
+  down: exitCodes.noLeaderOrQuorum,
+} as const;
+
+/** Without `--check`, lag, full disks and the like do not fail the command, because existing scripts rely on that. */
+function exitCodeOf({ healthy, leaderless, nodes, recovery = [] }: StatusReport): number {
+  const isAcceptable =
+    leaderless === 0 && nodes.every(isNodeWell) && recovery.every(({ severity }) => severity !== 'problem');
+  return healthy || isAcceptable ? exitCodes.ok : exitCodes.error;
+}
+
+/** Says how to start the stopped nodes of a local cluster. */
+function adviseStart({ local, processes, stateDirectory, io }: Context): void {
+  const { removed } = readMembership(stateDirectory);
+  const stoppedNodes = (local?.nodes ?? []).filter((node) => !processes.isRunning(node) && !removed.includes(node.id));
+  if (stoppedNodes.length === 0) return;
+  const names = formatShortList(stoppedNodes.map(({ id }) => id));
+  io.err.write(`to start ${names} again, run \`${commandLineFor(stateDirectory, 'up')}\`\n`);
+}
+
+export const status: CliCommand = {
+  command: 'status',
+  describe:
+    'Show the health of nodes and shards (exit code 1 if a node is down, a shard has no leader, or a replica is rebuilding or has diverged)',
+  builder: (parser) =>
+    parser
+      .option('check', { type: 'boolean', describe: 'Exit with the verdict: 0 if healthy, 1 if degraded, 5 if down' })
+      .option('shards', { type: 'boolean', describe: 'Also list every shard with its replicas' })
+      .option('memory', { type: 'boolean', describe: 'Show a breakdown of the memory use of every node' }),
+  async run(context, args) {
+    const { out, env } = context.io;
+    const observation = await fetchStatus(context);
+    const { report } = observation;
+    const isJson = context.args.output === 'json';
+    const sections = { withShards: flagArg(args, 'shards'), withMemory: flagArg(args, 'memory') };
+    await write(out, isJson ? json(report) : render(observation, sections, colorsFor(out, env)));
+    if (!isJson) adviseStart(context);
+    return flagArg(args, 'check') ? verdictExitCodes[report.verdict.state] : exitCodeOf(report);
+  },
+};

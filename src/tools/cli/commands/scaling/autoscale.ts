@@ -1,0 +1,245 @@
+/** kvctl autoscale: adds and removes nodes according to the load, by running shell commands that the user supplies. */
+
+import { failoverCodes, hasCode, isNodeId, isRingraftError, RingraftError } from '../../../../base/index.js';
+import { formatTime, parseCount, parseDuration, parseZone } from '../../../../base/text/index.js';
+import { fetchBucket, fetchMap, runAdminCommand } from '../../../../client/admin/index.js';
+import { type Held, lock } from '../../../../client/locks/index.js';
+import { shortfallText } from '../../../../protocol/health/index.js';
+import {
+  type AutoscaleObservation,
+  type AutoscalePolicy,
+  Autoscaler,
+  type AutoscalerDeps,
+  type AutoscaleStep,
+  describeStep,
+  nextStep,
+  parseStep,
+  scalingAdviceFor,
+} from '../../../autoscale/index.js';
+import { fetchHealth } from '../../../health/index.js';
+import { exitCodes, json, jsonLine, write } from '../../../terminal/index.js';
+import {
+  type Arguments,
+  type CliCommand,
+  flagArg,
+  optionalStringArg,
+  stringArg,
+  stringListArg,
+} from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { lockDeps, releaseQuietly } from '../locks/held-locks.js';
+import { loadPoller, parseLoadTargets, withTargetOptions } from './load-targets.js';
+import { runMachineCommand } from './machine-command.js';
+
+const lockName = '{ringraft-autoscale}';
+const stepKey = `${lockName}/step`;
+const lockTtlMs = 15_000;
+const retryMs = 1000;
+/** The maximum length of `--prefix`. It leaves space in a node name for the number that is appended. */
+const maxPrefixLength = 40;
+
+type ScalingCommands = Readonly<Record<'add' | 'remove', string>>;
+
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+function policyOf(args: Arguments): AutoscalePolicy {
+  const minNodes = parseCount(stringArg(args, 'min'), '--min', 1);
+  const prefix = stringArg(args, 'prefix');
+  if (!isNodeId(prefix) || prefix.length > maxPrefixLength)
+    throw badRequest(`--prefix must be at most ${maxPrefixLength} lower-case letters, digits, - and _, not ${prefix}`);
+  return {
+    minNodes,
+    maxNodes: parseCount(stringArg(args, 'max'), '--max', minNodes),
+    targets: parseLoadTargets(args),
+    prefix,
+    zones: stringListArg(args, 'zones').map((zone) => parseZone(zone, '--zones')),
+    growAfterMs: parseDuration(stringArg(args, 'growAfter')),
+    shrinkAfterMs: parseDuration(stringArg(args, 'shrinkAfter')),
+    stepTimeoutMs: parseDuration(stringArg(args, 'stepTimeout')),
+  };
+}
+
+function commandsOf(args: Arguments): ScalingCommands {
+  const [add = '', remove = ''] = [optionalStringArg(args, 'add'), optionalStringArg(args, 'remove')];
+  if (add.trim() !== '' && remove.trim() !== '') return { add, remove };
+  throw badRequest(
+    'autoscale requires --add and --remove, the shell commands that start and stop a node. To preview without them, use --dry-run',
+  );
+}
+
+/** Rejects a cluster, policy or bucket that autoscaling cannot work with, before anything changes. */
+async function checkCluster(
+  context: Context,
+  observation: AutoscaleObservation,
+  policy: AutoscalePolicy,
+): Promise<void> {
+  const { replication } = observation;
+  if (policy.minNodes < replication)
+    throw badRequest(`--min must be at least ${replication}, the replication factor of the cluster`);
+  const client = await context.connect();
+  const { nodes } = await fetchMap(client, context.timeoutMs);
+  if (nodes.some(({ region }) => region !== undefined))
+    throw badRequest('autoscale does not support clusters with regions. Add and remove nodes manually');
+  const { bucket } = await fetchBucket(client, context.cluster, context.args.bucket, context.timeoutMs);
+  const { name, mode, ttlMs, maxBytes } = bucket;
+  if (mode === 'leaderless' || ttlMs > 0 || maxBytes !== undefined)
+    throw badRequest(
+      `autoscale cannot store its state in bucket ${name}, which is leaderless or has a TTL or size limit. Choose another with --bucket`,
+    );
+}
+
+async function loadStoredStep(context: Context, policy: AutoscalePolicy): Promise<AutoscaleStep | undefined> {
+  const entry = await (await context.connect()).get(context.args.bucket, stepKey, { consistency: 'linearizable' });
+  if (entry === undefined) return undefined;
+  try {
+    const storedStep = JSON.parse(entry.value.toString());
+    // The stored scaling step may be another cluster's, copied here by a restore or an import.
+    return storedStep.cluster === context.cluster ? parseStep(storedStep, policy) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function printNextStep(
+  context: Context,
+  observation: AutoscaleObservation,
+  policy: AutoscalePolicy,
+): Promise<void> {
+  const advice = scalingAdviceFor(observation, policy.targets);
+  const stepInProgress = await loadStoredStep(context, policy);
+  const { step, why } =
+    stepInProgress === undefined
+      ? nextStep(observation, policy, advice)
+      : { step: stepInProgress, why: 'this step is already in progress' };
+  const verdict = `would ${step === undefined ? 'do nothing' : describeStep(step)}: ${why}`;
+  const lines = [verdict, ...advice.reasons.map((reason) => `  ${reason}`), ...advice.hints];
+  const isJson = context.args.output === 'json';
+  await write(context.io.out, isJson ? json({ step: step ?? null, why, ...advice }) : `${lines.join('\n')}\n`);
+}
+
+const loggerFor =
+  ({ io, clock, args }: Context) =>
+  (message: string): void => {
+    const atMs = clock.wallMs();
+    io.out.write(args.output === 'json' ? jsonLine({ atMs, message }) : `${formatTime(atMs)}  ${message}\n`);
+  };
+
+async function autoscalerDeps(
+  context: Context,
+  policy: AutoscalePolicy,
+  commands: ScalingCommands,
+  heldLock: Held,
+): Promise<AutoscalerDeps> {
+  const { clock, cluster, timeoutMs } = context;
+  const { bucket } = context.args;
+  const client = await context.connect();
+  const signal = AbortSignal.any([context.signal, heldLock.signal]);
+  return {
+    clock,
+    signal,
+    log: loggerFor(context),
+    observe: loadPoller(client, timeoutMs),
+    describeUnderReplication: async () => shortfallText(await fetchHealth(client, timeoutMs)),
+    sendAdminCommand: (request) => runAdminCommand(client, request, timeoutMs),
+    loadStep: () => loadStoredStep(context, policy),
+    async saveStep(step) {
+      if (step === undefined) await client.delete(bucket, stepKey);
+      else await client.put(bucket, stepKey, JSON.stringify({ cluster, ...step }));
+    },
+    runCommand(command, { node, zone }) {
+      const variables = { KV_NODE: node, KV_ZONE: zone, KV_CLUSTER: cluster };
+      return runMachineCommand(context, {
+        text: commands[command],
+        variables,
+        timeoutMs: policy.stepTimeoutMs,
+        signal,
+      });
+    },
+  };
+}
+
+/** Waits for the lock that allows only one autoscaler to act. Returns undefined after Ctrl-C. */
+async function acquireLock(context: Context): Promise<Held | undefined> {
+  const { clock, signal } = context;
+  const waitNoticeTimer = clock.after(2 * retryMs, () =>
+    loggerFor(context)(`waiting for the lock ${lockName}: only one autoscaler can be active at a time`),
+  );
+  try {
+    while (!signal.aborted) {
+      try {
+        return await lock(await lockDeps(context, lockName), lockName, { ttlMs: lockTtlMs, signal });
+      } catch (error) {
+        if (!signal.aborted && !hasCode(error, failoverCodes) && !isRingraftError(error, 'LEASE_OVER')) throw error;
+        await context.pause(retryMs);
+      }
+    }
+    return undefined;
+  } finally {
+    waitNoticeTimer.cancel();
+  }
+}
+
+async function scaleUntilStopped(context: Context, policy: AutoscalePolicy, commands: ScalingCommands): Promise<void> {
+  for (let heldLock = await acquireLock(context); heldLock !== undefined; heldLock = await acquireLock(context)) {
+    try {
+      await new Autoscaler(await autoscalerDeps(context, policy, commands, heldLock), policy).run();
+    } finally {
+      await releaseQuietly(heldLock);
+    }
+    if (!context.signal.aborted)
+      loggerFor(context)(`lost the lock ${lockName}; scaling pauses until it is acquired again`);
+  }
+}
+
+const stringOption = { type: 'string', requiresArg: true } as const;
+
+export const autoscale: CliCommand = {
+  command: 'autoscale',
+  describe: 'Add and remove nodes automatically based on load: one node at a time, until Ctrl-C',
+  builder: (parser) =>
+    withTargetOptions(parser)
+      .option('min', { ...stringOption, demandOption: true, describe: 'Minimum number of nodes' })
+      .option('max', { ...stringOption, demandOption: true, describe: 'Maximum number of nodes' })
+      .option('add', { ...stringOption, describe: 'Shell command that starts node $KV_NODE in zone $KV_ZONE' })
+      .option('remove', {
+        ...stringOption,
+        describe: 'Shell command that shuts down $KV_NODE after it has left the cluster',
+      })
+      .option('prefix', {
+        ...stringOption,
+        default: 'auto',
+        describe: 'Name prefix for new nodes; only nodes with this prefix are ever removed',
+      })
+      .option('zones', { ...stringOption, describe: 'Comma-separated zones for new nodes [default: the zones in use]' })
+      .option('grow-after', {
+        ...stringOption,
+        default: '1m',
+        describe: 'How long the load must stay high before a node is added',
+      })
+      .option('shrink-after', {
+        ...stringOption,
+        default: '10m',
+        describe: 'How long the load must stay low before a node is removed',
+      })
+      .option('step-timeout', {
+        ...stringOption,
+        default: '10m',
+        describe: 'Timeout for each shell command, and for a new node to join',
+      })
+      .option('dry-run', { type: 'boolean', describe: 'Print the next scaling step and exit' })
+      .example('$0 autoscale --min 3 --max 9 --dry-run', 'show what it would do')
+      .example('$0 autoscale --min 3 --max 9 --add ./add.sh --remove ./remove.sh', 'scale between 3 and 9 nodes'),
+  async run(context, args) {
+    context.runAsService();
+    const policy = policyOf(args);
+    const commands = flagArg(args, 'dryRun') ? undefined : commandsOf(args);
+    const observation = await loadPoller(await context.connect(), context.timeoutMs)();
+    await checkCluster(context, observation, policy);
+    if (commands === undefined) {
+      await printNextStep(context, observation, policy);
+      return exitCodes.ok;
+    }
+    await scaleUntilStopped(context, policy, commands);
+    return exitCodes.interrupted;
+  },
+};

@@ -1,0 +1,365 @@
+/**
+ * kvctl init: writes an initial configuration. With `--secure` it also writes the keys, certificates and permissions
+ * with which NATS authenticates and authorizes clients.
+ */
+import { existsSync, writeFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { maxPayloadConfig, messageOf, pingConfig, RingraftError } from '../../../../base/index.js';
+import { pluralize, shellQuote } from '../../../../base/text/index.js';
+import { loadConfig, servesJetStream } from '../../../../protocol/config/index.js';
+import { defaultDomainSetting, leafAuthorization } from '../../../../protocol/wire/index.js';
+import { prepareStateDirectory } from '../../../local-cluster/index.js';
+import {
+  applicationUser,
+  changeSecureDirectory,
+  createSecureDirectory,
+  fileNames,
+  grantText,
+  parseApplications,
+  refreshSecureDirectory,
+  type SecureChange,
+  type SecuredDirectory,
+  type UserName,
+} from '../../../security/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { inKebabCase } from '../../frame/yargs.js';
+import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from './initial-buckets.js';
+import {
+  defaultPort,
+  initialConfig,
+  leafPortOf,
+  parseHost,
+  portOf,
+  readExistingConfig,
+} from './initial-config.js';
+import { plainJetStreamNote, securedJetStreamNote } from './jetstream-access.js';
+import { reportRefreshed } from './refreshed-permissions.js';
+import { type ReloadInstructions, reloadInstructions } from './reload-instructions.js';
+import { findLocalClusterToSecure, securedStartLine } from './securing-local.js';
+import { printTransactionLimits } from './transaction-limits.js';
+
+const changeOptions = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
+
+const leafnodeConfig = (port: number): string => `leafnodes {
+  port: ${port}
+  # If you add logins to this server, set the nodes' login here too. Before nats-server 2.12, this port stays open otherwise.
+  # ${leafAuthorization}
+}
+`;
+
+/** Returns the path if it wrote the file. The cluster does not need the file, so a failure is only a warning. */
+function writeServerConfig({ configPath, io }: Context, port: number, leafSettings: string): string | undefined {
+  const path = join(dirname(configPath), fileNames.server);
+  if (existsSync(path)) {
+    io.err.write(`${path} already exists, and was not changed\n`);
+    if (leafSettings !== '')
+      io.err.write(
+        `note: JetStream KV clients can list and watch keys only if it has these settings:\n${leafSettings}`,
+      );
+    return undefined;
+  }
+  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leafSettings}\n${maxPayloadConfig}\n${pingConfig}`;
+  try {
+    writeFileSync(path, text, { flag: 'wx' });
+  } catch (error) {
+    io.err.write(`warning: could not write ${path}: ${messageOf(error)}\n`);
+    return undefined;
+  }
+  io.err.write(`wrote ${path}, for servers that you start yourself\n`);
+  return path;
+}
+
+/** Without `--secure`: writes the cluster configuration, and a nats-server configuration unless one exists. */
+async function writePlainConfig(context: Context, args: Arguments): Promise<void> {
+  const { configPath, io } = context;
+  if (existsSync(configPath) && !flagArg(args, 'force')) {
+    throw new RingraftError('CONFLICT', `${configPath} already exists. Use --force to overwrite it`);
+  }
+  const hosts = stringListArg(args, 'host').map(parseHost);
+  const urlsOf = (port: number): string[] =>
+    (hosts.length === 0 ? ['127.0.0.1'] : hosts).map((host) => `nats://${host}:${port}`);
+  const starterConfig = initialConfig(context, args, undefined);
+  // This file may be for an existing server without a leafnode port, so it names one only where clients depend on it.
+  const leafPort = servesJetStream(starterConfig) ? leafPortOf(portOf(args)) : undefined;
+  const config = {
+    ...starterConfig,
+    // Without users, every client may run admin commands anyway.
+    ...(starterConfig.jetstreamDefault && { jetstreamManagesBuckets: true }),
+    jetstreamLeafServers: leafPort && urlsOf(leafPort),
+    nats: { servers: urlsOf(portOf(args)) },
+  };
+  writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+  // A kvd that is started with this file keeps its data there too.
+  prepareStateDirectory(context.stateDirectory);
+  const next = ['kvctl up'];
+  const leafSettings =
+    (leafPort ? leafnodeConfig(leafPort) : '') + (starterConfig.jetstreamDefault ? defaultDomainSetting() : '');
+  const serverConfig = writeServerConfig(context, portOf(args), leafSettings);
+  io.err.write(plainJetStreamNote(starterConfig));
+  if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));
+  else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
+}
+
+/** `--rotate-key` takes the name of an application, or one of the two built-in users, `node` and `admin`. */
+const userOf = (name: string): UserName => (name === 'node' || name === 'admin' ? name : applicationUser(name));
+
+function parseSecureChange(args: Arguments): SecureChange | undefined {
+  const hosts = stringListArg(args, 'host').map(parseHost);
+  if (changeOptions.every((name) => args[name] === undefined)) return undefined;
+  return {
+    add: parseApplications(stringListArg(args, 'addApp')),
+    remove: stringListArg(args, 'removeApp'),
+    rotate: stringListArg(args, 'rotateKey').map(userOf),
+    renewCertificate: flagArg(args, 'renewCertificate'),
+    hosts: hosts.length === 0 ? undefined : hosts,
+  };
+}
+
+/** The options about the buckets of a new cluster. */
+const findBucketOption = (args: Arguments): string | undefined =>
+  args.bucketKind !== undefined ? '--bucket-kind' : args.buckets === undefined ? undefined : '--no-buckets';
+
+function checkChangeOptions(args: Arguments): void {
+  const creationOption = ['app', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force'].find(
+    (name) => args[name] !== undefined,
+  );
+  if (creationOption === undefined) return;
+  const messagesByOption: Readonly<Record<string, string>> = {
+    app: '--app is only for a new directory. Use --add-app to change an existing one',
+    jetstreamDomain: `--jetstream-domain is only for a new directory. Set jetstreamDomain in the directory's ${fileNames.nodes}, then run kvctl init --secure DIR --refresh on its own`,
+    jetstreamDefault: `--jetstream-default is only for a new directory. Set jetstreamDefault in the directory's ${fileNames.nodes}, then run kvctl init --secure DIR --refresh on its own`,
+  };
+  const message =
+    messagesByOption[creationOption] ??
+    `--${creationOption} cannot be combined with --add-app, --remove-app, --rotate-key or --renew-certificate`;
+  throw new RingraftError('BAD_REQUEST', message);
+}
+
+async function createSecured(context: Context, args: Arguments, directory: string): Promise<SecuredDirectory> {
+  const applications = parseApplications(stringListArg(args, 'app'));
+  const hasConfigFile = context.args.config !== undefined || existsSync(context.configPath);
+  const localCandidate = findLocalClusterToSecure(context, args);
+  const sourcePath = hasConfigFile ? context.configPath : localCandidate?.source;
+  const existingConfig = sourcePath === undefined ? undefined : readExistingConfig(sourcePath);
+  const localCluster = localCandidate?.config.cluster === existingConfig?.cluster ? localCandidate : undefined;
+  const { jetstreamManagesBuckets = localCluster?.config.jetstreamManagesBuckets, ...starterConfig } = initialConfig(
+    context,
+    args,
+    existingConfig,
+  );
+  const { buckets, withoutKind } = initialBuckets(args, starterConfig.buckets, applications);
+  // `kvctl up` serves JetStream KV clients without being asked to, so the user's file does not have the setting.
+  const keepsJetStream =
+    localCluster?.config.jetstreamDefault === true &&
+    starterConfig.jetstreamDefault === undefined &&
+    !servesJetStream(starterConfig);
+  const jetstreamDefault =
+    args.jetstreamDefault === false && localCluster !== undefined
+      ? undefined
+      : keepsJetStream || starterConfig.jetstreamDefault;
+  const config = { ...starterConfig, jetstreamDefault, buckets };
+  const clusterWithPorts = args.port === undefined ? localCluster : undefined;
+  if (localCluster !== undefined) context.io.err.write(`securing the local cluster in ${context.stateDirectory}\n`);
+  else if (existingConfig !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
+  if (jetstreamManagesBuckets === true) {
+    context.io.err.write(
+      'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets. Create buckets for JetStream KV clients with `kvctl bucket create NAME --ordered`\n',
+    );
+  }
+  const state = {
+    cluster: config.cluster,
+    subjectPrefix: config.subjectPrefix ?? 'kv',
+    hosts: stringListArg(args, 'host').map(parseHost),
+    port: clusterWithPorts?.port ?? portOf(args),
+    leafPort: clusterWithPorts?.leafPort ?? leafPortOf(portOf(args)),
+    applications,
+  };
+  const createOptions = { nowMs: context.clock.wallMs(), force: flagArg(args, 'force') };
+  const secured = await createSecureDirectory(directory, state, config, createOptions);
+  loadConfig(join(directory, fileNames.nodes));
+  const addedBuckets =
+    localCluster === undefined
+      ? []
+      : [...new Set([...withoutKind, ...buckets.slice(starterConfig.buckets.length).map(({ name }) => name)])];
+  if (addedBuckets.length > 0) {
+    context.io.err.write(
+      `note: if the cluster lacks these buckets, add them with \`kvctl bucket create\`: ${addedBuckets.join(', ')}\n`,
+    );
+  } else if (withoutKind.length > 0) context.io.err.write(`note: ${bucketsWithoutKindNote(args, withoutKind)}\n`);
+  context.io.err.write(securedJetStreamNote(config, directory));
+  return secured;
+}
+
+function commandsAfterCreation({ directory }: SecuredDirectory, nodes: readonly string[]): readonly string[] {
+  const quotedPath = (name: string): string => shellQuote(join(directory, name));
+  return [
+    `nats-server -c ${quotedPath(fileNames.server)}`,
+    ...nodes.map((id) => `kvd --config ${quotedPath(fileNames.nodes)} --node ${id}`),
+    `kvctl -c ${quotedPath('admin.config.json')} cluster status`,
+  ];
+}
+
+/** Summarizes a user's permissions. An application has one subject per operation and bucket, too many to list. */
+function permissionsText({ name, publish }: SecuredDirectory['users'][number], { state }: SecuredDirectory): string {
+  const application = state.applications.find((app) => applicationUser(app.name) === name);
+  if (application === undefined) return publish.join(' ');
+  return `the operations on ${application.grants.map(grantText).join(' ')} (${fileNames.server} lists the subjects)`;
+}
+
+async function printSecured(
+  context: Context,
+  secured: SecuredDirectory,
+  { hint, next, notes }: ReloadInstructions,
+): Promise<void> {
+  const { directory, files, users, needsRestart } = secured;
+  printTransactionLimits(context.io, secured.state);
+  if (context.args.output === 'json') {
+    await write(context.io.out, json({ directory, files, users, next, needsRestart }));
+    return;
+  }
+  const lines = [
+    `wrote ${pluralize(files.length, 'file')} in ${directory}:`,
+    ...files.map((name) => `  ${name}`),
+    'logins, and the subjects that each may publish to:',
+    ...users.map((user) => `  ${user.name}: ${permissionsText(user, secured)}`),
+    hint,
+    ...next.map((command) => `  ${command}`),
+    ...notes,
+  ];
+  await write(context.io.out, `${lines.join('\n')}\n`);
+}
+
+/** `--refresh` cannot be combined with other changes. It need not be, because they rewrite all permissions anyway. */
+async function runRefresh(context: Context, args: Arguments, directory: string): Promise<void> {
+  const conflictingOption = ['app', 'host', 'port', 'nodes', 'jetstreamDefault', 'force', ...changeOptions].find(
+    (name) => args[name] !== undefined,
+  );
+  if (conflictingOption !== undefined) {
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `--refresh only updates permissions, and cannot be combined with --${inKebabCase(conflictingOption)}`,
+    );
+  }
+  if (args.jetstreamDomain !== undefined) context.warn('--jetstream-domain has no effect with --refresh');
+  await reportRefreshed(context, refreshSecureDirectory(directory));
+}
+
+async function runSecure(context: Context, args: Arguments, directory: string): Promise<void> {
+  const bucketOption = findBucketOption(args);
+  if (bucketOption !== undefined && ['refresh', ...changeOptions].some((name) => args[name] !== undefined)) {
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `${bucketOption} is only for a new directory. Use \`kvctl bucket create\` instead`,
+    );
+  }
+  if (flagArg(args, 'refresh')) return runRefresh(context, args, directory);
+  const change = parseSecureChange(args);
+  if (change === undefined) {
+    const secured = await createSecured(context, args, directory);
+    const nodes = loadConfig(join(directory, fileNames.nodes)).nodes.map(({ id }) => id);
+    const hint = `next, start a local cluster with \`${securedStartLine(context, directory)}\`, or start each program yourself:`;
+    const notes = secured.needsRestart
+      ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
+      : [];
+    await printSecured(context, secured, { hint, next: commandsAfterCreation(secured, nodes), notes });
+    return;
+  }
+  checkChangeOptions(args);
+  const secured = await changeSecureDirectory(directory, change, context.clock.wallMs());
+  const buckets = loadConfig(join(directory, fileNames.nodes)).buckets.map(({ name }) => name);
+  for (const { bucket } of change.add.flatMap(({ grants }) => grants)) {
+    if (!buckets.includes(bucket))
+      context.io.err.write(
+        `note: the configuration has no bucket ${bucket}. If the cluster lacks it too, run \`kvctl bucket create ${bucket}\`\n`,
+      );
+  }
+  await printSecured(context, secured, reloadInstructions(context, secured));
+}
+
+export const init: CliCommand = {
+  command: 'init',
+  describe: 'Write an initial cluster configuration; --secure adds keys, certificates and permissions',
+  builder: (parser) =>
+    parser
+      .option('secure', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Write the files for a secured cluster to this directory',
+      })
+      .option('app', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'An application and its permissions: NAME:bucket[,bucket.prefix.>...] (repeatable)',
+      })
+      .option('bucket-kind', {
+        type: 'string',
+        requiresArg: true,
+        describe: `BUCKET=KIND for a bucket of --app: ${bucketKindHelp} (repeatable) [default: sharded]`,
+      })
+      .option('buckets', {
+        type: 'boolean',
+        describe: 'With --no-buckets, the buckets of --app are only granted, and you create them later',
+      })
+      .option('host', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Host name or address of nats-server (repeatable) [default: this machine]',
+      })
+      .option('port', { type: 'string', requiresArg: true, describe: `Port of nats-server [default: ${defaultPort}]` })
+      .option('nodes', { type: 'string', requiresArg: true, describe: 'Node names, or the number of nodes' })
+      .option('jetstream-domain', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'JetStream domain under which to serve JetStream key-value clients',
+      })
+      .option('jetstream-default', {
+        type: 'boolean',
+        describe: 'Serve JetStream key-value clients without a domain; NATS must have no JetStream',
+      })
+      .option('force', { type: 'boolean', describe: 'Overwrite existing files; the old keys stop working' })
+      .option('add-app', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Like --app, for an existing directory: add an application or change its buckets (repeatable)',
+      })
+      .option('remove-app', { type: 'string', requiresArg: true, describe: 'Remove an application (repeatable)' })
+      .option('rotate-key', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Rotate the key of node, admin or an application (repeatable)',
+      })
+      .option('renew-certificate', { type: 'boolean', describe: 'Issue a new server certificate from the same CA' })
+      .option('refresh', {
+        type: 'boolean',
+        describe: 'Update the permissions after an upgrade or a change of the JetStream settings',
+      })
+      .example('$0 init', 'write cluster.config.json for three nodes')
+      .example(
+        '$0 init --secure secure --app shop:orders,carts',
+        'a secured cluster with one application and two buckets',
+      )
+      .example(
+        '$0 init --secure secure --add-app "web:carts.web.>"',
+        'add an application limited to the key prefix "web."',
+      ),
+  async run(baseContext, args) {
+    const context = baseContext.withoutSearch();
+    const directory = optionalStringArg(args, 'secure');
+    if (directory === undefined) {
+      const secureOnlyOption = ['app', 'bucketKind', 'buckets', 'refresh', ...changeOptions].find(
+        (name) => args[name] !== undefined,
+      );
+      if (secureOnlyOption !== undefined)
+        throw new RingraftError(
+          'BAD_REQUEST',
+          `${findBucketOption(args) ?? `--${inKebabCase(secureOnlyOption)}`} requires --secure DIRECTORY`,
+        );
+      await writePlainConfig(context, args);
+    } else {
+      await runSecure(context, args, resolve(directory));
+    }
+    return exitCodes.ok;
+  },
+};

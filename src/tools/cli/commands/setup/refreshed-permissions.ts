@@ -1,0 +1,57 @@
+/** The output of `kvctl init --refresh`: the permissions that each user gained and lost. */
+import { join } from 'node:path';
+import { pluralize, shellQuote } from '../../../../base/text/index.js';
+import { fileNames, isScopeSubject, type RefreshedUser, type RefreshResult } from '../../../security/index.js';
+import { json, write } from '../../../terminal/index.js';
+import type { Context } from '../../frame/context.js';
+import { reloadInstructions } from './reload-instructions.js';
+import { printTransactionLimits } from './transaction-limits.js';
+
+/** The subjects of transactions over several buckets are only counted, because there may be thousands. */
+function describeSubjects(subjects: readonly string[], prefix: string): string {
+  const plainSubjects = subjects.filter((subject) => !isScopeSubject(subject, prefix));
+  const scopeSubjectCount = subjects.length - plainSubjects.length;
+  const scopeSummary =
+    scopeSubjectCount === 0 ? [] : [`${pluralize(scopeSubjectCount, 'subject')} of transactions over several buckets`];
+  return [plainSubjects.join(' '), ...scopeSummary].filter((text) => text !== '').join(', and ');
+}
+
+const permissionChangeLines = (
+  { name, added: { publish, subscribe }, removed }: RefreshedUser,
+  prefix: string,
+): readonly string[] => [
+  ...(removed.publish.length === 0 ? [] : [`  ${name} no longer has the wildcards: ${removed.publish.join(' ')}`]),
+  ...(publish.length === 0 ? [] : [`  ${name} may also publish to: ${describeSubjects(publish, prefix)}`]),
+  ...(subscribe.length === 0 ? [] : [`  ${name} may also subscribe to: ${subscribe.join(' ')}`]),
+];
+
+export async function reportRefreshed(context: Context, refreshed: RefreshResult): Promise<void> {
+  const { io, args } = context;
+  const { directory, files, users, state, unsafeSubjects } = refreshed;
+  const { hint, next, notes } = reloadInstructions(context, { directory, state, needsRestart: false });
+  const hasChanged = files.length > 0;
+  for (const { name, problem } of users) {
+    if (problem !== undefined) io.err.write(`note: ${name} may lack permissions: ${problem}\n`);
+  }
+  printTransactionLimits(io, state);
+  for (const subject of unsafeSubjects) {
+    io.err.write(
+      `warning: ${fileNames.server} still has ${subject}, which allows writes to every bucket. Edit the file, and replace that wildcard with the subjects that the login needs\n`,
+    );
+  }
+  if (args.output === 'json') {
+    await write(io.out, json({ directory, files, users, unsafeSubjects, next: hasChanged ? next : [] }));
+    return;
+  }
+  const path = shellQuote(join(directory, fileNames.server));
+  const lines = hasChanged
+    ? [
+        `wrote ${path}:`,
+        ...users.flatMap((user) => permissionChangeLines(user, state.subjectPrefix)),
+        hint,
+        ...next.map((command) => `  ${command}`),
+        ...notes,
+      ]
+    : [`nothing to change in ${path}: its permissions are up to date`];
+  await write(io.out, `${lines.join('\n')}\n`);
+}

@@ -1,0 +1,65 @@
+/**
+ * The commands that make a running nats-server apply a configuration change. A reload applies users, permissions and
+ * certificates. A new address needs a restart; until then the server rejects every reload entirely, and reports that
+ * only in its log.
+ */
+import { join } from 'node:path';
+import { formatTime, shellQuote } from '../../../../base/text/index.js';
+import { commandLineFor, readState, searchStateDirectory } from '../../../local-cluster/index.js';
+import { fileNames, type SecuredDirectory } from '../../../security/index.js';
+import type { Context } from '../../frame/context.js';
+
+export type ReloadInstructions = {
+  /** The line printed before the commands. */
+  readonly hint: string;
+  readonly next: readonly string[];
+  readonly notes: readonly string[];
+};
+
+const verifyReloadNote =
+  'then check its log for "Reloaded server configuration". After "Failed to reload", none of the changes is in effect';
+
+const localClusterNote =
+  'a server that `kvctl up` started always listens on 127.0.0.1, so a reload is enough for it, unless a leafnode port was added';
+
+type SecurityChange = Pick<SecuredDirectory, 'directory' | 'state' | 'needsRestart'>;
+
+type ServerCommands = { readonly reload: readonly string[]; readonly restart: readonly string[] };
+
+/** Returns the commands for the running local cluster that uses the directory, or else for a server started by hand. */
+function serverCommands({ stateDirectory, processes }: Context, directory: string): ServerCommands {
+  for (const candidate of [stateDirectory, searchStateDirectory(process.cwd()).directory]) {
+    const local = readState(candidate);
+    const brokers = local?.brokers.filter((broker) => processes.isRunning(broker)) ?? [];
+    if (local?.secureDirectory !== directory || brokers.length === 0) continue;
+    return {
+      reload: brokers.map(({ pid }) => `nats-server --signal reload=${pid}`),
+      restart: [commandLineFor(candidate, 'down', local.topology === undefined ? 'up' : 'up --topology clustered')],
+    };
+  }
+  return {
+    reload: ['nats-server --signal reload'],
+    restart: ['nats-server --signal quit', `nats-server -c ${shellQuote(join(directory, fileNames.server))}`],
+  };
+}
+
+export function reloadInstructions(
+  context: Context,
+  { directory, state, needsRestart }: SecurityChange,
+): ReloadInstructions {
+  const { reload: next, restart } = serverCommands(context, directory);
+  if (needsRestart) {
+    const reason = 'its address has changed, and it rejects every reload until it is restarted';
+    return { hint: `next, restart nats-server, because ${reason}:`, next: restart, notes: [localClusterNote] };
+  }
+  const reload = { hint: 'next, if nats-server is running, reload it:', next };
+  if (state.addressChangedMs === undefined) return { ...reload, notes: [verifyReloadNote] };
+  const addressChangeText = `the server's address was changed at ${formatTime(state.addressChangedMs)}`;
+  return {
+    ...reload,
+    notes: [
+      verifyReloadNote,
+      `${addressChangeText}. If it has been running since before then, restart it instead: \`${restart.join(' && ')}\``,
+    ],
+  };
+}

@@ -1,0 +1,162 @@
+/**
+ * Parses a JSON transaction for `kvctl txn`, with the field names of a `kv.txn` request. Throws BAD_REQUEST naming the
+ * invalid field.
+ */
+import {
+  checkedOptions,
+  describeValue,
+  findDuplicateField,
+  isRecord,
+  type KnownOptions,
+  knownOptions,
+  messageOf,
+  type OptionDescription,
+  optionKind,
+  optionKinds,
+  orNull,
+  RingraftError,
+  unknownNameMessage,
+} from '../../../../base/index.js';
+import { decodeText } from '../../../../base/text/index.js';
+import {
+  checkTransaction,
+  comparisonFields,
+  operationFields,
+  requestFields,
+  type TransactionRequest,
+  transactionOpNames,
+} from '../../../../client/core/index.js';
+
+type JsonObject = Readonly<Record<string, unknown>>;
+type WarningSink = (message: string) => void;
+
+const badRequest = (message: string, field: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', message, { fields: { field } });
+
+/** A lone surrogate has no UTF-8 encoding and would be stored as U+FFFD. */
+export const isUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text);
+
+const unicodeTextKind = optionKind<string>('Unicode text', (value) => typeof value === 'string' && isUnicode(value));
+
+const jsonNames: Readonly<Record<string, string>> = { ifRevision: 'expectedRevision', ifValue: 'expectedValue' };
+
+/**
+ * The fields of a comparison or operation. `description` uses the client's names. `known` uses the JSON names, where
+ * bytes are text or base64.
+ */
+type TransactionItemSchema = { readonly description: OptionDescription; readonly knownFields: KnownOptions };
+
+function itemSchemaOf(description: OptionDescription): TransactionItemSchema {
+  const fields = Object.entries(description).flatMap(([field, kind]) => {
+    const name = jsonNames[field] ?? field;
+    return kind === optionKinds.textOrBytes
+      ? [name, `${name}B64`].map((fieldName) => [fieldName, unicodeTextKind])
+      : [[name, kind]];
+  });
+  return { description, knownFields: knownOptions(Object.fromEntries(fields), 'field') };
+}
+
+const comparisonSchema = itemSchemaOf(comparisonFields);
+const operationSchemas = new Map(Object.entries(operationFields).map(([op, fields]) => [op, itemSchemaOf(fields)]));
+const transactionSchema = knownOptions(
+  {
+    ...Object.fromEntries(['if', 'then', 'else'].map((name) => [name, orNull(requestFields.if)])),
+    requestId: orNull(optionKinds.text),
+  },
+  'field',
+);
+
+function parseBytesField(fields: JsonObject, name: string): Buffer | undefined {
+  const { [name]: text, [`${name}B64`]: base64 } = fields as Readonly<Record<string, string | undefined>>;
+  if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
+  // Accept line-wrapped base64 and the URL-safe alphabet.
+  const standardBase64 = base64.replaceAll(/\s/g, '').replaceAll('-', '+').replaceAll('_', '/');
+  const bytes = decodeText(standardBase64, 'base64', `field ${name}B64`);
+  if (text === undefined || bytes.equals(Buffer.from(text))) return bytes;
+  throw badRequest(`${name} and ${name}B64 differ. Give only one of them`, name);
+}
+
+/**
+ * A program may give all parts the same fields. `ignorableFields` names those that cannot be meant to change this part, and that
+ * are ignored if it does not have them.
+ */
+function parseItem(
+  rawFields: JsonObject,
+  { description, knownFields }: TransactionItemSchema,
+  ignorableFields: readonly string[],
+  warn: WarningSink,
+): JsonObject {
+  const isUsed = ([name, value]: readonly [string, unknown]): boolean => {
+    const field = name.replace(/^(key|value)B64$/, '$1');
+    if (value === null && (field === 'key' || field === 'value')) return false;
+    if (field in description || !(ignorableFields.includes(field) || (value === null && field === 'revision')))
+      return true;
+    if (value !== null) warn(`the field ${name} has no effect`);
+    return false;
+  };
+  const fields = Object.fromEntries(Object.entries(rawFields).filter(isUsed));
+  checkedOptions(fields, knownFields);
+  const entries = Object.entries(description).map(([field, kind]) => {
+    const name = jsonNames[field] ?? field;
+    return [field, kind === optionKinds.textOrBytes ? parseBytesField(fields, name) : fields[name]] as const;
+  });
+  return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
+}
+
+const parseJsonComparison = (fields: JsonObject, warn: WarningSink): JsonObject =>
+  parseItem(fields, comparisonSchema, ['by', 'ttlMs', ...(fields.op === (fields.is ?? '=') ? ['op'] : [])], warn);
+
+function parseJsonOperation({ op: name, ...fields }: JsonObject, warn: WarningSink): JsonObject {
+  if (typeof name !== 'string') throw badRequest(`op must be a string, not ${describeValue(name)}`, 'op');
+  const op = transactionOpNames.get(name) ?? name;
+  const schema = operationSchemas.get(op);
+  if (schema === undefined) throw badRequest(unknownNameMessage('op', name, [...transactionOpNames.keys()]), 'op');
+  // The `value` of an `incr` is a mistake for `by`, and the `revision` of a write one for `expectedRevision`.
+  const ignorableFields = op === 'incr' ? [] : ['value', 'by', 'ttlMs', ...(op === 'get' ? ['revision'] : [])];
+  return { op, ...parseItem(fields, schema, ignorableFields, warn) };
+}
+
+function parseItemList(
+  body: JsonObject,
+  name: string,
+  parse: (fields: JsonObject, warn: WarningSink) => JsonObject,
+  warn: WarningSink,
+): readonly JsonObject[] {
+  return ((body[name] ?? []) as readonly unknown[]).map((item, index) => {
+    try {
+      if (isRecord(item)) return parse(item, (message) => warn(`item ${index + 1} of "${name}": ${message}`));
+      throw badRequest(`must be an object, not ${describeValue(item)}`, name);
+    } catch (error) {
+      if (!(error instanceof RingraftError)) throw error;
+      throw new RingraftError(error.code, `item ${index + 1} of "${name}": ${error.message}`, { fields: error.fields });
+    }
+  });
+}
+
+function parseJsonBody(text: string): JsonObject {
+  try {
+    return JSON.parse(text) as JsonObject;
+  } catch (cause) {
+    throw new RingraftError('BAD_REQUEST', `the transaction is not valid JSON: ${messageOf(cause)}`, { cause });
+  }
+}
+
+export function parseJsonTransaction(
+  text: string,
+  warn: WarningSink,
+): {
+  readonly request: TransactionRequest;
+  readonly requestId: string | undefined;
+} {
+  const body = checkedOptions(parseJsonBody(text), transactionSchema);
+  const duplicateField = findDuplicateField(text);
+  if (duplicateField !== undefined)
+    throw badRequest(`the field ${JSON.stringify(duplicateField)} is given twice`, duplicateField);
+  const request = {
+    if: parseItemList(body, 'if', parseJsonComparison, warn),
+    do: parseItemList(body, 'then', parseJsonOperation, warn),
+    else: parseItemList(body, 'else', parseJsonOperation, warn),
+  };
+  checkTransaction(request, undefined);
+  return { request: request as TransactionRequest, requestId: (body.requestId ?? undefined) as string | undefined };
+}

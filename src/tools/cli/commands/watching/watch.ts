@@ -1,0 +1,139 @@
+/** kvctl watch: prints the current keys, then streams their changes. */
+import { isUtf8 } from 'node:buffer';
+import { RingraftError } from '../../../../base/index.js';
+import { parseCount } from '../../../../base/text/index.js';
+import { type ChangePage, type WatchedKeyRange, WatchPosition } from '../../../../client/connection/index.js';
+import { escapeToOneLine, exitCodes, write } from '../../../terminal/index.js';
+import { type Arguments, type CliCommand, optionalStringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { warnIfBucket } from '../../connection/bucket-hints.js';
+import { runForChange } from './exec-command.js';
+import { changeLine, reportWatchEvent } from './change-output.js';
+import { filterOf, withFilter } from '../../options/key-filter.js';
+import { prefixArgument, prefixOf, withPrefix } from '../../options/prefix.js';
+import { warnOfPattern } from '../../options/prefix-hints.js';
+import { formatKeyCell } from '../../output/table-cells.js';
+import { SinceFile } from './since-file.js';
+import { changesAfterRevision } from './after-revision.js';
+
+function watchedKeys(context: Context, args: Arguments): Omit<WatchedKeyRange, 'bucket'> {
+  const { prefix } = prefixOf(context, args);
+  const key = optionalStringArg(args, 'key');
+  const filter = filterOf(args);
+  if (filter !== undefined && key !== undefined)
+    throw new RingraftError('BAD_REQUEST', '--filter cannot be combined with --key. Use one of them');
+  if (filter !== undefined) return { prefix: filter.narrowPrefix(prefix), isExact: false, filter: filter.text };
+  if (key === undefined) return { prefix: prefix ?? Buffer.alloc(0), isExact: false };
+  if (prefix === undefined) return { prefix: context.parseKey(key), isExact: true };
+  throw new RingraftError('BAD_REQUEST', '--key cannot be combined with a prefix. Use one of them');
+}
+
+/** Runs the `--exec` command for each change in order. Returns the exit code of the first failure, or 0. */
+async function execForChanges(
+  context: Context,
+  command: string,
+  { changes, isReset, resetReason }: ChangePage,
+): Promise<number> {
+  for (const change of isReset ? [undefined, ...changes] : changes) {
+    const exitCode = await runForChange(context, command, change, resetReason);
+    if (exitCode === exitCodes.ok) continue;
+    const subject = change === undefined ? 'reset' : `${change.op} ${escapeToOneLine(context.keyText(change.key))}`;
+    if (!context.signal.aborted) {
+      context.io.err.write(
+        `kvctl: the watch stopped, because the --exec command exited with code ${exitCode} for ${subject}\n`,
+      );
+    }
+    return exitCode;
+  }
+  return exitCodes.ok;
+}
+
+/**
+ * Warns if `-o raw` prints U+FFFD in place of bytes that are not UTF-8. The other output formats and `--exec` keep such
+ * bytes.
+ */
+function warnOfLostBytes(context: Context, { changes }: ChangePage): void {
+  const { output, keyEncoding, valueEncoding } = context.args;
+  if (output !== 'raw') return;
+  for (const { key, value } of changes) {
+    const isKeyLost = keyEncoding === 'utf8' && !isUtf8(key);
+    if (!isKeyLost && (valueEncoding !== 'utf8' || value === undefined || isUtf8(value))) continue;
+    const subject = `${isKeyLost ? 'key' : 'the value of'} ${escapeToOneLine(formatKeyCell(context, key))}`;
+    context.io.err.write(
+      `kvctl: ${subject} is not UTF-8, and is printed with replacement characters. Use -o json for the exact bytes\n`,
+    );
+  }
+}
+
+async function run(context: Context, args: Arguments): Promise<number> {
+  const command = optionalStringArg(args, 'exec');
+  const path = optionalStringArg(args, 'sinceFile');
+  const sinceFile = path === undefined ? undefined : new SinceFile(path);
+  const keys = watchedKeys(context, args);
+  const revision = optionalStringArg(args, 'afterRevision');
+  const startRevision = revision === undefined ? undefined : String(parseCount(revision, '--after-revision', 0));
+  warnOfPattern(context, args);
+  await warnIfBucket(context, prefixArgument(args) ?? '', 'a prefix');
+  let isCaughtUp = false;
+  const savedToken = await sinceFile?.read();
+  const position = new WatchPosition(savedToken ?? startRevision);
+  const isAfterRevision = savedToken === undefined && startRevision !== undefined;
+  const pages = isAfterRevision
+    ? changesAfterRevision(context, keys, startRevision)
+    : context.watchChanges(keys, position.nodeToken);
+  for await (const receivedPage of pages) {
+    const changes = position.beginPage(receivedPage);
+    const { reset } = position;
+    const isReset = reset !== undefined;
+    const page = { ...receivedPage, changes, isReset, ...(reset?.reason && { resetReason: reset.reason }) };
+    // If this run ends within the first page of a listing, the next must begin with a reset.
+    await sinceFile?.write(position.since);
+    if (isReset) isCaughtUp = false;
+    const hasJustCaughtUp = page.isCaughtUp && !isCaughtUp;
+    isCaughtUp ||= page.isCaughtUp;
+    const resetText = isReset ? reportWatchEvent(context, 'reset', page.resetReason) : '';
+    if (command === undefined) {
+      warnOfLostBytes(context, page);
+      await write(context.io.out, resetText + changes.map((change) => changeLine(context, change)).join(''));
+    } else {
+      const exitCode = await execForChanges(context, command, page);
+      if (exitCode !== exitCodes.ok) return exitCode;
+    }
+    const caughtUpText = hasJustCaughtUp ? reportWatchEvent(context, 'caughtUp') : '';
+    if (command === undefined) await write(context.io.out, caughtUpText);
+    position.endPage(page);
+    await sinceFile?.write(position.since);
+  }
+  return exitCodes.interrupted;
+}
+
+export const watch: CliCommand = {
+  command: 'watch [PREFIX]',
+  describe: 'Watch keys for changes: prints the current keys first, and runs until Ctrl-C',
+  builder: (parser) =>
+    withFilter(withPrefix(parser))
+      .option('key', { type: 'string', requiresArg: true, describe: 'Watch only this key' })
+      .option('since-file', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Save the resume token in this file, and resume from it on the next run',
+      })
+      .option('after-revision', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Ordered buckets: begin with the change after this revision, unless --since-file has a token',
+      })
+      .option('exec', {
+        type: 'string',
+        requiresArg: true,
+        describe:
+          'Run this command for each change, with KV_OP, KV_KEY, KV_REVISION and KV_BUCKET set and the value on standard input',
+      })
+      .example('$0 watch -b cities FR/', 'print the keys with the prefix FR/, then their changes')
+      .example('$0 watch --key leader -o json', 'watch one key, with one JSON object per line')
+      .example(
+        '$0 watch jobs/ --since-file seen --exec ./work',
+        'process each job at least once, even across restarts',
+      ),
+  run,
+};

@@ -1,0 +1,130 @@
+/**
+ * Command lines as users of etcdctl, redis-cli and `nats kv` type them. A line is rewritten only if it would be a usage error
+ * as it stands and its meaning is certain. Otherwise the usage error gets a hint.
+ */
+import { commandIndexOf } from './command-index.js';
+
+/** The commands that only read, and take a prefix as their argument. */
+const listingCommands = ['scan', 'ls', 'keys', 'count', 'watch'];
+
+/** In etcdctl `--prefix` is a switch that makes the argument a prefix, which it is anyway in the commands that list. */
+function withoutPrefixSwitch(args: readonly string[], index: number): readonly string[] {
+  const hasNoValue = args[index + 1]?.startsWith('-') ?? true;
+  const withoutSwitch = args.toSpliced(index, 1);
+  return hasNoValue && commandIndexOf(withoutSwitch) < withoutSwitch.length ? withoutSwitch : args;
+}
+
+/** Returns the line in kvctl's own terms. `isCommand` tells whether a word is the name or an alias of a command. */
+export function translateForeignSyntax(
+  argv: readonly string[],
+  isCommand: (commandName: string) => boolean,
+): readonly string[] {
+  const commandIndex = commandIndexOf(argv);
+  const [leadingArgs, typedCommand = '', trailingArgs] = [
+    argv.slice(0, commandIndex),
+    argv[commandIndex],
+    argv.slice(commandIndex + 1),
+  ];
+  const commandName = typedCommand.toLowerCase();
+  if (commandName === 'version' && trailingArgs.length === 0) return [...leadingArgs, '--version'];
+  if (commandName === 'help')
+    return translateForeignSyntax([...leadingArgs, ...trailingArgs.slice(0, 2), '--help'], isCommand);
+  if (!isCommand(commandName)) return argv;
+  const options = trailingArgs.includes('--') ? trailingArgs.slice(0, trailingArgs.indexOf('--')) : trailingArgs;
+  const hasPrefix = options.some((option) => /^--prefix($|=(?!true$|false$))/.test(option));
+  const name = commandName === 'get' && hasPrefix ? 'scan' : commandName;
+  const hasSwitch = listingCommands.includes(name) && options.includes('--prefix');
+  return [
+    ...leadingArgs,
+    name,
+    ...(hasSwitch ? withoutPrefixSwitch(trailingArgs, options.indexOf('--prefix')) : trailingArgs),
+  ];
+}
+
+const serverHint = 'To name a server, use --server nats://HOST:PORT';
+const loginHint = 'The login and the certificates are in the file that --config names';
+const jsonHint = 'Use -o json';
+const keysHint = 'To list keys, use kvctl keys PREFIX';
+
+/** What replaces the options of other tools. */
+const foreignOptionHints: Readonly<Record<string, string>> = {
+  '--cacert': loginHint,
+  '--count-only': 'To count keys, use kvctl count PREFIX',
+  '--creds': loginHint,
+  '--endpoints': serverHint,
+  '--from-key': 'To list the keys from a key on, use kvctl scan --start KEY',
+  '--host': serverHint,
+  '--json': jsonHint,
+  '--keys-only': 'To list keys without their values, use kvctl keys PREFIX',
+  '--password': loginHint,
+  '--pattern': keysHint,
+  '--port': serverHint,
+  '--prev-kv': 'kvctl getdel KEY deletes a key and prints its value, and kvctl txn can read before it writes',
+  '--print-value-only': 'Leave it out: kvctl get prints only the value',
+  '--raw': 'Use -o raw',
+  '--rev': 'kvctl get --revision N reads an older value, and kvctl watch --since-file FILE resumes a watch',
+  '--scan': keysHint,
+  '--user': loginHint,
+  '--write-out': jsonHint,
+  '-a': loginHint,
+  '-p': serverHint,
+  '-u': serverHint,
+  '-w': jsonHint,
+};
+
+const ownHint = (hints: Readonly<Record<string, string>>, name: string): string | undefined =>
+  Object.hasOwn(hints, name) ? hints[name] : undefined;
+
+const addBucketHint = 'To add a bucket, use kvctl bucket create NAME';
+const lockHint = 'Put the command after --, as in kvctl lock NAME -- ls -l';
+
+/** Returns what to type instead of an option that `command` does not have, or undefined if nothing is known. */
+export function hintForOption(option: string, command: string): string | undefined {
+  if (command === 'lock' && !option.startsWith('--')) return lockHint;
+  if (command === 'add' && ['--history', '--replicas', '--storage'].includes(option)) return addBucketHint;
+  if (command === 'del' && ['-f', '--force'].includes(option)) return 'Leave it out, or use --yes with --prefix';
+  // These commands listen on a port of their own.
+  if (['ui', 'exporter', 'up', 'init'].includes(command) && ownHint(foreignOptionHints, option) === serverHint)
+    return undefined;
+  return ownHint(foreignOptionHints, option);
+}
+
+const bucketHint = 'Name a bucket with -b BUCKET';
+
+const extraArgumentHints: Readonly<Record<string, string>> = {
+  exists: 'exists takes one key. To read several, use mget',
+  get: `get takes one key. ${bucketHint}, read several keys with mget, and a range with scan --start A --end B`,
+  history: `history takes one key. ${bucketHint}`,
+  import: `import takes one file. ${bucketHint}`,
+  revert: `revert takes a key and a revision. ${bucketHint}`,
+  scan: `scan takes one prefix, and needs no cursor or MATCH. ${bucketHint}`,
+  status: 'status describes the cluster. For a bucket, use kvctl bucket info NAME',
+  watch: `watch takes one prefix. ${bucketHint}, and a command to run with --exec`,
+};
+
+/** For a command that got more arguments than it takes. */
+export const hintForExtraArgument = (command: string): string | undefined => ownHint(extraArgumentHints, command);
+
+export const hintForMissingArgument = (command: string): readonly string[] =>
+  command === 'add' ? [addBucketHint] : [];
+
+export const hintForMissingValue = (option: string, command: string): string =>
+  option === 'prefix' ? `, as in kvctl ${command} --prefix PREFIX` : '';
+
+/** Options of redis-cli that mean something else in kvctl. In redis-cli they precede the command. */
+const redisOptionWarnings: Readonly<Record<string, string>> = {
+  '-p': `-p is read as --prefix, not as a port. ${serverHint}`,
+  '-n': `-n is read as --limit, not as a database. ${bucketHint}`,
+};
+
+/** Returns warnings for a valid line that the user may have meant differently. `program` is the one that `lock` runs. */
+export function ambiguityWarnings(argv: readonly string[], program: string | undefined): readonly string[] {
+  const commandIndex = commandIndexOf(argv);
+  const redisWarnings = argv
+    .slice(0, commandIndex)
+    .flatMap((word, index) => (/^\d+$/.test(argv[index + 1] ?? '') ? (ownHint(redisOptionWarnings, word) ?? []) : []));
+  if (program === undefined || argv.includes('--')) return redisWarnings;
+  const option = argv.slice(argv.indexOf(program, commandIndex + 2)).find((word) => /^--?[A-Za-z]\S*$/.test(word));
+  if (option === undefined) return redisWarnings;
+  return [...redisWarnings, `${option} is read as an option of kvctl, and is not passed to ${program}. ${lockHint}`];
+}

@@ -1,0 +1,116 @@
+/** The HTTP client with which pages send queries and commands to the console server. */
+import type { BucketDetail, BucketSizeView, LeaseKeys, LeaseList } from '../../messages/buckets.js';
+import type { KeyPage, KeyValue, KeyVersionRow, SearchResultPage, TreePage } from '../../messages/keys.js';
+import type { MirrorSummary, SlowList } from '../../messages/monitoring.js';
+import type { AdminCommands, Queries } from '../../messages/requests.js';
+
+type ErrorResponse = {
+  readonly code: string;
+  readonly message: string;
+  readonly happened: 'no' | 'unknown';
+  readonly fields: Readonly<Record<string, unknown>>;
+};
+
+/** An error response from the console, or from the cluster behind it. */
+export class ConsoleApiError extends Error {
+  constructor(readonly told: ErrorResponse) {
+    super(told.happened === 'unknown' ? `${told.message}. It may have happened, or may yet.` : told.message);
+  }
+
+  get code(): string {
+    return this.told.code;
+  }
+}
+
+export type Responses = {
+  readonly keys: KeyPage;
+  readonly tree: TreePage;
+  readonly search: SearchResultPage;
+  readonly find: SearchResultPage;
+  readonly value: KeyValue;
+  readonly versions: readonly KeyVersionRow[];
+  readonly bucket: BucketDetail;
+  readonly size: BucketSizeView;
+  readonly leases: LeaseList;
+  readonly lease: LeaseKeys;
+  readonly mirrors: readonly MirrorSummary[];
+  readonly slow: SlowList;
+};
+/** The response to a write includes the key's id. */
+type ConsoleCommandResult<Path> = Path extends 'put' | 'put-back' | 'merge'
+  ? { readonly id: string }
+  : Path extends 'configure-bucket'
+    ? Pick<BucketDetail, 'settings'>
+    : unknown;
+
+export function queryUrlOf<Path extends keyof Queries>(path: Path, fields: Queries[Path]): string {
+  const presentFields = Object.entries(fields as object).filter(
+    (field): field is [string, string] => field[1] !== undefined,
+  );
+  return `${path}?${new URLSearchParams(presentFields)}`;
+}
+
+async function parseResponse<T>(pendingResponse: Promise<Response>): Promise<T> {
+  const response = await pendingResponse.catch((error: unknown) => {
+    if (error instanceof DOMException) throw error;
+    throw new Error('kvctl ui is not responding. Check that it is still running.');
+  });
+  if (response.ok) return response.json();
+  // A console that was started again has another token, and refuses this page in plain text.
+  if (response.status === 403) throw new Error(await response.text());
+  const { error } = await response.json();
+  throw new ConsoleApiError(error);
+}
+
+export const sendQuery = <Path extends keyof Responses>(
+  path: Path,
+  fields: Queries[Path],
+  signal: AbortSignal | null = null,
+): Promise<Responses[Path]> => parseResponse(fetch(queryUrlOf(path, fields), { signal }));
+
+export const sendCommand = <Path extends keyof AdminCommands>(
+  path: Path,
+  fields: AdminCommands[Path],
+): Promise<ConsoleCommandResult<Path>> =>
+  parseResponse(
+    fetch(path, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(fields) }),
+  );
+
+export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+
+export const isApiError = (error: unknown, code: string): error is ConsoleApiError =>
+  error instanceof ConsoleApiError && error.code === code;
+
+const retryDelayMs = 2000;
+const nonRetryableCodes = ['BAD_REQUEST', 'NOT_FOUND', 'TOO_LARGE', 'DENIED'];
+
+/** Resolves after the delay, but not while the page is hidden, unless the signal is aborted. */
+export async function pause(delayMs: number, signal: AbortSignal): Promise<void> {
+  do await new Promise((resolve) => setTimeout(resolve, delayMs));
+  while (document.hidden && !signal.aborted);
+}
+
+/**
+ * Repeats a read until it succeeds, so that a view recovers from an outage by itself. Each failure is reported.
+ * Resolves with undefined if the failure is final or the signal is aborted.
+ */
+export async function retryRead<Result>(
+  read: () => Promise<Result>,
+  signal: AbortSignal,
+  onFailure: (message: string, error: unknown) => void,
+): Promise<Result | undefined> {
+  while (!signal.aborted) {
+    try {
+      const result = await read();
+      return signal.aborted ? undefined : result;
+    } catch (error) {
+      if (signal.aborted) break;
+      const isFinal = nonRetryableCodes.some((code) => isApiError(error, code));
+      const message = error instanceof ConsoleApiError ? error.told.message : messageOf(error);
+      onFailure(isFinal ? message : `${message} (trying again)`, error);
+      if (isFinal) break;
+    }
+    await pause(retryDelayMs, signal);
+  }
+  return undefined;
+}

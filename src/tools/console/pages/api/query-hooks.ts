@@ -1,0 +1,128 @@
+/** Hooks that read from the console's server. They repeat a failed read, so that a view recovers from an outage. */
+import { useEffect, useRef, useState } from 'preact/hooks';
+import type { Queries } from '../../messages/requests.js';
+import { pause, type Responses, retryRead, sendQuery } from './http-client.js';
+
+/** Calls `action` when `value` changes, but not at first. */
+export function useOnChange(value: unknown, action: () => void): void {
+  const lastValue = useRef(value);
+  useEffect(() => {
+    if (lastValue.current !== value) action();
+    lastValue.current = value;
+  }, [value]);
+}
+
+export type QueryState<Result> = {
+  /** The last response. It is outdated if there is also a `failure`. */
+  readonly response?: Result | undefined;
+  readonly failure?: string;
+  readonly reload: () => void;
+};
+
+/** Reads once, and again after the milliseconds that `refreshMs` returns for the response, if any. */
+export function useQuery<Path extends keyof Responses>(
+  path: Path,
+  fields: Queries[Path],
+  refreshMs: (response: Responses[Path]) => number | undefined = () => undefined,
+): QueryState<Responses[Path]> {
+  const requestKey = JSON.stringify([path, fields]);
+  const [state, setState] = useState<Omit<QueryState<Responses[Path]>, 'reload'> & { readonly requestKey: string }>({
+    requestKey,
+  });
+  const [reloadCount, setReloadCount] = useState(0);
+  useEffect(() => {
+    const controller = new AbortController();
+    const { signal } = controller;
+    const onFailure = (failure: string): void =>
+      setState((previous) => ({
+        requestKey,
+        response: previous.requestKey === requestKey ? previous.response : undefined,
+        failure,
+      }));
+    const run = async (): Promise<void> => {
+      for (;;) {
+        const response = await retryRead(() => sendQuery(path, fields, signal), signal, onFailure);
+        if (response === undefined) return;
+        setState({ requestKey, response });
+        const delayMs = refreshMs(response);
+        if (delayMs === undefined) return;
+        await pause(delayMs, signal);
+      }
+    };
+    void run();
+    return () => controller.abort();
+  }, [requestKey, reloadCount]);
+  return { ...(state.requestKey === requestKey && state), reload: () => setReloadCount((count) => count + 1) };
+}
+
+/** `next` is the position of the next page, or null at the end. */
+type RowPage<Row> = { readonly rows: readonly Row[]; readonly next: string | null };
+
+type PagedListState<Row> = RowPage<Row> & { readonly isLoading: boolean; readonly failure: string | undefined };
+
+export type PagedList<Row> = PagedListState<Row> & {
+  readonly loadMore: () => void;
+  /** Reads as many pages again as were loaded. The old rows stay until then. */
+  readonly reload: () => void;
+  readonly updateRows: (update: (rows: readonly Row[]) => readonly Row[]) => void;
+};
+
+/**
+ * Loads a list page by page. The component must be mounted anew for another list. One step reads pages until they have
+ * `minRows` rows, but at most `maxPages` of them.
+ */
+export function usePages<Row>(
+  fetchPage: (position: string | undefined, signal: AbortSignal) => Promise<RowPage<Row>>,
+  { maxPages = 1, minRows = 1 } = {},
+): PagedList<Row> {
+  const [state, setState] = useState<PagedListState<Row>>({
+    rows: [],
+    next: null,
+    isLoading: true,
+    failure: undefined,
+  });
+  const controller = useRef<AbortController | undefined>(undefined);
+  const loadedPageCount = useRef(0);
+  const load = async (from: string | undefined): Promise<void> => {
+    controller.current?.abort();
+    controller.current = new AbortController();
+    const { signal } = controller.current;
+    const onFailure = (failure: string): void => setState((previous) => ({ ...previous, isLoading: false, failure }));
+    setState((previous) => ({ ...previous, isLoading: true }));
+    const [pagesBefore, pagesToReload] =
+      from === undefined ? [0, loadedPageCount.current] : [loadedPageCount.current, 0];
+    let isFirstPage = from === undefined;
+    let pendingRows: readonly Row[] = [];
+    for (let pageCount = 1, rows = 0, position = from; ; pageCount++) {
+      const page: RowPage<Row> | undefined = await retryRead(() => fetchPage(position, signal), signal, onFailure);
+      if (page === undefined) return;
+      const { next } = page;
+      position = next ?? undefined;
+      rows += page.rows.length;
+      pendingRows = pendingRows.concat(page.rows);
+      if (next !== null && pageCount < pagesToReload) continue;
+      const isLoading = next !== null && pageCount < maxPages && rows < minRows;
+      const [addedRows, shouldReplace] = [pendingRows, isFirstPage];
+      setState((previous) => ({
+        rows: shouldReplace ? addedRows : [...previous.rows, ...addedRows],
+        next,
+        isLoading,
+        failure: undefined,
+      }));
+      loadedPageCount.current = pagesBefore + pageCount;
+      if (!isLoading) return;
+      isFirstPage = false;
+      pendingRows = [];
+    }
+  };
+  useEffect(() => {
+    void load(undefined);
+    return () => controller.current?.abort();
+  }, []);
+  return {
+    ...state,
+    loadMore: () => void load(state.next ?? undefined),
+    reload: () => void load(undefined),
+    updateRows: (update) => setState((previous) => ({ ...previous, rows: update(previous.rows) })),
+  };
+}

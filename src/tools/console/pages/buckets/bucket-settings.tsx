@@ -1,0 +1,123 @@
+/** The form for a bucket's settings. The server derives its fields from the table of settings. */
+import { useState } from 'preact/hooks';
+import type { SettingView } from '../../messages/buckets.js';
+import type { BucketSummary } from '../../messages/keys.js';
+import { useOnChange } from '../api/query-hooks.js';
+import { isReadOnly } from './bucket-kinds.js';
+import { isApiError, messageOf, sendCommand } from '../api/http-client.js';
+import { Failure } from '../components/notices.js';
+import { ConfirmDialog } from '../components/confirm-dialog.js';
+
+type FieldProps = {
+  readonly setting: SettingView;
+  readonly draft: string | undefined;
+  readonly onEdit: (text: string) => void;
+};
+
+function SettingField({ setting, draft, onEdit }: FieldProps) {
+  const { name, label, help, text, choices } = setting;
+  const controlProps = {
+    id: `setting-${name}`,
+    'aria-describedby': `help-${name}`,
+    value: draft ?? text,
+    onInput: ({ currentTarget }: { readonly currentTarget: { readonly value: string } }) => onEdit(currentTarget.value),
+  };
+  return (
+    <div class={controlProps.value === text ? 'setting' : 'setting changed'}>
+      <label class="key" for={controlProps.id}>
+        {label}
+      </label>
+      {choices === null ? (
+        <input {...controlProps} autocomplete="off" autocapitalize="off" spellcheck={false} />
+      ) : (
+        <select {...controlProps} disabled={choices.length === 1}>
+          {choices.map((choice) => (
+            <option key={choice}>{choice}</option>
+          ))}
+        </select>
+      )}
+      <small id={`help-${name}`}>{help}</small>
+    </div>
+  );
+}
+
+type Props = {
+  readonly bucket: BucketSummary;
+  readonly settings: readonly SettingView[];
+  readonly onDone: () => void;
+};
+
+export function BucketSettingsForm({ bucket, settings: polledSettings, onDone }: Props) {
+  const [settings, setSettings] = useState(polledSettings);
+  useOnChange(polledSettings, () => setSettings(polledSettings));
+  const [drafts, setDrafts] = useState<Readonly<Record<string, string>>>({});
+  const [outcome, setOutcome] = useState<{
+    readonly failure?: string;
+    readonly dataLossWarning?: string;
+    readonly isSaved?: true;
+  }>({});
+  const [isBusy, setIsBusy] = useState(false);
+  // Only the changed settings are sent, so that another administrator's changes to the others stay.
+  const changedSettings = settings.filter(({ name, text }) => (drafts[name] ?? text) !== text);
+  const send = async (confirmation?: string): Promise<void> => {
+    const texts = Object.fromEntries(changedSettings.map(({ name }) => [name, drafts[name]]));
+    const saved = await sendCommand('configure-bucket', { ...texts, bucket: bucket.name, typed: confirmation });
+    setSettings(saved.settings);
+    setDrafts({});
+    setOutcome({ isSaved: true });
+    onDone();
+  };
+  const save = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    setIsBusy(true);
+    await send().catch((error: unknown) => {
+      const needsConfirmation = isApiError(error, 'BAD_REQUEST') && error.told.fields.field === 'typed';
+      setOutcome(needsConfirmation ? { dataLossWarning: error.message } : { failure: messageOf(error) });
+    });
+    setIsBusy(false);
+  };
+  const discard = (): void => {
+    setDrafts({});
+    setOutcome({});
+  };
+  return (
+    <section class="card">
+      <h2>Settings</h2>
+      {isReadOnly(bucket) ? (
+        <p class="quiet">
+          A mirror takes its history and indexes from its source. Its TTL and limits apply only once it is promoted.
+        </p>
+      ) : null}
+      <form onSubmit={save}>
+        {settings.map((setting) => (
+          <SettingField
+            key={setting.name}
+            setting={setting}
+            draft={drafts[setting.name]}
+            onEdit={(text) => setDrafts((previous) => ({ ...previous, [setting.name]: text }))}
+          />
+        ))}
+        <Failure text={outcome.failure} />
+        <footer class="actions">
+          <button type="submit" class="main" disabled={isBusy || changedSettings.length === 0}>
+            Save settings
+          </button>
+          <button type="button" disabled={changedSettings.length === 0} onClick={discard}>
+            Discard changes
+          </button>
+          {outcome.isSaved && changedSettings.length === 0 ? <output class="state good">Saved</output> : null}
+        </footer>
+      </form>
+      {outcome.dataLossWarning === undefined ? null : (
+        <ConfirmDialog
+          title="Apply settings that delete data?"
+          text={outcome.dataLossWarning}
+          name={bucket.name}
+          buttonLabel="Apply"
+          onConfirm={send}
+          onClose={() => setOutcome(({ dataLossWarning: _, ...rest }) => rest)}
+        />
+      )}
+    </section>
+  );
+}

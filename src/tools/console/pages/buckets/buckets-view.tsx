@@ -1,0 +1,163 @@
+/** The buckets view: lists the buckets with links to their keys, and creates and removes buckets. */
+import { useState } from 'preact/hooks';
+import type { BucketSummary } from '../../messages/keys.js';
+import { addressOf } from '../address.js';
+import { bucketKindLabels, type ConsoleBucketKind, kindText } from './bucket-kinds.js';
+import { keysText, type SizeMeasurement, sizeText, useSizes } from './bucket-sizes.js';
+import { BucketTags, BucketView } from './bucket-view.js';
+import { messageOf, sendCommand } from '../api/http-client.js';
+import { ageText } from '../quantities.js';
+import { ConfirmDialog } from '../components/confirm-dialog.js';
+
+function BucketRow({
+  bucket,
+  measurement,
+}: {
+  readonly bucket: BucketSummary;
+  readonly measurement: SizeMeasurement | undefined;
+}) {
+  const { name, ttlMs, history, indexes } = bucket;
+  const [isConfirming, setIsConfirming] = useState(false);
+  return (
+    <tr>
+      <th scope="row">
+        <a href={addressOf('keys', { bucket: name })}>{name}</a>
+        <BucketTags bucket={bucket} />
+      </th>
+      <td data-title="Kind">{kindText(bucket)}</td>
+      <td data-title="Keys" class="figure" title={measurement?.failure}>
+        {keysText(measurement)}
+      </td>
+      <td data-title="Size" class="figure">
+        {sizeText(measurement)}
+      </td>
+      <td data-title="TTL">{ttlMs === 0 ? 'none' : ageText(ttlMs)}</td>
+      <td data-title="Versions kept">{history}</td>
+      <td data-title="Indexes">{indexes.join(', ') || 'none'}</td>
+      <td class="orders">
+        <a class="button" href={addressOf('buckets', { bucket: name })}>
+          Settings
+        </a>
+        <button type="button" class="danger" onClick={() => setIsConfirming(true)}>
+          Remove ...
+        </button>
+        {isConfirming ? (
+          <ConfirmDialog
+            title="Remove this bucket?"
+            text="This permanently deletes all of its keys."
+            name={name}
+            buttonLabel="Remove"
+            onConfirm={(typedName) => sendCommand('remove-bucket', { bucket: name, typed: typedName })}
+            onClose={() => setIsConfirming(false)}
+          />
+        ) : null}
+      </td>
+    </tr>
+  );
+}
+
+function NewBucketForm() {
+  const [name, setName] = useState('');
+  const [kind, setKind] = useState<ConsoleBucketKind>('consistent');
+  const [ordered, setOrdered] = useState(false);
+  const isLeaderless = kind !== 'consistent' && kind !== 'available';
+  const [failure, setFailure] = useState<string>();
+  const create = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    try {
+      await sendCommand('create-bucket', {
+        bucket: name,
+        ...(isLeaderless ? { mode: 'leaderless', merge: kind } : { mode: kind, ordered }),
+      });
+      setName('');
+      setFailure(undefined);
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+  };
+  return (
+    <form class="actions" onSubmit={create}>
+      <input
+        aria-label="Bucket name"
+        placeholder="New bucket"
+        value={name}
+        onInput={({ currentTarget }) => setName(currentTarget.value)}
+        autocapitalize="off"
+        spellcheck={false}
+      />
+      <select
+        aria-label="Bucket kind"
+        value={kind}
+        onChange={({ currentTarget }) => setKind(currentTarget.value as ConsoleBucketKind)}
+      >
+        {Object.entries(bucketKindLabels).map(([value, text]) => (
+          <option key={value} value={value}>
+            {text}
+          </option>
+        ))}
+      </select>
+      {isLeaderless ? null : (
+        <label class="line">
+          <input
+            type="checkbox"
+            checked={ordered}
+            onChange={({ currentTarget }) => setOrdered(currentTarget.checked)}
+          />
+          <span>ordered</span>
+        </label>
+      )}
+      <button type="submit" disabled={name === ''}>
+        Create
+      </button>
+      {failure === undefined ? null : (
+        <p class="failure" role="alert">
+          {failure}
+        </p>
+      )}
+    </form>
+  );
+}
+
+function AllBuckets({ buckets }: { readonly buckets: readonly BucketSummary[] }) {
+  const sizes = useSizes(buckets.map(({ name }) => name));
+  return (
+    <section class="card">
+      <h2>Buckets</h2>
+      <table class="rows buckets">
+        <thead>
+          <tr>
+            {['Bucket', 'Kind', 'Keys', 'Size', 'TTL', 'Versions kept', 'Indexes'].map((title) => (
+              <th key={title} scope="col" class={title === 'Keys' || title === 'Size' ? 'figure' : undefined}>
+                {title}
+              </th>
+            ))}
+            <th scope="col" aria-label="Orders" />
+          </tr>
+        </thead>
+        <tbody>
+          {buckets.map((bucket) => (
+            <BucketRow key={bucket.name} bucket={bucket} measurement={sizes.get(bucket.name)} />
+          ))}
+        </tbody>
+      </table>
+      <NewBucketForm />
+    </section>
+  );
+}
+
+export function BucketsView({
+  buckets,
+  query,
+}: {
+  readonly buckets: readonly BucketSummary[];
+  readonly query: URLSearchParams;
+}) {
+  const requestedName = query.get('bucket');
+  if (requestedName === null) return <AllBuckets buckets={buckets} />;
+  const bucket = buckets.find(({ name }) => name === requestedName);
+  return bucket === undefined ? (
+    <p class="quiet hint">Bucket {requestedName} not found.</p>
+  ) : (
+    <BucketView key={requestedName} bucket={bucket} />
+  );
+}

@@ -1,0 +1,102 @@
+/**
+ * The rejects file of `--skip-errors`. It holds the records that were "put aside" because they could not be stored,
+ * complete and in the input's format, so that the user can repair and import them.
+ */
+import { createWriteStream, type WriteStream } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { messageOf, RingraftError } from '../../../base/index.js';
+import { formatCount, pluralize } from '../../../base/text/index.js';
+import { escapeKeepingLines, escaperForPath, type Io } from '../../terminal/index.js';
+import { ExistingFile, isDescriptor } from './existing-file.js';
+import type { BadRecord, ImportSource, ParsedRecord, RecordGroups } from '../record.js';
+
+const maxShownReasons = 10;
+
+/** How the import ended. */
+export type ImportOutcome = {
+  /** Whether every input row that was not put aside is stored. Only then may the rejects file overwrite the input. */
+  readonly hasStoredAll: boolean;
+  /** Whether no row was read, because standard input was empty or the import failed first. */
+  readonly hasReadNothing: boolean;
+};
+
+export class RejectsFile {
+  count = 0;
+  private readonly reasons: string[] = [];
+  private readonly file: WriteStream;
+  private readonly closed: Promise<void>;
+  private readonly escapeText: (text: string) => string;
+  private failure: unknown;
+
+  private constructor(
+    private readonly path: string,
+    private readonly existingFile: ExistingFile | undefined,
+    private readonly isInput: boolean,
+    private readonly source: Pick<ImportSource, 'frame' | 'optionsToRepeat'>,
+  ) {
+    this.escapeText = escaperForPath(path);
+    const options = { flags: isDescriptor(path) ? 'a' : 'w', mode: existingFile?.stats.mode ?? 0o666 };
+    this.file = createWriteStream(existingFile?.partialPath ?? path, options).on('error', (error) => {
+      this.failure = error;
+    });
+    this.closed = new Promise((resolve) => this.file.once('close', resolve));
+  }
+
+  static async open(path: string, inputPath: string | undefined, source: ImportSource): Promise<RejectsFile> {
+    const existingFile = await ExistingFile.find(path);
+    return new RejectsFile(path, existingFile, (await existingFile?.isSameAs(inputPath)) === true, source);
+  }
+
+  readonly add = ({ source, error }: BadRecord): void => {
+    const { opening = '', separator = '' } = this.source.frame ?? {};
+    this.file.write(this.escapeText(`${this.count++ === 0 ? opening : separator}${source}\n`));
+    if (this.reasons.length < maxShownReasons) this.reasons.push(error.message);
+  };
+
+  /** Applies backpressure: reads the input no faster than the rejects file is written, and throws if writing fails. */
+  async *withBackpressure(groups: RecordGroups): AsyncGenerator<readonly ParsedRecord[]> {
+    for await (const group of groups) {
+      if (this.file.writableNeedDrain) await new Promise((resolve) => this.file.write('', resolve));
+      this.throwIfFailed();
+      yield group;
+    }
+  }
+
+  async close(err: Io['err'], outcome: ImportOutcome): Promise<void> {
+    this.file.end(this.count === 0 ? '' : (this.source.frame?.closing ?? ''));
+    await this.closed;
+    this.throwIfFailed();
+    const writtenPath = await this.moveIntoPlace(err, outcome).catch((error: unknown) => {
+      this.failure = error;
+    });
+    this.throwIfFailed();
+    if (this.count === 0) return;
+    const omittedCount = this.count - this.reasons.length;
+    const reasons = [...this.reasons, ...(omittedCount === 0 ? [] : [`and ${formatCount(omittedCount)} more`])];
+    const options = this.source.optionsToRepeat?.();
+    const importHint = options === undefined ? '' : ` (import it with ${options})`;
+    err.write(
+      `${pluralize(this.count, 'record')} rejected and written to ${writtenPath}${importHint}:\n  ${escapeKeepingLines(reasons.join('\n  '))}\n`,
+    );
+  }
+
+  /** Returns the path that holds the records. */
+  private async moveIntoPlace(err: Io['err'], { hasStoredAll, hasReadNothing }: ImportOutcome): Promise<string> {
+    const existingFile = this.existingFile;
+    if (existingFile === undefined) return this.path;
+    const purpose = '--skip-errors names the output file for invalid records';
+    if (hasReadNothing || (this.isInput && !hasStoredAll)) {
+      if (this.count === 0) await rm(existingFile.partialPath);
+      err.write(`${this.path} was not changed (${purpose})\n`);
+      return existingFile.partialPath;
+    }
+    const backup = await existingFile.replace();
+    if (backup !== undefined) err.write(`the previous content of ${this.path} was moved to ${backup} (${purpose})\n`);
+    return this.path;
+  }
+
+  private throwIfFailed(): void {
+    if (this.failure === undefined) return;
+    throw new RingraftError('BAD_REQUEST', `cannot write ${this.path}: ${messageOf(this.failure)}`);
+  }
+}

@@ -1,0 +1,127 @@
+/** Readers for the JSON exports of etcd and Consul. */
+import { messageOf } from '../../../base/index.js';
+import { decodeText, formatCount, pluralize } from '../../../base/text/index.js';
+import { utf8Of } from '../fields.js';
+import { consulFields, etcdFields } from './json-kind.js';
+import { elementsOf, expectEnd, membersOf, recordIn } from './json-records.js';
+import type { JsonStreamReader, JsonValueText } from './json-text.js';
+import { errorAtLine, type ImportReporter, type ParsedRecord, type RecordFraming } from '../record.js';
+
+type Fields = Readonly<Record<string, unknown>>;
+
+export const etcdFrame: RecordFraming = {
+  opening: '{"header":{"revision":0},"kvs":[\n',
+  separator: ',',
+  closing: ']}\n',
+};
+
+/** etcd and Consul omit an empty value or write it as null. */
+function fromBase64(value: unknown, fieldName: string, line: number): Buffer {
+  if (value === undefined || value === null) return Buffer.alloc(0);
+  if (typeof value !== 'string') throw errorAtLine(line, `the ${fieldName} must be a base64 string`);
+  try {
+    return decodeText(value, 'base64', fieldName);
+  } catch (cause) {
+    throw errorAtLine(line, messageOf(cause));
+  }
+}
+
+const maxShownFields = 10;
+const maxShownNameLength = 40;
+
+/** Returns a function that reports each field beyond the `knownFields` ones once. */
+function unknownFieldReporter(
+  knownFields: readonly string[],
+  notify: ImportReporter['notify'],
+): (name: string) => void {
+  const reportedFields = new Set<string>();
+  return (name) => {
+    if (knownFields.includes(name) || reportedFields.has(name) || reportedFields.size > maxShownFields) return;
+    reportedFields.add(name);
+    notify(
+      reportedFields.size > maxShownFields
+        ? 'further fields are not imported'
+        : `the field ${JSON.stringify(name.slice(0, maxShownNameLength))} is not imported`,
+    );
+  };
+}
+
+const pairIn = (
+  jsonValue: JsonValueText,
+  onField: (name: string) => void,
+  decodePair: (fields: Fields) => readonly [Buffer, Buffer],
+): ParsedRecord =>
+  recordIn(jsonValue, (row) => {
+    const { fields, line } = row;
+    for (const name of Object.keys(fields)) onField(name);
+    const [key, value] = decodePair(fields);
+    if (key.length === 0) throw errorAtLine(line, 'the key is missing');
+    return { key, value, line, source: row.asJson() };
+  });
+
+/**
+ * Reads the output of `etcdctl get --prefix "" -w json`. It has no expiry times for leases, so keys with a lease are
+ * left out.
+ */
+export async function* readEtcd(json: JsonStreamReader, { notify }: ImportReporter): AsyncGenerator<ParsedRecord> {
+  let [readCount, leasedCount, declaredCount] = [0, 0, 0];
+  const onMember = unknownFieldReporter(etcdFields.response, notify);
+  const onField = unknownFieldReporter(etcdFields.pair, notify);
+  let [isResponse, hasMembers] = [false, false];
+  for await (const [name] of membersOf(json)) {
+    hasMembers = true;
+    isResponse ||= etcdFields.response.includes(name);
+    onMember(name);
+    if (name !== 'kvs') {
+      const jsonValue = await json.readValue();
+      if (name === 'count') declaredCount = Number(jsonValue.text.replaceAll('"', ''));
+      continue;
+    }
+    for await (const jsonValue of elementsOf(json)) {
+      readCount++;
+      const leasedBefore = leasedCount;
+      const pair = pairIn(jsonValue, onField, (fields) => {
+        const keyAndValue = [
+          fromBase64(fields.key, 'key', jsonValue.line),
+          fromBase64(fields.value, 'value', jsonValue.line),
+        ] as const;
+        if (Number(fields.lease ?? 0) !== 0) leasedCount++;
+        return keyAndValue;
+      });
+      if (leasedCount === leasedBefore) yield pair;
+    }
+  }
+  if (hasMembers && !isResponse)
+    throw errorAtLine(json.line, 'not an etcd export: the object has neither "header" nor "kvs"');
+  if (leasedCount > 0)
+    notify(
+      `skipped ${pluralize(leasedCount, 'key')} with an etcd lease, because the file does not say when the lease expires`,
+    );
+  if (declaredCount > readCount)
+    notify(
+      `etcd had ${pluralize(declaredCount, 'key')}, but the file has only ${formatCount(readCount)}. To get all, run etcdctl without --limit`,
+    );
+  await expectEnd(json);
+}
+
+/** Reads the output of `consul kv export`, or a response of Consul's HTTP API, whose field names are capitalized. */
+export async function* readConsul(json: JsonStreamReader, { notify }: ImportReporter): AsyncGenerator<ParsedRecord> {
+  const onField = unknownFieldReporter(consulFields, notify);
+  let [flaggedCount, scopedCount, emptyCount] = [0, 0, 0];
+  for await (const jsonValue of elementsOf(json)) {
+    yield pairIn(jsonValue, onField, (fields) => {
+      const key = fields.key ?? fields.Key;
+      if (typeof key !== 'string') throw errorAtLine(jsonValue.line, 'the key is missing');
+      if (!('value' in fields || 'Value' in fields)) emptyCount++;
+      if (Number(fields.flags ?? fields.Flags ?? 0) !== 0) flaggedCount++;
+      const scopes = [fields.namespace, fields.Namespace, fields.partition, fields.Partition];
+      if (scopes.some((scope) => Boolean(scope) && scope !== 'default')) scopedCount++;
+      return [utf8Of(key, 'key', jsonValue.line), fromBase64(fields.value ?? fields.Value, 'value', jsonValue.line)];
+    });
+  }
+  if (emptyCount > 0) notify(`${pluralize(emptyCount, 'key')} had no value in the file, and got an empty one`);
+  if (flaggedCount > 0) notify(`${pluralize(flaggedCount, 'key')} had flags in Consul, which are not imported`);
+  if (scopedCount > 0)
+    notify(`${pluralize(scopedCount, 'key')} had a namespace or partition in Consul, which is not imported`);
+  await expectEnd(json);
+}

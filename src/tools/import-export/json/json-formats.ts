@@ -1,0 +1,178 @@
+/** Chooses the reader for a JSON file. */
+import { RingraftError } from '../../../base/index.js';
+import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
+import { type ColumnOptions, namesStandardColumns, rowReader } from '../fields.js';
+import { isGeoJson, jsonKeyAdvice, longestList } from './json-advice.js';
+import {
+  hasKeysOnly,
+  isKvctlExport,
+  isMongoExport,
+  type JsonKind,
+  type JsonPath,
+  jsonKindOf,
+  pathsOfRows,
+} from './json-kind.js';
+import { ambiguousListsError, readLines, readList, readMap, readSequence, readWrapped } from './json-records.js';
+import { endOfObject, hasSecondValue, JsonStreamReader, membersIn } from './json-text.js';
+import type { AdviceOptions } from '../key-advice.js';
+import { requireKeyOption } from './missing-key.js';
+import {
+  type ImportReporter,
+  type ImportSource,
+  inGroups,
+  type ParsedRecord,
+  type RecordFraming,
+  type RecordGroups,
+} from '../record.js';
+
+export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
+
+/** `rows` is the field that holds the array of rows; `a.b` means `b` inside `a`. */
+export type JsonOptions = ColumnOptions &
+  ImportReporter &
+  AdviceOptions & { readonly rows?: string | undefined; readonly fromLine?: number };
+
+const listFrame: RecordFraming = { opening: '[\n', separator: ',', closing: ']\n' };
+const mapFrame: RecordFraming = { opening: '{\n', separator: ',', closing: '}\n' };
+
+const wrappedFrame = (path: JsonPath): RecordFraming => ({
+  opening: `${path.map((name) => `{${JSON.stringify(name)}:`).join('')}[\n`,
+  separator: ',',
+  closing: `]${'}'.repeat(path.length)}\n`,
+});
+
+/** Reports `--key` and `--value` for a format that has fixed key and value fields. */
+export function warnOfUnusedColumns(formatName: string, { key = 'key', value = 'value', notify }: JsonOptions): void {
+  if (!namesStandardColumns({ key, value }))
+    notify(`--key and --value are ignored, because the input has no columns: it is ${formatName}`);
+}
+
+/**
+ * Whether the first line is longer than `head`, so that it may be a row whose key field is still to come. False if it
+ * has rows in a member `data`, which marks it as a wrapper.
+ */
+const mayHaveKeyLater = (head: string, key: string | undefined): boolean =>
+  !/[\r\n]/.test(head.trimStart()) &&
+  endOfObject(head) >= head.length &&
+  !pathsOfRows(membersIn(head), key).some(([name]) => name === 'data');
+
+function kindOf(head: string, format: JsonFormat | undefined, { rows, key }: JsonOptions): JsonKind {
+  if (rows !== undefined) return { type: 'wrapped', paths: [rows.split('.')] };
+  if (format === 'map') return { type: 'map', listName: undefined };
+  // The export of an empty bucket is an empty file.
+  if (format === undefined && head === '') return { type: 'lines' };
+  const detectedKind = format === 'etcd' || format === 'consul' ? { type: format } : jsonKindOf(head, key);
+  if (detectedKind.type === 'consul' && key !== undefined) return { type: 'list' };
+  // The first line of NDJSON can look like a map. A file that starts with an array is never NDJSON, whatever its name.
+  if (format === 'ndjson' && detectedKind.type === 'map') return { type: 'lines' };
+  if (format === 'ndjson' && detectedKind.type === 'wrapped' && mayHaveKeyLater(head, key)) return { type: 'lines' };
+  if (format !== 'json' || (detectedKind.type !== 'lines' && detectedKind.type !== 'sequence')) return detectedKind;
+  return hasSecondValue(head) || isMongoExport(head) ? detectedKind : { type: 'map', listName: undefined };
+}
+
+function withMongoKey(head: string, format: JsonFormat | undefined, options: JsonOptions): JsonOptions {
+  if ((options.key ?? options.rows) !== undefined || format === 'map' || !isMongoExport(head)) return options;
+  options.notify('the keys come from field _id. Use --key to choose another field');
+  return { ...options, key: '_id' };
+}
+
+/**
+ * Suggests `--rows` if the file's only object was taken for a row but contains an array of rows. That happens if a
+ * wrapper object has a field named like the key column, such as a request id.
+ */
+function warnOfInnerRows(head: string, options: JsonOptions): void {
+  if (hasSecondValue(head)) return;
+  const [path] = isGeoJson(head) ? [['features']] : pathsOfRows(membersIn(head), options.key);
+  if (path === undefined) return;
+  const advice = jsonKeyAdvice(head, path, options);
+  options.notify(`the outer object was read as one row, but its list ${path.join('.')} may hold the rows. ${advice}`);
+}
+
+/**
+ * Suggests `--rows` and `--key` for an object that is read as a map, if it seems to wrap a list of rows. GeoJSON always
+ * does, so it is refused unless a format is given. Returns whether it warned.
+ */
+function warnOfList(
+  head: string,
+  format: JsonFormat | undefined,
+  listName: string | undefined,
+  options: JsonOptions,
+): boolean {
+  const list = longestList(head);
+  if (list === undefined || format === 'map' || (options.key ?? options.value) !== undefined) return false;
+  const advice = jsonKeyAdvice(head, list.path, options);
+  if (format === undefined && isGeoJson(head)) {
+    throw new RingraftError('BAD_REQUEST', `--key is required to import the features of a GeoJSON file. ${advice}`);
+  }
+  if (listName === undefined && list.path[0] !== 'data' && 2 * list.text.length < head.length) return false;
+  const name = JSON.stringify(list.path.join('.'));
+  const effect = `each outer field becomes a key, and the list ${name} is stored inside one value instead of as rows`;
+  options.notify(`warning: without --key, ${effect}. ${advice}`);
+  return true;
+}
+
+/** `head` is the start of `text`. */
+export function openJson(
+  text: AsyncIterable<string>,
+  head: string,
+  format: JsonFormat | undefined,
+  userOptions: JsonOptions,
+): ImportSource {
+  const isFullExport = namesStandardColumns(userOptions) && isKvctlExport(head);
+  const effectiveOptions = isFullExport
+    ? { ...userOptions, key: undefined, value: undefined }
+    : withMongoKey(head, format, userOptions);
+  const kind = kindOf(head, format, effectiveOptions);
+  const rowsPath = (kind.type === 'wrapped' && kind.paths[0]) || [];
+  const options = { ...effectiveOptions, keyAdvice: () => jsonKeyAdvice(head, rowsPath, effectiveOptions) };
+  if (kind.type === 'lines' || kind.type === 'sequence') warnOfInnerRows(head, options);
+  // The rejects file is NDJSON, unless an import with the same options would misread that.
+  const rowsFrame = format === 'json' ? listFrame : undefined;
+  const withKeyCheck = (groups: RecordGroups): RecordGroups =>
+    options.key === undefined && (options.fromLine ?? 1) === 1 ? requireKeyOption(groups) : groups;
+  if (kind.type === 'lines')
+    return {
+      description: 'NDJSON',
+      records: withKeyCheck(readLines(text, rowReader(options), options.fromLine)),
+      frame: rowsFrame,
+    };
+  const json = new JsonStreamReader(text);
+  const openedSource = (
+    formatName: string,
+    records: AsyncIterable<ParsedRecord>,
+    frame: RecordFraming | undefined,
+  ): ImportSource => ({
+    description: formatName,
+    records: withKeyCheck(inGroups(records)),
+    frame,
+  });
+  switch (kind.type) {
+    case 'sequence':
+      return openedSource('objects in JSON', readSequence(json, rowReader(options)), rowsFrame);
+    case 'list':
+      return openedSource('a list in JSON', readList(json, rowReader(options)), rowsFrame);
+    case 'consul':
+      warnOfUnusedColumns('a Consul export', options);
+      return openedSource('an export of Consul', readConsul(json, options), listFrame);
+    case 'etcd':
+      warnOfUnusedColumns('an etcd export', options);
+      if (hasKeysOnly(head))
+        options.notify(
+          'the first keys have no values, and are stored with empty ones. If etcdctl ran with --keys-only, export again without it',
+        );
+      return openedSource('an answer of etcd', readEtcd(json, options), etcdFrame);
+    case 'wrapped': {
+      const [path = [], secondPath] = kind.paths;
+      if (secondPath !== undefined) throw ambiguousListsError(1, path, secondPath, options);
+      const isDetected = options.rows === undefined;
+      const records = readWrapped(json, rowReader(options), { ...options, path, isDetected });
+      return openedSource(`a list in ${path.join('.')} of JSON`, records, isDetected ? rowsFrame : wrappedFrame(path));
+    }
+    case 'map': {
+      const mayBeMisread = warnOfList(head, format, kind.listName, options);
+      const asMembers = format !== undefined || options.key !== undefined || options.value !== undefined;
+      const records = readMap(json, options, asMembers);
+      return { ...openedSource('an object in JSON', records, asMembers ? mapFrame : undefined), mayBeMisread };
+    }
+  }
+}

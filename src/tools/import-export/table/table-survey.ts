@@ -1,0 +1,118 @@
+/** Detects which columns of a table hold numbers or booleans, and tells the user how they are stored. */
+import { formatCount, shellQuote } from '../../../base/text/index.js';
+import { ColumnSurvey, type ColumnType } from './column-types.js';
+import { hasControlCharacters } from '../key-advice.js';
+import { quoted } from '../record.js';
+
+/** A column with its index among the cells of a row. */
+export type IndexedColumn = { readonly name: string; readonly at: number };
+
+type SurveyedColumn = IndexedColumn & {
+  readonly survey: ColumnSurvey;
+  /** Reads the column with a decimal comma, unless `--decimal-comma` was given. */
+  readonly commaSurvey: ColumnSurvey | undefined;
+};
+
+const maxShownColumns = 10;
+
+export function columnList(names: readonly string[]): string {
+  const hiddenCount = names.length - maxShownColumns;
+  const formattedNames = names.slice(0, maxShownColumns).map(quoted).join(', ');
+  return `${names.length === 1 ? 'column' : 'columns'} ${formattedNames}${hiddenCount > 0 ? ` and ${formatCount(hiddenCount)} more` : ''}`;
+}
+
+const namesOf = (columns: readonly IndexedColumn[]): string => columnList(columns.map(({ name }) => name));
+
+/** How `--types` names a column. A comma would end the item. */
+export const typeItem = ({ name, at: index }: IndexedColumn, type: ColumnType): string =>
+  `${/^$|,/.test(name) || hasControlCharacters(name) ? index + 1 : name}:${type}`;
+
+const needsComma = ({ survey, commaSurvey }: SurveyedColumn): boolean =>
+  survey.typeWithNulls === 'string' && commaSurvey?.typeWithNulls === 'number';
+
+function numberAdvice(column: SurveyedColumn): string {
+  const { canBeNumbers, lostFormatting } = column.survey;
+  if (!canBeNumbers) return '';
+  const loss = lostFormatting.size === 0 ? '' : ` (which drops ${[...lostFormatting].join(' and ')})`;
+  return `. To store numbers, add ${shellQuote(typeItem(column, 'number'))} to --types${loss}`;
+}
+
+export class TableSurvey {
+  rows = 0;
+  private readonly columns: readonly SurveyedColumn[];
+
+  constructor(columns: readonly IndexedColumn[], delimiter: string, hasDecimalComma: boolean) {
+    this.columns = columns.map((column) => ({
+      ...column,
+      // Spreadsheets write semicolons in the countries where a point separates thousands.
+      survey: new ColumnSurvey(column.name, hasDecimalComma ? ',' : '.', !hasDecimalComma && delimiter === ';'),
+      commaSurvey: hasDecimalComma ? undefined : new ColumnSurvey(column.name, ',', true),
+    }));
+  }
+
+  add(cells: readonly (string | null)[], line: number): void {
+    this.rows++;
+    for (const { at: index, survey, commaSurvey } of this.columns) {
+      if (index >= cells.length) return;
+      survey.add(cells[index], line);
+      commaSurvey?.add(cells[index], line);
+    }
+  }
+
+  /** The detected types, by the index of the column. */
+  get types(): ReadonlyMap<number, ColumnType> {
+    return new Map(this.columns.map(({ at: index, survey }) => [index, survey.type]));
+  }
+
+  /** The report of `--types auto`. */
+  detectionNotices(): readonly string[] {
+    const typeNotices = (['number', 'boolean'] as const).flatMap((type) => {
+      const columns = this.columns.filter(({ survey }) => survey.type === type);
+      return columns.length === 0 ? [] : [`stored as ${type}s: ${namesOf(columns)}`];
+    });
+    const commaColumns = this.columns.filter(needsComma);
+    const textColumns = this.columns.filter(
+      (column) => !needsComma(column) && column.survey.reasonForText !== undefined,
+    );
+    const reasons = textColumns
+      .slice(0, maxShownColumns)
+      .map(
+        (column) =>
+          `stored as text: ${namesOf([column])}, because ${column.survey.reasonForText}${numberAdvice(column)}`,
+      );
+    const remainingColumns = textColumns.slice(maxShownColumns);
+    return [
+      ...typeNotices,
+      ...reasons,
+      ...(remainingColumns.length === 0 ? [] : [`also stored as text: ${namesOf(remainingColumns)}`]),
+      ...(commaColumns.length === 0
+        ? []
+        : [`stored as text: ${namesOf(commaColumns)}. If the commas are decimal commas, add --decimal-comma`]),
+    ];
+  }
+
+  /** The note of an import without `--types`. */
+  storedAsTextNotice(keyIndex: number): string | undefined {
+    const typedColumns = this.typedColumns(keyIndex);
+    if (typedColumns === undefined) return undefined;
+    const { what, names, options } = typedColumns;
+    const advice = `To query them as ${what}, import with ${options}`;
+    return `the ${what} in ${names} are stored as text, and an index compares them as text. ${advice}`;
+  }
+
+  /** The columns that `--types` would change, and the options that do so. The key column alone is not worth them. */
+  typedColumns(keyIndex: number): Readonly<Record<'what' | 'names' | 'options', string>> | undefined {
+    const isTyped = (column: SurveyedColumn): boolean => column.survey.typeWithNulls !== 'string' || needsComma(column);
+    const columns = this.columns.filter((column) => column.at !== keyIndex && isTyped(column));
+    if (columns.length === 0) return undefined;
+    const booleanCount = columns.filter(({ survey }) => survey.typeWithNulls === 'boolean').length;
+    const what = booleanCount === 0 ? 'numbers' : booleanCount === columns.length ? 'booleans' : 'numbers and booleans';
+    // Detection takes `NA` for text, so such a column must be named.
+    const explicitTypes = columns.flatMap((column) => {
+      const { type, typeWithNulls } = (needsComma(column) && column.commaSurvey) || column.survey;
+      return type === typeWithNulls ? [] : [typeItem(column, typeWithNulls)];
+    });
+    const options = `--types ${shellQuote(['auto', ...explicitTypes].join())}${columns.some(needsComma) ? ' --decimal-comma' : ''}`;
+    return { what, names: namesOf(columns), options };
+  }
+}

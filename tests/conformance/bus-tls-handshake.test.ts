@@ -1,0 +1,66 @@
+/**
+ * Goal: a bus that requires TLS sends nothing in plain text, and trusts nothing that arrived before the handshake.
+ * Method: minimal servers with greetings that nats-server never sends.
+ */
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { TLSSocket } from 'node:tls';
+import type { ExecutionContext } from '#ava';
+import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
+import { testDialling } from '../support/nats/bus-kinds.js';
+
+const login = { name: 'test', user: 'app', password: 'secret' };
+
+const greeting = (more: object): string =>
+  `INFO ${JSON.stringify({ version: '2.9.10', headers: true, max_payload: 1_000_000, ...more })}\r\n`;
+
+async function listen(t: ExecutionContext, onSocket: (socket: Socket) => void): Promise<string> {
+  const server = createServer((socket) => onSocket(socket.on('error', () => {})));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  return `tls://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+const answerPings = (socket: Socket): Socket =>
+  socket
+    .on('error', () => {})
+    .on('data', (bytes) => socket.write('PONG\r\n'.repeat(`${bytes}`.split('PING').length - 1)));
+
+for (const offer of [1, 'true']) {
+  testDialling(`tls_available: ${JSON.stringify(offer)} is not an offer of TLS`, async (t, { connectBus }) => {
+    let received = '';
+    const url = await listen(t, (socket) => {
+      answerPings(socket).write(greeting({ tls_available: offer }));
+      socket.on('data', (bytes) => (received += bytes));
+    });
+    const outcome = await connectBus({ ...login, servers: [url], connectTimeoutMs: 1000 }, ['client']).then(
+      (bus) => bus.close().then(() => 'connected'),
+      ({ code }) => code,
+    );
+    t.is(outcome, 'UNREACHABLE');
+    t.is(received, '');
+  });
+}
+
+testDialling('plain text after the greeting is discarded when TLS begins', async (t, { connectBus }) => {
+  const directory = mkdtempSync(join(tmpdir(), 'ringraft-tls-'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
+  const authority = await createAuthority('test', Date.now());
+  const { certificatePem: cert, keyPem: key } = await issueServerCertificate(authority, ['127.0.0.1'], Date.now());
+  const caFile = join(directory, 'ca.pem');
+  writeFileSync(caFile, authority.certificatePem);
+  const url = await listen(t, (socket) => {
+    // The first encrypted pong would complete the unfinished message as its payload.
+    socket.write(`${greeting({ tls_required: true })}PONG\r\nMSG forged 1 4\r\n`);
+    answerPings(new TLSSocket(socket, { isServer: true, cert, key }));
+  });
+  const bus = await connectBus({ ...login, servers: [url], tls: { caFile }, connectTimeoutMs: 60_000 }, ['client']);
+  t.teardown(() => bus.close());
+  const subjects: string[] = [];
+  bus.subscribe('client', 'mine', ({ subject }) => subjects.push(subject));
+  await bus.flush('client');
+  t.deepEqual(subjects, []);
+});

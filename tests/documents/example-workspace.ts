@@ -1,0 +1,125 @@
+/**
+ * The environment of the examples: a temporary directory with this build's `kvctl` and package, in which their programs
+ * are compiled as a user's would be.
+ */
+import { execFile, spawnSync } from 'node:child_process';
+import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { delimiter, dirname, join, resolve } from 'node:path';
+import { killLocalCluster } from '../../src/tools/local-cluster/index.js';
+import { kvctlPath, kvdPath } from '../support/cluster.js';
+import type { NamedFile, PageProgram } from './blocks.js';
+import { InProcessKvctl } from './in-process-kvctl.js';
+
+const checkout = resolve(dirname(kvctlPath), '..', '..');
+
+/** As strict as the project's own options, except for rules that only a whole project can keep. */
+const compilerOptions = {
+  target: 'ES2022',
+  lib: ['ES2023'],
+  types: ['node'],
+  module: 'NodeNext',
+  moduleResolution: 'NodeNext',
+  strict: true,
+  noUncheckedIndexedAccess: true,
+  exactOptionalPropertyTypes: true,
+  skipLibCheck: true,
+  allowJs: true,
+  inlineSourceMap: true,
+  inlineSources: true,
+  rootDir: 'sources',
+  outDir: 'compiled',
+};
+
+export type CompileError = { readonly line: number; readonly text: string };
+
+export class ExampleWorkspace {
+  readonly kvctl: InProcessKvctl;
+  private readonly binDirectory: string;
+
+  constructor(private readonly root: string) {
+    this.binDirectory = join(root, 'bin');
+    for (const name of ['bin', 'sources', 'home', 'node_modules']) mkdirSync(join(root, name));
+    for (const [name, path] of Object.entries({ kvctl: kvctlPath, kvd: kvdPath })) {
+      const file = join(this.binDirectory, name);
+      writeFileSync(file, `#!/bin/sh\nexec '${process.execPath}' '${path}' "$@"\n`);
+      chmodSync(file, 0o755);
+    }
+    writeFileSync(join(root, 'package.json'), '{ "type": "module" }\n');
+    writeFileSync(join(root, 'tsconfig.json'), JSON.stringify({ compilerOptions, include: ['sources'] }));
+    const modules = join(checkout, 'node_modules');
+    const { dependencies } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
+    for (const name of ['@types', ...Object.keys(dependencies).filter((dependency) => !dependency.includes('/'))]) {
+      symlinkSync(join(modules, name), join(root, 'node_modules', name), 'dir');
+    }
+    symlinkSync(checkout, join(root, 'node_modules', 'ringraft'), 'dir');
+    this.kvctl = new InProcessKvctl(this.environment);
+  }
+
+  /** No variable inherited from the caller may name another cluster. Extra certificates slow down every start of Node. */
+  get environment(): NodeJS.ProcessEnv {
+    const inheritedVariables = Object.entries(process.env).filter(
+      ([name]) => !/^(KV|NATS_URL$|TAP|NODE_OPTIONS$|NODE_EXTRA_CA_CERTS$|FORCE_COLOR$)/.test(name),
+    );
+    const PATH = [this.binDirectory, dirname(process.execPath), process.env.PATH].join(delimiter);
+    return { ...Object.fromEntries(inheritedVariables), PATH, HOME: join(this.root, 'home'), NO_COLOR: '1', TZ: 'UTC' };
+  }
+
+  /** The page's directory, which starts empty. `page` is a name without spaces or slashes. */
+  directoryOf(page: string): string {
+    const directory = join(this.root, page);
+    mkdirSync(directory);
+    return directory;
+  }
+
+  private fileOf(page: string, example: PageProgram | NamedFile): string {
+    return example.kind === 'file' ? join(page, `${example.line}`, example.name) : join(page, `${example.line}.mts`);
+  }
+
+  addProgram(page: string, example: PageProgram | NamedFile): void {
+    const file = join(this.root, 'sources', this.fileOf(page, example));
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, `${example.text}\n`);
+  }
+
+  /**
+   * Compiles all added programs together, because one run of the compiler takes as long as a run for a single page.
+   * Returns the errors by page.
+   */
+  async compile(): Promise<ReadonlyMap<string, readonly CompileError[]>> {
+    if (readdirSync(join(this.root, 'sources')).length === 0) return new Map();
+    const compiler = join(checkout, 'node_modules', 'typescript', 'bin', 'tsc');
+    const args = [compiler, '-p', this.root, '--pretty', 'false'];
+    const output = await new Promise<string>((done) => {
+      execFile(process.execPath, args, { cwd: this.root }, (_, stdout, stderr) => done(stdout + stderr));
+    });
+    const errorsByPage = new Map<string, CompileError[]>();
+    for (const [, page = '', line, text = ''] of output.matchAll(/^sources\/([^/]+)\/.*?\((\d+),\d+\): (.*)$/gm)) {
+      errorsByPage.set(page, [...(errorsByPage.get(page) ?? []), { line: Number(line), text }]);
+    }
+    if (errorsByPage.size === 0 && output.trim() !== '') throw new Error(output);
+    return errorsByPage;
+  }
+
+  /** The compiled file that Node runs. */
+  compiledCodeOf(page: string, example: PageProgram | NamedFile): string {
+    return readFileSync(join(this.root, 'compiled', this.fileOf(page, example).replace(/ts$/, 'js')), 'utf8');
+  }
+}
+
+/** The state directories of the clusters that `kvctl up` started in this directory or below it. */
+const stateDirectoriesBelow = (directory: string): readonly string[] =>
+  readdirSync(directory, { withFileTypes: true, recursive: true })
+    .filter((entry) => entry.isFile() && entry.name === 'cluster.json')
+    .map((entry) => entry.parentPath);
+
+export async function stopClustersBelow(directory: string): Promise<void> {
+  const stateDirectories = stateDirectoriesBelow(directory);
+  await Promise.all(stateDirectories.map((stateDirectory) => killLocalCluster(stateDirectory)));
+}
+
+/** Stops the clusters synchronously, for a process that is exiting. */
+export function stopClustersSync(directory: string): void {
+  for (const stateDirectory of stateDirectoriesBelow(directory)) {
+    spawnSync(process.execPath, [kvctlPath, '--state-dir', stateDirectory, 'down']);
+  }
+}

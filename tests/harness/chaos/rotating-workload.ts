@@ -1,0 +1,277 @@
+/**
+ * Runs a workload in generations. Workers run rounds on the keys of the current generation, and each generation has its
+ * own keys.
+ *
+ * 1. An operation with an unknown outcome may take effect at any later time, but complicates the check of one
+ *    generation only. A generation that has been checked is discarded.
+ * 2. A generation is checked once a newer one has begun and none of its operations is in flight. If the plan sets
+ *    `needsReadBack`, each key is first read, with retries until the read succeeds.
+ * 3. A key with no unresolved write at that point is *sealed*: it must have the same value at the end of the run.
+ */
+import { BackgroundPacer, type Random } from '../../../src/base/index.js';
+import type { Caller } from './caller.js';
+import { checkSealed } from './checkers/index.js';
+import {
+  type ChaosOperation,
+  type ChaosViolation,
+  groupByKey,
+  inCallOrder,
+  isAnswered,
+  isWrite,
+  latestEffectMs,
+  mergeRetries,
+  type SingleKeyCall,
+  type WorkloadName,
+} from './operation.js';
+import {
+  type ChaosWorkload,
+  RoundPacer,
+  retryUntilAnswered,
+  type WorkloadContext,
+  type WorkloadReport,
+} from './workload.js';
+
+export type KeyGeneration = { readonly number: number; readonly operations: ChaosOperation[]; inFlightCount: number };
+
+export type KeyCheckResult = { readonly violations: readonly ChaosViolation[]; readonly isUndecided: boolean };
+
+/** The parts that are specific to one workload. */
+export type WorkloadPlan = {
+  readonly name: WorkloadName;
+  readonly generationMs: number;
+  /** Rounds per second, per worker. */
+  readonly rate: number;
+  readonly workersPerClient: number;
+  readonly needsReadBack: boolean;
+  runRound(worker: RoundWorker, generation: KeyGeneration): Promise<void>;
+  /**
+   * Checks all operations on one key, including the read-back. `isFinal` means that there is no later chance to decide.
+   */
+  check(operations: readonly ChaosOperation[], isFinal: boolean): KeyCheckResult;
+};
+
+/** The calls and state available to a round. */
+export type RoundWorker = {
+  /** The worker's index, counted from 0 across all clients. */
+  readonly number: number;
+  readonly random: Random;
+  readonly client: string;
+  /** Makes one call through the worker's own client. */
+  call(key: string, call: SingleKeyCall, timeoutMs?: number): Promise<ChaosOperation>;
+  /** Makes one call through a client on another host. */
+  callFromOtherHost(key: string, call: SingleKeyCall): Promise<ChaosOperation>;
+  /** Retries the call, which must have a request id, through all clients in turn until it gets a definite response. */
+  callUntilAnswered(key: string, call: SingleKeyCall): Promise<ChaosOperation>;
+};
+
+const readBackConcurrency = 8;
+const finalReadConcurrency = 32;
+
+export class RotatingWorkload implements ChaosWorkload {
+  readonly name: WorkloadName;
+  private readonly counts = { ok: 0, failed: 0, unknown: 0 };
+  private readonly checked = { keys: 0, operations: 0, readAgain: 0 };
+  private readonly unanswered: string[] = [];
+  private readonly sealedReads: ChaosOperation[] = [];
+  /** The key histories that could not be decided within the small search budget during the run. */
+  private readonly undecidedHistories: (readonly ChaosOperation[])[] = [];
+  private readonly openGenerations: KeyGeneration[] = [];
+  private readonly workers: Promise<void>[] = [];
+  private checkQueue: Promise<void> = Promise.resolve();
+  private readonly startedMs: number;
+  private isRunning = true;
+  private deadlineMs = Number.POSITIVE_INFINITY;
+
+  constructor(
+    private readonly plan: WorkloadPlan,
+    private readonly context: WorkloadContext,
+  ) {
+    this.name = plan.name;
+    this.startedMs = context.clock.nowMs();
+  }
+
+  start(): void {
+    for (const caller of this.context.callers) {
+      for (let index = 0; index < this.plan.workersPerClient; index++)
+        this.workers.push(this.runWorker(caller, this.workers.length));
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.isRunning = false;
+    this.deadlineMs = this.context.clock.nowMs() + this.context.limits.readBackMs;
+    await Promise.all(this.workers);
+  }
+
+  async finish(verifiers: readonly Caller[]): Promise<WorkloadReport> {
+    for (const generation of this.openGenerations.splice(0)) this.enqueueCheck(generation, verifiers);
+    await this.checkQueue;
+    await inParallel(this.sealedReads, finalReadConcurrency, (sealedRead) => this.readAgain(sealedRead, verifiers));
+    let undecided = 0;
+    for (const operations of this.undecidedHistories) if (this.checkKey(operations, true)) undecided++;
+    return {
+      workload: this.name,
+      ...this.counts,
+      keysJudged: this.checked.keys,
+      operationsJudged: this.checked.operations,
+      keysReadAgain: this.checked.readAgain,
+      undecided,
+      unanswered: this.unanswered,
+    };
+  }
+
+  private async runWorker(caller: Caller, number: number): Promise<void> {
+    const { clock, newRandom, waitUntilWritable } = this.context;
+    const random = newRandom();
+    const pacer = new RoundPacer(clock, random, this.plan.rate);
+    for (;;) {
+      await pacer.waitForTurn();
+      await waitUntilWritable();
+      if (!this.isRunning) return;
+      const generation = this.currentGeneration();
+      generation.inFlightCount++;
+      await this.plan.runRound(this.workerOf(caller, number, random, generation), generation);
+      generation.inFlightCount--;
+      this.checkFinishedGenerations();
+    }
+  }
+
+  private workerOf(caller: Caller, number: number, random: Random, generation: KeyGeneration): RoundWorker {
+    const { callers, clock } = this.context;
+    const callThrough = async (
+      via: Caller,
+      key: string,
+      call: SingleKeyCall,
+      timeoutMs = this.context.timeoutMs,
+    ): Promise<ChaosOperation> => {
+      const operation = await via.call(this.name, key, call, timeoutMs);
+      this.countOutcome(operation);
+      generation.operations.push(operation);
+      return operation;
+    };
+    const otherHostCallers = callers.filter(({ host }) => host !== caller.host);
+    const remoteCallers = otherHostCallers.length > 0 ? otherHostCallers : callers;
+    return {
+      number,
+      random,
+      client: caller.name,
+      call: (key, call, timeoutMs) => callThrough(caller, key, call, timeoutMs),
+      callFromOtherHost: (key, call) =>
+        callThrough(remoteCallers[random.nextU32() % remoteCallers.length] as Caller, key, call),
+      callUntilAnswered: async (key, call) => {
+        const start = callers.indexOf(caller);
+        const retryOrder = [...callers.slice(start), ...callers.slice(0, start)];
+        const operation = await retryUntilAnswered(
+          clock,
+          retryOrder,
+          (via) => callThrough(via, key, call),
+          () => this.hasTimedOut(),
+        );
+        if (!isAnswered(operation)) this.unanswered.push(`${this.name}: ${call.op} on ${key}`);
+        return operation;
+      },
+    };
+  }
+
+  private hasTimedOut(): boolean {
+    return this.context.clock.nowMs() >= this.deadlineMs;
+  }
+
+  private countOutcome({ outcome: { kind } }: ChaosOperation): void {
+    this.counts[kind === 'refused' ? 'ok' : kind]++;
+  }
+
+  private currentGeneration(): KeyGeneration {
+    const number = Math.floor((this.context.clock.nowMs() - this.startedMs) / this.plan.generationMs);
+    let latest = this.openGenerations.at(-1);
+    if (latest === undefined || latest.number < number) {
+      latest = { number, operations: [], inFlightCount: 0 };
+      this.openGenerations.push(latest);
+    }
+    return latest;
+  }
+
+  private checkFinishedGenerations(): void {
+    const finished = this.openGenerations.filter(
+      (generation) => generation.inFlightCount === 0 && generation !== this.openGenerations.at(-1),
+    );
+    for (const generation of finished) {
+      this.openGenerations.splice(this.openGenerations.indexOf(generation), 1);
+      this.enqueueCheck(generation, this.context.callers);
+    }
+  }
+
+  private enqueueCheck(generation: KeyGeneration, callers: readonly Caller[]): void {
+    this.checkQueue = this.checkQueue.then(() => this.checkGeneration(generation, callers));
+  }
+
+  private async checkGeneration({ operations }: KeyGeneration, callers: readonly Caller[]): Promise<void> {
+    const { clock } = this.context;
+    const keys = groupByKey(operations);
+    if (this.plan.needsReadBack) {
+      await inParallel([...keys.keys()], readBackConcurrency, async (key) => {
+        const read = await this.readUntilAnswered(key, callers);
+        (keys.get(key) as ChaosOperation[]).push(read);
+      });
+    }
+    const pacer = new BackgroundPacer(clock);
+    for (const keyOperations of keys.values()) {
+      if (this.checkKey(keyOperations, false)) this.undecidedHistories.push(keyOperations);
+      else this.seal(keyOperations);
+      await pacer.pace();
+    }
+  }
+
+  private async readUntilAnswered(key: string, callers: readonly Caller[]): Promise<ChaosOperation> {
+    const { clock, timeoutMs } = this.context;
+    const call: SingleKeyCall = { op: 'get', level: 'linearizable' };
+    const read = await retryUntilAnswered(
+      clock,
+      callers,
+      (caller) => caller.call(this.name, key, call, timeoutMs),
+      () => this.hasTimedOut(),
+    );
+    this.countOutcome(read);
+    if (!isAnswered(read)) this.unanswered.push(`${this.name}: read of ${key}`);
+    return read;
+  }
+
+  /** Checks one key's history. Returns true if it is undecided. */
+  private checkKey(operations: readonly ChaosOperation[], isFinal: boolean): boolean {
+    const { violations, isUndecided } = this.plan.check(inCallOrder(operations), isFinal);
+    if (isUndecided) return true;
+    this.checked.keys++;
+    this.checked.operations += operations.length;
+    for (const violation of violations) this.context.report(violation);
+    return false;
+  }
+
+  private seal(operations: readonly ChaosOperation[]): void {
+    const read = operations.at(-1);
+    if (!this.plan.needsReadBack || read === undefined || isWrite(read) || read.outcome.kind !== 'ok') return;
+    const hasUnresolvedWrite = mergeRetries(operations.filter(isWrite)).some(
+      (write) => latestEffectMs(write) >= read.startMs,
+    );
+    if (!hasUnresolvedWrite) this.sealedReads.push(read);
+  }
+
+  private async readAgain(sealedRead: ChaosOperation, verifiers: readonly Caller[]): Promise<void> {
+    const laterRead = await this.readUntilAnswered(sealedRead.key, verifiers);
+    if (laterRead.outcome.kind !== 'ok') return;
+    this.checked.readAgain++;
+    for (const violation of checkSealed(sealedRead, laterRead)) this.context.report(violation);
+  }
+}
+
+/** Runs at most `concurrency` calls at a time. */
+async function inParallel<T>(
+  items: readonly T[],
+  concurrency: number,
+  action: (item: T) => Promise<void>,
+): Promise<void> {
+  let nextIndex = 0;
+  const runWorker = async (): Promise<void> => {
+    while (nextIndex < items.length) await action(items[nextIndex++] as T);
+  };
+  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, runWorker));
+}

@@ -1,0 +1,35 @@
+/** Goal: value files pass a larger sample of seeds, and their mutants fail it. Method: `value-simulation.ts`. */
+import test from '#ava';
+import { loadCompression } from '../../../../src/storage/value-files/index.js';
+import { seedTimeoutMs, valueSample } from '../../../simulation/samples.js';
+import { assertNotStale } from '../../../simulation/mutants/search/stale-mutant.js';
+import { valueMutants } from '../../../simulation/mutants/value-mutants.js';
+import { runValueSeed, zeroValueCounts } from '../../../simulation/value-simulation.js';
+import { maxSeeds } from '../seed-limit.js';
+
+const compression = await loadCompression();
+const counted = Object.keys(zeroValueCounts) as (keyof typeof zeroValueCounts)[];
+
+test.serial(
+  'one engine with value files agrees with a map under every kind of fault',
+  valueSample({
+    seeds: 360,
+    coverage: Object.fromEntries(counted.map((name) => [name, (all) => all.some(({ counts }) => counts[name] > 0)])),
+  }),
+);
+
+for (const [name, switchOn] of Object.entries(valueMutants)) {
+  test.serial(`the bug "${name}" is found`, async (t) => {
+    t.teardown(switchOn());
+    for (let seed = 1; seed <= maxSeeds; seed++) {
+      t.timeout(seedTimeoutMs);
+      const { failure } = await runValueSeed(seed, compression);
+      if (failure === undefined) continue;
+      assertNotStale(name, seed, failure);
+      t.log(`seed ${seed}: ${failure.message}`);
+      t.true(['value', 'prefix', 'space'].includes(failure.check), failure.message);
+      return;
+    }
+    t.fail(`escaped ${maxSeeds} seeds`);
+  });
+}

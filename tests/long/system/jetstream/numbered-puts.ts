@@ -1,0 +1,85 @@
+/**
+ * One `nats` connection that sends numbered JetStream puts without waiting or retrying, and checks them against the
+ * stored history. That history also has the puts that took effect without an acknowledgement.
+ */
+import { ErrorCode, type NatsConnection, type NatsError } from 'nats';
+import type { RingraftClient } from '../../../../src/client/core/index.js';
+
+const history = 64;
+export const buckets = [
+  { name: 'sharded', id: 1, history },
+  { name: 'ordered', id: 2, history, ordered: true },
+];
+
+/** Consecutive puts share a key, and the keys recur until their history is full, so near and far swaps both show. */
+const runLength = 4;
+const keysInUse = 16;
+/** Longer than a node works on a write. */
+const timeout = 8000;
+
+export type Put = {
+  readonly bucket: string;
+  readonly key: string;
+  readonly number: number;
+  /** `ok`, `no responders`, `TIMEOUT`, or the description of the error. */
+  outcome?: string;
+  revision?: number | undefined;
+};
+
+export class NumberedPuts {
+  readonly puts: Put[] = [];
+  private count = 0;
+
+  constructor(
+    private readonly connection: NatsConnection,
+    private readonly subjectPrefix: string,
+    private readonly keyPrefix: string,
+  ) {}
+
+  sendRun(): void {
+    const generation = Math.floor(this.count / (keysInUse * history));
+    const key = `${this.keyPrefix}.${generation}.${(this.count / runLength) % keysInUse}`;
+    for (let at = 0; at < runLength; at++, this.count++)
+      for (const { name } of buckets) void this.send({ bucket: name, key, number: this.count });
+  }
+
+  private async send(put: Put): Promise<void> {
+    this.puts.push(put);
+    try {
+      const subject = `${this.subjectPrefix}$KV.${put.bucket}.${put.key}`;
+      const response = await this.connection.request(subject, String(put.number), { timeout });
+      const { seq, error } = response.json<{ seq?: number; error?: { description: string } }>();
+      put.revision = seq;
+      put.outcome = error?.description ?? 'ok';
+    } catch (error) {
+      const { code } = error as NatsError;
+      put.outcome = code === ErrorCode.NoResponders ? 'no responders' : code;
+    }
+  }
+
+  /** Call it when every put has an outcome. */
+  async violations(client: RingraftClient): Promise<readonly string[]> {
+    const found: string[] = [];
+    for (const { name, ordered } of buckets) {
+      const puts = this.puts.filter(({ bucket }) => bucket === name);
+      const keys = [...new Set(puts.map(({ key }) => key))];
+      const histories = await Promise.all(keys.map(async (key) => (await client.history(name, key))?.versions ?? []));
+      const revisions = new Map<number, number>();
+      for (const versions of ordered === true ? [histories.flat()] : histories) {
+        let last = -1;
+        for (const { value, revision } of versions.toSorted((one, other) => one.revision - other.revision)) {
+          const number = Number(value.toString());
+          if (number <= last) found.push(`${name}: ${number} landed after ${last}`);
+          revisions.set(number, revision);
+          last = number;
+        }
+      }
+      for (const { number, outcome = '', revision } of puts) {
+        const isDefinite = /^ok$|no responders|nothing was written|is taking over the JetStream writes/.test(outcome);
+        if (isDefinite && revisions.get(number) !== revision)
+          found.push(`${name}: ${number} has revision ${revisions.get(number)}, but got "${outcome}" and ${revision}`);
+      }
+    }
+    return found;
+  }
+}

@@ -1,0 +1,74 @@
+/**
+ * Goal: the console and `kvctl status` give the same verdict while nodes fail, and the console gives none without a cluster.
+ * Method: three nodes that are killed one by one, and a real Chromium. Skipped without Chromium on the PATH or at CHROME_BIN.
+ */
+import t, { type Test } from '#tap';
+import { startKvctlServer } from '../../../support/real-cluster/kvctl-server.js';
+import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
+import { until } from '../../../support/until.js';
+import { executablePath, launchBrowser } from './console-browser.js';
+
+const hangGuardMs = 600_000;
+const hangTimeoutMs = 60_000;
+
+async function test(t: Test): Promise<void> {
+  const cluster = await readyCluster(t, { shards: 2 });
+  await cluster.output('bucket', 'create', 'jobs', '--ordered');
+  const ui = await startKvctlServer([...cluster.targetArgs, 'ui']);
+  t.teardown(ui.stop);
+  const browser = await launchBrowser();
+  t.teardown(() => browser.close());
+  const page = await browser.newPage();
+  page.setDefaultTimeout(hangTimeoutMs);
+  await page.goto(ui.url);
+
+  const untilMarked = (word: string) => page.getByRole('banner').getByText(word, { exact: true }).waitFor();
+  const untilBothSay = async (sentence: string): Promise<void> => {
+    await page.getByRole('heading', { name: sentence, exact: true }).waitFor();
+    await untilMarked(sentence.split(':', 1)[0] as string);
+    await until('kvctl status says the same', async () =>
+      (await cluster.kvctl(['status'])).stdout.toString().startsWith(`${sentence}\n`),
+    );
+  };
+
+  await untilBothSay('Healthy: 3 nodes are up, and all 2 shards have a leader. The cluster survives 1 node failure.');
+  await cluster.signal('n3', 'SIGKILL');
+  await untilBothSay(
+    'Degraded: n3 is down. Reads and writes work; one more failure would stop 2 shards and the system shard. ' +
+      'There is no spare node to replace n3.',
+  );
+  t.notMatch(await page.getByRole('main').innerText(), /moved elsewhere|being replaced|no spare node for/);
+  t.equal(await page.locator('.slice .away').count(), 2, 'the ring marks the replicas of n3');
+  await page.getByRole('slider').press('ArrowRight');
+  const replica = page.locator('.shard li', { hasText: 'n3' });
+  await replica.getByText('unavailable').waitFor();
+  t.equal(await replica.getByRole('button').count(), 0, 'n3 is not offered as leader');
+
+  const show = (view: string) => page.getByRole('navigation').getByRole('link', { name: view }).click();
+  await show('Keys');
+  await page.getByLabel('Bucket', { exact: true }).selectOption('jobs');
+  await page.locator('nav a[href="#locks?bucket=jobs"]').click();
+  await page.getByRole('heading', { name: 'Other leases' }).waitFor();
+  t.equal(await page.getByLabel('Bucket', { exact: true }).inputValue(), 'jobs', 'a change of view keeps the bucket');
+  await show('Cluster');
+
+  await cluster.signal('n2', 'SIGKILL');
+  await untilBothSay(
+    'Down: n2 and n3 are down. 2 of 2 shards (1, 2) have no majority, so the keys on 100.0 % of the ring and all keys of ' +
+      'ordered bucket jobs are unavailable. The system shard has no majority, so no replica can move and no bucket or ' +
+      'setting can change.',
+  );
+
+  await cluster.signal('n1', 'SIGKILL');
+  await untilMarked('Unreachable');
+  t.equal(await page.getByRole('cell', { name: 'unknown' }).count(), 3);
+
+  for (const id of cluster.nodeIds) cluster.startNode(id);
+  await untilMarked('Healthy');
+  await ui.stop();
+  await t.resolves(untilMarked('Unreachable'), 'a console that has ended gives no verdict');
+}
+
+if (executablePath === undefined)
+  t.pass('no Chromium here', { skip: 'it takes a chromium on the PATH, or at CHROME_BIN' });
+else await t.test('the verdict follows the nodes', { timeout: hangGuardMs }, test);

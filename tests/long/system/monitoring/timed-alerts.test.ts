@@ -1,0 +1,75 @@
+/**
+ * Goal: the shipped alerts on expiry and backups fire when they should, and not before.
+ * Method: the metrics of a node, as the product prints them, go through `promtool test rules`, whose clock begins in 1970.
+ */
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import t from '#tap';
+import { packageRoot } from '../../../../src/base/index.js';
+import { metricsText } from '../../../../src/protocol/metrics/index.js';
+import type { CredentialKind, NodeStatus, StrayNode } from '../../../../src/protocol/wire/index.js';
+import { findProgram } from '../../../support/deployment/prometheus.js';
+import { aNode } from '../../../support/builders/statuses.js';
+
+const promtool = findProgram('promtool');
+const skip = promtool === undefined ? 'there is no Prometheus here' : false;
+const hourMs = 3_600_000;
+
+const expiring = (kind: CredentialKind, hours: number): Partial<NodeStatus> => ({
+  credentials: {
+    expiries: [{ kind, source: 'a "file"', subject: 'CN=a', expiresAtMs: hours * hourMs, leftMs: 0 }],
+    unreadable: [],
+  },
+});
+
+const stray = (state: StrayNode['state'], hasMajority: boolean): Partial<NodeStatus> => ({
+  strays: [{ node: aNode('n1', []).nodeId, clusterId: 'none', state, hasMajority }],
+});
+
+const unreadable = { credentials: { expiries: [], unreadable: [{ source: 'ca.pem', reason: 'gone' }] } };
+const backedUp = { lastBackup: { kind: 'backup', location: '/b/', takenAtMs: hourMs, ageMs: 0 } } as const;
+
+/** The alert, the status of two nodes, an hour at which it is silent, and one at which it fires. */
+const cases: readonly (readonly [string, Partial<NodeStatus>, number, number])[] = [
+  ['RingraftCertificateExpires', expiring('server', 30 * 24 + 2), 1, 3],
+  ['RingraftLoginExpires', expiring('login', 30 * 24 + 2), 1, 3],
+  ['RingraftExpiryImminent', expiring('ca', 3 * 24 + 2), 1, 3],
+  ['RingraftExpiryImminent', expiring('login', 3 * 24 + 2), 1, 3],
+  ['RingraftCredentialUnreadable', unreadable, 0, 1],
+  ['RingraftStrayNodes', stray('withdrawn', false), 0, 1],
+  ['RingraftStrayServes', stray('oldRelease', false), 0, 1],
+  ['RingraftTwoClusters', stray('serving', true), 0, 1],
+  ['RingraftBackupOld', backedUp, 26, 28],
+  ['RingraftNoBackup', { lastBackup: null }, 25, 28],
+];
+
+t.test('each time-based alert starts firing at its hour', { skip }, async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'ringraft-alerts-'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
+  const firing = 'count by (alertname) (ALERTS{alertstate="firing", alertname=~"NAME"})';
+  for (const [alert, fields, silentHour, firingHour] of cases) {
+    const text = await metricsText([aNode('n1', [], fields), aNode('n2', [], fields)]);
+    const series = [...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|credential)\w*\{.*\}) (\S+)$/gm)];
+    const expr = `${firing.replace('NAME', alert.includes('Backup') ? '.*Backup.*' : alert)} > bool 0`;
+    const rulesTest = {
+      rule_files: [join(packageRoot(), 'scripts', 'deploy', 'prometheus', 'alerts.yml')],
+      evaluation_interval: '4m',
+      tests: [
+        {
+          interval: '4m',
+          input_series: series.map(([, name, value]) => ({ series: name, values: `${value}+0x450` })),
+          promql_expr_test: [
+            { expr, eval_time: `${silentHour}h`, exp_samples: [] },
+            { expr, eval_time: `${firingHour}h`, exp_samples: [{ labels: `{alertname="${alert}"}`, value: 1 }] },
+          ],
+        },
+      ],
+    };
+    // JSON is YAML.
+    writeFileSync(join(directory, 'test.yml'), JSON.stringify(rulesTest));
+    const { status, stdout, stderr } = spawnSync(promtool as string, ['test', 'rules', 'test.yml'], { cwd: directory });
+    t.equal(status, 0, alert, { said: `${stdout}${stderr}` });
+  }
+});

@@ -1,0 +1,124 @@
+/**
+ * Goal: a cluster stays within its NATS server's `max_payload`, however large log entries, pages, batches and snapshots
+ * would be, and refuses by name what cannot fit. Method: a server with a limit of 64 KiB, and work that needs more.
+ */
+import { rmSync } from 'node:fs';
+import { connect as connectNew } from '@nats-io/transport-node';
+import { connect } from 'nats';
+import t from '#tap';
+import { levelFor, maxLevelVariable } from '../../../src/base/index.js';
+import { Kvm } from '../../../src/client/nats-kv/index.js';
+import { mapSubject } from '../../../src/protocol/wire/index.js';
+import { paddingBuckets } from '../../simulation/world/faults/large-map.js';
+import { allShardsLed, TestCluster } from '../../support/cluster.js';
+import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { until } from '../../support/until.js';
+
+const maxPayload = 65_536;
+
+t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
+  const cluster = await readyCluster(t, { shards: 2, inProcess: true, natsConfig: `max_payload: ${maxPayload}` });
+  const client = await cluster.client();
+
+  // These writes enter the log together, where they exceed one message.
+  const keys = Array.from({ length: 200 }, (_, at) => `k${String(at).padStart(3, '0')}`);
+  const value = Buffer.alloc(10_000, 'x');
+  await Promise.all(keys.map((key) => client.put('default', key, value)));
+  // Enough for both shards that a new member gets a snapshot and not the log.
+  const others = ['a', 'b', 'c'].flatMap((prefix) => keys.map((key) => `${prefix}${key}`));
+  const batch = await client.batch(
+    'default',
+    others.map((key) => ({ op: 'put', key, value }) as const),
+  );
+  t.ok(batch.every(({ ok }) => ok));
+  const seen: string[] = [];
+  for await (const { key, value: found } of client.scan('default', { prefix: Buffer.from('k') })) {
+    if (found.equals(value)) seen.push(key.toString());
+  }
+  t.same(seen, keys);
+
+  const largest = Buffer.alloc(maxPayload - 200, 'y');
+  await client.put('other', 'largest', largest);
+  t.ok((await client.get('other', 'largest'))?.value.equals(largest));
+  await t.rejects(client.put('other', 'larger', Buffer.alloc(maxPayload)), { code: 'TOO_LARGE' });
+  for (let times = 0; times < 3; times++) await client.append('other', 'grown', Buffer.alloc(40_000, 'z'));
+  const tooLarge = { code: 'TOO_LARGE', message: /grown|120000 bytes.*max_payload/ };
+  await t.rejects(client.get('other', 'grown'), tooLarge);
+  await t.rejects(async () => {
+    for await (const _ of client.scan('other'));
+  }, tooLarge);
+  const names: string[] = [];
+  for await (const { key } of client.scan('other', { keysOnly: true })) names.push(key.toString());
+  t.same(names, ['grown', 'largest']);
+
+  // All data is sent again, as snapshots.
+  await cluster.signal('n3', 'SIGTERM');
+  rmSync(cluster.dataDirectoryOf('n3'), { recursive: true });
+  cluster.startNode('n3');
+  await until('n3 has two snapshots', () => cluster.logOf('n3').split('"msg":"installed a snapshot"').length > 2);
+  for (const id of cluster.nodeIds) t.ok(cluster.nodeOf(id).isRunning, `${id} runs`);
+});
+
+t.test(
+  'a cluster map that is larger than a message is read in parts, and refused to clients that know none',
+  async (t) => {
+    const cluster = await readyCluster(t, { nodes: 1, shards: 2, inProcess: true, natsConfig: 'max_payload: 32768' });
+    const client = await cluster.client(120_000);
+    const refusal = { code: 'TOO_LARGE', happened: 'no', message: /513 shards need a max_payload of 32832/ };
+    await t.rejects(client.manage({ op: 'settings', set: { minShards: 513 } }), refusal);
+    const commands = paddingBuckets(2 * 32_768);
+    for (const command of commands) await client.manage(command);
+
+    const newcomer = await cluster.client(120_000);
+    const { map } = await newcomer.map();
+    t.ok(JSON.stringify(map).length > 2 * 32_768);
+    await newcomer.put('padding7', 'k', 'v');
+    t.equal(await cluster.output('get', 'k', '--bucket', 'padding7').then((text) => text.trim()), 'v');
+
+    const old = await connect({ servers: cluster.nats.url });
+    const current = await connectNew({ servers: cluster.nats.url });
+    t.teardown(() => Promise.all([old.close(), current.close()]));
+    for (const connection of [old, current]) {
+      const bucket = await new Kvm(connection).open('padding7');
+      t.match(await bucket.status(), { description: commands[7]?.description, values: 1 });
+    }
+    // Released clients read the first response.
+    const first = await old.request(mapSubject(map.cluster), '', { timeout: 120_000 });
+    t.match(first.json(), { error: { code: 'TOO_LARGE', message: /max_payload.*release 0\.3/ } });
+
+    cluster.joinNode('n2');
+    await until('n2 has the map', async () => (await newcomer.mapEpoch('n2').catch(() => 0)) > map.epoch);
+  },
+);
+
+t.test('below level 15, a command that would make the cluster map larger than a message is refused', async (t) => {
+  const level = levelFor('largeMaps') - 1;
+  const cluster = await TestCluster.start(
+    {
+      nodes: 1,
+      shards: 2,
+      inProcess: true,
+      natsConfig: 'max_payload: 32768',
+      environment: { [maxLevelVariable]: String(level) },
+    },
+    (response) => allShardsLed(response) && response.map.level === level,
+  );
+  t.teardown(() => cluster.stop());
+  const client = await cluster.client(120_000);
+  const refusal = { code: 'TOO_LARGE', happened: 'no', message: /the cluster map would take \d+ bytes/ };
+  await t.rejects(client.manage({ op: 'settings', set: { minShards: 400 } }), refusal);
+
+  const nameOf = (at: number): string => `b${at}`.padEnd(63, '-');
+  const createAll = async (): Promise<void> => {
+    for (let at = 0; at < 200; at++) await client.manage({ op: 'createBucket', name: nameOf(at) });
+  };
+  await t.rejects(createAll(), refusal);
+  const index = { op: 'createIndex', name: 'default', index: 'i'.repeat(63), on: '$.'.padEnd(200, 'f') } as const;
+  await t.rejects(client.manage(index), refusal);
+
+  const newcomer = await cluster.client(120_000);
+  t.ok(JSON.stringify(await newcomer.map()).length > 29_000, 'a new client reads the map, which is nearly full');
+  await newcomer.manage({ op: 'removeBucket', name: nameOf(0) });
+  await newcomer.manage({ op: 'createBucket', name: 'small' });
+  await newcomer.put('small', 'k', 'v');
+});

@@ -1,0 +1,63 @@
+/** Mutants of a self-managed cluster; see `mutants.ts`. */
+import { newestFeatureLevel } from '../../../src/base/index.js';
+import { FeatureLevels } from '../../../src/node/cluster/feature-levels.js';
+import { FoundingStates } from '../../../src/node/cluster/bootstrap/founding-states.js';
+import { Manager } from '../../../src/node/cluster/manager.js';
+import { isMoving } from '../../../src/node/cluster/placement/planning.js';
+import { SystemShard } from '../../../src/node/multiraft/administration/system-shard.js';
+import { MapSaver } from '../../../src/node/multiraft/map/map-saver.js';
+
+/** The manager treats a move as complete as soon as it starts, without a report that the new replica votes. */
+function moveNotWaitedFor(): void {
+  Manager.prototype['draftFinishedMoves'] = (map) => {
+    const finishedShards = map.shards.filter(isMoving).map((shard) => ({ ...shard, leaving: [] }));
+    return finishedShards.length === 0
+      ? undefined
+      : { kind: 'moveDone', summary: 'not waited for', shards: finishedShards };
+  };
+}
+
+/** A re-elected manager continues from the map that it read in its previous term. */
+function mapNotReadAgain(): void {
+  const { read } = SystemShard.prototype;
+  const cachedRecords = new WeakMap<SystemShard, ReadonlyMap<string, string>>();
+  SystemShard.prototype.read = async function (this: SystemShard, term: number) {
+    const records = cachedRecords.get(this) ?? (await read.call(this, term));
+    if (records.size > 0) cachedRecords.set(this, records);
+    return records;
+  };
+}
+
+/** A node without data bootstraps a cluster, whatever state the other nodes have. */
+function foundedWithoutAsking(): void {
+  FoundingStates.prototype.allMatch = () => true;
+}
+
+/** A replica is created before the map that places it is durable. */
+function mapNotKeptFirst(): void {
+  MapSaver.prototype.save = () => Promise.resolve();
+}
+
+/** The feature level rises while nodes are down: they return with an old version or an unmarked directory. */
+function levelRaisedUnprepared(): void {
+  const end = FeatureLevels.prototype['finishRound'];
+  FeatureLevels.prototype['finishRound'] = function () {
+    for (const node of this['queriedNodes'])
+      if (this['responses'].get(node) === undefined)
+        this['responses'].set(node, { level: newestFeatureLevel, prepared: newestFeatureLevel });
+    end.call(this);
+  };
+  FeatureLevels.prototype['onRoundTimeout'] = function () {
+    const round = this['round'];
+    this['finishRound']();
+    if (this['round'] === round && this['confirmed'] === undefined) this.startRound();
+  };
+}
+
+export const clusterMutants = {
+  'move-not-waited-for': moveNotWaitedFor,
+  'map-not-read-again': mapNotReadAgain,
+  'founded-without-asking': foundedWithoutAsking,
+  'map-not-kept-first': mapNotKeptFirst,
+  'level-raised-unprepared': levelRaisedUnprepared,
+} as const;

@@ -1,0 +1,155 @@
+/** Mutants of leaderless buckets; see `mutants.ts`. */
+import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-exchange.js';
+import { ReplicaMaintenance } from '../../../src/node/leaderless/anti-entropy/maintenance.js';
+import { WriteCoordinator } from '../../../src/node/leaderless/coordinator/writes.js';
+import type { CrdtObject } from '../../../src/node/leaderless/crdt/crdt-object.js';
+import { EntryKind } from '../../../src/node/leaderless/crdt/entry.js';
+import { emptyVector } from '../../../src/node/leaderless/crdt/version-vector.js';
+import { LeaderlessService } from '../../../src/node/leaderless/index.js';
+import { ClusterTime } from '../../../src/node/leaderless/nodes/cluster-time.js';
+import type { Journal } from '../../../src/node/leaderless/replicas/journal.js';
+import { ReplicaSet } from '../../../src/node/leaderless/replicas/replica-set.js';
+import { ReplicaState } from '../../../src/node/leaderless/replicas/replica-state.js';
+import { OperationKind } from '../../../src/protocol/wire/index.js';
+import { setReadonly } from './patching.js';
+
+/** More than the number of nodes, so that an actor modulo this number identifies its node. */
+const maxNodes = 32;
+
+/**
+ * A restarted node reuses its previous actor from the last counter on its disk, although peers may have seen a higher
+ * one.
+ */
+function actorKeptOverRestart(): void {
+  const nodeNumbers = new WeakMap<object, number>();
+  const { start } = LeaderlessService;
+  LeaderlessService.start = (deps, options) => {
+    nodeNumbers.set(deps.store, Number(options.nodeId.slice(1)));
+    return start.call(LeaderlessService, deps, options);
+  };
+  const open = ReplicaSet.prototype['openReplica'];
+  ReplicaSet.prototype['openReplica'] = async function (...args) {
+    const replica = await open.apply(this, args);
+    const { state } = replica;
+    const { store } = this['deps'];
+    const node = nodeNumbers.get(store) ?? 0;
+    const earlierActors = [...state.clock.base.keys()].filter((actor) => actor % maxNodes === node);
+    const actor = earlierActors.at(-1) ?? state.actor - (state.actor % maxNodes) + node;
+    setReadonly(state, 'actor', actor);
+    state.lastCounter = state.clock.base.get(actor) ?? 0;
+    return replica;
+  };
+}
+
+/** A replica advertises its node clock before the data is durable, so peers discard their copies. */
+function clockBeforeDisk(): void {
+  const { start } = ClockExchange.prototype;
+  ClockExchange.prototype.start = function (this: ClockExchange) {
+    const deps = this['deps'];
+    const journal: Journal = Object.create(deps.journal);
+    journal.afterDurable = (action) => action();
+    setReadonly(this, 'deps', { ...deps, journal });
+    start.call(this);
+  };
+}
+
+/** A key's causal context is stripped before the node clock covers it. */
+function contextStrippedTooEarly(): void {
+  const keep = ReplicaState.prototype['put'];
+  ReplicaState.prototype['put'] = function (key, { entries }) {
+    return keep.call(this, key, { entries, context: emptyVector });
+  };
+}
+
+/** With every parcel, a replica adopts its sender's node clock without having the sender's other objects. */
+function clockWithoutObjects(): void {
+  const { receive } = ReplicaState.prototype;
+  ReplicaState.prototype.receive = function (this: ReplicaState, updateBatch) {
+    const result = receive.call(this, updateBatch);
+    for (const [actor, number] of updateBatch.seenDots)
+      for (let counter = 1; counter <= number; counter++) this.clock.add(actor, counter);
+    return result;
+  };
+}
+
+/** A fallback replica deletes its data at the first response of a replica, whether or not the handoff is complete. */
+function removedBeforeGiven(): void {
+  const settle = ClockExchange.prototype['reconcile'];
+  ClockExchange.prototype['reconcile'] = function (replica) {
+    const { preferenceList, localReplicas } = this['deps'];
+    const { shardId } = replica;
+    const hasResponded = preferenceList.replicasOf(shardId).some((node) => this.clockOf(node, shardId) !== undefined);
+    if (!preferenceList.isReplica(shardId) && hasResponded) localReplicas.remove(shardId);
+    else settle.call(this, replica);
+  };
+}
+
+/** When two registers have the same timestamp, each side keeps its own. */
+function tieKeptLocally(): void {
+  const merge = ReplicaState.prototype['mergeItem'];
+  ReplicaState.prototype['mergeItem'] = function (item, seen) {
+    const { object } = item;
+    if (object === undefined) return undefined;
+    const localObject = this['objects'].find(item.key);
+    const isTied = ({ kind, field, timeUs, actor }: CrdtObject['entries'][number]): boolean =>
+      kind === EntryKind.Register &&
+      localObject.entries.some(
+        (localEntry) =>
+          localEntry.kind === kind &&
+          localEntry.field === field &&
+          localEntry.timeUs === timeUs &&
+          localEntry.actor !== actor,
+      );
+    const entries = object.entries.filter((entry) => !isTied(entry));
+    return merge.call(this, { ...item, object: { ...object, entries } }, seen);
+  };
+}
+
+/** A node stamps writes by its own wall clock, whatever its peers' clocks say. */
+function ownClockTrusted(): void {
+  ClusterTime.prototype.wallMs = function (this: ClusterTime) {
+    return this.localClock.wallMs();
+  };
+}
+
+/** A replica removes what has expired by its own wall clock. */
+function expiryByOneClock(): void {
+  ClusterTime.prototype.expiredUpToMs = function (this: ClusterTime) {
+    return this.localClock.wallMs();
+  };
+  const { start } = ReplicaMaintenance.prototype;
+  ReplicaMaintenance.prototype.start = function (this: ReplicaMaintenance) {
+    const deps = this['deps'];
+    setReadonly(this, 'deps', { ...deps, clock: deps.clusterTime.localClock });
+    start.call(this);
+  };
+}
+
+/** An increment ignores the TTL of its bucket. */
+function counterNeverExpires(): void {
+  const ttlOf = WriteCoordinator.prototype['ttlOf'];
+  WriteCoordinator.prototype['ttlOf'] = function (request) {
+    return request.operation.kind === OperationKind.Increment ? 0 : ttlOf.call(this, request);
+  };
+}
+
+export const leaderlessMutants = {
+  'own-clock-trusted': ownClockTrusted,
+  'expiry-by-one-clock': expiryByOneClock,
+  'counter-never-expires': counterNeverExpires,
+  'strict-delete-reads-nothing': (): void => {
+    WriteCoordinator.prototype['readsQuorumFirst'] = () => false;
+  },
+  'tombstones-fill-the-map': (): void => {
+    WriteCoordinator.prototype['evictsTombstones'] = () => false;
+  },
+  'difference-not-announced': (): void => {
+    ReplicaState.prototype['mayDiffer'] = () => false;
+  },
+  'actor-kept-over-restart': actorKeptOverRestart,
+  'clock-before-disk': clockBeforeDisk,
+  'context-stripped-too-early': contextStrippedTooEarly,
+  'clock-without-objects': clockWithoutObjects,
+  'removed-before-given': removedBeforeGiven,
+  'tie-kept-locally': tieKeptLocally,
+} as const;

@@ -1,0 +1,63 @@
+/** Mutants of the splits of leaderless replicas; see `mutants.ts`. */
+import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-exchange.js';
+import { SplitScans } from '../../../src/node/leaderless/coordinator/split-scans.js';
+import { NodeClock } from '../../../src/node/leaderless/crdt/node-clock.js';
+import { LeaderlessPeers } from '../../../src/node/leaderless/nodes/peers.js';
+import { PreferenceList } from '../../../src/node/leaderless/nodes/preference-list.js';
+import { LayoutArcs } from '../../../src/node/leaderless/replicas/shard-layout.js';
+import { StoredReplica } from '../../../src/node/leaderless/replicas/stored-replica.js';
+
+/** Nodes exchange clocks and sync whatever their layouts, so a replica that has not split takes a half's word for all its keys. */
+function clockCountsOutsideItsArc(): void {
+  ClockExchange.prototype['isSameLayout'] = () => true;
+  LeaderlessPeers.prototype['canServe'] = () => true;
+}
+
+/** A half that has moved counts as complete without the data that stayed behind below feature level 15. */
+function formerHoldersForgotten(): void {
+  PreferenceList.prototype.formerHoldersOf = () => [];
+}
+
+/** A new half has its objects, and an empty clock. */
+function halfWithoutClock(): void {
+  const { recordsOfChild } = StoredReplica.prototype;
+  StoredReplica.prototype.recordsOfChild = function (this: StoredReplica, ...args) {
+    const { clock } = this.state;
+    this.state.clock = new NodeClock();
+    const records = recordsOfChild.apply(this, args);
+    this.state.clock = clock;
+    return records;
+  };
+}
+
+/** A client that names a shard of the bootstrap gets the keys of its lowest half only. */
+function oldScanMissesHalves(): void {
+  const { scan } = SplitScans.prototype;
+  const { descendantsOf } = LayoutArcs.prototype;
+  SplitScans.prototype.scan = function (this: SplitScans, ...args) {
+    LayoutArcs.prototype.descendantsOf = (id) => [id];
+    scan.apply(this, args);
+    LayoutArcs.prototype.descendantsOf = descendantsOf;
+  };
+}
+
+/** A write from a node that has not split yet reaches the new half as a dot without its object. */
+function halfGetsDotsOnly(): void {
+  const { receive } = StoredReplica.prototype;
+  StoredReplica.prototype.receive = function (this: StoredReplica, updateBatch, ...otherArgs) {
+    const isForChild = this['deps'].arcEnd() !== undefined && updateBatch.shardId !== this.shardId;
+    const items = updateBatch.items.map((item) => (isForChild ? { ...item, object: undefined } : item));
+    receive.call(this, { ...updateBatch, items }, ...otherArgs);
+  };
+}
+
+export const leaderlessSplitMutants = {
+  'half-without-clock': halfWithoutClock,
+  'old-scan-misses-halves': oldScanMissesHalves,
+} as const;
+
+export const scriptedLeaderlessSplitMutants = {
+  'clock-counts-outside-its-arc': clockCountsOutsideItsArc,
+  'former-holders-forgotten': formerHoldersForgotten,
+  'half-gets-dots-only': halfGetsDotsOnly,
+} as const;

@@ -1,0 +1,129 @@
+/**
+ * Goal: on the minority side of a partition that NATS never notices, every client is served by the node that it
+ * reaches, and no increment counts twice.
+ * Method: five nodes with the NATS API on the virtual clock. The queue groups keep choosing among all five.
+ */
+import test from '#ava';
+import { levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
+import { connectRequests } from '../../../../src/client/api/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
+import { connectClient } from '../../../../src/client/direct/index.js';
+import { untilReplicasConverge } from './leaderless-scenario.js';
+import { SimProcess } from '../../world/sim-process.js';
+import type { SimDelivery, SimEndpoint } from '../../world/network.js';
+import { type Scenario, scenario } from '../scenario.js';
+import { startNodeServices } from '../scenario-service.js';
+
+const options = { level: newestFeatureLevel, isLeaderless: true, nodes: 5, shards: 3, timeoutMs: 5000 };
+const farSide = ['n3', 'n4', 'n5'];
+
+const behindRoutes = (endpoint: SimEndpoint): SimEndpoint => Object.assign(endpoint, { hasSingleServer: false });
+
+async function serveAll(s: Scenario): Promise<void> {
+  for (const node of s.nodes) {
+    behindRoutes(node.endpoint as SimEndpoint);
+    await startNodeServices(s, node);
+  }
+}
+
+function partsOf(s: Scenario) {
+  const process = new SimProcess('user', s.world, { rate: 1, wallOffsetMs: 0 });
+  return { bus: behindRoutes(s.network.connect('user', process)), clock: process.clock, random: s.world.fork() };
+}
+
+const kinds = {
+  direct(s: Scenario): Promise<KeyClient> {
+    const { bus, ...deps } = partsOf(s);
+    return s.wait(connectClient(bus, { cluster: 'sim', ...deps }));
+  },
+  async application(s: Scenario): Promise<KeyClient> {
+    const { bus, ...deps } = partsOf(s);
+    return connectRequests(bus, { prefix: 'kv', ...deps });
+  },
+};
+
+async function keysIn(client: KeyClient, bucket: string): Promise<string[]> {
+  const keys: string[] = [];
+  for await (const { key } of client.scan(bucket)) keys.push(key.toString());
+  return keys;
+}
+
+const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
+
+for (const [kind, connect] of Object.entries(kinds)) {
+  test(
+    `${kind} clients that connect before and during a silent partition are served on the minority side`,
+    scenario(options, async (t, s) => {
+      await serveAll(s);
+      await s.wait(s.client.put('plain', 'v'));
+      const early = await connect(s);
+      await s.wait(early.incr('counter', 'a', 0));
+      await s.runFor(500);
+      s.partition(['n1', 'n2', 'user'], farSide);
+      await s.runFor(3000);
+      const late = await connect(s);
+      for (const [round, client] of [early, late, late].entries()) {
+        await s.wait(Promise.all(keys.map((key) => client.incr('counter', key, 1))));
+        await s.wait(client.put('newest', 'k', `v${round}`));
+        t.is((await s.wait(client.get('newest', 'k')))?.value.toString(), `v${round}`);
+        t.deepEqual(await s.wait(keysIn(client, 'counter')), keys);
+        t.is((await s.wait(client.get('default', 'plain', { consistency: 'one' })))?.value.toString(), 'v');
+        if (round === 1) await s.runFor(2500);
+      }
+      s.healPartitions();
+      await untilReplicasConverge(s, 60_000);
+      for (const key of keys) t.is((await s.wait(late.get('counter', key)))?.value.toString(), '3', key);
+    }),
+  );
+
+  test(
+    `steady ${kind} clients of a healthy cluster send one message for each increment`,
+    scenario(options, async (t, s) => {
+      await serveAll(s);
+      const client = await connect(s);
+      await s.wait(client.incr('counter', 'a', 1));
+      await s.runFor(100);
+      const sent: SimDelivery[] = [];
+      s.network.intercept = (delivery) => delivery.from !== 'user' || sent.push(delivery) > 0;
+      for (let count = 0; count < 8; count++) {
+        await s.wait(client.incr('counter', 'a', 1));
+        await s.runFor(500);
+      }
+      t.is(sent.length, 8);
+      t.false(sent.some(({ message }) => message.headers?.['Kv-Once'] !== undefined));
+    }),
+  );
+}
+
+test(
+  'an increment counts once although its receipts are lost and many copies arrive',
+  scenario(options, async (t, s) => {
+    await serveAll(s);
+    const client = await kinds.application(s);
+    s.partition(['n1', 'n2', 'user'], farSide);
+    let receipts = 0;
+    s.network.intercept = ({ to, message }) => to !== 'user' || !/\.t\d/.test(message.subject) || ++receipts < 0;
+    s.network.distanceMs = (_, to) => (to === 'user' && receipts > 0 ? 1000 : 0);
+    await s.wait(client.incr('counter', 'a', 1));
+    t.true(receipts > 1, `${receipts} copies arrived`);
+    s.network.distanceMs = () => 0;
+    t.is((await s.wait(client.get('counter', 'a')))?.value.toString(), '1');
+  }),
+);
+
+test(
+  'while older nodes may be in the cluster, an increment is sent once and its loss is reported as unknown',
+  scenario({ ...options, level: levelFor('namedRequests') - 1 }, async (t, s) => {
+    await serveAll(s);
+    const client = await kinds.application(s);
+    s.partition(['n1', 'n2', 'user'], farSide);
+    let sent = 0;
+    s.network.intercept = ({ message }) => message.subject !== 'kv.incr.counter' || ++sent > 0;
+    const outcomes = await s.wait(
+      Promise.allSettled(Array.from({ length: 30 }, (_, at) => client.incr('counter', `k${at}`, 1))),
+    );
+    const lost = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.happened] : []));
+    t.is(sent, 30);
+    t.deepEqual([...new Set(lost)], ['unknown']);
+  }),
+);

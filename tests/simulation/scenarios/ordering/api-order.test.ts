@@ -1,0 +1,262 @@
+/**
+ * Goal: an application's calls on one key take effect in order, in few messages, with every kind of login.
+ * Method: a simulated cluster, and a client whose messages the test denies, holds back or leaves unanswered.
+ */
+import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
+import { connectRequests } from '../../../../src/client/api/index.js';
+import { abortSignal, type WriteOptions } from '../../../../src/client/core/index.js';
+import { type Bus, Inbox } from '../../../../src/protocol/transport/index.js';
+import { contentTypeHeader, encodePublicResponse, keyBatchHeader } from '../../../../src/protocol/wire/index.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
+
+const small = { shards: 1, seeds: [1] };
+const bucket = 'orders';
+
+type Fate = 'delivered' | 'denied' | 'held' | 'unanswered' | 'unknown to the node';
+
+const outcome = (call: Promise<unknown>) =>
+  call.then(
+    () => 'ok',
+    ({ code, happened }: RingraftError) => `${code} ${happened}`,
+  );
+
+async function begin(s: ClusterScenario) {
+  await s.start();
+  await s.manage({ op: 'createBucket', name: bucket });
+  for (const node of s.cluster.founders) await s.wait(Promise.resolve(node.services?.start()));
+  await s.runFor(100);
+}
+
+function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean) => Fate = () => 'delivered') {
+  const { process } = s.client;
+  const bus: Bus = s.cluster.network.connect('c2', process);
+  const publish = bus.publish.bind(bus);
+  const held: (() => void)[] = [];
+  const heldReplies: string[] = [];
+  const link = { fate, delivered: [] as string[], deny: (_subject: string) => {}, reconnect: () => {} };
+  bus.onError = (listener) => {
+    link.deny = (subject) => listener('client', new RingraftError('DENIED', subject, { fields: { subject } }));
+  };
+  bus.onConnectionChange = (listener) => {
+    link.reconnect = () => listener('client', true);
+  };
+  bus.publish = (lane, subject, payload, options) => {
+    const { [keyBatchHeader]: mark, ...others } = options?.headers ?? {};
+    const send = (more = {}): void => publish(lane, subject, payload, { ...options, ...more });
+    const chosen = subject.startsWith('kv.') ? link.fate(subject, mark !== undefined) : undefined;
+    if (chosen === 'delivered') link.delivered.push(subject);
+    if (chosen === 'held') heldReplies.push(options?.replyTo as string);
+    if (chosen === 'denied') process.clock.after(1, () => link.deny(subject));
+    else if (chosen === 'held') held.push(send);
+    else if (chosen === 'unanswered') send({ replyTo: bus.newInbox() });
+    else send(chosen === 'unknown to the node' ? { headers: { ...others, 'Kv-Unknown': 'true' } } : {});
+  };
+  const client = connectRequests(bus, {
+    prefix: 'kv',
+    clock: process.clock,
+    random: s.world.fork(),
+    timeoutMs: 20_000,
+  });
+  return {
+    client,
+    link,
+    maxPayloadBytes: bus.maxPayloadBytes,
+    get: async () => (await client.get(bucket, 'k'))?.value.toString(),
+    put: (value: string, options?: WriteOptions) => outcome(client.put(bucket, 'k', value, options)),
+    append: (value: string, options?: WriteOptions) => outcome(client.append(bucket, 'k', value, options)),
+    all: (calls: Promise<unknown>[]) => s.wait(Promise.all(calls)),
+    answerFirstHeld(results: object[]) {
+      const headers = { [contentTypeHeader]: 'application/protobuf' };
+      const payload = encodePublicResponse('KvBatchAnswer', { results });
+      s.cluster.network.connect('c3', process).publish('client', heldReplies[0] as string, payload, { headers });
+    },
+    async deliverHeld() {
+      for (const send of held.splice(0)) send();
+      await s.runFor(500);
+    },
+  };
+}
+
+test(
+  'a burst keeps its order in as few messages as the login and the nodes permit',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const cases = [
+      [/./, true, 'put batch batch'],
+      [/\.k$/, true, 'put txn txn'],
+      [/(put|get|append)\.orders\.k$/, true, 'put append get put append get'],
+      [/./, false, 'put batch get batch get'],
+      [/\.k$/, false, 'put append append get put append get'],
+    ] as const;
+    for (const [permitted, knowsKeyBatches, verbs] of cases) {
+      const { link, get, put, append, all } = connect(s, (subject, isKeyBatch) => {
+        if (!permitted.test(subject)) return 'denied';
+        return isKeyBatch && !knowsKeyBatches ? 'unknown to the node' : 'delivered';
+      });
+      const calls = [put('a'), append('b'), append('c'), get(), put('x', { ifAbsent: true }), append('d'), get()];
+      t.deepEqual(await all(calls), ['ok', 'ok', 'ok', 'abc', 'CONFLICT no', 'ok', 'abcd']);
+      t.is(link.delivered.map((subject) => subject.split('.')[1]).join(' '), verbs);
+    }
+    const { get, put, all } = connect(s, (subject) => (subject === 'kv.get.orders.k' ? 'delivered' : 'denied'));
+    t.deepEqual(await all([get(), put('x'), put('y'), get()]), ['abcd', 'DENIED no', 'DENIED no', 'abcd']);
+  }),
+);
+
+test(
+  'reads between writes are served although their values do not fit into one response',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const { maxPayloadBytes, get, put, append, all } = connect(s);
+    const size = Math.floor(maxPayloadBytes / 5);
+    const first = put('x'.repeat(size));
+    const lengths = Array.from({ length: 7 }, () => Promise.all([get(), append('y')]).then(([value]) => value?.length));
+    t.deepEqual(await all([first, ...lengths]), ['ok', ...lengths.map((_, at) => size + at)]);
+  }),
+);
+
+test(
+  'a write that timed out, was aborted or was lost with its connection does not land after a later one',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const { link, get, put, all, deliverHeld } = connect(s);
+    const control = new AbortController();
+    const endings = [
+      [{ timeoutMs: 1000 }, () => {}, 'TIMEOUT unknown'],
+      [{ [abortSignal]: control.signal }, () => control.abort(), 'CLOSED unknown'],
+      [{}, () => link.reconnect(), 'TIMEOUT unknown'],
+    ] as const;
+    for (const [options, end, expected] of endings) {
+      link.fate = () => 'held';
+      const calls = [put('pending', options as WriteOptions), put('paid', { timeoutMs: 3000 })];
+      await s.runFor(100);
+      link.fate = () => 'delivered';
+      end();
+      t.deepEqual(await all(calls), [expected, 'ok']);
+      await deliverHeld();
+      t.is(await s.wait(get()), 'paid');
+    }
+  }),
+);
+
+test(
+  'of a lost batch, only the calls that cannot change places are sent again',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    for (const [fate, last] of [
+      ['held', 'abd'],
+      ['unanswered', 'abcd'],
+    ] as const) {
+      const { link, get, put, append, all, deliverHeld } = connect(s, (_, isKeyBatch) =>
+        isKeyBatch ? fate : 'delivered',
+      );
+      const once = (value: string) => append(value, { requestId: fate + value });
+      // With fewer changes from reading to writing, the reads would travel apart from the later writes.
+      const mixed = () => [...'1234'].flatMap((id) => [outcome(get()), append('', { requestId: fate + id })]);
+      const calls = [put('a'), ...mixed(), outcome(get()), once('b'), append('c'), once('d'), get()];
+      await s.runFor(200);
+      link.fate = () => 'delivered';
+      link.reconnect();
+      t.deepEqual(await all(calls), [
+        'ok',
+        ...Array(5).fill(['TIMEOUT no', 'ok']).flat(),
+        'TIMEOUT unknown',
+        'ok',
+        last,
+      ]);
+      await deliverHeld();
+      t.is(await s.wait(get()), last);
+    }
+  }),
+);
+
+test(
+  'a few reads among writes with request ids survive a lost message',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    for (const outcome of ['held', 'unanswered'] as const) {
+      let batches = 0;
+      const { get, put, append, all, deliverHeld } = connect(s, (_, isKeyBatch) =>
+        isKeyBatch && batches++ === 0 ? outcome : 'delivered',
+      );
+      const once = (value: string) => append(value, { requestId: outcome + value });
+      const calls = [put('a'), get(), once('b'), get(), once('c'), get()];
+      t.deepEqual(await all(calls), ['ok', 'a', 'ok', 'ab', 'ok', 'abc']);
+      await deliverHeld();
+      t.is(await s.wait(get()), 'abc');
+    }
+  }),
+);
+
+test(
+  'an aborted write that the node has left unexecuted fails no earlier call of its batch',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    let batches = 0;
+    const { get, put, append, all, answerFirstHeld } = connect(s, (_, isKeyBatch) =>
+      isKeyBatch && batches++ === 0 ? 'held' : 'delivered',
+    );
+    const controller = new AbortController();
+    const aborted = { [abortSignal]: controller.signal } as WriteOptions;
+    const calls = [put('a'), get(), append('b'), ...[...'wxyz'].flatMap((value) => [get(), put(value, aborted)])];
+    await s.runFor(200);
+    controller.abort();
+    answerFirstHeld([{ revision: 1, value: Buffer.from('a') }]);
+    t.deepEqual(await all(calls), ['ok', 'a', 'ok', ...Array(4).fill(['ab', 'CLOSED unknown']).flat()]);
+  }),
+);
+
+test(
+  'a resent write is not acknowledged once a later read has missed it',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const { link, get, put, all, answerFirstHeld, deliverHeld } = connect(s, (_, isKeyBatch) =>
+      isKeyBatch ? 'held' : 'delivered',
+    );
+    const calls = [put('a'), put('b', { requestId: 'b' }), get()];
+    await s.runFor(200);
+    link.reconnect();
+    await s.runFor(100);
+    answerFirstHeld([
+      { error: { code: 'DISK_FULL', message: 'full', happened: 'no' } },
+      { revision: 1, value: Buffer.from('a') },
+    ]);
+    await s.runFor(20);
+    await deliverHeld();
+    t.deepEqual(await all(calls), ['ok', 'BUSY unknown', 'a']);
+  }),
+);
+
+test(
+  'the first attempt of a resent revocation does not end the next lease',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    let revocations = 0;
+    const { client, all, deliverHeld } = connect(s, (subject) =>
+      subject.includes('revoke') && revocations++ === 0 ? 'held' : 'delivered',
+    );
+    await all([client.revoke(bucket, '{job}'), client.grant(bucket, '{job}', 60_000)]);
+    await deliverHeld();
+    t.truthy(await s.wait(client.lease(bucket, '{job}')));
+  }),
+);
+
+test(
+  'a batch is not refused as a whole if its writes of a repeated key take effect',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const inbox = new Inbox(s.cluster.network.connect('plain', s.client.process), s.client.process.clock);
+    const incr = { op: 'incr', key: 'k' };
+    const body = JSON.stringify({ ops: [incr, incr, { op: 'get', key: 'other', timeoutMs: 100 }] });
+    const response = inbox.request('kv.batch.late', Buffer.from(body), 10_000);
+    // The get gives up looking for the bucket before it exists, and the increments find it.
+    await s.runFor(150);
+    await s.manage({ op: 'createBucket', name: 'late' });
+    const { results = [] } = JSON.parse((await s.wait(response)).payload.toString());
+    t.deepEqual(
+      results.map(({ error }: { error?: RingraftError }) => error?.code ?? 'ok'),
+      ['ok', 'ok', 'NOT_FOUND'],
+    );
+    t.is((await s.wait(s.client.raw.get('late', 'k')))?.value.toString(), '2');
+  }),
+);

@@ -1,0 +1,83 @@
+/**
+ * A JetStream client that does not wait for its writes. `write-load.ts` checks each put alone. This file checks that none
+ * takes effect after a later one: in the whole of an ordered bucket, and in each key of a sharded bucket.
+ */
+import { allowsOneReceiver } from '../../../../src/protocol/wire/index.js';
+import { Violation } from '../../checkers/raft-checks.js';
+import { JetStreamClient } from './jetstream-client.js';
+import { type ClientProgram, ignoreClientError } from '../program.js';
+import { CheckedCall } from '../checkers/reads.js';
+import type { StoreRun } from '../run.js';
+import { describeVersion, type OracleVersion } from '../oracle/oracle.js';
+import type { WriteLoad } from './write-load.js';
+
+/** Other workloads write these keys too. */
+const sharedKeys = ['hot-1', 'kept-1', 'kept-2'];
+/** No order is promised for this long after the cluster has reached the level, as a new one has just done. */
+const transitionMs = 2000;
+
+export class WriteOrderLoad {
+  pendingCount = 0;
+  private readonly client: JetStreamClient;
+  /** The position in the order of sending of each value whose order is promised. */
+  private readonly positions = new Map<string | undefined, number>();
+  private promisedFromMs = Number.POSITIVE_INFINITY;
+
+  constructor(
+    private readonly run: StoreRun,
+    private readonly program: ClientProgram,
+    private readonly writes: WriteLoad,
+  ) {
+    this.client = new JetStreamClient(program);
+  }
+
+  sendBurst(bucket: string): void {
+    const { run, program, positions } = this;
+    const { site } = program;
+    const maps = site.cluster.nodes.flatMap(({ host }) => host?.localMap.current ?? []);
+    if (![site.cluster.map, ...maps].every(allowsOneReceiver)) this.promisedFromMs = Number.POSITIVE_INFINITY;
+    else this.promisedFromMs = Math.min(this.promisedFromMs, run.world.nowMs + transitionMs);
+    for (let remaining = program.between(1, 6); remaining > 0; remaining--) {
+      const isUnique = run.has('unique') && program.between(0, 5) === 0;
+      const value = run.newValue(isUnique ? { email: `order-${run.issuedAtMs.size}` } : {});
+      if (run.world.nowMs >= this.promisedFromMs) positions.set(value, positions.size);
+      this.put(bucket, value).catch((error: unknown) => run.world.fail(error));
+    }
+  }
+
+  private async put(bucket: string, value: string): Promise<void> {
+    const { program } = this;
+    const options = program.pick([{}, {}, { requestId: `order-${this.run.issuedAtMs.size}` }]);
+    const call = new CheckedCall(program.site, bucket, program.name);
+    this.pendingCount++;
+    await this.writes
+      .put(program, call, program.pick(sharedKeys), value, options, this.client)
+      .catch(ignoreClientError);
+    this.pendingCount--;
+  }
+
+  checkFinalState(): void {
+    for (const oracle of this.program.site.timelines.flatMap(({ buckets }) => [...buckets.values()])) {
+      const { name, ordered } = oracle.settingsHistory.at(-1) ?? {};
+      for (const keyGroup of ordered === true ? [sharedKeys] : sharedKeys.map((key) => [key]))
+        this.checkOrder(
+          `${keyGroup} in ${name}`,
+          keyGroup.flatMap((key) => oracle.versionsOf(key)),
+        );
+    }
+  }
+
+  private checkOrder(location: string, versions: readonly OracleVersion[]): void {
+    let previous: { readonly version: OracleVersion; readonly position: number } | undefined;
+    for (const version of versions.toSorted((a, b) => a.revision - b.revision)) {
+      const position = this.positions.get(version.value);
+      if (position === undefined || version.isRestored) continue;
+      if (previous !== undefined && position <= previous.position)
+        throw new Violation(
+          'write-order',
+          `${location}: ${describeVersion(version)} was sent before ${describeVersion(previous.version)}`,
+        );
+      previous = { version, position };
+    }
+  }
+}

@@ -1,0 +1,61 @@
+/** Shorthand constructors for the operations of a recorded history. */
+import type { ChaosOperation, ChaosOutcome, OkOutcome, SingleKeyCall, WorkloadName } from '../../harness/chaos/index.js';
+
+/** The operations on one key of one workload. Timestamps are small integers. */
+export function operationsOf(workload: WorkloadName, key = 'k') {
+  const make = (
+    client: string,
+    startMs: number,
+    endMs: number,
+    call: SingleKeyCall,
+    outcome: ChaosOutcome,
+  ): ChaosOperation => ({
+    workload,
+    client,
+    host: client,
+    shard: 1,
+    key,
+    call,
+    startMs,
+    endMs,
+    outcome,
+  });
+  return {
+    make,
+    /** A linearizable read that returned the given value. */
+    read: (
+      client: string,
+      startMs: number,
+      endMs: number,
+      value: string | null,
+      overrides: Partial<OkOutcome> = {},
+    ): ChaosOperation =>
+      make(client, startMs, endMs, { op: 'get', level: 'linearizable' }, readOutcome(value, overrides)),
+    put: (
+      client: string,
+      startMs: number,
+      endMs: number,
+      value: string,
+      outcome: ChaosOutcome = okOutcome(),
+    ): ChaosOperation => make(client, startMs, endMs, { op: 'put', value }, outcome),
+    incr: (client: string, startMs: number, endMs: number, number: number, requestId?: string): ChaosOperation =>
+      make(client, startMs, endMs, { op: 'incr', by: 1, ...requestIdField(requestId) }, okOutcome({ number })),
+    append: (
+      client: string,
+      startMs: number,
+      endMs: number,
+      value: string,
+      outcome: ChaosOutcome,
+      requestId?: string,
+    ) => make(client, startMs, endMs, { op: 'append', value, ...requestIdField(requestId) }, outcome),
+  };
+}
+
+const requestIdField = (requestId: string | undefined) => (requestId === undefined ? {} : { requestId });
+
+export const okOutcome = (overrides: Partial<OkOutcome> = {}): OkOutcome => ({ kind: 'ok', revision: 1, ...overrides });
+export const readOutcome = (value: string | null, overrides: Partial<OkOutcome> = {}): OkOutcome =>
+  okOutcome({ value, revision: value === null ? 0 : 1, level: 'linearizable', maybeStale: false, ...overrides });
+export const failedOutcome: ChaosOutcome = { kind: 'failed', code: 'NO_LEADER' };
+export const unknownOutcome: ChaosOutcome = { kind: 'unknown', code: 'TIMEOUT' };
+export const refusedOutcome: ChaosOutcome = { kind: 'refused', revision: 1 };

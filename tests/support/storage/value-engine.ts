@@ -1,0 +1,32 @@
+/** A real engine with value files in a directory, for tests. Any key may have its value stored separately. */
+import { join } from 'node:path';
+import { systemClock } from '../../../src/base/index.js';
+import { openEngine } from '../../../src/storage/engine/index.js';
+import {
+  defaultValueLimits,
+  loadCompression,
+  SeparatingEngine,
+  type ValueFileDeps,
+} from '../../../src/storage/value-files/index.js';
+import { nodeDisk } from '../../../src/storage/wal/index.js';
+import { fullKeyRange } from './engine-calls.js';
+import { silentLogger } from '../silent-logger.js';
+
+const compression = await loadCompression();
+const recordTag = 0x76;
+
+export const valueEngine = (directory: string, deps: Partial<ValueFileDeps> = {}): SeparatingEngine =>
+  new SeparatingEngine({
+    tree: openEngine('classic-level', directory),
+    disk: nodeDisk(),
+    directory: join(directory, 'values'),
+    clock: systemClock,
+    logger: silentLogger,
+    rules: { ranges: [fullKeyRange], isInRanges: (key) => key[0] !== recordTag, hasChecksum: () => true },
+    limits: defaultValueLimits,
+    compression,
+    maySeparate: () => true,
+    hasSpaceFor: () => true,
+    isLowOnSpace: () => false,
+    ...deps,
+  });

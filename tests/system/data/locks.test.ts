@@ -1,0 +1,163 @@
+/**
+ * Goal: a lock has one holder at a time, in FIFO order, and a later holder has a greater fencing token. Method: the
+ * TypeScript clients of administrators and of applications, and kvctl, while the leader dies.
+ */
+import { spawn } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import t from '#tap';
+import { connect } from '../../../src/client/sdk/index.js';
+import { kvctlPath, TestCluster } from '../../support/cluster.js';
+import { until } from '../../support/until.js';
+
+const cluster = await TestCluster.start({ inProcess: true, shards: 2 });
+t.teardown(() => cluster.stop());
+const client = await cluster.client();
+const servers = [cluster.nats.url];
+const administrators = await connect({ config: cluster.configPath, servers, timeout: '20s' });
+const applications = await connect({ servers, timeout: '20s' });
+t.teardown(() => Promise.all([administrators.close(), applications.close()]));
+const buckets = [administrators.bucket('default'), applications.bucket('default')];
+const bucketAt = (at: number) => buckets[at % buckets.length] as (typeof buckets)[number];
+
+async function leasesOf(lock: string): Promise<readonly { readonly key: string; readonly revision: number }[]> {
+  const { leases } = JSON.parse(await cluster.output('lease', 'ls', '-o', 'json'));
+  return leases.filter(({ key }: { key: string }) => key.includes(lock));
+}
+
+t.test('contenders get a lock in turn, also while the leader dies', async (t) => {
+  let holders = 0;
+  const numbers: number[] = [];
+  const order: number[] = [];
+  const work = async (at: number): Promise<void> => {
+    const held = await bucketAt(at).lock('deploy', { ttl: '20s' });
+    holders++;
+    t.equal(holders, 1);
+    t.ok(held.isHeld);
+    numbers.push(held.fencing);
+    order.push(at);
+    if (at === 3) await cluster.signal('n1', 'SIGKILL');
+    await sleep(20);
+    holders--;
+    await held.release();
+  };
+  const all: Promise<void>[] = [];
+  for (let at = 0; at < 8; at++) {
+    all.push(work(at));
+    await sleep(150);
+  }
+  await Promise.all(all);
+  t.same(
+    numbers,
+    numbers.toSorted((one, other) => one - other),
+  );
+  t.equal(order.length, 8);
+  cluster.startNode('n1');
+});
+
+t.test('a holder that loses its lock is notified, and so is a waiter that gives up', async (t) => {
+  const held = await bucketAt(0).lock('report');
+  await t.rejects(bucketAt(1).lock('report', { wait: 300 }), { code: 'TIMEOUT', happened: 'no' });
+  const control = new AbortController();
+  const given = bucketAt(1).lock('report', { signal: control.signal });
+  setTimeout(() => control.abort(), 200);
+  await t.rejects(given, { code: 'CLOSED' });
+  const next = bucketAt(1).lock('report');
+  const lost = new Promise((resolve) => held.signal.addEventListener('abort', resolve));
+  // Revoke the lease, as an administrator would for a hung holder. A shard's leases cannot be listed during a handover.
+  const leases = await until('the holder and the waiter are listed', async () => {
+    const listed = await leasesOf('report');
+    return listed.length === 2 && listed;
+  });
+  const [first] = leases.toSorted((one, other) => one.revision - other.revision);
+  t.equal((await cluster.kvctl(['lease', 'revoke', first?.key ?? ''])).code, 0);
+  const second = await next;
+  t.ok(second.fencing > held.fencing);
+  await lost;
+  t.notOk(held.isHeld);
+  await second.release();
+  t.equal(await client.count('default', { prefix: Buffer.from('{report}') }), 0);
+});
+
+t.test('a semaphore has a fixed number of permits, and an election one leader', async (t) => {
+  let [holders, max] = [0, 0];
+  await Promise.all(
+    Array.from({ length: 9 }, async (_, at) => {
+      const held = await bucketAt(at).semaphore('printers', 3);
+      max = Math.max(max, ++holders);
+      await until('three hold it at once', () => max >= 3);
+      await sleep(60);
+      holders--;
+      await held.release();
+    }),
+  );
+  t.equal(max, 3);
+  const first = await bucketAt(0).elect('primary', 'one');
+  t.equal(String(await bucketAt(1).leaderOf('primary')), 'one');
+  const next = bucketAt(1).elect('primary', 'two');
+  await first.proclaim('one, busy');
+  t.equal((await cluster.kvctl(['elect', 'primary'])).stdout.toString(), 'one, busy');
+  await first.release();
+  const second = await next;
+  t.equal(String(await bucketAt(0).leaderOf('primary')), 'two');
+  await t.rejects(first.proclaim('still me'), { code: 'LEASE_OVER' });
+  await second.release();
+  t.equal(await bucketAt(0).leaderOf('primary'), undefined);
+});
+
+t.test('a lease keeps the keys with which a program registers itself', async (t) => {
+  const lease = await bucketAt(1).lease('{mail}/worker', { ttl: '6s' });
+  await bucketAt(1).put('{mail}/address', '10.0.0.7', { lease });
+  await sleep(9000);
+  t.ok(lease.isHeld);
+  t.equal(String((await bucketAt(0).get('{mail}/address'))?.value), '10.0.0.7');
+  t.match(
+    (await cluster.kvctl(['lease', 'show', '{mail}/worker'])).stdout.toString(),
+    /left of 6\.0 s.*, 1 key\n\{mail}\/address\n/,
+  );
+  await lease.release();
+  t.equal(await bucketAt(0).get('{mail}/address'), undefined);
+  await t.rejects(bucketAt(0).put('{mail}/address', 'x', { lease }), { code: 'LEASE_OVER' });
+});
+
+t.test('kvctl runs a command while it holds a lock', async (t) => {
+  const file = join(cluster.directory, 'runs');
+  writeFileSync(file, '');
+  const script = `echo in $KV_FENCING >> '${file}'; sleep 0.2; echo out >> '${file}'; exit 7`;
+  const runs = await Promise.all([1, 2, 3].map(() => cluster.kvctlProcess(['lock', 'job', '--', 'sh', '-c', script])));
+  t.same(
+    runs.map(({ code }) => code),
+    [7, 7, 7],
+  );
+  const lines = readFileSync(file, 'utf8').trim().split('\n');
+  t.same(
+    lines.map((line) => line.split(' ')[0]),
+    ['in', 'out', 'in', 'out', 'in', 'out'],
+  );
+  const held = await bucketAt(0).lock('job');
+  const refused = await cluster.kvctl(['lock', 'job', '--wait', '300ms', '--', 'true']);
+  t.match(refused, { code: 6, stderr: /job is held by another client/ });
+  t.equal((await cluster.kvctl(['lock', 'job', '--wait', '0'])).code, 6);
+  await held.release();
+  t.equal((await cluster.kvctlProcess(['lock', 'job', '--wait', '0', '--', 'true'])).code, 0);
+});
+
+t.test('kvctl ends the command when the lock is lost, and passes signals on', async (t) => {
+  const begin = (name: string, script: string) => {
+    const child = spawn(process.execPath, [kvctlPath, ...cluster.targetArgs, 'lock', name, '--', 'sh', '-c', script]);
+    const ended = new Promise<number | null>((resolve) => child.on('close', resolve));
+    const begun = new Promise((resolve) => child.stdout.once('data', resolve));
+    return { child, ended, begun };
+  };
+  // Each `sleep` keeps the output open, so `ended` waits for them too.
+  const lost = begin('lost', '(sleep 3600 &); sh -c "echo begun; sleep 3600"; echo finished');
+  await lost.begun;
+  const { key } = await until('its lease is listed', async () => (await leasesOf('lost'))[0]);
+  await cluster.output('lease', 'revoke', key);
+  t.equal(await lost.ended, 4);
+  const told = begin('told', 'trap "exit 9" TERM; echo begun; while :; do sleep 0.1; done');
+  await told.begun;
+  told.child.kill('SIGTERM');
+  t.equal(await told.ended, 9);
+});

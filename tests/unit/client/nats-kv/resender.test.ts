@@ -1,0 +1,97 @@
+/** Goal: `ringraft/kv` repeats lost reads, and repeats a write only under one request id. Method: a connection that loses requests. */
+import test from '#ava';
+import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { Requester } from '../../../../src/client/nats-kv/requester.js';
+import { Resender } from '../../../../src/client/nats-kv/resender.js';
+import type { NatsConnection, NatsHeaders } from '../../../../src/client/nats-kv/types.js';
+import { errorHeaders, requestHeaders } from '../../../../src/protocol/wire/index.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+function headersOf(values: Map<string, string>): NatsHeaders {
+  return {
+    get: (name) => values.get(name) ?? '',
+    set: (name, value) => values.set(name, value),
+    delete: (name) => values.delete(name),
+    keys: () => [...values.keys()],
+  };
+}
+
+/** Only every third request arrives. Requests for the key `busy` are refused. */
+function lossy() {
+  const clock = new VirtualClock();
+  const ids: (string | undefined)[] = [];
+  const connection: NatsConnection = {
+    request: (subject, _payload, options) =>
+      new Promise((resolve, reject) => {
+        if (ids.push(options?.headers?.get(requestHeaders.requestId)) % 3 !== 0) {
+          clock.after(options?.timeout ?? 0, () => reject(new Error('timeout')));
+          return;
+        }
+        const headers = new Map<string, string>(subject.endsWith('.busy') ? [[errorHeaders.errorCode, '503']] : []);
+        resolve({ data: Buffer.from('{"error":{"code":"BUSY","happened":"no"}}'), headers: headersOf(headers) });
+      }),
+  };
+  const requester = new Requester(connection, 'kv', clock, seededRandom(1));
+  return {
+    ids,
+    sendRequest: (operation: string, key = 'k') => clock.until(requester.request({ operation, bucket: 'b', key })),
+  };
+}
+
+test('a write without a request id is sent once', async (t) => {
+  const { ids, sendRequest } = lossy();
+  await t.throwsAsync(sendRequest('put'), { message: 'timeout' });
+  t.deepEqual(ids, [undefined]);
+});
+
+test('a lost read is repeated, and later writes are repeated under one request id each', async (t) => {
+  const { ids, sendRequest } = lossy();
+  for (const operation of ['get', 'put', 'del']) await sendRequest(operation);
+  const [put, del] = [ids[3], ids[6]];
+  t.deepEqual(ids, [undefined, undefined, undefined, put, put, put, del, del, del]);
+  t.true(Boolean(put) && put !== del);
+  const error = await t.throwsAsync(sendRequest('put', 'busy'));
+  t.is((error.cause as RingraftError).happened, 'unknown');
+});
+
+test('requests with headers succeed when many responses arrive together', async (t) => {
+  const connection: NatsConnection = {
+    request: async () => ({ data: Buffer.alloc(0), headers: headersOf(new Map()) }),
+  };
+  const requester = new Requester(connection, 'kv');
+  const put = () => requester.request({ operation: 'put', bucket: 'b', key: 'k', timeoutMs: 1000 });
+  await t.notThrowsAsync(Promise.all(Array.from({ length: 100 }, put)));
+});
+
+test('requests that wait behind a burst of their own connection are not repeated', async (t) => {
+  const clock = new VirtualClock();
+  const resender = new Resender(clock, seededRandom(1));
+  let sent = 0;
+  // The node answers 500 requests every 300 ms.
+  const send = () => new Promise<void>((resolve) => clock.after(300 * Math.ceil(++sent / 500), resolve));
+  await clock.until(Promise.all(Array.from({ length: 1500 }, () => resender.send(send, 60_000, true))));
+  t.is(sent, 1500);
+});
+
+test('a request is not repeated while those ahead of it are being answered, and a lost one is afterwards', async (t) => {
+  const clock = new VirtualClock();
+  const resender = new Resender(clock, seededRandom(1));
+  let sent = 0;
+  const send = () =>
+    new Promise<void>((resolve) => {
+      if (++sent !== 50) clock.after(sent > 50 ? 1 : 60 * sent, resolve);
+    });
+  await clock.until(Promise.all(Array.from({ length: 50 }, () => resender.send(send, 5000, true))));
+  t.is(sent, 51);
+});
+
+test('a request is not repeated while it or its response is crossing a slow link', async (t) => {
+  const clock = new VirtualClock();
+  const at = (ms: number) => new Promise<void>((resolve) => clock.after(Math.max(1, ms - clock.nowMs()), resolve));
+  const resender = new Resender(clock, seededRandom(1), () => at(4000));
+  let sent = 0;
+  await clock.until(resender.send(() => at(4020 * ++sent), 5000, true));
+  t.deepEqual([sent, resender.expectsLoss, clock.pendingTimers], [1, false, 0]);
+  await clock.until(resender.send(() => at(++sent === 2 ? 50_000 : 0), 5000, true));
+  t.is(sent, 3, 'a lost one is repeated once the link is idle');
+});

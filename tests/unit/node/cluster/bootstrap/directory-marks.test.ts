@@ -1,0 +1,63 @@
+/**
+ * Goal: a node marks its data directory with a map's feature level before it saves that map, whatever the map's source,
+ * and does not start with an unsupported level. Method: a store and a directory that record the order of events.
+ */
+import test from '#ava';
+import { isRingraftError } from '../../../../../src/base/index.js';
+import { type NodeOrigin, resolveStartupMap } from '../../../../../src/node/cluster/index.js';
+import { encodeSavedMap } from '../../../../../src/node/cluster/map/map-subscriber.js';
+import { type ClusterMap, managerSubject, mapSubject } from '../../../../../src/protocol/wire/index.js';
+import type { NodeMetadata } from '../../../../../src/storage/state-machine/index.js';
+import { LocalBus } from '../../../../support/fakes/local-bus.js';
+import { silentLogger } from '../../../../support/silent-logger.js';
+import { VirtualClock } from '../../../../support/virtual-clock.js';
+import { aMap, n1, n2, n3 } from '../fake-system.js';
+
+const risen = aMap(2, [n1, n2, n3], { epoch: 5, level: 2 });
+const found: NodeOrigin = { type: 'found', map: { ...aMap(2, [n1, n2, n3]), epoch: 0 } };
+const join: NodeOrigin = { type: 'join', zone: 'z', weight: 1 };
+
+async function begin(origin: NodeOrigin, highestLevel: number, saved?: ClusterMap): Promise<readonly string[]> {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock);
+  const actions: string[] = [];
+  const nodeMetadata = {
+    firstStart: async () => (saved === undefined ? 'none' : 'done'),
+    savedMap: async () => (saved === undefined ? undefined : encodeSavedMap(saved)),
+    saveMap: async () => void actions.push('saved'),
+  } as unknown as NodeMetadata;
+  const directoryLevel = {
+    current: 1,
+    recordClusterId: async (id: string) => void actions.push(`recorded ${id}`),
+    raise: async (level: number) => void actions.push(`marked for ${level}`),
+  };
+  for (const subject of [managerSubject('test'), mapSubject('test')]) {
+    bus.subscribe('client', subject, ({ replyTo }) => {
+      if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map: risen })));
+    });
+  }
+  const nameClaim = { acquire: async () => {}, release: () => {} };
+  const deps = { nameClaim, bus, clock, logger: silentLogger, nodeMetadata, directoryLevel };
+  const begun = resolveStartupMap(deps, { cluster: 'test', nodeId: n1, origin, highestLevel });
+  try {
+    await clock.until(begun);
+  } catch (error) {
+    actions.push(isRingraftError(error) ? `${error.code} ${error.message}` : String(error));
+  }
+  return actions;
+}
+
+test('the directory is marked before the map is saved: joining, found by an empty node, and saved earlier', async (t) => {
+  t.deepEqual(await begin(join, 2), ['marked for 2', 'saved']);
+  t.deepEqual(await begin(found, 2), ['marked for 2', 'saved']);
+  t.deepEqual(await begin(found, 2, risen), ['marked for 2']);
+});
+
+test('a node that does not support the level does not start', async (t) => {
+  const refusal = [
+    'CONFIG cluster test has feature level 2, but this kvd supports only 1: upgrade kvd, or unset RINGRAFT_MAX_LEVEL',
+  ];
+  t.deepEqual(await begin(join, 1), refusal);
+  t.deepEqual(await begin(found, 1), refusal);
+  t.deepEqual(await begin(found, 1, risen), refusal);
+});

@@ -1,0 +1,38 @@
+/** Goal: founders agree on one cluster id, or on having none. Method: a table of the responses that a founder has. */
+import test from '#ava';
+import { type NodeId, systemRandom } from '../../../../../src/base/index.js';
+import { FoundingId } from '../../../../../src/node/cluster/bootstrap/founding-id.js';
+import type { FoundingResponse } from '../../../../../src/protocol/wire/index.js';
+import { aMap, n1, n2, n3 } from '../fake-system.js';
+
+const id = 'a'.repeat(16);
+const waiting: FoundingResponse = { founding: 'new', clusterId: null };
+const released: FoundingResponse = { founding: 'new' };
+const begun: FoundingResponse = { founding: 'founding', clusterId: id };
+
+const founder = (self: NodeId, responses: Record<string, FoundingResponse>) =>
+  new FoundingId(
+    aMap(1, [n3, n1, n2]),
+    self,
+    new Map(Object.entries(responses) as [NodeId, FoundingResponse][]),
+    systemRandom,
+  );
+
+test('the first founder generates an id only if all others wait for one, and does not report it before it is saved', (t) => {
+  const first = founder(n1, { n2: waiting, n3: waiting });
+  t.regex(first.decide() ?? '', /^[0-9a-f]{16}$/);
+  t.is(first.reportedId, null);
+  t.is(founder(n1, { n2: waiting, n3: released }).decide(), undefined);
+});
+
+test('a first founder that lost its disk takes back the id that another one has heard', (t) => {
+  const clusterId = founder(n2, { n1: begun }).reportedId;
+  t.is(founder(n1, { n2: { founding: 'new', clusterId }, n3: waiting }).decide(), id);
+});
+
+test('the others follow the first founder alone', (t) => {
+  t.deepEqual(
+    [waiting, released, begun].map((first) => founder(n2, { n1: first, n3: begun }).decide()),
+    [null, undefined, id],
+  );
+});

@@ -13,14 +13,14 @@
  */
 
 import type { Random, ReplicaId } from '../base/index.js';
-import type { FollowerBacklog } from './replication/backlog.js';
 import type { ElectionPriority } from './election/election-timer.js';
-import { receiveMessage } from './inbox.js';
-import { type FollowerLag, lagBytesOf } from './replication/lag.js';
 import type { LeaderTransferResult } from './election/leader-transfer.js';
+import { receiveMessage } from './inbox.js';
+import { RaftReplica } from './replica.js';
+import type { FollowerBacklog } from './replication/backlog.js';
+import { type FollowerLag, lagBytesOf } from './replication/lag.js';
 import type { FollowerProgress } from './replication/progress.js';
 import type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './replication/proposals.js';
-import { RaftReplica } from './replica.js';
 import { statusOf } from './status.js';
 import type {
   Configuration,

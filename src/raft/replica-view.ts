@@ -5,11 +5,11 @@
  * not on each other's classes, so their files form no import cycle. Each member is documented where it is implemented.
  */
 import type { Random, ReplicaId } from '../base/index.js';
-import type { StalenessTracker } from './reads/staleness.js';
 import type { RaftLog } from './log.js';
 import type { Outbox } from './outbox.js';
-import type { FollowerProgress } from './replication/progress.js';
 import type { ReadIndexQueue } from './reads/read-index.js';
+import type { StalenessTracker } from './reads/staleness.js';
+import type { FollowerProgress } from './replication/progress.js';
 import type { RoleState } from './role-state.js';
 import type { SteadyClock } from './steady-clock.js';
 import type { Configuration, Contradiction, RaftOptions } from './types.js';

@@ -5,24 +5,24 @@
  * `RaftReplicaView` lists them.
  */
 import { assert, type Random, type ReplicaId } from '../base/index.js';
-import { RollbackAudit } from './rollback-audit.js';
 import { Election } from './election/election.js';
 import { ElectionTimer } from './election/election-timer.js';
-import { Followers } from './replication/followers.js';
-import { StalenessTracker } from './reads/staleness.js';
-import { Heartbeats } from './replication/heartbeats.js';
 import { LeaderTransfer } from './election/leader-transfer.js';
-import { LeaderLease } from './reads/lease.js';
+import { QuorumCheck } from './election/quorum-check.js';
 import { RaftLog } from './log.js';
 import { Outbox } from './outbox.js';
-import { PairedReads } from './reads/paired-reads.js';
-import { Proposals } from './replication/proposals.js';
 import { Quiescence } from './quiescence.js';
-import { QuorumCheck } from './election/quorum-check.js';
+import { LeaderLease } from './reads/lease.js';
+import { PairedReads } from './reads/paired-reads.js';
 import { ReadIndexQueue } from './reads/read-index.js';
+import { StalenessTracker } from './reads/staleness.js';
 import type { RaftReplicaView } from './replica-view.js';
+import { Followers } from './replication/followers.js';
+import { Heartbeats } from './replication/heartbeats.js';
+import { Proposals } from './replication/proposals.js';
 import { Replication } from './replication/replication.js';
 import { RoleState } from './role-state.js';
+import { RollbackAudit } from './rollback-audit.js';
 import { SteadyClock } from './steady-clock.js';
 import type { Configuration, RaftInitialState, RaftOptions } from './types.js';
 

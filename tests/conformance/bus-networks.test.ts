@@ -16,6 +16,7 @@ import { createServer } from 'node:tls';
 import { promisify } from 'node:util';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
+import { isConnection } from '../../src/protocol/transport/connections/nats-dial.js';
 import {
   CredentialCheck,
   connectNats,
@@ -23,7 +24,6 @@ import {
   type NatsOptions,
   tlsServersOf,
 } from '../../src/protocol/transport/index.js';
-import { isConnection } from '../../src/protocol/transport/connections/nats-dial.js';
 import { ServerPool } from '../../src/protocol/transport/lanes/server-pool.js';
 import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { type DiallingKind, testDialling, testDiallingSerially } from '../support/nats/bus-kinds.js';

@@ -3,6 +3,7 @@ import test from '#ava';
 import { RingraftError } from '../../src/base/index.js';
 import { type Engine, engineTypes, NamespacedEngine, openEngine } from '../../src/storage/engine/index.js';
 import { defaultValueLimits } from '../../src/storage/value-files/index.js';
+import { fc } from '../support/fast-check.js';
 import {
   drainIterator,
   type EngineChange,
@@ -11,10 +12,9 @@ import {
   nextPairs,
   writeChanges,
 } from '../support/storage/engine-calls.js';
-import { fc } from '../support/fast-check.js';
 import { memoryEngine } from '../support/storage/memory-engine.js';
-import { inDirectory } from '../support/temporary-directory.js';
 import { valueEngine } from '../support/storage/value-engine.js';
+import { inDirectory } from '../support/temporary-directory.js';
 
 type Fixture = { readonly name: string; make(directory: string): Engine };
 

@@ -6,8 +6,8 @@ import type { KV } from '@nats-io/kv';
 import test from '#ava';
 import { connectNats, type JetStreamEntry, readJetStreamBucket } from '../../src/protocol/transport/index.js';
 import { BrokerRequester } from '../harness/benchmarks/jetstream/broker-requester.js';
-import { createKv, jetStreamConfig, startSource } from '../support/real-cluster/move-in.js';
 import { startNatsServer } from '../support/nats/nats-server.js';
+import { createKv, jetStreamConfig, startSource } from '../support/real-cluster/move-in.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-jetstream-'));
 test.after.always(() => rmSync(directory, { recursive: true, force: true }));

@@ -5,8 +5,8 @@
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import { connectWire, routeWatcherOf, type WatchRoutes } from '../../src/protocol/transport/index.js';
-import { SiteLink } from '../support/nats/site-link.js';
 import { freePort, startNatsServer } from '../support/nats/nats-server.js';
+import { SiteLink } from '../support/nats/site-link.js';
 import { until } from '../support/until.js';
 
 test('a cut route to an advertised server is reported until it heals or the server stops', async (t) => {

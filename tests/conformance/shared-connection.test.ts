@@ -8,8 +8,8 @@ import { promisify } from 'node:util';
 import test, { type ExecutionContext } from '#ava';
 import { connect } from '../../src/index.js';
 import { borrowConnection } from '../../src/protocol/transport/index.js';
-import { natsVersions, quickReconnects, testEach } from '../support/nats/bus-kinds.js';
 import { TestCluster } from '../support/cluster.js';
+import { natsVersions, quickReconnects, testEach } from '../support/nats/bus-kinds.js';
 import { freePort, startNatsServer } from '../support/nats/nats-server.js';
 import { until } from '../support/until.js';
 

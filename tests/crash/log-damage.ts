@@ -6,6 +6,7 @@ import { parseArgs } from 'node:util';
 import { messageOf, type Random, randomBetween, seededRandom } from '../../src/base/index.js';
 import { runAndExit } from '../support/program-runner.js';
 import { freshSeed } from '../support/seed.js';
+import { checkBitFlip, checkTruncation, type DamageVerdict, lastBatch } from './log-checker.js';
 import {
   batchesIn,
   batchHeaderBytes,
@@ -15,7 +16,6 @@ import {
   segmentHeaderBytes,
   writeHistory,
 } from './log-history.js';
-import { checkBitFlip, checkTruncation, type DamageVerdict, lastBatch } from './log-checker.js';
 import { ViolationLog } from './violations.js';
 
 const usage = `npm run crash:log -- [options]: truncates and corrupts a write-ahead log, checks its recovery.

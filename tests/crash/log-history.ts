@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { type Random, randomBetween, replicaId, type ShardId, shardId, systemClock } from '../../src/base/index.js';
 import { EntryType, type RaftEntry } from '../../src/raft/index.js';
 import { type Disk, type DiskFile, nodeDisk, openWal } from '../../src/storage/wal/index.js';
-import { inDirectory } from '../support/temporary-directory.js';
 import { commitLog, snapshotAt } from '../support/storage/wal-calls.js';
+import { inDirectory } from '../support/temporary-directory.js';
 import { type GroupState, type LogState, lastIndexOf, ModeledLog } from './log-model.js';
 
 export const segmentBytes = 4096;

@@ -20,9 +20,9 @@ import { join, relative, resolve } from 'node:path';
 import t from '#tap';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { examplesOf } from './blocks.js';
+import { ExampleWorkspace, stopClustersSync } from './example-workspace.js';
 import { type DocumentPage, PageRun } from './page.js';
 import { Shell } from './shell.js';
-import { ExampleWorkspace, stopClustersSync } from './example-workspace.js';
 
 /** A failure is about a line of a page, not about one of this test. */
 const elsewhere = { at: null, stack: '' };

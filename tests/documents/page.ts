@@ -8,9 +8,9 @@ import { freePort } from '../support/nats/nats-server.js';
 import { checkSettled } from '../support/real-cluster/settled.js';
 import { until } from '../support/until.js';
 import type { Example, NamedFile, PageCommand, PageProgram } from './blocks.js';
+import { type ExampleWorkspace, stopClustersBelow } from './example-workspace.js';
 import { isSameLine, isSameText, linesOf } from './printed.js';
 import { Shell } from './shell.js';
-import { type ExampleWorkspace, stopClustersBelow } from './example-workspace.js';
 
 /** A difference between an example's behaviour and the page. */
 export type PageMismatch = {

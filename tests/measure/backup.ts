@@ -11,10 +11,7 @@ import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../src/protocol/config/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type Build, presentBuild, releasedBuild, releases } from '../upgrade/releases.js';
-import { type BackupRunResult, runBackupScenario } from './scenarios/backup.js';
 import { VersionedDataSet } from './load/data-set.js';
-import { measureEtcdSnapshot } from './scenarios/etcd-snapshot.js';
-import { formatSeconds } from './runner/statistics.js';
 import type { OptionValues } from './runner/options.js';
 import { requireCpuTime } from './runner/process-stats.js';
 import {
@@ -24,6 +21,9 @@ import {
   type ReportSection,
   runProgram,
 } from './runner/program.js';
+import { formatSeconds } from './runner/statistics.js';
+import { type BackupRunResult, runBackupScenario } from './scenarios/backup.js';
+import { measureEtcdSnapshot } from './scenarios/etcd-snapshot.js';
 
 const optionSpecs = {
   keys: { default: 1_000_000, min: 1, description: 'number of keys' },

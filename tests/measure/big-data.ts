@@ -7,11 +7,16 @@ import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../src/protocol/config/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { releasedBuild, releases } from '../upgrade/releases.js';
-import { type BigDataStats, runBigDataScenario, statRows } from './scenarios/big-data.js';
-import { runEtcdScenario } from './scenarios/big-data-etcd.js';
 import type { OptionValues } from './runner/options.js';
 import { requireCpuTime } from './runner/process-stats.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  runProgram,
+} from './runner/program.js';
+import { type BigDataStats, runBigDataScenario, statRows } from './scenarios/big-data.js';
+import { runEtcdScenario } from './scenarios/big-data-etcd.js';
 
 const optionSpecs = {
   keys: { default: 5_000_000, min: 1000, description: 'number of keys to load' },

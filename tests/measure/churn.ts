@@ -7,12 +7,17 @@ import { randomInt } from 'node:crypto';
 import { seededRandom } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { ChurnHistory } from './load/churn-history.js';
 import { ChurnNodes } from './cluster/churn-nodes.js';
-import { FailoverWriter, type WriteTotals } from './load/failover-writer.js';
-import { formatMs, formatSeconds } from './runner/statistics.js';
 import { loadsOf, loadsTable, setSettings, waitUntilPlaced } from './cluster/placement.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
+import { ChurnHistory } from './load/churn-history.js';
+import { FailoverWriter, type WriteTotals } from './load/failover-writer.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  runProgram,
+} from './runner/program.js';
+import { formatMs, formatSeconds } from './runner/statistics.js';
 
 const progressIntervalMs = 10_000;
 const timeoutMs = 10_000;

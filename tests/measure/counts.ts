@@ -8,8 +8,8 @@ import { table } from '../../src/tools/terminal/table.js';
 import { budgetOverrunsOf } from '../counts/budget.js';
 import { type ChildResult, type CostMetrics, countAll, countLargeValueCopies } from '../counts/run-child.js';
 import { runAndExit, unlessStopped } from '../support/program-runner.js';
-import { roundTo } from './runner/statistics.js';
 import { MeasureUsageError, parseMeasureOptions } from './runner/options.js';
+import { roundTo } from './runner/statistics.js';
 
 const summary = 'messages, syncs, bytes, copies, timers and memory of an operation; nothing is timed';
 

@@ -15,7 +15,6 @@ import { forEachChunk } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { peakResidentBytes } from '../support/real-cluster/node-memory.js';
 import type { CrowdBucket, CrowdConfig, CrowdOutcome } from './load/crowd-members.js';
-import { formatMs, formatSeconds, summaryOf } from './runner/statistics.js';
 import type { OptionValues } from './runner/options.js';
 import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
 import {
@@ -26,6 +25,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { formatMs, formatSeconds, summaryOf } from './runner/statistics.js';
 
 const optionSpecs = {
   members: { default: 200, min: 1, description: 'concurrent clients that scan, count and find' },

@@ -4,11 +4,16 @@
  * its replicas again is measured, and then every key is read back.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { formatSeconds } from './runner/statistics.js';
 import { NotYet } from './cluster/measured-cluster.js';
 import { loadsOf, loadsTable, setSettings, sumCounter, viewOf, waitUntilPlaced } from './cluster/placement.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
 import { finishLoad, loadSpecs, startUnderLoad } from './load/under-load.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  runProgram,
+} from './runner/program.js';
+import { formatSeconds } from './runner/statistics.js';
 
 const defaultVictim = 'n5';
 const pollIntervalMs = 100;

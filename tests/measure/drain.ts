@@ -4,11 +4,16 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { formatSeconds } from './runner/statistics.js';
 import { NotYet } from './cluster/measured-cluster.js';
 import { loadsOf, loadsTable, sendNodeCommand, sumCounter, viewOf, waitUntilPlaced } from './cluster/placement.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
 import { finishLoad, loadSpecs, startUnderLoad } from './load/under-load.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  runProgram,
+} from './runner/program.js';
+import { formatSeconds } from './runner/statistics.js';
 
 const managerDowntimeMs = 3000;
 const pollIntervalMs = 50;

@@ -7,10 +7,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { ViolationLog } from '../crash/violations.js';
-import { ElectionsLoad, type MinuteStats } from './load/elections-load.js';
-import { roundTo } from './runner/statistics.js';
 import { termsOf } from './cluster/measured-cluster.js';
 import { type LoggedLeadership, logDelayMs } from './cluster/node-logs.js';
+import { ElectionsLoad, type MinuteStats } from './load/elections-load.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -18,6 +17,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { roundTo } from './runner/statistics.js';
 
 const progressIntervalMs = 5000;
 const maxShownChanges = 20;

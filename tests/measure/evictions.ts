@@ -7,8 +7,8 @@ import { defaultEvictionPolicy, evictionPolicies } from '../../src/protocol/wire
 import { colorsFor } from '../../src/tools/terminal/colors.js';
 import { json } from '../../src/tools/terminal/json.js';
 import { table } from '../../src/tools/terminal/table.js';
-import { cacheLoads, hitRateOfBucket, hitRateOfMemory, type KeySequence } from '../support/storage/cache-loads.js';
 import { runAndExit, unlessStopped } from '../support/program-runner.js';
+import { cacheLoads, hitRateOfBucket, hitRateOfMemory, type KeySequence } from '../support/storage/cache-loads.js';
 import { MeasureUsageError, parseMeasureOptions } from './runner/options.js';
 
 const summary = 'hit rates of the eviction policies on zipfian, scanning and shifting workloads; nothing is timed';

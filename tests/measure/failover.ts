@@ -5,11 +5,10 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { FailoverWriter, type WriteTotals } from './load/failover-writer.js';
-import { formatMs, formatSeconds, type PercentileSummary, roundTo, summaryOf } from './runner/statistics.js';
-import { shardTagsOf } from './load/keys.js';
 import { type ClusterSurvey, NotYet, preferredLeaderOf, termsOf } from './cluster/measured-cluster.js';
 import { logDelayMs, type NodeLogs } from './cluster/node-logs.js';
+import { FailoverWriter, type WriteTotals } from './load/failover-writer.js';
+import { shardTagsOf } from './load/keys.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -18,6 +17,7 @@ import {
   type ReportSection,
   runProgram,
 } from './runner/program.js';
+import { formatMs, formatSeconds, type PercentileSummary, roundTo, summaryOf } from './runner/statistics.js';
 
 /** A killed leader should be replaced within this time. */
 const targetMs = 300;

@@ -8,13 +8,18 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../src/base/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { isAtNewestLevel, type TestClusterOptions } from '../support/cluster.js';
+import type { MeasuredCluster } from './cluster/measured-cluster.js';
+import { baselineSizes, type GrowthDimension, GrowthFixture, type GrowthSizes } from './growth/fixture.js';
 import { type GrowthOperation, operations } from './growth/operations.js';
 import { type GrowthCost, growthOf, tolerance } from './growth/verdict.js';
-import { baselineSizes, type GrowthDimension, GrowthFixture, type GrowthSizes } from './growth/fixture.js';
-import type { MeasuredCluster } from './cluster/measured-cluster.js';
 import { MeasureUsageError, type OptionValues } from './runner/options.js';
 import { requireCpuTime, threadCpuSeconds } from './runner/process-stats.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  runProgram,
+} from './runner/program.js';
 
 const dimensions = Object.keys(baselineSizes) as GrowthDimension[];
 const factor = 10;

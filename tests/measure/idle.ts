@@ -5,7 +5,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { NodeStatus } from '../../src/protocol/wire/index.js';
-import { roundTo } from './runner/statistics.js';
 import { type ClusterSurvey, NotYet, termsOf } from './cluster/measured-cluster.js';
 import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
 import {
@@ -16,6 +15,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { roundTo } from './runner/statistics.js';
 
 const targetPercent = 3;
 const quietTimeoutMs = 60_000;

@@ -4,7 +4,6 @@
  * key is read back.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { formatSeconds, roundTo } from './runner/statistics.js';
 import type { ClusterSurvey } from './cluster/measured-cluster.js';
 import {
   changesSince,
@@ -15,9 +14,15 @@ import {
   sumCounter,
   waitUntilPlaced,
 } from './cluster/placement.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
 import type { SteadyLoad } from './load/steady-load.js';
 import { finishLoad, loadSpecs, startUnderLoad } from './load/under-load.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  runProgram,
+} from './runner/program.js';
+import { formatSeconds, roundTo } from './runner/statistics.js';
 
 const joiningNode = 'n4';
 

@@ -10,7 +10,6 @@ import { systemClock, systemRandom } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { KeyChooser, LatencyHistogram, LoadRun } from '../../src/tools/load-generator/index.js';
-import { formatMs, type PercentileSummary } from './runner/statistics.js';
 import type { LargeReadApi, LargeReadConfig, LargeReadOutcome } from './load/large-reader.js';
 import {
   bucket,
@@ -20,6 +19,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { formatMs, type PercentileSummary } from './runner/statistics.js';
 
 const optionSpecs = {
   reads: { default: 400, min: 1, description: 'concurrent large reads' },

@@ -6,7 +6,6 @@ import { seededRandom, systemClock } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { forEachChunk, KeyChooser, LoadRun, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
-import { roundTo, summaryOf } from './runner/statistics.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -14,6 +13,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { roundTo, summaryOf } from './runner/statistics.js';
 
 const optionSpecs = {
   rounds: { default: 5, min: 1, description: 'measurements of each case' },

@@ -4,6 +4,12 @@
  */
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './cluster/measured-cluster.js';
+import {
+  type InterleavedCluster,
+  interleavedSpecs,
+  measureInterleavedPuts,
+  mediansSection,
+} from './load/interleaved-puts.js';
 import type { OptionValues } from './runner/options.js';
 import {
   type MeasurementContext,
@@ -12,7 +18,6 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
-import { type InterleavedCluster, interleavedSpecs, measureInterleavedPuts, mediansSection } from './load/interleaved-puts.js';
 
 const optionSpecs = {
   shards: { defaults: [16, 512], min: 1, description: 'shard counts; the others are compared with the first' },

@@ -6,10 +6,10 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { TestCluster } from '../support/cluster.js';
-import { roundTo, summaryOf } from './runner/statistics.js';
 import type { LoadSlice, LoadSliceResult } from './nats-library/load.js';
 import type { OptionValues } from './runner/options.js';
 import { operationTimeoutMs, runProgram } from './runner/program.js';
+import { roundTo, summaryOf } from './runner/statistics.js';
 
 const optionSpecs = {
   slices: { default: 100, min: 1, description: 'pairs of slices for each row' },

@@ -8,15 +8,7 @@ import { formatCount, pluralize } from '../../src/base/text/index.js';
 import type { ClusterView } from '../../src/protocol/wire/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './cluster/measured-cluster.js';
-import type { OptionValues } from './runner/options.js';
 import { waitUntilPlaced } from './cluster/placement.js';
-import {
-  type MeasurementContext,
-  type MeasurementProgram,
-  type MeasurementResult,
-  operationTimeoutMs,
-  runProgram,
-} from './runner/program.js';
 import {
   type InterleavedCluster,
   interleavedSpecs,
@@ -24,6 +16,14 @@ import {
   mediansSection,
   type TurnMedians,
 } from './load/interleaved-puts.js';
+import type { OptionValues } from './runner/options.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './runner/program.js';
 
 const optionSpecs = {
   processes: { defaults: [1, 2], min: 1, description: 'processes per machine; the others are compared with the first' },

@@ -13,13 +13,19 @@ import { freePorts } from '../../src/tools/local-cluster/index.js';
 import { shardIn } from '../../src/tools/test-supervisor/inspector.js';
 import { checkSettled } from '../support/real-cluster/settled.js';
 import { releasedBuild, releases } from '../upgrade/releases.js';
-import { formatMs, summaryOf } from './runner/statistics.js';
-import { shardTagsOf } from './load/keys.js';
 import { NotYet } from './cluster/measured-cluster.js';
 import { meshConfigs, withMesh } from './cluster/nats-mesh.js';
-import type { OptionValues } from './runner/options.js';
-import { bucket, type MeasurementContext, type MeasurementResult, operationTimeoutMs, runProgram } from './runner/program.js';
+import { shardTagsOf } from './load/keys.js';
 import { hasSucceeded, orderedBucket, RequestProbe, requestKinds } from './load/request-probe.js';
+import type { OptionValues } from './runner/options.js';
+import {
+  bucket,
+  type MeasurementContext,
+  type MeasurementResult,
+  operationTimeoutMs,
+  runProgram,
+} from './runner/program.js';
+import { formatMs, summaryOf } from './runner/statistics.js';
 
 const optionSpecs = {
   kills: { default: 20, min: 0, description: 'number of SIGKILLs' },

@@ -10,7 +10,6 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { flaky } from '../../src/tools/faults/index.js';
 import { BrokerCluster } from '../support/broker-cluster.js';
-import { formatMs, type PercentileSummary, summaryOf } from './runner/statistics.js';
 import { NotYet, preferredLeaderOf } from './cluster/measured-cluster.js';
 import {
   bucket,
@@ -20,6 +19,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { formatMs, type PercentileSummary, summaryOf } from './runner/statistics.js';
 
 const optionSpecs = {
   'round-trip-ms': { default: 40, min: 1, description: 'round-trip time between any two regions' },

@@ -4,10 +4,16 @@
  * key is read and compared.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
-import { VersionedDataSet } from './load/data-set.js';
-import { formatSeconds, roundTo } from './runner/statistics.js';
-import { shardTagsOf } from './load/keys.js';
 import type { ClusterSurvey } from './cluster/measured-cluster.js';
+import {
+  type FullRestartTiming,
+  type RestartTiming,
+  residentBytesOf,
+  restartAll,
+  restartOne,
+} from './cluster/restart-timing.js';
+import { VersionedDataSet } from './load/data-set.js';
+import { shardTagsOf } from './load/keys.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -17,13 +23,7 @@ import {
   runProgram,
 } from './runner/program.js';
 import { withProgress } from './runner/progress.js';
-import {
-  type FullRestartTiming,
-  type RestartTiming,
-  residentBytesOf,
-  restartAll,
-  restartOne,
-} from './cluster/restart-timing.js';
+import { formatSeconds, roundTo } from './runner/statistics.js';
 
 const targets = { servingMs: 5_000, allLedMs: 5_000, residentBytes: 250 * 1024 * 1024 } as const;
 

@@ -4,11 +4,16 @@
  * healthy.
  */
 import { formatCount } from '../../src/base/text/quantities.js';
-import { formatMs, formatSeconds } from './runner/statistics.js';
 import { NotYet } from './cluster/measured-cluster.js';
 import { viewOf } from './cluster/placement.js';
-import { type MeasurementContext, type MeasurementProgram, type MeasurementResult, runProgram } from './runner/program.js';
 import { finishLoad, loadSpecs, startUnderLoad } from './load/under-load.js';
+import {
+  type MeasurementContext,
+  type MeasurementProgram,
+  type MeasurementResult,
+  runProgram,
+} from './runner/program.js';
+import { formatMs, formatSeconds } from './runner/statistics.js';
 
 const pollIntervalMs = 100;
 

@@ -10,7 +10,6 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { forEachChunk, numberedKey } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
-import { roundTo } from './runner/statistics.js';
 import { type MeshServer, meshConfigs, messageCountsOf, withMesh } from './cluster/nats-mesh.js';
 import type { OptionValues } from './runner/options.js';
 import { requireCpuTime, threadCpuSeconds } from './runner/process-stats.js';
@@ -22,6 +21,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { roundTo } from './runner/statistics.js';
 
 const optionSpecs = {
   direct: {

@@ -5,10 +5,9 @@
 
 import { formatCount } from '../../src/base/text/index.js';
 import { forEachChunk } from '../../src/tools/load-generator/index.js';
-import { VersionedDataSet } from './load/data-set.js';
-import { formatSeconds, roundTo } from './runner/statistics.js';
 import type { MeasuredCluster } from './cluster/measured-cluster.js';
 import { loadsOf, waitUntilPlaced } from './cluster/placement.js';
+import { VersionedDataSet } from './load/data-set.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -16,6 +15,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { formatSeconds, roundTo } from './runner/statistics.js';
 
 const joiningNode = 'n4';
 const defaultCounts = [1, 3, 64, 512];

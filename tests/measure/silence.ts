@@ -9,7 +9,6 @@ import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect, text } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
-import { formatMs, summaryOf } from './runner/statistics.js';
 import { type MeasuredCluster, NotYet } from './cluster/measured-cluster.js';
 import { NodeLinks } from './cluster/node-links.js';
 import {
@@ -20,6 +19,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { formatMs, summaryOf } from './runner/statistics.js';
 
 const kinds = ['kill', 'stop', 'mute', 'deaf'] as const;
 type Kind = (typeof kinds)[number];

@@ -7,7 +7,6 @@ import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { isAtNewestLevel } from '../support/cluster.js';
-import { roundTo } from './runner/statistics.js';
 import type { OptionValues } from './runner/options.js';
 import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
 import {
@@ -17,6 +16,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
+import { roundTo } from './runner/statistics.js';
 
 const optionSpecs = {
   shards: { default: 16, min: 1, description: 'number of shards' },

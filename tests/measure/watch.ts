@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
-import { type PercentileSummary, summaryOf } from './runner/statistics.js';
+import { startWatchers } from './load/long-poll-watchers.js';
 import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
 import {
   bucket,
@@ -17,7 +17,7 @@ import {
   type ReportSection,
   runProgram,
 } from './runner/program.js';
-import { startWatchers } from './load/long-poll-watchers.js';
+import { type PercentileSummary, summaryOf } from './runner/statistics.js';
 
 const optionSpecs = {
   waiting: { default: 10_000, min: 1, description: 'watches that wait at one node' },

@@ -1,9 +1,9 @@
 /** The node settings for one run of a self-managed cluster. */
 import type { ClusterSettings } from '../../src/protocol/wire/index.js';
 import type { ValueLimits } from '../../src/storage/value-files/index.js';
+import { timingChoices } from './host-simulation.js';
 import { retentionLimits, snapshotDelayMsOf, trimLimits } from './world/retention.js';
 import type { SimNodeSettings } from './world/sim-node.js';
-import { timingChoices } from './host-simulation.js';
 import type { SimWorld } from './world/world.js';
 
 /** So small that nearly all values go to value files, and garbage collection runs constantly. */

@@ -10,24 +10,24 @@ import { leaderlessShards, type ManagerRequest, type MapBucket } from '../../src
 import type { OperationRecord } from '../harness/checker/index.js';
 import { assertLinearizable, checkLeases, engineDelayMs } from './checkers/convergence.js';
 import { Violation } from './checkers/raft-checks.js';
-import { drawClusterFaults } from './world/faults/cluster-faults.js';
-import { ClusterFaultInjector } from './world/faults/cluster-fault-injector.js';
 import { drawNodeSettings, leadersSettingOf } from './cluster-settings.js';
-import { clusterFaultKinds, type FaultKind, faultKinds, type SimFault } from './world/faults/faults.js';
-import { FullNode } from './world/faults/full-node.js';
-import { FaultInjector } from './world/faults/fault-injector.js';
+import type { SimRunOptions, SimRunResult } from './run.js';
+import { ScenarioClient } from './scenarios/scenario-client.js';
+import { SimClientWorkload } from './workloads/client-workload.js';
 import { bucketRequestsOf, drawBuckets } from './workloads/leaderless-buckets.js';
 import { LeaderlessLoad } from './workloads/leaderless-load.js';
 import { LeaderlessWatchers } from './workloads/leaderless-watchers.js';
-import { SimProcess } from './world/sim-process.js';
-import type { SimRunOptions, SimRunResult } from './run.js';
-import { ScenarioClient } from './scenarios/scenario-client.js';
-import { WatchServices } from './world/watch-services.js';
-import { clusterBucket, SimCluster } from './world/sim-cluster.js';
 import { SplitLoad, splitBucketsOf, splitWorkloadOf, withSplits } from './workloads/split-load.js';
 import { zeroTransactionCounts } from './workloads/transaction-load.js';
 import { zeroWatchCounts } from './workloads/watch-load.js';
-import { SimClientWorkload } from './workloads/client-workload.js';
+import { ClusterFaultInjector } from './world/faults/cluster-fault-injector.js';
+import { drawClusterFaults } from './world/faults/cluster-faults.js';
+import { FaultInjector } from './world/faults/fault-injector.js';
+import { clusterFaultKinds, type FaultKind, faultKinds, type SimFault } from './world/faults/faults.js';
+import { FullNode } from './world/faults/full-node.js';
+import { clusterBucket, SimCluster } from './world/sim-cluster.js';
+import { SimProcess } from './world/sim-process.js';
+import { WatchServices } from './world/watch-services.js';
 import { SimWorld } from './world/world.js';
 
 /** Group membership changes only through the cluster map here. */

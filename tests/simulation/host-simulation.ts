@@ -8,6 +8,7 @@ import { foundingMap } from '../../src/node/cluster/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import type { OperationRecord } from '../harness/checker/index.js';
 import { defaultClusterSettings, defaultRaftTimings, withIdentities, withoutSystem } from '../support/builders/maps.js';
+import { CatchUpCheck } from './checkers/catch-up-check.js';
 import {
   assertLinearizable,
   checkLeases,
@@ -18,24 +19,23 @@ import {
   hasConverged,
   restoreMembership,
 } from './checkers/convergence.js';
-import { CatchUpCheck } from './checkers/catch-up-check.js';
-import { RaftChecks, Violation } from './checkers/raft-checks.js';
-import { drawFaults, faultKinds, type SimFault } from './world/faults/faults.js';
 import { type IndexChecker, indexedNodeDeps } from './checkers/index-checker.js';
-import { FaultInjector } from './world/faults/fault-injector.js';
+import { RaftChecks, Violation } from './checkers/raft-checks.js';
+import { ReadIndexProbe } from './checkers/read-index-probe.js';
+import type { SimRunOptions, SimRunResult } from './run.js';
+import { SimClientWorkload } from './workloads/client-workload.js';
 import { drawBuckets, markShared, withBuckets } from './workloads/leaderless-buckets.js';
 import { LeaderlessLoad } from './workloads/leaderless-load.js';
 import { LeaderlessWatchers } from './workloads/leaderless-watchers.js';
-import { SimProcess } from './world/sim-process.js';
-import { Network } from './world/network.js';
-import { ReadIndexProbe } from './checkers/read-index-probe.js';
-import { retentionLimits, snapshotDelayMsOf, trimLimits } from './world/retention.js';
-import type { SimRunOptions, SimRunResult } from './run.js';
-import { WatchServices } from './world/watch-services.js';
-import { SimNode } from './world/sim-node.js';
 import { bankBucket, TransactionLoad, zeroTransactionCounts } from './workloads/transaction-load.js';
 import { WatchLoad, watchedBucket, zeroWatchCounts } from './workloads/watch-load.js';
-import { SimClientWorkload } from './workloads/client-workload.js';
+import { FaultInjector } from './world/faults/fault-injector.js';
+import { drawFaults, faultKinds, type SimFault } from './world/faults/faults.js';
+import { Network } from './world/network.js';
+import { retentionLimits, snapshotDelayMsOf, trimLimits } from './world/retention.js';
+import { SimNode } from './world/sim-node.js';
+import { SimProcess } from './world/sim-process.js';
+import { WatchServices } from './world/watch-services.js';
 import { SimWorld } from './world/world.js';
 
 const bucket = { name: 'default', id: 1 };

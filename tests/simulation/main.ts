@@ -5,15 +5,15 @@ import { join } from 'node:path';
 import { messageOf } from '../../src/base/index.js';
 import { startProgress } from '../../src/tools/terminal/index.js';
 import { encodeHistory } from '../harness/checker/index.js';
-import { describeFault, type FaultKind } from './world/faults/faults.js';
 import { minimizeFaults, sumFaults } from './minimize-faults.js';
 import { runInMode, type SeedResult } from './mode.js';
+import { applyMutant } from './mutants/mutants.js';
 import { confirmMutant, describeConfirmation, type MutantConfirmation } from './mutants/search/mutant-search.js';
 import { readMutantSeeds, recordMutantSeed } from './mutants/search/mutant-seeds.js';
-import { applyMutant } from './mutants/mutants.js';
 import { parseOptions, type SimOptions, usage } from './options.js';
 import { runPool, withWorkers } from './pool.js';
 import { PairTable } from './store/features.js';
+import { describeFault, type FaultKind } from './world/faults/faults.js';
 
 type SeedFailure = { readonly seed: number; readonly check: string };
 

@@ -1,6 +1,7 @@
 /** Finds a small list of faults that still makes a seed fail the same check. */
-import type { FaultKind, SimFault } from './world/faults/faults.js';
+
 import type { SimRunResult } from './run.js';
+import type { FaultKind, SimFault } from './world/faults/faults.js';
 
 /** Runs the seed with exactly these faults. */
 export type Rerun = (faults: readonly SimFault[]) => Promise<SimRunResult>;

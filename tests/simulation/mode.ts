@@ -1,8 +1,8 @@
 /** The kinds of simulation that a seed can be run in. */
 import { runCallsSeed } from './calls/simulation.js';
 import { runClusterSeed } from './cluster-simulation.js';
-import type { SimRunOptions, SimRunResult } from './run.js';
 import { runHostSeed } from './host-simulation.js';
+import type { SimRunOptions, SimRunResult } from './run.js';
 import { runStoreSeed } from './store/simulation.js';
 
 export type SimMode = SimRunOptions & {

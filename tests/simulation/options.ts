@@ -3,10 +3,10 @@ import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { callFaultKinds } from './calls/simulation.js';
 import { defaultClusterKinds } from './cluster-simulation.js';
-import { clusterFaultKinds, type FaultKind, faultKinds, optInFaultKinds } from './world/faults/faults.js';
 import type { SimMode } from './mode.js';
 import { type MutantName, mutantNames, seededMutantNames } from './mutants/mutants.js';
 import { type FeaturePreset, features, prerequisites, type StoreFeature } from './store/features.js';
+import { clusterFaultKinds, type FaultKind, faultKinds, optInFaultKinds } from './world/faults/faults.js';
 
 export const usage = `npm run sim -- [options]
 

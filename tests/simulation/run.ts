@@ -1,9 +1,9 @@
 /** The options and the result of one seeded run. */
 import type { OperationRecord } from '../harness/checker/index.js';
-import type { FaultKind, SimFault } from './world/faults/faults.js';
 import type { FeaturePreset } from './store/features.js';
 import type { TransactionLoad } from './workloads/transaction-load.js';
 import type { WatchLoad } from './workloads/watch-load.js';
+import type { FaultKind, SimFault } from './world/faults/faults.js';
 
 export type SimRunOptions = {
   readonly kinds?: readonly FaultKind[];

@@ -14,13 +14,13 @@ import { loadCompression } from '../../src/storage/value-files/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { sampled } from '../support/sampled.js';
 import { testSeed } from '../support/seed.js';
-import { QuotaLoad, quotaRounds, quotaScenario } from './workloads/quota-load.js';
-import { clusterScenario } from './scenarios/cluster-scenario.js';
-import { LockLoad, lockRounds, runLockFaults } from './workloads/lock-load.js';
 import { checkSeed, type SeedResult } from './mode.js';
 import { parseOptions } from './options.js';
+import { clusterScenario } from './scenarios/cluster-scenario.js';
 import { scenario } from './scenarios/scenario.js';
 import { runValueSeed, type ValueRun } from './value-simulation.js';
+import { LockLoad, lockRounds, runLockFaults } from './workloads/lock-load.js';
+import { QuotaLoad, quotaRounds, quotaScenario } from './workloads/quota-load.js';
 
 /** Conditions on all results of a sample, by their descriptions. */
 export type SeedCoverage<Result> = Readonly<Record<string, (results: readonly Result[]) => boolean>>;

@@ -4,7 +4,6 @@
  */
 import test from '#ava';
 import { isFullRun } from '../support/sampled.js';
-import { mistakeKinds } from './world/faults/faults.js';
 import type { SeedResult } from './mode.js';
 import {
   lockSample,
@@ -16,6 +15,7 @@ import {
   valueSample,
 } from './samples.js';
 import { mistakeFeatures, type StoreFeature } from './store/features.js';
+import { mistakeKinds } from './world/faults/faults.js';
 
 const some =
   (of: (result: SeedResult) => number) =>

@@ -14,6 +14,7 @@ export {
 } from './manager-requests.js';
 export { checkSameSettings, createBucketIfMissing } from './missing-buckets.js';
 export { bucketNameById, fetchTraffic } from './node-traffic.js';
+export { type PollContext, waitUntil } from './polling.js';
 export { parseSetting } from './setting-text.js';
 export { mainStepsOf, slowestOf } from './slow-operations.js';
 export {
@@ -25,4 +26,3 @@ export {
   isAllUnique,
   type UniqueIndexCommand,
 } from './unique-index.js';
-export { type PollContext, waitUntil } from './polling.js';

@@ -1,9 +1,9 @@
 export type { ResetReason } from '../../protocol/wire/index.js';
-export type { ChangeReader, ReadPage } from './watch/change-reader.js';
 export { connectRequests } from './connect.js';
 export { findCluster, findClusters } from './discovery.js';
-export type { SiteChangePage, SiteReader } from './watch/site-reader.js';
 export type { RequestsOptions } from './types.js';
+export type { ChangeReader, ReadPage } from './watch/change-reader.js';
+export type { SiteChangePage, SiteReader } from './watch/site-reader.js';
 export type { ChangePage, WatchedChange, WatchedKeyRange } from './watch/watch-call.js';
-export { WatchPosition } from './watch/watch-position.js';
 export { WatchClient } from './watch/watch-client.js';
+export { WatchPosition } from './watch/watch-position.js';

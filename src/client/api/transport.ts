@@ -10,15 +10,15 @@ import {
   type Transport,
   writeOperation,
 } from '../core/index.js';
-import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
 import { checkBucketName } from './bucket-name.js';
 import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
-import { SameKeyBatch } from './keys/same-key-batch.js';
+import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
+import { Downlink, ReadWindow } from './exchange/request-windows.js';
+import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
 import { type BucketTarget, KeyApiCall } from './keys/key-call.js';
 import type { SingleKeyRequest } from './keys/key-request.js';
-import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
+import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
-import { Downlink, ReadWindow } from './exchange/request-windows.js';
 import { sendTransactions } from './transactions/transactions.js';
 
 export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;

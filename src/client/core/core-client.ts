@@ -1,13 +1,6 @@
 /** Turns the client's methods into calls: checks their options, captures their arguments, and submits them. */
 import { type Clock, checkedOptions, emptyBytes, type Random, RingraftError } from '../../base/index.js';
 import type { TransactionScope } from '../../protocol/wire/index.js';
-import {
-  checkedBulkOptions,
-  getTogetherOptions,
-  noOptions,
-  transactionOptions,
-  validateBatchFields,
-} from './options/accepted-options.js';
 import { wireValueOf } from './batch.js';
 import { type BulkErrorFinder, BulkOutcomes } from './bulk-outcomes.js';
 import { checkTimeout } from './call-deadline.js';
@@ -15,12 +8,19 @@ import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-back
 import { type Call, writesAnyKey } from './calls/call.js';
 import { transactionName } from './calls/repeated-writes.js';
 import { CallScheduler } from './calls/scheduler.js';
-import { type CaptureMode, captureBytes, captureFields, captureTransaction } from './options/capture.js';
 import { KeyCall, type Settle, unorderedOption } from './key-call.js';
 import { batchMethods } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
 import type { Method } from './methods.js';
 import { checkWellFormed, toBytes } from './operation-builder.js';
+import {
+  checkedBulkOptions,
+  getTogetherOptions,
+  noOptions,
+  transactionOptions,
+  validateBatchFields,
+} from './options/accepted-options.js';
+import { type CaptureMode, captureBytes, captureFields, captureTransaction } from './options/capture.js';
 import type { TraceSource } from './trace-source.js';
 import { checkTransaction } from './transactions/fields.js';
 import { getTogether, type TogetherReader } from './transactions/get-together.js';

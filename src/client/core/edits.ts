@@ -11,8 +11,8 @@ import {
   validateOptions,
 } from '../../base/index.js';
 import { checkEditItems, type EditPart, encodeEdit, OperationKind } from '../../protocol/wire/index.js';
-import { checkList } from './options/accepted-options.js';
 import { checkedTtlMs, encodeAmount, toBytes } from './operation-builder.js';
+import { checkList } from './options/accepted-options.js';
 import type { Change, Key } from './types.js';
 
 const { anything, number } = optionKinds;

@@ -1,19 +1,6 @@
 /** What every client shares: types, methods, option checks, queues, the retry policy and results. */
 export { maxEditItems } from '../../protocol/wire/index.js';
 export { addAbortListener, removeAbortListener } from './abort-listeners.js';
-export {
-  checkedPair,
-  checkedTimeoutMs,
-  checkList,
-  connectKinds,
-  findOptions,
-  noOptions,
-  parseRefusedOption,
-  replicaScanOptions,
-  scanOptions,
-  transactionOptions,
-  validateConnectOptions,
-} from './options/accepted-options.js';
 export { toBatchResult, wireValueOf } from './batch.js';
 export { BulkOutcomes } from './bulk-outcomes.js';
 export { CallDeadline, checkTimeout } from './call-deadline.js';
@@ -23,9 +10,12 @@ export { Fifo } from './calls/fifo.js';
 export { LinkEstimate, minWindowBytes } from './calls/link-estimate.js';
 export type { CurrentGet, Overlap } from './calls/overlapping-gets.js';
 export { CallScheduler } from './calls/scheduler.js';
-export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
 export { ClosableClock } from './closable-clock.js';
+export { LiveList, type LiveListItem } from './collections/live-list.js';
+export { LiveRequests } from './collections/live-requests.js';
+export { RequestIdTable } from './collections/request-id-table.js';
+export { TimedSemaphore } from './collections/timed-semaphore.js';
 export {
   type Abortable,
   abortSignal,
@@ -37,14 +27,9 @@ export {
   createOrderedScheduler,
 } from './core-client.js';
 export { KeyCall, unorderedOption } from './key-call.js';
-export { StoreLifetime } from './store-lifetime.js';
-export { LiveList, type LiveListItem } from './collections/live-list.js';
-export { LiveRequests } from './collections/live-requests.js';
-export { type ManyKeys, ManyMethods } from './many-methods.js';
 export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';
+export { type ManyKeys, ManyMethods } from './many-methods.js';
 export { type Method, methods } from './methods.js';
-export { RequestIdTable } from './collections/request-id-table.js';
-export { withBucket } from './with-bucket.js';
 export {
   applyBucketPrefix,
   checkedRevision,
@@ -59,15 +44,21 @@ export {
   writeOperation,
 } from './operation-builder.js';
 export { batchOverheadBytes, fitsMessage, operationBytes } from './operation-size.js';
-export { filterOptionKinds } from './options/option-descriptions.js';
-export { addExpiries } from './scans/page-expiries.js';
 export {
-  abortableScanOptions,
-  abortSignalOf,
-  captureRange,
-  inheritAbortSignal,
-  startEagerly,
-} from './scans/range-arguments.js';
+  checkedPair,
+  checkedTimeoutMs,
+  checkList,
+  connectKinds,
+  findOptions,
+  noOptions,
+  parseRefusedOption,
+  replicaScanOptions,
+  scanOptions,
+  transactionOptions,
+  validateConnectOptions,
+} from './options/accepted-options.js';
+export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.js';
+export { filterOptionKinds } from './options/option-descriptions.js';
 export { isBucketGone, levelOf, mergeInfoOf, toMerged, toPutResult, toScanItem } from './results.js';
 export {
   attemptsPerBackoffStep,
@@ -84,6 +75,15 @@ export {
   sweepIntervalMs,
   waitingSweepIntervalMs,
 } from './retry-policy.js';
+export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './scans/open-snapshots.js';
+export { addExpiries } from './scans/page-expiries.js';
+export {
+  abortableScanOptions,
+  abortSignalOf,
+  captureRange,
+  inheritAbortSignal,
+  startEagerly,
+} from './scans/range-arguments.js';
 export {
   boundsAfter,
   commonRingKey,
@@ -104,8 +104,7 @@ export {
   withLifetimesHook,
   withSizesHook,
 } from './scans/scan-hooks.js';
-export { TimedSemaphore } from './collections/timed-semaphore.js';
-export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './scans/open-snapshots.js';
+export { StoreLifetime } from './store-lifetime.js';
 export { attachTrace, type TraceSource } from './trace-source.js';
 export * from './transactions/fields.js';
 export {
@@ -125,3 +124,4 @@ export { forwardedOption, maxPipelinedTransactions, TransactionCall } from './tr
 export * from './transactions/types.js';
 export { dispatchTo, type Transport } from './transport.js';
 export * from './types.js';
+export { withBucket } from './with-bucket.js';

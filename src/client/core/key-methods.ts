@@ -2,12 +2,12 @@
  * The single-key methods, one for each operation in src/protocol/operations. A subclass implements `ask` to run them.
  */
 import { checkedOptions, RingraftError } from '../../base/index.js';
-import { noOptions, validateBatchFields } from './options/accepted-options.js';
 import { toBatchResult, wireValueOf } from './batch.js';
-import { captureBytes } from './options/capture.js';
 import { encodeChanges } from './edits.js';
 import { type Method, methods } from './methods.js';
 import { encodeAmount } from './operation-builder.js';
+import { noOptions, validateBatchFields } from './options/accepted-options.js';
+import { captureBytes } from './options/capture.js';
 import { toLookUpResult } from './results.js';
 import type {
   AppendResult,

@@ -4,9 +4,9 @@
  */
 import { emptyBytes, RingraftError } from '../../base/index.js';
 import { encodeMergeRequest, type MapBucket, type MergeKind, type Operation } from '../../protocol/wire/index.js';
-import { noOptions } from './options/accepted-options.js';
 import { type Method, methods } from './methods.js';
 import { readOperation, toBytes, writeOperation } from './operation-builder.js';
+import { noOptions } from './options/accepted-options.js';
 import type { Consistency, Key, ReadOptions, WriteOptions } from './types.js';
 
 /** The CRDT types that a field of a map may hold. */

@@ -1,5 +1,8 @@
 /** The multi-key methods. Each key is a separate operation with its own outcome, and outcomes are in request order. */
 import { mapKey, optionKinds, RingraftError, refuseOptions } from '../../base/index.js';
+import { KeyMethods } from './key-methods.js';
+import { type Method, methods } from './methods.js';
+import { toBytes } from './operation-builder.js';
 import {
   checkedBulkOptions,
   checkedPair,
@@ -8,9 +11,6 @@ import {
   noOptions,
   readOptions,
 } from './options/accepted-options.js';
-import { KeyMethods } from './key-methods.js';
-import { type Method, methods } from './methods.js';
-import { toBytes } from './operation-builder.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
   BatchOperation,

@@ -1,11 +1,9 @@
 /** What leases, locks, elections and semaphores need from a client. */
-import type { Clock, Random } from '../../base/index.js';
+import type { Runtime } from '../../base/index.js';
 import type { ChangePage, WatchedKeyRange } from '../api/index.js';
 import type { KeyClient, StoreLifetime } from '../core/index.js';
 
-export type LockDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type LockDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly keyClient: Pick<KeyClient, 'grant' | 'renew' | 'revoke' | 'lease' | 'put' | 'delete' | 'exists' | 'scan'>;
   /** Absent if the caller itself releases everything before it closes its client. */
   readonly lifetime?: StoreLifetime | undefined;

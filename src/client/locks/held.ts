@@ -1,9 +1,9 @@
 /** Distributed locks, semaphores and leader elections. Each is held through a lease and a place in a queue (`LockQueue`). */
 import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../../base/index.js';
 import { copyIfBytes, type Key } from '../core/index.js';
+import type { LockDeps } from './deps.js';
 import { KeptLease } from './kept-lease.js';
 import { type LockKind, type LockQueue, LockWaiter, lockQueueOf, newWaiterId } from './lock-queue.js';
-import type { LockDeps } from './deps.js';
 import { LockWait } from './lock-wait.js';
 
 export type HoldOptions = {

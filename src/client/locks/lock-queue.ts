@@ -18,9 +18,9 @@
  */
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
 import { abortableScanOptions, type Key, type ScanItem, type ScanOptions } from '../core/index.js';
+import { type LockDeps, linearizable } from './deps.js';
 import { checkKeys, type KeptLease, type RequiredKey } from './kept-lease.js';
 import { singleWatchedKey, type WatchedLockKeys, waitForChange } from './key-changes.js';
-import { type LockDeps, linearizable } from './deps.js';
 import type { LockWait } from './lock-wait.js';
 
 export type LockKind = 'lock' | 'semaphore' | 'election';

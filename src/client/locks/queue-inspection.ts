@@ -1,6 +1,7 @@
 /** Shows who holds a lock, an election or a semaphore and who waits for it, without joining its line. */
-import { contenderFromTicket, type LockKind, lockQueueOf } from './lock-queue.js';
+
 import { type LockDeps, linearizable } from './deps.js';
+import { contenderFromTicket, type LockKind, lockQueueOf } from './lock-queue.js';
 
 /** `name` includes the `{tag}`. */
 export type NamedLock = { readonly name: string; readonly kind: LockKind };

@@ -7,10 +7,9 @@ import {
   type Clock,
   emptyBytes,
   formatDuration,
-  type Logger,
   messageOf,
   pauseUnlessAborted,
-  type Random,
+  type Runtime,
   type ShardId,
   supports,
 } from '../../base/index.js';
@@ -57,15 +56,12 @@ import { SiteTombstoneCollector } from './site-tombstone-collector.js';
 import { SourceMonitor } from './source-monitor.js';
 import { StatusReporter } from './status-reporter.js';
 
-export type MirrorSupervisorDeps = {
-  readonly clock: Clock;
+export type MirrorSupervisorDeps = Runtime & {
   /**
    * The cluster's clock, for expiry times and for times that other nodes read. A wrong local clock would delete keys
    * from the mirror, or hide its lag.
    */
   readonly clusterClock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
   readonly nodeId: string;
   readonly client: RingraftClient;
   readonly map: () => ClusterMap;

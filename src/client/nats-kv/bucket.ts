@@ -16,11 +16,11 @@ import { decodeError, encodeKey, encodeValue, type KvCodecs, type Payload } from
 import { decodedEntry, lazyErrorEntry, type StoredKvEntry } from './entries.js';
 import { badRequestError, isDenied, isMissingKey } from './errors.js';
 import { fetchVersions } from './history.js';
-import { LazyQueuedIterator } from './queued-iterator.js';
 import { keyFilter, NoopKvCodecs, validateKey } from './keys.js';
 import { KvCall, type KvKeyRequest } from './kv-call.js';
 import { KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf, validateOptions } from './options.js';
 import { orderedHistory, removedKeys, withValues } from './ordered-listing.js';
+import { LazyQueuedIterator } from './queued-iterator.js';
 import { removeAll } from './removal.js';
 import { type ApiRequest, type KvResponse, type Requester, sampleKeyOf, textOf } from './requester.js';
 import { scanKeys } from './scanning.js';

@@ -2,8 +2,8 @@
  * What the direct client and a node's client have in common: the routing layer as the core's transport, scans, and
  * administration. A subclass decides when calls are dispatched.
  */
-import { checkedOptions, isRingraftError, type Random, systemClock } from '../../base/index.js';
-import type { Bus, Inbox } from '../../protocol/transport/index.js';
+import { checkedOptions, isRingraftError, systemClock } from '../../base/index.js';
+import type { BusRuntime, Inbox } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, type MapBucket, writerIdOfClient } from '../../protocol/wire/index.js';
 import type {
   BatchOperation,
@@ -23,49 +23,47 @@ import type {
 import { type ClosableClock, checkedTimeoutMs, defaultTimeoutMs } from '../core/index.js';
 import { AdministeredClient } from './administration/administered-client.js';
 import { Administration } from './administration/administration.js';
-import { BucketFinds } from './scans/bucket-finds.js';
-import { BucketNames, mapFreshMs } from './cluster-map/bucket-names.js';
-import { BucketScans } from './scans/bucket-scans.js';
-import { BulkOperations } from './writes/bulk-operations.js';
 import { CallOrdering } from './call-order.js';
 import { newClientId } from './client-id.js';
-import { createRestoreMethods } from './writes/restore-methods.js';
+import { BucketNames, mapFreshMs } from './cluster-map/bucket-names.js';
 import { LevelWait } from './cluster-map/feature-gates.js';
+import type { MapSource } from './cluster-map/map-source.js';
+import { findLookupError, hadNoEffect, MapWaits } from './cluster-map/map-waits.js';
+import type { RoutingTable } from './cluster-map/routing-table.js';
 import { DirectKeyBatch } from './key-batch.js';
 import { KeyRouter } from './key-router.js';
 import { LinkBacklog } from './links/link-backlog.js';
-import type { MapSource } from './cluster-map/map-source.js';
-import { findLookupError, hadNoEffect, MapWaits } from './cluster-map/map-waits.js';
-import { OldValueWrites } from './writes/old-value-writes.js';
-import { OperationPipeline } from './pipeline/operation-pipeline.js';
-import { OrderedCalls } from './ordered-buckets/ordered-calls.js';
-import { PagedWrites } from './writes/paged-writes.js';
 import { NodeReachability } from './links/node-reachability.js';
+import { OrderedCalls } from './ordered-buckets/ordered-calls.js';
+import type { StampedCalls } from './ordered-buckets/stamped-calls.js';
+import { OperationPipeline } from './pipeline/operation-pipeline.js';
 import { ReadRouter } from './reads/read-router.js';
 import { ReplicaReads, replicaTokenPrefix } from './reads/replica-reads.js';
-import type { RoutingTable } from './cluster-map/routing-table.js';
 import { SeenIndexes } from './reads/seen-indexes.js';
-import { Shutdown } from './shutdown.js';
+import { BucketFinds } from './scans/bucket-finds.js';
+import { BucketScans } from './scans/bucket-scans.js';
 import { Snapshots } from './scans/snapshots.js';
-import type { StampedCalls } from './ordered-buckets/stamped-calls.js';
+import { Shutdown } from './shutdown.js';
 import { Submitter } from './submitter.js';
 import { createTransactionComponents, type TransactionComponents } from './transactions/components.js';
 import { Coordinator } from './transactions/coordinator.js';
 import { PrimaryClient } from './transactions/primary-client.js';
 import { TransactionCalls } from './transactions/transaction-calls.js';
 import { TransactionRunner } from './transactions/transaction-runner.js';
+import { BulkOperations } from './writes/bulk-operations.js';
+import { OldValueWrites } from './writes/old-value-writes.js';
+import { PagedWrites } from './writes/paged-writes.js';
+import { createRestoreMethods } from './writes/restore-methods.js';
 
 /** Minimum interval between refreshes of a map that still works although nodes have a newer one. */
 const mapStaleMs = 1000;
 
 /** What `connectRouting` creates before the client itself. */
-export type RoutingDeps = {
-  readonly bus: Bus;
+export type RoutingDeps = Pick<BusRuntime, 'bus' | 'random'> & {
   readonly inbox: Inbox;
   readonly maps: MapSource;
   readonly routes: RoutingTable;
   readonly clock: ClosableClock;
-  readonly random: Random;
 };
 
 const isInvalid = (outcome: Settled<unknown>): boolean =>

@@ -10,8 +10,8 @@ export {
   type ReplayedVersion,
   type VersionTrim,
 } from './ordered-buckets/ordered-calls.js';
-export { pagedWritesOf } from './writes/paged-writes.js';
-export { snapshotsOf } from './scans/snapshots.js';
 export { type StampedCalls, stampedCallsOf } from './ordered-buckets/stamped-calls.js';
+export { snapshotsOf } from './scans/snapshots.js';
 export type { SubmitOperation } from './transactions/steps.js';
 export { isUniqueCheckMissing } from './unique/writes.js';
+export { pagedWritesOf } from './writes/paged-writes.js';

@@ -27,8 +27,8 @@ import {
 } from '../../protocol/wire/index.js';
 import { isBucketGone, type KeyCall } from '../core/index.js';
 import type { CallOrdering } from './call-order.js';
-import { type KeyRouter, replicaOptionsOf } from './key-router.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
+import { type KeyRouter, replicaOptionsOf } from './key-router.js';
 import { OperationChain } from './pipeline/operation-chain.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import type { PendingOperation } from './pipeline/pending-operation.js';

@@ -1,14 +1,7 @@
 /** Runs single-key calls: finds the bucket, builds the operation, and passes it to the pipeline or to the replicas. */
-import {
-  type Clock,
-  type Happened,
-  isRingraftError,
-  maxTimerMs,
-  RingraftError,
-  validateOptions,
-} from '../../base/index.js';
+import { type Happened, isRingraftError, maxTimerMs, RingraftError, validateOptions } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import type { Bus } from '../../protocol/transport/index.js';
+import type { BusRuntime } from '../../protocol/transport/index.js';
 import {
   encodeTrace,
   type MapBucket,
@@ -29,25 +22,23 @@ import {
   TimedSemaphore,
   writeOperation,
 } from '../core/index.js';
-import { effectiveReadOptions } from './cluster-map/bucket-names.js';
-import { OperationCall } from './writes/bulk-operations.js';
 import type { CallOrdering } from './call-order.js';
+import { effectiveReadOptions } from './cluster-map/bucket-names.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
+import type { RoutingTable } from './cluster-map/routing-table.js';
 import { lostHistoryError } from './pipeline/operation-errors.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import { OperationState, type PendingOperation } from './pipeline/pending-operation.js';
 import { checkReplicaOptions, isLeaderOnlyRead, type ReadRouter } from './reads/read-router.js';
 import { type CallRouter, RoutedCall } from './routed-call.js';
-import type { RoutingTable } from './cluster-map/routing-table.js';
 import type { Submitter } from './submitter.js';
 import { isUniqueCheckMissing, type UniqueWrites } from './unique/writes.js';
+import { OperationCall } from './writes/bulk-operations.js';
 
 /** The maximum number of concurrent writes with a uniqueness check in one multi-key call. */
 const maxUniqueChecksInBulk = 256;
 
-export type KeyRouterDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type KeyRouterDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly routes: RoutingTable;
   readonly mapWaits: MapWaits;
   readonly pipeline: OperationPipeline;

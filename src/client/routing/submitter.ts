@@ -1,21 +1,18 @@
 /** Prepares operations for the pipeline, and runs those that are steps of a longer call. */
-import type { Clock } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import type { Bus } from '../../protocol/transport/index.js';
+import type { BusRuntime } from '../../protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../protocol/wire/index.js';
 import { attachTrace, checkSize, checkTimeout, type TraceSource } from '../core/index.js';
 import { cancelledError } from './call-scope.js';
 import { prepareForLevel } from './cluster-map/feature-gates.js';
-import type { OldValueWrites } from './writes/old-value-writes.js';
+import type { RoutingTable } from './cluster-map/routing-table.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import { type OutcomeSink, PendingOperation } from './pipeline/pending-operation.js';
-import type { RoutingTable } from './cluster-map/routing-table.js';
 import type { SubmitOperation } from './transactions/steps.js';
 import { isUniqueCheckMissing, type UniqueWrites } from './unique/writes.js';
+import type { OldValueWrites } from './writes/old-value-writes.js';
 
-export type SubmitterDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type SubmitterDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly routes: RoutingTable;
   readonly pipeline: OperationPipeline;
   readonly oldValues: OldValueWrites;

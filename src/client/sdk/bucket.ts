@@ -29,6 +29,7 @@ import { listUnlessAborted, unlessAborted } from './aborting.js';
 import { encodedChanges } from './changes.js';
 import { type Codec, Codecs } from './codecs.js';
 import type { Changed, Entry, History, ListedEntry, Members } from './entries.js';
+import { IdempotentUpdate } from './idempotent-update.js';
 import { holdOptionsOf, lockDepsOf, ttlOf } from './locks.js';
 import { encodeAll, unwrapOutcomes } from './multi-key-writes.js';
 import {
@@ -64,7 +65,6 @@ import {
 import { Replica, type ReplicaOptions } from './replica.js';
 import { type Coding, Transaction } from './transaction.js';
 import { type UpdateDeps, update } from './update.js';
-import { IdempotentUpdate } from './idempotent-update.js';
 import { Watch, watchTargetOf } from './watch.js';
 
 export type SdkBucketDeps<Read, Write, Key> = {

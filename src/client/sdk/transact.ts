@@ -9,15 +9,14 @@
  */
 import { deserialize, serialize } from 'node:v8';
 import {
-  type Clock,
   checkArgument,
   checkedOptions,
   isRingraftError,
   messageOf,
   optionKinds,
   pause,
-  type Random,
   RingraftError,
+  type Runtime,
   retryableWithRequestId,
 } from '../../base/index.js';
 import {
@@ -35,9 +34,7 @@ import { limitsOf, millisecondsOf } from './options.js';
 import { type BucketAndKey, ReadWriteSet, Transacting } from './transacting.js';
 import { acceptedTransactionOptions, type TransactionCallOptions } from './transaction-options.js';
 
-export type TransactDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type TransactDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly keyClient: Pick<KeyClient, 'get' | 'transact'>;
   readonly timeoutMs: number;
 };

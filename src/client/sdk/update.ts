@@ -12,9 +12,9 @@ import {
 } from '../../base/index.js';
 import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../core/index.js';
 import type { Changed, Entry } from './entries.js';
+import type { IdempotentUpdate } from './idempotent-update.js';
 import { acceptedOptions, type GetOptions, millisecondsOf, type PutOptions, type UpdateOptions } from './options.js';
 import { isRefusedEarly } from './transact.js';
-import type { IdempotentUpdate } from './idempotent-update.js';
 
 /** The bucket's operations on the key that is updated. */
 export type UpdateDeps<Read, Write, Key> = {

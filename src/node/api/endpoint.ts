@@ -4,12 +4,12 @@ import type { RingraftClient } from '../../client/core/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { PublicRequestName } from '../../protocol/wire/index.js';
 import type { ResponseSink, Watches } from '../watch/index.js';
+import type { RangeReadAdmission } from './admission/range-read-admission.js';
 import type { Cancellations } from './cancellations.js';
 import type { RequestFieldReader } from './requests/fields.js';
-import type { KeepaliveSubject, Keepalives } from './watch/keepalives.js';
-import type { RangeReadAdmission } from './admission/range-read-admission.js';
 import type { RawShape } from './requests/raw-request.js';
 import type { EncodedResponse, WireForm } from './responses/response.js';
+import type { KeepaliveSubject, Keepalives } from './watch/keepalives.js';
 import type { StreamOffer } from './watch/watch-stream.js';
 
 /** A long poll, as an endpoint sees it. `LongPollRequestState` implements it. */

@@ -7,17 +7,17 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import { keepsOrderHeader, orderedHeader, streamedHeader } from '../../protocol/wire/index.js';
 import { prepareBatch } from './batches/batch.js';
 import { applyOrder } from './batches/batch-items.js';
+import { prepareStreamedBatch } from './batches/streamed-batch.js';
 import type { ApiEndpoint, PreparedRequest, RequestContext } from './endpoint.js';
-import type { RequestFieldReader } from './requests/fields.js';
-import { prepareFind } from './ranges/find.js';
 import { parseMarkerOptions, runMarked } from './marked-keys.js';
 import { type KeyOperationHandler, keyOperations } from './operations.js';
+import { prepareFind } from './ranges/find.js';
+import { prepareCount, prepareScan } from './ranges/scan.js';
+import type { RequestFieldReader } from './requests/fields.js';
 import { type EncodedResponse, keyResponse, type WireForm } from './responses/response.js';
 import { limitOldValue, maxEscapedBytes, responseOverheadBytes } from './responses/response-budget.js';
-import { prepareCount, prepareScan } from './ranges/scan.js';
-import { prepareStreamedBatch } from './batches/streamed-batch.js';
-import { prepareTransaction } from './transactions/transaction.js';
 import { trimVersionsToFit } from './responses/versions.js';
+import { prepareTransaction } from './transactions/transaction.js';
 import { prepareWatch } from './watch/watch.js';
 
 function keyEndpoint([name, operation]: readonly [string, KeyOperationHandler]): ApiEndpoint {

@@ -25,10 +25,10 @@ import {
   validateSubjectSuffix,
 } from '../../protocol/wire/index.js';
 import type { AdmissionTicket } from './admission/admission.js';
-import type { EndpointBinding, ReceivedApiRequest } from './watch/long-poll-request.js';
 import { type KeyOperationHandler, keyOperations } from './operations.js';
 import type { Responder } from './responder.js';
 import { type EncodedResponse, errorResponse, keyResponse } from './responses/response.js';
+import type { EndpointBinding, ReceivedApiRequest } from './watch/long-poll-request.js';
 
 export type FastPathDeps = {
   readonly client: RingraftClient;

@@ -44,30 +44,37 @@ import {
   defaultLimits,
   longPollLimits,
 } from './admission/admission.js';
+import { LeaderlessSubjects } from './admission/leaderless-subjects.js';
+import { RangeReadAdmission } from './admission/range-read-admission.js';
+import { WatchAdmission } from './admission/watch-admission.js';
+import { AtMostOnceRequests } from './at-most-once-requests.js';
+import { writerIdGenerator } from './batches/writer-ids.js';
 import { Cancellations, cancelKeyOf } from './cancellations.js';
 import { serveDiscovery } from './discovery.js';
 import type { ApiEndpoint, RequestContext, SendEarly } from './endpoint.js';
 import { endpoints } from './endpoints.js';
+import { FastPathRequests } from './fast-path-requests.js';
+import { forbiddenReplyReason } from './lost-writes.js';
 import { isCountingFind } from './ranges/find.js';
+import {
+  formOf,
+  peekFields,
+  prepareRequest,
+  type SubjectTarget,
+  statedTimeoutOf,
+  targetOf,
+} from './requests/request.js';
+import { Responder } from './responder.js';
+import { type EncodedResponse, errorResponse, errorText } from './responses/response.js';
+import { EndpointCounter, type EndpointStatistics } from './statistics.js';
+import type { Tracer } from './traces.js';
 import { Keepalives } from './watch/keepalives.js';
-import { LeaderlessSubjects } from './admission/leaderless-subjects.js';
 import {
   type EndpointBinding,
   type LongPollDeps,
   LongPollRequestState,
   type ReceivedApiRequest,
 } from './watch/long-poll-request.js';
-import { forbiddenReplyReason } from './lost-writes.js';
-import { AtMostOnceRequests } from './at-most-once-requests.js';
-import { FastPathRequests } from './fast-path-requests.js';
-import { RangeReadAdmission } from './admission/range-read-admission.js';
-import { formOf, peekFields, prepareRequest, type SubjectTarget, statedTimeoutOf, targetOf } from './requests/request.js';
-import { Responder } from './responder.js';
-import { type EncodedResponse, errorResponse, errorText } from './responses/response.js';
-import { EndpointCounter, type EndpointStatistics } from './statistics.js';
-import type { Tracer } from './traces.js';
-import { WatchAdmission } from './admission/watch-admission.js';
-import { writerIdGenerator } from './batches/writer-ids.js';
 
 export type ServiceOptions = {
   /** The first token or tokens of the API's subjects. The configuration defaults it to `kv`. */

@@ -3,7 +3,7 @@
  * it creates no new epoch. Every node with a replica of the system shard reports its local value, even without a
  * quorum.
  */
-import { type Clock, type Logger, levelFor, messageOf, RingraftError, supports } from '../../base/index.js';
+import { levelFor, messageOf, RingraftError, type Runtime, supports } from '../../base/index.js';
 import { type FinishedBackup, featureLevelOf, type LastBackup, type NodeStatus } from '../../protocol/wire/index.js';
 import type { Host } from '../multiraft/index.js';
 
@@ -11,9 +11,7 @@ const recordKey = 'backup';
 
 type StoredBackup = Omit<LastBackup, 'ageMs'>;
 
-export type BackupRecordDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type BackupRecordDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly host: Pick<Host, 'systemShard' | 'localMap'>;
 };
 

@@ -29,8 +29,14 @@ import {
 } from '../multiraft/index.js';
 import { type BootstrapResult, decideBootstrap } from './bootstrap/bootstrap.js';
 import { admitMap } from './bootstrap/directory-marks.js';
-import { FencedBus } from './fenced-bus.js';
 import { checkConfiguration } from './bootstrap/founding-map.js';
+import { joinCluster, type NodeAttributes } from './bootstrap/joining.js';
+import { FencedBus } from './fenced-bus.js';
+import { LoadReporter } from './load-reporter.js';
+import { ManagerServer } from './manager-server.js';
+import { decodeSavedMap, encodeSavedMap, MapSubscriber } from './map/map-subscriber.js';
+import type { NameClaim } from './node-names/name-claim.js';
+import type { NodeLiveness, NodeWatch } from './node-watch.js';
 import {
   enterGeneration,
   exclusionError,
@@ -38,12 +44,6 @@ import {
   type GenerationDeps,
   mayBeRecovered,
 } from './recovery/generations.js';
-import { joinCluster, type NodeAttributes } from './bootstrap/joining.js';
-import { LoadReporter } from './load-reporter.js';
-import { ManagerServer } from './manager-server.js';
-import { decodeSavedMap, encodeSavedMap, MapSubscriber } from './map/map-subscriber.js';
-import type { NameClaim } from './node-names/name-claim.js';
-import type { NodeLiveness, NodeWatch } from './node-watch.js';
 import { RecoveryAgent } from './recovery/recovery-agent.js';
 import { clusterIdOrNone } from './strays/census.js';
 import { chooseClusterToJoin } from './strays/cluster-chooser.js';

@@ -12,8 +12,8 @@
  * 3. The level never decreases.
  * 4. A cluster without an id first rises to the level that gives it one. Its nodes need the id for their subjects.
  */
-import { type Clock, firstFeatureLevel, levelFor, lowest, type NodeId, type Timer } from '../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import { firstFeatureLevel, levelFor, lowest, type NodeId, type Timer } from '../../base/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../protocol/transport/index.js';
 import {
   type AdminRequest,
   type AdminResponse,
@@ -31,9 +31,7 @@ const pollMs = 2000;
 /** The polling interval otherwise, which only serves to detect nodes that restarted with an older version. */
 const idlePollMs = 15_000;
 
-export type FeatureLevelsDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type FeatureLevelsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   /** The highest level that this node supports. */
   readonly highestLevel: number;
   readonly map: () => ClusterMap;

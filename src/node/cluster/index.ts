@@ -1,6 +1,6 @@
 export { isSupersededError } from '../multiraft/index.js';
-export * from './cluster-node.js';
 export * from './bootstrap/founding-map.js';
+export * from './cluster-node.js';
 export { LaneColocator } from './lanes/lane-colocator.js';
 export { decodeSavedMap } from './map/map-subscriber.js';
 export { NameClaim } from './node-names/name-claim.js';

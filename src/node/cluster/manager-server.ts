@@ -5,20 +5,17 @@
 import {
   append,
   assertNever,
-  type Clock,
   type Feature,
   isRingraftError,
-  type Logger,
   messageOf,
   type NodeId,
   pause,
-  type Random,
   RingraftError,
   type ShardId,
   supports,
   type Timer,
 } from '../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage, BusRuntime, BusSubscription } from '../../protocol/transport/index.js';
 import {
   type ClusterMap,
   type ClusterView,
@@ -39,12 +36,12 @@ import {
   usesScopedSubjects,
 } from '../../protocol/wire/index.js';
 import type { DirectoryLevel, Host } from '../multiraft/index.js';
-import * as adminCommands from './commands/admin-commands.js';
 import { BackupRecord } from './backup-record.js';
 import { awaitAllFounders } from './bootstrap/bootstrap.js';
+import * as adminCommands from './commands/admin-commands.js';
 import * as bucketCommands from './commands/bucket-commands.js';
-import { FeatureLevels } from './feature-levels.js';
 import * as indexCommands from './commands/index-commands.js';
+import { FeatureLevels } from './feature-levels.js';
 import { Manager } from './manager.js';
 import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
 import type { ChangeDraft } from './map/map-keeper.js';
@@ -64,13 +61,9 @@ const maxHistoryChanges = 1000;
  */
 const maxLevelWaitMs = 1000;
 
-export type ManagerServerDeps = {
-  readonly bus: Bus;
+export type ManagerServerDeps = BusRuntime & {
   /** Publishes on subjects without the cluster id. */
   readonly plainBus?: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
   readonly host: Host;
   readonly nodeWatch: NodeWatch;
   readonly cluster: string;

@@ -8,15 +8,7 @@
  * 2. A node stays listed as leaving until the shard's leader has reported a committed configuration without it.
  */
 
-import {
-  type Clock,
-  isRingraftError,
-  type Logger,
-  messageOf,
-  type NodeId,
-  type ShardId,
-  type Timer,
-} from '../../base/index.js';
+import { isRingraftError, messageOf, type NodeId, type Runtime, type ShardId, type Timer } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
@@ -27,27 +19,25 @@ import {
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
-import { isMissingIdentities } from './map/identities.js';
 import { balancesByLoad, spreadLeadersKeepingLoadChoices } from './leaders/leader-choice.js';
-import { LeaderMode, type RaftLivenessView } from './leaders/leader-mode.js';
 import { LeaderLoadBalancer } from './leaders/leader-load-balancer.js';
+import { LeaderMode, type RaftLivenessView } from './leaders/leader-mode.js';
+import { isMissingIdentities } from './map/identities.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperDeps, shardsPerChange } from './map/map-keeper.js';
 import { validateMapSize } from './map/map-size.js';
+import type { NodeWatch } from './node-watch.js';
 import { MoveQueue } from './placement/move-queue.js';
 import { MoveTargets } from './placement/move-targets.js';
 import { MoveWatch, type MoveWatchDeps } from './placement/move-watch.js';
-import type { NodeWatch } from './node-watch.js';
 import { holdsNoReplicas, isMoving, replicaNodesOf, withMoveFinished } from './placement/planning.js';
-import { ShardLoads } from './shard-loads.js';
 import { AutoSplitter, draftFinishedSplits, draftGrowthSplits } from './placement/splits.js';
+import { ShardLoads } from './shard-loads.js';
 
 const stepIntervalMs = 250;
 /** The step interval while nothing moves. */
 const idleStepMs = 1000;
 
-export type ManagerDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type ManagerDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly nodeWatch: NodeWatch;
   readonly raftView: RaftLivenessView;
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;

@@ -5,11 +5,11 @@
 import { emptyBytes, mapKey } from '../../base/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { isValueOmitted, type KeyFilter, type OrderedKeyVersion } from '../../protocol/wire/index.js';
-import { directGetResponse, type JetStreamResponse, statusResponse } from './responses.js';
 import { messageNotFound } from './errors.js';
 import type { MessageSearch } from './message-search.js';
 import { filterForSubjects, type MessageQuery, startRevisionOf, toFoundMessage } from './reads.js';
 import { firstMsFrom } from './request-fields.js';
+import { directGetResponse, type JetStreamResponse, statusResponse } from './responses.js';
 import { streamOf, subjectOf } from './streams.js';
 
 /** The limit of nats-server. */

@@ -5,16 +5,13 @@
  * Invariant: the node stops answering for good once one of its servers has JetStream, or something other than this cluster
  * responds to its probe, such as JetStream on another server. It must not take over while that responder restarts.
  */
-import { type Clock, emptyBytes, type Logger, type Timer } from '../../base/index.js';
+import { emptyBytes, type Timer } from '../../base/index.js';
 import { flowControlPrefix, jetStreamApiPrefix } from '../../protocol/config/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../protocol/transport/index.js';
 import type { Reception } from '../reception/index.js';
 import type { WriteSubjects } from './receiver/write-subjects.js';
 
-export type DefaultSubjectsDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type DefaultSubjectsDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly cluster: string;
   readonly reception: Pick<Reception, 'subscribe'>;
   readonly writeSubjects: WriteSubjects;

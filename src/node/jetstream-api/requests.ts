@@ -5,14 +5,6 @@ import { flowControlPrefix, flowControlVerb } from '../../protocol/config/index.
 import { type BusMessage, overlapsSubject } from '../../protocol/transport/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
-import {
-  apiResponse,
-  directGetResponse,
-  type JetStreamResponse,
-  jsonResponse,
-  messageResponse,
-  statusResponse,
-} from './responses.js';
 import { apiVersion, requiresHigherLevel } from './api-level.js';
 import { getBatch } from './batch-gets.js';
 import type { ConsumerRegistry } from './consumers/consumer-registry.js';
@@ -37,6 +29,14 @@ import {
   selectsNothing,
 } from './reads.js';
 import type { RequestBody } from './request-fields.js';
+import {
+  apiResponse,
+  directGetResponse,
+  type JetStreamResponse,
+  jsonResponse,
+  messageResponse,
+  statusResponse,
+} from './responses.js';
 import { configureStream, deleteStream } from './stream-commands.js';
 import { streamInfo, streamInfoOf, streamsIn } from './stream-info.js';
 import { bucketOf, firstToken, type JetStreamDeps, streamOf, subjectOf } from './streams.js';

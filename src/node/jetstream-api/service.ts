@@ -23,7 +23,6 @@ import {
   type Responder,
 } from '../api/index.js';
 import { fixedReception, type Reception } from '../reception/index.js';
-import type { JetStreamResponse } from './responses.js';
 import { ConsumerRegistry, type ConsumerRegistryDeps } from './consumers/consumer-registry.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
@@ -41,6 +40,7 @@ import {
   isSearch,
   type JetStreamHandlerDeps,
 } from './requests.js';
+import type { JetStreamResponse } from './responses.js';
 import { ShardedBucketCounter } from './sharded-bucket-counter.js';
 import { streamOf } from './streams.js';
 

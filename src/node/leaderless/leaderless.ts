@@ -6,8 +6,8 @@
  * Some identifiers use other words than the comments: `copy` is a replica, `guest` a fallback replica, `event` a dot,
  * `stretch` a range, `fill` a full sync, `isWhole` complete, and `isDoubted` damaged.
  */
-import { isRingraftError, type Logger, type NodeId, type Random } from '../../base/index.js';
-import type { Bus } from '../../protocol/transport/index.js';
+import { isRingraftError, type NodeId } from '../../base/index.js';
+import type { BusRuntime } from '../../protocol/transport/index.js';
 import {
   ConditionKind,
   decodeEdit,
@@ -54,14 +54,11 @@ import { noSharedBuckets } from './replicas/shared-buckets.js';
 import { BackupReader } from './watching/backup-reader.js';
 import { WatchedReplicas } from './watching/watched-replicas.js';
 
-export type LeaderlessDeps = {
+export type LeaderlessDeps = Pick<BusRuntime, 'bus' | 'logger' | 'random'> & {
   /**
    * The cluster time. This module polls the peers' wall clocks to maintain it, even if there are no leaderless buckets.
    */
   readonly clock: ClusterTime;
-  readonly random: Random;
-  readonly logger: Logger;
-  readonly bus: Bus;
   readonly wal: Wal;
   /** A separate store, which no Raft group writes to. */
   readonly store: StateMachine;

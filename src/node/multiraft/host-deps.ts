@@ -1,6 +1,6 @@
 /** The dependencies of a `Host`. Clock, randomness, bus, log and store are ports, so a simulation can supply its own. */
-import type { Clock, Logger, Random, ShardId } from '../../base/index.js';
-import type { Bus } from '../../protocol/transport/index.js';
+import type { ShardId } from '../../base/index.js';
+import type { BusRuntime } from '../../protocol/transport/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import type { NodeMetadata, SnapshotFiles, StateMachine } from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
@@ -8,15 +8,11 @@ import type { ProcessStats } from './administration/status.js';
 import type { DiskSpaceMonitor } from './disks/disk-space-monitor.js';
 import type { MemoryAdmission } from './groups/memory-admission.js';
 import type { LocalMap } from './map/local-map.js';
-import type { CpuState } from './operations/writes/proposal-pacing.js';
 import type { TracedOperation } from './operations/metrics/operation-metrics.js';
+import type { CpuState } from './operations/writes/proposal-pacing.js';
 import type { DirectoryLevel } from './replicas/directory-level.js';
 
-export type HostDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-  readonly bus: Bus;
+export type HostDeps = BusRuntime & {
   readonly wal: Wal;
   readonly store: StateMachine;
   /** A separate store for leaderless buckets, on the same engine. If absent, they are not served. */

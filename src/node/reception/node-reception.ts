@@ -9,8 +9,8 @@
  * 3. A stopping node keeps its subscriptions until no live node relies on it, for at most `maxHandOverMs`.
  * 4. The subscriptions of the leaf link and the client lane overlap by a tick, in which other servers learn of the new ones.
  */
-import { type Clock, type Logger, type NodeId, supports, type Timer } from '../../base/index.js';
-import type { Bus, LeafPort, RouteWatch, WatchRoutes } from '../../protocol/transport/index.js';
+import { type Clock, type NodeId, supports, type Timer } from '../../base/index.js';
+import type { BusRuntime, LeafPort, RouteWatch, WatchRoutes } from '../../protocol/transport/index.js';
 import {
   allowsOneReceiver,
   type ClusterMap,
@@ -27,17 +27,15 @@ import { QueueSubscriptions } from './queue-subscriptions.js';
 import type { Reception } from './reception.js';
 import { maxWeight, weightsFor } from './weights.js';
 
-export type NodeReceptionDeps = ReceptionClusterView & {
-  readonly bus: Bus;
-  readonly leaf: LeafPort | undefined;
-  readonly watchRoutes?: WatchRoutes | undefined;
-  readonly clock: Clock;
-  /** Schedules the periodic work. The default is `clock`. */
-  readonly timers?: Pick<Clock, 'after'>;
-  readonly logger: Logger;
-  readonly cluster: string;
-  readonly nodeId: NodeId;
-};
+export type NodeReceptionDeps = ReceptionClusterView &
+  Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
+    readonly leaf: LeafPort | undefined;
+    readonly watchRoutes?: WatchRoutes | undefined;
+    /** Schedules the periodic work. The default is `clock`. */
+    readonly timers?: Pick<Clock, 'after'>;
+    readonly cluster: string;
+    readonly nodeId: NodeId;
+  };
 
 const tickIntervalMs = 250;
 /** The first of these ticks may follow at once. */

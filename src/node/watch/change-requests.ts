@@ -1,6 +1,6 @@
 /** Sends requests for changes to shard leaders: as a direct call on this node, and over NATS to other nodes. */
-import { type Clock, isRingraftError, type NodeId, RingraftError } from '../../base/index.js';
-import { ackedStreamName, type Bus, type BusMessage, Inbox } from '../../protocol/transport/index.js';
+import { isRingraftError, type NodeId, RingraftError } from '../../base/index.js';
+import { ackedStreamName, type BusMessage, type BusRuntime, Inbox } from '../../protocol/transport/index.js';
 import {
   type ChangeFeedRequest,
   type ChangeFeedResponse,
@@ -34,9 +34,7 @@ const freshTimeoutMs = 1000;
 /** A node that failed to respond is avoided for this long. */
 const backoffMs = 500;
 
-export type ChangeRequestsDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type ChangeRequestsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly localSource: LocalChangeSource;

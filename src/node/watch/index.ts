@@ -1,7 +1,7 @@
 export type { SiteDots } from '../leaderless/index.js';
 export type { LocalChangeSource } from './change-requests.js';
-export { hasSeen } from './leaderless/leaderless-token.js';
 export type { LeaderLocations } from './leader-resolver.js';
+export { hasSeen } from './leaderless/leaderless-token.js';
 export { isLostRevision } from './ordered/lost-revisions.js';
 export { type OrderedReads, retainedVersions } from './ordered/ordered-reads.js';
 export { isOrdered, type OrderedBucket } from './ordered/version-requests.js';

@@ -2,12 +2,12 @@
 import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { changeNames } from '../../protocol/wire/index.js';
-import { removalsPerResponse } from './sharded/backfill.js';
-import type { ShardAt } from './sharded/bucket-watch.js';
 import type { ChangeRequests } from './change-requests.js';
 import type { LeaderResolver } from './leader-resolver.js';
 import { isSelected, type Selection } from './prefix-index.js';
 import type { WatchResponseEvent } from './response-format.js';
+import { removalsPerResponse } from './sharded/backfill.js';
+import type { ShardAt } from './sharded/bucket-watch.js';
 
 export type RetainedRemovalsDeps = {
   readonly changeRequests: Pick<ChangeRequests, 'send'>;

@@ -1,8 +1,8 @@
 /** What watches need to know of the cluster map. */
 import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
-import type { ShardAt } from './sharded/bucket-watch.js';
 import type { LeaderLocations } from './leader-resolver.js';
+import type { ShardAt } from './sharded/bucket-watch.js';
 
 /** The placement of shards on the ring. */
 export type WatchedLayout = {

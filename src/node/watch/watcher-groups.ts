@@ -9,10 +9,10 @@
  */
 import { append, type Clock, type NodeId, type RingraftError, type Timer } from '../../base/index.js';
 import type { ChangeRingEntry } from '../../storage/state-machine/index.js';
-import type { ShardFeed } from './sharded/bucket-feed.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
 import type { HeldRequest } from './read-admission.js';
 import type { PageFormat } from './response-format.js';
+import type { ShardFeed } from './sharded/bucket-feed.js';
 
 /** The position of a woken group in each shard that woke it. In the other shards it is at the feed's revision. */
 export type WakePositions = ReadonlyMap<ShardFeed, number>;

@@ -17,8 +17,8 @@
  * cheapest one.
  */
 import { assert, lowest } from '../../base/index.js';
-import { AugmentingPaths, type PathCosts, type PathStart, unreachableCost } from './augmenting-paths.js';
 import { type AssignmentProblem, AssignmentTable, type NodeLimits, noIndex } from './assignment-table.js';
+import { AugmentingPaths, type PathCosts, type PathStart, unreachableCost } from './augmenting-paths.js';
 import { ceilShare } from './shares.js';
 import { ZoneLists } from './zone-lists.js';
 

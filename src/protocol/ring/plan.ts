@@ -16,9 +16,9 @@
 import { assert, type NodeId, type ShardId } from '../../base/index.js';
 import type { ShardArc } from './arcs.js';
 import { assignShards } from './assignment.js';
+import type { AssignmentProblem } from './assignment-table.js';
 import type { PlacementNode } from './domains.js';
 import { type FreeSpace, SpaceBudget, unlimitedSpace, type WithheldReplica } from './free-space.js';
-import type { AssignmentProblem } from './assignment-table.js';
 import { arcMidpoint, firstOnWalk, loadFactor, type VirtualPoint, virtualPoints } from './placement.js';
 import { ceilShare, fairShares, floorShare } from './shares.js';
 import { DomainSpread } from './spread.js';

@@ -6,7 +6,7 @@
  * Lanes are separate connections, so that bulk data cannot delay a heartbeat, and a slow consumer on one lane cannot
  * drop the messages of another (docs/internals/pitfalls.md 37, 38).
  */
-import type { RingraftError } from '../../base/index.js';
+import type { RingraftError, Runtime } from '../../base/index.js';
 
 export const lanes = ['raft', 'snapshot', 'client'] as const;
 export type Lane = (typeof lanes)[number];
@@ -145,3 +145,6 @@ export function rejectWhenClosed(bus: Bus): Promise<never> {
   whenClosed.catch(() => {});
   return whenClosed;
 }
+
+/** The surroundings of a component that sends or receives messages. */
+export type BusRuntime = Runtime & { readonly bus: Bus };

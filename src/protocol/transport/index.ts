@@ -1,7 +1,8 @@
-export { borrowConnection } from './lanes/borrowed-lane.js';
 export * from './bus.js';
+export { formatHeaders } from './connections/nats-headers.js';
 export { CredentialCheck, tlsServersOf } from './credentials/credential-check.js';
 export { CredentialWatch } from './credentials/credential-watch.js';
+export { LoginReloader } from './credentials/login-reloader.js';
 export { ackedStreamName, Inbox, isNoResponders, missingPartsMessage, streamCaptureMessage } from './inbox.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream/jetstream-bucket.js';
 export { isMarkerMessage, lifetimeMsOf, ownTtlMsOf, type StreamTtl } from './jetstream/jetstream-messages.js';
@@ -14,18 +15,17 @@ export {
   type StreamAddress,
   type StreamPage,
 } from './jetstream/jetstream-stream.js';
+export { borrowConnection } from './lanes/borrowed-lane.js';
+export type * from './lanes/movable-lane.js';
+export type { RouteWatch, WatchRoutes } from './lanes/route-watch.js';
+export { TrafficMeter } from './lanes/traffic-meter.js';
 export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf/leaf-link.js';
 export { LeafPortWatch } from './leaf/leaf-port-watch.js';
 export type * from './local-channel.js';
-export { LoginReloader } from './credentials/login-reloader.js';
-export type * from './lanes/movable-lane.js';
 export { connectNats } from './nats-bus.js';
 export { connectionOption, type NatsClient } from './nats-js/nats-client.js';
-export { formatHeaders } from './connections/nats-headers.js';
 export { type NatsOptions, natsLoginOptions, natsOptionNames } from './nats-options.js';
 export { gather, request } from './request-reply.js';
-export type { RouteWatch, WatchRoutes } from './lanes/route-watch.js';
 export { overlapsSubject } from './subject-patterns.js';
-export { TrafficMeter } from './lanes/traffic-meter.js';
 export { connectWire, movableLanesOf, routeWatcherOf } from './wire-client/wire-bus.js';

@@ -20,12 +20,12 @@ import type {
   TlsServer,
 } from './bus.js';
 import type { Connection } from './connections/connection.js';
-import { dialLibrary } from './nats-js/library-dial.js';
 import type { Dial } from './connections/nats-dial.js';
 import { type LaneEvents, NatsLane } from './lanes/nats-lane.js';
+import { serverKey } from './leaf/standby-rules.js';
+import { dialLibrary } from './nats-js/library-dial.js';
 import type { NatsOptions } from './nats-options.js';
 import { validateNatsOptions } from './nats-options.js';
-import { serverKey } from './leaf/standby-rules.js';
 import { subscribeWeighted, withoutInternalReply } from './subscriptions.js';
 
 /**

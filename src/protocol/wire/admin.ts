@@ -3,18 +3,18 @@
 import type { ErrorCode, Happened, LatencySnapshot, NodeId, ReplicaId, ShardId } from '../../base/index.js';
 import type { BackupAnswer, BackupRequest } from './backups.js';
 import type { bucketLevels } from './buckets/bucket-settings.js';
+import type { BucketUse } from './buckets/quotas.js';
 import type { ClusterMap } from './cluster/cluster-map.js';
+import type { RecoveryAnswer, RecoveryRequest } from './cluster/recovery.js';
+import type { StrayNode } from './cluster/strays.js';
+import type { FollowedMirror, InspectedSource } from './mirrors/mirror-sources.js';
+import type { ScanSnapshotAnswer, ScanSnapshotRequest } from './scan-snapshots.js';
 import type { DigestResponse, NodeComparisons, ReplicaDifference } from './status/comparisons.js';
 import type { ComparedDiskSpeed } from './status/disk-speed.js';
 import type { Credentials } from './status/expiries.js';
 import type { LastBackup } from './status/last-backup.js';
 import type { MemoryParts } from './status/memory-parts.js';
-import type { FollowedMirror, InspectedSource } from './mirrors/mirror-sources.js';
-import type { BucketUse } from './buckets/quotas.js';
 import type { ReceptionStatus } from './status/reception.js';
-import type { RecoveryAnswer, RecoveryRequest } from './cluster/recovery.js';
-import type { ScanSnapshotAnswer, ScanSnapshotRequest } from './scan-snapshots.js';
-import type { StrayNode } from './cluster/strays.js';
 import type { NodeTraffic } from './status/traffic.js';
 
 /** The leader's view of one follower's replication progress. */

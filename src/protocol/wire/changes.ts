@@ -4,9 +4,9 @@
  */
 
 import { messages } from '../proto/index.js';
-import type { KeyChange } from './key-change.js';
-import { decode, encode, typedCodec } from './codecs/message-codec.js';
 import type { VersionPage, VersionQuery } from './buckets/ordered.js';
+import { decode, encode, typedCodec } from './codecs/message-codec.js';
+import type { KeyChange } from './key-change.js';
 
 /** `true` on a watch request without a token: the existing keys are not sent. Release 0.2 ignores it, and sends them. */
 export const updatesOnlyHeader = 'Ringraft-Updates-Only';

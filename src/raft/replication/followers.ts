@@ -4,9 +4,9 @@
  */
 import type { ReplicaId } from '../../base/index.js';
 import { membersOf } from '../configuration.js';
-import { FollowerProgress } from './progress.js';
 import { quorumReached } from '../quorum.js';
 import type { RaftReplicaView } from '../replica-view.js';
+import { FollowerProgress } from './progress.js';
 
 export class Followers {
   private progress = new Map<ReplicaId, FollowerProgress>();

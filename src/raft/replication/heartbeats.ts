@@ -5,11 +5,12 @@
  * A follower learns of a commit from the next append or heartbeat, not from a separate message. With the default timing
  * that is at most 100 ms later, or 135 ms in a frequently written group. No guarantee depends on this delay.
  */
-import { CatchUpTracker } from './catch-up.js';
+
 import { voteHoldMarginMs } from '../election/election-timer.js';
 import { quorumReached } from '../quorum.js';
 import type { RaftReplicaView } from '../replica-view.js';
 import type { HeartbeatRequest, HeartbeatResponse } from '../types.js';
+import { CatchUpTracker } from './catch-up.js';
 
 const noDeadline = Number.POSITIVE_INFINITY;
 /** The maximum number of consecutive heartbeats skipped, however heavy the write load. */

@@ -1,10 +1,10 @@
 /** Log replication and snapshot installation, on both leader and follower (Raft §5.3, §7; thesis §10.2). */
 import { noReplica, type ReplicaId } from '../../base/index.js';
-import { FollowerBacklog } from './backlog.js';
 import type { RaftLog } from '../log.js';
-import type { FollowerProgress } from './progress.js';
 import type { RaftReplicaView } from '../replica-view.js';
 import type { AppendRequest, AppendResponse, RaftEntry, SnapshotMetadata, SnapshotRequest } from '../types.js';
+import { FollowerBacklog } from './backlog.js';
+import type { FollowerProgress } from './progress.js';
 
 const noEntries: readonly RaftEntry[] = [];
 

@@ -9,9 +9,9 @@ export {
   replicaStateKey,
 } from './commands/direct-shard.js';
 export { parseInteger } from './commands/effects/increment.js';
+export { splitRecordOf } from './commands/effects/split.js';
 export { maxEntryOldBytes } from './commands/old-value-budget.js';
 export { prepareEntry } from './commands/prepared-entry.js';
-export { splitRecordOf } from './commands/effects/split.js';
 export type { Digests, ShardDigest, ShardDigestState } from './digests/digests.js';
 export { MerkleTree } from './digests/merkle-tree.js';
 export { EvictionOrder, type SizedKey } from './eviction/eviction-order.js';
@@ -45,11 +45,11 @@ export { StateMachine } from './state-machine.js';
 export type { StateMachineOptions, StoreStatistics } from './state-machine-options.js';
 export { isWriteInTransaction } from './transactions/plans.js';
 export { valueRules } from './value-rules.js';
+export { defaultPageLimits, PageBudget, type PageWorkLimits } from './values/page-budget.js';
 export type { ScanPageResult } from './values/page-builder.js';
 export { pairOverheadBytes } from './values/page-builder.js';
-export { defaultPageLimits, PageBudget, type PageWorkLimits } from './values/page-budget.js';
-export type { ReadKey, ReadValue } from './values/value-reader.js';
 export type { ScanQuery } from './values/scan.js';
 export type { ShardRangeQuery, ShardRangeResult } from './values/shard-range.js';
+export type { ReadKey, ReadValue } from './values/value-reader.js';
 export type { VersionSelection } from './values/version-reads.js';
 export type { BucketView } from './views/bucket-view.js';

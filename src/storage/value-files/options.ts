@@ -1,5 +1,5 @@
 /** The options and dependencies of an engine with value files. */
-import type { Clock, Logger } from '../../base/index.js';
+import type { Runtime } from '../../base/index.js';
 import type { Engine, EngineRange, SpaceLender } from '../engine/index.js';
 import type { Disk } from '../wal/index.js';
 import type { Compression } from './compression.js';
@@ -57,13 +57,11 @@ export const defaultValueLimits: ValueLimits = {
   minSurveyPauseMs: 2000,
 };
 
-export type ValueFileDeps = {
+export type ValueFileDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly tree: Engine;
   readonly disk: Disk;
   /** Created when the first value is written. */
   readonly directory: string;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly rules: ValueRules;
   readonly limits: ValueLimits;
   readonly compression: Compression;

@@ -1,7 +1,7 @@
 /** Backup storage in an S3-compatible bucket, under a prefix. The first operation loads the SDK. */
 import type { Clock } from '../../base/index.js';
-import type { S3Objects } from './s3-objects.js';
 import { type S3Location, s3UrlOf } from './s3-location.js';
+import type { S3Objects } from './s3-objects.js';
 import { assertValidFileName, type FileSizes, isValidFileName, type Storage } from './storage.js';
 
 export class S3Storage implements Storage {

@@ -9,7 +9,8 @@
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import type { FileSizes, Storage } from '../backup-targets/index.js';
 import { layerOf } from './chain.js';
-import { mapConcurrently } from './map-concurrently.js';
+import { readProgressMarker } from './create/progress-file.js';
+import { type EncryptionMismatch, findEncryptionMismatch } from './encryption-mismatch.js';
 import {
   backupIdsIn,
   filePathOf,
@@ -20,8 +21,7 @@ import {
   readManifest,
   totalBytesOf,
 } from './manifest.js';
-import { type EncryptionMismatch, findEncryptionMismatch } from './encryption-mismatch.js';
-import { readProgressMarker } from './create/progress-file.js';
+import { mapConcurrently } from './map-concurrently.js';
 import { verifyLayer } from './verify.js';
 
 /**

@@ -3,9 +3,9 @@
  */
 import { RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import { mapConcurrently } from './map-concurrently.js';
-import { type ChainLayer, filePathOf, type Manifest, readManifest } from './manifest.js';
 import { pointsBefore, type RestorePoint, readPoint } from './archive/restore-points.js';
+import { type ChainLayer, filePathOf, type Manifest, readManifest } from './manifest.js';
+import { mapConcurrently } from './map-concurrently.js';
 
 export type BackupChain = {
   readonly newest: ChainLayer;

@@ -9,10 +9,10 @@
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import type { Catalog, CatalogEntry } from './catalog.js';
-import { mapConcurrently } from './map-concurrently.js';
-import type { Manifest } from './manifest.js';
 import { pointsIn, readPoint } from './archive/restore-points.js';
+import type { Catalog, CatalogEntry } from './catalog.js';
+import type { Manifest } from './manifest.js';
+import { mapConcurrently } from './map-concurrently.js';
 
 export type BackupCluster = {
   readonly name: string;

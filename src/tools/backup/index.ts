@@ -1,16 +1,16 @@
 export { type ArchivedPoint, ContinuousArchive } from './archive/continuous-archive.js';
+export { type ArchiveGap, gapsIn } from './archive/gaps.js';
+export { pointsIn, type RestorePoint, reachablePoints } from './archive/restore-points.js';
 export { type BackupProblem, Catalog, type CatalogEntry } from './catalog.js';
 export { type BackupChain, openChain } from './chain.js';
-export { type ClusterCandidate, chooseCluster, type RestoreClusterChoice } from './restore/choose-cluster.js';
 export { type BackupCluster, clustersIn, selectorOf } from './clusters.js';
 export { type BackupProgress, createBackup } from './create/create.js';
-export { type ArchiveGap, gapsIn } from './archive/gaps.js';
 export { createLevelOneBackup, hasConsistentBackups } from './create/level-one.js';
-export { findBackup, keyCountOf, type Manifest, type MissingRange, totalBytesOf } from './manifest.js';
-export { type FoundChain, findChain, findChainAt } from './restore/find-chain.js';
 export { refusePlaintext } from './create/plaintext-guard.js';
-export { pointsIn, type RestorePoint, reachablePoints } from './archive/restore-points.js';
+export { findBackup, keyCountOf, type Manifest, type MissingRange, totalBytesOf } from './manifest.js';
 export { type PruneResult, pruneBackups, type RetentionPolicy, removeCluster } from './prune.js';
+export { type ClusterCandidate, chooseCluster, type RestoreClusterChoice } from './restore/choose-cluster.js';
+export { type FoundChain, findChain, findChainAt } from './restore/find-chain.js';
 export {
   type PlannedRestore,
   planRestore,

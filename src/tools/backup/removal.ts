@@ -6,8 +6,8 @@
  */
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import type { CatalogEntry } from './catalog.js';
 import type { RestorePoint } from './archive/restore-points.js';
+import type { CatalogEntry } from './catalog.js';
 import { removeBackup } from './create/progress-file.js';
 
 export type RemovalResult = {

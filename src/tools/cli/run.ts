@@ -18,19 +18,19 @@ import {
   writeNames,
 } from './frame/completion.js';
 import { type CliDependencies, Context, type GlobalArguments } from './frame/context.js';
-import { reportFailure, UsageError } from './frame/failure.js';
-import { globalOptions } from './frame/global-options.js';
-import { ambiguityWarnings, translateForeignSyntax } from './frame/foreign-syntax.js';
-import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
-import { checkHelpRequest } from './frame/help-requests.js';
-import { maskOperands, restoreOperand, restoreOperands, restoreOperandsInMessage } from './frame/operands.js';
-import { checkBooleanVariables, normalizeSwitches, swallowedArgumentWarnings } from './frame/switches.js';
 import {
   findExplicitOptions,
   overriddenSelectors,
   refuseLostValues,
   refuseSentenceAsOption,
 } from './frame/explicit-options.js';
+import { reportFailure, UsageError } from './frame/failure.js';
+import { ambiguityWarnings, translateForeignSyntax } from './frame/foreign-syntax.js';
+import { globalOptions } from './frame/global-options.js';
+import { withBriefGlobalOptions, withGroupedCommands } from './frame/help.js';
+import { checkHelpRequest } from './frame/help-requests.js';
+import { maskOperands, restoreOperand, restoreOperands, restoreOperandsInMessage } from './frame/operands.js';
+import { checkBooleanVariables, normalizeSwitches, swallowedArgumentWarnings } from './frame/switches.js';
 import { refuseUnknownCommand } from './frame/unknown-command.js';
 import { usageErrorMessage } from './frame/usage-errors.js';
 import {

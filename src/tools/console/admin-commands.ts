@@ -1,8 +1,8 @@
 /** The console's admin commands for nodes, shards and buckets. Destructive ones require the user to type the name. */
 import { runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
+import type { ConsoleDeps } from './deps.js';
 import { checkConfirmation } from './fields.js';
 import type { AdminCommands } from './messages/requests.js';
-import type { ConsoleDeps } from './deps.js';
 
 /** Transfers leadership. Resolves once the node leads the shard. */
 export async function transferLeader(

@@ -3,10 +3,10 @@ import { RingraftError } from '../../base/index.js';
 import { createUniqueIndex, fetchBucket, measureBucket, runBucketCommand } from '../../client/admin/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
 import { indexProgress, survey } from '../health/index.js';
+import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { checkConfirmation, invalidFieldError } from './fields.js';
 import type { BucketDetail, BucketSizeView } from './messages/buckets.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
-import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { describeDataLoss, parseSettings, settingViewsOf } from './settings-form.js';
 
 /** Reads any node's cluster map, so it works without a manager. */

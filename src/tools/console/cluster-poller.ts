@@ -8,8 +8,8 @@ import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
 import { survey } from '../health/index.js';
 import { summarizeCluster } from './cluster-summary.js';
-import type { ChartSample, ClusterSummary, PollResult } from './messages/cluster.js';
 import type { FormatFinding, HotKeysReport } from './deps.js';
+import type { ChartSample, ClusterSummary, PollResult } from './messages/cluster.js';
 import { addHistograms, type CounterSnapshot, type NodeRate, quantileMs, ratesBetween } from './rates.js';
 
 const pollIntervalMs = 2000;

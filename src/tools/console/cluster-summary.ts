@@ -33,6 +33,8 @@ import {
   snapshotProgressOf,
   verdictOf,
 } from '../health/index.js';
+import type { FormatFinding, HotKeysReport } from './deps.js';
+import { keyName } from './key-display.js';
 import type {
   ClusterSummary,
   FindingSummary,
@@ -42,9 +44,7 @@ import type {
   ShardSummary,
 } from './messages/cluster.js';
 import type { BucketSummary } from './messages/keys.js';
-import type { FormatFinding, HotKeysReport } from './deps.js';
 import type { NodeRate } from './rates.js';
-import { keyName } from './key-display.js';
 
 export type ClusterObservation = ClusterMapAnswer & {
   readonly nodes: readonly SurveyedNode[];

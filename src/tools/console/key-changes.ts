@@ -1,12 +1,12 @@
 /** Streams key changes to a page that displays those keys. */
 import { messageOf, pauseUnlessAborted } from '../../base/index.js';
 import type { WatchedChange } from '../../client/connection/index.js';
+import type { ConsoleDeps } from './deps.js';
+import type { EventStream } from './event-stream.js';
+import { keyRow } from './key-display.js';
 import { decodeKeyId } from './keys.js';
 import type { KeyRowChange, KeyRowChanges } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleDeps } from './deps.js';
-import { keyRow } from './key-display.js';
-import type { EventStream } from './event-stream.js';
 
 /** A watch starts by sending all existing keys. The console gives up if there are more than this. */
 const maxKeysAtFirst = 20_000;

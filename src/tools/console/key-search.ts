@@ -3,11 +3,11 @@ import { keyAfter } from '../../base/index.js';
 import type { ScanItem } from '../../client/core/index.js';
 import { indexedValues, parseCondition, parseIndexSource } from '../../protocol/indexes/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
+import type { ConsoleDeps } from './deps.js';
+import { keyName, keyRow, previewOf } from './key-display.js';
 import { decodeKeyId, keysPerPage, maxPageBytes } from './keys.js';
 import type { KeyRow, SearchResultPage } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleDeps } from './deps.js';
-import { keyName, keyRow, previewOf } from './key-display.js';
 
 const maxSearchedKeys = 20_000;
 /** The number of values that are read at once. It bounds the overshoot of `maxPageBytes`. */

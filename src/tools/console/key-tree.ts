@@ -3,12 +3,12 @@
  * of a large folder and then continues after its prefix, so the cost of a page does not depend on the number of keys.
  */
 import { emptyBytes, keyAfter, prefixEnd } from '../../base/index.js';
+import type { ConsoleDeps } from './deps.js';
 import { invalidFieldError } from './fields.js';
+import { keyName } from './key-display.js';
 import { decodeKeyId } from './keys.js';
 import type { TreeEntry, TreePage } from './messages/keys.js';
 import type { Queries } from './messages/requests.js';
-import type { ConsoleDeps } from './deps.js';
-import { keyName } from './key-display.js';
 
 const entriesPerPage = 100;
 const maxCountedKeys = 100;

@@ -5,11 +5,11 @@
 import { assertNever, keyAfter, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
 import type { RingraftClient, WriteOptions } from '../../client/core/index.js';
+import type { ConsoleDeps } from './deps.js';
 import { checkConfirmation, invalidFieldError } from './fields.js';
+import { keyName } from './key-display.js';
 import { decodeKeyId } from './keys.js';
 import type { AdminCommands } from './messages/requests.js';
-import type { ConsoleDeps } from './deps.js';
-import { keyName } from './key-display.js';
 
 type WriteCommand = AdminCommands['put' | 'put-back'];
 

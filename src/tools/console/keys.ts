@@ -3,10 +3,10 @@ import type { ServerResponse } from 'node:http';
 import { keyAfter, RingraftError } from '../../base/index.js';
 import type { GetResult } from '../../client/core/index.js';
 import { sendJson } from './bodies.js';
-import type { KeyPage, KeyRow, KeyValue, KeyVersionRow } from './messages/keys.js';
-import type { Queries } from './messages/requests.js';
 import type { ConsoleDeps } from './deps.js';
 import { keyName, keyRow, keyVersionRow, toDisplayValue } from './key-display.js';
+import type { KeyPage, KeyRow, KeyValue, KeyVersionRow } from './messages/keys.js';
+import type { Queries } from './messages/requests.js';
 
 export const keysPerPage = 100;
 /** A page ends once its values exceed this size. It always has at least one key. */

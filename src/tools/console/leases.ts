@@ -2,13 +2,13 @@
 import { RingraftError } from '../../base/index.js';
 import { fetchLeases } from '../../client/admin/index.js';
 import { leaderKey, lockOfLease, type NamedLock, readQueue } from '../../client/locks/index.js';
+import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { checkConfirmation } from './fields.js';
+import { keyName, keyRow } from './key-display.js';
 import { substringMatcher } from './key-search.js';
 import { decodeKeyId } from './keys.js';
 import type { LeaseKeys, LeaseList, LeaseView, LockView } from './messages/buckets.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
-import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
-import { keyName, keyRow } from './key-display.js';
 
 const maxShownLocks = 50;
 const maxShownQueue = 20;

@@ -2,9 +2,9 @@
 import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../client/admin/index.js';
 import { fetchMirrors, lagMs, mirrorStateOf, otherSiteLagMs } from '../../client/mirror/index.js';
 import { operationNameOf } from '../../protocol/operations/index.js';
-import type { MirrorSummary, SlowList } from './messages/monitoring.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
 import { keyName } from './key-display.js';
+import type { MirrorSummary, SlowList } from './messages/monitoring.js';
 
 const maxSlowOperations = 100;
 

@@ -4,6 +4,8 @@ import { createBucket, decommission, drain, recommission, removeBucket, transfer
 import { readFields, sendJson } from './bodies.js';
 import { configureBucket, createIndex, describeBucket, dropIndex, sizeOfBucket } from './buckets.js';
 import type { ClusterPoller } from './cluster-poller.js';
+import type { ConsoleDeps } from './deps.js';
+import { EventStream } from './event-stream.js';
 import { validateCommand, validateQuery } from './fields.js';
 import { streamKeyChanges } from './key-changes.js';
 import { findByIndex, searchKeys } from './key-search.js';
@@ -13,8 +15,6 @@ import { sendFile, sendKeys, sendValue, sendVersions } from './keys.js';
 import { describeLease, listLeases, revokeLease } from './leases.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
 import { listMirrors, listSlowOperations } from './monitoring.js';
-import type { ConsoleDeps } from './deps.js';
-import { EventStream } from './event-stream.js';
 
 /** `closeSignal` is aborted when the console ends. */
 type RequestDeps = ConsoleDeps & { readonly poller: ClusterPoller; readonly closeSignal: AbortSignal };

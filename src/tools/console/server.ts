@@ -10,8 +10,8 @@ import { RingraftError } from '../../base/index.js';
 import { type AdmittedRequest, admit } from './admission.js';
 import { sendError, sendJson } from './bodies.js';
 import { ClusterPoller } from './cluster-poller.js';
-import { readPageFiles } from './page-files.js';
 import type { ConsoleDeps } from './deps.js';
+import { readPageFiles } from './page-files.js';
 import { handleCommand, handleQuery, isAdminCommand, isQuery } from './requests.js';
 
 const loopbackAddress = '127.0.0.1';

@@ -5,10 +5,10 @@
  */
 import { isRingraftError, messageOf, systemClock, systemRandom } from '../../base/index.js';
 import { connectNats } from '../../protocol/transport/index.js';
-import { runCommand } from './netns/command-runner.js';
 import { serveFaultControl } from './control-server.js';
 import type { LinkBackEnd } from './link-back-end.js';
 import { LinkFaults } from './link-faults.js';
+import { runCommand } from './netns/command-runner.js';
 import { openNetnsBackEnd } from './netns/netns-back-end.js';
 import { openProxyBackEnd } from './proxy/proxy-back-end.js';
 import { ReachProber } from './reach-prober.js';

@@ -13,9 +13,9 @@
 import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
 import { pagedWritesOf } from '../../client/routing/index.js';
+import { type CrdtKind, CrdtWriter } from './crdt-writer.js';
 import { sourceOf } from './export-text.js';
 import { memberExpiriesNotSupported } from './member-expiries.js';
-import { type CrdtKind, CrdtWriter } from './crdt-writer.js';
 import {
   type BadRecord,
   badRecord,

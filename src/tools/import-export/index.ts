@@ -1,16 +1,15 @@
-export { balanceText, type RowBalance, RowLedger, type RowOutcomes } from './row-ledger.js';
-export { type FileOutput, openAtomicFile } from './files/atomic-file.js';
-export { parseTypes } from './table/column-types.js';
+export { type CrdtKind, crdtKinds } from './crdt-writer.js';
 export { DistinctKeys } from './distinct-keys.js';
 export { DryRunClient, type DryRunTarget } from './dry-run/dry-run-client.js';
 export { type ExportFormat, type ExportOptions, exportFormats, headingOf, recordText } from './export-text.js';
+export { type FileOutput, openAtomicFile } from './files/atomic-file.js';
 export { formatOfPath, hasUnsupportedExtension } from './files/file-name.js';
+export { RejectsFile } from './files/rejects-file.js';
 export { peekFirstKey } from './first-key.js';
 export { type ImportFormat, type ImportOptions, importFormats, openRecords, refuseTextOptions } from './formats.js';
 export { isInputError, type StoreRecordsOptions, type StoreRecordsResult, storeRecords } from './importer.js';
 export type { AddedOptions } from './key-advice.js';
 export { expiriesIn } from './member-expiries.js';
-export { type CrdtKind, crdtKinds } from './crdt-writer.js';
 export {
   type BadRecord,
   type ImportedRecord,
@@ -20,6 +19,7 @@ export {
   type ParsedRecord,
   type RecordGroups,
 } from './record.js';
-export { RejectsFile } from './files/rejects-file.js';
 export { checkExportMarkers, filterRecords, leftOutReasons } from './record-filter.js';
+export { balanceText, type RowBalance, RowLedger, type RowOutcomes } from './row-ledger.js';
+export { parseTypes } from './table/column-types.js';
 export { type Quoting, quotings } from './table/table-rows.js';

@@ -1,8 +1,8 @@
 /** Filters the records of an import (`--from-line`, `--prefix`, `--add-prefix`), and detects a truncated export. */
 import { RingraftError } from '../../base/index.js';
 import { formatCount, pluralize } from '../../base/text/index.js';
-import type { RowLedger } from './row-ledger.js';
 import { type ImportedRecord, isBadRecord, type ParsedRecord, type RecordGroups } from './record.js';
+import type { RowLedger } from './row-ledger.js';
 
 export type RecordFilter = {
   readonly fromLine: number;

@@ -1,9 +1,9 @@
+export { forEachChunk } from './chunks.js';
 export { GeneratorCpuMeter } from './cpu-meter.js';
 export { classifyOperatingError, type ErrorClassifier, LoadGenerator, type LoadOperation } from './generator.js';
 export { KeyChooser, type KeyDistribution, scatterPermutation, unitInterval, Zipfian } from './key-distribution.js';
 export { bucketOf, type HistogramCounts, LatencyHistogram, type LatencyMs, upperBoundOf } from './latency-histogram.js';
 export { type Interval, Measurements, type Minutes, type OperationFailure } from './measurements.js';
 export type { LoadIntensity } from './pacer.js';
-export { forEachChunk } from './chunks.js';
 export { numberedKey, randomValue } from './records.js';
 export { LoadRun } from './run.js';

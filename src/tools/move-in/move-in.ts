@@ -12,8 +12,8 @@ import { pluralize } from '../../base/text/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
 import { VersionComparison, type VersionComparisonDeps, type VersionComparisonResult } from './comparison.js';
-import { recopy } from './recopy.js';
 import { type JetStreamVersionPage, MoveBuckets, type MoveBucketsDeps } from './move-buckets.js';
+import { recopy } from './recopy.js';
 import type { SourceVersion } from './source-versions.js';
 import { mismatchedSettings, prepareTarget, type TargetDeps, ttlOf } from './target-bucket.js';
 

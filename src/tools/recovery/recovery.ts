@@ -14,8 +14,8 @@ import {
 import { fetchMap, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import { type ClusterMap, generationOf, maxFrozenMs } from '../../protocol/wire/index.js';
-import { RecoveryMapBuilder } from './recovery-map.js';
 import { type RecoveryPlan, RecoveryPlanner } from './plan.js';
+import { RecoveryMapBuilder } from './recovery-map.js';
 import { checkLostNodesDown, findSurvivors, requestFromSurvivor, type SurveyDeps, surveyNode } from './survey.js';
 
 const retryMs = 200;

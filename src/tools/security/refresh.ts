@@ -10,7 +10,6 @@
  */
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
 import { parseScope } from '../../protocol/wire/index.js';
-import { isCovered, isOverlapping } from './subject-matching.js';
 import { fileNames, jetStreamSubjectsIn, permissionsOf, seedFileOf } from './directory.js';
 import { SecureFiles } from './files.js';
 import {
@@ -24,6 +23,7 @@ import {
 } from './permissions.js';
 import { type ConfigMap, type ConfigValue, entryOf, mapsIn, readServerConfig } from './server-config-reader.js';
 import { readSecurityState, type SecurityState } from './state.js';
+import { isCovered, isOverlapping } from './subject-matching.js';
 import { publicKeyOf } from './user-keys.js';
 
 export type RefreshedUser = {

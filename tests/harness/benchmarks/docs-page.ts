@@ -5,9 +5,9 @@
 import { highest, RingraftError } from '../../../src/base/index.js';
 import { formatCount } from '../../../src/base/text/index.js';
 import type { ChartMetric } from './charts.js';
+import { filterSystems, groupByGuarantee, hasWeakerGuarantees, isStaleRead } from './guarantees.js';
 import { busyMachineWarning } from './machine.js';
 import type { PeerName } from './peer.js';
-import { filterSystems, groupByGuarantee, hasWeakerGuarantees, isStaleRead } from './guarantees.js';
 import { formatMs, notesOf } from './report.js';
 import type { BenchmarkComparison, ComparisonMeta, SystemResult, WorkloadResult } from './results.js';
 

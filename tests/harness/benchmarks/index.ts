@@ -7,14 +7,14 @@ export {
   formatReadmeTable,
   replaceGeneratedText,
 } from './docs-page.js';
+export { findBestSetting } from './driver-setting.js';
 export { GrpcConnection } from './etcd/grpc-connection.js';
 export * as etcdMessages from './etcd/messages.js';
 export { RequestHeaders } from './etcd/request-headers.js';
-export { medianRangeOf, ratioOf } from './statistics.js';
 export { type CompareFlags, parseCompareFlags } from './options.js';
 export { formatTables } from './report.js';
 export { type BenchmarkComparison, parseComparison, ResultCollector } from './results.js';
 export { ServerProcesses } from './server-processes.js';
 export { isAtLeastVersion } from './server-programs.js';
 export { groupByShardCount, rotate } from './session.js';
-export { findBestSetting } from './driver-setting.js';
+export { medianRangeOf, ratioOf } from './statistics.js';

@@ -10,10 +10,10 @@ import {
   Measurements,
   randomValue,
 } from '../../../src/tools/load-generator/index.js';
-import { WatchTracker } from './watch-tracker.js';
 import type { LoadCounts, RunJob } from './load-protocol.js';
 import { OperationRunner } from './operation-runner.js';
 import { type PeerClient, PeerError } from './peer.js';
+import { WatchTracker } from './watch-tracker.js';
 import { type Dataset, keyOf } from './workload.js';
 
 const responseTimeoutMs = 30_000;

@@ -1,9 +1,9 @@
 /** Draws operations from a workload's mix, runs them and checks their results. */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import { type KeyChooser, unitInterval } from '../../../src/tools/load-generator/index.js';
-import type { WatchTracker } from './watch-tracker.js';
 import type { RunJob } from './load-protocol.js';
 import { type PeerClient, PeerError } from './peer.js';
+import type { WatchTracker } from './watch-tracker.js';
 import { type BenchmarkOperationKind, keyOf, keysPerBatch, maxScanKeys, sameShardKey } from './workload.js';
 
 export type OperationDeps = {

@@ -2,11 +2,11 @@
 
 import { formatCount } from '../../../src/base/text/index.js';
 import { type Colors, table } from '../../../src/tools/terminal/index.js';
-import { busyMachineWarning } from './machine.js';
+import { maxClientUtilization } from './driver-setting.js';
 import { groupByGuarantee } from './guarantees.js';
+import { busyMachineWarning } from './machine.js';
 import { ratioTableOf } from './ratio-table.js';
 import type { BenchmarkComparison, SystemResult, WorkloadResult } from './results.js';
-import { maxClientUtilization } from './driver-setting.js';
 
 const columns = [
   'WORKLOAD',

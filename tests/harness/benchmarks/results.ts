@@ -1,10 +1,11 @@
 /**
  * The results of a comparison: the individual repeats and their summaries. These types define the output of `-o json`.
  */
-import { type MedianRange, medianRangeOf, ratioOf, roundSignificant } from './statistics.js';
+
 import type { RunMeasurement } from './load-process-pool.js';
 import type { MachineInfo } from './machine.js';
 import type { PeerName } from './peer.js';
+import { type MedianRange, medianRangeOf, ratioOf, roundSignificant } from './statistics.js';
 import type { BenchmarkWorkload } from './workload.js';
 
 export type SystemInfo = {

@@ -5,12 +5,12 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf, pause, RingraftError, systemClock } from '../../../src/base/index.js';
+import { findBestSetting } from './driver-setting.js';
 import { type DriverSetting, LoadProcessPool, type RunMeasurement } from './load-process-pool.js';
 import { flushDirtyPages } from './machine.js';
 import { type BenchmarkPeer, basePeerOf, isRingraft, type PeerTarget } from './peer.js';
 import type { ResultCollector } from './results.js';
 import { isRunning, residentMegabytes } from './server-processes.js';
-import { findBestSetting } from './driver-setting.js';
 import { type BenchmarkWorkload, isLoadWorkload } from './workload.js';
 
 export type BenchmarkSessionOptions = {

@@ -30,10 +30,10 @@ import {
   parseGrant,
   type UserName,
 } from '../../../src/tools/security/index.js';
-import { connectJetStream, type JetStreamConnection } from './jetstream/index.js';
 import { orderedHistoryDepth } from './checkers/index.js';
-import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
+import { connectJetStream, type JetStreamConnection } from './jetstream/index.js';
 import { type LeaderlessBucketName, mergeKindByBucket } from './leaderless/index.js';
+import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
 import type { StartContender } from './workloads/index.js';
 
 export type ChaosClusterOptions = {

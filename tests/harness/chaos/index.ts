@@ -1,11 +1,9 @@
 export * from './availability.js';
-
-export { drawFault, FaultDeck } from './fault-deck.js';
-
-export * from './history-file.js';
-
-export * from './jetstream/index.js';
+export * from './availability-summary.js';
 export * from './checkers/index.js';
+export { drawFault, FaultDeck } from './fault-deck.js';
+export * from './history-file.js';
+export * from './jetstream/index.js';
 export * from './limits.js';
 export * from './locking/index.js';
 export { type FaultListener, Nemesis, type NemesisOptions, type NemesisPorts } from './nemesis.js';
@@ -15,7 +13,6 @@ export type { ChaosResult } from './result.js';
 export * from './run.js';
 export { sidesOf } from './sides.js';
 export * from './timeline/index.js';
-export * from './availability-summary.js';
 export { failureLine, failureLineOf } from './verdict.js';
 export type { WorkloadReport } from './workload.js';
 export type { LockStatistics, StartContender } from './workloads/index.js';

@@ -22,8 +22,8 @@ import { type FaultKind, type FaultSpec, healAll, type Injection } from '../../.
 import { colorsFor, exitCodes } from '../../../src/tools/terminal/index.js';
 import { writeBallast } from './ballast.js';
 import { ChaosCluster, chaosBucket, orderedBucket, watchedBucket, watchedBucketTtlMs } from './cluster.js';
-import { type ChaosLimits, hangGuardMs, limitsOf } from './limits.js';
 import { type LeaderlessBucketName, LeaderlessRun } from './leaderless/index.js';
+import { type ChaosLimits, hangGuardMs, limitsOf } from './limits.js';
 import { type FaultListener, Nemesis, type NemesisOptions } from './nemesis.js';
 import type { WorkloadName } from './operation.js';
 import { type ChaosFlags, chaosUsage, parseChaosFlags } from './options.js';

@@ -6,8 +6,8 @@ import { parseCount, parseDuration } from '../../../src/base/text/index.js';
 import { type LeadersSetting, leadersSettings } from '../../../src/protocol/wire/index.js';
 import { type FaultKind, faultKinds } from '../../../src/tools/faults/index.js';
 import { type Backend, backends } from '../../../src/tools/local-cluster/index.js';
-import { type SpeedMode, speedModes } from './limits.js';
 import { type LeaderlessBucketName, leaderlessBucketNames } from './leaderless/index.js';
+import { type SpeedMode, speedModes } from './limits.js';
 import { type WorkloadName, workloadNames } from './operation.js';
 
 export type ChaosFlags = {

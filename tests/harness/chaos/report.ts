@@ -1,19 +1,19 @@
 /** The result of a run, as a JSON object and as a text summary. */
 import { colorsFor, type TerminalColumn, table } from '../../../src/tools/terminal/index.js';
 import { type FaultSide, type ProbeShare, probeKinds, sides, type WindowStatistics } from './availability.js';
-import type { JetStreamStatistics } from './jetstream/index.js';
-import { type SpeedMode, speedTargets, type WaitDurations, type WaitName, waitDescriptions } from './limits.js';
-import { lockBucketTtlMs } from './locking/index.js';
-import type { LeaderlessRunResult } from './leaderless/index.js';
-import type { ChaosViolation } from './operation.js';
-import { pluralize } from './operation-text.js';
-import type { ChaosResult } from './result.js';
 import {
   type DurationPercentiles,
   type KindStatistics,
   unavailabilityByKind,
   vacuousWindows,
 } from './availability-summary.js';
+import type { JetStreamStatistics } from './jetstream/index.js';
+import type { LeaderlessRunResult } from './leaderless/index.js';
+import { type SpeedMode, speedTargets, type WaitDurations, type WaitName, waitDescriptions } from './limits.js';
+import { lockBucketTtlMs } from './locking/index.js';
+import type { ChaosViolation } from './operation.js';
+import { pluralize } from './operation-text.js';
+import type { ChaosResult } from './result.js';
 import { failureReasonsOf, formatAnsweredShare, missedTargets } from './verdict.js';
 import type { WatchStatistics } from './watching/index.js';
 import type { WorkloadReport } from './workload.js';

@@ -1,9 +1,10 @@
 /** The result of a chaos run, which `verdict.ts` judges and `report.ts` prints. */
-import type { JetStreamStatistics } from './jetstream/index.js';
-import type { SpeedMode, WaitDurations } from './limits.js';
-import type { LeaderlessRunResult } from './leaderless/index.js';
-import type { WorkloadName } from './operation.js';
+
 import type { KindStatistics, VacuousWindow } from './availability-summary.js';
+import type { JetStreamStatistics } from './jetstream/index.js';
+import type { LeaderlessRunResult } from './leaderless/index.js';
+import type { SpeedMode, WaitDurations } from './limits.js';
+import type { WorkloadName } from './operation.js';
 import type { WatchStatistics } from './watching/index.js';
 import type { WorkloadReport } from './workload.js';
 import type { LockStatistics } from './workloads/index.js';

@@ -2,8 +2,9 @@
  * Describes why a run failed. A run passes if and only if there is no reason here and no problem with a fault or a
  * process.
  */
-import { speedTargets, type WaitName, waitDescriptions } from './limits.js';
+
 import { type LeaderlessRunResult, minAnsweredShare, responseDeadlineMs } from './leaderless/index.js';
+import { speedTargets, type WaitName, waitDescriptions } from './limits.js';
 import { formatSeconds } from './operation-text.js';
 import type { ChaosResult } from './result.js';
 

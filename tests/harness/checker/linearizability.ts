@@ -6,10 +6,10 @@
 import { assertRecord, type HistoryRecord, type OperationHistory, type OperationRecord } from './history.js';
 import { type KeyGroup, keyGroups } from './key-groups.js';
 import { type Model, registerModel, type TimedOperation } from './model.js';
+import { type MultiKeyRecord, multiKeyModel, toMultiKeyRecord } from './multi-key-model.js';
 import { withoutUnobserved } from './removal.js';
 import { search } from './search.js';
 import { earliestUnplacedReturn, findFailingSection } from './sections.js';
-import { type MultiKeyRecord, multiKeyModel, toMultiKeyRecord } from './multi-key-model.js';
 import { earliestFailure, shrink } from './shrink.js';
 import { findFailingWindow } from './windows.js';
 

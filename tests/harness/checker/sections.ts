@@ -6,9 +6,9 @@
  */
 import { lowest } from '../../../src/base/index.js';
 import type { Model, RegisterValue } from './model.js';
+import type { MultiKeyRecord } from './multi-key-model.js';
 import { withoutUnobserved } from './removal.js';
 import { search } from './search.js';
-import type { MultiKeyRecord } from './multi-key-model.js';
 
 type State = readonly RegisterValue[];
 

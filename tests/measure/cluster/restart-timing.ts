@@ -1,7 +1,7 @@
 /** One restart of nodes, timed from the start of their processes. */
 import type { RingraftClient } from '../../../src/client/core/index.js';
-import { type ClusterSurvey, NotYet, preferredLeaderOf } from './measured-cluster.js';
 import { bucket, type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
+import { type ClusterSurvey, NotYet, preferredLeaderOf } from './measured-cluster.js';
 
 const pollIntervalMs = 20;
 const readIntervalMs = 10;

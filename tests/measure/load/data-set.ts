@@ -12,8 +12,8 @@ import { isRingraftError, seededRandom } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { forEachChunk, numberedKey, randomValue } from '../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
-import { readBack } from './keys.js';
 import { bucket, operationTimeoutMs } from '../runner/program.js';
+import { readBack } from './keys.js';
 
 const batchesInFlight = 4;
 const maxKeysPerBatch = 2000;

@@ -4,11 +4,11 @@ import { formatCount } from '../../../src/base/text/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { numberedKey } from '../../../src/tools/load-generator/index.js';
 import { TestCluster } from '../../support/cluster.js';
-import { roundTo, summaryOf } from '../runner/statistics.js';
 import { MeasuredCluster } from '../cluster/measured-cluster.js';
 import type { OptionValues } from '../runner/options.js';
 import { cpuSeconds, requireCpuTime } from '../runner/process-stats.js';
 import { bucket, type MeasurementContext, type MeasurementResult } from '../runner/program.js';
+import { roundTo, summaryOf } from '../runner/statistics.js';
 
 export const interleavedSpecs = (concurrency: number) => ({
   keys: { default: 100_000, min: 1, description: 'keys that are overwritten repeatedly' },

@@ -7,10 +7,10 @@ import { messageOf, systemClock, systemRandom } from '../../../src/base/index.js
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { KeyChooser, LatencyHistogram, type LoadOperation, LoadRun } from '../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
+import { operationTimeoutMs } from '../runner/program.js';
+import { formatMs, roundTo } from '../runner/statistics.js';
 import type { VersionedDataSet } from './data-set.js';
 import { toFailure } from './failures.js';
-import { formatMs, roundTo } from '../runner/statistics.js';
-import { operationTimeoutMs } from '../runner/program.js';
 
 /** With more operations in flight than this the cluster is overloaded, and due operations wait. */
 const maxInFlight = 20_000;

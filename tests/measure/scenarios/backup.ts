@@ -9,12 +9,12 @@ import { isDeepStrictEqual } from 'node:util';
 import type { TestClusterOptions } from '../../support/cluster.js';
 import { peakResidentBytes } from '../../support/real-cluster/node-memory.js';
 import type { Build } from '../../upgrade/releases.js';
-import type { VersionedDataSet } from '../load/data-set.js';
-import { formatSeconds } from '../runner/statistics.js';
 import { type MeasuredCluster, NotYet } from '../cluster/measured-cluster.js';
+import type { VersionedDataSet } from '../load/data-set.js';
+import { measurePeakRate, SteadyLoad } from '../load/steady-load.js';
 import { cpuSeconds, exitedChildrenCpuSeconds } from '../runner/process-stats.js';
 import { type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
-import { measurePeakRate, SteadyLoad } from '../load/steady-load.js';
+import { formatSeconds } from '../runner/statistics.js';
 
 export type BackupRunOptions = { readonly rate: number; readonly seconds: number };
 

@@ -7,6 +7,8 @@ import { connectEtcd } from '../../harness/benchmarks/etcd/client.js';
 import { EtcdPeer } from '../../harness/benchmarks/etcd/peer.js';
 import { findServerPrograms } from '../../harness/benchmarks/server-programs.js';
 import type { Dataset } from '../../harness/benchmarks/workload.js';
+import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../runner/process-stats.js';
+import type { MeasurementContext } from '../runner/program.js';
 import {
   type BigDataOptions,
   type BigDataStats,
@@ -18,8 +20,6 @@ import {
   scansInFlight,
 } from './big-data.js';
 import { loadEtcd } from './etcd-snapshot.js';
-import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../runner/process-stats.js';
-import type { MeasurementContext } from '../runner/program.js';
 
 /** Returns undefined if etcd is neither installed nor obtainable. */
 export async function runEtcdScenario({

@@ -2,13 +2,13 @@
 import { formatBytes, formatCount } from '../../../src/base/text/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { numberedKey } from '../../../src/tools/load-generator/index.js';
-import { VersionedDataSet } from '../load/data-set.js';
-import { formatSeconds, summaryOf } from '../runner/statistics.js';
-import { shardTagsOf } from '../load/keys.js';
 import { waitUntilPlaced } from '../cluster/placement.js';
+import { restartOne } from '../cluster/restart-timing.js';
+import { VersionedDataSet } from '../load/data-set.js';
+import { shardTagsOf } from '../load/keys.js';
 import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../runner/process-stats.js';
 import { bucket, type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
-import { restartOne } from '../cluster/restart-timing.js';
+import { formatSeconds, summaryOf } from '../runner/statistics.js';
 
 export type BigDataOptions = { readonly keys: number; readonly value: number; readonly seconds: number };
 

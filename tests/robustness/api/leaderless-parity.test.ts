@@ -15,10 +15,10 @@ import { connect, json, text } from '../../../src/client/sdk/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { type Bus, connectNats } from '../../../src/protocol/transport/index.js';
 import { mergeKinds } from '../../../src/protocol/wire/index.js';
-import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js';
 import { editChecks } from '../../support/checks/edit-checks.js';
-import { kvctl as runKvctl } from '../../support/kvctl.js';
 import { leaderlessChecks } from '../../support/checks/leaderless-checks.js';
+import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js';
+import { kvctl as runKvctl } from '../../support/kvctl.js';
 import { freePort } from '../../support/nats/nats-server.js';
 import { until } from '../../support/until.js';
 

@@ -10,9 +10,9 @@ import { connect, headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { fetchBucket } from '../../../src/client/admin/index.js';
 import { updatesOnlyHeader, versionsHeader, type WatchedSequence } from '../../../src/protocol/wire/index.js';
+import { leafListen } from '../../support/nats/nats-server.js';
 import { SiteLink } from '../../support/nats/site-link.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
-import { leafListen } from '../../support/nats/nats-server.js';
 import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 

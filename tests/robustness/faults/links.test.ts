@@ -8,7 +8,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '#tap';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { bridge, oneWay, slowConsumer, split } from '../../../src/tools/faults/index.js';
-import { BrokerCluster, durationMsOf, nodes, partitionedLinks, unreachableLinks } from '../../support/broker-cluster.js';
+import {
+  BrokerCluster,
+  durationMsOf,
+  nodes,
+  partitionedLinks,
+  unreachableLinks,
+} from '../../support/broker-cluster.js';
 import { until } from '../../support/until.js';
 
 const cluster = await BrokerCluster.startProxied();

@@ -9,9 +9,14 @@ import type { KeyClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { type Bus, connectNats } from '../../../src/protocol/transport/index.js';
-import { anyBucketChecks, anyKeyChecks, type KeyClientCheck, keyClientChecks } from '../../support/checks/key-client-checks.js';
-import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
+import {
+  anyBucketChecks,
+  anyKeyChecks,
+  type KeyClientCheck,
+  keyClientChecks,
+} from '../../support/checks/key-client-checks.js';
 import { versionChecks } from '../../support/checks/version-checks.js';
+import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 
 const cluster = await SecureCluster.start(
   ['--app', 'shop:orders', '--app', 'web:carts.web.>'],

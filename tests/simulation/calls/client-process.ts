@@ -6,9 +6,9 @@ import {
   type PublishOptions,
   TrafficMeter,
 } from '../../../src/protocol/transport/index.js';
-import type { SimProcess } from '../world/sim-process.js';
-import { type Network, SimEndpoint } from '../world/network.js';
 import type { Undo } from '../mutants/patching.js';
+import { type Network, SimEndpoint } from '../world/network.js';
+import type { SimProcess } from '../world/sim-process.js';
 import type { SimWorld } from '../world/world.js';
 
 export const maxStragglerDelayMs = 2500;

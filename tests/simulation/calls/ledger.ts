@@ -4,8 +4,8 @@
  */
 import { isRingraftError, messageOf } from '../../../src/base/index.js';
 import { Violation } from '../checkers/raft-checks.js';
-import type { SimSite } from '../store/site.js';
 import { BucketOracle, type OracleVersion } from '../store/oracle/oracle.js';
+import type { SimSite } from '../store/site.js';
 import { firstMismatch, type ModelStep } from './key-model.js';
 
 export type CallTarget = { readonly bucket: string; readonly key: string };

@@ -1,16 +1,16 @@
 /** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants/mutants.ts`. */
 import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker.js';
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
-import { LongPolls } from '../../../src/client/api/watch/long-polls.js';
 import { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
+import { LongPolls } from '../../../src/client/api/watch/long-polls.js';
 import { WatchPosition } from '../../../src/client/api/watch/watch-position.js';
 import { CallAdmission } from '../../../src/client/core/calls/admission.js';
 import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
 import { ClosableClock } from '../../../src/client/core/closable-clock.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
-import { StoreLifetime } from '../../../src/client/core/store-lifetime.js';
 import { OpenSnapshots } from '../../../src/client/core/scans/open-snapshots.js';
+import { StoreLifetime } from '../../../src/client/core/store-lifetime.js';
 import { KeptLease } from '../../../src/client/locks/index.js';
 import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
 import { LinkBacklog } from '../../../src/client/routing/links/link-backlog.js';

@@ -7,14 +7,14 @@ import { isRingraftError, messageOf, newestFeatureLevel } from '../../../src/bas
 import { createUniqueIndex, runBucketCommand } from '../../../src/client/admin/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import { Violation } from '../checkers/raft-checks.js';
-import { drawFaults, type FaultKind, type SimFault } from '../world/faults/faults.js';
-import { SimProcess } from '../world/sim-process.js';
-import { logIn } from '../world/login.js';
 import type { SimRunOptions, SimRunResult } from '../run.js';
 import { defaultHostLimits, defaultRaftSettings } from '../scenarios/scenario.js';
 import { FeatureEffects } from '../store/features.js';
 import { commandTimeoutMs, SimSite } from '../store/site.js';
 import { zeroTransactionCounts } from '../workloads/transaction-load.js';
+import { drawFaults, type FaultKind, type SimFault } from '../world/faults/faults.js';
+import { logIn } from '../world/login.js';
+import { SimProcess } from '../world/sim-process.js';
 import { useSequentialUuids } from '../world/uuids.js';
 import { SimWorld } from '../world/world.js';
 import { ClientBus, ClientTimers } from './client-process.js';

@@ -1,8 +1,8 @@
 /** What scenarios and episodes act on. */
 import { ringHash } from '../../../src/protocol/ring/index.js';
 import type { MapShard } from '../../../src/protocol/wire/index.js';
-import type { SimFault } from '../world/faults/faults.js';
 import type { Undo } from '../mutants/patching.js';
+import type { SimFault } from '../world/faults/faults.js';
 import type { ClientBus } from './client-process.js';
 import type { CallsContext } from './context.js';
 import type { ScriptedCall } from './intents.js';

@@ -10,11 +10,11 @@ import type { Bus } from '../../../src/protocol/transport/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import { clusterName } from '../store/node-services.js';
 import { type CallsContext, storeTimeoutMs, watchedPrefix } from './context.js';
-import { describeDifference, itemPrefix, ResumingWatcher } from './resuming-watcher.js';
 import type { ScriptedCall } from './intents.js';
 import { KeyCalls } from './key-calls.js';
 import type { CallTarget } from './ledger.js';
 import { scenarioKindOf } from './plan.js';
+import { describeDifference, itemPrefix, ResumingWatcher } from './resuming-watcher.js';
 import { transact } from './transaction-calls.js';
 
 type WeightedCall = readonly [name: string, weight: number, call: (target: CallTarget) => Promise<unknown>];

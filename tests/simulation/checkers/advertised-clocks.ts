@@ -5,9 +5,9 @@
 import type { ShardId } from '../../../src/base/index.js';
 import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-exchange.js';
 import type { NodeClock } from '../../../src/node/leaderless/crdt/node-clock.js';
-import { Violation } from './raft-checks.js';
 import { leaderlessReplicasOf } from '../workloads/leaderless-buckets.js';
 import type { SimNode } from '../world/sim-node.js';
+import { Violation } from './raft-checks.js';
 
 type AdvertisedClock = { readonly shardId: ShardId; readonly clock: NodeClock };
 

@@ -37,8 +37,8 @@ import {
 } from '../../../src/protocol/wire/index.js';
 import { type Configuration, EntryType, type RaftEntry } from '../../../src/raft/index.js';
 import type { Wal } from '../../../src/storage/wal/index.js';
-import { type RaftChecks, Violation } from './raft-checks.js';
 import { imageOf } from '../world/disk-image.js';
+import { type RaftChecks, Violation } from './raft-checks.js';
 
 /** The highest feature level that a node can handle. */
 export type LevelLimit = (node: NodeId) => number;

@@ -15,8 +15,8 @@ import {
   userKeyOfDataKey,
 } from '../../../src/storage/state-machine/records/keys.js';
 import { checkHistory, type OperationRecord } from '../../harness/checker/index.js';
-import { Violation } from './raft-checks.js';
 import type { SimNode } from '../world/sim-node.js';
+import { Violation } from './raft-checks.js';
 
 /** Applied entries are in the engine after this delay: a batch gathers for 250 ms. */
 export const engineDelayMs = 300;

@@ -28,9 +28,9 @@ import {
 } from '../../../src/storage/state-machine/records/keys.js';
 import type { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
 import type { ValueReader } from '../../../src/storage/state-machine/values/value-reader.js';
-import { Violation } from './raft-checks.js';
 import type { SimNode, SimNodeDeps } from '../world/sim-node.js';
 import type { SimWorld } from '../world/world.js';
+import { Violation } from './raft-checks.js';
 
 const systemTag = 0x73;
 const liveIndexMark = 0x2b;

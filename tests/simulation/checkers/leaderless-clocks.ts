@@ -3,11 +3,11 @@
  * writes must be stamped with the true time and nothing may expire early, whichever node that is.
  */
 import { toleranceMs } from '../../../src/node/leaderless/nodes/cluster-time.js';
-import { Violation } from './raft-checks.js';
 import { clusterTimeOf } from '../workloads/leaderless-buckets.js';
-import { describeWrite, type RecordedWrite } from './leaderless-ledger.js';
 import type { SimNode } from '../world/sim-node.js';
 import type { SimWorld } from '../world/world.js';
+import { describeWrite, type RecordedWrite } from './leaderless-ledger.js';
+import { Violation } from './raft-checks.js';
 
 const clockErrorsMs = [8000, 50_000, 3_600_000, 2 * 365 * 86_400_000];
 /** Every run has faults for at least this long, and sets all clocks right when they end. */

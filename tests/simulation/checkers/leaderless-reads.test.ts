@@ -5,12 +5,12 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../../src/base/index.js';
 import { ConsistencyLevel, encodeEdit, OperationKind } from '../../../src/protocol/wire/index.js';
-import { leaderlessReplicasOf } from '../workloads/leaderless-buckets.js';
-import { LeaderlessClients } from '../workloads/leaderless-clients.js';
-import { LeaderlessLedger } from './leaderless-ledger.js';
 import { sendTo } from '../scenarios/leaderless/leaderless-scenario.js';
 import { type Scenario, scenario } from '../scenarios/scenario.js';
+import { leaderlessReplicasOf } from '../workloads/leaderless-buckets.js';
+import { LeaderlessClients } from '../workloads/leaderless-clients.js';
 import type { SimNode } from '../world/sim-node.js';
+import { LeaderlessLedger } from './leaderless-ledger.js';
 
 const K = OperationKind;
 

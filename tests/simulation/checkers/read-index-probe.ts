@@ -7,9 +7,9 @@
  */
 import type { NodeId, ShardId } from '../../../src/base/index.js';
 import { decodeReadIndexResponse, encodeReadIndexRequest, readIndexSubject } from '../../../src/protocol/wire/index.js';
-import { type RaftChecks, Violation } from './raft-checks.js';
-import { SimProcess } from '../world/sim-process.js';
 import type { Network, SimEndpoint } from '../world/network.js';
+import { SimProcess } from '../world/sim-process.js';
+import { type RaftChecks, Violation } from './raft-checks.js';
 
 export class ReadIndexProbe {
   private readonly bus: SimEndpoint;

@@ -1,7 +1,7 @@
 /** Mutants of a self-managed cluster; see `mutants.ts`. */
 import { newestFeatureLevel } from '../../../src/base/index.js';
-import { FeatureLevels } from '../../../src/node/cluster/feature-levels.js';
 import { FoundingStates } from '../../../src/node/cluster/bootstrap/founding-states.js';
+import { FeatureLevels } from '../../../src/node/cluster/feature-levels.js';
 import { Manager } from '../../../src/node/cluster/manager.js';
 import { isMoving } from '../../../src/node/cluster/placement/planning.js';
 import { SystemShard } from '../../../src/node/multiraft/administration/system-shard.js';

@@ -18,10 +18,10 @@ import {
 import { encodeConfiguration, enterConfiguration } from '../../../src/raft/configuration.js';
 import { ElectionTimer } from '../../../src/raft/election/election-timer.js';
 import { Raft } from '../../../src/raft/index.js';
-import { LeaderLease } from '../../../src/raft/reads/lease.js';
 import { RaftLog } from '../../../src/raft/log.js';
-import { Proposals } from '../../../src/raft/replication/proposals.js';
 import { quorumReached } from '../../../src/raft/quorum.js';
+import { LeaderLease } from '../../../src/raft/reads/lease.js';
+import { Proposals } from '../../../src/raft/replication/proposals.js';
 import type { Replication } from '../../../src/raft/replication/replication.js';
 import { EntryType, type RaftEntry, type RaftMessage } from '../../../src/raft/types.js';
 import type { Engine, EngineBatch } from '../../../src/storage/engine/index.js';
@@ -34,6 +34,7 @@ import { SnapshotParser } from '../../../src/storage/state-machine/snapshots/sna
 import type { RecoveredGroup, Wal } from '../../../src/storage/wal/index.js';
 import { lifetimeMutants } from '../calls/lifetime-mutants.js';
 import { orderMutants } from '../calls/order-mutants.js';
+import { storeMutants } from '../store/mutants.js';
 import { clusterMutants } from './cluster-mutants.js';
 import { followerMutants } from './follower-mutants.js';
 import { withDelayedIndexEntries } from './index-mutants.js';
@@ -42,7 +43,6 @@ import { scriptedLeaderlessSplitMutants } from './leaderless-split-mutants.js';
 import { setGetter, setReadonly } from './patching.js';
 import { quorumMutants } from './quorum-mutants.js';
 import { splitMutants } from './split-mutants.js';
-import { storeMutants } from '../store/mutants.js';
 import { transactionMutants } from './transaction-mutants.js';
 import { watchMutants } from './watch-mutants.js';
 

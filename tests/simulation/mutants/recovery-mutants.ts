@@ -1,7 +1,7 @@
 /** Mutants of forced recovery; see `mutants.ts`. */
 import { GenerationCheck } from '../../../src/node/cluster/recovery/generations.js';
-import { RecoveryMapBuilder } from '../../../src/tools/recovery/recovery-map.js';
 import { RecoveryPlanner } from '../../../src/tools/recovery/plan.js';
+import { RecoveryMapBuilder } from '../../../src/tools/recovery/recovery-map.js';
 
 export const recoveryMutants = {
   'revision-reused-after-recovery': (): void => {

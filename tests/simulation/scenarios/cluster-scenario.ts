@@ -18,14 +18,14 @@ import {
 import type { OperationRecord } from '../../harness/checker/index.js';
 import { assertLinearizable, engineDelayMs } from '../checkers/convergence.js';
 import { Violation } from '../checkers/raft-checks.js';
+import { SimClientWorkload, type WorkloadOptions } from '../workloads/client-workload.js';
+import { SimCluster, type SimClusterOptions } from '../world/sim-cluster.js';
+import type { SimNode, SimNodeSettings } from '../world/sim-node.js';
 import { SimProcess } from '../world/sim-process.js';
+import { SimWorld } from '../world/world.js';
 import { defaultHostLimits, defaultRaftSettings } from './scenario.js';
 import { ScenarioClient, scenarioBucket } from './scenario-client.js';
 import { scenarioSeeds } from './scenario-seeds.js';
-import { SimCluster, type SimClusterOptions } from '../world/sim-cluster.js';
-import type { SimNode, SimNodeSettings } from '../world/sim-node.js';
-import { SimClientWorkload, type WorkloadOptions } from '../workloads/client-workload.js';
-import { SimWorld } from '../world/world.js';
 
 export type ClusterScenarioOptions = Pick<SimClusterOptions, 'locationOf'> & {
   readonly founders?: number;

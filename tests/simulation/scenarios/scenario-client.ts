@@ -10,9 +10,9 @@ import type {
 import { connectClient } from '../../../src/client/direct/index.js';
 import { connectNodeClient } from '../../../src/client/routing/index.js';
 import type { OperationRecord } from '../../harness/checker/index.js';
-import { SimProcess } from '../world/sim-process.js';
 import type { Network } from '../world/network.js';
 import type { SimNode } from '../world/sim-node.js';
+import { SimProcess } from '../world/sim-process.js';
 import type { SimWorld } from '../world/world.js';
 
 export const scenarioBucket = 'default';

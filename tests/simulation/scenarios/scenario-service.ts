@@ -1,8 +1,8 @@
 /** The services of simulated nodes, and JSON or protobuf requests to their NATS API. */
 import type { BusHeaders, BusMessage } from '../../../src/protocol/transport/index.js';
-import type { ClusterScenario } from './cluster-scenario.js';
-import { SimProcess } from '../world/sim-process.js';
 import type { SimNode } from '../world/sim-node.js';
+import { SimProcess } from '../world/sim-process.js';
+import type { ClusterScenario } from './cluster-scenario.js';
 
 export type ScenarioService = {
   request(subject: string, payload: Buffer, headers?: BusHeaders): Promise<BusMessage>;

@@ -15,7 +15,12 @@ import { arcIndexAt, initHash, ringHash } from '../../../src/protocol/ring/index
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
 import type { RaftOptions } from '../../../src/raft/index.js';
 import type { OperationRecord } from '../../harness/checker/index.js';
-import { defaultClusterSettings, defaultRaftTimings, withIdentities, withoutSystem } from '../../support/builders/maps.js';
+import {
+  defaultClusterSettings,
+  defaultRaftTimings,
+  withIdentities,
+  withoutSystem,
+} from '../../support/builders/maps.js';
 import {
   assertLinearizable,
   compareStates,
@@ -25,16 +30,16 @@ import {
   restoreMembership,
 } from '../checkers/convergence.js';
 import { RaftChecks, Violation } from '../checkers/raft-checks.js';
+import { SimClientWorkload, type WorkloadOptions } from '../workloads/client-workload.js';
 import { bucketsWith, withBuckets } from '../workloads/leaderless-buckets.js';
-import { SimProcess } from '../world/sim-process.js';
 import { Network } from '../world/network.js';
-import { ScenarioClient, scenarioBucket } from './scenario-client.js';
-import { scenarioSeeds } from './scenario-seeds.js';
 import { noDiskFaults } from '../world/sim-disk.js';
 import { SimNode, type SimNodeSettings } from '../world/sim-node.js';
+import { SimProcess } from '../world/sim-process.js';
 import { TrafficMonitor } from '../world/traffic.js';
-import { SimClientWorkload, type WorkloadOptions } from '../workloads/client-workload.js';
 import { SimWorld } from '../world/world.js';
+import { ScenarioClient, scenarioBucket } from './scenario-client.js';
+import { scenarioSeeds } from './scenario-seeds.js';
 
 export type ScenarioOptions = {
   readonly nodes?: number;

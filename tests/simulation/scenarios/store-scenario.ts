@@ -3,9 +3,9 @@ import type { ExecutionContext } from 'ava';
 import { connectStoreAt } from '../../../src/client/sdk/connect.js';
 import type { BusMessage } from '../../../src/protocol/transport/index.js';
 import { ClientBus, ClientTimers } from '../calls/client-process.js';
-import { type ClusterScenario, type ClusterScenarioOptions, clusterScenario } from './cluster-scenario.js';
-import { SimProcess } from '../world/sim-process.js';
 import { logIn } from '../world/login.js';
+import { SimProcess } from '../world/sim-process.js';
+import { type ClusterScenario, type ClusterScenarioOptions, clusterScenario } from './cluster-scenario.js';
 import { startNodeServices } from './scenario-service.js';
 
 const buckets = { sharded: {}, ordered: { ordered: true }, leaderless: { mode: 'leaderless' } } as const;

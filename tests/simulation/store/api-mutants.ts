@@ -2,9 +2,9 @@
 
 import { RingraftError } from '../../../src/base/index.js';
 import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker.js';
-import { AutoBatcher } from '../../../src/client/api/keys/auto-batcher.js';
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import type { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
+import { AutoBatcher } from '../../../src/client/api/keys/auto-batcher.js';
 import { ConsumerRegistry } from '../../../src/node/jetstream-api/consumers/consumer-registry.js';
 import { OrderedBucketSource } from '../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
 import { ShardedBucketSource } from '../../../src/node/jetstream-api/consumers/sharded-bucket-source.js';

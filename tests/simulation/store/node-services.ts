@@ -4,11 +4,11 @@ import { pause, type Random } from '../../../src/base/index.js';
 import { connectRequests, findCluster, WatchClient } from '../../../src/client/api/index.js';
 import type { MirrorSupervisorDeps } from '../../../src/client/mirror/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
-import type { SimProcess } from '../world/sim-process.js';
 import type { Network } from '../world/network.js';
 import type { ServiceSettings } from '../world/node-services.js';
 import { SimLeaf } from '../world/sim-leaf.js';
 import type { SimNode } from '../world/sim-node.js';
+import type { SimProcess } from '../world/sim-process.js';
 import type { SimSite } from './site.js';
 
 export const clusterName = 'sim';

@@ -6,8 +6,8 @@ import { type Clock, isRingraftError, pause, type Random, randomBetween } from '
 import { connectRequests, WatchClient } from '../../../src/client/api/index.js';
 import type { KeyClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
-import { SimProcess } from '../world/sim-process.js';
 import { logIn } from '../world/login.js';
+import { SimProcess } from '../world/sim-process.js';
 import { clusterName, subjectPrefix } from './node-services.js';
 import type { SimSite } from './site.js';
 

@@ -1,8 +1,8 @@
 /** The state that the parts of one whole-store run share. */
 import { newestFeatureLevel, supports } from '../../../src/base/index.js';
 import type { SimWorld } from '../world/world.js';
-import type { BucketEra } from './oracle/eras.js';
 import type { FeatureEffects, StoreFeature } from './features.js';
+import type { BucketEra } from './oracle/eras.js';
 import type { SimSite } from './site.js';
 
 /** Buckets with leaders, which all workloads use. A restore beside one of them makes `a-copy`. */

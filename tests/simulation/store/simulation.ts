@@ -11,21 +11,21 @@ import { syncGzip } from '../../support/backup/sync-gzip.js';
 import { Violation } from '../checkers/raft-checks.js';
 import { drawNodeSettings, smallValueLimits } from '../cluster-settings.js';
 import { defaultClusterKinds } from '../cluster-simulation.js';
-import { isAction, type SimFault } from '../world/faults/faults.js';
 import type { SimRunOptions, SimRunResult } from '../run.js';
 import { zeroTransactionCounts } from '../workloads/transaction-load.js';
+import { isAction, type SimFault } from '../world/faults/faults.js';
 import { useSequentialUuids } from '../world/uuids.js';
 import { SimWorld } from '../world/world.js';
 import { FinalChecks } from './checkers/final-checks.js';
+import { checkReception } from './checkers/reception.js';
+import { checkTables } from './checkers/tables.js';
 import { drawFeatures, FeatureEffects } from './features.js';
-import { checkIntervalMs } from './workloads/lease-load.js';
 import { Mirroring } from './operator/mirroring.js';
 import { Operator } from './operator/operator.js';
 import { drawPlan } from './plan.js';
-import { checkReception } from './checkers/reception.js';
 import { StoreRun } from './run.js';
 import { machinesPerSite, SimSite } from './site.js';
-import { checkTables } from './checkers/tables.js';
+import { checkIntervalMs } from './workloads/lease-load.js';
 import { StoreWorkloads } from './workloads/workloads.js';
 
 export async function runStoreSeed(seed: number, options: SimRunOptions = {}): Promise<SimRunResult> {

@@ -8,8 +8,8 @@ import { type Clock, isRingraftError, pause, type Random, randomBetween } from '
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { CheckpointPart, MapBucket } from '../../../src/protocol/wire/index.js';
 import { decidedTransactionsAt } from '../../../src/tools/backup/create/copy-contents.js';
-import { readAllLines, streamOf } from '../../../src/tools/backup/create/stream-copier.js';
 import { type ShardCheckpoint, takeCut } from '../../../src/tools/backup/create/cut.js';
+import { readAllLines, streamOf } from '../../../src/tools/backup/create/stream-copier.js';
 import { type BackupLine, keyIn, valueIn } from '../../../src/tools/backup/data-files/line-format.js';
 import type { TransferLedger } from '../../harness/chaos/checkers/index.js';
 import { type BackupContents, fullBackupOf, restoredLines, textOfLines } from '../../support/backup/restored-lines.js';

@@ -2,14 +2,21 @@
  * The client workload of a run: few keys, many conflicts, and a unique value for every write, so that the history
  * constrains the checker tightly.
  */
-import { type Clock, isRingraftError, pause, type Random, RingraftError, randomBetween } from '../../../src/base/index.js';
+import {
+  type Clock,
+  isRingraftError,
+  pause,
+  type Random,
+  RingraftError,
+  randomBetween,
+} from '../../../src/base/index.js';
 import type { GetResult, RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
 import { connectNodeClient } from '../../../src/client/routing/index.js';
 import type { LocalChannel } from '../../../src/protocol/transport/index.js';
 import type { OperationRecord } from '../../harness/checker/index.js';
-import type { SimProcess } from '../world/sim-process.js';
 import type { SimEndpoint } from '../world/network.js';
+import type { SimProcess } from '../world/sim-process.js';
 import type { SimWorld } from '../world/world.js';
 
 export type WorkloadOptions = {

@@ -23,8 +23,6 @@ import {
   type OperationResult,
 } from '../../../src/protocol/wire/index.js';
 import { putOperation } from '../../support/builders/put-operation.js';
-import { Violation } from '../checkers/raft-checks.js';
-import { type LeaderlessReadView, validateRead } from '../checkers/leaderless-reads.js';
 import {
   describeWrite,
   formatContext,
@@ -32,6 +30,8 @@ import {
   type RecordedWrite,
   seenBy,
 } from '../checkers/leaderless-ledger.js';
+import { type LeaderlessReadView, validateRead } from '../checkers/leaderless-reads.js';
+import { Violation } from '../checkers/raft-checks.js';
 import type { SimNode } from '../world/sim-node.js';
 import type { SimWorld } from '../world/world.js';
 

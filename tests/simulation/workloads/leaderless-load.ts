@@ -14,14 +14,14 @@ import {
   type MapShard,
   OperationKind,
 } from '../../../src/protocol/wire/index.js';
-import { Violation } from '../checkers/raft-checks.js';
-import { leaderlessReplicasOf, leaderlessUnsettledReason, replicaNodesAmong } from './leaderless-buckets.js';
-import { type AcknowledgedWrite, LeaderlessClients, type LeaderlessLoadOptions } from './leaderless-clients.js';
+import { AdvertisedClockCheck } from '../checkers/advertised-clocks.js';
 import { LeaderlessClocks } from '../checkers/leaderless-clocks.js';
 import { describeWrite, LeaderlessLedger, type RecordedWrite } from '../checkers/leaderless-ledger.js';
-import { AdvertisedClockCheck } from '../checkers/advertised-clocks.js';
+import { Violation } from '../checkers/raft-checks.js';
 import type { SimNode } from '../world/sim-node.js';
 import type { SimWorld } from '../world/world.js';
+import { leaderlessReplicasOf, leaderlessUnsettledReason, replicaNodesAmong } from './leaderless-buckets.js';
+import { type AcknowledgedWrite, LeaderlessClients, type LeaderlessLoadOptions } from './leaderless-clients.js';
 
 export type LeaderlessLoadDeps = {
   readonly world: SimWorld;

@@ -7,8 +7,8 @@ import type { WatchResponseEvent, WatchResult } from '../../../src/node/watch/in
 import type { MapBucket } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { NodeWatchService, WatchServices } from '../world/watch-services.js';
-import { pageFormatOf } from './watch-load.js';
 import type { SimWorld } from '../world/world.js';
+import { pageFormatOf } from './watch-load.js';
 
 export type LeaderlessWatchersDeps = {
   readonly world: SimWorld;

@@ -10,8 +10,8 @@ import {
 } from '../../../src/protocol/wire/index.js';
 import { PageBudget } from '../../../src/storage/state-machine/index.js';
 import { Violation } from '../checkers/raft-checks.js';
-import { leaderlessOf, replicaNodesAmong } from './leaderless-buckets.js';
 import type { SimNode } from '../world/sim-node.js';
+import { leaderlessOf, replicaNodesAmong } from './leaderless-buckets.js';
 
 /** Small, so that the pages of several nodes are merged and cut. */
 const keysPerPage = 3;

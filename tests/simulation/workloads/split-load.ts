@@ -1,13 +1,13 @@
 /** The additional workloads of runs with shard splits, and the admin commands that split. */
 import { type ClusterMap, defaultSplitPosition, type ManagerRequest } from '../../../src/protocol/wire/index.js';
 import { drawFaults, type FaultPlan, type SimFault, splitFaultKinds } from '../world/faults/faults.js';
-import { WatchServices } from '../world/watch-services.js';
 import type { SimCluster, SimClusterOptions } from '../world/sim-cluster.js';
 import type { SimNode } from '../world/sim-node.js';
+import { WatchServices } from '../world/watch-services.js';
+import type { SimWorld } from '../world/world.js';
 import { bankBucket, TransactionLoad } from './transaction-load.js';
 import { emailIndex } from './unique-members.js';
 import { WatchLoad, type WatchLoadDeps, watchedBucket } from './watch-load.js';
-import type { SimWorld } from '../world/world.js';
 
 const splitWorkloadKinds = ['nobody', 'watchers', 'transactions', 'leaderless'] as const;
 export type SplitWorkloadKind = (typeof splitWorkloadKinds)[number];

@@ -9,13 +9,13 @@ import type { Coordinator } from '../../../src/client/routing/transactions/coord
 import type { SubmitOperation } from '../../../src/client/routing/transactions/steps.js';
 import { decodeTransactionStep, type MapBucket, normalizeBucket, StepKind } from '../../../src/protocol/wire/index.js';
 import { type Transfer, TransferLedger } from '../../harness/chaos/checkers/index.js';
-import { BackupLoad } from './backup-load.js';
 import { Violation } from '../checkers/raft-checks.js';
-import { SimProcess } from '../world/sim-process.js';
 import type { Network } from '../world/network.js';
 import type { SimNode } from '../world/sim-node.js';
-import { emailIndex, UniqueMembers } from './unique-members.js';
+import { SimProcess } from '../world/sim-process.js';
 import type { SimWorld } from '../world/world.js';
+import { BackupLoad } from './backup-load.js';
+import { emailIndex, UniqueMembers } from './unique-members.js';
 
 export const bankBucket: MapBucket = normalizeBucket({
   id: 3 as MapBucket['id'],

@@ -25,10 +25,10 @@ import {
 } from '../../../src/protocol/wire/index.js';
 import { type ChangeHead, ChangeRing, StateMachine } from '../../../src/storage/state-machine/index.js';
 import { Violation } from '../checkers/raft-checks.js';
-import { SimProcess } from '../world/sim-process.js';
 import type { Network } from '../world/network.js';
-import type { NodeWatchService, WatchServices } from '../world/watch-services.js';
 import type { SimNode } from '../world/sim-node.js';
+import { SimProcess } from '../world/sim-process.js';
+import type { NodeWatchService, WatchServices } from '../world/watch-services.js';
 import type { SimWorld } from '../world/world.js';
 
 export const watchedBucket: MapBucket = normalizeBucket({ id: 2 as MapBucket['id'], name: 'watched' });

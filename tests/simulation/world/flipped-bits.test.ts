@@ -7,8 +7,8 @@ import test from '#ava';
 import { replicaId } from '../../../src/base/index.js';
 import { decodeSegmentHeader } from '../../../src/storage/wal/record.js';
 import { commitLog, entriesOf, openLog, shard, snapshotAt } from '../../support/storage/wal-calls.js';
-import { SimProcess } from './sim-process.js';
 import { SimMachine } from './sim-disk.js';
+import { SimProcess } from './sim-process.js';
 import { SimWorld } from './world.js';
 
 const group = shard(1);

@@ -36,8 +36,8 @@ import {
 } from '../../../src/protocol/wire/index.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../support/builders/maps.js';
 import { CatchUpCheck } from '../checkers/catch-up-check.js';
-import { RaftChecks, Violation } from '../checkers/raft-checks.js';
 import { ClusterChecks } from '../checkers/cluster-checks.js';
+import { RaftChecks, Violation } from '../checkers/raft-checks.js';
 import { Network } from './network.js';
 import type { SimMachine } from './sim-disk.js';
 import { SimNode, type SimNodeDeps, type SimNodeSettings } from './sim-node.js';

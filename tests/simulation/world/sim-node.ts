@@ -21,7 +21,13 @@ import {
   resolveStartupMap,
 } from '../../../src/node/cluster/index.js';
 import { type ClaimedDirectory, claimDataDirectory } from '../../../src/node/daemon/data-directory/identity.js';
-import { type DiskSpace, DiskSpaceMonitor, Host, type HostOptions, LocalMap } from '../../../src/node/multiraft/index.js';
+import {
+  type DiskSpace,
+  DiskSpaceMonitor,
+  Host,
+  type HostOptions,
+  LocalMap,
+} from '../../../src/node/multiraft/index.js';
 import { type ClusterMap, generationOf } from '../../../src/protocol/wire/index.js';
 import { type Engine, WaitingEngine } from '../../../src/storage/engine/index.js';
 import {
@@ -33,14 +39,14 @@ import {
 } from '../../../src/storage/state-machine/index.js';
 import { loadCompression, SeparatingEngine, type ValueLimits } from '../../../src/storage/value-files/index.js';
 import { openWal, type Wal } from '../../../src/storage/wal/index.js';
-import { type RaftChecks, Violation } from '../checkers/raft-checks.js';
 import type { IndexChecker } from '../checkers/index-checker.js';
-import { type ClockFault, SimProcess } from './sim-process.js';
+import { type RaftChecks, Violation } from '../checkers/raft-checks.js';
 import { mutationHooks } from '../mutants/mutants.js';
 import type { Network, SimEndpoint } from './network.js';
 import { NodeServices } from './node-services.js';
 import { delaySnapshots } from './retention.js';
 import { SimMachine } from './sim-disk.js';
+import { type ClockFault, SimProcess } from './sim-process.js';
 import { valueDirectory } from './value-disk.js';
 import type { SimWorld } from './world.js';
 

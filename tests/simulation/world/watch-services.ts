@@ -2,8 +2,8 @@
 import { type NodeId, randomBetween } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { Watches } from '../../../src/node/watch/index.js';
-import type { SimProcess } from './sim-process.js';
 import type { SimNode } from './sim-node.js';
+import type { SimProcess } from './sim-process.js';
 import type { SimWorld } from './world.js';
 
 export type NodeWatchService = {

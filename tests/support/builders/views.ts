@@ -1,6 +1,12 @@
 /** Manager responses for tests. The defaults describe a small healthy cluster. */
 import { nodeId, shardId } from '../../../src/base/index.js';
-import type { ClusterView, ManagerAnswer, ManagerRequest, MoveView, NodeView } from '../../../src/protocol/wire/index.js';
+import type {
+  ClusterView,
+  ManagerAnswer,
+  ManagerRequest,
+  MoveView,
+  NodeView,
+} from '../../../src/protocol/wire/index.js';
 import { defaultClusterSettings } from './maps.js';
 
 export const aNodeView = (id: string, fields: Partial<NodeView> = {}): NodeView => ({

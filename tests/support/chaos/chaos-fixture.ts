@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { seededRandom } from '../../../src/base/index.js';
 import { type ChaosOptions, ChaosRun } from '../../harness/chaos/index.js';
+import { VirtualClock } from '../virtual-clock.js';
 import { changesOf } from './chaos-changes.js';
 import { MemoryLocks } from './chaos-locks.js';
 import { ChaosStore, type StoreBug } from './chaos-store.js';
-import { VirtualClock } from '../virtual-clock.js';
 
 export const hosts = ['n1', 'n2', 'n3'] as const;
 

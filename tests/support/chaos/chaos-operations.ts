@@ -1,5 +1,11 @@
 /** Shorthand constructors for the operations of a recorded history. */
-import type { ChaosOperation, ChaosOutcome, OkOutcome, SingleKeyCall, WorkloadName } from '../../harness/chaos/index.js';
+import type {
+  ChaosOperation,
+  ChaosOutcome,
+  OkOutcome,
+  SingleKeyCall,
+  WorkloadName,
+} from '../../harness/chaos/index.js';
 
 /** The operations on one key of one workload. Timestamps are small integers. */
 export function operationsOf(workload: WorkloadName, key = 'k') {

@@ -100,7 +100,9 @@ async function compareOptionDescriptions({ direct, admin }: DoorCluster['doors']
   ] as const;
   const comparisons: SurfaceComparison[] = [];
   for (const [folder, known] of rows) {
-    const files = readdirSync(join(packageRoot(), 'src', folder), { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'));
+    const files = readdirSync(join(packageRoot(), 'src', folder), { recursive: true, encoding: 'utf8' }).filter(
+      (file) => file.endsWith('.ts'),
+    );
     const modules = await Promise.all(
       files.map((file) => import(`../../../src/${folder}/${file.replace(/ts$/, 'js')}`)),
     );

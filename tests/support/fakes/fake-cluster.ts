@@ -38,9 +38,9 @@ import {
   type ScanPair,
   scanSubject,
 } from '../../../src/protocol/wire/index.js';
-import type { LocalBus } from './local-bus.js';
 import { aClusterMap, aMapShard } from '../builders/maps.js';
 import { wallStartMs } from '../virtual-clock.js';
+import type { LocalBus } from './local-bus.js';
 
 export type ReceivedBatch = { readonly node: NodeId; readonly batch: OperationBatch };
 /**

@@ -13,8 +13,8 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../../src/protocol/wire/index.js';
-import { type FakeCluster, result } from './fake-cluster.js';
 import { aBucket } from '../builders/maps.js';
+import { type FakeCluster, result } from './fake-cluster.js';
 
 type EntryKind = 'value' | 'count' | 'member' | 'on';
 type LeaderlessEntry = {

@@ -10,10 +10,10 @@ import type { ManagerAnswer, ManagerRequest, NodeStatus } from '../../../src/pro
 import type { LocalProcesses } from '../../../src/tools/local-cluster/index.js';
 import { readMembership } from '../../../src/tools/local-cluster/membership.js';
 import { type LocalState, readState, writeState } from '../../../src/tools/local-cluster/state.js';
-import { FakeClient, type FakeRunOptions, type FakeRunResult, fastForwardClock, kvctl } from './fake-client.js';
 import { aClusterMap, aMapShard, withoutSystem } from '../builders/maps.js';
 import { aNode, aShard } from '../builders/statuses.js';
 import { aNodeView, aView } from '../builders/views.js';
+import { FakeClient, type FakeRunOptions, type FakeRunResult, fastForwardClock, kvctl } from './fake-client.js';
 
 const bootstrapNodes = ['n1', 'n2', 'n3'];
 const natsUrl = 'nats://127.0.0.1:4999';

@@ -2,7 +2,12 @@
  * The stream of a bucket as nats-server 2.11 and later present it to `kvctl move-in`, for tests that must also run with an
  * older server. Nothing expires by itself: the test removes the messages.
  */
-import type { BusHeaders, JetStreamInfo, JetStreamStream, StreamMessage } from '../../../src/protocol/transport/index.js';
+import type {
+  BusHeaders,
+  JetStreamInfo,
+  JetStreamStream,
+  StreamMessage,
+} from '../../../src/protocol/transport/index.js';
 
 const messagesPerPage = 2;
 

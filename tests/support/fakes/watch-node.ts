@@ -8,8 +8,8 @@ import { Bucket } from '../../../src/client/sdk/bucket.js';
 import { type Codec, text } from '../../../src/client/sdk/codecs.js';
 import type { BusMessage, BusSubscription } from '../../../src/protocol/transport/index.js';
 import { decodePublicRequest, encodePublicResponse, type ResetReason } from '../../../src/protocol/wire/index.js';
-import { LocalBus } from './local-bus.js';
 import { VirtualClock } from '../virtual-clock.js';
+import { LocalBus } from './local-bus.js';
 
 export type FakeWatchEvent = {
   readonly op: 'put' | 'del' | 'expire';

@@ -329,7 +329,10 @@ export const featureCases: LimitCases = {
     title: 'beyond 100,000 keys',
   },
   'waiting pull requests': { file: 'tests/unit/node/jetstream-api/pull.test.ts', title: 'and 16,384 at a node' },
-  'buckets ever created': { file: 'tests/unit/node/cluster/commands/bucket-commands.test.ts', title: 'and 65,534 in a life' },
+  'buckets ever created': {
+    file: 'tests/unit/node/cluster/commands/bucket-commands.test.ts',
+    title: 'and 65,534 in a life',
+  },
   shards: {
     async run(p) {
       const set = { minShards: p.documented(4096) + 1 };

@@ -3,9 +3,9 @@ import { connect as connect3 } from '@nats-io/transport-node';
 import { connect as connect2 } from 'nats';
 import test, { type ExecutionContext } from '#ava';
 import type { Connection } from '../../../src/protocol/transport/connections/connection.js';
+import type { Dial } from '../../../src/protocol/transport/connections/nats-dial.js';
 import { borrowConnection, connectNats, connectWire } from '../../../src/protocol/transport/index.js';
 import { dialLibrary } from '../../../src/protocol/transport/nats-js/library-dial.js';
-import type { Dial } from '../../../src/protocol/transport/connections/nats-dial.js';
 import { dialWire } from '../../../src/protocol/transport/wire-client/wire-dial.js';
 
 export type BusKind = { readonly name: string; readonly connectBus: typeof connectNats };

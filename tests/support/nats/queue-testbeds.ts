@@ -1,11 +1,11 @@
 /** A cluster of three nats-servers with leafnode ports, real or simulated, behind one interface. */
 import { type Bus, connectNats, LeafLink, type LeafPort } from '../../../src/protocol/transport/index.js';
-import { SimProcess } from '../../simulation/world/sim-process.js';
 import { Network } from '../../simulation/world/network.js';
 import { SimLeaf } from '../../simulation/world/sim-leaf.js';
+import { SimProcess } from '../../simulation/world/sim-process.js';
 import { SimWorld } from '../../simulation/world/world.js';
-import { freePort, leafListen, type NatsServer, startNatsServer } from './nats-server.js';
 import { until } from '../until.js';
+import { freePort, leafListen, type NatsServer, startNatsServer } from './nats-server.js';
 
 export type TeardownContext = { teardown(work: () => unknown): void };
 

@@ -1,5 +1,10 @@
 import { type Random, randomBetween } from '../../../src/base/index.js';
-import type { OperationHistory, OperationInput, OperationOutput, OperationRecord } from '../../harness/checker/index.js';
+import type {
+  OperationHistory,
+  OperationInput,
+  OperationOutput,
+  OperationRecord,
+} from '../../harness/checker/index.js';
 import { fc } from '../fast-check.js';
 
 type Value = string | null;

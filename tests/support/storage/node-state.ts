@@ -7,8 +7,8 @@ import { arcIndexAt, equalArcs, initHash, ringHash } from '../../../src/protocol
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
 import { type Engine, type EngineType, openEngine } from '../../../src/storage/engine/index.js';
 import { NodeMetadata, StateMachine } from '../../../src/storage/state-machine/index.js';
-import { drainIterator, fullKeyRange, withEngine } from './engine-calls.js';
 import { aClusterMap, aMapShard } from '../builders/maps.js';
+import { drainIterator, fullKeyRange, withEngine } from './engine-calls.js';
 import { configuration, entryAt, MemoryFiles } from './store-fixture.js';
 
 const nodes = ['n1', 'n2', 'n3'] as NodeId[];

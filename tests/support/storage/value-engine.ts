@@ -9,8 +9,8 @@ import {
   type ValueFileDeps,
 } from '../../../src/storage/value-files/index.js';
 import { nodeDisk } from '../../../src/storage/wal/index.js';
-import { fullKeyRange } from './engine-calls.js';
 import { silentLogger } from '../silent-logger.js';
+import { fullKeyRange } from './engine-calls.js';
 
 const compression = await loadCompression();
 const recordTag = 0x76;

@@ -11,8 +11,8 @@ import { packageRoot } from '../../../src/base/index.js';
 import { connect, json, type Store } from '../../../src/client/sdk/index.js';
 import { statOf } from '../../../src/tools/local-cluster/index.js';
 import { startTestCluster, type TestClusterOptions } from '../../../src/tools/testing/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
 import { runCommand } from '../../support/deployment/installed.js';
+import { hangGuardMs } from '../../support/hang-guard.js';
 import { inDirectory } from '../../support/temporary-directory.js';
 import { until } from '../../support/until.js';
 

@@ -7,9 +7,9 @@ import t from '#tap';
 import { json } from '../../../src/client/sdk/codecs.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
+import { historyOf, versionChecks } from '../../support/checks/version-checks.js';
 import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
-import { historyOf, versionChecks } from '../../support/checks/version-checks.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
 const client = await cluster.client();

@@ -11,9 +11,9 @@ import t, { type Test } from '#tap';
 import { createAuthority, issueServerCertificate } from '../../../src/tools/security/certificates.js';
 import { parseGrant } from '../../../src/tools/security/grants.js';
 import { applicationPermissions, nodePermissions } from '../../../src/tools/security/permissions.js';
+import { collect } from '../../support/checks/kv-checks.js';
 import { TestCluster } from '../../support/cluster.js';
 import { JwtOperator } from '../../support/nats/credentials.js';
-import { collect } from '../../support/checks/kv-checks.js';
 import { leafListen, type NatsServer } from '../../support/nats/nats-server.js';
 import { until } from '../../support/until.js';
 

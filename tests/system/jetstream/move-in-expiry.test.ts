@@ -11,8 +11,8 @@ import { changeNames } from '../../../src/protocol/wire/index.js';
 import { type MoveInProgress, moveIn } from '../../../src/tools/move-in/index.js';
 import { FakeStream } from '../../support/fakes/fake-stream.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
-import { createKv, jetStreamConfig, startSource } from '../../support/real-cluster/move-in.js';
 import { hasNatsVersion } from '../../support/nats/nats-version.js';
+import { createKv, jetStreamConfig, startSource } from '../../support/real-cluster/move-in.js';
 import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 

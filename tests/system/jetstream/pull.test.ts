@@ -9,8 +9,8 @@ import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { type Consumer, connect, createInbox, type Msg, type NatsConnection } from 'nats';
 import t from '#tap';
-import { type ComparedServer, startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { collect } from '../../support/checks/kv-checks.js';
+import { type ComparedServer, startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { until } from '../../support/until.js';
 
 // An ordered consumer of nats 2 can leave its heartbeat interval running after it was stopped and its connection was

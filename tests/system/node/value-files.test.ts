@@ -4,8 +4,8 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import t from '#tap';
 import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
-import { until } from '../../support/until.js';
 import { mebibyte, settings, valueFileFixture } from '../../support/real-cluster/value-file-fixture.js';
+import { until } from '../../support/until.js';
 
 /** Half of the values do not compress, and those take 3.6 MiB. */
 const keys = 80;

@@ -7,11 +7,11 @@
  * 3. An attempt counts as silent only after two round trips to the NATS server: one shows that the message has left, and
  *    a later one that its response is not waiting on a slow link.
  */
-import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
+import { isRingraftError, RingraftError } from '../../../base/index.js';
 import {
   ackedStreamName,
-  type Bus,
   type BusMessage,
+  type BusRuntime,
   type BusSubscription,
   type LaneTraffic,
   maxHeaderBytes,
@@ -37,9 +37,7 @@ const roundTripIntervalMs = 100;
 /** How long the responses to a message without requests are awaited. */
 const probeLifetimeMs = 60_000;
 
-export type AttemptTrackerDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type AttemptTrackerDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly prefix: string;
   readonly onRollCall: () => void;
   /** Called when NATS has denied the reply subscription: requests are delivered, but responses are not. */

@@ -6,8 +6,8 @@
  * 2. A request that may have been executed is retried only if it is idempotent, such as a read or a write with a
  *    request id.
  */
-import { type Clock, isRingraftError, QueueDelayEstimator, type Random, RingraftError } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import { isRingraftError, QueueDelayEstimator, RingraftError } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import { formatCallOrder, orderHeader } from '../../../protocol/wire/index.js';
 import {
   abortedError,
@@ -22,20 +22,17 @@ import {
   type TraceSource,
   waitingSweepIntervalMs,
 } from '../../core/index.js';
+import { KeyApiCall } from '../keys/key-call.js';
+import { isTransient, marginMs, nodeTimeoutMs } from '../timeouts.js';
 import type { ApiCall, OutgoingMessage } from './api-call.js';
 import { type AttemptHandler, RequestAttempt } from './attempt.js';
 import { AttemptTracker } from './attempt-tracker.js';
-import { KeyApiCall } from '../keys/key-call.js';
 import { type OutcomeCallbacks, PendingRequest, RequestState } from './pending-request.js';
 import { WeightedWindow } from './request-windows.js';
-import { isTransient, marginMs, nodeTimeoutMs } from '../timeouts.js';
 
-export type ExchangeDeps = {
-  readonly bus: Bus;
+export type ExchangeDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   /** The subject prefix of the NATS API: one or more tokens. */
   readonly prefix: string;
-  readonly clock: Clock;
-  readonly random: Random;
   /** The maximum total weight of the range reads in flight. */
   readonly maxInFlight: number;
   /** Called after a reconnect. */

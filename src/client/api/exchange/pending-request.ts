@@ -2,8 +2,8 @@
 import { type Happened, RingraftError } from '../../../base/index.js';
 import { streamCaptureMessage } from '../../../protocol/transport/index.js';
 import type { Call, Cancellable, KeyCall } from '../../core/index.js';
-import type { ApiCall } from './api-call.js';
 import type { KeyApiCall } from '../keys/key-call.js';
+import type { ApiCall } from './api-call.js';
 
 export const RequestState = {
   /** Waits for a connection, a roll call (`ReachabilityProbe`), the attribution of a denial, or its `RequestWindow`. */

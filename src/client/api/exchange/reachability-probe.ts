@@ -8,8 +8,8 @@
  * A roll call follows a request that timed out. With clustered NATS servers, one also precedes the first write after a
  * pause, because a lost write cannot be repeated. A client that gets responses steadily makes no roll calls.
  */
-import { type Clock, isRingraftError } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import { isRingraftError } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import { type PassOffer, passRequest } from '../../../protocol/wire/index.js';
 import { reachableForMs } from '../../core/index.js';
 import type { PendingRequest } from './pending-request.js';
@@ -21,9 +21,7 @@ const subject = '$SRV.PING.ringraft';
 const responseTimeoutMs = 250;
 const minResendIntervalMs = 30;
 
-export type ReachabilityProbeDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type ReachabilityProbeDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly prefix: string;
   /** Responses go to `<replyRoot><number of the roll call>`. */
   readonly replyRoot: string;

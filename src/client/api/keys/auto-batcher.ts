@@ -9,16 +9,16 @@
  * 3. Batches are streamed only after an empty one has shown that NATS permits the subject, a node streams its results,
  *    and a second response reaches this client.
  */
-import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
-import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import { encodePublicRequest, streamedHeader } from '../../../protocol/wire/index.js';
-import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
-import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
-import type { Exchange } from '../exchange/exchange.js';
 import { protobufHeaders } from '../dual-form-call.js';
-import type { BucketTarget } from './key-call.js';
+import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
+import type { Exchange } from '../exchange/exchange.js';
 import { type PendingKeyRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
 import { invalidResponseError } from '../responses.js';
+import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
+import type { BucketTarget } from './key-call.js';
 
 /** With fewer calls in flight, each is sent at once in a message of its own. */
 const minInFlightToBatch = 8;
@@ -35,7 +35,7 @@ const maxCallBytes = 4096;
 const bulkTimeoutFactor = 4;
 const streamedHeaders = { ...protobufHeaders, [streamedHeader]: 'true' };
 
-export type AutoBatcherDeps = { readonly bus: Bus; readonly clock: Clock; readonly exchange: Exchange };
+export type AutoBatcherDeps = Pick<BusRuntime, 'bus' | 'clock'> & { readonly exchange: Exchange };
 
 export class AutoBatcher implements RequestBatcher, AttemptHandler {
   private readonly subject: string;

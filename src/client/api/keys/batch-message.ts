@@ -2,9 +2,9 @@
 import { RingraftError } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { maxPublicBatch, type PublicKeyRequest, type PublicKeyResponse } from '../../../protocol/wire/index.js';
+import { isProtobuf } from '../dual-form-call.js';
 import type { RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
-import { isProtobuf } from '../dual-form-call.js';
 import type { PendingKeyRequest } from '../exchange/pending-request.js';
 import { ReadWindow } from '../exchange/request-windows.js';
 import { decodeResponse, errorOf, parseError } from '../responses.js';

@@ -10,8 +10,10 @@ import {
   type PublicKeyRequest,
   type PublicKeyResponse,
 } from '../../../protocol/wire/index.js';
-import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import { DualFormCall, isProtobuf, protobufHeaders } from '../dual-form-call.js';
+import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
+import type { RequestForms } from '../request-forms.js';
+import { decodeResponse, invalidResponseError, parseKeyFormResponse, resultOf } from '../responses.js';
 import {
   bodyOf,
   estimateBytes,
@@ -21,8 +23,6 @@ import {
   toPublicRequest,
   validateKeyForm,
 } from './key-request.js';
-import type { RequestForms } from '../request-forms.js';
-import { decodeResponse, invalidResponseError, parseKeyFormResponse, resultOf } from '../responses.js';
 
 /** The destination of a request, one bucket under one subject prefix, and what responses have shown about it. */
 export type BucketTarget = {

@@ -10,14 +10,19 @@
 import { isRingraftError, RingraftError, takeWhile } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest, isAllowedInTransaction, keyBatchHeader } from '../../../protocol/wire/index.js';
+import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
+import {
+  type PendingKeyRequest,
+  type PendingRequest,
+  type RequestBatcher,
+  RequestState,
+} from '../exchange/pending-request.js';
+import { invalidResponseError } from '../responses.js';
 import type { AutoBatcherDeps } from './auto-batcher.js';
 import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
-import { protobufHeaders } from '../dual-form-call.js';
 import type { BucketTarget } from './key-call.js';
 import { validateKeyForm } from './key-request.js';
-import { type PendingKeyRequest, type PendingRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
-import { invalidResponseError } from '../responses.js';
 
 /** After a node has refused a key's batch, as nodes up to release 0.3 do, none is sent to the bucket for this long. */
 export const unsupportedCooldownMs = 10_000;

@@ -21,13 +21,13 @@ import {
   startEagerly,
   toScanItem,
 } from '../../core/index.js';
-import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import { CancellableRead } from '../cancellation.js';
-import type { Exchange } from '../exchange/exchange.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
+import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
+import type { Exchange } from '../exchange/exchange.js';
 import type { BucketTarget } from '../keys/key-call.js';
-import { parseScanPage, type ScanResponsePage, withPrefixAdvice } from './scan-call.js';
 import { subjectSuffixOf } from '../watch/watch-call.js';
+import { parseScanPage, type ScanResponsePage, withPrefixAdvice } from './scan-call.js';
 
 /** The maximum number of items in a page, with values and with keys only. */
 const maxPageItems = 1000;

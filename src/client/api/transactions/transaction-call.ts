@@ -25,12 +25,12 @@ import {
   transactionOpNames,
   ttlMsOf,
 } from '../../core/index.js';
-import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import { checkBucketName } from '../bucket-name.js';
 import { DualFormCall, protobufHeaders } from '../dual-form-call.js';
+import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import type { BucketTarget } from '../keys/key-call.js';
-import { decodeResponse, errorOf, invalidResponseError } from '../responses.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
+import { decodeResponse, errorOf, invalidResponseError } from '../responses.js';
 import { TransactionSubjects } from './transaction-subjects.js';
 
 const keyBytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');

@@ -1,11 +1,11 @@
 /** Sends transactions over the NATS API. */
 import { isRingraftError } from '../../../base/index.js';
 import type { TransactionCall } from '../../core/index.js';
-import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
 import type { Exchange } from '../exchange/exchange.js';
+import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
 import type { BucketTarget } from '../keys/key-call.js';
-import { TransactionApiCall } from './transaction-call.js';
 import { type PendingTransaction, TransactionBatcher } from './transaction-batcher.js';
+import { TransactionApiCall } from './transaction-call.js';
 
 export function sendTransactions(
   deps: AutoBatcherDeps,

@@ -8,8 +8,8 @@
  */
 import { mapKey, resultUnlessAborted } from '../../../base/index.js';
 import { abortSignal, type KeyClient } from '../../core/index.js';
-import { WatchNodeSelector } from './node-selector.js';
 import type { RequestForms } from '../request-forms.js';
+import { WatchNodeSelector } from './node-selector.js';
 import { Retry, type RetryDeps } from './retry.js';
 import { type ChangePage, WatchCall, type WatchedChange, type WatchedKeyRange } from './watch-call.js';
 

@@ -8,8 +8,8 @@ import {
   type SourceDescription,
 } from '../../../protocol/wire/index.js';
 import type { OutgoingMessage } from '../exchange/api-call.js';
-import { errorOf, parseError, parseObject } from '../responses.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
+import { errorOf, parseError, parseObject } from '../responses.js';
 
 export class DescribeCall {
   private isKeyForm = false;

@@ -5,8 +5,8 @@
  *
  * Requests are addressed to a node only after a request was lost, and only for `suspicionPeriodMs` after that.
  */
-import { type Clock, type Random, randomBetween } from '../../../base/index.js';
-import { type Bus, type BusMessage, gather } from '../../../protocol/transport/index.js';
+import { randomBetween } from '../../../base/index.js';
+import { type BusMessage, type BusRuntime, gather } from '../../../protocol/transport/index.js';
 import { untilOthersResponded } from '../discovery.js';
 
 const subject = '$SRV.INFO.ringraft';
@@ -20,10 +20,7 @@ const responseTimeoutMs = 250;
 /** How long to wait for the other nodes after the first response. */
 const otherNodesWaitMs = 20;
 
-export type LiveNodesDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
+export type LiveNodesDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   /** Resolves with the subject prefix of the NATS API. It filters out the nodes of other clusters. */
   readonly prefix: () => Promise<string>;
 };

@@ -1,22 +1,13 @@
 /** Retries a request after transient errors, with exponential backoff, until it succeeds. */
-import {
-  Backoff,
-  type Clock,
-  isRingraftError,
-  pauseUnlessAborted,
-  type Random,
-  type RingraftError,
-} from '../../../base/index.js';
-import type { LongPolls } from './long-polls.js';
+import { Backoff, isRingraftError, pauseUnlessAborted, type RingraftError, type Runtime } from '../../../base/index.js';
 import { isTransient } from '../timeouts.js';
+import type { LongPolls } from './long-polls.js';
 
 const backoff = new Backoff(50, 1000);
 /** The number of failures in a row at which `onFailing` is called. With their pauses, they take about a second. */
 const failuresBeforeReport = 5;
 
-export type RetryDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type RetryDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly longPolls: LongPolls;
   /** Called when a request has failed several times in a row. */
   readonly onFailing?: (error: RingraftError) => void;

@@ -20,9 +20,9 @@ import {
   type WatchedSequence,
   type WatchedVersions,
 } from '../../../protocol/wire/index.js';
-import type { OutgoingMessage } from '../exchange/api-call.js';
 import { cancelSubjectOf } from '../cancellation.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
+import type { OutgoingMessage } from '../exchange/api-call.js';
 import type { RequestForms } from '../request-forms.js';
 import { type decodeResponse, invalidResponseError, parseObject } from '../responses.js';
 

@@ -1,20 +1,17 @@
 /** Creates the readers for all watches of a process on one cluster. They share one subscription. */
-import { type Clock, emptyBytes, type Random, RingraftError } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import { emptyBytes, RingraftError } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import type { SourceDescription } from '../../../protocol/wire/index.js';
 import type { KeyClient } from '../../core/index.js';
 import { checkBucketName } from '../bucket-name.js';
+import { RequestForms } from '../request-forms.js';
 import { ChangeReader } from './change-reader.js';
 import { DescribeCall } from './describe-call.js';
 import { LongPolls } from './long-polls.js';
-import { RequestForms } from '../request-forms.js';
 import { SiteReader } from './site-reader.js';
 import type { WatchedKeyRange } from './watch-call.js';
 
-export type WatchClientDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
+export type WatchClientDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   /** Resolves with the subject prefix of the NATS API. It is called until it succeeds once. */
   readonly prefix: () => Promise<string>;
   /** Reads the values that are too large for a watch response. */

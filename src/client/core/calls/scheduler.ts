@@ -22,10 +22,10 @@ import { AbandonedWrites } from './abandoned-writes.js';
 import { abortedError, SignalListeners } from './aborts.js';
 import { type AdmissionDeps, type AdmissionLane, bytesOf, CallAdmission } from './admission.js';
 import { type Call, type CallOwner, CallState, type CallTurn } from './call.js';
-import { UnsentWriteTracker } from './unsent-write-tracker.js';
 import { KeyQueues } from './key-queues.js';
 import { RepeatedWrites } from './repeated-writes.js';
 import { StaleReads } from './stale-reads.js';
+import { UnsentWriteTracker } from './unsent-write-tracker.js';
 
 const minGatheringCalls = 16;
 

@@ -1,7 +1,7 @@
 /** The requests in flight. There is no timer per request: one sweep runs while there are any. */
 import type { Clock, Timer } from '../../../base/index.js';
-import { LiveList, type LiveListItem } from './live-list.js';
 import { sweepIntervalMs } from '../retry-policy.js';
+import { LiveList, type LiveListItem } from './live-list.js';
 
 export class LiveRequests<Request extends LiveListItem> extends LiveList<Request> {
   isClosed = false;

@@ -22,6 +22,7 @@ import {
 import { type OperationDescription, operations } from '../../../protocol/operations/index.js';
 import { natsOptionNames } from '../../../protocol/transport/index.js';
 import { OperationKind } from '../../../protocol/wire/index.js';
+import type { BatchOperation, ReadOptions, WriteOptions } from '../types.js';
 import {
   callOptionKinds,
   conditionOptionKinds,
@@ -39,7 +40,6 @@ import {
   versionOptionKinds,
   writeOptionKinds,
 } from './option-descriptions.js';
-import type { BatchOperation, ReadOptions, WriteOptions } from '../types.js';
 
 /** The shared default for calls without options. Comparing with it skips validation. */
 export const noOptions: ReadOptions & WriteOptions = Object.freeze({});

@@ -1,7 +1,7 @@
 /** Fetches the expiry times for a scan page from an older node, which does not include them. */
 import type { ScanPair } from '../../../protocol/wire/index.js';
-import { inheritAbortSignal } from './range-arguments.js';
 import type { BatchOperation, BatchResult, Settled } from '../types.js';
+import { inheritAbortSignal } from './range-arguments.js';
 
 /** An expiry time in 1970, which is always in the past. */
 const expiredTimestampMs = 1;

@@ -1,7 +1,7 @@
 /** Captures the arguments of scans, finds and counts, which read them again for every page. */
 import { checkedOptions, type KnownOptions } from '../../../base/index.js';
-import { type CaptureMode, captureFields } from '../options/capture.js';
 import { type Abortable, abortSignal } from '../core-client.js';
+import { type CaptureMode, captureFields } from '../options/capture.js';
 import { remainingTimeHook, type ScanHooks } from './scan-hooks.js';
 
 /** Throws BAD_REQUEST. */

@@ -38,8 +38,8 @@ import {
   type ScanSnapshotRequest,
   type ShardStatus,
 } from '../../../protocol/wire/index.js';
-import { ManagerCall } from './manager-call.js';
 import { type MapSource, parseResponse } from '../cluster-map/map-source.js';
+import { ManagerCall } from './manager-call.js';
 
 const pollIntervalMs = 25;
 /** Timeout of one leadership transfer request, and the interval at which the request is repeated. */

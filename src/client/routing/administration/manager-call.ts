@@ -9,7 +9,12 @@
  */
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import { type Inbox, isNoResponders } from '../../../protocol/transport/index.js';
-import { acceptsOrderId, type ManagerAnswer, type ManagerRequest, managerSubject } from '../../../protocol/wire/index.js';
+import {
+  acceptsOrderId,
+  type ManagerAnswer,
+  type ManagerRequest,
+  managerSubject,
+} from '../../../protocol/wire/index.js';
 import { abortedError, abortSignalOf } from '../../core/index.js';
 import { parseResponse } from '../cluster-map/map-source.js';
 

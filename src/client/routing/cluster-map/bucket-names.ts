@@ -14,8 +14,8 @@ import {
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { Method, ReadOptions } from '../../core/index.js';
 import { isBucketGone } from '../../core/index.js';
-import type { MapSource } from './map-source.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
+import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 
 /** A map younger than this is not fetched again to look for a leader or a bucket. */

@@ -8,10 +8,10 @@
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { KeyCall, Settled } from '../../core/index.js';
+import type { RoutedCall } from '../routed-call.js';
 import { type BucketNames, mapFreshMs } from './bucket-names.js';
 import { type LevelWait, missingFeature } from './feature-gates.js';
 import type { MapSource } from './map-source.js';
-import type { RoutedCall } from '../routed-call.js';
 import type { RoutingTable } from './routing-table.js';
 
 export type MapWaitsDeps = {

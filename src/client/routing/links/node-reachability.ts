@@ -4,21 +4,19 @@
  *
  * Invariant: a node that responds to operations at least every `reachableForMs` is never pinged.
  */
-import { type Clock, isRingraftError, type NodeId, pause } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import { isRingraftError, type NodeId, pause } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import { adminSubject } from '../../../protocol/wire/index.js';
 import { avoidDownNodeMs, reachableForMs, sweepIntervalMs } from '../../core/index.js';
-import type { NodeLink } from './node-link.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
+import type { NodeLink } from './node-link.js';
 
 /** A node that leaves a ping unanswered for this long is skipped in favour of a node that has responded. */
 const overdueMs = 200;
 /** No release knows this operation. Every node refuses it at once, which is the smallest response that a node gives. */
 const ping = '{"op":"ping"}';
 
-export type NodeReachabilityDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type NodeReachabilityDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly routes: RoutingTable;
   /** The node of this process, which needs no network. */
   readonly localNodeId: NodeId | undefined;

@@ -38,8 +38,8 @@ import {
   type WriteOptions,
   writeOperation,
 } from '../../core/index.js';
-import type { BulkOperations } from '../writes/bulk-operations.js';
 import { decodeStepResponse, type SubmitOperation, stepOperation } from '../transactions/steps.js';
+import type { BulkOperations } from '../writes/bulk-operations.js';
 import { readVersionPage, type VersionPagesDeps } from './version-pages.js';
 
 export type OrderedCallsDeps = VersionPagesDeps & {

@@ -12,8 +12,8 @@ import {
   type VersionPage,
 } from '../../../protocol/wire/index.js';
 import { type MapSource, parseResponse } from '../cluster-map/map-source.js';
-import type { NodeLink } from '../links/node-link.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
+import type { NodeLink } from '../links/node-link.js';
 
 export type VersionPagesDeps = {
   readonly inbox: Inbox;

@@ -1,13 +1,11 @@
 /** Delivers batches of operations to nodes: in memory to the node in this process, and over NATS to all other nodes. */
-import { type Clock, isRingraftError, type RingraftError } from '../../../base/index.js';
-import type { Bus, LocalChannel } from '../../../protocol/transport/index.js';
+import { isRingraftError, type RingraftError } from '../../../base/index.js';
+import type { BusRuntime, LocalChannel } from '../../../protocol/transport/index.js';
 import { encodeOperationBatch, type Operation, type ResultBatch } from '../../../protocol/wire/index.js';
-import type { NodeLink } from '../links/node-link.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
+import type { NodeLink } from '../links/node-link.js';
 
-export type BatchRouterDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type BatchRouterDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   /** 8 random bytes as a latin1 string. */
   readonly clientId: string;
   readonly routes: Pick<RoutingTable, 'map' | 'branches'>;

@@ -9,8 +9,8 @@ import { type RingraftError, withItem } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { Operation } from '../../../protocol/wire/index.js';
 import { batchOverheadBytes, operationBytes } from '../../core/index.js';
-import type { BatchRouter } from './batch-router.js';
 import type { NodeLink } from '../links/node-link.js';
+import type { BatchRouter } from './batch-router.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
 import type { SequenceWindow } from './sequence-window.js';
 

@@ -4,8 +4,8 @@
  * With regions, a read goes to the nearest replica.
  */
 import type { NodeId } from '../../../base/index.js';
-import type { NodeLink } from '../links/node-link.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
+import type { NodeLink } from '../links/node-link.js';
 
 export class CoordinatorChooser {
   private roundRobinCounter = 0;

@@ -2,12 +2,12 @@
 import type { RingraftError } from '../../../base/index.js';
 import type { LocalChannel } from '../../../protocol/transport/index.js';
 import { attemptTimeoutMsFor } from '../../core/index.js';
-import type { OperationAttempts } from './operation-attempts.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { NodeLink } from '../links/node-link.js';
+import type { OperationAttempts } from './operation-attempts.js';
 import { deadlineExceededError, lostRangeError, raftDeadlineCauses } from './operation-errors.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
-import type { RoutingTable } from '../cluster-map/routing-table.js';
 
 export class LeaderRouting implements RoutingStrategy {
   constructor(

@@ -6,14 +6,14 @@ import type { NodeId, RingraftError } from '../../../base/index.js';
 import type { LocalChannel } from '../../../protocol/transport/index.js';
 import type { OperationResult } from '../../../protocol/wire/index.js';
 import { attemptsPerBackoffStep, attemptTimeout, maxHops } from '../../core/index.js';
-import { CoordinatorChooser } from './coordinator-chooser.js';
+import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
 import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
+import type { NodeReachability } from '../links/node-reachability.js';
+import { CoordinatorChooser } from './coordinator-chooser.js';
 import { deadlineExceededError, leaderlessDeadlineCauses } from './operation-errors.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
-import type { NodeReachability } from '../links/node-reachability.js';
 import type { RoutingStrategy } from './routing-strategy.js';
-import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 
 /** The share of its timeout, and at most one attempt's, for which an operation may hold up later calls on its key. */
 const maxBlockingFraction = 1 / 4;

@@ -9,8 +9,8 @@
  * 5. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
  *    submitted before.
  */
-import { type Clock, type Happened, type Random, RingraftError, withItem } from '../../../base/index.js';
-import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import { type Happened, RingraftError, withItem } from '../../../base/index.js';
+import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import {
   decodeResultBatch,
   isStampRefusal,
@@ -29,12 +29,13 @@ import {
   probeAfterMs,
   refusalBackoff,
 } from '../../core/index.js';
-import { OperationAttempts } from './operation-attempts.js';
+import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
+import type { SeenIndexes } from '../reads/seen-indexes.js';
 import { BatchRouter } from './batch-router.js';
 import { BatchSender } from './batch-sender.js';
 import { LeaderRouting } from './leader-routing.js';
 import { LeaderlessRouting, type LeaderlessRoutingDeps } from './leaderless-routing.js';
-import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
+import { OperationAttempts } from './operation-attempts.js';
 import {
   errorOfResult,
   happenedSoFar,
@@ -44,23 +45,20 @@ import {
 } from './operation-errors.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
-import type { SeenIndexes } from '../reads/seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
 import { WindowQueues } from './window-queues.js';
 
-export type PipelineDeps = LeaderlessRoutingDeps & {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
-  /** 8 random bytes as a latin1 string. */
-  readonly clientId: string;
-  readonly seenIndexes: SeenIndexes;
-  /** Called when the map or its leaders seem out of date. It is called often and must be cheap. */
-  readonly onMapDoubted: () => void;
-  /** Called when a node reports a different map epoch. It is called often and must be cheap. */
-  readonly onMapOutdated: () => void;
-};
+export type PipelineDeps = LeaderlessRoutingDeps &
+  Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
+    /** 8 random bytes as a latin1 string. */
+    readonly clientId: string;
+    readonly seenIndexes: SeenIndexes;
+    /** Called when the map or its leaders seem out of date. It is called often and must be cheap. */
+    readonly onMapDoubted: () => void;
+    /** Called when a node reports a different map epoch. It is called often and must be cheap. */
+    readonly onMapOutdated: () => void;
+  };
 
 /** With more operations, each pauses longer, so that retries for a shard that is down do not use up the processor. */
 const maxRetriesPerBackoff = 4096;

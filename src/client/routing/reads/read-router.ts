@@ -12,10 +12,10 @@ import type { ReadOptions } from '../../core/index.js';
 import { checkReadNumbers } from '../../core/index.js';
 import type { CallScope } from '../call-scope.js';
 import { prepareForLevel } from '../cluster-map/feature-gates.js';
-import { lostHistoryError } from '../pipeline/operation-errors.js';
-import type { ReplicaReads } from './replica-reads.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
+import { lostHistoryError } from '../pipeline/operation-errors.js';
 import type { SubmitOperation } from '../transactions/steps.js';
+import type { ReplicaReads } from './replica-reads.js';
 
 /** The share of the remaining time that a level gets before the next weaker level is tried. */
 const strongerLevelFraction = 0.4;

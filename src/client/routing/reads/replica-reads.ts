@@ -9,8 +9,8 @@
  * 2. Every response that is counted was given after the read began. The quorum proof needs nothing more.
  * 3. There is no timer per read. One sweep runs while any read is live.
  */
-import { type Clock, lowest, RingraftError } from '../../../base/index.js';
-import type { Bus, BusMessage, LocalChannel } from '../../../protocol/transport/index.js';
+import { lowest, RingraftError } from '../../../base/index.js';
+import type { BusMessage, BusRuntime, LocalChannel } from '../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
   decodeResultBatch,
@@ -22,17 +22,17 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { LiveListItem } from '../../core/index.js';
 import { LiveRequests, RequestIdTable, sweepIntervalMs } from '../../core/index.js';
-import { BatchRouter } from '../pipeline/batch-router.js';
-import { splitIntoBatches } from '../pipeline/batch-sender.js';
 import { type CallScope, cancelledError } from '../call-scope.js';
+import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
 import { NodeLatency } from '../links/node-latency.js';
 import type { NodeLink } from '../links/node-link.js';
+import { BatchRouter } from '../pipeline/batch-router.js';
+import { splitIntoBatches } from '../pipeline/batch-sender.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
-import { evaluateQuorum } from './quorum-proof.js';
-import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
-import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from '../pipeline/send-pacing.js';
+import { evaluateQuorum } from './quorum-proof.js';
+import type { SeenIndexes } from './seen-indexes.js';
 
 /** The sweep interval while a hedged request is about to be due. */
 const hedgeSweepMs = 2;
@@ -54,9 +54,7 @@ const noLinks: readonly NodeLink[] = [];
 /** The first letter of reply tokens, which distinguishes these responses from those to the pipeline's batches. */
 export const replicaTokenPrefix = 'q';
 
-export type ReplicaReadsDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type ReplicaReadsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly routes: RoutingTable;
   readonly clientId: string;
   /** The channel to the node in this process, if there is one. */

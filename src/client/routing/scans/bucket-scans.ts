@@ -1,12 +1,11 @@
 /** Scans a bucket in key order, over all shards that may hold keys of the range. */
 import {
-  type Clock,
   checkedOptions,
   isNodeId,
   type NodeId,
   orderedPrefix,
-  type Random,
   RingraftError,
+  type Runtime,
   supports,
   toStoredKey,
   userKeyOf,
@@ -47,9 +46,9 @@ import {
 } from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import { type LevelWait, featureLevelError as lacksFeature } from '../cluster-map/feature-gates.js';
+import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
 import type { NodeReachability } from '../links/node-reachability.js';
-import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { mergedScan } from './merged-scan.js';
 import { ScanProgress } from './scan-progress.js';
 import { type Snapshots, snapshotUnsupportedError } from './snapshots.js';
@@ -59,10 +58,8 @@ const pageBytes = 256 * 1024;
 /** The share of the timeout in which a refused snapshot is retried. The rest is for the last attempt and the first page. */
 const retryFraction = 0.8;
 
-export type BucketScansDeps = {
+export type BucketScansDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly cluster: string;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly inbox: Inbox;
   readonly backlog: LinkBacklog;
   readonly capture: CaptureMode;

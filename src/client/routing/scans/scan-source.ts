@@ -39,10 +39,10 @@ import {
   type snapshotHook,
   sweepIntervalMs,
 } from '../../core/index.js';
+import type { NodeShards, RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
 import type { NodeLink } from '../links/node-link.js';
 import type { NodeReachability } from '../links/node-reachability.js';
-import type { NodeShards, RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import { firstPageTimeoutMs, PageDeadline, type ScanProgress } from './scan-progress.js';
 
 export type ScanContext = {

@@ -13,7 +13,12 @@ import {
   supports,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { featureLevelOf, type MapBucket, nodesOfSnapshot, type ScanSnapshotNotice } from '../../../protocol/wire/index.js';
+import {
+  featureLevelOf,
+  type MapBucket,
+  nodesOfSnapshot,
+  type ScanSnapshotNotice,
+} from '../../../protocol/wire/index.js';
 import { noticeTimeoutMs, OpenSnapshots } from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';

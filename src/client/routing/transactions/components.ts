@@ -3,12 +3,12 @@
  * new bootstrap of the cluster reuses those ids. So each set of components is bound to one history of the cluster, and
  * sends nothing once the client has a map of another history.
  */
-import type { Clock, Random } from '../../../base/index.js';
-import type { BucketScans } from '../scans/bucket-scans.js';
+import type { Runtime } from '../../../base/index.js';
 import type { LevelWait } from '../cluster-map/feature-gates.js';
 import type { MapSource } from '../cluster-map/map-source.js';
-import { lostHistoryError } from '../pipeline/operation-errors.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
+import { lostHistoryError } from '../pipeline/operation-errors.js';
+import type { BucketScans } from '../scans/bucket-scans.js';
 import { UniqueChecks } from '../unique/checks.js';
 import { ValueLookups } from '../unique/value-lookups.js';
 import { UniqueWrites } from '../unique/writes.js';
@@ -21,9 +21,7 @@ export type TransactionComponents = {
   readonly uniqueWrites: UniqueWrites;
 };
 
-export type TransactionComponentsDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type TransactionComponentsDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly maps: MapSource;
   readonly routes: RoutingTable;
   readonly levels: LevelWait;

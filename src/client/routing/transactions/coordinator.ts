@@ -11,11 +11,10 @@
  *    holds a lock. One that loses repeatedly waits for its turn (turns.ts).
  */
 import {
-  type Clock,
   emptyBytes,
   isRingraftError,
-  type Random,
   RingraftError,
+  type Runtime,
   type ShardId,
   type Timer,
 } from '../../../base/index.js';
@@ -61,9 +60,7 @@ import { TransactionTurns } from './turns.js';
 const forgetAfterMs = 1000;
 const forgetBatchSize = 32;
 
-export type CoordinatorDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type CoordinatorDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly routes: RoutingTable;
   readonly submit: SubmitOperation;
   /** Returns a new unique id: 8 bytes as a latin1 string. */

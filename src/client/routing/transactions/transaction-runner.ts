@@ -1,5 +1,5 @@
 /** Implements `transact`: resolves the request's buckets, runs the coordinator and builds the result. */
-import { type Clock, type Feature, type Random, RingraftError, supports } from '../../../base/index.js';
+import { type Feature, RingraftError, type Runtime, supports } from '../../../base/index.js';
 import {
   featureLevelOf,
   formatScope,
@@ -26,9 +26,9 @@ import {
   transactionResultOf,
   type WriteCondition,
 } from '../../core/index.js';
-import { type BucketNames, mapFreshMs } from '../cluster-map/bucket-names.js';
 import type { CallOrdering } from '../call-order.js';
 import { newClientId } from '../client-id.js';
+import { type BucketNames, mapFreshMs } from '../cluster-map/bucket-names.js';
 import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { TransactionComponents } from './components.js';
@@ -38,9 +38,7 @@ import type { RefusableTransaction } from './recorded-refusals.js';
 import type { RequestIdentity } from './steps.js';
 import type { TransactionBatchMember } from './transaction-batch.js';
 
-export type TransactionRunnerDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type TransactionRunnerDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly levels: LevelWait;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;

@@ -16,8 +16,8 @@ import {
   type MapBucket,
 } from '../../../protocol/wire/index.js';
 import { readOperation } from '../../core/index.js';
-import type { BucketScans } from '../scans/bucket-scans.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
+import type { BucketScans } from '../scans/bucket-scans.js';
 import type { SubmitOperation } from '../transactions/steps.js';
 
 export type ValueQuery = {

@@ -7,8 +7,8 @@ import {
   type Clock,
   emptyBytes,
   isRingraftError,
-  type Random,
   RingraftError,
+  type Runtime,
 } from '../../../base/index.js';
 import {
   Branch,
@@ -56,9 +56,7 @@ const speculativeCheckFraction = 1 / 4;
 /** The limit for the speculative check of a transaction, for which the rest of its batch waits. */
 const maxBatchCheckMs = 1000;
 
-export type UniqueWritesDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type UniqueWritesDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly maps: MapSource;
   readonly checks: UniqueChecks;
   readonly coordinator: Pick<Coordinator, 'run'>;

@@ -22,8 +22,8 @@ import {
 import type { PutResult, Settled, WriteOptions } from '../../core/index.js';
 import { checkedRevision, writeOperation } from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
-import type { BulkOperations } from './bulk-operations.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
+import type { BulkOperations } from './bulk-operations.js';
 
 /** A larger record gains nothing from a page. */
 const maxRecordBytes = 16 * 1024;

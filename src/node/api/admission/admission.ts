@@ -13,9 +13,9 @@
  */
 import { type Clock, RingraftError, type Timer } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
+import { maxTimeoutMs } from '../requests/options.js';
 import { AdmissionWindow } from './admission-window.js';
 import { FairQueue, sharedFlow } from './fair-queue.js';
-import { maxTimeoutMs } from '../requests/options.js';
 import { OverloadDetector, targetWaitMs } from './overload-detector.js';
 import { QueuedRequest, type QueueHandler, queuedBytesOf } from './queued-request.js';
 

@@ -1,6 +1,7 @@
 /** Counts the time that a request was queued against the timeouts that it states. */
-import { queueTimeoutError } from './admission.js';
+
 import type { RequestFieldReader } from '../requests/fields.js';
+import { queueTimeoutError } from './admission.js';
 
 /** The same fields with `waitedMs` less in every timeout. Reading one that has passed throws TIMEOUT. */
 export function deductQueueTime(fields: RequestFieldReader, waitedMs: number): RequestFieldReader {

@@ -4,9 +4,9 @@
  * until it has seen every key.
  */
 import type { Clock } from '../../../base/index.js';
-import { AdmissionController, type AdmissionLimits, type QueueBudget } from './admission.js';
 import type { Cancellations } from '../cancellations.js';
 import { maxTimeoutMs } from '../requests/options.js';
+import { AdmissionController, type AdmissionLimits, type QueueBudget } from './admission.js';
 
 export const maxRunningCounts = 4;
 export const maxRunningPages = 64;

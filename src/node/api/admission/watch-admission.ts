@@ -5,10 +5,10 @@
 import type { Clock } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { updatesOnlyHeader } from '../../../protocol/wire/index.js';
-import { AdmissionController, type AdmissionLimits, QueueBudget } from './admission.js';
 import type { RequestFieldReader } from '../requests/fields.js';
-import type { EndpointBinding } from '../watch/long-poll-request.js';
 import { peekFields } from '../requests/request.js';
+import type { EndpointBinding } from '../watch/long-poll-request.js';
+import { AdmissionController, type AdmissionLimits, QueueBudget } from './admission.js';
 
 /** The window starts small, because a node refuses a listing that waits for seconds behind other admitted ones. */
 const listingWindow = { minRequests: 16, maxRequests: 1024 };

@@ -6,8 +6,8 @@ import { type OperationName, operationNames } from '../../../protocol/operations
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { maxPublicBatch, orderHeader, parseCallOrder } from '../../../protocol/wire/index.js';
 import type { RequestContext } from '../endpoint.js';
-import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
+import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { timeoutOf } from '../requests/options.js';
 
 export type BatchItem = { readonly operation: KeyOperationHandler; readonly request: BatchOperation };

@@ -14,7 +14,6 @@ import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { type BatchOperation, type BatchResult, isBucketGone, type Settled } from '../../../client/core/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicResponse } from '../../../protocol/wire/index.js';
-import { type BatchItem, type BatchItems, chainsOf, isItem, type KeyChain, parseItems } from './batch-items.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import type { RequestFieldReader } from '../requests/fields.js';
 import {
@@ -26,6 +25,7 @@ import {
   type WireForm,
 } from '../responses/response.js';
 import { limitOldValue, responseOverheadBytes } from '../responses/response-budget.js';
+import { type BatchItem, type BatchItems, chainsOf, isItem, type KeyChain, parseItems } from './batch-items.js';
 
 /** The maximum size of an outcome's short form, which has no key, value or error message. */
 export const shortFormBytes = 256;

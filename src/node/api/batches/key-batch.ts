@@ -14,16 +14,16 @@ import type { ReadOptions, WriteOptions } from '../../../client/core/index.js';
 import type { OperationName } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { isAllowedInTransaction, keyBatchHeader } from '../../../protocol/wire/index.js';
-import { BatchRun, batchWeight, shortFormBytes } from './batch.js';
-import { type BatchItem, type BatchItems, isItem, optionsOf, parseItems } from './batch-items.js';
-import type { PreparedRequest, RequestContext } from '../endpoint.js';
-import { badRequest } from '../requests/fields.js';
-import { keyOperations } from '../operations.js';
-import { ProtobufBody } from '../requests/protobuf-body.js';
 import { deductQueueTime } from '../admission/queue-time.js';
+import type { PreparedRequest, RequestContext } from '../endpoint.js';
+import { keyOperations } from '../operations.js';
+import { badRequest } from '../requests/fields.js';
+import { ProtobufBody } from '../requests/protobuf-body.js';
+import { keyInSubject } from '../requests/subject-key.js';
 import type { EncodedResponse } from '../responses/response.js';
 import { responseOverheadBytes } from '../responses/response-budget.js';
-import { keyInSubject } from '../requests/subject-key.js';
+import { BatchRun, batchWeight, shortFormBytes } from './batch.js';
+import { type BatchItem, type BatchItems, isItem, optionsOf, parseItems } from './batch-items.js';
 
 /** This many reads after the last write run whatever the size of the value. */
 const maxUnmeasuredReads = 16;

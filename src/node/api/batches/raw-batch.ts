@@ -19,14 +19,14 @@ import {
   type RawWriteResult,
   rawBatchHeader,
 } from '../../../protocol/wire/index.js';
-import { operationsPerRequest } from './batch.js';
+import { deductQueueTime } from '../admission/queue-time.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
-import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { parseMarkerOptions, writeMarked } from '../marked-keys.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
-import { deductQueueTime } from '../admission/queue-time.js';
+import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { RawRequest } from '../requests/raw-request.js';
 import { type EncodedResponse, errorFields } from '../responses/response.js';
+import { operationsPerRequest } from './batch.js';
 
 /** Submits the write before it returns. */
 type StartWrite = (client: RingraftClient, bucket: MapBucket) => Promise<RawWriteResult>;

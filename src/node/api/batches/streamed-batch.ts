@@ -12,11 +12,17 @@ import { isRingraftError, RingraftError, type Timer } from '../../../base/index.
 import type { BatchResult } from '../../../client/core/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import { encodePublicResponse, streamedHeader } from '../../../protocol/wire/index.js';
-import { batchWeight, doneWithoutSpaceError, noSpaceError } from './batch.js';
-import { type BatchItem, type BatchItems, chainsOf, isItem, parseItems } from './batch-items.js';
 import type { PreparedRequest, RequestContext, SendEarly } from '../endpoint.js';
 import { badRequest, type RequestFieldReader } from '../requests/fields.js';
-import { type EncodedResponse, errorFields, headersOf, type ResponseFields, type WireForm } from '../responses/response.js';
+import {
+  type EncodedResponse,
+  errorFields,
+  headersOf,
+  type ResponseFields,
+  type WireForm,
+} from '../responses/response.js';
+import { batchWeight, doneWithoutSpaceError, noSpaceError } from './batch.js';
+import { type BatchItem, type BatchItems, chainsOf, isItem, parseItems } from './batch-items.js';
 
 const lingerMs = 10;
 /** The size of a result without its value and lists. */

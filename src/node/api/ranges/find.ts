@@ -1,10 +1,10 @@
 /** The `find` endpoint: queries secondary indexes for a page of matches, their count, or the rank of a key. */
 import { type FindOptions, onProgressHook, remainingTimeHook } from '../../../client/core/index.js';
 import { parseWhere, type Where } from '../../../protocol/indexes/index.js';
+import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, type RequestFieldReader } from '../requests/fields.js';
 import { omitUndefined } from '../requests/options.js';
-import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import { type EncodedResponse, keyResponse, type WireForm } from '../responses/response.js';
 import { responseOverheadBytes } from '../responses/response-budget.js';
 import { rangeOptions, ScanLevelTracker, ScanPageBuilder, scanLimitOf } from './scan.js';

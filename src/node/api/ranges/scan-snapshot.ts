@@ -3,9 +3,9 @@
  */
 import { checkSnapshotLevel, ignoreFailure, type ScanOptions, snapshotHook } from '../../../client/core/index.js';
 import { snapshotsOf } from '../../../client/routing/index.js';
+import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, type RequestFieldReader } from '../requests/fields.js';
-import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { EncodedResponse } from '../responses/response.js';
 
 /** A request that waits for a snapshot occupies a slot that other scans need, so it soon leaves retries to its client. */

@@ -10,13 +10,20 @@ import {
 } from '../../../client/core/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { bytesHeader, encodePublicResponse, fitsHeader, sizesHeader } from '../../../protocol/wire/index.js';
+import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
-import { lifetimeFields } from './item-lifetimes.js';
 import { omitUndefined, timeoutOf } from '../requests/options.js';
-import type { RangeReadBudget } from '../admission/range-read-admission.js';
-import { bytesField, type EncodedResponse, formatByteList, headersOf, keyResponse, type WireForm } from '../responses/response.js';
+import {
+  bytesField,
+  type EncodedResponse,
+  formatByteList,
+  headersOf,
+  keyResponse,
+  type WireForm,
+} from '../responses/response.js';
 import { maxEscapedBytes, responseOverheadBytes } from '../responses/response-budget.js';
+import { lifetimeFields } from './item-lifetimes.js';
 import { parseSnapshotRequest, prepareSnapshotNotice, type RequestedSnapshot, withSnapshot } from './scan-snapshot.js';
 
 const defaultScanLimit = 100;

@@ -5,17 +5,17 @@
 import { emptyBytes, findDuplicateField, isRingraftError } from '../../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../../protocol/transport/index.js';
 import { contentTypeHeader, keyBatchHeader, rawBatchHeader, scopeSeparator } from '../../../protocol/wire/index.js';
+import { deductQueueTime } from '../admission/queue-time.js';
+import { prepareKeyBatch } from '../batches/key-batch.js';
+import { prepareRawBatch } from '../batches/raw-batch.js';
 import type { ApiEndpoint, PreparedRequest } from '../endpoint.js';
+import type { WireForm } from '../responses/response.js';
+import type { EndpointBinding } from '../watch/long-poll-request.js';
 import { badRequest, quoted, type RequestFieldReader } from './fields.js';
 import { JsonBody } from './json-body.js';
-import { prepareKeyBatch } from '../batches/key-batch.js';
-import type { EndpointBinding } from '../watch/long-poll-request.js';
 import { timeoutOf } from './options.js';
 import { ProtobufBody } from './protobuf-body.js';
-import { deductQueueTime } from '../admission/queue-time.js';
-import { prepareRawBatch } from '../batches/raw-batch.js';
 import { RawRequest } from './raw-request.js';
-import type { WireForm } from '../responses/response.js';
 import { prefixInSubject } from './subject-key.js';
 
 /** The part of the subject after `<prefix>.<op>.`: the bucket, and the key if there is one. */

@@ -8,9 +8,9 @@ import type { TraceParent } from '../../../protocol/wire/index.js';
 import type { AdmissionTicket } from '../admission/admission.js';
 import type { Cancellations } from '../cancellations.js';
 import type { ApiEndpoint, LongPollHandle } from '../endpoint.js';
-import type { KeepaliveSubject } from './keepalives.js';
 import type { EncodedResponse, WireForm } from '../responses/response.js';
 import type { EndpointCounter } from '../statistics.js';
+import type { KeepaliveSubject } from './keepalives.js';
 import { type StreamOffer, WatchStream, type WatchStreamDeps } from './watch-stream.js';
 
 export type EndpointBinding = {

@@ -1,7 +1,13 @@
 /** The responses to a watch request that has asked for a stream (`response-streams.ts`). */
 import { emptyBytes, type NodeId } from '../../../base/index.js';
 import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
-import { leaderHeader, parseStreamCredit, StreamSender, streamHeader, streamProbe } from '../../../protocol/wire/index.js';
+import {
+  leaderHeader,
+  parseStreamCredit,
+  StreamSender,
+  streamHeader,
+  streamProbe,
+} from '../../../protocol/wire/index.js';
 import type { AdmissionController } from '../admission/admission.js';
 import { badRequest, quoted } from '../requests/fields.js';
 import type { Responder } from '../responder.js';

@@ -33,7 +33,7 @@ import {
   supports,
   waitLogLevel,
 } from '../../../base/index.js';
-import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import {
   type AdminResponse,
   adminSubject,
@@ -46,13 +46,13 @@ import {
   withPartJoining,
 } from '../../../protocol/wire/index.js';
 import type { FirstStartStage } from '../../../storage/state-machine/index.js';
-import { type DirectoryMarks, foreignDirectoryMessage, scopeOf, subjectInScope } from './directory-marks.js';
-import { FoundingId } from './founding-id.js';
-import { FoundingStates } from './founding-states.js';
 import { withInitialLeaders } from '../leaders/packing.js';
 import { validateShardCount } from '../map/map-size.js';
 import { clusterIdOrNone } from '../strays/census.js';
 import { ClusterChooser } from '../strays/cluster-chooser.js';
+import { type DirectoryMarks, foreignDirectoryMessage, scopeOf, subjectInScope } from './directory-marks.js';
+import { FoundingId } from './founding-id.js';
+import { FoundingStates } from './founding-states.js';
 
 const requestIntervalMs = 100;
 const firstLogDelayMs = 3000;
@@ -60,10 +60,7 @@ const logIntervalMs = 10_000;
 
 export type BootstrapResult = { readonly map: ClusterMap; readonly mayBootstrap: boolean };
 
-export type BootstrapDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type BootstrapDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly nodeId: NodeId;
   /** How far the node's first start got in an earlier incarnation. */
   readonly firstStartPhase: FirstStartStage;

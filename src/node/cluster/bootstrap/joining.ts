@@ -1,15 +1,13 @@
 /** Joining an existing cluster: a new node repeats its request to the manager until it is in the map. */
 import {
-  type Clock,
   isRingraftError,
-  type Logger,
   type NodeId,
   noMajorityCodes,
   pause,
   RingraftError,
   waitLogLevel,
 } from '../../../base/index.js';
-import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   clusterIdHeader,
@@ -21,8 +19,8 @@ import {
   withNormalizedBuckets,
   withPartJoining,
 } from '../../../protocol/wire/index.js';
-import { type DirectoryMarks, scopeOf, subjectInScope } from './directory-marks.js';
 import type { NameClaim } from '../node-names/name-claim.js';
+import { type DirectoryMarks, scopeOf, subjectInScope } from './directory-marks.js';
 
 const requestIntervalMs = 250;
 const firstLogDelayMs = 2000;
@@ -31,10 +29,7 @@ const logIntervalMs = 10_000;
 /** The attributes that a node reports when it joins. */
 export type NodeAttributes = Pick<MapNode, 'zone' | 'weight' | 'host' | 'region'>;
 
-export type JoiningDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type JoiningDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly cluster: string;
   readonly node: { readonly id: NodeId; readonly level: number } & NodeAttributes;
   readonly nameClaim: Pick<NameClaim, 'acquire' | 'release'>;

@@ -29,11 +29,11 @@ import {
   type ShardReport,
   splittingShards,
 } from '../../../protocol/wire/index.js';
-import { levelTooLowError } from './level-refusal.js';
 import type { ChangeDraft } from '../map/map-keeper.js';
 import { holdsNoReplicas, isMoving, replicaNodesOf, upNodesOf, withTargetNodes } from '../placement/planning.js';
-import { checkReplication, validReplicationFactors } from './replication-factor.js';
 import { maxMembers } from '../swim/index.js';
+import { levelTooLowError } from './level-refusal.js';
+import { checkReplication, validReplicationFactors } from './replication-factor.js';
 
 export const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 

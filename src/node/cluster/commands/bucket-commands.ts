@@ -32,11 +32,11 @@ import {
   removedBucketsOf,
   usesSetting,
 } from '../../../protocol/wire/index.js';
+import type { ChangeDraft } from '../map/map-keeper.js';
 import { badRequest } from './admin-commands.js';
 import { checkOrigin } from './bucket-origin.js';
 import { requestedSettings } from './bucket-settings.js';
 import { levelTooLowError, upgradeAdvice } from './level-refusal.js';
-import type { ChangeDraft } from '../map/map-keeper.js';
 
 type ManagerBucketRequest<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 

@@ -17,10 +17,10 @@ import {
   normalizeBucket,
   removedBucketsOf,
 } from '../../../protocol/wire/index.js';
+import type { ChangeDraft } from '../map/map-keeper.js';
 import { badRequest } from './admin-commands.js';
 import { bucketOf } from './bucket-commands.js';
 import { levelTooLowError } from './level-refusal.js';
-import type { ChangeDraft } from '../map/map-keeper.js';
 
 type IndexCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 

@@ -7,7 +7,7 @@
  * 2. It is moved only while it has a spare connection, which shows that the node can use a second server.
  * 3. An announcement travels through the server that it names, so a dead or frozen server attracts no lane.
  */
-import { Backoff, type Clock, type Logger, type NodeId, type Timer } from '../../../base/index.js';
+import { Backoff, type Clock, type NodeId, type Runtime, type Timer } from '../../../base/index.js';
 import type { Bus, BusSubscription, MovableLanes } from '../../../protocol/transport/index.js';
 import { type ClusterMap, leadingNodeOf, raftRendezvousSubject } from '../../../protocol/wire/index.js';
 import { ServerWatch, ticksPerElectionTimeout } from './server-watch.js';
@@ -53,11 +53,9 @@ class RetryPacer {
   }
 }
 
-export type LaneColocatorDeps = {
+export type LaneColocatorDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'subscribe' | 'publish' | 'hasSingleServer'>;
   readonly lanes: MovableLanes;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly nodeId: NodeId;
   readonly map: () => ClusterMap;
 };

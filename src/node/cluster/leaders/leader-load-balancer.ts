@@ -11,11 +11,11 @@
  */
 import type { Clock, NodeId, ShardId } from '../../../base/index.js';
 import type { ClusterMap, MapShard } from '../../../protocol/wire/index.js';
-import { balancesByLoad, leaderOf, possibleLeaders, withLoadChosenLeader } from './leader-choice.js';
 import type { ChangeDraft } from '../map/map-keeper.js';
 import type { NodeWatch } from '../node-watch.js';
 import { upNodesOf } from '../placement/planning.js';
 import { loadWindowMs, type ShardLoadSource } from '../shard-loads.js';
+import { balancesByLoad, leaderOf, possibleLeaders, withLoadChosenLeader } from './leader-choice.js';
 
 const observationMs = 300_000;
 const requiredSamples = observationMs / loadWindowMs;

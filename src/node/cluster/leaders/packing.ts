@@ -10,8 +10,8 @@ import {
   type MapShard,
   successorOf,
 } from '../../../protocol/wire/index.js';
-import { leaderOf, withLeader } from './leader-choice.js';
 import { replicaNodesOf, upNodesOf } from '../placement/planning.js';
+import { leaderOf, withLeader } from './leader-choice.js';
 
 /**
  * How well a node can lead, best first. `impaired`: its disk is slow or full, or it recently failed to take the shards.

@@ -8,7 +8,7 @@
  *    no more changes.
  */
 
-import { type Clock, type Random, RingraftError, supports } from '../../../base/index.js';
+import { RingraftError, type Runtime, supports } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
 import {
   type ClusterMap,
@@ -34,9 +34,7 @@ export const shardsPerChange = 256;
 
 export type ChangeDraft = Omit<MapChange, 'epoch' | 'atMs'>;
 
-export type MapKeeperDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type MapKeeperDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly system: SystemShard;
   readonly term: number;
   /** The node's own copy of the map. */

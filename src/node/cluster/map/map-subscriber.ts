@@ -9,16 +9,8 @@
  * 3. A change is applied only if it names this node's cluster id, or if neither has one.
  */
 import { gunzipSync, gzipSync } from 'node:zlib';
-import {
-  type Clock,
-  emptyBytes,
-  type Logger,
-  messageOf,
-  type NodeId,
-  RingraftError,
-  type Timer,
-} from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { emptyBytes, messageOf, type NodeId, RingraftError, type Timer } from '../../../base/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
@@ -38,10 +30,7 @@ const fetchIntervalMs = 500;
 const requestIntervalMs = 500;
 const maxEarlyChanges = 64;
 
-export type MapSubscriberDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type MapSubscriberDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly host: Host;
   readonly cluster: string;
   readonly onFatal: (error: unknown) => void;

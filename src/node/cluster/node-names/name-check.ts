@@ -9,8 +9,8 @@
  *    before it heard of this process.
  * 3. Time is counted in ticks with a NATS connection, so a pause or an outage of this process is not taken for silence.
  */
-import { type Clock, type Logger, type NodeId, RingraftError, systemShardId } from '../../../base/index.js';
-import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import { type NodeId, RingraftError, systemShardId } from '../../../base/index.js';
+import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
@@ -31,10 +31,7 @@ const silenceIfEmptyMs = 3000;
 /** A release before 0.4 does not report that it is stopping, so it gets the time of a graceful stop. */
 const oldReleaseStopMs = 5000;
 
-export type NameCheckDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type NameCheckDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly stopping?: AbortSignal;

@@ -16,9 +16,9 @@ import {
   splittingShards,
 } from '../../../protocol/wire/index.js';
 import { type ChangeDraft, shardsPerChange } from '../map/map-keeper.js';
+import type { NodeWatch } from '../node-watch.js';
 import { isReachable, type MoveTargets } from './move-targets.js';
 import type { MoveWatch } from './move-watch.js';
-import type { NodeWatch } from '../node-watch.js';
 import {
   isMoving,
   isStranded,

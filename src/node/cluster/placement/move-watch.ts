@@ -12,9 +12,9 @@ import {
   type NodeStatus,
   type ShardReport,
 } from '../../../protocol/wire/index.js';
+import type { NodeWatch } from '../node-watch.js';
 import { MoveProgressTracker } from './move-progress.js';
 import { unavailableReason } from './move-targets.js';
-import type { NodeWatch } from '../node-watch.js';
 import { replicaNodesOf } from './planning.js';
 
 /** A move is stuck once its target has been full or unreachable, or its leader silent, for this long. */

@@ -2,8 +2,8 @@
 import { groupBy } from '../../../protocol/ring/index.js';
 import { allShards, type PlacementView } from '../../../protocol/wire/index.js';
 import type { Manager } from '../manager.js';
-import { unavailableReason } from './move-targets.js';
 import type { NodeWatch } from '../node-watch.js';
+import { unavailableReason } from './move-targets.js';
 import { holdsNoReplicas, replicaNodesOf, upNodesOf } from './planning.js';
 
 const formatShardCount = (count: number): string => (count === 1 ? '1 shard' : `${count} shards`);

@@ -20,8 +20,8 @@ import {
 } from '../../../protocol/wire/index.js';
 import { badRequest, shardOf } from '../commands/admin-commands.js';
 import { type ChangeDraft, shardsPerChange } from '../map/map-keeper.js';
-import { isMoving } from './planning.js';
 import type { ShardLoadSource } from '../shard-loads.js';
+import { isMoving } from './planning.js';
 
 /**
  * Limits the concurrent splits that the manager starts by itself, because operations on each upper half wait for an

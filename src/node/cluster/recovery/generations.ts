@@ -6,8 +6,8 @@
  *
  * The subjects contain no cluster id, because a removed node may be of an older release. The map in a response has it.
  */
-import { type Clock, emptyBytes, type NodeId, RingraftError, supports, type Timer } from '../../../base/index.js';
-import { type Bus, type BusSubscription, gather } from '../../../protocol/transport/index.js';
+import { emptyBytes, type NodeId, RingraftError, supports, type Timer } from '../../../base/index.js';
+import { type BusRuntime, type BusSubscription, gather } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   clusterIdOf,
@@ -83,7 +83,7 @@ function parseMap(payload: Buffer): ClusterMap | undefined {
   }
 }
 
-export type GenerationDeps = { readonly bus: Bus; readonly clock: Clock };
+export type GenerationDeps = Pick<BusRuntime, 'bus' | 'clock'>;
 
 export class GenerationCheck {
   constructor(private readonly deps: GenerationDeps) {}

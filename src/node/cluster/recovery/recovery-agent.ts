@@ -13,14 +13,12 @@
 import {
   assert,
   assertNever,
-  type Clock,
-  type Logger,
   type NodeId,
   newestFeatureLevel,
   RingraftError,
   type Timer,
 } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   featureLevelOf,
@@ -33,15 +31,12 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Host } from '../../multiraft/index.js';
-import { canEnterGeneration, enterGeneration, GenerationWatch } from './generations.js';
 import { checkMap } from '../map/map-changes.js';
 import { mapOfRecords } from '../map/map-records.js';
+import { canEnterGeneration, enterGeneration, GenerationWatch } from './generations.js';
 import { surveyReplicas } from './replica-survey.js';
 
-export type RecoveryAgentDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type RecoveryAgentDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly store: StateMachine;
   readonly host: Host;
   readonly nodeId: NodeId;

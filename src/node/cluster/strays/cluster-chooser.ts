@@ -5,8 +5,8 @@
  * 1. A cluster that the operator has declared replaced is never chosen, and does not prevent a bootstrap.
  * 2. Of several clusters, only the sole one with a majority is chosen.
  */
-import { type Clock, type Logger, type NodeId, pause, RingraftError, waitLogLevel } from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { type NodeId, pause, RingraftError, waitLogLevel } from '../../../base/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   adminSubject,
   type ClusterMap,
@@ -25,10 +25,7 @@ const discoveryRounds = 10;
 const retentionMs = 3000;
 const logEveryRounds = 100;
 
-export type ClusterChooserDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type ClusterChooserDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly replaces?: readonly string[] | undefined;
   readonly stopSignal?: AbortSignal;
 };

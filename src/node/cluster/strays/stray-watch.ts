@@ -1,6 +1,6 @@
 /** A running node's part in the census. It reports strays, and restarts the node if it must withdraw itself. */
-import type { Clock, Logger, Timer } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import type { Timer } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, StrayNode } from '../../../protocol/wire/index.js';
 import { Census, censusIntervalMs } from './census.js';
 import { OldReleaseProbe, probeIntervalMs } from './old-releases.js';
@@ -10,10 +10,7 @@ import { electionAllowanceMs } from './withdrawal.js';
 /** Every node hears every announcement, so without strays a cluster sends at most about one per tick. */
 const minTicksPerAnnouncement = 3;
 
-export type StrayWatchDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type StrayWatchDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly map: () => ClusterMap;
   readonly isManager: () => boolean;
   /** The next incarnation waits in `waitWhileStray`. */

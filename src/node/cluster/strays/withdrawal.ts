@@ -4,8 +4,8 @@
  *
  * It waits instead of exiting. A service manager would restart it until it hit an outage of the other cluster.
  */
-import { type Clock, type Logger, pause, pauseUnlessAborted, RingraftError } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import { type Clock, pause, pauseUnlessAborted, RingraftError } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import { Census, type CensusReport, censusIntervalMs, clusterIdOrNone } from './census.js';
 import { ClusterPrecedence, type StrayOptions } from './precedence.js';
@@ -16,10 +16,7 @@ const maxSilenceMs = 500;
 const managerQueryIntervalMs = 250;
 const logIntervalMs = 60_000;
 
-export type WithdrawalDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type WithdrawalDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly stopSignal?: AbortSignal;
   /** Receives the reason when the node withdraws, and undefined when it resumes. */
   readonly onWithdrawn?: (reason: string | undefined) => void;

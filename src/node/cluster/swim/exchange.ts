@@ -5,9 +5,9 @@
  * Invariant: this node starts at most one exchange per period, however many triggers there are.
  */
 import type { NodeId, Random } from '../../../base/index.js';
-import { pickOne, randomFraction } from './random-selection.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipSender } from './gossip-sender.js';
+import { pickOne, randomFraction } from './random-selection.js';
 import type { Roster } from './roster.js';
 
 /** How often a starting node repeats its `hello` broadcast until another node responds. */

@@ -6,8 +6,8 @@
  * This file wires the parts together and is the interface for the rest of the program. `ProtocolPeriods` handles timers,
  * `GossipReceiver` handles messages, and `GossipMembership` holds the resulting state.
  */
-import type { Clock, Logger, NodeId, Random } from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import type { Clock, NodeId } from '../../../base/index.js';
+import type { Bus, BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { gossipAllSubject, gossipSubject, type NodeFacts } from '../../../protocol/wire/index.js';
 import { type GossipCounters, measureBusyTime, newGossipCounters } from './counters.js';
 import { GossipExchange } from './exchange.js';
@@ -16,17 +16,12 @@ import { GossipSender } from './gossip-sender.js';
 import { type GossipMember, GossipMembership, type MemberListener } from './membership.js';
 import { type FailureDetectorOptions, type GossipSettings, resolveSettings } from './options.js';
 import { OwnRecord } from './own-record.js';
-import { ProtocolPeriods } from './protocol-periods.js';
 import { Prober } from './prober.js';
+import { ProtocolPeriods } from './protocol-periods.js';
 import type { MemberState } from './record.js';
 import { Roster } from './roster.js';
 
-export type FailureDetectorDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-};
+export type FailureDetectorDeps = BusRuntime;
 
 export class FailureDetector {
   readonly counters: GossipCounters = newGossipCounters();

@@ -3,7 +3,7 @@
  *
  * Invariant: no incoming message can stop the node, or make it report anything false about itself.
  */
-import type { Clock, Logger, NodeId } from '../../../base/index.js';
+import type { NodeId, Runtime } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipExchange } from './exchange.js';
@@ -11,15 +11,13 @@ import type { GossipSender } from './gossip-sender.js';
 import type { GossipMembership } from './membership.js';
 import { decodeMessage, type GossipMessage } from './message.js';
 import type { OwnRecord } from './own-record.js';
-import type { ProtocolPeriods } from './protocol-periods.js';
 import type { Prober } from './prober.js';
+import type { ProtocolPeriods } from './protocol-periods.js';
 import type { Roster } from './roster.js';
 
 export type MapEpochListener = (epoch: number, from: NodeId) => void;
 
-export type GossipReceiverDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type GossipReceiverDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly ownRecord: OwnRecord;
   readonly roster: Roster;
   readonly gossipSender: GossipSender;

@@ -3,7 +3,7 @@
  *
  * Invariant: this node never accepts gossip about itself. It refutes it instead.
  */
-import type { Clock, Logger, NodeId } from '../../../base/index.js';
+import type { NodeId, Runtime } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipSender } from './gossip-sender.js';
@@ -31,9 +31,7 @@ export type GossipMember = {
 
 export type MemberListener = (member: GossipMember, previousState: MemberState | undefined) => void;
 
-export type GossipMembershipDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type GossipMembershipDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly ownRecord: OwnRecord;
   readonly roster: Roster;
   readonly gossipSender: GossipSender;

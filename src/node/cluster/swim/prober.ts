@@ -7,11 +7,11 @@
  * 2. "No responders" only ends the wait for a direct ack, because it can also mean a partition between NATS servers.
  */
 import type { NodeId, Random } from '../../../base/index.js';
-import { pickOne, pickSome } from './random-selection.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipSender } from './gossip-sender.js';
 import type { GossipSettings } from './options.js';
 import { ProbeOrder } from './probe-order.js';
+import { pickOne, pickSome } from './random-selection.js';
 import { isDeadOrLeft, type MemberState } from './record.js';
 import type { Roster, RosterEntry } from './roster.js';
 

@@ -7,25 +7,21 @@
  * 2. A failed probe raises a suspicion, and a suspicion ends in death, only if this node's own link worked meanwhile:
  *    the bus was connected, some message arrived during the probe, and the timers fired on time.
  */
-import type { Clock, Logger, NodeId, Random, Timer } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
-import { randomFraction } from './random-selection.js';
+import type { NodeId, Timer } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import { type GossipCounters, measureBusyTime } from './counters.js';
 import type { GossipExchange } from './exchange.js';
 import type { GossipSender } from './gossip-sender.js';
+import { LocalLinkHealth } from './local-link-health.js';
 import type { GossipMembership } from './membership.js';
 import { defaultSuspicionMs, type GossipSettings, suspicionTimeoutMs } from './options.js';
-import { LocalLinkHealth } from './local-link-health.js';
 import type { OwnRecord } from './own-record.js';
 import type { Prober } from './prober.js';
+import { randomFraction } from './random-selection.js';
 import { isDeadOrLeft } from './record.js';
 import type { Roster } from './roster.js';
 
-export type ProtocolPeriodsDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+export type ProtocolPeriodsDeps = BusRuntime & {
   readonly settings: GossipSettings;
   readonly ownRecord: OwnRecord;
   readonly roster: Roster;

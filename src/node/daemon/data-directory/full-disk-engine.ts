@@ -1,5 +1,5 @@
 /** Runs the storage engine on a disk that may be full, and reopens it after it has run out of space. */
-import { Backoff, type Clock, type Logger } from '../../../base/index.js';
+import { Backoff, type Runtime } from '../../../base/index.js';
 import { type Engine, WaitingEngine } from '../../../storage/engine/index.js';
 import type { DiskSpaceMonitor } from '../../multiraft/index.js';
 import { engineLogBytes, hasSpaceToStart } from './start-space.js';
@@ -12,9 +12,7 @@ import { engineLogBytes, hasSpaceToStart } from './start-space.js';
 const reopenBackoff = new Backoff(7000, 224_000);
 const maxRecoveryMs = 5000;
 
-export type FullDiskEngineDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type FullDiskEngineDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly diskSpace: DiskSpaceMonitor;
   readonly directory: string;
   /**

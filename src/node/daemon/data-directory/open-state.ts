@@ -11,12 +11,11 @@
  */
 import {
   append,
-  type Clock,
   isDiskFullError,
   isRingraftError,
-  type Logger,
   messageOf,
   RingraftError,
+  type Runtime,
   type ShardId,
 } from '../../../base/index.js';
 import { allShards, type ClusterMap } from '../../../protocol/wire/index.js';
@@ -47,9 +46,7 @@ const earlyCrashWindowMs = 60_000;
 /** The space that must remain free beside a new engine, for the log. */
 const spareBytes = 64 * 1024 * 1024;
 
-export type StateDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type StateDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly stateDirectory: StateDirectory;
   /** Creates the engine for a directory, without opening it. */
   readonly engineAt: (path: string) => Engine;

@@ -4,7 +4,7 @@
  */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Clock, isDiskFullError, type Logger, messageOf, pause, RingraftError } from '../../../base/index.js';
+import { isDiskFullError, messageOf, pause, RingraftError, type Runtime } from '../../../base/index.js';
 import type { SpaceLender } from '../../../storage/engine/index.js';
 import type { DiskSpaceMonitor } from '../../multiraft/index.js';
 
@@ -12,9 +12,7 @@ const checkIntervalMs = 500;
 /** The space for a small log segment and the first batches. */
 const spareBytes = 1024 * 1024;
 
-export type WaitingDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type WaitingDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly directory: string;
   readonly stopping: AbortSignal;
 };

@@ -4,16 +4,14 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Clock, type Logger, supports } from '../../../base/index.js';
+import { type Runtime, supports } from '../../../base/index.js';
 import type { Engine } from '../../../storage/engine/index.js';
 import { valueRules } from '../../../storage/state-machine/index.js';
 import { defaultValueLimits, loadCompression, SeparatingEngine } from '../../../storage/value-files/index.js';
 import type { Disk } from '../../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../../multiraft/index.js';
 
-export type ValueFilesDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type ValueFilesDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly disk: Disk;
   readonly diskSpace: DiskSpaceMonitor;
   readonly directoryLevel: { readonly current: number };

@@ -16,7 +16,7 @@
  *    The same holds for the write buffers that long reads keep alive after they were flushed. The indexes of replaced files
  *    that they keep take memory from the cache only, or a comparison of replicas would stop writes for minutes.
  */
-import type { Clock, Logger } from '../../../base/index.js';
+import type { Runtime } from '../../../base/index.js';
 import { formatBytes } from '../../../base/text/index.js';
 import type { Engine } from '../../../storage/engine/index.js';
 import type { MemoryAdmission } from '../../multiraft/index.js';
@@ -63,7 +63,7 @@ export type MemoryGauge = {
   collectAll(): void;
 };
 
-export type MemoryGuardDeps = { readonly clock: Clock; readonly logger: Logger; readonly gauge: MemoryGauge };
+export type MemoryGuardDeps = Pick<Runtime, 'clock' | 'logger'> & { readonly gauge: MemoryGauge };
 
 /** At `full`, writes are refused. At `tight`, large appends are dropped too. */
 type MemoryPressure = 'roomy' | 'full' | 'tight';

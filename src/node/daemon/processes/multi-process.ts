@@ -6,8 +6,8 @@ import { fork } from 'node:child_process';
 import { type Logger, messageOf, systemClock } from '../../../base/index.js';
 import { metricsContentType, metricsText, type PageHandlers, type TextPage } from '../../../protocol/metrics/index.js';
 import { exitCodes } from '../exit-codes.js';
-import type { NodeProcessSpec } from './node-processes.js';
 import { notReadyPage, okPage, reasonsNotReady } from '../http-endpoints.js';
+import type { NodeProcessSpec } from './node-processes.js';
 import { type ChildMessage, memberVariable, type ParentMessage } from './parent-link.js';
 import { type ChildEvents, NodeProcessSupervisor, type SupervisedChild } from './supervisor.js';
 

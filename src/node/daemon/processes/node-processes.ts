@@ -10,10 +10,10 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { isNodeId, type NodeId, RingraftError } from '../../../base/index.js';
 import type { ClusterConfig } from '../../../protocol/config/index.js';
+import { listDirectory } from '../data-directory/state-directory.js';
 import type { DaemonFlags } from '../flags.js';
 import { memoryLimitPerNode } from '../memory/memory-plan.js';
 import { SiblingMarkers } from './sibling-markers.js';
-import { listDirectory } from '../data-directory/state-directory.js';
 
 export type NodeProcessSpec = {
   readonly nodeId: NodeId;

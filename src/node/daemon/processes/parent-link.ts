@@ -1,7 +1,7 @@
 /** The IPC messages between a node's process and the supervisor that forked it. */
 import type { NodeStatus } from '../../../protocol/wire/index.js';
-import type { NodeProcessSpec } from './node-processes.js';
 import type { NodeHealthSource } from '../http-endpoints.js';
+import type { NodeProcessSpec } from './node-processes.js';
 
 /** The environment variable that holds the child's `NodeProcessSpec` as JSON. */
 export const memberVariable = 'RINGRAFT_MEMBER';

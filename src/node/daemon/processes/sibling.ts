@@ -10,11 +10,10 @@
  */
 import {
   assert,
-  type Clock,
   isRingraftError,
-  type Logger,
   levelFor,
   RingraftError,
+  type Runtime,
   retryUntilAvailable,
   supports,
 } from '../../../base/index.js';
@@ -28,17 +27,15 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../../storage/state-machine/index.js';
 import { decodeSavedMap, type NodeOrigin } from '../../cluster/index.js';
+import { retryWhileDiskIsFull } from '../data-directory/start-space.js';
 import type { NodeProcessSpec } from './node-processes.js';
 import { type SiblingMarker, SiblingMarkers } from './sibling-markers.js';
-import { retryWhileDiskIsFull } from '../data-directory/start-space.js';
 
 const retryMs = 500;
 
 export type ManagerClient = { manage(request: ManagerRequest): Promise<ManagerAnswer>; close(): Promise<void> };
 
-export type SiblingDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type SiblingDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly stopping: AbortSignal;
   readonly nodeMetadata: Pick<NodeMetadata, 'savedMap'>;
   /** The cluster id in the sibling's data directory, or else in the first node's. */

@@ -9,7 +9,7 @@
  *    any other exit it is restarted with exponential backoff.
  * 4. Once every node's latest start has been refused in that way, the supervisor exits too.
  */
-import { assertNever, Backoff, type Clock, type Logger, type NodeId, type Timer } from '../../../base/index.js';
+import { assertNever, Backoff, type NodeId, type Runtime, type Timer } from '../../../base/index.js';
 import type { NodeStatus } from '../../../protocol/wire/index.js';
 import { exitCodes } from '../exit-codes.js';
 import type { NodeProcessSpec } from './node-processes.js';
@@ -34,9 +34,7 @@ export type SupervisedChild = {
   requestStatus(): void;
 };
 
-export type SupervisorDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type SupervisorDeps = Pick<Runtime, 'clock' | 'logger'> & {
   /** Must not emit an event before it returns. */
   readonly startChild: (member: NodeProcessSpec, events: ChildEvents) => SupervisedChild;
 };

@@ -1,5 +1,5 @@
 /** What the sources of sharded and of ordered buckets share: the selection of keys, and the charge for their page. */
-import type { Clock, Logger } from '../../../base/index.js';
+import type { Runtime } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
@@ -8,12 +8,10 @@ import type { ConsumerMemoryBudget } from './budget.js';
 import { type ConsumerEntry, isDeliverable, totalBytesOf } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
 
-export type ConsumerSourceDeps = {
+export type ConsumerSourceDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'newInbox'>;
   readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
   readonly watches: Pick<Watches, 'watchOnce' | 'removals' | 'ordered'>;
-  readonly clock: Clock;
-  readonly logger: Logger;
   /** The cluster's feature level. */
   readonly featureLevel?: () => number;
   readonly listingBudget: ConsumerMemoryBudget;

@@ -6,9 +6,9 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { type Clock, isRingraftError, type Logger, type NodeId, pause, RingraftError } from '../../../base/index.js';
+import { isRingraftError, type NodeId, pause, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
-import type { Bus, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
+import type { BusRuntime, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
 import { Inbox } from '../../../protocol/transport/index.js';
 import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket } from '../../../protocol/wire/index.js';
 import { isOrdered } from '../../watch/index.js';
@@ -34,14 +34,11 @@ import {
 } from './settings.js';
 import { mayProbe } from './subscriber-probe.js';
 
-export type ConsumerRegistryDeps = {
-  readonly bus: Bus;
+export type ConsumerRegistryDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly client: RingraftClient;
   readonly watches: ConsumerSourceDeps['watches'];
   /** Without it, the node only relays requests to the consumers of other nodes. */
   readonly leaf: LeafPort | undefined;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly cluster: string;
   /** Without it, the node does not tell the names of its consumers. */
   readonly nodeId?: NodeId | undefined;

@@ -6,18 +6,10 @@
  * 2. A consumer holds one page, and at most one window of its messages is unread by the server.
  * 3. If messages may have been lost and no redelivery covers them, the consumer ends, and tells the client.
  */
-import {
-  type Clock,
-  emptyBytes,
-  hasCode,
-  isRingraftError,
-  type Logger,
-  pause,
-  unavailableCodes,
-} from '../../../base/index.js';
+import { emptyBytes, hasCode, isRingraftError, pause, type Runtime, unavailableCodes } from '../../../base/index.js';
 import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
-import { statusLineOf } from '../responses.js';
 import { exactHeaders, valueTooLargeMessage } from '../messages.js';
+import { statusLineOf } from '../responses.js';
 import { formatTime, nanosecondsAt, placeholderTime, streamOf, subjectOf } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';
 import type { ConsumerSource } from './base-source.js';
@@ -25,12 +17,10 @@ import type { ConsumerEntry } from './entries.js';
 import type { InterestTracker } from './interest.js';
 import type { ConsumerSettings } from './settings.js';
 
-export type ConsumerDeps = {
+export type ConsumerDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'publish'>;
   readonly leaf: LeafPort;
   readonly interest: InterestTracker;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly onEnd: () => void;
 };
 

@@ -5,17 +5,9 @@
  * Every node polls the subject of the receivers, and becomes one if none responds. That needs no majority, so each side of
  * a partition has a receiver. Two receivers are safe, because a shard's log accepts only the higher epoch (tenure.ts).
  */
-import {
-  type Clock,
-  emptyBytes,
-  type Logger,
-  type NodeId,
-  pause,
-  RingraftError,
-  type Timer,
-} from '../../../base/index.js';
+import { emptyBytes, type NodeId, pause, RingraftError, type Timer } from '../../../base/index.js';
 import { leaderRankOf } from '../../../protocol/ring/index.js';
-import type { Bus, BusMessage, BusSubscription, LeafPort } from '../../../protocol/transport/index.js';
+import type { BusMessage, BusRuntime, BusSubscription, LeafPort } from '../../../protocol/transport/index.js';
 import {
   allowsOneReceiver,
   type ClusterMap,
@@ -25,16 +17,13 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Reception } from '../../reception/index.js';
 import { HandOver } from './hand-over.js';
-import { type ReceivedWrite, WriteBuffer } from './write-buffer.js';
 import { WriteIntake, type WriteSink } from './intake.js';
 import { areRivals, decodeReceiverMessage, encodeReceiverMessage, outranks, type ReceiverReport } from './messages.js';
 import { Standby } from './standby.js';
+import { type ReceivedWrite, WriteBuffer } from './write-buffer.js';
 import type { WriteSubjects } from './write-subjects.js';
 
-export type ReceiverElectionDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type ReceiverElectionDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly map: () => ClusterMap;

@@ -7,16 +7,14 @@
  *
  * Each step is repeated until it has a response. If a node falls silent, the other goes on as in a failover.
  */
-import { type Clock, type NodeId, pause, type Timer } from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { type NodeId, pause, type Timer } from '../../../base/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { handOverSubject } from '../../../protocol/wire/index.js';
 import { receiveForwarded } from './forwarding.js';
 import type { WriteIntake, WriteSink } from './intake.js';
 import { decodeReceiverMessage, encodeReceiverMessage, type HandOverStep } from './messages.js';
 
-export type HandOverDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type HandOverDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly sink: WriteSink;

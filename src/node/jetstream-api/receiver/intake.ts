@@ -6,12 +6,12 @@
  * 2. Each delivered write is held, executed, forwarded or refused, and only one of these.
  * 3. The tap is open while another node is known to be in the queue group, and for a moment longer.
  */
-import { type Clock, type NodeId, pause, type RingraftError } from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { type NodeId, pause, type RingraftError } from '../../../base/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { forwarderTo } from './forwarding.js';
-import type { ReceivedWrite, WriteBuffer } from './write-buffer.js';
 import { ReorderBuffer } from './reorder-buffer.js';
 import type { Arrival, Fence, Tenure } from './tenure.js';
+import type { ReceivedWrite, WriteBuffer } from './write-buffer.js';
 import type { WriteSubjects } from './write-subjects.js';
 
 /** The service that executes writes. */
@@ -24,9 +24,7 @@ export type WriteSink = {
   isBusy(): boolean;
 };
 
-export type WriteIntakeDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type WriteIntakeDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly subjects: WriteSubjects;

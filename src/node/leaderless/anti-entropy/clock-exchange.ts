@@ -11,7 +11,7 @@
  * 2. A fallback replica is removed only after every replica of the shard has reported all of its dots.
  * 3. Clocks are exchanged only between nodes with the same layout, and are forgotten when the layout changes.
  */
-import { type Clock, type NodeId, type Random, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
+import { type NodeId, type Runtime, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
@@ -29,9 +29,7 @@ const promptDelayMs = 5;
 const resendMs = 20_000;
 const timeoutMs = 400;
 
-export type ClockExchangeDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type ClockExchangeDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly localReplicas: ReplicaSet;
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;

@@ -6,16 +6,7 @@
  * 1. A scrub triggers a full sync of a replica only if that replica contradicts a majority of the shard's replicas.
  * 2. That replica keeps its objects and discards only its clock, so data that no other replica has is not lost.
  */
-import {
-  Backoff,
-  type Clock,
-  type Logger,
-  type NodeId,
-  type Random,
-  randomBetween,
-  type ShardId,
-  type Timer,
-} from '../../../base/index.js';
+import { Backoff, type NodeId, type Runtime, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
 import type { MapBucket, ShardComparisons } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { ReadCoordinator } from '../coordinator/reads.js';
@@ -38,10 +29,7 @@ const timeoutMs = 5000;
  */
 const [reportIntervalMs, minRescrubDelayMs] = [60_000, 10 * 60_000];
 
-export type ScrubSchedulerDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+export type ScrubSchedulerDeps = Runtime & {
   readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly preferenceList: PreferenceList;

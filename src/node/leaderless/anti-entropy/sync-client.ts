@@ -8,16 +8,7 @@
  * 2. After a full sync the replica adopts the clock that the peer had before the first range, and only once the last
  *    range is in its log.
  */
-import {
-  type BucketId,
-  type Clock,
-  emptyBytes,
-  type Logger,
-  type NodeId,
-  pause,
-  type Random,
-  type ShardId,
-} from '../../../base/index.js';
+import { type BucketId, emptyBytes, type NodeId, pause, type Runtime, type ShardId } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { ByteReader } from '../crdt/bytes.js';
@@ -40,10 +31,7 @@ const maxCatchUpRounds = 5;
 
 const fullSyncNameOf = (node: NodeId): string => `${node} full`;
 
-export type SyncClientDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+export type SyncClientDeps = Runtime & {
   readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly preferenceList: PreferenceList;

@@ -36,8 +36,8 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch } from '../replicas/update-batch.js';
 import { type CoordinatedRequest, refusalResult } from './coordinated-request.js';
 import type { LargeObjectAdmission } from './large-objects.js';
-import type { KeyReplicaView, ReadCoordinator } from './reads.js';
 import { type PendingQuorumWrite, QuorumRound } from './quorum-round.js';
+import type { KeyReplicaView, ReadCoordinator } from './reads.js';
 
 export type WriteCoordinatorDeps = {
   readonly clock: Clock;

@@ -16,8 +16,8 @@
  *    node that is known to have split at other positions.
  */
 import { crc32 } from 'node:zlib';
-import type { Clock, NodeId, Timer } from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import type { NodeId, Timer } from '../../../base/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { fragmentMessage, leaderlessSubject, PartCollector, peerReserveBytes } from '../../../protocol/wire/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import type { LeaderlessLayout } from '../replicas/shard-layout.js';
@@ -120,9 +120,7 @@ const roundTripSmoothing = 0.1;
  */
 const initialRoundTripMs = 75;
 
-export type LeaderlessPeersDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type LeaderlessPeersDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly sendsParts: () => boolean;

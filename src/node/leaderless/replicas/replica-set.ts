@@ -2,7 +2,7 @@
  * The leaderless replicas on this node, by shard, fallback replicas included. They are recovered at startup, created on
  * first use, and removed after handoff.
  */
-import type { Clock, Logger, Random, ShardId } from '../../../base/index.js';
+import type { Runtime, ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
@@ -21,12 +21,9 @@ import type { SharedBuckets } from './shared-buckets.js';
 import { StoredReplica } from './stored-replica.js';
 import type { UpdateBatch } from './update-batch.js';
 
-export type ReplicaSetDeps = {
+export type ReplicaSetDeps = Runtime & {
   readonly store: StateMachine;
   readonly journal: Journal;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
   readonly layout: LeaderlessLayout;
   readonly persistMap: () => Promise<void>;
   /**

@@ -8,7 +8,7 @@
  * 3. Dots are reported to peers only once they are durable in the log (`afterDurable`).
  * 4. The replica stores no object outside its arc, whatever a batch or a task from before a split names.
  */
-import { assert, type BucketId, type Clock, type IdRanges, type Random, type ShardId } from '../../../base/index.js';
+import { assert, type BucketId, type IdRanges, type Runtime, type ShardId } from '../../../base/index.js';
 import {
   type DirectShard,
   replicaEventsKey,
@@ -59,12 +59,10 @@ function visibleUntilMs({ entries }: CrdtObject): number {
   return liveEntries.length === 0 ? longAgoMs : lastExpiryMs(liveEntries);
 }
 
-export type StoredReplicaDeps = {
+export type StoredReplicaDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly store: StateMachine;
   readonly readBatcher: ReadBatcher;
   readonly journal: Journal;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly shared: () => SharedBuckets;
   readonly supportsHeads: () => boolean;
   readonly owns: (key: ObjectKey) => boolean;

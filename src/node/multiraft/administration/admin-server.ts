@@ -3,7 +3,6 @@
 import {
   assertNever,
   type BucketId,
-  type Clock,
   firstFeatureLevel,
   isRingraftError,
   messageOf,
@@ -17,7 +16,7 @@ import {
   supports,
 } from '../../../base/index.js';
 import { metricsText } from '../../../protocol/metrics/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   type AdminResponse,
@@ -59,9 +58,7 @@ import { parseAdminRequest } from './admin-requests.js';
 import { withoutVoters } from './status.js';
 import type { SystemShard } from './system-shard.js';
 
-export type AdminServerDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
+export type AdminServerDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly options: HostOptions;
   readonly localMap: LocalMap;
   readonly directoryLevel: DirectoryLevel;

@@ -7,8 +7,8 @@
  *    applies the entry. There is one such node, and it applies an entry once per incarnation.
  * 2. If no bucket announces changes, writes have no extra cost.
  */
-import { type BucketId, type Clock, isRingraftError, type Logger, userKeyOf } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import { type BucketId, isRingraftError, userKeyOf } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import {
   announcementOf,
   announcementRoot,
@@ -25,10 +25,7 @@ import type { LocalMap } from '../map/local-map.js';
 /** The pause after NATS denies an announcement. Every denied attempt adds a line to the NATS server's log. */
 const deniedPauseMs = 10_000;
 
-export type AnnouncerDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly bus: Bus;
+export type AnnouncerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly store: Pick<StateMachine, 'changedKeysSince'>;
   readonly localMap: LocalMap;
   readonly options: Pick<HostOptions, 'subjectPrefix'>;

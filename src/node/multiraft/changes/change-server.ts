@@ -17,16 +17,14 @@
 
 import {
   type BucketId,
-  type Clock,
   defaultWorkLimits,
   emptyBytes,
-  type Logger,
   type NodeId,
   type ShardId,
   WorkQueue,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { Bus, BusMessage, BusSubscription, PublishOptions } from '../../../protocol/transport/index.js';
+import type { BusMessage, BusRuntime, BusSubscription, PublishOptions } from '../../../protocol/transport/index.js';
 import {
   type ChangeFeedRequest,
   type ChangeFeedResponse,
@@ -46,6 +44,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads/shard-reads.js';
+import { ChangePollIndex } from './change-poll-index.js';
 import {
   bytesOf,
   firstShardOf,
@@ -56,7 +55,6 @@ import {
   wireRemoval,
 } from './change-responses.js';
 import { streamChanges } from './change-stream.js';
-import { ChangePollIndex } from './change-poll-index.js';
 import { VersionServer } from './version-server.js';
 
 /** The maximum wait of a long poll. It limits how long the request of a vanished node is kept. */
@@ -101,10 +99,7 @@ type ChangePoll = {
   hasUpdates: boolean;
 };
 
-export type ChangeServerDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type ChangeServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
   readonly groups: RaftGroups;
   readonly store: StateMachine;

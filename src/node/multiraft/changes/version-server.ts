@@ -10,11 +10,10 @@
  */
 import {
   type BucketId,
-  type Clock,
   defaultWorkLimits,
   emptyBytes,
   isOrderedKey,
-  type Logger,
+  type Runtime,
   type ShardId,
   WorkQueue,
 } from '../../../base/index.js';
@@ -52,10 +51,8 @@ type VersionPoll = {
   readonly respond: RespondWithChanges;
 };
 
-export type VersionServerDeps = {
+export type VersionServerDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly groups: RaftGroups;
   readonly store: StateMachine;
   /** Undefined unless the replica leads the shard and hears from a quorum. */

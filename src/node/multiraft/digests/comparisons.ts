@@ -3,16 +3,8 @@
  * and on admin request. `ShardScrubber` runs the comparison of one shard. Differences are reported in admin responses and to
  * the outvoted replica.
  */
-import {
-  type Clock,
-  type Logger,
-  levelFor,
-  type ReplicaId,
-  RingraftError,
-  type ShardId,
-  supports,
-} from '../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import { levelFor, type ReplicaId, RingraftError, type ShardId, supports } from '../../../base/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   type AdminResponse,
@@ -39,10 +31,7 @@ const checkIntervalMs = 1000;
 /** The polling interval while a comparison is running or queued. */
 const busyCheckIntervalMs = 100;
 
-export type ComparisonsDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type ComparisonsDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly store: Pick<StateMachine, 'digests' | 'damagedShards'>;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;

@@ -10,7 +10,7 @@
  *    reserve is.
  * 3. Reads never wait for disk space.
  */
-import { type Clock, type Logger, messageOf, type Timer } from '../../../base/index.js';
+import { messageOf, type Runtime, type Timer } from '../../../base/index.js';
 import type { FreeSpaceState } from '../../../protocol/wire/index.js';
 import { type DeleteReserve, deleteReserveBytes, type ValueFileSizes } from './delete-reserve.js';
 
@@ -24,9 +24,7 @@ export type Ballast = {
   release(): Promise<void>;
 };
 
-export type DiskSpaceMonitorDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type DiskSpaceMonitorDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly readSpace: () => Promise<DiskSpace>;
   readonly ballast: Ballast;
   /** Without a delete reserve, the engine waits while free space is low. */

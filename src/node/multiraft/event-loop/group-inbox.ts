@@ -1,6 +1,6 @@
 /** Delivers incoming Raft messages to the local groups, and notifies the groups when a peer node fails or returns. */
-import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import type { NodeId, ShardId } from '../../../base/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import type { AppendRequest, Contradiction, RaftMessage } from '../../../raft/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -30,10 +30,7 @@ export type RollbackPort = PeerRollbackListener & {
   onContradiction(group: RaftGroup, contradiction: Contradiction): void;
 };
 
-export type GroupInboxDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type GroupInboxDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly groups: RaftGroups;
   readonly peers: RaftPeers;
   readonly ticker: Pick<Ticker, 'tickSoon'>;

@@ -12,12 +12,11 @@
  */
 import {
   assert,
-  type Clock,
   type CompactTimestamp,
   compactTimestampOf,
-  type Logger,
   type NodeId,
   noReplica,
+  type Runtime,
   type ShardId,
   withItem,
 } from '../../../base/index.js';
@@ -56,10 +55,8 @@ type PersistWaiter = {
   readonly messages: readonly RaftMessage[];
 };
 
-export type TurnDeps = {
+export type TurnDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly groups: RaftGroups;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly wal: Wal;
   readonly store: ApplyPort;
   readonly links: LinkPort;

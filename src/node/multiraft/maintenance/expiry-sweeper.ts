@@ -16,8 +16,8 @@ import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/in
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import { encodeMarkerTtl, versionRetentionOf } from '../map/version-retention.js';
 import type { LocalMap } from '../map/local-map.js';
+import { encodeMarkerTtl, versionRetentionOf } from '../map/version-retention.js';
 
 const sweepIntervalMs = 1000;
 /** The interval while a bucket has a marker TTL. Its clients wait for markers, which may last only a second. */

@@ -1,7 +1,13 @@
 /** The entry point for client operations. Each one is refused, or routed to the write or read path of its group. */
-import { type Clock, compactTimestampOf, isRingraftError, type Logger } from '../../../base/index.js';
+import { compactTimestampOf, isRingraftError } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { Bus, BusMessage, BusSubscription, LocalChannel, ReplyTo } from '../../../protocol/transport/index.js';
+import type {
+  BusMessage,
+  BusRuntime,
+  BusSubscription,
+  LocalChannel,
+  ReplyTo,
+} from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   ConsistencyLevel,
@@ -24,14 +30,17 @@ import type { OperationResponder } from './operation-responder.js';
 import type { FollowerReads } from './reads/follower-reads.js';
 import type { ShardReads } from './reads/shard-reads.js';
 import { errorResult } from './results.js';
+import {
+  isRead,
+  isTransactionOperation,
+  isWrite,
+  type OperationValidator,
+  validateBatch,
+} from './validation/operation-validator.js';
 import type { StepValidator } from './validation/step-validator.js';
-import { isRead, isTransactionOperation, isWrite, type OperationValidator, validateBatch } from './validation/operation-validator.js';
 import type { ShardWrites } from './writes/shard-writes.js';
 
-export type OperationServerDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type OperationServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;

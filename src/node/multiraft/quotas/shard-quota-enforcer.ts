@@ -26,8 +26,8 @@ import {
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import { encodeMarkerTtl } from '../map/version-retention.js';
 import type { LocalMap } from '../map/local-map.js';
+import { encodeMarkerTtl } from '../map/version-retention.js';
 import { type QuotaAddition, versionOverheadOf } from './additions.js';
 
 /** The fraction by which a shard may exceed its share while evictions catch up. */

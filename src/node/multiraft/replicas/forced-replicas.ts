@@ -13,12 +13,11 @@
  */
 
 import {
-  type Clock,
   emptyBytes,
   type NodeId,
   noReplica,
   orderedPrefix,
-  type Random,
+  type Runtime,
   systemBucketId,
   systemShardId,
 } from '../../../base/index.js';
@@ -58,9 +57,7 @@ export type ReplicaLog = {
   readonly entries: readonly RaftEntry[];
 };
 
-export type ForcedRecoveryDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
+export type ForcedRecoveryDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly wal: Wal;
   readonly store: Pick<StateMachine, 'replacer'>;
   readonly localMap: LocalMap;

@@ -14,16 +14,7 @@
  * 4. The shard is a split-off half whose keys another local replica still has. It stays dormant (`split-replicas.ts`).
  * 5. Data is left of a removed replica or of an interrupted preload. It is deleted once the node serves (`DeferredCleanups`).
  */
-import {
-  type Clock,
-  type Logger,
-  type NodeId,
-  noReplica,
-  type Random,
-  type ReplicaId,
-  replicaId,
-  type ShardId,
-} from '../../../base/index.js';
+import { type NodeId, noReplica, type ReplicaId, type Runtime, replicaId, type ShardId } from '../../../base/index.js';
 import { allShards, type ClusterMap, type MapShard } from '../../../protocol/wire/index.js';
 import { type Configuration, type HardState, Raft } from '../../../raft/index.js';
 import {
@@ -37,13 +28,10 @@ import { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import { SpanOpener } from '../groups/span-opener.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { RangeClaims } from './range-claims.js';
 import { applyForcedRecovery, logOfChosenState, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
+import type { RangeClaims } from './range-claims.js';
 
-export type OpenGroupsDeps = {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+export type OpenGroupsDeps = Runtime & {
   readonly wal: Wal;
   readonly store: StateMachine;
   readonly nodeMetadata: Pick<NodeMetadata, 'firstStart' | 'saveFirstStart'>;

@@ -2,7 +2,7 @@
  * Periodically moves replicas and leaders towards the placement in the map. It runs more often while there are steps to
  * take, and at the next tick when a move has advanced.
  */
-import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
+import type { NodeId, Runtime, ShardId } from '../../../base/index.js';
 import { allShards, type ClusterMap, isMoving, type ShardReport } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { balanceLeaders } from './balance.js';
@@ -14,9 +14,7 @@ const busyIntervalMs = 100;
 const reportIntervalMs = 250;
 const mapChangeDelayMs = 10;
 
-export type PlacementReconcilerDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type PlacementReconcilerDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly groups: RaftGroups;
   readonly replicas: Replicas;
   /** Whether a node should not lead. */

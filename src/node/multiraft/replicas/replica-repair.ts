@@ -15,17 +15,14 @@
  */
 import {
   Backoff,
-  type Clock,
   firstFeatureLevel,
-  type Logger,
   newestFeatureLevel,
-  type Random,
   type ReplicaId,
   randomReplicaId,
   type ShardId,
   type Timer,
 } from '../../../base/index.js';
-import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
+import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { type AdminRequest, type AdminResponse, adminSubject, type MapShard } from '../../../protocol/wire/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -44,11 +41,7 @@ export const replacementRequest = (
 
 type PendingRepair = DamagedReplica & { readonly newId: ReplicaId; isCreating: boolean };
 
-export type ReplicaRepairDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+export type ReplicaRepairDeps = BusRuntime & {
   readonly options: HostOptions;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;

@@ -13,18 +13,15 @@
  */
 
 import {
-  type Clock,
-  type Logger,
   messageOf,
   type NodeId,
   noReplica,
   pause,
-  type Random,
   type ReplicaId,
   RingraftError,
   type ShardId,
 } from '../../../base/index.js';
-import type { Bus } from '../../../protocol/transport/index.js';
+import type { BusRuntime } from '../../../protocol/transport/index.js';
 import {
   type AdminRequest,
   adminSubject,
@@ -41,10 +38,10 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { applyLeaderPreferences } from './balance.js';
-import { RangeClaims } from './range-claims.js';
 import type { DirectoryLevel } from './directory-level.js';
 import { checkDispensable, shardReportOf, stepMembership } from './membership.js';
 import { commitLog, createReplica, type DamagedReplica, type DeferredCleanups, openGroups } from './open-groups.js';
+import { RangeClaims } from './range-claims.js';
 import { RemovalPacing } from './removal-pacing.js';
 import { ReplicaRepair } from './replica-repair.js';
 import { SplitReplicas } from './split-replicas.js';
@@ -59,11 +56,7 @@ export type ReplicaSplitListener = {
   onSplit(group: RaftGroup): void;
 };
 
-export type ReplicasDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+export type ReplicasDeps = BusRuntime & {
   readonly wal: Wal;
   readonly store: StateMachine;
   /** The store of the leaderless buckets. */

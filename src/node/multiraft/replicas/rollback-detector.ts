@@ -16,7 +16,7 @@
  *    replicas' tombstones, so a crash in between repeats the proof.
  * 4. A replica without which its shard has no majority is kept, because no leader could add its replacement.
  */
-import { assertNever, type Clock, type Logger, type NodeId, type ReplicaId } from '../../../base/index.js';
+import { assertNever, type NodeId, type ReplicaId, type Runtime } from '../../../base/index.js';
 import type { LogCounters } from '../../../protocol/wire/index.js';
 import { type Configuration, type Contradiction, membersOf, type RaftMessage } from '../../../raft/index.js';
 import { firstLogMarkOf, logMarksPerIncarnation, type NodeMetadata } from '../../../storage/state-machine/index.js';
@@ -29,9 +29,7 @@ import type { HostOptions } from '../groups/options.js';
 import type { Replicas } from './replicas.js';
 import { SupersededError } from './superseded-error.js';
 
-export type RollbackDetectorDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type RollbackDetectorDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly options: HostOptions;
   readonly wal: Pick<Wal, 'durableBatch'>;
   readonly nodeMetadata: Pick<NodeMetadata, 'logMarkBase' | 'saveLogMarkBase' | 'saveIncarnation'>;

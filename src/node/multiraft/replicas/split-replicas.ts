@@ -10,7 +10,7 @@
  * 3. Before the half participates, the parent's log is released past the split, so no entry is ever replayed on the
  *    half's keys.
  */
-import { type Clock, type Logger, pause, type ReplicaId, type ShardId } from '../../../base/index.js';
+import { pause, type ReplicaId, type Runtime, type ShardId } from '../../../base/index.js';
 import type { MapShard, SplitRecord } from '../../../protocol/wire/index.js';
 import { type Configuration, decodeConfiguration, EntryType } from '../../../raft/index.js';
 import {
@@ -24,7 +24,6 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn } from '../map/local-map.js';
-import type { RangeClaims } from './range-claims.js';
 import { isChosenReplica } from './forced-replicas.js';
 import {
   commitLog,
@@ -34,23 +33,23 @@ import {
   releaseLogUpTo,
   resumeGroup,
 } from './open-groups.js';
+import type { RangeClaims } from './range-claims.js';
 
 const mapPollMs = 20;
 
-export type SplitReplicasDeps = OpenGroupsDeps & {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly store: StateMachine;
-  readonly options: HostOptions;
-  readonly groups: RaftGroups;
-  readonly claims: RangeClaims;
-  /** Resolves once the map, or a newer one, is durable. */
-  readonly persistMap: () => Promise<void>;
-  /** Called when a split has moved keys out of the group. */
-  readonly onSplit: (group: RaftGroup) => void;
-  readonly onStarted: (group: RaftGroup) => void;
-  readonly onDamaged: (replica: DamagedReplica) => void;
-};
+export type SplitReplicasDeps = OpenGroupsDeps &
+  Pick<Runtime, 'clock' | 'logger'> & {
+    readonly store: StateMachine;
+    readonly options: HostOptions;
+    readonly groups: RaftGroups;
+    readonly claims: RangeClaims;
+    /** Resolves once the map, or a newer one, is durable. */
+    readonly persistMap: () => Promise<void>;
+    /** Called when a split has moved keys out of the group. */
+    readonly onSplit: (group: RaftGroup) => void;
+    readonly onStarted: (group: RaftGroup) => void;
+    readonly onDamaged: (replica: DamagedReplica) => void;
+  };
 
 export class SplitReplicas implements SplitListener {
   /** The halves that are in the log but whose range is still covered by an ancestor's state. */

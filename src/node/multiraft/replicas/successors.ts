@@ -6,17 +6,15 @@
  * its successor is the first learner and every other voter is known to have that configuration in its log. A voter that
  * has it discards nothing until the change is complete.
  */
-import { type Random, type ReplicaId, randomReplicaId, type ShardId } from '../../../base/index.js';
-import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
+import { type ReplicaId, randomReplicaId, type ShardId } from '../../../base/index.js';
+import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { type AdminRequest, type AdminResponse, adminSubject } from '../../../protocol/wire/index.js';
 import type { Configuration } from '../../../raft/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import { replacementRequest } from './replica-repair.js';
 
-export type SuccessorReservationsDeps = {
-  readonly bus: Bus;
-  readonly random: Random;
+export type SuccessorReservationsDeps = Pick<BusRuntime, 'bus' | 'random'> & {
   readonly options: HostOptions;
 };
 

@@ -8,7 +8,7 @@
  * 2. The log is kept only for a follower whose node is alive, and that makes progress and gains on the writers.
  * 3. Segments are kept only while the disk's reserve is safe. Without them, the follower depends on the log in memory.
  */
-import { type Clock, type Logger, messageOf, type NodeId, type ReplicaId } from '../../../base/index.js';
+import { messageOf, type NodeId, type ReplicaId, type Runtime } from '../../../base/index.js';
 import type { BacklogState } from '../../../raft/index.js';
 import type { LogReader, Wal } from '../../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
@@ -28,9 +28,7 @@ const maxBacklogBytes = 8 * 1024 * 1024;
 /** One read is parsed in one piece, during which clients wait. */
 const maxReadBytes = 512 * 1024;
 
-export type LogRetentionDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type LogRetentionDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly wal: Wal;
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'state'>;
   readonly groups: RaftGroups;

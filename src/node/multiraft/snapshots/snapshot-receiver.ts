@@ -10,12 +10,11 @@
  *    and sent again.
  */
 import {
-  type Clock,
   type ForegroundCounter,
   ForegroundPacer,
-  type Logger,
   messageOf,
   RingraftError,
+  type Runtime,
   type ShardId,
 } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
@@ -44,9 +43,7 @@ type IncomingTransfer = {
   arrivedSequence: number;
 };
 
-export type SnapshotReceiverDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type SnapshotReceiverDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly files: SnapshotFiles;
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;

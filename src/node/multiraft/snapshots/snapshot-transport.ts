@@ -14,19 +14,16 @@
  *    no more than the cluster map's `settings.snapshotBytesPerSecond`.
  */
 import {
-  type Clock,
   type ForegroundCounter,
   ForegroundPacer,
   isRingraftError,
-  type Logger,
   messageOf,
   type NodeId,
-  type Random,
   RingraftError,
   supports,
   TokenBucket,
 } from '../../../base/index.js';
-import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
+import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMap, type SentSnapshot, snapshotSubject } from '../../../protocol/wire/index.js';
 import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
 import {
@@ -49,11 +46,7 @@ const maxOutgoingTransfers = 4;
 /** One slow receiver must not take every slot. */
 const maxTransfersPerNode = 3;
 
-export type SnapshotTransportDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+export type SnapshotTransportDeps = BusRuntime & {
   readonly store: StateMachine;
   /** The store of the leaderless buckets. */
   readonly leaderlessStore?: StateMachine;

@@ -9,7 +9,7 @@
  * 3. Timeouts run on the local monotonic clock from when a lock was first seen. Neither another node's clock nor a
  *    clock jump ends a transaction.
  */
-import { type Clock, type Logger, mapKey, messageOf } from '../../../base/index.js';
+import { mapKey, messageOf, type Runtime } from '../../../base/index.js';
 import { Branch, type KeyLock, StepKind } from '../../../protocol/wire/index.js';
 import type { AttemptDecision, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
@@ -30,9 +30,7 @@ export type TransactionClient = {
   finish(decision: AttemptDecision): Promise<void>;
 };
 
-export type LockResolverDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type LockResolverDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly store: Pick<StateMachine, 'transactionsIn'>;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;

@@ -20,14 +20,14 @@ import {
   type WatchedReplicas,
   type WatchReadResult,
 } from '../../leaderless/index.js';
-import { minHoldMs } from '../sharded/hold-deadline.js';
-import { inheritFromParents, type LeaderlessToken, readToken, writeToken } from './leaderless-token.js';
-import type { KeyChangeListener } from './listeners.js';
 import type { Selection } from '../prefix-index.js';
 import { backfillKind, maxRecordsPerPage } from '../read-admission.js';
 import type { WatchResponseEvent, WatchResult } from '../response-format.js';
 import { splitToken, withIdentity } from '../resume-token.js';
+import { minHoldMs } from '../sharded/hold-deadline.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
+import { inheritFromParents, type LeaderlessToken, readToken, writeToken } from './leaderless-token.js';
+import type { KeyChangeListener } from './listeners.js';
 
 const retryDelayMs = 50;
 /** The polling interval for shards that have no replica on this node. */

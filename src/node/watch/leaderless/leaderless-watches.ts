@@ -3,14 +3,14 @@ import { type BucketId, type Clock, RingraftError } from '../../../base/index.js
 import { leaderlessShards, type MapBucket } from '../../../protocol/wire/index.js';
 import type { LeaderlessBucket, WatchedReplicas } from '../../leaderless/index.js';
 import { identityIn } from '../identity-check.js';
-import { LeaderlessRequest } from './leaderless-request.js';
-import { KeyChangeListeners } from './listeners.js';
 import { type PageServer, queryAfter } from '../page-server.js';
 import type { WatchResult } from '../response-format.js';
 import { parseTokenHead, selectionHashOf } from '../resume-token.js';
 import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from '../watch-source.js';
 import { bucketRemovedError, type WatchedMap } from '../watched-map.js';
 import type { WatchWaiter } from '../watcher-groups.js';
+import { LeaderlessRequest } from './leaderless-request.js';
+import { KeyChangeListeners } from './listeners.js';
 
 export type LeaderlessWatchesDeps = {
   readonly clock: Clock;

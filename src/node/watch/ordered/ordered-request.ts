@@ -25,10 +25,10 @@ import {
   type WatchedSequence,
   type WatchedVersions,
 } from '../../../protocol/wire/index.js';
-import { minHoldMs } from '../sharded/hold-deadline.js';
 import { minReadMs } from '../read-admission.js';
 import type { WatchResponseEvent, WatchResult } from '../response-format.js';
 import { decodeToken, encodeToken, hasIdentity, highestRevisionsOf, parsePlainRevision } from '../resume-token.js';
+import { minHoldMs } from '../sharded/hold-deadline.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
 import { isLostRevision } from './lost-revisions.js';
 import { type OrderedReads, retainedVersions } from './ordered-reads.js';

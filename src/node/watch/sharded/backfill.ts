@@ -12,11 +12,11 @@ import { onProgressHook, type ScanItem } from '../../../client/core/index.js';
 import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
-import { changeOf, type ShardFeed } from './bucket-feed.js';
-import type { WatchCursor } from './cursor.js';
 import { isSelected } from '../prefix-index.js';
 import { backfillKind, maxRecordsPerPage, minReadMs } from '../read-admission.js';
 import type { BackfillProgress } from '../resume-token.js';
+import { changeOf, type ShardFeed } from './bucket-feed.js';
+import type { WatchCursor } from './cursor.js';
 import type { FoundValue } from './shared-values.js';
 
 /** Exactly one page of the client's scan, so that the scan prefetches no page that the response has no space for. */

@@ -4,11 +4,11 @@
 import type { RingraftError, ShardId } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import { BucketFeed, type BucketFeedDeps } from './bucket-feed.js';
 import { maxUnusedResponses } from '../feed-lifetime.js';
 import type { TokenIdentity } from '../resume-token.js';
-import type { FoundValue, SharedValues } from './shared-values.js';
 import { WatcherGroups, type WatcherGroupsDeps } from '../watcher-groups.js';
+import { BucketFeed, type BucketFeedDeps } from './bucket-feed.js';
+import type { FoundValue, SharedValues } from './shared-values.js';
 
 export type BucketWatchDeps = Omit<BucketFeedDeps, 'onChanges' | 'onGap' | 'onLost' | 'bucketId'> &
   Pick<WatcherGroupsDeps, 'onWoken'> & {

@@ -7,10 +7,7 @@ import type { RingraftClient } from '../../../client/core/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { changeNames, KeyChange, type ResetReason, type ShardChanges } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
-import type { BucketFeed, ShardFeed } from './bucket-feed.js';
-import type { BucketWatch, ShardAt } from './bucket-watch.js';
 import type { ChangeRequests } from '../change-requests.js';
-import { HoldDeadline } from './hold-deadline.js';
 import type { LeaderResolver } from '../leader-resolver.js';
 import type { WatchResult } from '../response-format.js';
 import {
@@ -21,10 +18,13 @@ import {
   highestRevisionsOf,
   type Revisions,
 } from '../resume-token.js';
-import { convertAfterSplits } from './split-positions.js';
-import { TokenProof } from './token-proof.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
 import type { WakePositions } from '../watcher-groups.js';
+import type { BucketFeed, ShardFeed } from './bucket-feed.js';
+import type { BucketWatch, ShardAt } from './bucket-watch.js';
+import { HoldDeadline } from './hold-deadline.js';
+import { convertAfterSplits } from './split-positions.js';
+import { TokenProof } from './token-proof.js';
 
 export type CursorQuery = ActiveWatchQuery & {
   readonly selectionNumber: number;

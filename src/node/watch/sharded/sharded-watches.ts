@@ -12,21 +12,21 @@ import {
 } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import { BucketWatch } from './bucket-watch.js';
 import type { ChangeRequests } from '../change-requests.js';
-import type { CursorQuery, WatchRequestDeps } from './cursor.js';
 import { idleFeedLifetimeMs } from '../feed-lifetime.js';
 import { identityIn } from '../identity-check.js';
 import type { LeaderResolver } from '../leader-resolver.js';
 import type { PageServer } from '../page-server.js';
 import { backfillKind } from '../read-admission.js';
-import { RecentChanges } from './recent-changes.js';
 import { selectionHashOf } from '../resume-token.js';
-import { SharedValues } from './shared-values.js';
-import { WatchRequest } from './watch-request.js';
 import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from '../watch-source.js';
 import { bucketRemovedError, type WatchedMap } from '../watched-map.js';
 import { earliestDeadlineOf, type WakePositions, WatcherGroup, type WatchWaiter } from '../watcher-groups.js';
+import { BucketWatch } from './bucket-watch.js';
+import type { CursorQuery, WatchRequestDeps } from './cursor.js';
+import { RecentChanges } from './recent-changes.js';
+import { SharedValues } from './shared-values.js';
+import { WatchRequest } from './watch-request.js';
 
 /** The cache of recent changes grows by `recentBytes` per watched bucket, for at most this many buckets. */
 const maxRecentShares = 4;

@@ -11,8 +11,8 @@
  *    keys on a guess.
  */
 import { type Clock, RingraftError, withDeadline } from '../../../base/index.js';
-import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 import type { RevisionClaim, Revisions } from '../resume-token.js';
+import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 
 /**
  * `ahead`: the feed has not reached the revision. `differs`: the failover log has another number for it, or no longer

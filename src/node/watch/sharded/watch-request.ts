@@ -12,11 +12,11 @@
 import { append, hasCode, RingraftError, unavailableCodes, withDeadline } from '../../../base/index.js';
 import { KeyChange, type ShardChange, type ShardChanges } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
+import { isSelected } from '../prefix-index.js';
+import type { WatchResult } from '../response-format.js';
 import { Backfill } from './backfill.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { type CursorQuery, WatchCursor, type WatchRequestDeps } from './cursor.js';
-import { isSelected } from '../prefix-index.js';
-import type { WatchResult } from '../response-format.js';
 
 /** How long a response with events is held back so that it can also report `isCaughtUp`. */
 const caughtUpWaitMs = 50;

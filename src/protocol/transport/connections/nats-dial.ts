@@ -6,13 +6,13 @@ import type { ConnectionOptions } from 'node:tls';
 import { messageOf, RingraftError, resultUnlessAborted, systemClock } from '../../../base/index.js';
 import { expiryMessage } from '../../wire/index.js';
 import type { Lane } from '../bus.js';
-import type { Connection, ServerInfo } from './connection.js';
 import { CredentialCheck } from '../credentials/credential-check.js';
-import { type DialRefusal, noServerMessage, unreachableRefusal } from './dial-refusal.js';
-import type { NatsOptions } from '../nats-options.js';
 import { currentLoginOf } from '../credentials/reloadable-login.js';
 import { type Secret, seedLinePattern, textOfSecret } from '../credentials/secret-values.js';
 import { type PooledServer, shuffled } from '../lanes/server-pool.js';
+import type { NatsOptions } from '../nats-options.js';
+import type { Connection, ServerInfo } from './connection.js';
+import { type DialRefusal, noServerMessage, unreachableRefusal } from './dial-refusal.js';
 
 export type DialAttempt<C extends Connection> = C | DialRefusal;
 

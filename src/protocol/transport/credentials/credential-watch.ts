@@ -1,5 +1,5 @@
 /** Keeps the expiry dates of a node's certificates and logins current, for its status and its log. */
-import type { Clock, Logger, Timer } from '../../../base/index.js';
+import type { Runtime, Timer } from '../../../base/index.js';
 import { type Credentials, expiryMessage, isExpiring, type NodeStatus } from '../../wire/index.js';
 import type { Bus, TlsServer } from '../bus.js';
 import { CredentialCheck, mergeCredentials, type NatsLogin, tlsServersOf } from './credential-check.js';
@@ -8,9 +8,7 @@ import { currentLoginOf, type LoginFields } from './reloadable-login.js';
 const checkEveryMs = 5000;
 const logEveryMs = 86_400_000;
 
-export type CredentialWatchDeps = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type CredentialWatchDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'tlsServers'>;
 };
 

@@ -8,10 +8,10 @@
  */
 import { isRingraftError, type Logger, messageOf } from '../../../base/index.js';
 import { isConnection } from '../connections/nats-dial.js';
-import type { NatsOptions } from '../nats-options.js';
-import { type LoginFields, loginFieldsOf, type ReloadableLogin, withReloadableLogin } from './reloadable-login.js';
 import { ServerPool } from '../lanes/server-pool.js';
+import type { NatsOptions } from '../nats-options.js';
 import { dialWire } from '../wire-client/wire-dial.js';
+import { type LoginFields, loginFieldsOf, type ReloadableLogin, withReloadableLogin } from './reloadable-login.js';
 
 const timeoutMs = 10_000;
 

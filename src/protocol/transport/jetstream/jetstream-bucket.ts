@@ -7,6 +7,8 @@
  */
 import { isRingraftError, messageOf, RingraftError } from '../../../base/index.js';
 import type { Bus, BusMessage } from '../bus.js';
+import { connectNats } from '../nats-bus.js';
+import type { NatsOptions } from '../nats-options.js';
 import { isMarkerMessage, lifetimeMsOf, type StreamTtl } from './jetstream-messages.js';
 import {
   type ApiError,
@@ -18,8 +20,6 @@ import {
   toStreamMessage,
 } from './jetstream-requests.js';
 import { JetStreamReader, readNextPage } from './jetstream-stream.js';
-import { connectNats } from '../nats-bus.js';
-import type { NatsOptions } from '../nats-options.js';
 
 export type JetStreamEntry = {
   readonly key: Buffer;

@@ -11,6 +11,8 @@
 import { isRingraftError, RingraftError, systemClock } from '../../../base/index.js';
 import { ringraftHeader } from '../../wire/index.js';
 import type { Bus, BusMessage } from '../bus.js';
+import { connectNats } from '../nats-bus.js';
+import type { NatsOptions } from '../nats-options.js';
 import {
   type ApiError,
   JetStreamRequests,
@@ -20,8 +22,6 @@ import {
   streamNotFound,
   toStreamMessage,
 } from './jetstream-requests.js';
-import { connectNats } from '../nats-bus.js';
-import type { NatsOptions } from '../nats-options.js';
 
 export type JetStreamInfo = {
   readonly config: Readonly<Record<string, unknown>>;

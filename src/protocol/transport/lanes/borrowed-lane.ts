@@ -4,14 +4,14 @@
  */
 import { RingraftError, systemClock } from '../../../base/index.js';
 import type { Bus } from '../bus.js';
-import { LaneSubscriptions } from './lane-subscriptions.js';
+import { closeWhenSilent } from '../connections/pings.js';
+import { type BusLane, NatsBus } from '../nats-bus.js';
 import { LibraryConnection } from '../nats-js/library-connection.js';
 import type { CreateHeaders } from '../nats-js/library-messages.js';
-import { type BusLane, NatsBus } from '../nats-bus.js';
 import { type NatsClient, watchClient } from '../nats-js/nats-client.js';
-import { defaultPayloadBytes, type LaneEvents } from './nats-lane.js';
 import { validateInboxPrefix } from '../nats-options.js';
-import { closeWhenSilent } from '../connections/pings.js';
+import { LaneSubscriptions } from './lane-subscriptions.js';
+import { defaultPayloadBytes, type LaneEvents } from './nats-lane.js';
 import { TrafficMeter } from './traffic-meter.js';
 
 const closedError = (cause?: Error): RingraftError =>

@@ -16,11 +16,11 @@ import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { Lane, TlsServer } from '../bus.js';
 import { type Connection, isLoginRefusal } from '../connections/connection.js';
 import type { DialRefusal } from '../connections/dial-refusal.js';
+import { type Dial, type DialAttempt, isConnection, type ServerFilter } from '../connections/nats-dial.js';
+import { closeWhenSilent } from '../connections/pings.js';
+import type { NatsOptions } from '../nats-options.js';
 import { LaneSubscriptions } from './lane-subscriptions.js';
 import type { MovableLane } from './movable-lane.js';
-import { type Dial, type DialAttempt, isConnection, type ServerFilter } from '../connections/nats-dial.js';
-import type { NatsOptions } from '../nats-options.js';
-import { closeWhenSilent } from '../connections/pings.js';
 import { type PooledServer, ServerPool, shuffled } from './server-pool.js';
 import { TrafficMeter } from './traffic-meter.js';
 

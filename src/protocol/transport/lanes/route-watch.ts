@@ -10,9 +10,9 @@
 import { isRingraftError } from '../../../base/index.js';
 import type { Connection, ServerInfo } from '../connections/connection.js';
 import { isConnection } from '../connections/nats-dial.js';
+import { serverKey } from '../leaf/standby-rules.js';
 import type { NatsLane } from './nats-lane.js';
 import type { PooledServer } from './server-pool.js';
-import { serverKey } from '../leaf/standby-rules.js';
 
 export type RouteWatch = {
   /** Call it for each message that the lane gets. A second subscription there would take its "no responders". */

@@ -11,12 +11,12 @@
  */
 import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription, PublishOptions } from '../bus.js';
-import { portAdvice } from './leaf-advice.js';
 import { type LaneEvents, NatsLane } from '../lanes/nats-lane.js';
 import type { NatsOptions } from '../nats-options.js';
-import { StandbyLink } from './standby-link.js';
 import type { WireConnection } from '../wire-client/wire-connection.js';
 import { dialWire } from '../wire-client/wire-dial.js';
+import { portAdvice } from './leaf-advice.js';
+import { StandbyLink } from './standby-link.js';
 
 /** The interface of a leaf connection to the JetStream consumers and to standbys. */
 export type LeafPort = {

@@ -15,8 +15,8 @@ import {
 } from '../../../base/index.js';
 import { type NodeStatus, openLeafPortWarning } from '../../wire/index.js';
 import type { Bus } from '../bus.js';
-import type { NatsLogin } from '../credentials/credential-check.js';
 import { hasCredentials, isConnection } from '../connections/nats-dial.js';
+import type { NatsLogin } from '../credentials/credential-check.js';
 import { currentLoginOf } from '../credentials/reloadable-login.js';
 import { type PooledServer, ServerPool } from '../lanes/server-pool.js';
 import type { WireConnection } from '../wire-client/wire-connection.js';

@@ -13,12 +13,14 @@ import { setMaxListeners } from 'node:events';
 import { isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
 import type { Bus, BusSubscription } from '../bus.js';
 import type { ServerInfo } from '../connections/connection.js';
-import { LeafQueues, type QueueMember } from './leaf-queues.js';
 import { isConnection } from '../connections/nats-dial.js';
-import { attemptTimeoutMsOf } from '../lanes/nats-lane.js';
-import type { NatsOptions } from '../nats-options.js';
 import { closeWhenSilent } from '../connections/pings.js';
+import { attemptTimeoutMsOf } from '../lanes/nats-lane.js';
 import { type PooledServer, ServerPool } from '../lanes/server-pool.js';
+import type { NatsOptions } from '../nats-options.js';
+import type { WireConnection } from '../wire-client/wire-connection.js';
+import { dialWire } from '../wire-client/wire-dial.js';
+import { LeafQueues, type QueueMember } from './leaf-queues.js';
 import {
   fitnessAmong,
   isJetStreamDefault,
@@ -27,8 +29,6 @@ import {
   supportsRemoteStandbys,
 } from './standby-rules.js';
 import { testDefaultSubjects, testStandby } from './standby-self-test.js';
-import type { WireConnection } from '../wire-client/wire-connection.js';
-import { dialWire } from '../wire-client/wire-dial.js';
 
 /** The pause grows slowly, because behind a load balancer it takes several attempts to reach one server. */
 const retryBackoff = { firstMs: 50, factor: 1.5, maxMs: 30_000 };

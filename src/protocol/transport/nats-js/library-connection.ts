@@ -13,11 +13,11 @@ import {
   type ServerInfo,
   type Subscription,
 } from '../connections/connection.js';
+import { formatHeaders } from '../connections/nats-headers.js';
+import { PingTracker } from '../connections/pings.js';
+import type { Msg } from '../nats-package.js';
 import { busMessageOf, type CreateHeaders, libraryHeadersOf } from './library-messages.js';
 import { type ClientEvent, type NatsClient, watchClient } from './nats-client.js';
-import { formatHeaders } from '../connections/nats-headers.js';
-import type { Msg } from '../nats-package.js';
-import { PingTracker } from '../connections/pings.js';
 
 /** Unparsed pongs must not count as progress: after a protocol error the package goes on reading, but stops parsing. */
 const progressBytes = 1024;

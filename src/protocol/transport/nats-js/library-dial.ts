@@ -22,7 +22,6 @@ import {
   withRejection,
   wrongServerRefusal,
 } from '../connections/dial-refusal.js';
-import { LibraryConnection } from './library-connection.js';
 import {
   type Dial,
   type DialAttempt,
@@ -33,6 +32,7 @@ import {
   withCurrentLogin,
 } from '../connections/nats-dial.js';
 import type { Auth, ConnectionOptions, NatsConnection } from '../nats-package.js';
+import { LibraryConnection } from './library-connection.js';
 
 type NatsPackage = typeof import('../nats-package.js');
 

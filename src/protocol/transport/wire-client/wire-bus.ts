@@ -1,9 +1,9 @@
 /** A node's bus, on Ringraft's own reader and writer (docs/internals/architecture.md, "NATS connections"). */
 import type { Bus, Lane } from '../bus.js';
 import type { MovableLanes } from '../lanes/movable-lane.js';
-import { type connectNats, connectWith, NatsBus } from '../nats-bus.js';
 import { NatsLane } from '../lanes/nats-lane.js';
 import { NatsRouteWatch, type WatchRoutes } from '../lanes/route-watch.js';
+import { type connectNats, connectWith, NatsBus } from '../nats-bus.js';
 import { dialWire } from './wire-dial.js';
 
 /** Behaves like `connectNats`. */

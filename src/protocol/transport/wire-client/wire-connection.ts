@@ -18,9 +18,9 @@ import {
   type Subscription,
 } from '../connections/connection.js';
 import { formatHeaders } from '../connections/nats-headers.js';
+import { PingTracker } from '../connections/pings.js';
 import { NatsReader, type ServerEvents } from './nats-reader.js';
 import { leafVerbs, NatsWriter } from './nats-writer.js';
-import { PingTracker } from '../connections/pings.js';
 
 const maxMessagesPerTurn = 2048;
 

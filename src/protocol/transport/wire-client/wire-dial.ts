@@ -11,7 +11,6 @@ import {
   withRejection,
   wrongServerRefusal,
 } from '../connections/dial-refusal.js';
-import { leafAdvice } from '../leaf/leaf-advice.js';
 import {
   type DialAttempt,
   type DialSettings,
@@ -22,9 +21,10 @@ import {
   tlsOptionsOf,
   withCurrentLogin,
 } from '../connections/nats-dial.js';
-import type { NatsOptions } from '../nats-options.js';
 import type { PooledServer } from '../lanes/server-pool.js';
+import { leafAdvice } from '../leaf/leaf-advice.js';
 import { supportsRemoteStandbys } from '../leaf/standby-rules.js';
+import type { NatsOptions } from '../nats-options.js';
 import { WireConnection } from './wire-connection.js';
 
 const refusalAfterClose = async (connection: WireConnection): Promise<DialRefusal> =>

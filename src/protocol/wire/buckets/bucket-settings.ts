@@ -4,8 +4,8 @@
  */
 import type { Feature } from '../../../base/index.js';
 import type { Mirroring } from '../mirrors/mirrors.js';
-import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyNames } from './quotas.js';
 import { isCount, isFlag, isNumber, isObject, isPositive, type JsonRequestFields } from '../request-checks.js';
+import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyNames } from './quotas.js';
 import { maxLargeValueBytes } from './value-sizes.js';
 
 export const bucketModes = ['consistent', 'available', 'leaderless'] as const;

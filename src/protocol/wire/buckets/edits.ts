@@ -4,8 +4,8 @@
  * allocates memory for it.
  */
 import { emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
-import { maxTtlMs } from './bucket-settings.js';
 import { OperationKind } from '../operations.js';
+import { maxTtlMs } from './bucket-settings.js';
 
 export type EditPart = {
   readonly kind: OperationKind;

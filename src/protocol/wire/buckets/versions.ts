@@ -1,8 +1,8 @@
 /** The version history of a key as nodes return it, in protobuf (src/protocol/proto/kv.proto). */
 import { emptyBytes } from '../../../base/index.js';
 import { encodeWith, messages } from '../../proto/index.js';
-import { KeyChange } from '../key-change.js';
 import { decode } from '../codecs/message-codec.js';
+import { KeyChange } from '../key-change.js';
 
 /**
  * The kinds of marker that a removal leaves in an ordered bucket. The numbers are on the wire and on disk.

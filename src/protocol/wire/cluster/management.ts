@@ -7,8 +7,8 @@ import type { NodeId, ShardId } from '../../../base/index.js';
 import type { ErrorBody } from '../admin.js';
 import type { RequestedBucketSettings } from '../buckets/bucket-settings.js';
 import type { MapBucket } from '../buckets/buckets.js';
-import type { ClusterMap, ClusterSettings, MapChange, NodeCondition } from './cluster-map.js';
 import type { FinishedBackup } from '../status/last-backup.js';
+import type { ClusterMap, ClusterSettings, MapChange, NodeCondition } from './cluster-map.js';
 import type { LoadReport, LoadView } from './loads.js';
 
 /**

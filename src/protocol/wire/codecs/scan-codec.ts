@@ -3,8 +3,8 @@
  * BAD_REQUEST.
  */
 import { messages } from '../../proto/index.js';
-import { decode, encode, typedCodec } from './message-codec.js';
 import type { ReadIndexRequest, ReadIndexResponse, ScanRequest, ShardScanPage } from '../operations.js';
+import { decode, encode, typedCodec } from './message-codec.js';
 
 const scanRequestCodec = typedCodec<ScanRequest>(messages.ScanRequest);
 const scanPageCodec = typedCodec<ShardScanPage>(messages.ScanPage);

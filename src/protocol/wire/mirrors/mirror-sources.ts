@@ -7,8 +7,8 @@
 import { bucketSettingList, hasSettingType, type MapBucketSettings, usesSetting } from '../buckets/bucket-settings.js';
 import { type MapBucket, normalizeBucket } from '../buckets/buckets.js';
 import { type PolicyName, policyOf } from '../buckets/quotas.js';
-import { isObject, type JsonRequestFields } from '../request-checks.js';
 import { enforcesUniqueness } from '../buckets/unique.js';
+import { isObject, type JsonRequestFields } from '../request-checks.js';
 
 export type IndexRule = { readonly name: string; readonly on: string; readonly isUnique: boolean };
 

@@ -38,16 +38,16 @@ import { belongsToOtherShard, spansShardsOutcome, withoutAcknowledgements } from
 import { effectOf, hasKey, needsOldValue, outlivesBucket } from './command-kinds.js';
 import { comparedRevision, conditionHolds } from './conditions.js';
 import { droppedBucketOutcome, refusedOutcome } from './effect.js';
+import { isPage, writePage } from './effects/key-page.js';
+import { isReadCommand, loggedRead } from './effects/logged-read.js';
+import { put } from './effects/put.js';
 import { EntryDeduplicator } from './entry-deduplicator.js';
 import { EntryOrder, writerIdOf } from './entry-order.js';
-import { exceedsQuota } from './quota-guard.js';
-import { isPage, writePage } from './effects/key-page.js';
-import type { KeyWriter } from './writers/key-writer.js';
-import { isReadCommand, loggedRead } from './effects/logged-read.js';
 import type { Prefetched } from './prefetch.js';
 import type { PreparedEntry } from './prepared-entry.js';
-import { put } from './effects/put.js';
+import { exceedsQuota } from './quota-guard.js';
 import { addsUncheckedValue } from './unique-guard.js';
+import type { KeyWriter } from './writers/key-writer.js';
 
 const conflictCode = codeNumber('CONFLICT');
 const tooLargeCode = codeNumber('TOO_LARGE');

@@ -2,12 +2,12 @@
 
 import { assert, isOrderedKey } from '../../../base/index.js';
 import { CommandKind, ConditionKind, type LogCommand } from '../../../protocol/wire/index.js';
+import type { CommandEffect } from './effect.js';
 import { append } from './effects/append.js';
 import { barrier } from './effects/barrier.js';
 import { deleteOrMark } from './effects/delete.js';
 import { digest } from './effects/digest.js';
 import { dropBucket } from './effects/drop-bucket.js';
-import type { CommandEffect } from './effect.js';
 import { endLease } from './effects/end-lease.js';
 import { evict } from './effects/evict.js';
 import { expireLeased } from './effects/expire-leased.js';

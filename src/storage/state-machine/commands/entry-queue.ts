@@ -13,10 +13,10 @@ import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { ValueReader } from '../values/value-reader.js';
 import type { AppliedEntry, Applier } from './apply.js';
+import { splitRecordIn } from './effects/split.js';
 import type { OldValueBudget } from './old-value-budget.js';
 import { emptyPrefetch, maxReadBytes, needsPrefetch, Prefetch } from './prefetch.js';
 import { type PreparedEntry, prepareEntry } from './prepared-entry.js';
-import { splitRecordIn } from './effects/split.js';
 
 /**
  * Called once the effects of the entries are visible to reads. It is called several times around a split, and when old

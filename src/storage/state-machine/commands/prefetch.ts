@@ -21,17 +21,17 @@ import {
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
+import { parkedSessionKey, requestKey } from '../records/deduplication-keys.js';
 import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
-import { parkedSessionKey, requestKey } from '../records/deduplication-keys.js';
 import { type StoredValue, ValueOutline } from '../records/stored-values.js';
 import { isRequest, liveSlots } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { ValueReader } from '../values/value-reader.js';
 import { hasKey, needsOldBytes, needsOldValue } from './command-kinds.js';
-import type { PrefetchedRecords } from './entry-deduplicator.js';
 import { isPage, pageKeysOf } from './effects/key-page.js';
+import type { PrefetchedRecords } from './entry-deduplicator.js';
 import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
 /** The prefetched old values and deduplication records. */

@@ -9,8 +9,8 @@ import { versionsAfterWrite } from '../records/ordered-versions.js';
 import { contentBytesOf, type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import { encodeVersionList } from '../records/versions.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { keepsVersions, versionBytesAfterPut } from './writers/key-history.js';
 import { valueAfterWrite } from './unique-guard.js';
+import { keepsVersions, versionBytesAfterPut } from './writers/key-history.js';
 
 /** Whether the key would count more towards the quota after the write. */
 export function addsBytes(

@@ -11,9 +11,9 @@
 
 import { BackgroundPacer, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
+import { requestRange, slotOf } from '../records/deduplication-keys.js';
 import { bucketOfKeyString, dataRange, SystemKind, systemRange } from '../records/keys.js';
 import { clearRange, readPages, writeBatch } from '../records/ranges.js';
-import { requestRange, slotOf } from '../records/deduplication-keys.js';
 import { revisionIndexRange } from '../records/revision-index.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { ValueReader } from '../values/value-reader.js';

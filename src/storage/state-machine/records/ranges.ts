@@ -2,6 +2,7 @@
 
 import { append, type BucketId, keyAfter, type Pacer, type ShardId, systemShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair, EngineRange } from '../../engine/index.js';
+import { requestRange } from './deduplication-keys.js';
 import { unreadableError } from './isolated-reads.js';
 import {
   type Arc,
@@ -16,7 +17,6 @@ import {
 } from './keys.js';
 import { PairVerifier, verifyKey } from './pair-verifier.js';
 import type { PairSource } from './range-list.js';
-import { requestRange } from './deduplication-keys.js';
 import { revisionIndexRangeOfArc } from './revision-index.js';
 import { transactionRange } from './transaction-records.js';
 

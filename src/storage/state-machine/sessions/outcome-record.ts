@@ -8,8 +8,8 @@
  * Invariant: bytes returned by `take` belong to the engine, and are never written again.
  */
 import { emptyBytes } from '../../../base/index.js';
-import { writeU48 } from '../records/numbers.js';
 import { clientIdBytes } from '../records/deduplication-keys.js';
+import { writeU48 } from '../records/numbers.js';
 import { maxOutcomeBytes, type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
 import type { SessionTable } from './sessions.js';
 

@@ -14,8 +14,8 @@
  */
 import { lowerBound, withItem, withoutFirst } from '../../../base/index.js';
 import { codeNumber } from '../../../protocol/wire/index.js';
-import { writeU48 } from '../records/numbers.js';
 import { clientIdBytes } from '../records/deduplication-keys.js';
+import { writeU48 } from '../records/numbers.js';
 import { type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
 
 export type SessionLimits = { readonly maxSessions: number; readonly maxOutcomes: number; readonly idleMs: number };

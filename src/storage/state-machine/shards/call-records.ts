@@ -2,8 +2,8 @@
 import { type BucketId, mapKey, type ShardId } from '../../../base/index.js';
 import { type KeyName, type Operation, okCode } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
-import { lastBucketId } from '../records/keys.js';
 import { clientIdBytes, requestKey } from '../records/deduplication-keys.js';
+import { lastBucketId } from '../records/keys.js';
 import { decodeOutcome, liveSlots } from '../sessions/request-records.js';
 import type { ShardState } from './shard-state.js';
 

@@ -33,15 +33,15 @@ import {
 } from '../../../protocol/wire/index.js';
 import { spansShardsOutcome, spansSplitShards } from '../commands/after-split.js';
 import { droppedBucketOutcome, refusedOutcome } from '../commands/effect.js';
-import type { KeyWriter } from '../commands/writers/key-writer.js';
 import { planDependsOnOldValue } from '../commands/prefetch.js';
+import type { KeyWriter } from '../commands/writers/key-writer.js';
 import { abortedKey } from '../records/transaction-records.js';
 import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { comparisonHolds } from './comparisons.js';
-import { applyMirrorOperation, continuesSequence } from './mirror-operations.js';
 import { fitsAsJson } from './json-bytes.js';
+import { applyMirrorOperation, continuesSequence } from './mirror-operations.js';
 import {
   applyPlan,
   type BranchPlan,

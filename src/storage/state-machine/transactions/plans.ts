@@ -16,16 +16,16 @@ import {
   okCode,
   type TransactionOperation,
 } from '../../../protocol/wire/index.js';
+import { type KeyChangeSink, type KeyEffect, type KeyWrite, refusedOutcome } from '../commands/effect.js';
 import { append } from '../commands/effects/append.js';
 import { deleteKey } from '../commands/effects/delete.js';
-import { type KeyChangeSink, type KeyEffect, type KeyWrite, refusedOutcome } from '../commands/effect.js';
-import { addsBytes } from '../commands/quota-guard.js';
 import { increment } from '../commands/effects/increment.js';
-import { plannedChange } from '../commands/writers/planned-change.js';
-import { dependsOnOldValue } from '../commands/prefetch.js';
 import { plainPut } from '../commands/effects/put.js';
 import { touch } from '../commands/effects/touch.js';
+import { dependsOnOldValue } from '../commands/prefetch.js';
+import { addsBytes } from '../commands/quota-guard.js';
 import { isUncheckedUnique } from '../commands/unique-guard.js';
+import { plannedChange } from '../commands/writers/planned-change.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 

@@ -9,6 +9,7 @@ import type { EngineIterator, EnginePair, EngineRange } from '../../engine/index
 import { entryByFirstByte, entryBytesByFirstByte } from '../records/index-entries.js';
 import { indexKey, indexRange, userKeyOfIndexKey } from '../records/keys.js';
 import { type AddedKeys, AddedKeysCursor } from './added-keys.js';
+import { maxSliceKeys } from './page-budget.js';
 import {
   type IndexCursor,
   type PageCandidate,
@@ -17,7 +18,6 @@ import {
   readPage,
   type ScanCallback,
 } from './page-builder.js';
-import { maxSliceKeys } from './page-budget.js';
 import type { ValueReader } from './value-reader.js';
 
 export type ScanQuery = PageQuery & {

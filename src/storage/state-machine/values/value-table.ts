@@ -45,8 +45,8 @@ import {
   writeValue,
 } from '../records/stored-values.js';
 import { type BatchWriteProgress, DirtyValueSet, WrittenFlag } from './dirty-value-set.js';
-import { RetainedRecords } from './retained-records.js';
 import { KeyHashIndex } from './key-hash-index.js';
+import { RetainedRecords } from './retained-records.js';
 import { type ArenaSegment, copyOf, RecordFlag, recordBytes, ValueArena, wordOffsetOf } from './value-arena.js';
 
 /** A 32-bit ring position, combined with an index below this limit, fits exactly into a double. */

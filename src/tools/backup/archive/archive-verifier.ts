@@ -5,10 +5,10 @@
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { Storage } from '../../backup-targets/index.js';
 import { Catalog } from '../catalog.js';
-import { mapConcurrently } from '../map-concurrently.js';
 import type { Manifest } from '../manifest.js';
-import { pointsBefore, pointsIn, type RestorePoint, readPoint } from './restore-points.js';
+import { mapConcurrently } from '../map-concurrently.js';
 import { verifyLayer } from '../verify.js';
+import { pointsBefore, pointsIn, type RestorePoint, readPoint } from './restore-points.js';
 
 export class ArchiveVerifier {
   /** The sizes of the points that this process has written or verified, by file name. */

@@ -12,21 +12,21 @@
  */
 import { append, isRingraftError, pauseUnlessAborted, RingraftError } from '../../../base/index.js';
 import { MemoryStorage, type Storage } from '../../backup-targets/index.js';
-import { ArchiveVerifier } from './archive-verifier.js';
 import { Catalog } from '../catalog.js';
 import { openPoint } from '../chain.js';
-import { canBuildOn, findIntactBase } from '../create/choose-base.js';
 import { ClusterReplacedError, isAnotherCluster } from '../cluster-identity.js';
+import { canBuildOn, findIntactBase } from '../create/choose-base.js';
 import { copyContents } from '../create/copy-contents.js';
 import { type CreateDeps, createBackup } from '../create/create.js';
 import { type BackupCut, mapWithFeature } from '../create/cut.js';
-import { foldPoints } from './fold-points.js';
-import type { Manifest } from '../manifest.js';
 import { type BaseManifest, fetchSourceCluster, releaseCut, takeCutWithManifest } from '../create/cut-manifest.js';
-import { movePoints, type TakenPoint } from './move-points.js';
 import { refusePlaintext } from '../create/plaintext-guard.js';
-import { encodePoint, pointName, pointsIn, type RestorePoint, readPoint, timeInName } from './restore-points.js';
 import { ignoreDenied, ProgressFile } from '../create/progress-file.js';
+import type { Manifest } from '../manifest.js';
+import { ArchiveVerifier } from './archive-verifier.js';
+import { foldPoints } from './fold-points.js';
+import { movePoints, type TakenPoint } from './move-points.js';
+import { encodePoint, pointName, pointsIn, type RestorePoint, readPoint, timeInName } from './restore-points.js';
 
 /** The default interval between backups. It bounds the number of points that a restore has to read. */
 const defaultRenewMs = 3_600_000;

@@ -9,10 +9,14 @@ import type { RingraftClient } from '../../../client/core/index.js';
 import { MemoryStorage } from '../../backup-targets/index.js';
 import type { BackupChain } from '../chain.js';
 import { copyLeaderless } from '../create/copy-contents.js';
-import type { CopyingDeps } from '../create/stream-copier.js';
 import { newBackupId } from '../create/create.js';
+import { bucketsToCopyInFull } from '../create/cut-manifest.js';
+import { ProgressFile, removeBackup, startHeartbeat } from '../create/progress-file.js';
+import type { CopyingDeps } from '../create/stream-copier.js';
 import { FileWriter } from '../data-files/file-writer.js';
 import { LatestLines } from '../data-files/latest-lines.js';
+import type { BackupLine } from '../data-files/line-format.js';
+import { readLines } from '../data-files/read-lines.js';
 import {
   type BackupFile,
   type ChainLayer,
@@ -22,10 +26,6 @@ import {
   type Manifest,
   manifestPathOf,
 } from '../manifest.js';
-import { bucketsToCopyInFull } from '../create/cut-manifest.js';
-import { readLines } from '../data-files/read-lines.js';
-import type { BackupLine } from '../data-files/line-format.js';
-import { ProgressFile, removeBackup, startHeartbeat } from '../create/progress-file.js';
 
 /**
  * The capacity of an in-memory storage. Copying leaderless buckets writes a progress file, which a fold never reads and

@@ -5,8 +5,8 @@
 import type { Storage } from '../../backup-targets/index.js';
 import { Catalog, type CatalogEntry, isUnderAnotherKey } from '../catalog.js';
 import { anotherClusterReason, isAnotherCluster } from '../cluster-identity.js';
-import { mapConcurrently } from '../map-concurrently.js';
 import { isBackupId, type Manifest, totalBytesOf } from '../manifest.js';
+import { mapConcurrently } from '../map-concurrently.js';
 import type { ChosenBase } from './cut-manifest.js';
 
 /** The maximum number of incremental backups on top of a full one. A restore reads them all. */

@@ -2,10 +2,10 @@
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { DecidedAttempt } from '../../../protocol/wire/index.js';
 import { type ClusterIdentity, checkSameCluster, identityOf } from '../cluster-identity.js';
-import { type CopyingDeps, readAllLines, StreamCopier, streamOf } from './stream-copier.js';
 import type { BackupCut } from './cut.js';
 import { leaderlessStream } from './leaderless-keys.js';
 import type { ProgressFile } from './progress-file.js';
+import { type CopyingDeps, readAllLines, StreamCopier, streamOf } from './stream-copier.js';
 
 type TransactionLine = { readonly attempt: string; readonly isOpen?: boolean; readonly branch?: number };
 

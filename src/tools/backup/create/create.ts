@@ -12,15 +12,15 @@
 import { isRingraftError, pause, RingraftError, TokenBucket } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { Catalog } from '../catalog.js';
-import { chooseBase, noBase } from './choose-base.js';
 import { isAnotherCluster } from '../cluster-identity.js';
-import { type ContentsDeps, copyContents } from './copy-contents.js';
-import { DamagedCheckpointError, LostCheckpointError } from './stream-copier.js';
-import type { BackupCut } from './cut.js';
 import { backupIdsIn, encodeJson, type Manifest, manifestPathOf, unfinishedIdsIn } from '../manifest.js';
+import { chooseBase, noBase } from './choose-base.js';
+import { type ContentsDeps, copyContents } from './copy-contents.js';
+import type { BackupCut } from './cut.js';
 import { fetchSourceCluster, type ManifestCutDeps, releaseCut, takeCutWithManifest } from './cut-manifest.js';
 import { type PlaintextDeps, refusePlaintext } from './plaintext-guard.js';
 import { ignoreDenied, ProgressFile, removeBackup } from './progress-file.js';
+import { DamagedCheckpointError, LostCheckpointError } from './stream-copier.js';
 
 /** The maximum number of attempts, when checkpoints or files are lost or damaged. */
 const maxAttempts = 3;

@@ -7,9 +7,9 @@ import { fetchMap, type ShownBucket, toBucketDescription } from '../../../client
 import type { RingraftClient } from '../../../client/core/index.js';
 import { type ClusterMap, generationOf, normalizeBucket } from '../../../protocol/wire/index.js';
 import { anotherClusterReason, checkSameCluster, identityOf, isAnotherCluster } from '../cluster-identity.js';
-import { type BackupCut, type CutDeps, takeCut } from './cut.js';
 import { formatVersion, fullFormatVersion, isTemporaryBucket, type Manifest } from '../manifest.js';
 import { settingsForBackup } from '../settings.js';
+import { type BackupCut, type CutDeps, takeCut } from './cut.js';
 
 const managerTimeoutMs = 10_000;
 /** The maximum number of cuts taken when the list of buckets changes during a cut. */

@@ -11,14 +11,13 @@
  */
 import {
   Backoff,
-  type Clock,
   type Feature,
   isRingraftError,
   levelFor,
   messageOf,
   pause,
-  type Random,
   RingraftError,
+  type Runtime,
   randomId,
   supports,
 } from '../../../base/index.js';
@@ -33,10 +32,8 @@ import {
   type MapShard,
 } from '../../../protocol/wire/index.js';
 
-export type CutDeps = {
+export type CutDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly client: Pick<RingraftClient, 'map' | 'askForBackup'>;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly signal: AbortSignal;
   /** The cut of the base backup. Each checkpoint reports whether it knows its changes since that cut. */
   readonly base?: string | undefined;

@@ -12,10 +12,7 @@ import type { ScanItem } from '../../../client/core/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import { Catalog, isUnderAnotherKey } from '../catalog.js';
 import { checkSameCluster, identityOf } from '../cluster-identity.js';
-import { type CreateDeps, newBackupId } from './create.js';
 import { FileWriter } from '../data-files/file-writer.js';
-import { mapConcurrently } from '../map-concurrently.js';
-import { leaderlessStream } from './leaderless-keys.js';
 import {
   type BackupFile,
   encodeJson,
@@ -24,7 +21,10 @@ import {
   type MissingRange,
   manifestPathOf,
 } from '../manifest.js';
+import { mapConcurrently } from '../map-concurrently.js';
 import { settingsForBackup } from '../settings.js';
+import { type CreateDeps, newBackupId } from './create.js';
+import { leaderlessStream } from './leaderless-keys.js';
 import { removeBackup, startHeartbeat } from './progress-file.js';
 
 /** The replicas that are still running. */

@@ -4,8 +4,8 @@
  */
 import { type Clock, isRingraftError, pause, RingraftError, type Timer } from '../../../base/index.js';
 import type { Storage } from '../../backup-targets/index.js';
-import type { BackupCut } from './cut.js';
 import { type BackupFile, encodeJson, filePathOf, type Manifest, manifestPathOf, progressPathOf } from '../manifest.js';
+import type { BackupCut } from './cut.js';
 
 /** Identifies a stream of lines: a part of a shard's checkpoint, or a leaderless bucket. */
 export type StreamName = string;

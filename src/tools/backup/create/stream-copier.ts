@@ -16,9 +16,9 @@ import {
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { CheckpointPart, CheckpointPieceHead, DecidedAttempt } from '../../../protocol/wire/index.js';
 import type { Storage } from '../../backup-targets/index.js';
-import type { ShardCheckpoint } from './cut.js';
 import { FileWriter } from '../data-files/file-writer.js';
 import type { FileContent } from '../manifest.js';
+import type { ShardCheckpoint } from './cut.js';
 import type { ProgressFile, StreamName } from './progress-file.js';
 
 const maxWorkers = 4;

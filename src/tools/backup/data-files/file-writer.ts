@@ -1,8 +1,8 @@
 /** Writes lines into the data files of a backup. Each file is self-contained, gzipped, and listed with its checksum. */
 import { createHash } from 'node:crypto';
 import type { Storage } from '../../backup-targets/index.js';
-import { gzip } from './gzip.js';
 import { type BackupFile, type FileContent, filePathOf } from '../manifest.js';
+import { gzip } from './gzip.js';
 
 /** The uncompressed size at which a file is closed. */
 const maxFileBytes = 8 * 1024 * 1024;

@@ -7,8 +7,8 @@
  */
 import { append, toStoredKey } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { KeySet } from './key-set.js';
 import type { FullCopies, Manifest } from '../manifest.js';
+import { KeySet } from './key-set.js';
 import { type BackupLine, keyIn } from './line-format.js';
 
 export class LatestLines {

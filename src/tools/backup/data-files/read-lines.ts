@@ -1,11 +1,11 @@
 /** Reads the lines of a backup chain, file by file. Each file's checksum is verified first. */
 import { RingraftError } from '../../../base/index.js';
 import type { BackupChain } from '../chain.js';
+import type { BackupFile, ChainLayer, FileContent, Manifest } from '../manifest.js';
+import { mapConcurrently } from '../map-concurrently.js';
 import { sha256Of } from './file-writer.js';
 import { gzip } from './gzip.js';
-import { mapConcurrently } from '../map-concurrently.js';
 import { LatestLines } from './latest-lines.js';
-import type { BackupFile, ChainLayer, FileContent, Manifest } from '../manifest.js';
 import { type BackupLine, keyIn, parseLines } from './line-format.js';
 
 /** Returns the files of one kind that have lines of any of the buckets. */

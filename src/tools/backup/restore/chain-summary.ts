@@ -2,9 +2,9 @@
 import { initHash } from '../../../protocol/ring/index.js';
 import type { BackupChain } from '../chain.js';
 import { LatestLines } from '../data-files/latest-lines.js';
-import { type FileContent, keyCountOf, type Manifest, totalBytesOf } from '../manifest.js';
-import { finishLayer, readLines } from '../data-files/read-lines.js';
 import { type BackupLine, keyIn } from '../data-files/line-format.js';
+import { finishLayer, readLines } from '../data-files/read-lines.js';
+import { type FileContent, keyCountOf, type Manifest, totalBytesOf } from '../manifest.js';
 
 /** Up to this compressed size, the data files are read to count the keys exactly. */
 const maxReadBytes = 8 * 1024 * 1024;

@@ -6,14 +6,14 @@
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { Storage } from '../../backup-targets/index.js';
+import { pointsIn } from '../archive/restore-points.js';
 import { Catalog } from '../catalog.js';
-import { type ChainSummary, summarizeChain } from './chain-summary.js';
 import { type BackupCluster, clustersIn, hasBackup, selectCluster } from '../clusters.js';
 import { isBackupId, type Manifest, manifestPathOf } from '../manifest.js';
+import { type ChainSummary, summarizeChain } from './chain-summary.js';
 import { findChainAt, timeOfId } from './find-chain.js';
-import { pointsIn } from '../archive/restore-points.js';
-import { isUserBucket } from './restore.js';
 import { spareRevisions } from './key-restorer.js';
+import { isUserBucket } from './restore.js';
 
 export type ClusterQuery = {
   /** The name of the cluster that is restored into. */

@@ -4,9 +4,9 @@
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { Storage } from '../../backup-targets/index.js';
+import { pointsIn } from '../archive/restore-points.js';
 import { type BackupChain, openChain, openPoint } from '../chain.js';
 import { backupIdsIn, findBackup, isBackupId, type Manifest, readManifest } from '../manifest.js';
-import { pointsIn } from '../archive/restore-points.js';
 
 const endOfSecondMs = 999;
 

@@ -12,9 +12,9 @@ import { ringHash } from '../../../protocol/ring/index.js';
 import { featureLevelOf, type MapBucket, type RestoredKey, type Version } from '../../../protocol/wire/index.js';
 import type { BackupChain } from '../chain.js';
 import { LatestLines } from '../data-files/latest-lines.js';
-import type { BackupFile, Manifest } from '../manifest.js';
-import { filesWith, finishLayer, readLines } from '../data-files/read-lines.js';
 import { type BackupLine, leaseIn, restoredKey } from '../data-files/line-format.js';
+import { filesWith, finishLayer, readLines } from '../data-files/read-lines.js';
+import type { BackupFile, Manifest } from '../manifest.js';
 
 const keysPerBatch = 1000;
 const bytesPerBatch = 1024 * 1024;

@@ -21,10 +21,10 @@ import {
   storedSettings,
 } from '../../../protocol/wire/index.js';
 import type { BackupChain } from '../chain.js';
-import { type BackupFile, isTemporaryBucket, temporaryBucketName } from '../manifest.js';
 import { checkFiles, countLeased, keyLines, leaderlessLines } from '../data-files/read-lines.js';
-import { putRecords } from './put-records.js';
+import { type BackupFile, isTemporaryBucket, temporaryBucketName } from '../manifest.js';
 import { KeyRestorer, type KeyRestorerDeps, raiseFloorAbove } from './key-restorer.js';
+import { putRecords } from './put-records.js';
 
 const managerTimeoutMs = 10_000;
 

@@ -7,8 +7,8 @@ import { colorsFor, exitCodes, json, table, write } from '../../terminal/index.j
 import { type CliCommand, flagArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { formatArcRange } from '../output/ring-arcs.js';
-import { describeLayout, readLayout } from './ring/ring-layout.js';
 import { plan } from './ring/plan.js';
+import { describeLayout, readLayout } from './ring/ring-layout.js';
 
 const defaultColumns = 80;
 

@@ -3,9 +3,9 @@
  * bucket name.
  */
 import { shellQuote } from '../../../base/text/index.js';
+import { warnIfBucket } from '../connection/bucket-hints.js';
 import type { Arguments } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { warnIfBucket } from '../connection/bucket-hints.js';
 import { prefixArgument } from './prefix.js';
 
 /** Returns the text before the first Redis or NATS wildcard, or undefined if the argument has none. */

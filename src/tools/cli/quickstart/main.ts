@@ -8,8 +8,8 @@ import { packageRoot, systemClock } from '../../../base/index.js';
 import { type ConnectRequest, connect, readChanges } from '../../../client/connection/index.js';
 import { isRunning, type LocalState, readState, serversOf, stopLocalCluster } from '../../local-cluster/index.js';
 import { openConsole } from '../diagnostics/web-console.js';
-import { loadCities } from './cities.js';
 import { ActivityReporter } from './activity-reporter.js';
+import { loadCities } from './cities.js';
 import { removePartitionCluster } from './partition.js';
 import { runTour, type TourOptions } from './tour.js';
 

@@ -17,8 +17,8 @@ import {
   waitUntilReady,
 } from '../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, type Io, table } from '../../terminal/index.js';
-import type { DataSet } from './data-set.js';
 import { ActivityReporter } from './activity-reporter.js';
+import type { DataSet } from './data-set.js';
 import { runPartitionDemo } from './partition.js';
 import {
   CheckFailed,

@@ -1,13 +1,13 @@
 /** The frame around all views: the cluster's name, its health indicator and the navigation. */
 import { useEffect, useRef } from 'preact/hooks';
 import { addressOf, type PageAddress, useAddress } from './address.js';
+import { type PollState, usePolls } from './api/polls.js';
 import { BucketsView } from './buckets/buckets-view.js';
 import { ClusterView } from './cluster/cluster-view.js';
 import { HealthBadge, HealthBanner, healthOf } from './cluster/health.js';
 import { KeysView } from './keys/keys-view.js';
 import { LocksView } from './locks-view.js';
 import { MirrorsView } from './mirrors-view.js';
-import { type PollState, usePolls } from './api/polls.js';
 import { SlowView } from './slow-view.js';
 
 const views = [

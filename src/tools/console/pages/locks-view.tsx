@@ -4,15 +4,15 @@ import type { LeaseList, LeaseView, LockView } from '../messages/buckets.js';
 import type { ClusterSummary } from '../messages/cluster.js';
 import type { BucketSummary } from '../messages/keys.js';
 import { addressOf } from './address.js';
-import { useQuery } from './api/query-hooks.js';
-import { BucketSelect, selectedBucketName } from './components/bucket-select.js';
-import { isReadOnly } from './buckets/bucket-kinds.js';
 import { sendCommand } from './api/http-client.js';
-import { RefreshButton } from './keys/key-results.js';
-import { Failure, TableHead } from './components/notices.js';
-import { ageText, counted, countText } from './quantities.js';
-import { SearchBox } from './components/search-box.js';
+import { useQuery } from './api/query-hooks.js';
+import { isReadOnly } from './buckets/bucket-kinds.js';
+import { BucketSelect, selectedBucketName } from './components/bucket-select.js';
 import { ConfirmDialog } from './components/confirm-dialog.js';
+import { Failure, TableHead } from './components/notices.js';
+import { SearchBox } from './components/search-box.js';
+import { RefreshButton } from './keys/key-results.js';
+import { ageText, counted, countText } from './quantities.js';
 
 /** Each refresh lists all leases of the bucket, so with more than this the user refreshes. */
 const maxRefreshedLeases = 2000;

@@ -5,12 +5,12 @@
  * one interface at a time, so only those that change are touched.
  */
 import { RingraftError } from '../../../base/index.js';
-import { type CommandRunner, mustRun } from './command-runner.js';
 import type { LinkBackEnd, ShapedLinkState } from '../link-back-end.js';
+import { brokerOf, type Link, type LinkEffect, type LinkFault } from '../types.js';
+import { type CommandRunner, mustRun } from './command-runner.js';
 import { findIptablesRestore, netnsHost } from './netns.js';
 import type { NetnsHost, NetnsPlan } from './netns-plan.js';
 import { hostTable, type LocalLink, queueLines, type RoutedLink, routerTable } from './netns-rules.js';
-import { brokerOf, type Link, type LinkEffect, type LinkFault } from '../types.js';
 
 type BrokerPorts = { readonly node: string; readonly clientPort: number; readonly leafPort?: number };
 

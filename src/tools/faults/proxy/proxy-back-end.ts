@@ -4,10 +4,10 @@
  */
 import type { Clock, Random } from '../../../base/index.js';
 import type { LinkBackEnd, ShapedLinkState } from '../link-back-end.js';
-import { LinkProxy } from './link-proxy.js';
-import { ShapedLink } from './shaped-link.js';
 import { isSameLink, isSameShape } from '../shaping.js';
 import type { FaultEndpoint, Link } from '../types.js';
+import { LinkProxy } from './link-proxy.js';
+import { ShapedLink } from './shaped-link.js';
 
 /** `from` connects to the proxy at `listenPort`, and the proxy connects to `to` at `targetPort`. */
 export type ProxiedPair = {

@@ -20,10 +20,10 @@ import {
   largePayloadBytes,
   type MapBucket,
 } from '../../../protocol/wire/index.js';
+import type { ImportClient } from '../record.js';
 import { checkLimits, type DryRunLimits, type DryRunWrite, type WrittenValue } from './limits.js';
 import { QuotaForecast } from './quota-forecast.js';
 import { mapEntryBytes, UniqueForecast } from './unique-forecast.js';
-import type { ImportClient } from '../record.js';
 
 export type DryRunTarget = DryRunLimits & {
   readonly client: Pick<KeyClient, 'getMany' | 'exists' | 'scan' | 'find'>;

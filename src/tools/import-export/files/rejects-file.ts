@@ -7,8 +7,8 @@ import { rm } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
 import { formatCount, pluralize } from '../../../base/text/index.js';
 import { escapeKeepingLines, escaperForPath, type Io } from '../../terminal/index.js';
-import { ExistingFile, isDescriptor } from './existing-file.js';
 import type { BadRecord, ImportSource, ParsedRecord, RecordGroups } from '../record.js';
+import { ExistingFile, isDescriptor } from './existing-file.js';
 
 const maxShownReasons = 10;
 

@@ -2,10 +2,10 @@
 import { messageOf } from '../../../base/index.js';
 import { decodeText, formatCount, pluralize } from '../../../base/text/index.js';
 import { utf8Of } from '../fields.js';
+import { errorAtLine, type ImportReporter, type ParsedRecord, type RecordFraming } from '../record.js';
 import { consulFields, etcdFields } from './json-kind.js';
 import { elementsOf, expectEnd, membersOf, recordIn } from './json-records.js';
 import type { JsonStreamReader, JsonValueText } from './json-text.js';
-import { errorAtLine, type ImportReporter, type ParsedRecord, type RecordFraming } from '../record.js';
 
 type Fields = Readonly<Record<string, unknown>>;
 

@@ -1,7 +1,8 @@
 /** Finds the `--rows` and `--key` that a JSON file needs, from the start of the file. That text can be cut off anywhere. */
+
+import { type AdviceOptions, keyAdvice, type SampledColumn } from '../key-advice.js';
 import type { JsonPath } from './json-kind.js';
 import { elementsIn, endOfObject, membersIn } from './json-text.js';
-import { type AdviceOptions, keyAdvice, type SampledColumn } from '../key-advice.js';
 
 const maxSampledRows = 1000;
 const maxSampledFields = 200;

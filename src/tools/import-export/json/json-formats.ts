@@ -1,7 +1,16 @@
 /** Chooses the reader for a JSON file. */
 import { RingraftError } from '../../../base/index.js';
-import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
 import { type ColumnOptions, namesStandardColumns, rowReader } from '../fields.js';
+import type { AdviceOptions } from '../key-advice.js';
+import {
+  type ImportReporter,
+  type ImportSource,
+  inGroups,
+  type ParsedRecord,
+  type RecordFraming,
+  type RecordGroups,
+} from '../record.js';
+import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
 import { isGeoJson, jsonKeyAdvice, longestList } from './json-advice.js';
 import {
   hasKeysOnly,
@@ -14,16 +23,7 @@ import {
 } from './json-kind.js';
 import { ambiguousListsError, readLines, readList, readMap, readSequence, readWrapped } from './json-records.js';
 import { endOfObject, hasSecondValue, JsonStreamReader, membersIn } from './json-text.js';
-import type { AdviceOptions } from '../key-advice.js';
 import { requireKeyOption } from './missing-key.js';
-import {
-  type ImportReporter,
-  type ImportSource,
-  inGroups,
-  type ParsedRecord,
-  type RecordFraming,
-  type RecordGroups,
-} from '../record.js';
 
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 

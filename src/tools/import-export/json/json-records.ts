@@ -2,16 +2,6 @@
 import { messageOf, type RingraftError, unknownNameMessage } from '../../../base/index.js';
 import { type ColumnOptions, columnReader, decodeField, type InputRow, type RowReader } from '../fields.js';
 import { linesOf } from '../files/input.js';
-import { type JsonPath, pathsOfRows } from './json-kind.js';
-import {
-  depthOf,
-  type JsonStreamReader,
-  type JsonValueText,
-  membersIn,
-  onOneLine,
-  rawFields,
-  textFields,
-} from './json-text.js';
 import { type AdviceOptions, commandSuggestion } from '../key-advice.js';
 import {
   badRecord,
@@ -24,6 +14,16 @@ import {
   recordTooLongError,
   withAdvice,
 } from '../record.js';
+import { type JsonPath, pathsOfRows } from './json-kind.js';
+import {
+  depthOf,
+  type JsonStreamReader,
+  type JsonValueText,
+  membersIn,
+  onOneLine,
+  rawFields,
+  textFields,
+} from './json-text.js';
 
 function parseJsonValue({ text, line }: JsonValueText): unknown {
   // Parsing very deeply nested JSON can crash the process.

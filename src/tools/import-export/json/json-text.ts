@@ -2,6 +2,8 @@
  * Scans JSON and returns the source text of its values. An import stores that text, because `JSON.parse` drops the last
  * digits of long numbers.
  */
+
+import { longRecordLength, TextWindow } from '../files/text-window.js';
 import {
   detachString,
   errorAtLine,
@@ -10,7 +12,6 @@ import {
   maxSourceLength,
   recordTooLongError,
 } from '../record.js';
-import { longRecordLength, TextWindow } from '../files/text-window.js';
 
 const isBlank = (code: number): boolean => code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
 const [quote, backslash, comma, colon] = [0x22, 0x5c, 0x2c, 0x3a];

@@ -1,7 +1,7 @@
 /** Reads an exact number of bytes at a time from a stream. */
 import { emptyBytes, RingraftError } from '../../../base/index.js';
-import { Crc64 } from './crc64.js';
 import type { Chunks } from '../files/input.js';
+import { Crc64 } from './crc64.js';
 
 export class ByteSource {
   /** The checksum of all bytes consumed so far. */

@@ -1,7 +1,7 @@
 /** Decodes the length and string encodings of a Redis RDB file. */
 import { RingraftError } from '../../../base/index.js';
-import type { ByteSource } from './byte-source.js';
 import { maxSourceLength } from '../record.js';
+import type { ByteSource } from './byte-source.js';
 
 export const damagedDumpError = (reason: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `the Redis dump is damaged, or comes from an unsupported Redis version: ${reason}`);

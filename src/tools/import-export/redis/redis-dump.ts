@@ -1,9 +1,9 @@
 /** Parses a dump of Redis or Valkey (an RDB file) from its magic string to the end of the input. */
 import { RingraftError } from '../../../base/index.js';
-import { ByteSource } from './byte-source.js';
 import type { Chunks } from '../files/input.js';
-import { appendOnlyRefusal, beginsWithCommand } from './redis-append-only.js';
+import { ByteSource } from './byte-source.js';
 import { damagedDumpError, RdbReader } from './rdb-reader.js';
+import { appendOnlyRefusal, beginsWithCommand } from './redis-append-only.js';
 import { nonStringTypes, type RdbDialect, skipModuleParts } from './redis-values.js';
 
 export type DumpKey = {

@@ -5,10 +5,10 @@
  * table, or if it is clearly a total. Any other suspicious line is imported, and named in a note.
  */
 import { pluralize, shellQuote } from '../../../base/text/index.js';
+import type { TextWindow } from '../files/text-window.js';
 import { quoted } from '../record.js';
 import type { TableLayout, TableOptions } from './table-layout.js';
 import type { SplitRow, TableDialect } from './table-rows.js';
-import type { TextWindow } from '../files/text-window.js';
 import { beginsWithTotal, maxFooterLength, maxFooterRows, TotalsDetector } from './totals-detector.js';
 
 type Cells = readonly (string | null)[];

@@ -65,12 +65,10 @@ export function tableKeyAdvice(
     columnNumbers;
   const nonEmptyNames = names.filter((name) => name !== '');
   if (new Set(nonEmptyNames).size < nonEmptyNames.length) return undefined;
-  const columns = names
-    .slice(0, maxSampledColumns)
-    .map((name, index) => ({
-      name,
-      cells: dataRows.filter(({ length }) => length > 1).map((row) => row[index] ?? undefined),
-    }));
+  const columns = names.slice(0, maxSampledColumns).map((name, index) => ({
+    name,
+    cells: dataRows.filter(({ length }) => length > 1).map((row) => row[index] ?? undefined),
+  }));
   const bestColumn = bestKey(columns);
   const keys = bestColumn === undefined ? nonEmptyNames : [bestColumn.name];
   const isHeaderDetected =

@@ -4,11 +4,11 @@
  * Invariant: a missing cell is not invented, and a cell that has no column is not dropped.
  */
 import { messageOf, RingraftError, unknownNameMessage } from '../../../base/index.js';
-import { type ColumnType, cellAsJson } from './column-types.js';
 import { exportHeadings, withBareFormulas } from '../export-text.js';
 import { type ColumnOptions, type InputRow, namesStandardColumns, type RowReader, rowReader } from '../fields.js';
 import type { AdviceOptions } from '../key-advice.js';
 import { errorAtLine, type ImportedRecord, type ImportReporter } from '../record.js';
+import { type ColumnType, cellAsJson } from './column-types.js';
 import { tableKeyAdvice } from './table-advice.js';
 import {
   hasRequiredColumns,

@@ -7,10 +7,10 @@
  */
 import { highest, isRingraftError, RingraftError } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
-import type { RequestedTypes } from './column-types.js';
-import { errorAtLine, quoted } from '../record.js';
-import { lineAt, type Quoting, rowAt, type SplitRow, type TextSlice } from './table-rows.js';
 import type { TextWindow } from '../files/text-window.js';
+import { errorAtLine, quoted } from '../record.js';
+import type { RequestedTypes } from './column-types.js';
+import { lineAt, type Quoting, rowAt, type SplitRow, type TextSlice } from './table-rows.js';
 
 /** The user's options for a table. An undefined option is detected from the file. */
 export type TableOptions = {

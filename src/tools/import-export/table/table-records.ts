@@ -7,7 +7,7 @@
 import { append, isRingraftError, type RingraftError } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
 import { isFullWebPage, isWebPage } from '../files/input.js';
-import { NonRowDetector } from './non-row-detector.js';
+import { TextWindow } from '../files/text-window.js';
 import {
   badRecord,
   errorAtLine,
@@ -17,6 +17,7 @@ import {
   recordTooLongError,
   withAdvice,
 } from '../record.js';
+import { NonRowDetector } from './non-row-detector.js';
 import { possibleStyles, type QuotingStyle, quotingEvidence, stylesAfter } from './tab-quoting.js';
 import { type TableColumnOptions, TableColumns } from './table-columns.js';
 import { readLayout, type TableLayout } from './table-layout.js';
@@ -30,7 +31,6 @@ import {
   type SplitRow,
   type TableDialect,
 } from './table-rows.js';
-import { TextWindow } from '../files/text-window.js';
 
 /** `reread` returns the text from its start again. A pipe has none. */
 export type Rereading = { readonly reread?: (() => AsyncIterable<string>) | undefined };

@@ -1,8 +1,8 @@
 /** Detects which columns of a table hold numbers or booleans, and tells the user how they are stored. */
 import { formatCount, shellQuote } from '../../../base/text/index.js';
-import { ColumnSurvey, type ColumnType } from './column-types.js';
 import { hasControlCharacters } from '../key-advice.js';
 import { quoted } from '../record.js';
+import { ColumnSurvey, type ColumnType } from './column-types.js';
 
 /** A column with its index among the cells of a row. */
 export type IndexedColumn = { readonly name: string; readonly at: number };

@@ -40,8 +40,8 @@ import {
   rocksdbEnvironment,
   unsupportedReasonOf,
 } from './other-build.js';
-import { waitForSingleReceiver } from './single-receiver.js';
 import { singleKeyUnsupportedReason } from './single-keys.js';
+import { waitForSingleReceiver } from './single-receiver.js';
 
 const root = packageRoot();
 const nodes = ['n1', 'n2', 'n3'] as const;

@@ -3,7 +3,7 @@
  * compare-and-swap. The total never changes, each version comes from exactly one transfer, and no client sees an older
  * version after a newer one.
  */
-import { CompletedMaximum, type RankedOperation } from './completed-maximum.js';
+
 import {
   type ChaosOperation,
   type ChaosViolation,
@@ -14,6 +14,7 @@ import {
   valueReadBy,
 } from '../operation.js';
 import { keyName } from '../operation-text.js';
+import { CompletedMaximum, type RankedOperation } from './completed-maximum.js';
 
 export type Bank = {
   /** Incremented by every transfer. */

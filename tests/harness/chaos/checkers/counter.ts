@@ -3,7 +3,7 @@
  * respects real-time order. A read returns at least the number of increments acknowledged before it began, and at most
  * the number called before it ended.
  */
-import { CompletedMaximum, countBelow, countUpTo, type RankedOperation } from './completed-maximum.js';
+
 import {
   type ChaosOperation,
   type ChaosViolation,
@@ -16,6 +16,7 @@ import {
   valueReadBy,
 } from '../operation.js';
 import { keyName } from '../operation-text.js';
+import { CompletedMaximum, countBelow, countUpTo, type RankedOperation } from './completed-maximum.js';
 import { checkIdempotency } from './idempotency.js';
 
 /** Checks the operations on one key. */

@@ -9,7 +9,7 @@
  * 4. A value that is read comes from a write that was called earlier and did not definitely fail. Each revision has one
  *    value.
  */
-import { CompletedMaximum, type RankedOperation } from './completed-maximum.js';
+
 import {
   type ChaosOperation,
   type ChaosViolation,
@@ -21,6 +21,7 @@ import {
   valueReadBy,
 } from '../operation.js';
 import { abbreviate, describeCall, describeOperation, keyName } from '../operation-text.js';
+import { CompletedMaximum, type RankedOperation } from './completed-maximum.js';
 
 /** The tolerance between the clocks of two processes that measure the same interval. */
 const clockSlackMs = 2;

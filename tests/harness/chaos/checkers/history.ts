@@ -10,7 +10,6 @@ import {
   type ReceivedWatchEvent,
   type WorkloadName,
 } from '../operation.js';
-import { checkResponse } from './responses.js';
 import { checkBank } from './bank.js';
 import { checkCallOrder } from './call-order.js';
 import { checkCounter } from './counter.js';
@@ -19,6 +18,7 @@ import { checkList } from './list.js';
 import { checkLocks } from './locks.js';
 import { checkOrderedBucket } from './ordered.js';
 import { checkRegister } from './register.js';
+import { checkResponse } from './responses.js';
 import { checkRetries } from './retries.js';
 import { checkSet } from './set.js';
 import { checkWatches } from './watch.js';

@@ -2,7 +2,7 @@
  * The checker of lists to which clients append unique tokens. Each acknowledged token appears once, no failed token
  * appears, the order respects real time, and every state is a prefix of every later state.
  */
-import { CompletedMaximum } from './completed-maximum.js';
+
 import {
   type ChaosOperation,
   type ChaosViolation,
@@ -15,6 +15,7 @@ import {
   valueReadBy,
 } from '../operation.js';
 import { abbreviate, keyName, pluralize } from '../operation-text.js';
+import { CompletedMaximum } from './completed-maximum.js';
 import { checkIdempotency } from './idempotency.js';
 
 const terminator = ',';

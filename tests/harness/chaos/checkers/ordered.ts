@@ -10,7 +10,6 @@
  * 6. At its `last` event, a watcher has passed every acknowledged write of its keys.
  */
 import { append, highest } from '../../../../src/base/index.js';
-import { CompletedMaximum, countBelow, countUpTo } from './completed-maximum.js';
 import {
   type ChaosOperation,
   type ChaosViolation,
@@ -21,6 +20,7 @@ import {
   revisionOf,
 } from '../operation.js';
 import { describeCall, pluralize } from '../operation-text.js';
+import { CompletedMaximum, countBelow, countUpTo } from './completed-maximum.js';
 
 /** The versions of each key that the bucket keeps. */
 export const orderedHistoryDepth = 8;

@@ -7,9 +7,9 @@
  */
 import { highest, messageOf, pause, type Random, RingraftError } from '../../../../src/base/index.js';
 import type { ChangesConnection } from '../../../../src/client/connection/index.js';
+import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
 import { checkOrderedBucket, isSelectedBy, type KeySelection, orderedHistoryDepth } from '../checkers/index.js';
 import { type ChaosOperation, isAcknowledged, type ReceivedWatchEvent, revisionOf } from '../operation.js';
-import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
 import { type ChaosWorkload, chance, RoundPacer, type WorkloadContext, type WorkloadReport } from '../workload.js';
 import type { JetStreamBucket, JetStreamConnection, JetStreamKvBucket } from './ports.js';
 import { typescriptWatch } from './typescript-watch.js';

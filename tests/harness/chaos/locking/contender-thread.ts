@@ -6,8 +6,8 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { messageOf, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { connect } from '../../../../src/client/sdk/index.js';
 import { LockContender } from './contender.js';
-import type { ContenderCommand, ContenderReport, ContenderThreadData } from './thread.js';
 import type { AccessResult } from './ports.js';
+import type { ContenderCommand, ContenderReport, ContenderThreadData } from './thread.js';
 
 const {
   servers,

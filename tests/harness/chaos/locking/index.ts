@@ -1,6 +1,5 @@
 export { type HeldLock, LockContender, type LockContenderDeps } from './contender.js';
 export { FencedResource } from './fenced-resource.js';
-export { type ContenderAddress, ContenderThread } from './thread.js';
 export type {
   AccessResult,
   ContenderConfig,
@@ -10,3 +9,4 @@ export type {
   ResourceAccess,
 } from './ports.js';
 export { lockBucketTtlMs } from './ports.js';
+export { type ContenderAddress, ContenderThread } from './thread.js';

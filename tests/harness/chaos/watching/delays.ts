@@ -1,8 +1,8 @@
 /** Measures watcher lag: the time from a write's acknowledgement until a watcher receives it. */
 import type { TimedFault } from '../availability.js';
+import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
 import { WatcherState } from '../checkers/index.js';
 import { type ChaosOperation, groupByKey, type ReceivedWatchEvent, revisionOf } from '../operation.js';
-import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
 
 /** An interval in which a watcher had received neither a write nor a newer change of its key. */
 export type WatchDelay = { readonly fromMs: number; readonly toMs: number; readonly host: string };

@@ -5,10 +5,10 @@
 import { isRingraftError, messageOf, pause, type Random, randomBetween } from '../../../../src/base/index.js';
 import type { ChangesConnection } from '../../../../src/client/connection/index.js';
 import type { TimedFault } from '../availability.js';
+import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
 import type { Caller } from '../caller.js';
 import { checkWatches, scanName, WatcherState } from '../checkers/index.js';
 import type { ChaosOperation, ReceivedWatchEvent, RecordedWatchEvent, SingleKeyCall } from '../operation.js';
-import { type DurationPercentiles, percentilesOf } from '../availability-summary.js';
 import {
   type ChaosWorkload,
   chance,

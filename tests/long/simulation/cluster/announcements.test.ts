@@ -6,8 +6,8 @@
 import test from '#ava';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
-import { SimProcess } from '../../../simulation/world/sim-process.js';
 import { scenarioBucket } from '../../../simulation/scenarios/scenario-client.js';
+import { SimProcess } from '../../../simulation/world/sim-process.js';
 
 /** Key and revision of each change that is announced from now on. */
 function listen({ world, cluster }: ClusterScenario): string[] {

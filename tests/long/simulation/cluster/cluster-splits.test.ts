@@ -8,8 +8,8 @@ import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
-import { retentionLimits, trimLimits } from '../../../simulation/world/retention.js';
 import { scenarioBucket as bucket } from '../../../simulation/scenarios/scenario-client.js';
+import { retentionLimits, trimLimits } from '../../../simulation/world/retention.js';
 
 const first = 1 as ShardId;
 const middle = 2 ** 31;

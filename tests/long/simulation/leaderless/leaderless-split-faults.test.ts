@@ -12,7 +12,6 @@ import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
 import { leaderlessStream } from '../../../../src/tools/backup/create/leaderless-keys.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
-import { leaderlessReplicasOf } from '../../../simulation/workloads/leaderless-buckets.js';
 import {
   isInUpperShard,
   LeaderlessSplitScenario,
@@ -22,6 +21,7 @@ import {
   splitScenarioOptions,
   upperShard,
 } from '../../../simulation/scenarios/leaderless/leaderless-split-scenario.js';
+import { leaderlessReplicasOf } from '../../../simulation/workloads/leaderless-buckets.js';
 import { memoryEngine } from '../../../support/storage/memory-engine.js';
 
 const nodes = ['n1', 'n2', 'n3'];

@@ -5,15 +5,15 @@
 import test, { type ExecutionContext } from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { policyOf, QuotaLoad, quotaRounds, quotaScenario } from '../../../simulation/workloads/quota-load.js';
-import { quotaMutants } from '../../../simulation/mutants/quota-mutants.js';
 import { Violation } from '../../../simulation/checkers/raft-checks.js';
-import { ClusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
 import { leaseMutants } from '../../../simulation/mutants/lease-mutants.js';
-import { LockLoad, lockRounds, runLockFaults } from '../../../simulation/workloads/lock-load.js';
-import { seedTimeoutMs } from '../../../simulation/samples.js';
-import { Scenario } from '../../../simulation/scenarios/scenario.js';
+import { quotaMutants } from '../../../simulation/mutants/quota-mutants.js';
 import { assertNotStale } from '../../../simulation/mutants/search/stale-mutant.js';
+import { seedTimeoutMs } from '../../../simulation/samples.js';
+import { ClusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
+import { Scenario } from '../../../simulation/scenarios/scenario.js';
+import { LockLoad, lockRounds, runLockFaults } from '../../../simulation/workloads/lock-load.js';
+import { policyOf, QuotaLoad, quotaRounds, quotaScenario } from '../../../simulation/workloads/quota-load.js';
 import { maxSeeds } from '../seed-limit.js';
 
 await initHash();

@@ -3,9 +3,9 @@
  * Method: that of `npm run sim -- --mutants`. Each mutant runs its recorded seed, and a search follows if that is stale.
  */
 import test from '#ava';
+import { seededMutantNames } from '../../../simulation/mutants/mutants.js';
 import { confirmMutant, describeConfirmation } from '../../../simulation/mutants/search/mutant-search.js';
 import { readMutantSeeds } from '../../../simulation/mutants/search/mutant-seeds.js';
-import { seededMutantNames } from '../../../simulation/mutants/mutants.js';
 import { SeedWorker } from '../../../simulation/pool.js';
 import { seedTimeoutMs } from '../../../simulation/samples.js';
 import { maxSeeds } from '../seed-limit.js';

@@ -4,9 +4,8 @@
  */
 import test from '#ava';
 import type { MapShard } from '../../../../src/protocol/wire/index.js';
-import { hasCaughtUp, untilCaughtUp } from '../../../simulation/scenarios/raft/catching-up.js';
 import { clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
-import { scenario } from '../../../simulation/scenarios/scenario.js';
+import { hasCaughtUp, untilCaughtUp } from '../../../simulation/scenarios/raft/catching-up.js';
 import {
   counterOf,
   failedTransferCount,
@@ -23,6 +22,7 @@ import {
   writeUntil,
   writeUntilRetained,
 } from '../../../simulation/scenarios/raft/snapshot-scenario.js';
+import { scenario } from '../../../simulation/scenarios/scenario.js';
 
 test(
   'the learner of a move catches up with one snapshot',

@@ -6,8 +6,8 @@
 import test from '#ava';
 import { stepHeaders, stepOf } from '../../../../src/node/multiraft/snapshots/snapshot-transfer.js';
 import { hasCaughtUp, untilCaughtUp } from '../../../simulation/scenarios/raft/catching-up.js';
-import type { SimDelivery } from '../../../simulation/world/network.js';
 import { type Scenario, scenario } from '../../../simulation/scenarios/scenario.js';
+import type { SimDelivery } from '../../../simulation/world/network.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
 
 /** The log is trimmed at once, so that a node that missed a few writes needs a snapshot. */

@@ -1,7 +1,7 @@
 /** Goal: self-managed clusters pass larger samples of seeds. Method: `samples.ts`. */
 import test from '#ava';
-import { clusterFaultKinds } from '../../../simulation/world/faults/faults.js';
 import { missingKindCount, quotaSample, simulationSample, sum } from '../../../simulation/samples.js';
+import { clusterFaultKinds } from '../../../simulation/world/faults/faults.js';
 
 test.serial(
   'nodes join, leave and die, and shards move, under all faults',

@@ -1,7 +1,7 @@
 /** Goal: bare hosts pass larger samples of seeds, with each kind of load on Raft buckets. Method: `samples.ts`. */
 import test from '#ava';
-import { faultKinds } from '../../../simulation/world/faults/faults.js';
 import { lockSample, missingKindCount, simulationSample, sum } from '../../../simulation/samples.js';
+import { faultKinds } from '../../../simulation/world/faults/faults.js';
 
 test.serial(
   'reads and writes are linearizable under all faults',

@@ -1,9 +1,9 @@
 /** Goal: value files pass a larger sample of seeds, and their mutants fail it. Method: `value-simulation.ts`. */
 import test from '#ava';
 import { loadCompression } from '../../../../src/storage/value-files/index.js';
-import { seedTimeoutMs, valueSample } from '../../../simulation/samples.js';
 import { assertNotStale } from '../../../simulation/mutants/search/stale-mutant.js';
 import { valueMutants } from '../../../simulation/mutants/value-mutants.js';
+import { seedTimeoutMs, valueSample } from '../../../simulation/samples.js';
 import { runValueSeed, zeroValueCounts } from '../../../simulation/value-simulation.js';
 import { maxSeeds } from '../seed-limit.js';
 

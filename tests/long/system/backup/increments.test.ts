@@ -10,8 +10,8 @@ import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { CheckpointFacts } from '../../../../src/protocol/wire/index.js';
 import { createBackup, findBackup, type Manifest, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { openStorage } from '../../../../src/tools/backup-targets/index.js';
-import type { TestCluster } from '../../../support/cluster.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
+import type { TestCluster } from '../../../support/cluster.js';
 import { openAccounts, withTransfers } from '../../../support/real-cluster/bank-workload.js';
 import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 

@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import { openStorage } from '../../../../src/tools/backup-targets/index.js';
-import { freePort } from '../../../support/nats/nats-server.js';
 import { checkS3Backups } from '../../../support/backup/s3-backup-checks.js';
 import { s3Env } from '../../../support/backup/s3-server.js';
+import { freePort } from '../../../support/nats/nats-server.js';
 import { until } from '../../../support/until.js';
 
 const rclone = process.env.RCLONE ?? 'rclone';

@@ -5,8 +5,8 @@
 import { join } from 'node:path';
 import t from '#tap';
 import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
-import { until } from '../../../support/until.js';
 import { mebibyte, settings, valueFileFixture } from '../../../support/real-cluster/value-file-fixture.js';
+import { until } from '../../../support/until.js';
 
 const cluster = await readyCluster(t, { shards: 4, settings });
 const { client, writeAll, wrongKeys, bytesOf, isIntact } = await valueFileFixture(cluster, 400);

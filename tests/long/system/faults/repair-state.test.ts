@@ -9,7 +9,6 @@ import t from '#tap';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { NodeStatus, ReplicaDifference } from '../../../../src/protocol/wire/index.js';
 import { leaderlessNamespace } from '../../../../src/storage/state-machine/index.js';
-import { withEngine } from '../../../support/storage/engine-calls.js';
 import { missingKeys } from '../../../support/real-cluster/missing-keys.js';
 import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import {
@@ -24,6 +23,7 @@ import {
   untilStatus,
   type WrittenValues,
 } from '../../../support/real-cluster/repair-fixture.js';
+import { withEngine } from '../../../support/storage/engine-calls.js';
 import { corruptSilently } from '../../../support/storage/silent-corruption.js';
 import { corruptFile, removeTable, tablesIn } from '../../../support/storage/table-damage.js';
 import { until } from '../../../support/until.js';

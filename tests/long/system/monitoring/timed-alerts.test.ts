@@ -10,8 +10,8 @@ import t from '#tap';
 import { packageRoot } from '../../../../src/base/index.js';
 import { metricsText } from '../../../../src/protocol/metrics/index.js';
 import type { CredentialKind, NodeStatus, StrayNode } from '../../../../src/protocol/wire/index.js';
-import { findProgram } from '../../../support/deployment/prometheus.js';
 import { aNode } from '../../../support/builders/statuses.js';
+import { findProgram } from '../../../support/deployment/prometheus.js';
 
 const promtool = findProgram('promtool');
 const skip = promtool === undefined ? 'there is no Prometheus here' : false;

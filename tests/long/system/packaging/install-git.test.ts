@@ -4,7 +4,13 @@
  */
 import t from '#tap';
 import { packageRoot } from '../../../../src/base/index.js';
-import { checkContents, checkLibrary, checkPrograms, install, runCommand } from '../../../support/deployment/installed.js';
+import {
+  checkContents,
+  checkLibrary,
+  checkPrograms,
+  install,
+  runCommand,
+} from '../../../support/deployment/installed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 t.test('the store installed from a git address bootstraps a cluster', (t) =>

@@ -5,7 +5,12 @@
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
 import { gossipSubject } from '../../../../src/protocol/wire/index.js';
-import { cluster as clusterName, factsOf, GossipCluster, namesOf } from '../../../unit/node/cluster/swim/gossip-cluster.js';
+import {
+  cluster as clusterName,
+  factsOf,
+  GossipCluster,
+  namesOf,
+} from '../../../unit/node/cluster/swim/gossip-cluster.js';
 
 type Names3 = [NodeId, NodeId, NodeId, ...NodeId[]];
 

@@ -1,8 +1,8 @@
 /** How recovery handles truncated and corrupted logs (docs/internals/pitfalls.md 35; "Protocol-Aware Recovery", FAST'18). */
 import test from '#ava';
 import { randomBetween, replicaId, seededRandom } from '../../../../src/base/index.js';
-import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import { testSeed as seed } from '../../../support/seed.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import {
   commitLog,
   entriesOf,

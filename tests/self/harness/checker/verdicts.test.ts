@@ -4,7 +4,16 @@
  */
 import test from '#ava';
 import { checkHistory, type OperationHistory, registerModel } from '../../../harness/checker/index.js';
-import { cas, put, read, refused, remove, sequentialHistory, span, unknown } from '../../../support/oracles/histories.js';
+import {
+  cas,
+  put,
+  read,
+  refused,
+  remove,
+  sequentialHistory,
+  span,
+  unknown,
+} from '../../../support/oracles/histories.js';
 
 const isGood = (history: OperationHistory): boolean => checkHistory(history).ok === true;
 

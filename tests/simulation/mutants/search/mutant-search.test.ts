@@ -6,12 +6,12 @@ import test from '#ava';
 import { LeaderlessService } from '../../../../src/node/leaderless/index.js';
 import { ElectionTimer } from '../../../../src/raft/election/election-timer.js';
 import { RecoveryMapBuilder } from '../../../../src/tools/recovery/recovery-map.js';
+import { parseOptions } from '../../options.js';
+import { mutationHooks, seededMutantNames } from '../mutants.js';
+import { withMutant } from '../with-mutant.js';
 import { confirmMutant } from './mutant-search.js';
 import { readMutantSeeds } from './mutant-seeds.js';
 import { triggers } from './mutant-triggers.js';
-import { mutationHooks, seededMutantNames } from '../mutants.js';
-import { parseOptions } from '../../options.js';
-import { withMutant } from '../with-mutant.js';
 
 test('every mutant has valid flags and a recorded seed', (t) => {
   const recorded = Object.keys(readMutantSeeds());

@@ -6,11 +6,11 @@
  * seeds do. A change to the simulation may alter those draws too, so every second run has a new seed.
  */
 import type { SeedResult } from '../../mode.js';
-import type { MutantSeed } from './mutant-seeds.js';
-import { type MutantTrigger, triggers } from './mutant-triggers.js';
-import type { SeededMutantName } from '../mutants.js';
 import { parseOptions } from '../../options.js';
 import type { WorkerRequest } from '../../worker.js';
+import type { SeededMutantName } from '../mutants.js';
+import type { MutantSeed } from './mutant-seeds.js';
+import { type MutantTrigger, triggers } from './mutant-triggers.js';
 
 type Candidate = Omit<MutantSeed, 'check'>;
 

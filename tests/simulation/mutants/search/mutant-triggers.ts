@@ -3,9 +3,9 @@
  * ordinary seeds draw, so a mutant that is found here is within the reach of `npm run sim`.
  */
 import { type ClientKind, clientKindOf, hasSmallWindows, type ScenarioKind, scenarioKindOf } from '../../calls/plan.js';
-import type { SeededMutantName } from '../mutants.js';
-import { snapshotDelayMsOf } from '../../world/retention.js';
 import { type SplitWorkloadKind, splitWorkloadOf } from '../../workloads/split-load.js';
+import { snapshotDelayMsOf } from '../../world/retention.js';
+import type { SeededMutantName } from '../mutants.js';
 
 export type MutantTrigger = {
   /** Flags of `npm run sim`. */

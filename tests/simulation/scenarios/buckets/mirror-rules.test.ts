@@ -6,7 +6,12 @@ import test from '#ava';
 import { levelFor } from '../../../../src/base/index.js';
 import { isMirror, promoteMirror } from '../../../../src/client/mirror/index.js';
 import { RuleAdopter } from '../../../../src/client/mirror/rules.js';
-import { type BucketRules, findLiveBucket, type MapBucket, mirrorsBucket } from '../../../../src/protocol/wire/index.js';
+import {
+  type BucketRules,
+  findLiveBucket,
+  type MapBucket,
+  mirrorsBucket,
+} from '../../../../src/protocol/wire/index.js';
 import { createBucket } from '../../workloads/quota-load.js';
 import { clusterScenario } from '../cluster-scenario.js';
 

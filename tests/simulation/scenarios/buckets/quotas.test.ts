@@ -5,8 +5,8 @@ import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { type BucketUse, KeyChange } from '../../../../src/protocol/wire/index.js';
 import { listOf } from '../../../support/list-of.js';
 import { createBucket } from '../../workloads/quota-load.js';
-import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const options = { shards: 1, seeds: [1] };
 const shard = shardId(1);

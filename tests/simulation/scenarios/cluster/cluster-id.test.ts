@@ -5,9 +5,9 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { adminSubject, clusterIdOf, featureLevelOf, managerSubject } from '../../../../src/protocol/wire/index.js';
-import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
-import { SimProcess } from '../../world/sim-process.js';
 import type { SimCluster } from '../../world/sim-cluster.js';
+import { SimProcess } from '../../world/sim-process.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const small = { shards: 1, seeds: [1] };
 const heldAt = (level: number) => ({ ...small, management: { level, downAfterMs: 600_000 } });

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
-import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 /** Drops every message that would show these nodes a newer map: changes, whole maps and gossip. */
 function keepOld(s: ClusterScenario, nodes: readonly SimNode[]): void {

@@ -6,9 +6,9 @@
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import { isSupersededError } from '../../../../src/node/cluster/index.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { keyCount, olderDiskScenario, replicasOf, restart, threeFoundersOf } from '../disks/older-disk-scenarios.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 const isRefusal = (error: unknown): boolean => isRingraftError(error, 'LOCKED');
 const stateOf = (node: SimNode) => [node.host?.status.incarnation, replicasOf(node)];

@@ -2,9 +2,9 @@
 import test from '#ava';
 import { systemShardId } from '../../../../src/base/index.js';
 import { leadingNodeOf, successorOf } from '../../../../src/protocol/wire/index.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { defaultRaftSettings } from '../scenario.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 const packed = { seeds: [1], shards: 4, management: { leaders: 'auto', downAfterMs: 600_000 } } as const;
 

@@ -7,11 +7,11 @@ import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
 import { leadingNodeOf } from '../../../../src/protocol/wire/index.js';
 import { receiversOf } from '../../../../src/tools/health/index.js';
-import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
-import { SimProcess } from '../../world/sim-process.js';
 import type { SimDelivery, SimEndpoint } from '../../world/network.js';
 import { SimLeaf } from '../../world/sim-leaf.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { SimProcess } from '../../world/sim-process.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const optionsFor = (leaders: 'packed' | 'spread', founders = 3) => ({
   shards: 1,

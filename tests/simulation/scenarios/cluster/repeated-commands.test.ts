@@ -5,8 +5,8 @@
 import test from '#ava';
 import { systemShardId } from '../../../../src/base/index.js';
 import type { BucketAdminCommand } from '../../../../src/protocol/wire/index.js';
-import { clusterScenario } from '../cluster-scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { clusterScenario } from '../cluster-scenario.js';
 
 const orders: readonly BucketAdminCommand[] = [
   { op: 'createBucket', name: 'users' },

@@ -7,9 +7,9 @@ import { ringHash } from '../../../../src/protocol/ring/index.js';
 import type { MapShard } from '../../../../src/protocol/wire/index.js';
 import { leaderlessTag } from '../../../../src/storage/state-machine/leaderless-namespace.js';
 import { dataKey, SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { benchBucket, LeaderlessBench } from '../leaderless/leaderless-bench.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 type Move = { readonly shard: MapShard['id']; readonly from: string; readonly to: string };
 type Scenario = Parameters<Parameters<typeof clusterScenario>[1]>[1];

@@ -2,8 +2,8 @@
 import test from '#ava';
 import { SplitProposer } from '../../../../src/node/multiraft/maintenance/split-proposer.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
-import { clusterScenario } from '../cluster-scenario.js';
 import { setReadonly, undoable } from '../../mutants/patching.js';
+import { clusterScenario } from '../cluster-scenario.js';
 
 const at = 2 ** 31;
 const keyIn = (isUpper: boolean): string =>

@@ -10,8 +10,8 @@ import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { gzip } from '../../../../src/tools/backup/data-files/gzip.js';
 import { createBackup } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
-import { clusterScenario } from '../cluster-scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { clusterScenario } from '../cluster-scenario.js';
 
 /** Restarts the node with empty caches and with every value on its disk corrupt. */
 function damage(node: SimNode): void {

@@ -6,8 +6,8 @@
 import test from '#ava';
 import type { ReplicaId, ShardId } from '../../../../src/base/index.js';
 import { hasAllVoters } from '../../checkers/convergence.js';
-import { type Scenario, scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type Scenario, scenario } from '../scenario.js';
 
 /** A log short enough to be trimmed would have nothing in its middle. */
 const options = { segmentBytes: 64 * 1024 };

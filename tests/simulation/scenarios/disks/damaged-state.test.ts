@@ -9,9 +9,9 @@ import { type BucketId, isRingraftError, type ShardId } from '../../../../src/ba
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { hasAllVoters } from '../../checkers/convergence.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 const level = 2;
 const engineKey = (key: string): Buffer => dataKey(1 as BucketId, ringHash(Buffer.from(key)), Buffer.from(key));

@@ -6,8 +6,8 @@
 import type { ShardId } from '../../../../src/base/index.js';
 import type { ManagerRequest, MapShard } from '../../../../src/protocol/wire/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import { type ClusterScenario, type ClusterScenarioOptions, clusterScenario } from '../cluster-scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type ClusterScenario, type ClusterScenarioOptions, clusterScenario } from '../cluster-scenario.js';
 
 /** Builds a test on a cluster that has some data and replaces no node automatically. */
 export const olderDiskScenario = (options: ClusterScenarioOptions, body: Parameters<typeof clusterScenario>[1]) =>

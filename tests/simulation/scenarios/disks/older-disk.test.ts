@@ -6,6 +6,7 @@
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { RollbackDetector } from '../../../../src/node/multiraft/replicas/rollback-detector.js';
+import type { SimNode } from '../../world/sim-node.js';
 import {
   keyCount,
   olderDiskScenario,
@@ -18,7 +19,6 @@ import {
   takeDiskImage,
   threeFoundersOf,
 } from './older-disk-scenarios.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 function ignoreLogMarks(t: ExecutionContext): void {
   const { onMarks } = RollbackDetector.prototype;

@@ -9,10 +9,14 @@ import { ringHash } from '../../../../src/protocol/ring/index.js';
 import type { ShardComparison } from '../../../../src/protocol/wire/index.js';
 import { writeChecksum } from '../../../../src/storage/state-machine/records/checksums.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
-import { decodeValue, encodedValueBytes, writeValue } from '../../../../src/storage/state-machine/records/stored-values.js';
+import {
+  decodeValue,
+  encodedValueBytes,
+  writeValue,
+} from '../../../../src/storage/state-machine/records/stored-values.js';
 import { hasAllVoters } from '../../checkers/convergence.js';
-import { type Scenario, scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type Scenario, scenario } from '../scenario.js';
 
 const level = 5;
 const engineKey = (key: string): Buffer => dataKey(1 as BucketId, ringHash(Buffer.from(key)), Buffer.from(key));

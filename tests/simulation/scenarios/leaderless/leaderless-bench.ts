@@ -16,9 +16,9 @@ import { putOperation } from '../../../support/builders/put-operation.js';
 import { RaftChecks } from '../../checkers/raft-checks.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
 import { Network } from '../../world/network.js';
-import { defaultHostLimits, defaultRaftSettings } from '../scenario.js';
 import { SimNode } from '../../world/sim-node.js';
 import { SimWorld } from '../../world/world.js';
+import { defaultHostLimits, defaultRaftSettings } from '../scenario.js';
 
 export const benchBucket = 2 as BucketId;
 

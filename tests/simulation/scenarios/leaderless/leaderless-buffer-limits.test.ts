@@ -3,9 +3,9 @@ import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
 import type { WatchReadResult } from '../../../../src/node/leaderless/watching/watched-replicas.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
-import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
 import { leaderlessOf, leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
 
 test.serial('changes that exceed one message are reported as forgotten, not skipped silently', async (t) => {
   const bench = await LeaderlessBench.start({ nodes: 5 });

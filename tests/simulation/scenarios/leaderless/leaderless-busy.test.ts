@@ -5,8 +5,8 @@
  */
 import test from '#ava';
 import { OperationKind as K } from '../../../../src/protocol/wire/index.js';
-import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 import { scenario } from '../scenario.js';
+import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 
 const rounds = 30;
 const hopMs = 500;

@@ -9,9 +9,9 @@ import { OperationKind, type ScanRequest, type ShardScanPage } from '../../../..
 import type { Engine, EnginePair } from '../../../../src/storage/engine/index.js';
 import { PageBudget } from '../../../../src/storage/state-machine/index.js';
 import { isDataKey } from '../../../../src/storage/state-machine/records/keys.js';
-import { type LeaderlessRequestSpec, sendTo, untilReplicasConverge } from './leaderless-scenario.js';
-import { type Scenario, scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type Scenario, scenario } from '../scenario.js';
+import { type LeaderlessRequestSpec, sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 
 const K = OperationKind;
 const options = { isLeaderless: true, level: newestFeatureLevel, segmentBytes: 4 * 1024 * 1024 };

@@ -15,8 +15,8 @@ import {
   okCode,
 } from '../../../../src/protocol/wire/index.js';
 import { sampled } from '../../../support/sampled.js';
-import { LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { LeaderlessBench } from './leaderless-bench.js';
 
 test('removing a locally missing value reports that other replicas were not reached', async (t) => {
   const bench = await LeaderlessBench.start({ merge: 'set' });

@@ -15,9 +15,9 @@ import {
   type OperationResult,
 } from '../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../support/builders/put-operation.js';
-import { untilReplicasConverge } from './leaderless-scenario.js';
-import { type Scenario, scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type Scenario, scenario } from '../scenario.js';
+import { untilReplicasConverge } from './leaderless-scenario.js';
 
 const K = OperationKind;
 const options = { isLeaderless: true, level: newestFeatureLevel, segmentBytes: 4 * 1024 * 1024 };

@@ -8,11 +8,11 @@ import { levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
-import { untilReplicasConverge } from './leaderless-scenario.js';
-import { SimProcess } from '../../world/sim-process.js';
 import type { SimDelivery, SimEndpoint } from '../../world/network.js';
+import { SimProcess } from '../../world/sim-process.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { startNodeServices } from '../scenario-service.js';
+import { untilReplicasConverge } from './leaderless-scenario.js';
 
 const options = { level: newestFeatureLevel, isLeaderless: true, nodes: 5, shards: 3, timeoutMs: 5000 };
 const farSide = ['n3', 'n4', 'n5'];

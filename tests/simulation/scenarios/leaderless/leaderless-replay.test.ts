@@ -5,9 +5,9 @@
 import test from '#ava';
 import type { LeaderlessService } from '../../../../src/node/leaderless/index.js';
 import type { StoredReplica } from '../../../../src/node/leaderless/replicas/stored-replica.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { shard1 } from '../disks/older-disk-scenarios.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 const copyOn = ({ host }: SimNode): StoredReplica =>
   (Reflect.get(host as object, 'leaderless') as LeaderlessService).localReplicas.get(shard1) as StoredReplica;

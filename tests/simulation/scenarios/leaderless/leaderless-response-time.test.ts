@@ -5,9 +5,9 @@
  */
 import test from '#ava';
 import { codeNumber, OperationKind } from '../../../../src/protocol/wire/index.js';
-import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
-import { type Scenario, scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type Scenario, scenario } from '../scenario.js';
+import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 
 const maxAnswerMs = 2000;
 

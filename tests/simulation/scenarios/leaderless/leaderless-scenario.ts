@@ -12,8 +12,8 @@ import {
 } from '../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../support/builders/put-operation.js';
 import { leaderlessUnsettledReason } from '../../workloads/leaderless-buckets.js';
-import type { Scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import type { Scenario } from '../scenario.js';
 
 export type LeaderlessRequestSpec = {
   readonly bucket: string;

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { LeaderlessPeers, PeerRequest } from '../../../../src/node/leaderless/nodes/peers.js';
-import { LeaderlessBench } from './leaderless-bench.js';
 import { undoable } from '../../mutants/patching.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { LeaderlessBench } from './leaderless-bench.js';
 
 const delayMs = 7000;
 

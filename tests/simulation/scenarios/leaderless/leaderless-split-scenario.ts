@@ -12,10 +12,10 @@ import {
   type OperationResult,
 } from '../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../support/builders/put-operation.js';
-import type { ClusterScenario } from '../cluster-scenario.js';
 import { leaderlessOf, leaderlessReplicasOf, leaderlessUnsettledReason } from '../../workloads/leaderless-buckets.js';
-import { WatchServices } from '../../world/watch-services.js';
 import { pageFormatOf } from '../../workloads/watch-load.js';
+import { WatchServices } from '../../world/watch-services.js';
+import type { ClusterScenario } from '../cluster-scenario.js';
 
 export const [lowerShard, upperShard] = [1, 2] as [ShardId, ShardId];
 export const numberedKeys = (count: number, prefix = 'key'): string[] =>

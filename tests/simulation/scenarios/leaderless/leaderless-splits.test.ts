@@ -6,9 +6,10 @@ import test from '#ava';
 import { isRingraftError, type NodeId, type ShardId, systemShardId } from '../../../../src/base/index.js';
 import { leaderlessSubject, OperationKind, supportsLeaderlessSplits } from '../../../../src/protocol/wire/index.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
-import { clusterScenario } from '../cluster-scenario.js';
-import { scanIgnoringSplits } from '../../workloads/scan-ignoring-splits.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
+import { scanIgnoringSplits } from '../../workloads/scan-ignoring-splits.js';
+import { TrafficMonitor } from '../../world/traffic.js';
+import { clusterScenario } from '../cluster-scenario.js';
 import {
   isInUpperShard,
   LeaderlessSplitScenario,
@@ -18,7 +19,6 @@ import {
   splitScenarioOptions,
   upperShard,
 } from './leaderless-split-scenario.js';
-import { TrafficMonitor } from '../../world/traffic.js';
 
 test(
   'a half moves with its leaderless keys, and old tokens and scans of the old shard still cover them',

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { errorCodeOf, OperationKind } from '../../../../src/protocol/wire/index.js';
-import { type LeaderlessRequestSpec, sendTo, untilReplicasConverge } from './leaderless-scenario.js';
-import { type Scenario, scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type Scenario, scenario } from '../scenario.js';
+import { type LeaderlessRequestSpec, sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 
 const K = OperationKind;
 const hourMs = 3_600_000;

@@ -5,8 +5,8 @@
 import test from '#ava';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
-import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 import { type Scenario, scenario } from '../scenario.js';
+import { sendTo, untilReplicasConverge } from './leaderless-scenario.js';
 
 const K = OperationKind;
 

@@ -14,8 +14,8 @@ import { handleWrite } from '../../../../src/node/jetstream-api/writes.js';
 import type { Services } from '../../../../src/node/services.js';
 import type { BusHeaders, BusMessage } from '../../../../src/protocol/transport/index.js';
 import { decodeOperationBatch, encodeStamp, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
-import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const small = { shards: 1, seeds: [1] };
 const shard = 1 as ShardId;

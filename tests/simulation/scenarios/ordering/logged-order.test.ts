@@ -23,8 +23,8 @@ import {
   type TransactionStep,
 } from '../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../support/builders/put-operation.js';
-import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 type Fields = Partial<Operation>;
 

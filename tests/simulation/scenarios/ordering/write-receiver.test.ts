@@ -13,9 +13,9 @@ import type { Fence, Tenure } from '../../../../src/node/jetstream-api/receiver/
 import { WriteSubjects } from '../../../../src/node/jetstream-api/receiver/write-subjects.js';
 import { fixedReception } from '../../../../src/node/reception/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { SimProcess } from '../../world/sim-process.js';
 import { Network } from '../../world/network.js';
 import { SimLeaf } from '../../world/sim-leaf.js';
+import { SimProcess } from '../../world/sim-process.js';
 import { SimWorld } from '../../world/world.js';
 
 const ids = ['n1', 'n2', 'n3'];

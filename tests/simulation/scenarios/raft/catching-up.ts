@@ -1,5 +1,5 @@
-import type { Scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import type { Scenario } from '../scenario.js';
 
 /** Whether the node has applied the leader's whole log of the scenario's shard. */
 export const hasCaughtUp = (s: Scenario, node: SimNode): boolean => {

@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
 import { startNodeServices } from '../scenario-service.js';
-import type { SimNode } from '../../world/sim-node.js';
 import { programAt, wholeBucketWatch } from '../watches/watch-clients.js';
 
 const hourMs = 3_600_000;

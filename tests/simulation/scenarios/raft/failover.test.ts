@@ -4,9 +4,9 @@
  * Method: simulated scenarios (`scenario.ts`) in which NATS reports "no responders" at once, later or never.
  */
 import test from '#ava';
+import type { SimNode } from '../../world/sim-node.js';
 import { scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 /** A follower withholds its vote for this long after hearing from the leader. A lease ends sooner. */
 const voteHoldMs = 200;

@@ -9,10 +9,10 @@ import { decodeEnvelope } from '../../../../src/protocol/wire/index.js';
 import type { MessageType } from '../../../../src/raft/index.js';
 import { followerMutants } from '../../mutants/follower-mutants.js';
 import type { SimDelivery } from '../../world/network.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket as bucket } from '../scenario-client.js';
 import { startNodeServices } from '../scenario-service.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 const newest = { level: newestFeatureLevel };
 

@@ -6,8 +6,8 @@
 import test from '#ava';
 import type { ReplicaId } from '../../../../src/base/index.js';
 import type { Configuration, MembershipTarget } from '../../../../src/raft/index.js';
-import { type Scenario, scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import { type Scenario, scenario } from '../scenario.js';
 
 const configurationOf = (s: Scenario): Configuration => s.group(s.leader(), s.shard).raft.configuration;
 

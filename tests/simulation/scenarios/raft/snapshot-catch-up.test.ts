@@ -5,8 +5,8 @@
  */
 import test from '#ava';
 import type { ShardId } from '../../../../src/base/index.js';
-import { untilCaughtUp } from './catching-up.js';
 import { scenario } from '../scenario.js';
+import { untilCaughtUp } from './catching-up.js';
 import {
   counterOf,
   failedTransferCount,

@@ -1,7 +1,7 @@
 /** Helpers for scenarios (`scenario.ts`) in which a replica needs a snapshot, and memory holds only a few entries. */
 import { pause } from '../../../../src/base/index.js';
-import type { Scenario } from '../scenario.js';
 import type { SimNode } from '../../world/sim-node.js';
+import type { Scenario } from '../scenario.js';
 
 export const smallLogLimits = {
   retainedLogBytes: 10_000,

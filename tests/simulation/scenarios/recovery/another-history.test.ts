@@ -10,9 +10,9 @@ import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ManagerRequest, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
+import { SimCluster } from '../../world/sim-cluster.js';
 import { ClusterScenario } from '../cluster-scenario.js';
 import { defaultHostLimits, defaultRaftSettings } from '../scenario.js';
-import { SimCluster } from '../../world/sim-cluster.js';
 
 const leaderless: RequestedBucketSettings = { mode: 'leaderless', merge: 'newest' };
 

@@ -1,8 +1,8 @@
 /** Steps of scenarios in which the machines of a lost cluster meet its successor. */
 import { censusSubject, clusterIdOf } from '../../../../src/protocol/wire/index.js';
-import type { ClusterScenario } from '../cluster-scenario.js';
 import type { SimCluster } from '../../world/sim-cluster.js';
 import type { SimNode } from '../../world/sim-node.js';
+import type { ClusterScenario } from '../cluster-scenario.js';
 
 export const smallClusterOptions = { shards: 1, seeds: [1, 2, 3], management: { downAfterMs: 600_000 } };
 export const idOfCluster = ({ map }: SimCluster): string => clusterIdOf(map) ?? 'none';

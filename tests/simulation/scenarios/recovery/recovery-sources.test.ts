@@ -1,6 +1,7 @@
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
 import type { Replicas } from '../../../../src/node/multiraft/replicas/replicas.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { rebuild, replicasOf, rollbacksFound, shard1, takeDiskImage } from '../disks/older-disk-scenarios.js';
 import {
@@ -14,7 +15,6 @@ import {
   seeds,
   trackRecovery,
 } from './recovery-steps.js';
-import type { SimNode } from '../../world/sim-node.js';
 
 test(
   'of two survivors the one with the newer log is chosen',

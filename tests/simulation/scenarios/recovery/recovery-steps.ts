@@ -5,9 +5,9 @@ import type { Host } from '../../../../src/node/multiraft/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { generationOf, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { ForcedRecovery, type RecoveryPlan } from '../../../../src/tools/recovery/index.js';
-import type { ClusterScenario } from '../cluster-scenario.js';
-import { SimProcess } from '../../world/sim-process.js';
 import { enterGeneration } from '../../checkers/forced-recovery.js';
+import { SimProcess } from '../../world/sim-process.js';
+import type { ClusterScenario } from '../cluster-scenario.js';
 
 export const seeds = [1];
 export const nodeIds = (...names: string[]): NodeId[] => names.map(nodeId);

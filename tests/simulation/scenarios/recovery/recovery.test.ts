@@ -1,12 +1,19 @@
 import test from '#ava';
 import { isRingraftError, type NodeId, nodeId, orderedPrefix } from '../../../../src/base/index.js';
-import { createUniqueIndex, type DuplicateIndexValues, describeDuplicates } from '../../../../src/client/admin/index.js';
+import {
+  createUniqueIndex,
+  type DuplicateIndexValues,
+  describeDuplicates,
+} from '../../../../src/client/admin/index.js';
 import type { RaftPeers } from '../../../../src/node/multiraft/event-loop/peers.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, generationOf, type MapShard, maxFrozenMs } from '../../../../src/protocol/wire/index.js';
 import { findDuplicates } from '../../../../src/tools/recovery/index.js';
 import { RecoveryMapBuilder } from '../../../../src/tools/recovery/recovery-map.js';
+import { validatePair } from '../../store/checkers/pairs.js';
+import { Timeline } from '../../store/oracle/oracle.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { replicasOf, shard1, takeDiskImage } from '../disks/older-disk-scenarios.js';
 import {
@@ -21,9 +28,6 @@ import {
   shardHasKey,
   trackRecovery,
 } from './recovery-steps.js';
-import type { SimNode } from '../../world/sim-node.js';
-import { validatePair } from '../../store/checkers/pairs.js';
-import { Timeline } from '../../store/oracle/oracle.js';
 
 test(
   'the last of three nodes serves what it had, under revisions above those that are lost',

@@ -4,7 +4,13 @@
  */
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
-import { adminSubject, censusSubject, clusterIdOf, mapSubject, scopedSubject } from '../../../../src/protocol/wire/index.js';
+import {
+  adminSubject,
+  censusSubject,
+  clusterIdOf,
+  mapSubject,
+  scopedSubject,
+} from '../../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import {
   crashAll,

@@ -5,10 +5,15 @@
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
-import { decodeOperationBatch, decodeTransactionStep, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
+import {
+  decodeOperationBatch,
+  decodeTransactionStep,
+  OperationKind,
+  StepKind,
+} from '../../../../src/protocol/wire/index.js';
 import { createBucket } from '../../workloads/quota-load.js';
-import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import type { SimDelivery } from '../../world/network.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';
 import {
   connectApplication,

@@ -10,8 +10,8 @@ import { connectRequests } from '../../../../src/client/api/index.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { json, type Transacting, text } from '../../../../src/client/sdk/index.js';
 import { transact } from '../../../../src/client/sdk/transact.js';
-import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { logIn } from '../../world/login.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';
 
 const timeoutMs = 20_000;

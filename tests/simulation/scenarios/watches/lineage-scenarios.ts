@@ -13,9 +13,9 @@ import {
   type ResetReason,
 } from '../../../../src/protocol/wire/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import { ClusterScenario } from '../cluster-scenario.js';
-import { type NodeWatchService, WatchServices } from '../../world/watch-services.js';
 import { pageFormatOf } from '../../workloads/watch-load.js';
+import { type NodeWatchService, WatchServices } from '../../world/watch-services.js';
+import { ClusterScenario } from '../cluster-scenario.js';
 
 const keyCount = 12;
 /** The maximum number of requests for a resuming watcher. */

@@ -4,8 +4,8 @@
  * Method: the scenarios of `lineage-stories.ts`, in a simulated self-managed cluster.
  */
 import test from '#ava';
-import { runLineageScenario } from './lineage-scenarios.js';
 import { scenarioSeeds } from '../scenario-seeds.js';
+import { runLineageScenario } from './lineage-scenarios.js';
 
 const titles = {
   foundedAnew: 'a cluster founded anew is diverged, though ids and revisions are the same',

@@ -8,8 +8,8 @@ import { maxReferringWatches } from '../../../../src/node/api/watch/watch-stream
 import { maxUnusedResponses } from '../../../../src/node/watch/feed-lifetime.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { cancelHeader, leaderHeader, parseStreamMark, streamHeader } from '../../../../src/protocol/wire/index.js';
-import type { ClusterScenario } from '../cluster-scenario.js';
 import { SimProcess } from '../../world/sim-process.js';
+import type { ClusterScenario } from '../cluster-scenario.js';
 import { bucketKinds, logins, storeScenario } from '../store-scenario.js';
 
 type Program = Parameters<Parameters<typeof storeScenario>[1]>[2];

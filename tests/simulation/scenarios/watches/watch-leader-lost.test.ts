@@ -6,12 +6,12 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { normalizeBucket } from '../../../../src/protocol/wire/index.js';
+import { pageFormatOf } from '../../workloads/watch-load.js';
+import { type NodeWatchService, WatchServices } from '../../world/watch-services.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
 import { startScenarioService } from '../scenario-service.js';
-import { type NodeWatchService, WatchServices } from '../../world/watch-services.js';
-import { pageFormatOf } from '../../workloads/watch-load.js';
 
 const shards = 12;
 const maxBehindMs = 2000;

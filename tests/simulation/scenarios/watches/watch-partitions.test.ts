@@ -5,11 +5,11 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
+import type { SimNode } from '../../world/sim-node.js';
 import { type Scenario, scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
 import { scenarioSeeds } from '../scenario-seeds.js';
 import { startNodeServices } from '../scenario-service.js';
-import type { SimNode } from '../../world/sim-node.js';
 import { programAt, wholeBucketWatch } from './watch-clients.js';
 
 const boundMs = 3000;

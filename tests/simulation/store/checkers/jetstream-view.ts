@@ -9,11 +9,11 @@
  *    those of one moment, so `keys` names no key twice.
  */
 import { KeyChange, Mark } from '../../../../src/protocol/wire/index.js';
+import { type BucketOracle, describeVersion } from '../oracle/oracle.js';
+import type { SequenceEntry } from '../oracle/sequence.js';
 import type { StreamEntry } from '../workloads/jetstream-client.js';
 import type { KeyFilterCase } from '../workloads/keys.js';
 import { type CallWindow, type CheckedCall, mayHaveExpired, validateListing, validateValue } from './reads.js';
-import type { SequenceEntry } from '../oracle/sequence.js';
-import { type BucketOracle, describeVersion } from '../oracle/oracle.js';
 
 function operationOf({ kind, mark }: SequenceEntry): string {
   if (kind === KeyChange.Put) return 'PUT';

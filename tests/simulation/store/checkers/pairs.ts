@@ -4,8 +4,9 @@
  * The exception is a transaction that a forced recovery has applied in part, because one of its shards lost the end of
  * its log (docs/internals/recovery.md). Its keys differ until they are written again, also in backups taken meanwhile.
  */
-import { fieldOf } from '../run.js';
+
 import type { ForcedRecovery } from '../oracle/oracle.js';
+import { fieldOf } from '../run.js';
 
 /** `issuedMs` has the time at which each value was sent. A missing value may have expired or been evicted. */
 export function validatePair(

@@ -2,8 +2,8 @@
 
 import { Violation } from '../../checkers/raft-checks.js';
 import type { BucketEra } from '../oracle/eras.js';
-import type { SimSite } from '../site.js';
 import { type BucketOracle, describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
+import type { SimSite } from '../site.js';
 
 /** Reads hide a key as soon as its TTL is over; the state machine removes it later. */
 export const mayHaveExpired = (site: SimSite, { expiresAtMs }: OracleVersion): boolean =>

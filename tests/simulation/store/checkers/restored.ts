@@ -1,11 +1,11 @@
 /** Checks a restored bucket: each key has a value from the time of the backup, transactions are atomic, and an ordered bucket is a prefix of its sequence. */
 import { Violation } from '../../checkers/raft-checks.js';
 import type { BucketEra } from '../oracle/eras.js';
+import { describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
+import type { SequenceEntry } from '../oracle/sequence.js';
+import { fieldOf, type StoreRun } from '../run.js';
 import { isLeased } from '../workloads/keys.js';
 import { type CallWindow, mayHaveExpired } from './reads.js';
-import { fieldOf, type StoreRun } from '../run.js';
-import type { SequenceEntry } from '../oracle/sequence.js';
-import { describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
 
 /** `revision` is that of an ordered bucket when the backup began. */
 export type BackupWindow = CallWindow & { readonly untilMs: number; readonly revision: number };

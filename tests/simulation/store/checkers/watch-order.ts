@@ -7,8 +7,8 @@
  */
 import type { ChangeReader } from '../../../../src/client/api/index.js';
 import { changeNames } from '../../../../src/protocol/wire/index.js';
-import { type CallWindow, type CheckedCall, mayHaveExpired } from './reads.js';
 import type { SequenceEntry } from '../oracle/sequence.js';
+import { type CallWindow, type CheckedCall, mayHaveExpired } from './reads.js';
 
 export type WatchPage = Awaited<ReturnType<ChangeReader['next']>>;
 

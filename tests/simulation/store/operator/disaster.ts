@@ -13,13 +13,13 @@ import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.
 import type { Host } from '../../../../src/node/multiraft/index.js';
 import { type ClusterMap, defaultSplitPosition, generationOf } from '../../../../src/protocol/wire/index.js';
 import { ForcedRecovery } from '../../../../src/tools/recovery/index.js';
-import { Violation } from '../../checkers/raft-checks.js';
 import { enterGeneration } from '../../checkers/forced-recovery.js';
+import { Violation } from '../../checkers/raft-checks.js';
 import type { SimNode } from '../../world/sim-node.js';
-import { leaseTtlMs } from '../workloads/lease-load.js';
 import { ignoreClientError } from '../program.js';
 import type { StoreRun } from '../run.js';
 import { commandTimeoutMs, type SimSite } from '../site.js';
+import { leaseTtlMs } from '../workloads/lease-load.js';
 
 const maxAttempts = 40;
 

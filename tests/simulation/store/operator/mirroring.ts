@@ -24,14 +24,20 @@ import type { MapBucket } from '../../../../src/protocol/wire/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import type { FinalChecks } from '../checkers/final-checks.js';
-import type { BucketEra } from '../oracle/eras.js';
-import { isLeased } from '../workloads/keys.js';
-import { clusterName } from '../node-services.js';
-import { runAsOperator } from './operator.js';
 import { type CallWindow, CheckedCall, mayHaveExpired, validateListing } from '../checkers/reads.js';
+import { clusterName } from '../node-services.js';
+import type { BucketEra } from '../oracle/eras.js';
+import {
+  type BucketOracle,
+  describeVersion,
+  formatValue,
+  type OracleVersion,
+  type Timeline,
+} from '../oracle/oracle.js';
 import type { StoreRun } from '../run.js';
 import { commandTimeoutMs, type SimSite } from '../site.js';
-import { type BucketOracle, describeVersion, formatValue, type OracleVersion, type Timeline } from '../oracle/oracle.js';
+import { isLeased } from '../workloads/keys.js';
+import { runAsOperator } from './operator.js';
 
 const bucketName = 'a';
 /** A mirror polls its source every two seconds. */

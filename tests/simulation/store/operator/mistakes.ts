@@ -1,8 +1,8 @@
 /** The operator's mistakes. Each is a series of steps between the other commands, because it must wait for its opportunity. */
 import type { MistakeKind } from '../../world/faults/faults.js';
-import { AllowedStops } from './allowed-stops.js';
 import type { StoreRun } from '../run.js';
 import type { SimSite } from '../site.js';
+import { AllowedStops } from './allowed-stops.js';
 import { startDuplicate, swapDirectories } from './wrong-starts.js';
 
 /** Is repeated until it returns true. */

@@ -9,17 +9,17 @@ import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
 import { type ActionKind, isMistake, type MistakeKind } from '../../world/faults/faults.js';
 import { paddingBuckets } from '../../world/faults/large-map.js';
 import type { SimProcess } from '../../world/sim-process.js';
+import { CheckedCall } from '../checkers/reads.js';
+import { type BackupWindow, checkRestored } from '../checkers/restored.js';
+import { clusterName } from '../node-services.js';
+import { ignoreClientError } from '../program.js';
+import { mainBuckets, type StoreRun, setBucket } from '../run.js';
+import { commandTimeoutMs, type SimSite } from '../site.js';
+import { replayInto } from '../workloads/ordered-bucket-load.js';
 import { Disaster } from './disaster.js';
 import type { Mirroring } from './mirroring.js';
 import { type MistakeStep, mistakeStepOf } from './mistakes.js';
-import { clusterName } from '../node-services.js';
 import { OldMachines } from './old-machines.js';
-import { replayInto } from '../workloads/ordered-bucket-load.js';
-import { ignoreClientError } from '../program.js';
-import { CheckedCall } from '../checkers/reads.js';
-import { type BackupWindow, checkRestored } from '../checkers/restored.js';
-import { mainBuckets, type StoreRun, setBucket } from '../run.js';
-import { commandTimeoutMs, type SimSite } from '../site.js';
 
 /** The operator interrupts a command that takes longer. */
 const hangTimeoutMs = 12_000;

@@ -8,15 +8,21 @@
  * 5. A mirror writes only versions of its source, and trims only those that the source has dropped.
  */
 import { orderedPrefixBytes, userKeyOf } from '../../../../src/base/index.js';
-import { defaultMarkerTtlMs, KeyChange, type KeyName, Mark, type Version } from '../../../../src/protocol/wire/index.js';
+import {
+  defaultMarkerTtlMs,
+  KeyChange,
+  type KeyName,
+  Mark,
+  type Version,
+} from '../../../../src/protocol/wire/index.js';
 import type { OrderedWriter } from '../../../../src/storage/state-machine/commands/writers/ordered-writer.js';
 import type { StoredValue } from '../../../../src/storage/state-machine/records/stored-values.js';
 import { versionsOf } from '../../../../src/storage/state-machine/records/versions.js';
 import type { ShardState } from '../../../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import type { SequenceEntry } from './sequence.js';
 import type { SimSite } from '../site.js';
 import type { BucketOracle, OracleChange } from './oracle.js';
+import type { SequenceEntry } from './sequence.js';
 
 export type OrderedRecorderDeps = {
   readonly site: SimSite;

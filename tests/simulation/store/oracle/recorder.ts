@@ -12,9 +12,9 @@ import type { StateMachine } from '../../../../src/storage/state-machine/index.j
 import type { ShardState } from '../../../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import type { SimNode } from '../../world/sim-node.js';
-import { OrderedRecorder } from './ordered-recorder.js';
 import type { SimSite } from '../site.js';
 import { describeVersion, type OracleChange, type OracleVersion } from './oracle.js';
+import { OrderedRecorder } from './ordered-recorder.js';
 
 type KeyInBucket = { readonly bucketId: BucketId; readonly key: Buffer };
 

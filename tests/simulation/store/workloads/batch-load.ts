@@ -3,10 +3,10 @@
  * checked as it would be alone. `overlap-load.ts` checks the order of calls.
  */
 import { decodePublicRequest, streamedHeader } from '../../../../src/protocol/wire/index.js';
-import { type ClientProgram, ignoreClientError } from '../program.js';
-import { ReadLoad } from './read-load.js';
 import { CheckedCall } from '../checkers/reads.js';
+import { type ClientProgram, ignoreClientError } from '../program.js';
 import type { StoreRun } from '../run.js';
+import { ReadLoad } from './read-load.js';
 import type { WriteLoad } from './write-load.js';
 
 /** The client sends the first few calls alone, and tries batching on a bucket after 16 more. */

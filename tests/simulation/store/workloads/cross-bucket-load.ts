@@ -11,10 +11,10 @@
 import { isRingraftError, messageOf } from '../../../../src/base/index.js';
 import type { TransactionRequest } from '../../../../src/client/core/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import type { ClientProgram } from '../program.js';
 import { CheckedCall, validateValue } from '../checkers/reads.js';
-import { fieldOf, mainBuckets, type StoreRun } from '../run.js';
 import { formatValue } from '../oracle/oracle.js';
+import type { ClientProgram } from '../program.js';
+import { fieldOf, mainBuckets, type StoreRun } from '../run.js';
 import type { WriteLoad } from './write-load.js';
 
 /** The grants of each login. */

@@ -2,8 +2,8 @@
 import { emptyBytes, RingraftError } from '../../../../src/base/index.js';
 import type { BusSubscription } from '../../../../src/protocol/transport/index.js';
 import type { SimMessage } from '../../world/network.js';
-import { entryOf, type JetStreamClient, type StreamEntry } from './jetstream-client.js';
 import { ignoreClientError } from '../program.js';
+import { entryOf, type JetStreamClient, type StreamEntry } from './jetstream-client.js';
 
 const heartbeatMs = 500;
 const nanosecondsPerMs = 1_000_000;

@@ -10,13 +10,13 @@
 import { isRingraftError, supports } from '../../../../src/base/index.js';
 import { Mark } from '../../../../src/protocol/wire/index.js';
 import type { FinalChecks } from '../checkers/final-checks.js';
+import { JetStreamView, validateEntry } from '../checkers/jetstream-view.js';
+import { CheckedCall, mayHaveExpired, validateValue } from '../checkers/reads.js';
+import type { ClientProgram } from '../program.js';
+import type { StoreRun } from '../run.js';
 import { JetStreamClient, type StreamEntry } from './jetstream-client.js';
 import { ConsumerClient } from './jetstream-consumer.js';
-import { JetStreamView, validateEntry } from '../checkers/jetstream-view.js';
 import { coldKey, filters, hotKey, type KeyFilterCase, orderKey } from './keys.js';
-import type { ClientProgram } from '../program.js';
-import { CheckedCall, mayHaveExpired, validateValue } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
 import type { WriteLoad } from './write-load.js';
 
 const allKeysFilter: KeyFilterCase = { patterns: ['>'], selectedKeys: /^/ };

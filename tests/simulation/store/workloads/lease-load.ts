@@ -13,11 +13,11 @@ import { pause } from '../../../../src/base/index.js';
 import { type Held, KeptLease, type LockDeps, lock } from '../../../../src/client/locks/index.js';
 import { lockDepsOf } from '../../../../src/client/sdk/locks.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import type { BucketEra } from '../oracle/eras.js';
-import type { ClientProgram } from '../program.js';
 import { CheckedCall } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
+import type { BucketEra } from '../oracle/eras.js';
 import type { Timeline } from '../oracle/oracle.js';
+import type { ClientProgram } from '../program.js';
+import type { StoreRun } from '../run.js';
 
 export const leaseTtlMs = 2000;
 /** The interval at which holders are checked. */

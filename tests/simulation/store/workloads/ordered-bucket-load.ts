@@ -12,12 +12,12 @@ import { orderedCallsOf } from '../../../../src/client/routing/index.js';
 import { KeyChange, type MapBucket, Mark } from '../../../../src/protocol/wire/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
-import { coldKey, hotKey } from './keys.js';
-import { type ClientProgram, ignoreClientError } from '../program.js';
 import { CheckedCall, mayHaveExpired } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
 import type { SequenceEntry } from '../oracle/sequence.js';
+import { type ClientProgram, ignoreClientError } from '../program.js';
+import type { StoreRun } from '../run.js';
 import type { SimSite } from '../site.js';
+import { coldKey, hotKey } from './keys.js';
 
 type OrderedCallContext = {
   readonly call: CheckedCall;

@@ -3,10 +3,10 @@
  * each put alone. This file checks that none takes effect after a later one.
  */
 import { supports } from '../../../../src/base/index.js';
-import { type ClientProgram, ignoreClientError } from '../program.js';
 import { CheckedCall } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
 import { describeVersion } from '../oracle/oracle.js';
+import { type ClientProgram, ignoreClientError } from '../program.js';
+import type { StoreRun } from '../run.js';
 import type { WriteLoad } from './write-load.js';
 
 /** Other workloads write these keys too. */

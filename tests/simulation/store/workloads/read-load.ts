@@ -1,13 +1,13 @@
 /** Reads of every kind in the shared buckets, each checked against the oracle. */
 import type { BucketId } from '../../../../src/base/index.js';
 import { wallStartMs } from '../../world/sim-process.js';
-import { filters, hotKey, memberKeys, pairKeys } from './keys.js';
 import { validatePair } from '../checkers/pairs.js';
-import type { ClientProgram } from '../program.js';
 import { CheckedCall, collectListing, mayHaveExpired, validateListing, validateValue } from '../checkers/reads.js';
-import { fieldOf, type StoreRun } from '../run.js';
-import { checkBucketSize } from './sizes.js';
 import { type BucketOracle, describeVersion, formatValue } from '../oracle/oracle.js';
+import type { ClientProgram } from '../program.js';
+import { fieldOf, type StoreRun } from '../run.js';
+import { filters, hotKey, memberKeys, pairKeys } from './keys.js';
+import { checkBucketSize } from './sizes.js';
 
 /**
  * The unique values that writes of the lost history released. A surviving write may have given such a value to another

@@ -8,10 +8,10 @@
 import { isOrdered, type OrderedReads, retainedVersions } from '../../../../src/node/watch/index.js';
 import { KeyChange, type VersionPage } from '../../../../src/protocol/wire/index.js';
 import type { SimProcess } from '../../world/sim-process.js';
-import { ignoreClientError } from '../program.js';
 import { CheckedCall } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
 import type { OracleSequence, SequenceEntry } from '../oracle/sequence.js';
+import { ignoreClientError } from '../program.js';
+import type { StoreRun } from '../run.js';
 import type { SimSite } from '../site.js';
 
 const timeoutMs = 1000;

@@ -4,11 +4,16 @@
  * for a client that ignores splits, and every replica's clock has the dots of its objects.
  */
 import { ringHash } from '../../../../src/protocol/ring/index.js';
-import { findLiveBucket, leaderlessShards, type MapBucket, type MapShard } from '../../../../src/protocol/wire/index.js';
-import { scanIgnoringSplits } from '../../workloads/scan-ignoring-splits.js';
+import {
+  findLiveBucket,
+  leaderlessShards,
+  type MapBucket,
+  type MapShard,
+} from '../../../../src/protocol/wire/index.js';
 import { leaderlessReplicasOf, replicaNodesAmong } from '../../workloads/leaderless-buckets.js';
-import type { ClientProgram } from '../program.js';
+import { scanIgnoringSplits } from '../../workloads/scan-ignoring-splits.js';
 import { CheckedCall, collectListing } from '../checkers/reads.js';
+import type { ClientProgram } from '../program.js';
 import { type StoreRun, setBucket } from '../run.js';
 
 export class SetLoad {

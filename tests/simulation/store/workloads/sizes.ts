@@ -6,10 +6,10 @@
  */
 import { measureBucket } from '../../../../src/client/admin/index.js';
 import type { KeyClient, ScanItem, ScanOptions } from '../../../../src/client/core/index.js';
-import type { ClientProgram } from '../program.js';
 import { type CallWindow, type CheckedCall, validateValue } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
 import { describeVersion } from '../oracle/oracle.js';
+import type { ClientProgram } from '../program.js';
+import type { StoreRun } from '../run.js';
 
 /** A node derives a value's length from its stored size, whose header and checksum vary by this much. */
 const slackBytes = 8;

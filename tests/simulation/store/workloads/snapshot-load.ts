@@ -13,10 +13,10 @@ import { snapshotsOf } from '../../../../src/client/routing/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { validatePair } from '../checkers/pairs.js';
-import { type ClientProgram, ignoreClientError } from '../program.js';
 import { type CallWindow, CheckedCall } from '../checkers/reads.js';
-import { fieldOf, type StoreRun } from '../run.js';
 import { describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
+import { type ClientProgram, ignoreClientError } from '../program.js';
+import { fieldOf, type StoreRun } from '../run.js';
 import type { WriteLoad } from './write-load.js';
 
 /** What a scan has shown, and the world time and the latest possibly passed expiry at its first result. */

@@ -10,12 +10,12 @@
  */
 import { pause } from '../../../../src/base/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import { filters, type KeyFilterCase } from './keys.js';
-import { type ClientProgram, ignoreClientError } from '../program.js';
 import { CheckedCall, validateListing } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
-import { formatValue } from '../oracle/oracle.js';
 import { WatchOrderCheck, type WatchPage } from '../checkers/watch-order.js';
+import { formatValue } from '../oracle/oracle.js';
+import { type ClientProgram, ignoreClientError } from '../program.js';
+import type { StoreRun } from '../run.js';
+import { filters, type KeyFilterCase } from './keys.js';
 
 export class StoreWatchLoad {
   private readonly localCopy = new Map<string, string>();

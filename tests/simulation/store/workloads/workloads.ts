@@ -5,22 +5,22 @@
  */
 import { pause } from '../../../../src/base/index.js';
 import type { FinalChecks } from '../checkers/final-checks.js';
+import { ClientProgram, ignoreClientError } from '../program.js';
+import type { StoreRun } from '../run.js';
+import type { SimSite } from '../site.js';
 import { BatchLoad } from './batch-load.js';
 import { CrossBucketLoad, logins } from './cross-bucket-load.js';
 import { JetStreamLoad } from './jetstream-load.js';
 import { LeaseLoad } from './lease-load.js';
-import { WriteOrderLoad } from './write-order-load.js';
 import { OrderedBucketLoad } from './ordered-bucket-load.js';
 import { OverlapLoad } from './overlap-load.js';
-import { ClientProgram, ignoreClientError } from '../program.js';
 import { ReadLoad } from './read-load.js';
 import { readByRevision } from './revision-reads.js';
-import type { StoreRun } from '../run.js';
 import { SetLoad } from './set-load.js';
-import type { SimSite } from '../site.js';
 import { SnapshotLoad } from './snapshot-load.js';
 import { StoreWatchLoad } from './watch-load.js';
 import { WriteLoad } from './write-load.js';
+import { WriteOrderLoad } from './write-order-load.js';
 
 /** A watcher's maximum lag after the faults end. */
 const maxBehindMs = 20_000;

@@ -12,11 +12,11 @@ import { isRingraftError, messageOf, type RingraftError } from '../../../../src/
 import type { WriteOptions } from '../../../../src/client/core/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
-import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';
-import type { ClientProgram } from '../program.js';
 import { type CallWindow, CheckedCall, mayHaveExpired } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
 import { type BucketOracle, describeVersion, formatValue, type OracleVersion } from '../oracle/oracle.js';
+import type { ClientProgram } from '../program.js';
+import type { StoreRun } from '../run.js';
+import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';
 
 /** This TTL outlasts the run, unless a wrong clock is trusted. */
 const longTtlMs = 1_800_000;

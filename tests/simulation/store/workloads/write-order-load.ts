@@ -4,11 +4,11 @@
  */
 import { allowsOneReceiver } from '../../../../src/protocol/wire/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import { JetStreamClient } from './jetstream-client.js';
-import { type ClientProgram, ignoreClientError } from '../program.js';
 import { CheckedCall } from '../checkers/reads.js';
-import type { StoreRun } from '../run.js';
 import { describeVersion, type OracleVersion } from '../oracle/oracle.js';
+import { type ClientProgram, ignoreClientError } from '../program.js';
+import type { StoreRun } from '../run.js';
+import { JetStreamClient } from './jetstream-client.js';
 import type { WriteLoad } from './write-load.js';
 
 /** Other workloads write these keys too. */

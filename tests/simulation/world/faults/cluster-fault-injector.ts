@@ -3,12 +3,12 @@
 import { isMoving, replicaNodesOf, upNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { allShards, canPackLeaders, type ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { hasAllVoters } from '../../checkers/convergence.js';
-import { dataLossKinds } from './cluster-faults.js';
-import type { SimFault } from './faults.js';
-import type { FaultInjectorDeps } from './fault-injector.js';
+import { splitRequestFor } from '../../workloads/split-load.js';
 import type { SimCluster } from '../sim-cluster.js';
 import type { SimNode } from '../sim-node.js';
-import { splitRequestFor } from '../../workloads/split-load.js';
+import { dataLossKinds } from './cluster-faults.js';
+import type { FaultInjectorDeps } from './fault-injector.js';
+import type { SimFault } from './faults.js';
 
 export type ClusterFaultInjectorDeps = {
   readonly cluster: SimCluster;

@@ -1,4 +1,6 @@
 /** Draws the admin commands and faults for one run of a self-managed cluster. */
+
+import type { SimWorld } from '../world.js';
 import {
   clusterFaultKinds,
   drawFaults,
@@ -7,7 +9,6 @@ import {
   optInFaultKinds,
   type SimFault,
 } from './faults.js';
-import type { SimWorld } from '../world.js';
 
 const isClusterFault = (kind: FaultKind): boolean =>
   [...clusterFaultKinds, ...optInFaultKinds].some((clusterKind) => clusterKind === kind);

@@ -1,10 +1,10 @@
 /** Fault injection: what each kind of fault does to the simulated world, and how it ends. */
 import { assertNever } from '../../../../src/base/index.js';
-import { type FaultKind, isAction, type SimFault } from './faults.js';
 import type { Network } from '../network.js';
 import { noDiskFaults } from '../sim-disk.js';
 import type { SimNode } from '../sim-node.js';
 import type { SimWorld } from '../world.js';
+import { type FaultKind, isAction, type SimFault } from './faults.js';
 
 /** The range of clock jumps, from half a day back to half a day ahead. That exceeds every retention period. */
 const maxJumpMs = 86_400_000;

@@ -7,9 +7,9 @@ import { isRingraftError, levelFor, seededRandom } from '../../../../src/base/in
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { BusHeaders } from '../../../../src/protocol/transport/index.js';
 import { encodePublicResponse, errorHeaders, responseHeaders } from '../../../../src/protocol/wire/index.js';
-import { fc } from '../../../support/fast-check.js';
 import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
+import { fc } from '../../../support/fast-check.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const protobuf = { 'Content-Type': 'application/protobuf' };

@@ -9,11 +9,11 @@ import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { decodeMergeRequest, encodeMergeMetadata } from '../../../../src/protocol/wire/index.js';
+import { leaderlessChecks } from '../../../support/checks/leaderless-checks.js';
 import { type ClientFixture, rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
 import { refusal, result } from '../../../support/fakes/fake-cluster.js';
 import { FakeLeaderless } from '../../../support/fakes/fake-leaderless.js';
 import type { LocalBus } from '../../../support/fakes/local-bus.js';
-import { leaderlessChecks } from '../../../support/checks/leaderless-checks.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 /** Simulates NATS permissions that allow only subjects which name a key. */

@@ -7,9 +7,9 @@ import type { NodeId } from '../../../../src/base/index.js';
 import { RoutingTable } from '../../../../src/client/routing/cluster-map/routing-table.js';
 import { ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapShard } from '../../../../src/protocol/wire/index.js';
+import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 import { type ClientFixture, startFixture } from '../../../support/fakes/client-fixture.js';
 import { refusal } from '../../../support/fakes/fake-cluster.js';
-import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId];
 

@@ -6,10 +6,10 @@ import { bucketId, isRingraftError, type RingraftError } from '../../../../src/b
 import type { WriteOptions } from '../../../../src/client/core/index.js';
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
+import { aBucket } from '../../../support/builders/maps.js';
 import { rejectionOf, startFixture } from '../../../support/fakes/client-fixture.js';
 import { refusal } from '../../../support/fakes/fake-cluster.js';
 import { LocalBus } from '../../../support/fakes/local-bus.js';
-import { aBucket } from '../../../support/builders/maps.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test.before(initHash);

@@ -3,7 +3,11 @@
  * responses as watches pass them on.
  */
 import test from '#ava';
-import { decodeOtherSite, encodeSettledToken, OtherSiteTracker } from '../../../../src/client/mirror/other-site-tracker.js';
+import {
+  decodeOtherSite,
+  encodeSettledToken,
+  OtherSiteTracker,
+} from '../../../../src/client/mirror/other-site-tracker.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const bucket = { id: 4, name: 'carts' } as never;

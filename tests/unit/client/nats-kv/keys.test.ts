@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { Base64KeyCodec, keyFilter } from '../../../../src/client/nats-kv/keys.js';
-import { fc } from '../../../support/fast-check.js';
 import { matches } from '../../../support/fakes/subjects.js';
+import { fc } from '../../../support/fast-check.js';
 
 const token = fc.constantFrom('a', 'b', 'ab');
 const key = fc.array(token, { minLength: 1, maxLength: 4 }).map((tokens) => tokens.join('.'));

@@ -9,8 +9,8 @@ import { WatchPosition } from '../../../../src/client/api/watch/watch-position.j
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { type Codec, json, text, type Watch, type WatchEvent } from '../../../../src/client/sdk/index.js';
 import { FakeClient } from '../../../support/fakes/fake-client.js';
-import { testSeed } from '../../../support/seed.js';
 import { watchedBucket } from '../../../support/fakes/watch-node.js';
+import { testSeed } from '../../../support/seed.js';
 
 const picky: Codec<string> = {
   encode: text.encode,

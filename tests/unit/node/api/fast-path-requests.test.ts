@@ -6,10 +6,10 @@
 import test from '#ava';
 import { ConsistencyLevel, codeNumber, encodeMergeMetadata } from '../../../../src/protocol/wire/index.js';
 import { result } from '../../../support/fakes/fake-cluster.js';
+import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { fc } from '../../../support/fast-check.js';
 import { assertSameBytes } from '../../../support/same-bytes.js';
 import { sampled } from '../../../support/sampled.js';
-import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 const maxPayloadBytes = 128 * 1024;
 const usually = <T>(usual: T, other: fc.Arbitrary<T>) => fc.oneof({ weight: 4, arbitrary: fc.constant(usual) }, other);

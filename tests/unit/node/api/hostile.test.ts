@@ -9,9 +9,9 @@ import { errorCodes } from '../../../../src/base/index.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { requestHeaders } from '../../../../src/protocol/wire/index.js';
+import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { fc } from '../../../support/fast-check.js';
 import { sampled } from '../../../support/sampled.js';
-import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 type Sent = {
   readonly subject: string;

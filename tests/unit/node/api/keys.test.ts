@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { messages } from '../../../../src/protocol/proto/index.js';
-import { fc } from '../../../support/fast-check.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
+import { fc } from '../../../support/fast-check.js';
 
 const { KvRequest, KvScanRequest, KvAnswer, KvScanAnswer } = messages;
 

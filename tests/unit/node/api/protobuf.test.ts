@@ -4,7 +4,11 @@
  */
 import test from '#ava';
 import { messages } from '../../../../src/protocol/proto/index.js';
-import { type ServiceFixture, type ServiceResponse, startServiceFixture } from '../../../support/fakes/service-fixture.js';
+import {
+  type ServiceFixture,
+  type ServiceResponse,
+  startServiceFixture,
+} from '../../../support/fakes/service-fixture.js';
 
 const { KvRequest, KvBatchRequest, KvScanRequest, KvAnswer, KvBatchAnswer, KvScanAnswer } = messages;
 type RequestFields = Parameters<typeof KvRequest.encode>[0];

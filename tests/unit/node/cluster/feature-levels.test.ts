@@ -13,8 +13,8 @@ import {
   adminSubject,
   type ClusterMap,
 } from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { aMapNode, defaultClusterSettings } from '../../../support/builders/maps.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n4 } from './fake-system.js';
 

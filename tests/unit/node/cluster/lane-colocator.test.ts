@@ -7,8 +7,8 @@ import type { NodeId } from '../../../../src/base/index.js';
 import { LaneColocator } from '../../../../src/node/cluster/index.js';
 import type { Lane, MovableLane } from '../../../../src/protocol/transport/index.js';
 import type { ClusterMap } from '../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { aClusterMap, aMapNode } from '../../../support/builders/maps.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { drainNode, recommission } from '../../../../src/node/cluster/commands/admin-commands.js';
 import { foundingMap } from '../../../../src/node/cluster/bootstrap/founding-map.js';
+import { drainNode, recommission } from '../../../../src/node/cluster/commands/admin-commands.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { allShards } from '../../../../src/protocol/wire/index.js';

@@ -18,9 +18,9 @@ import {
   managerSubject,
   mapChangeSubject,
 } from '../../../../src/protocol/wire/index.js';
-import { fc } from '../../../support/fast-check.js';
-import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { aBucket, aMapNode, defaultClusterSettings } from '../../../support/builders/maps.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
+import { fc } from '../../../support/fast-check.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, aReport, busy, FakeSystem, FakeWatch, fakeHost, n1, n2, n3, n4, ownLevels } from './fake-system.js';

@@ -3,8 +3,8 @@ import test from '#ava';
 import type { Clock } from '../../../../src/base/index.js';
 import { withFullDiskHandling } from '../../../../src/node/daemon/data-directory/full-disk-engine.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
-import { memoryEngine } from '../../../support/storage/memory-engine.js';
 import { silentLogger } from '../../../support/silent-logger.js';
+import { memoryEngine } from '../../../support/storage/memory-engine.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { until } from '../../../support/until.js';
 

@@ -9,9 +9,9 @@ import { isRingraftError, type ShardId, systemClock } from '../../../../src/base
 import { type OpenedState, openState, type StateDeps, StateDirectory } from '../../../../src/node/daemon/index.js';
 import type { LogSummary } from '../../../../src/node/multiraft/index.js';
 import { type EngineType, engineTypes, openEngine } from '../../../../src/storage/engine/index.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { withEngine } from '../../../support/storage/engine-calls.js';
 import { fillState, pairsByShard } from '../../../support/storage/node-state.js';
-import { silentLogger } from '../../../support/silent-logger.js';
 import { corruptFile, removeTable, tablesIn } from '../../../support/storage/table-damage.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 

@@ -3,8 +3,8 @@ import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { ActiveFaults, faultyClock, faultyDisk } from '../../../../src/node/faults/index.js';
 import { MemoryDisk } from '../../../support/storage/memory-disk.js';
-import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
 import { entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/storage/wal-calls.js';
+import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
 
 const one = shard(1);
 const segmentBytes = 65_536;

@@ -7,8 +7,8 @@ import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
 import type { JetStreamDeps } from '../../../../src/node/jetstream-api/streams.js';
 import { handleWrite } from '../../../../src/node/jetstream-api/writes.js';
-import { echoMetadataKey, encodeEchoedSettings } from '../../../../src/protocol/wire/jetstream/echoed-settings.js';
 import { Mark, type VersionQuery } from '../../../../src/protocol/wire/index.js';
+import { echoMetadataKey, encodeEchoedSettings } from '../../../../src/protocol/wire/jetstream/echoed-settings.js';
 
 const bucket = { id: 2, name: 'big', ordered: true, ringTag: 1 };
 

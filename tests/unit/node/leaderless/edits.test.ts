@@ -27,8 +27,8 @@ import {
   maxEditItems,
   OperationKind,
 } from '../../../../src/protocol/wire/index.js';
-import { fc } from '../../../support/fast-check.js';
 import { putOperation } from '../../../support/builders/put-operation.js';
+import { fc } from '../../../support/fast-check.js';
 
 const { Put, Delete, Increment, Add, Remove, Enable, Disable, Edit } = OperationKind;
 /** The size limit of a key with the default `max_payload`. */

@@ -19,9 +19,9 @@ import { initHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import { StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import { memoryEngine } from '../../../support/storage/memory-engine.js';
-import { silentLogger } from '../../../support/silent-logger.js';
 import { bucket, MemoryFiles, testShard, wholeRing } from '../../../support/storage/store-fixture.js';
 import { openLog } from '../../../support/storage/wal-calls.js';
 

@@ -16,8 +16,8 @@ import { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { LocalMap } from '../../../../src/node/multiraft/index.js';
 import type { RaftEntry } from '../../../../src/raft/index.js';
-import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { type CommandSpec, entryAt, StoreFixture, testShard } from '../../../support/storage/store-fixture.js';
 
 const orders = bucketId(7);

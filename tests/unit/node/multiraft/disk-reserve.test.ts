@@ -8,9 +8,9 @@ import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { segmentSpace } from '../../../../src/node/daemon/data-directory/disk-space.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
 import { WaitingEngine } from '../../../../src/storage/engine/index.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { getValues, writeChanges } from '../../../support/storage/engine-calls.js';
 import { memoryEngine } from '../../../support/storage/memory-engine.js';
-import { silentLogger } from '../../../support/silent-logger.js';
 
 const mebibyte = 1024 * 1024;
 const sizeBytes = 500 * mebibyte;

@@ -5,8 +5,8 @@ import test from '#ava';
 import { type Clock, type NodeId, replicaId, type ShardId } from '../../../../src/base/index.js';
 import { RaftPeers } from '../../../../src/node/multiraft/event-loop/peers.js';
 import type { RaftMessage } from '../../../../src/raft/index.js';
-import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

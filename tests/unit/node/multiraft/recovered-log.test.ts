@@ -5,14 +5,14 @@ import { Host, LocalMap } from '../../../../src/node/multiraft/index.js';
 import { NodeMetadata } from '../../../../src/storage/state-machine/node-metadata.js';
 import { StateMachine } from '../../../../src/storage/state-machine/state-machine.js';
 import type { Wal } from '../../../../src/storage/wal/index.js';
-import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { aClusterMap, defaultRaftTimings, withoutSystem } from '../../../support/builders/maps.js';
-import { MemoryDisk } from '../../../support/storage/memory-disk.js';
-import { memoryEngine } from '../../../support/storage/memory-engine.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { countReachable } from '../../../support/reachable.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { VirtualClock } from '../../../support/virtual-clock.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
+import { memoryEngine } from '../../../support/storage/memory-engine.js';
 import { commitLog, entriesOf, openLog, shard, snapshotAt } from '../../../support/storage/wal-calls.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const segmentBytes = 1024 * 1024;
 const theShard = shard(1);

@@ -24,8 +24,8 @@ import {
 } from '../../../../src/protocol/wire/index.js';
 import type { Raft } from '../../../../src/raft/index.js';
 import { pageFormatOf } from '../../../simulation/workloads/watch-load.js';
-import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { aBucket, aClusterMap, aMapShard, withIdentities } from '../../../support/builders/maps.js';
+import { LocalBus } from '../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { unsplit } from './layouts.js';
 

@@ -13,9 +13,9 @@ import {
   spreadLeaders,
 } from '../../../../src/protocol/ring/index.js';
 import { ceilShare, floorShare } from '../../../../src/protocol/ring/shares.js';
+import { fc } from '../../../support/fast-check.js';
 import { assign, type NodeLimits } from '../../../support/oracles/exact-assignment.js';
 import { fewestMoves, newPlacementCount, tableOf } from '../../../support/oracles/exact-plan.js';
-import { fc } from '../../../support/fast-check.js';
 import { sampled } from '../../../support/sampled.js';
 
 test.before(() => initHash());

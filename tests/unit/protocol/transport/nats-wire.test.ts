@@ -4,8 +4,8 @@
  */
 import { MsgHdrsImpl } from 'nats';
 import test from '#ava';
-import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { formatHeaders, parseHeaders } from '../../../../src/protocol/transport/connections/nats-headers.js';
+import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { NatsReader } from '../../../../src/protocol/transport/wire-client/nats-reader.js';
 import { NatsWriter, type SocketOutput } from '../../../../src/protocol/transport/wire-client/nats-writer.js';
 import { fc } from '../../../support/fast-check.js';

@@ -1,6 +1,5 @@
 /** Goal: a standby chooses its server, judges permissions and parses leaf messages correctly. */
 import test from '#ava';
-import { NatsReader } from '../../../../src/protocol/transport/wire-client/nats-reader.js';
 import {
   fitnessAmong,
   fitnessOf,
@@ -8,6 +7,7 @@ import {
   serverKey,
   standbyFitness,
 } from '../../../../src/protocol/transport/leaf/standby-rules.js';
+import { NatsReader } from '../../../../src/protocol/transport/wire-client/nats-reader.js';
 
 const server = (id: string, version: string, cluster = 'east') => ({ max_payload: 1, server_id: id, version, cluster });
 

@@ -4,8 +4,8 @@ import test from '#ava';
 import { isRingraftError, nodeId, type ReplicaId, shardId } from '../../../../src/base/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { decodeEnvelope, type EnvelopeItem, envelopeItemBytes } from '../../../../src/protocol/wire/index.js';
-import { encodeEnvelope } from '../../../support/wire/encode-envelope.js';
 import { fc } from '../../../support/fast-check.js';
+import { encodeEnvelope } from '../../../support/wire/encode-envelope.js';
 import { withChecksum } from '../../../support/wire/protobufjs-codecs.js';
 import { envelopeItem } from '../../../support/wire/wire-arbitraries.js';
 

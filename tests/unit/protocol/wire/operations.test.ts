@@ -4,7 +4,14 @@ import test from '#ava';
 import { bucketId, errorCodes, isRingraftError } from '../../../../src/base/index.js';
 import * as wire from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { bytes, commandBatch, number, operationBatch, resultBatch, u32 } from '../../../support/wire/wire-arbitraries.js';
+import {
+  bytes,
+  commandBatch,
+  number,
+  operationBatch,
+  resultBatch,
+  u32,
+} from '../../../support/wire/wire-arbitraries.js';
 
 const list = <T>(one: fc.Arbitrary<T>) => fc.array(one, { maxLength: 4 });
 

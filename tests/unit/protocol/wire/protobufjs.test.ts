@@ -8,8 +8,9 @@ import test, { type ExecutionContext } from '#ava';
 import { isRingraftError, nodeId } from '../../../../src/base/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import * as wire from '../../../../src/protocol/wire/index.js';
-import { encodeEnvelope } from '../../../support/wire/encode-envelope.js';
 import { fc } from '../../../support/fast-check.js';
+import { sampled } from '../../../support/sampled.js';
+import { encodeEnvelope } from '../../../support/wire/encode-envelope.js';
 import {
   commandBatchReference,
   envelopeReference,
@@ -19,7 +20,6 @@ import {
   stepResponseReference,
   withChecksum,
 } from '../../../support/wire/protobufjs-codecs.js';
-import { sampled } from '../../../support/sampled.js';
 import {
   commandBatch,
   envelope,

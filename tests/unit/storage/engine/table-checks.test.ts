@@ -14,7 +14,13 @@ import {
   unreadableRanges,
 } from '../../../../src/storage/engine/index.js';
 import { type EngineChange, withEngine, writeChanges } from '../../../support/storage/engine-calls.js';
-import { corruptFile, removeTable, swapTables, tablesIn, truncateTable } from '../../../support/storage/table-damage.js';
+import {
+  corruptFile,
+  removeTable,
+  swapTables,
+  tablesIn,
+  truncateTable,
+} from '../../../support/storage/table-damage.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 /** Incompressible text of the given length. */

@@ -14,6 +14,7 @@ import {
   defaultValueLimits,
   type SeparatingEngine,
 } from '../../../../src/storage/value-files/index.js';
+import { testSeed } from '../../../support/seed.js';
 import {
   drainIterator,
   type EngineChange,
@@ -22,9 +23,8 @@ import {
   nextPairs,
   writeChanges,
 } from '../../../support/storage/engine-calls.js';
-import { testSeed } from '../../../support/seed.js';
-import { inDirectory } from '../../../support/temporary-directory.js';
 import { valueEngine } from '../../../support/storage/value-engine.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
 
 let drawn = 0;
 /** Seeded bytes, because the content of a value decides where it is stored. */

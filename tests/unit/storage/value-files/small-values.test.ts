@@ -14,8 +14,8 @@ import {
 import { type Disk, type DiskFile, nodeDisk } from '../../../../src/storage/wal/index.js';
 import { drainIterator, type EngineChange, getValues, writeChanges } from '../../../support/storage/engine-calls.js';
 import { memoryEngine } from '../../../support/storage/memory-engine.js';
-import { inDirectory } from '../../../support/temporary-directory.js';
 import { valueEngine } from '../../../support/storage/value-engine.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
 
 const noise = (name: string, outputLength = 256): string =>
   createHash('shake128', { outputLength })

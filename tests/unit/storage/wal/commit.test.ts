@@ -2,8 +2,16 @@
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/storage/memory-disk.js';
+import {
+  commitLog,
+  entriesOf,
+  flushTurns,
+  openLog,
+  shard,
+  snapshotAt,
+  textsOf,
+} from '../../../support/storage/wal-calls.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
-import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);
 

@@ -6,7 +6,15 @@
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/storage/memory-disk.js';
-import { commitLog, entriesOf, openLog, segmentNames, shard, snapshotAt, textsOf } from '../../../support/storage/wal-calls.js';
+import {
+  commitLog,
+  entriesOf,
+  openLog,
+  segmentNames,
+  shard,
+  snapshotAt,
+  textsOf,
+} from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);
 const segmentBytes = 1000;

@@ -9,7 +9,6 @@ import { join } from 'node:path';
 import test from '#ava';
 import { randomBetween, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { nodeDisk, openWal } from '../../../../src/storage/wal/index.js';
-import { batchesIn, type CommitState, segmentBytes, writeHistory } from '../../../crash/log-history.js';
 import {
   checkBitFlip,
   checkTruncation,
@@ -18,6 +17,7 @@ import {
   lastBatch,
   truncatedImage,
 } from '../../../crash/log-checker.js';
+import { batchesIn, type CommitState, segmentBytes, writeHistory } from '../../../crash/log-history.js';
 import { assertSameBytes } from '../../../support/same-bytes.js';
 import { sampled } from '../../../support/sampled.js';
 import { testSeed as seed } from '../../../support/seed.js';

@@ -7,8 +7,8 @@ import { EntryType, type RaftEntry } from '../../../../src/raft/index.js';
 import { openWal, type Wal } from '../../../../src/storage/wal/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { SimpleDisk } from '../../../support/storage/simple-disk.js';
-import { until } from '../../../support/until.js';
 import { commitLog, snapshotAt } from '../../../support/storage/wal-calls.js';
+import { until } from '../../../support/until.js';
 
 const shard = shardId(7);
 const other = shardId(8);

@@ -4,7 +4,6 @@
  */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
-import { type CommitState, type LogImage, recordHistory, segmentHeaderBytes } from '../../../crash/log-history.js';
 import {
   checkTruncation,
   describeDifference,
@@ -12,6 +11,7 @@ import {
   recoverFrom,
   truncatedImage,
 } from '../../../crash/log-checker.js';
+import { type CommitState, type LogImage, recordHistory, segmentHeaderBytes } from '../../../crash/log-history.js';
 import { entriesOf, shard, snapshotAt } from '../../../support/storage/wal-calls.js';
 
 const one = shard(1);

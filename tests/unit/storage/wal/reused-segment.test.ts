@@ -12,8 +12,8 @@ import {
   decodeSegmentHeader,
   recordHeaderBytes,
 } from '../../../../src/storage/wal/record.js';
-import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import { isFullRun } from '../../../support/sampled.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import {
   commitLog,
   entriesOf,

@@ -7,7 +7,15 @@
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/storage/memory-disk.js';
-import { commitLog, entriesOf, flushTurns, openLog, shard, snapshotAt, textsOf } from '../../../support/storage/wal-calls.js';
+import {
+  commitLog,
+  entriesOf,
+  flushTurns,
+  openLog,
+  shard,
+  snapshotAt,
+  textsOf,
+} from '../../../support/storage/wal-calls.js';
 
 const [one, two] = [shard(1), shard(2)];
 const segmentBytes = 700;

@@ -8,9 +8,9 @@ import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { openStorage } from '../../../../src/tools/backup-targets/index.js';
-import { kvctl } from '../../../support/kvctl.js';
 import { followsProxySettings } from '../../../support/backup/proxy-settings.js';
 import { errorDocument, S3Server, s3Env } from '../../../support/backup/s3-server.js';
+import { kvctl } from '../../../support/kvctl.js';
 import { until } from '../../../support/until.js';
 
 const maxBackoffMs = 10_000;

@@ -4,12 +4,12 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
-import { type ClusterQuery, chooseCluster } from '../../../../src/tools/backup/restore/choose-cluster.js';
+import { movePoints } from '../../../../src/tools/backup/archive/move-points.js';
 import { findChainAt, pointsIn, pruneBackups, removeCluster } from '../../../../src/tools/backup/index.js';
 import { encodeJson, manifestPathOf } from '../../../../src/tools/backup/manifest.js';
-import { movePoints } from '../../../../src/tools/backup/archive/move-points.js';
-import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
+import { type ClusterQuery, chooseCluster } from '../../../../src/tools/backup/restore/choose-cluster.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
+import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
 import { DamagedStore } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster } from './scripted-cluster.js';
 

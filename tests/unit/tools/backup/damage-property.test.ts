@@ -10,9 +10,9 @@ import { isRingraftError } from '../../../../src/base/index.js';
 import { findChain, findChainAt, type Manifest, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { encodeJson, filePathOf, manifestPathOf, progressPathOf } from '../../../../src/tools/backup/manifest.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
-import { fc } from '../../../support/fast-check.js';
-import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
+import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
+import { fc } from '../../../support/fast-check.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster } from './scripted-cluster.js';
 

@@ -14,8 +14,8 @@ import {
 } from '../../../../src/tools/backup/index.js';
 import { encodeJson, filePathOf, manifestPathOf, progressPathOf } from '../../../../src/tools/backup/manifest.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
-import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
+import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster, shardOf } from './scripted-cluster.js';
 

@@ -6,8 +6,10 @@
 import test from '#ava';
 import { randomBetween, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { FileWriter } from '../../../../src/tools/backup/data-files/file-writer.js';
 import { foldPoints } from '../../../../src/tools/backup/archive/fold-points.js';
+import { encodePoint, pointName } from '../../../../src/tools/backup/archive/restore-points.js';
+import { FileWriter } from '../../../../src/tools/backup/data-files/file-writer.js';
+import { keyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
 import { type BackupChain, findChainAt, openChain } from '../../../../src/tools/backup/index.js';
 import {
   encodeJson,
@@ -16,8 +18,6 @@ import {
   manifestPathOf,
   readManifest,
 } from '../../../../src/tools/backup/manifest.js';
-import { encodePoint, pointName } from '../../../../src/tools/backup/archive/restore-points.js';
-import { keyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
 import { MemoryStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
 import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
 import { sampled } from '../../../support/sampled.js';

@@ -21,7 +21,12 @@ import { defaultRemovalLimits } from '../../../../src/storage/state-machine/chan
 import { encodeRemovalsFrom, removalKey } from '../../../../src/storage/state-machine/changes/removals.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
 import type { BackupLine } from '../../../../src/tools/backup/data-files/line-format.js';
-import { type BackupContents, fullBackupOf, restoredLines, textOfLines } from '../../../support/backup/restored-lines.js';
+import {
+  type BackupContents,
+  fullBackupOf,
+  restoredLines,
+  textOfLines,
+} from '../../../support/backup/restored-lines.js';
 import { sampled } from '../../../support/sampled.js';
 import { type CommandSpec, StoreFixture, testShard } from '../../../support/storage/store-fixture.js';
 

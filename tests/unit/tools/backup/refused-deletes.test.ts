@@ -3,9 +3,9 @@ import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage, openStorage } from '../../../../src/tools/backup-targets/index.js';
-import { kvctl } from '../../../support/kvctl.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
 import { errorDocument, S3Server, s3Env } from '../../../support/backup/s3-server.js';
+import { kvctl } from '../../../support/kvctl.js';
 import { ScriptedCluster } from './scripted-cluster.js';
 
 class LockedStore extends MemoryStorage {

@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
-import { findChainAt, gapsIn, pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
-import { encodeJson, filePathOf, type Manifest, manifestPathOf } from '../../../../src/tools/backup/manifest.js';
 import { movePoints } from '../../../../src/tools/backup/archive/move-points.js';
 import { encodePoint, pointName } from '../../../../src/tools/backup/archive/restore-points.js';
+import { findChainAt, gapsIn, pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
+import { encodeJson, filePathOf, type Manifest, manifestPathOf } from '../../../../src/tools/backup/manifest.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
 
 const secondMs = 1000;

@@ -6,8 +6,8 @@ import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { BackupRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
 import { type ArchiveDeps, ContinuousArchive } from '../../../../src/tools/backup/archive/continuous-archive.js';
 import type { CreateDeps } from '../../../../src/tools/backup/create/create.js';
-import { type BackupChain, createBackup, type Manifest } from '../../../../src/tools/backup/index.js';
 import { checkFiles, keyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
+import { type BackupChain, createBackup, type Manifest } from '../../../../src/tools/backup/index.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 

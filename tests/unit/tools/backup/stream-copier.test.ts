@@ -5,10 +5,10 @@
 import { gunzipSync, gzipSync } from 'node:zlib';
 import test from '#ava';
 import { systemClock as clock } from '../../../../src/base/index.js';
-import { StreamCopier } from '../../../../src/tools/backup/create/stream-copier.js';
 import { leaderlessStream } from '../../../../src/tools/backup/create/leaderless-keys.js';
-import { filePathOf } from '../../../../src/tools/backup/manifest.js';
 import { ProgressFile } from '../../../../src/tools/backup/create/progress-file.js';
+import { StreamCopier } from '../../../../src/tools/backup/create/stream-copier.js';
+import { filePathOf } from '../../../../src/tools/backup/manifest.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
 
 const lineOf = (key: string) => `{"bucket":1,"key":"${key}"}\n`;

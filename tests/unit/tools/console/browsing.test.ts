@@ -2,8 +2,8 @@
 import test from '#ava';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
 import type { SearchResultPage, TreeEntry, TreePage } from '../../../../src/tools/console/messages/keys.js';
-import type { FakeClient } from '../../../support/fakes/fake-client.js';
 import { aBucket } from '../../../support/builders/maps.js';
+import type { FakeClient } from '../../../support/fakes/fake-client.js';
 import { idOf, served } from './served.js';
 
 const bucket = 'default';

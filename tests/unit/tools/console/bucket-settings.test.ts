@@ -9,8 +9,8 @@ import {
 } from '../../../../src/protocol/wire/index.js';
 import type { BucketDetail } from '../../../../src/tools/console/messages/buckets.js';
 import { describeDataLoss, parseSettings, settingViewsOf } from '../../../../src/tools/console/settings-form.js';
-import type { FakeClient } from '../../../support/fakes/fake-client.js';
 import { aBucket } from '../../../support/builders/maps.js';
+import type { FakeClient } from '../../../support/fakes/fake-client.js';
 import { served } from './served.js';
 
 const bucket = 'default';

@@ -4,8 +4,8 @@ import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { ChangePage, WatchedChange } from '../../../../src/client/connection/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
 import type { KeyRowChanges } from '../../../../src/tools/console/messages/keys.js';
-import { FakeClient, fastForwardClock } from '../../../support/fakes/fake-client.js';
 import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
+import { FakeClient, fastForwardClock } from '../../../support/fakes/fake-client.js';
 
 const put = (key: string, value: string | undefined): WatchedChange => ({
   op: 'put',

@@ -2,6 +2,7 @@
 import test from '#ava';
 import { arcPath } from '../../../../src/tools/console/pages/cluster/arcs.js';
 import { chartWindow } from '../../../../src/tools/console/pages/cluster/chart-window.js';
+import { copiedText } from '../../../../src/tools/console/pages/quantities.js';
 import { hexText } from '../../../../src/tools/console/pages/values/hex-text.js';
 import {
   indentedJson,
@@ -9,7 +10,6 @@ import {
   markUniqueLines,
   tokenizeJson,
 } from '../../../../src/tools/console/pages/values/json-text.js';
-import { copiedText } from '../../../../src/tools/console/pages/quantities.js';
 import {
   formatBytesAs,
   idOf,

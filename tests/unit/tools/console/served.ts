@@ -4,8 +4,8 @@ import { nodeId } from '../../../../src/base/index.js';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
 import type { AdminCommands, Queries } from '../../../../src/tools/console/messages/requests.js';
-import { FakeClient } from '../../../support/fakes/fake-client.js';
 import { aBucket, aClusterMap, aMapShard } from '../../../support/builders/maps.js';
+import { FakeClient } from '../../../support/fakes/fake-client.js';
 
 export const idOf = (key: string | Buffer): string => Buffer.from(key).toString('base64url');
 

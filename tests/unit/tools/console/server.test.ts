@@ -7,8 +7,8 @@ import { bucketId, nodeId } from '../../../../src/base/index.js';
 import { normalizeBucket } from '../../../../src/protocol/wire/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
 import type { KeyPage, KeyValue } from '../../../../src/tools/console/messages/keys.js';
-import { FakeClient } from '../../../support/fakes/fake-client.js';
 import { aClusterMap } from '../../../support/builders/maps.js';
+import { FakeClient } from '../../../support/fakes/fake-client.js';
 
 const client = new FakeClient();
 client.clusterMap = {

@@ -4,7 +4,6 @@
  */
 import test from '#ava';
 import { isRingraftError, seededRandom } from '../../../../src/base/index.js';
-import type { CommandResult, CommandRunner } from '../../../../src/tools/faults/netns/command-runner.js';
 import {
   addressOf,
   commandPrefix,
@@ -19,6 +18,7 @@ import {
   throttle,
 } from '../../../../src/tools/faults/index.js';
 import type { LinkBackEnd } from '../../../../src/tools/faults/link-back-end.js';
+import type { CommandResult, CommandRunner } from '../../../../src/tools/faults/netns/command-runner.js';
 import { openNetnsBackEnd } from '../../../../src/tools/faults/netns/netns-back-end.js';
 import { type NetnsPlan, overlaps, planNetns } from '../../../../src/tools/faults/netns/netns-plan.js';
 import { shapeOf } from '../../../../src/tools/faults/shaping.js';

@@ -9,10 +9,10 @@ import test from '#ava';
 import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { PutResult, Settled } from '../../../../src/client/core/index.js';
 import { DistinctKeys, RowLedger } from '../../../../src/tools/import-export/index.js';
-import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
-import { fc } from '../../../support/fast-check.js';
-import { runImport } from '../../../support/fakes/fake-import.js';
 import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
+import { runImport } from '../../../support/fakes/fake-import.js';
+import { fc } from '../../../support/fast-check.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-accounting-'));
 test.after.always(() => rmSync(directory, { recursive: true, force: true }));

@@ -2,9 +2,9 @@
 import test from '#ava';
 import { type MemberExpiries, RingraftError } from '../../../../src/base/index.js';
 import type { BatchOperation, BatchResult, Settled } from '../../../../src/client/core/index.js';
+import { type CrdtKind, CrdtWriter } from '../../../../src/tools/import-export/crdt-writer.js';
 import { isFormula } from '../../../../src/tools/import-export/formulas.js';
 import { expiriesIn, expiriesText } from '../../../../src/tools/import-export/member-expiries.js';
-import { type CrdtKind, CrdtWriter } from '../../../../src/tools/import-export/crdt-writer.js';
 
 function storing(kind: CrdtKind, takesEdits: boolean) {
   const sent: BatchOperation[] = [];

@@ -3,8 +3,8 @@ import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import type { BatchOperation, BatchResult, ScanItem, Settled } from '../../../../src/client/core/index.js';
 import type { MergeKind } from '../../../../src/protocol/wire/index.js';
-import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
+import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 
 type Held = { readonly value: Buffer; readonly number: number };
 

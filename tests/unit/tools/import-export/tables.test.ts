@@ -6,8 +6,8 @@ import { stringify } from 'csv-stringify/sync';
 import test from '#ava';
 import { recordText } from '../../../../src/tools/import-export/export-text.js';
 import { rowAt } from '../../../../src/tools/import-export/table/table-rows.js';
-import { fc } from '../../../support/fast-check.js';
 import { runImport } from '../../../support/fakes/fake-import.js';
+import { fc } from '../../../support/fast-check.js';
 
 type Case = readonly [
   name: string,

@@ -1,12 +1,12 @@
 /** Goal: a forced recovery plans correctly from a survey, in situations that a simulation seldom reaches. */
 import test from '#ava';
-import { canEnterGeneration } from '../../../../src/node/cluster/recovery/generations.js';
 import { foundingMap } from '../../../../src/node/cluster/index.js';
+import { canEnterGeneration } from '../../../../src/node/cluster/recovery/generations.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { isSuperseded, removedBucketsOf } from '../../../../src/protocol/wire/index.js';
 import { planAsText } from '../../../../src/tools/cli/commands/cluster/recovery-plan.js';
-import { RecoveryMapBuilder } from '../../../../src/tools/recovery/recovery-map.js';
 import { RecoveryPlanner } from '../../../../src/tools/recovery/plan.js';
+import { RecoveryMapBuilder } from '../../../../src/tools/recovery/recovery-map.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../../support/builders/maps.js';
 
 await initHash();

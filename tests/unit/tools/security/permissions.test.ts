@@ -16,8 +16,8 @@ import {
   keyOperations,
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
-import { fc } from '../../../support/fast-check.js';
 import { matches } from '../../../support/fakes/subjects.js';
+import { fc } from '../../../support/fast-check.js';
 
 const roots = { cluster: 'main', subjectPrefix: 'kv' };
 const node = nodeId('n1');

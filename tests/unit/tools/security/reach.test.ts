@@ -29,9 +29,9 @@ import {
   isScopeSubject,
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
+import { matches } from '../../../support/fakes/subjects.js';
 import { fc } from '../../../support/fast-check.js';
 import { silentLogger } from '../../../support/silent-logger.js';
-import { matches } from '../../../support/fakes/subjects.js';
 
 type Roots = { readonly cluster: string; readonly subjectPrefix: string; readonly jetstreamDomain: string };
 /** `key` is a key, or the common prefix of a range. Without it only the bucket's settings are read. */

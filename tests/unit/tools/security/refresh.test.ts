@@ -20,11 +20,11 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
-import { isCovered } from '../../../../src/tools/security/subject-matching.js';
 import { createSecureDirectory } from '../../../../src/tools/security/directory.js';
 import { parseApplications } from '../../../../src/tools/security/grants.js';
 import { type RefreshResult, refreshSecureDirectory } from '../../../../src/tools/security/refresh.js';
 import { readServerConfig } from '../../../../src/tools/security/server-config-reader.js';
+import { isCovered } from '../../../../src/tools/security/subject-matching.js';
 
 const nowMs = Date.parse('2030-01-01');
 const watchOfWeb = 'kv.watch.carts.web.>';

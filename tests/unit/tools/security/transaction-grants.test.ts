@@ -7,8 +7,8 @@ import test from '#ava';
 import { formatScope, parseScope, scopeContains, scopeOfKeys } from '../../../../src/protocol/wire/index.js';
 import { parseGrant } from '../../../../src/tools/security/grants.js';
 import { maxBucketsPerTransaction, transactionScopes } from '../../../../src/tools/security/transaction-grants.js';
-import { fc } from '../../../support/fast-check.js';
 import { matches } from '../../../support/fakes/subjects.js';
+import { fc } from '../../../support/fast-check.js';
 
 const wholeBuckets = (length: number) => Array.from({ length }, (_, at) => parseGrant(`b${at}`));
 const permissionsOf = (...grants: string[]): string[] => transactionScopes(grants.map(parseGrant)).map(formatScope);

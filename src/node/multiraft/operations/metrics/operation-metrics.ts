@@ -2,7 +2,13 @@
  * Measures the latency of operations on this node, from request to response. It also feeds the slow operation log, hot
  * key detection and tracing.
  */
-import { type Clock, compactTimestampOf, FixedLatencyHistogram, msBetween, type ShardId } from '../../../../base/index.js';
+import {
+  type Clock,
+  compactTimestampOf,
+  FixedLatencyHistogram,
+  msBetween,
+  type ShardId,
+} from '../../../../base/index.js';
 import {
   bucketLevels,
   ConsistencyLevel,
@@ -18,9 +24,9 @@ import {
 import type { TurnFlusher } from '../../event-loop/subscribers.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
 import type { LocalMap } from '../../map/local-map.js';
+import { isRead } from '../validation/operation-validator.js';
 import { HotKeys, operationsPerSample } from './hot-keys.js';
 import { SlowOperations } from './slow-operations.js';
-import { isRead } from '../validation/operation-validator.js';
 import { WorkMeter } from './work-meter.js';
 
 const histogramsPerKind = bucketLevels.length + 1;

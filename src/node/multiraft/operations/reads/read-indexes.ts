@@ -12,8 +12,8 @@
  * 3. A term check confirms no shard in which a transaction's lock may hide a committed write. Only the leader can have
  *    such a lock resolved.
  */
-import { type Clock, isRingraftError, type Logger, type NodeId, type ShardId } from '../../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../../protocol/transport/index.js';
+import { isRingraftError, type NodeId, type ShardId } from '../../../../base/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
   decodeReadIndexRequest,
@@ -32,10 +32,7 @@ import type { TermChecks } from './term-checks.js';
 /** The time allowed from the request until the index is applied locally. A round takes about a millisecond. */
 const timeoutMs = 500;
 
-export type ReadIndexesDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type ReadIndexesDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly options: HostOptions;
   readonly groups: RaftGroups;
   readonly reads: Pick<ShardReads, 'confirmReadIndex' | 'serveAppliedReads' | 'locksHidingWrites'>;

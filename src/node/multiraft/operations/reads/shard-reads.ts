@@ -21,9 +21,9 @@ import type { LocalMap } from '../../map/local-map.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import { type LockResolver, mayHideWrite } from '../../transactions/lock-resolver.js';
 import type { OperationResponder } from '../operation-responder.js';
+import { errorResult } from '../results.js';
 import { LeaderReads, type ServableRead } from './leader-reads.js';
 import { LocalReplicaReads } from './replica-reads.js';
-import { errorResult } from '../results.js';
 import type { TermChecks } from './term-checks.js';
 
 const noDroppedReads: readonly unknown[] = [];

@@ -8,9 +8,7 @@
  * 2. Every check ends once. If it fails or its response is late, the caller uses the ordinary path.
  */
 import {
-  type Clock,
   isRingraftError,
-  type Logger,
   type NodeId,
   noReplica,
   type ReplicaId,
@@ -18,7 +16,7 @@ import {
   supports,
   withItem,
 } from '../../../../base/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../../../../protocol/transport/index.js';
+import type { BusMessage, BusRuntime, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   decodeTermCheckRequest,
   decodeTermCheckResponse,
@@ -67,10 +65,7 @@ type TermCheckPeer = {
   avoidedUntilMs: number;
 };
 
-export type TermChecksDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type TermChecksDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
   readonly groups: RaftGroups;
   readonly localMap: Pick<LocalMap, 'featureLevel'>;

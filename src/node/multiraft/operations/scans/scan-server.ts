@@ -12,19 +12,11 @@
  *    another node.
  */
 
-import {
-  type Clock,
-  emptyBytes,
-  isRingraftError,
-  type Logger,
-  RingraftError,
-  type ShardId,
-  userKeyOf,
-} from '../../../../base/index.js';
+import { emptyBytes, isRingraftError, RingraftError, type ShardId, userKeyOf } from '../../../../base/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
 import {
-  type Bus,
   type BusMessage,
+  type BusRuntime,
   type BusSubscription,
   type LargeResponses,
   minLargeBytes,
@@ -48,10 +40,10 @@ import type { RaftGroups } from '../../groups/groups.js';
 import type { HostOptions } from '../../groups/options.js';
 import { HistoryCheck, otherHistoryMessage } from '../../map/history-check.js';
 import type { LocalMap } from '../../map/local-map.js';
-import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
-import { validateKeyPrefix } from '../validation/ordered-checks.js';
 import type { ReadIndexes } from '../reads/read-indexes.js';
 import { damagedReadMessage } from '../results.js';
+import { validateKeyPrefix } from '../validation/ordered-checks.js';
+import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
 import { ScanAdmission } from './scan-admission.js';
 import { ScanLayouts } from './scan-layouts.js';
 
@@ -67,10 +59,7 @@ const beforeAnyExpiryMs = 1;
 const prefixShare = 1 / 16;
 const maxKeyBytesInError = 200;
 
-export type ScanServerDeps = {
-  readonly bus: Bus;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type ScanServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly store: StateMachine;
   readonly largeResponses: LargeResponses;
   readonly options: HostOptions;

@@ -37,11 +37,11 @@ import type { MemoryAdmission } from '../../groups/memory-admission.js';
 import type { HostLimits, HostOptions } from '../../groups/options.js';
 import type { LocalMap } from '../../map/local-map.js';
 import { type OperationResponder, writtenBytesOf } from '../operation-responder.js';
+import { errorResult } from '../results.js';
 import { needsLeases, validateLeaseOperation } from './lease-checks.js';
 import { validateOrderedOperation } from './ordered-checks.js';
 import { bucketLimitMessage, exceedsBucketLimit, needsLoggedRefusal } from './oversized-writes.js';
 import { isPageKind, validatePage } from './page-checks.js';
-import { errorResult } from '../results.js';
 import { type ValueLimitDeps, validateRestoredSize, validateValueSize } from './value-limit.js';
 
 export const isRead = ({ kind }: Operation): boolean => isReadKind(kind);

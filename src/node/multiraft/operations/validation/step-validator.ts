@@ -40,9 +40,9 @@ import {
 } from '../../../../storage/state-machine/index.js';
 import type { HostLimits } from '../../groups/options.js';
 import type { LocalMap } from '../../map/local-map.js';
-import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
 import { errorResult } from '../results.js';
 import { appliesDefaultTtl, keepTtlMessage, readOnlyMirrorMessage, validateSize } from './operation-validator.js';
+import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
 import { appendLimitOf, type ValueLimitDeps, validateRestoredSize } from './value-limit.js';
 
 const identityBytes = 8;

@@ -44,12 +44,6 @@ import type { PendingNodeOperation, PendingProposal, WriteSteps } from '../../gr
 import type { LocalMap } from '../../map/local-map.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import type { OperationResponder } from '../operation-responder.js';
-import { LeaseMemory } from '../validation/lease-memory.js';
-import { LeaseRules } from '../validation/lease-rules.js';
-import { createLockedWrite, takeTimedOut, takeUnlocked } from './locked-writes.js';
-import { bucketLimitMessage, convertToRefusal, needsLoggedRefusal } from '../validation/oversized-writes.js';
-import { isPageKind, validatePageAgainstSettings } from '../validation/page-checks.js';
-import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import {
   errorResult,
   locksHeldResult,
@@ -58,8 +52,14 @@ import {
   orderRefusalResult,
   reusedIdMessage,
 } from '../results.js';
+import { LeaseMemory } from '../validation/lease-memory.js';
+import { LeaseRules } from '../validation/lease-rules.js';
 import { appliesDefaultTtl } from '../validation/operation-validator.js';
+import { bucketLimitMessage, convertToRefusal, needsLoggedRefusal } from '../validation/oversized-writes.js';
+import { isPageKind, validatePageAgainstSettings } from '../validation/page-checks.js';
 import { appendAdviceOf, appendLimitOf, type ValueLimitDeps } from '../validation/value-limit.js';
+import { createLockedWrite, takeTimedOut, takeUnlocked } from './locked-writes.js';
+import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import { WriteRefusals } from './write-refusals.js';
 
 export type ShardWritesDeps = {

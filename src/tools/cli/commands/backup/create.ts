@@ -7,23 +7,12 @@ import { RingraftError, systemRandom } from '../../../../base/index.js';
 import { formatBytes, formatSize, parseByteRate, pluralize } from '../../../../base/text/index.js';
 import { createBackup, keyCountOf, totalBytesOf } from '../../../backup/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
-import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
-import {
-  allowsPlaintext,
-  backupFields,
-  openBackupStorage,
-  plaintextOption,
-  withDirectory,
-} from './backup-options.js';
-import { backupReporter } from './backup-reporter.js';
-import {
-  createAtLevelOne,
-  levelOneConflict,
-  silentNodesWarning,
-  suggestSiblingDirectory,
-} from './level-one-backup.js';
-import { isSalvage, partialOption, salvageOptionNames } from './salvage.js';
 import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../connection/without-majority.js';
+import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
+import { allowsPlaintext, backupFields, openBackupStorage, plaintextOption, withDirectory } from './backup-options.js';
+import { backupReporter } from './backup-reporter.js';
+import { createAtLevelOne, levelOneConflict, silentNodesWarning, suggestSiblingDirectory } from './level-one-backup.js';
+import { isSalvage, partialOption, salvageOptionNames } from './salvage.js';
 
 /** Progress is shown only after this delay. */
 const progressDelayMs = 2000;

@@ -16,8 +16,8 @@ import {
 import type { FileSizes } from '../../../backup-targets/index.js';
 import { colorsFor, exitCodes, json, type TerminalRow, table, write } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { backupProblemLabels } from './backup-problems.js';
 import { backupFields, openBackupStorage, withDirectory } from './backup-options.js';
+import { backupProblemLabels } from './backup-problems.js';
 import { warnOfLevelOne } from './level-one-backup.js';
 
 const columns = [

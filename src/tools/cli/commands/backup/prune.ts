@@ -13,8 +13,8 @@ import {
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { backupProblemLabels } from './backup-problems.js';
 import { openBackupStorage, withDirectory } from './backup-options.js';
+import { backupProblemLabels } from './backup-problems.js';
 
 const retentionOptions = {
   newest: ['keep', 'Number of most recent backups to keep'],

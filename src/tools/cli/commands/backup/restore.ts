@@ -21,19 +21,19 @@ import {
 } from '../../../backup/index.js';
 import type { Storage } from '../../../backup-targets/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 import { type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { settingsLine } from '../../options/cluster-settings.js';
 import { severalClustersMessage } from './backup-clusters.js';
+import { fileProgress, openBackupStorage, withBackupId } from './backup-options.js';
 import {
   nothingRestoredAdvice,
   warnOfSkippedBackups,
   withDamageAdvice,
   withOlderBackupAdvice,
 } from './backup-problems.js';
-import { fileProgress, openBackupStorage, withBackupId } from './backup-options.js';
-import { settingsLine } from '../../options/cluster-settings.js';
 import { warnOfLevelOne } from './level-one-backup.js';
-import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 
 /** Long enough for the manager of a busy cluster in another region to respond. */
 const clusterDiscoveryMs = 2000;

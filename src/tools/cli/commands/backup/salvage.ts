@@ -8,10 +8,10 @@ import { formatCount } from '../../../../base/text/index.js';
 import { ringSize } from '../../../../protocol/ring/index.js';
 import type { MissingRange } from '../../../backup/index.js';
 import { exitCodes } from '../../../terminal/index.js';
+import { fetchNodeMap } from '../../connection/without-majority.js';
 import { type Arguments, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { missingRangesText, Survivors } from './survivors.js';
-import { fetchNodeMap } from '../../connection/without-majority.js';
 
 export const partialOption = {
   type: 'boolean',

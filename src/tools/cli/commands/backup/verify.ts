@@ -6,8 +6,8 @@ import { chooseCluster, type DamagedFile, findChain, verifyLayer } from '../../.
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg } from '../../frame/command.js';
 import { severalClustersMessage } from './backup-clusters.js';
-import { notRestorableAdvice, warnOfSkippedBackups, withDamageAdvice } from './backup-problems.js';
 import { fileProgress, openBackupStorage, withBackupId } from './backup-options.js';
+import { notRestorableAdvice, warnOfSkippedBackups, withDamageAdvice } from './backup-problems.js';
 import { warnOfLevelOne } from './level-one-backup.js';
 
 export const verify: CliCommand = {

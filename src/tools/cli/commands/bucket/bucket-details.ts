@@ -5,9 +5,9 @@ import { type BucketSize, fetchBucket, toBucketDescription } from '../../../../c
 import type { MapBucket } from '../../../../protocol/wire/index.js';
 import type { BucketQuotaUsage, BucketReplicas, IndexProgress } from '../../../health/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { bucketReplicasLines } from '../../diagnostics/replica-differences.js';
 import type { Context } from '../../frame/context.js';
 import { bucketLines } from '../../options/bucket-settings.js';
-import { bucketReplicasLines } from '../../diagnostics/replica-differences.js';
 
 /** What is known of a bucket besides its settings. Each part is shown only if the caller has fetched it. */
 export type BucketDetails = {

@@ -4,12 +4,12 @@ import { measureBucket, measureCurrentValues } from '../../../../client/admin/in
 import { type ClusterMap, findLiveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
 import { bucketUsageOf, fetchComparisons, indexProgress, replicasOfBucket, survey } from '../../../health/index.js';
 import { exitCodes } from '../../../terminal/index.js';
+import { cannotDescribeError } from '../../connection/bucket-lookup.js';
+import { fetchMapWithFallback } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { ApplicationConnection, Context } from '../../frame/context.js';
-import { cannotDescribeError } from '../../connection/bucket-lookup.js';
 import { withBucketName } from '../../options/bucket-settings.js';
 import { type BucketDetails, printBucket } from './bucket-details.js';
-import { fetchMapWithFallback } from '../../connection/without-majority.js';
 
 async function fetchBucketDetails(context: Context, map: ClusterMap, bucket: MapBucket): Promise<BucketDetails> {
   const { timeoutMs, clock } = context;

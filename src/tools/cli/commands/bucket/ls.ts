@@ -1,9 +1,9 @@
 /** kvctl bucket ls: lists the buckets. */
 import { toBucketDescription } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import { fetchMapWithFallback } from '../../connection/without-majority.js';
 import type { CliCommand } from '../../frame/command.js';
 import { bucketTable } from '../../options/bucket-settings.js';
-import { fetchMapWithFallback } from '../../connection/without-majority.js';
 
 export const ls: CliCommand = {
   command: ['ls', 'list'],

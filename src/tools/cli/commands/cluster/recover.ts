@@ -11,9 +11,9 @@ import {
   type UniqueIndexViolation,
 } from '../../../recovery/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
+import { findingText } from '../../diagnostics/findings.js';
 import { type Arguments, type CliCommand, flagArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { findingText } from '../../diagnostics/findings.js';
 import { printResult } from '../node/node-options.js';
 import { planAsJson, planAsText } from './recovery-plan.js';
 

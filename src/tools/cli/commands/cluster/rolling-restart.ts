@@ -14,9 +14,9 @@ import {
   waitUntilLeadersBalanced,
 } from '../../../local-cluster/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
 import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
 import { stepText } from '../node/restart-steps.js';
 
 const manualRestartAdvice =

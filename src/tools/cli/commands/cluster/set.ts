@@ -3,12 +3,12 @@ import { isRingraftError } from '../../../../base/index.js';
 import { runAdminCommand, tryFetchView } from '../../../../client/admin/index.js';
 import type { ClusterSettings } from '../../../../protocol/wire/index.js';
 import { colorsFor, exitCodes, json, write } from '../../../terminal/index.js';
+import { warningLines } from '../../diagnostics/findings.js';
 import { type CliCommand, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parserRules } from '../../frame/yargs.js';
 import { parseSettings, settingsLine } from '../../options/cluster-settings.js';
 import { levelsUnsupportedError } from './feature-level.js';
-import { warningLines } from '../../diagnostics/findings.js';
 import { quorumOverlapWarnings } from './quorum-overlap.js';
 
 async function applySettings(context: Context, set: Partial<ClusterSettings>): Promise<number> {

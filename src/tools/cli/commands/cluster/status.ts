@@ -15,14 +15,14 @@ import {
 } from '../../../health/index.js';
 import { spreadWarnings } from '../../../ring-view/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
+import { findingText, warningLines } from '../../diagnostics/findings.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { settingsLine } from '../../options/cluster-settings.js';
-import { levelText } from './feature-level.js';
-import { findingText, warningLines } from '../../diagnostics/findings.js';
 import { type ViewWithSnapshots, withSnapshots } from '../../output/move-snapshots.js';
-import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
 import { printOnce, printRepeatedly, type RefreshableView, withWatchOption } from '../../output/refresh.js';
+import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
+import { levelText } from './feature-level.js';
 
 type ClusterStatusReport = {
   readonly cluster: string;

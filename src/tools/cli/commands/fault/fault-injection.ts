@@ -5,11 +5,11 @@ import { type FaultSpec, type FaultTarget, type Injection, injectFault, removeFa
 import { mapWithLeaders } from '../../../health/index.js';
 import { localFaultTarget } from '../../../local-cluster/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { requireLocal } from '../../connection/local-cluster.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import type { Argv } from '../../frame/yargs.js';
 import { parseLeaderOf, undoText } from './fault-arguments.js';
-import { requireLocal } from '../../connection/local-cluster.js';
 
 /** The timeout for evidence that the fault works. It suffices for faults that take effect immediately. */
 const evidenceTimeoutMs = 5000;

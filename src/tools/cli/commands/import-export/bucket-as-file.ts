@@ -1,7 +1,7 @@
 /** In `nats kv` the first argument is the bucket. For import and export it is the file. */
 import { isRingraftError } from '../../../../base/index.js';
-import type { Context } from '../../frame/context.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import type { Context } from '../../frame/context.js';
 
 const bucketNamePattern = /^\w[\w-]*$/;
 

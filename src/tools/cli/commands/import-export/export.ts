@@ -14,12 +14,11 @@ import {
   recordText,
 } from '../../../import-export/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
+import { exportAdvice, withMajorityAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { namesOtherBucket } from './bucket-as-file.js';
-import { refuseUrls } from './file-arguments.js';
-import { fetchMergeKind } from './merge-kind.js';
 import { prefixOf, withPrefix } from '../../options/prefix.js';
+import { releasedOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
 import {
   findSurvivors,
   finishSalvage,
@@ -29,8 +28,9 @@ import {
   partialOption,
   salvageOptionNames,
 } from '../backup/salvage.js';
-import { releasedOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
-import { exportAdvice, withMajorityAdvice } from '../../connection/without-majority.js';
+import { namesOtherBucket } from './bucket-as-file.js';
+import { refuseUrls } from './file-arguments.js';
+import { fetchMergeKind } from './merge-kind.js';
 
 const stdoutOutput = ({ io }: Context): FileOutput => ({
   write: (text) => write(io.out, text),

@@ -16,8 +16,8 @@ import {
   type RecordGroups,
 } from '../../../import-export/index.js';
 import { escapeToOneLine } from '../../../terminal/index.js';
-import type { Context } from '../../frame/context.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import type { Context } from '../../frame/context.js';
 import { keyFields, valueFields } from '../../options/key-options.js';
 
 export type DryRunLookup = {

@@ -2,8 +2,8 @@
 
 import { failoverCodes, hasCode } from '../../../../base/index.js';
 import type { MapBucket, MergeKind } from '../../../../protocol/wire/index.js';
-import type { Context } from '../../frame/context.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import type { Context } from '../../frame/context.js';
 
 /**
  * Returns undefined if the bucket does not exist or the cluster does not respond. The first operation on a key then

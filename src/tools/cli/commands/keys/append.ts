@@ -1,9 +1,9 @@
 /** kvctl append: appends to a value without reading it first. */
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import { keepTtlOption, keyFields, ttlOption, withRequestId, writeOptions } from '../../options/key-options.js';
 import { readValue } from './key-writes.js';
-import { withWriteAdvice } from '../../connection/without-majority.js';
 
 export const append: CliCommand = withWriteAdvice({
   command: 'append <key> [value]',

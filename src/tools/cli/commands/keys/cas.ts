@@ -1,10 +1,10 @@
 /** kvctl cas: compare-and-swap on the value, the revision or the absence of a key. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { exitCodes } from '../../../terminal/index.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import { keepTtlOption, ttlOption, withRequestId, writeOptions } from '../../options/key-options.js';
 import { reportWritten } from './key-writes.js';
-import { withWriteAdvice } from '../../connection/without-majority.js';
 
 export const cas: CliCommand = withWriteAdvice({
   command: 'cas <key> <value> [new]',

@@ -2,9 +2,10 @@
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, pluralize, shellQuote } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
+import { warnIfBucket } from '../../connection/bucket-hints.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { warnIfBucket } from '../../connection/bucket-hints.js';
 import { keyFields, reportMissing, withRequestId, writeOptions } from '../../options/key-options.js';
 import {
   leaderlessOptionNames,
@@ -12,9 +13,13 @@ import {
   withLeaderlessWriteOptions,
   writeResultFields,
 } from '../../options/leaderless-options.js';
+import {
+  allowVariadic,
+  refuseSingleKeyOptions,
+  reportKeyOutcomes,
+  variadicPositional,
+} from '../../options/several-keys.js';
 import { deleteWithPrefix } from './delete-prefix.js';
-import { allowVariadic, refuseSingleKeyOptions, reportKeyOutcomes, variadicPositional } from '../../options/several-keys.js';
-import { withWriteAdvice } from '../../connection/without-majority.js';
 
 async function deleteKey(context: Context, args: Arguments, name: string): Promise<number> {
   const key = context.parseKey(name);

@@ -1,9 +1,9 @@
 /** kvctl exists: checks whether a key exists. */
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import { keyFields, metadataFields, readOptions, warnIfStale, withReadOptions } from '../../options/key-options.js';
 import { leaderlessOptionNames } from '../../options/leaderless-options.js';
-import { withReadAdvice } from '../../connection/without-majority.js';
 
 export const exists: CliCommand = withReadAdvice({
   command: 'exists <key>',

@@ -14,7 +14,6 @@ import { exitCodes, json, readAll, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, optionalStringArg, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import type { Argv } from '../../frame/yargs.js';
-import { parseEditChanges } from './edit-changes.js';
 import {
   consistencyFields,
   keyFields,
@@ -26,7 +25,6 @@ import {
   withRequestId,
   writeOptions,
 } from '../../options/key-options.js';
-import { readValue } from './key-writes.js';
 import {
   encodeValues,
   leaderlessOptionNames,
@@ -36,6 +34,8 @@ import {
 } from '../../options/leaderless-options.js';
 import { allowVariadic, variadicPositional } from '../../options/several-keys.js';
 import { writeValue } from '../../output/value-output.js';
+import { parseEditChanges } from './edit-changes.js';
+import { readValue } from './key-writes.js';
 
 /** The examples for the help. The bucket names stand for any bucket of the matching type. */
 const examples: Partial<Record<OperationName, readonly (readonly [command: string, what: string])[]>> = {

@@ -1,5 +1,6 @@
 /** kvctl get: prints the value of a key. */
 import { exitCodes } from '../../../terminal/index.js';
+import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import {
   metadataFields,
@@ -11,7 +12,6 @@ import {
 } from '../../options/key-options.js';
 import { leaderlessOptionNames } from '../../options/leaderless-options.js';
 import { writeSiblings, writeValue } from '../../output/value-output.js';
-import { withReadAdvice } from '../../connection/without-majority.js';
 
 export const get: CliCommand = withReadAdvice({
   command: 'get <key>',

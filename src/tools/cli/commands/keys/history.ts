@@ -3,6 +3,7 @@
 import { formatTime } from '../../../../base/text/index.js';
 import type { KeptVersion } from '../../../../client/core/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import {
@@ -17,7 +18,6 @@ import {
 } from '../../options/key-options.js';
 import { leaderlessOptionNames } from '../../options/leaderless-options.js';
 import { formatValueCell } from '../../output/table-cells.js';
-import { withReadAdvice } from '../../connection/without-majority.js';
 
 const columns = [{ name: 'REVISION', right: true }, { name: 'WRITTEN' }, { name: 'OP' }, { name: 'VALUE' }];
 

@@ -1,6 +1,7 @@
 /** kvctl incr: atomically increments an integer value. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { keepTtlOption, keyFields, ttlOption, withRequestId, writeOptions } from '../../options/key-options.js';
@@ -11,7 +12,6 @@ import {
   writeResultFields,
 } from '../../options/leaderless-options.js';
 import { formatValueCell } from '../../output/table-cells.js';
-import { withWriteAdvice } from '../../connection/without-majority.js';
 
 function parseIncrement(text: string | undefined): number {
   if (text === undefined) return 1;

@@ -2,15 +2,24 @@
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, shellQuote } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
+import { warnIfBucket } from '../../connection/bucket-hints.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { warnIfBucket } from '../../connection/bucket-hints.js';
 import { keepTtlOption, ttlOption, withRequestId, writeOptions } from '../../options/key-options.js';
+import {
+  leaderlessOptionNames,
+  withLeaderlessWriteOptions,
+  writeResultFields,
+} from '../../options/leaderless-options.js';
+import {
+  allowVariadic,
+  refuseSingleKeyOptions,
+  reportKeyOutcomes,
+  variadicPositional,
+} from '../../options/several-keys.js';
 import { readValue, reportWritten } from './key-writes.js';
-import { leaderlessOptionNames, withLeaderlessWriteOptions, writeResultFields } from '../../options/leaderless-options.js';
 import { parseRedisSetOptions, warnOfRedisOptions } from './redis-set-options.js';
-import { allowVariadic, refuseSingleKeyOptions, reportKeyOutcomes, variadicPositional } from '../../options/several-keys.js';
-import { withWriteAdvice } from '../../connection/without-majority.js';
 
 type KeyValuePair = readonly [name: string, value: string];
 

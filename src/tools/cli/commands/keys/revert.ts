@@ -3,10 +3,10 @@ import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, parseCount, shellQuote } from '../../../../base/text/index.js';
 import type { HistoryResult } from '../../../../client/core/index.js';
 import { exitCodes } from '../../../terminal/index.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import { keepTtlOption, reportMissing, ttlOption, writeOptions } from '../../options/key-options.js';
 import { reportWritten } from './key-writes.js';
-import { withWriteAdvice } from '../../connection/without-majority.js';
 
 /** Explains why the history has no value with this revision. */
 function notRevertibleError({ versions }: HistoryResult, revision: number, bucket: string, key: string): RingraftError {

@@ -1,6 +1,7 @@
 /** kvctl touch: sets or removes the TTL of a key. */
 import { RingraftError } from '../../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import { keyFields, reportMissing, withRequestId, writeOptions } from '../../options/key-options.js';
 import {
@@ -10,7 +11,6 @@ import {
   writeResultFields,
   writeResultText,
 } from '../../options/leaderless-options.js';
-import { withWriteAdvice } from '../../connection/without-majority.js';
 
 export const touch: CliCommand = withWriteAdvice({
   command: 'touch <key>',

@@ -4,6 +4,7 @@ import { isRingraftError } from '../../../../base/index.js';
 import { formatAge } from '../../../../base/text/index.js';
 import { type KeyClient, withLifetimesHook } from '../../../../client/core/index.js';
 import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
+import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import {
@@ -15,7 +16,6 @@ import {
   withReadOptions,
 } from '../../options/key-options.js';
 import { leaderlessOptionNames } from '../../options/leaderless-options.js';
-import { withReadAdvice } from '../../connection/without-majority.js';
 
 const units = [
   ['d', 86_400_000],

@@ -4,9 +4,9 @@ import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { parseDuration, shellQuote } from '../../../../base/text/index.js';
 import { placementBytes } from '../../../../protocol/ring/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { keyFields } from '../../options/key-options.js';
 
 /** If a sharded bucket has refused a name without a hash tag, returns an error that shows the command with one. */

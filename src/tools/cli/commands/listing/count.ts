@@ -1,5 +1,6 @@
 /** kvctl count: counts keys. */
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { withReadAdvice } from '../../connection/without-majority.js';
 import type { CliCommand } from '../../frame/command.js';
 import { filterOption, withFilter } from '../../options/key-filter.js';
 import { prefixOf, withPrefix } from '../../options/prefix.js';
@@ -7,7 +8,6 @@ import { explainEmptyList } from '../../options/prefix-hints.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
 import { parseKeyRange, withRangeOptions } from '../../options/scan-range.js';
 import { snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
-import { withReadAdvice } from '../../connection/without-majority.js';
 
 export const count: CliCommand = withReadAdvice({
   command: 'count [PREFIX]',

@@ -4,15 +4,15 @@ import { parseCount, shellQuote } from '../../../../base/text/index.js';
 import type { FindOptions, FoundItem, KeyClient } from '../../../../client/core/index.js';
 import { type IndexSelection, parseCondition, type Where } from '../../../../protocol/indexes/index.js';
 import { CoalescingWriter, exitCodes, json, write } from '../../../terminal/index.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import { withReadAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parserRules } from '../../frame/yargs.js';
-import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { prefixOption } from '../../options/prefix.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
-import { itemPrinter } from './scan-output.js';
 import { warnOfTextInIndex } from './index-type-warnings.js';
-import { withReadAdvice } from '../../connection/without-majority.js';
+import { itemPrinter } from './scan-output.js';
 
 type ParsedFindQuery = { readonly where: Where; readonly selection: IndexSelection };
 

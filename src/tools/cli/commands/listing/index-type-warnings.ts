@@ -10,8 +10,8 @@ import {
   indexedValues,
   parseIndexSource,
 } from '../../../../protocol/indexes/index.js';
-import type { Context } from '../../frame/context.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import type { Context } from '../../frame/context.js';
 
 const maxSampleKeys = 50;
 /** A sample ends with the value that takes it past this size. */

@@ -1,7 +1,8 @@
 /** kvctl keys: lists keys without their values. */
+
+import { withReadAdvice } from '../../connection/without-majority.js';
 import type { CliCommand } from '../../frame/command.js';
 import { listKeys, withListingOptions } from './list-keys.js';
-import { withReadAdvice } from '../../connection/without-majority.js';
 
 export const keys: CliCommand = withReadAdvice({
   command: 'keys [PREFIX]',

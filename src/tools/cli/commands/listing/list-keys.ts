@@ -11,9 +11,9 @@ import { filterOption, withFilter } from '../../options/key-filter.js';
 import { prefixOf, withPrefix } from '../../options/prefix.js';
 import { explainEmptyList } from '../../options/prefix-hints.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
-import { type ItemPrinter, itemPrinter } from './scan-output.js';
 import { nextPageOptions, parseKeyRange, withPagingOptions, withRangeOptions } from '../../options/scan-range.js';
 import { releasedOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
+import { type ItemPrinter, itemPrinter } from './scan-output.js';
 
 type PrintOutcome = {
   readonly count: number;

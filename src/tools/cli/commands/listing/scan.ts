@@ -1,7 +1,8 @@
 /** kvctl scan: lists keys and values in key order. */
+
+import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import { listKeys, withListingOptions } from './list-keys.js';
-import { withReadAdvice } from '../../connection/without-majority.js';
 
 export const scan: CliCommand = withReadAdvice({
   command: ['scan [PREFIX]', 'ls'],

@@ -5,15 +5,9 @@
 import { leaderKey, elect as stand } from '../../../../client/locks/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
-import {
-  holdUntilInterrupted,
-  lockDeps,
-  parseLockOptions,
-  releaseQuietly,
-  withLockOptions,
-} from './held-locks.js';
 import { keyFields } from '../../options/key-options.js';
 import { writeValue } from '../../output/value-output.js';
+import { holdUntilInterrupted, lockDeps, parseLockOptions, releaseQuietly, withLockOptions } from './held-locks.js';
 
 export const elect: CliCommand = {
   command: 'elect <name> [value]',

@@ -6,10 +6,10 @@ import { parseDuration } from '../../../../base/text/index.js';
 import type { Held, HoldOptions, LockDeps } from '../../../../client/locks/index.js';
 import { locksHeldMessage } from '../../../../protocol/wire/index.js';
 import { exitCodes } from '../../../terminal/index.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import type { Argv } from '../../frame/yargs.js';
-import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { Job } from './job.js';
 
 const defaultTtl = '10s';

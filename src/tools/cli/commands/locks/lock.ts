@@ -2,6 +2,7 @@
 import { lock as take } from '../../../../client/locks/index.js';
 import { json, write } from '../../../terminal/index.js';
 import { type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
+import { allowVariadic, variadicPositional } from '../../options/several-keys.js';
 import {
   holdUntilInterrupted,
   lockDeps,
@@ -10,7 +11,6 @@ import {
   runWhileHeld,
   withLockOptions,
 } from './held-locks.js';
-import { allowVariadic, variadicPositional } from '../../options/several-keys.js';
 
 export const lock: CliCommand = {
   command: 'lock <name> [words..]',

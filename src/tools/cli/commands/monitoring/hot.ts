@@ -3,9 +3,9 @@
 import { formatCount } from '../../../../base/text/index.js';
 import { bucketNameById, fetchTraffic } from '../../../../client/admin/index.js';
 import { colorsFor, escapeToOneLine, exitCodes, json, table, write } from '../../../terminal/index.js';
+import { hotSpotAdvice, type Rates, trafficOf } from '../../diagnostics/hot-keys.js';
 import type { CliCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { hotSpotAdvice, type Rates, trafficOf } from '../../diagnostics/hot-keys.js';
 
 const maxKeys = 10;
 const maxShards = 5;

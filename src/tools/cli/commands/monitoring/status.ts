@@ -48,13 +48,13 @@ import {
 } from '../../../health/index.js';
 import { commandLineFor, readMembership, serverText } from '../../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import { findingText } from '../../diagnostics/findings.js';
+import { differenceText } from '../../diagnostics/replica-differences.js';
+import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { engineLine } from '../../output/engine-line.js';
-import { findingText } from '../../diagnostics/findings.js';
 import { memoryLine, memoryTable } from './memory-lines.js';
-import { differenceText } from '../../diagnostics/replica-differences.js';
-import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 
 type NodeRow = {
   readonly id: NodeId;

@@ -2,8 +2,8 @@
 
 import { parseId } from '../../../../base/text/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
 import { openConsole } from '../../diagnostics/web-console.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
 
 export const ui: CliCommand = {
   command: 'ui',

@@ -13,13 +13,13 @@ import {
   startLocalNode,
 } from '../../../local-cluster/index.js';
 import { exitCodes, startGauge } from '../../../terminal/index.js';
+import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 import { CopyMeter } from '../../output/copy-meter.js';
-import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
 import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
 import { manualStartAdvice } from './node-process.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 
 /** A join normally takes seconds, so reaching this timeout means that something is wrong. */
 const joinTimeoutMs = 60_000;

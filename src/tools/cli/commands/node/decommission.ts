@@ -7,10 +7,10 @@ import { recordRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 import { CopyMeter } from '../../output/copy-meter.js';
 import { drainGauge, problemPrinter, replicasRemaining, warnIfNodeRequired } from './drain-progress.js';
 import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 
 type DecommissionRequest = Extract<ManagerRequest, { readonly op: 'decommission' }>;
 

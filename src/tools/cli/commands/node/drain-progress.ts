@@ -6,8 +6,8 @@ import { stopBlockerText } from '../../../../protocol/health/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
 import { fetchConfirmedHealth } from '../../../health/index.js';
 import { startGauge } from '../../../terminal/index.js';
-import type { Context } from '../../frame/context.js';
 import { livenessText } from '../../diagnostics/findings.js';
+import type { Context } from '../../frame/context.js';
 
 export const replicasRemaining = ({ replicas, leaving }: NodeView): number => replicas + leaving;
 

@@ -5,10 +5,10 @@ import type { RingraftClient } from '../../../../client/core/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 import { CopyMeter } from '../../output/copy-meter.js';
 import { drainGauge, problemPrinter, warnIfNodeRequired } from './drain-progress.js';
 import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 
 /** Returns false after Ctrl-C. */
 async function waitUntilDrained(

@@ -20,8 +20,8 @@ import {
   survey,
 } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
-import { type CliCommand, flagArg } from '../../frame/command.js';
 import { findingText, warningLines } from '../../diagnostics/findings.js';
+import { type CliCommand, flagArg } from '../../frame/command.js';
 import { printOnce, printRepeatedly, withWatchOption } from '../../output/refresh.js';
 
 /** The timeout for the manager's view. It is short so that the listing stays fast when there is no manager. */

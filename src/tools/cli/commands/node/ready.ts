@@ -11,8 +11,8 @@ import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type CliCommand, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parserRules } from '../../frame/yargs.js';
-import { notRecoveredText } from './restart-steps.js';
 import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
+import { notRecoveredText } from './restart-steps.js';
 
 /** `reason` is null if the node is ready. */
 type Readiness = { readonly node: string; readonly reason: string | null };

@@ -1,8 +1,8 @@
 /** kvctl node restart: restarts one local node, as soon as no shard needs it for a quorum. */
 import { type RestartStep, requireLocalNode, restartLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes, startGauge } from '../../../terminal/index.js';
-import type { CliCommand } from '../../frame/command.js';
 import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import type { CliCommand } from '../../frame/command.js';
 import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
 import { manualStopAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
 import { stepText } from './restart-steps.js';

@@ -3,8 +3,8 @@
 import { waitUntil } from '../../../../client/admin/index.js';
 import { nodeCrashedError, requireLocalNode, startLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import type { CliCommand } from '../../frame/command.js';
 import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import type { CliCommand } from '../../frame/command.js';
 import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
 import { manualStartAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
 

@@ -6,8 +6,8 @@ import {
   waitForNodeExit,
 } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import { type CliCommand, flagArg } from '../../frame/command.js';
 import { requireLocal } from '../../connection/local-cluster.js';
+import { type CliCommand, flagArg } from '../../frame/command.js';
 import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
 import { manualStopAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
 

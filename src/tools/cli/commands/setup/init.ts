@@ -26,14 +26,7 @@ import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringList
 import type { Context } from '../../frame/context.js';
 import { inKebabCase } from '../../frame/yargs.js';
 import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from './initial-buckets.js';
-import {
-  defaultPort,
-  initialConfig,
-  leafPortOf,
-  parseHost,
-  portOf,
-  readExistingConfig,
-} from './initial-config.js';
+import { defaultPort, initialConfig, leafPortOf, parseHost, portOf, readExistingConfig } from './initial-config.js';
 import { plainJetStreamNote, securedJetStreamNote } from './jetstream-access.js';
 import { reportRefreshed } from './refreshed-permissions.js';
 import { type ReloadInstructions, reloadInstructions } from './reload-instructions.js';

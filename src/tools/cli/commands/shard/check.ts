@@ -10,10 +10,10 @@ import {
 } from '../../../../protocol/wire/index.js';
 import { type ComparisonKind, fetchComparisons } from '../../../health/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
+import { differenceText } from '../../diagnostics/replica-differences.js';
 import { type CliCommand, optionalStringArg, stringListArg } from '../../frame/command.js';
 import { parserRules } from '../../frame/yargs.js';
 import { compareShards } from './shard-comparison.js';
-import { differenceText } from '../../diagnostics/replica-differences.js';
 
 /** Returns the named shards, or all shards if none is named. */
 function selectShards(map: ClusterMap, requestedIds: readonly number[]): readonly MapShard[] {

@@ -11,10 +11,10 @@ import {
   survey,
 } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { type CliCommand, stringArg } from '../../frame/command.js';
-import { arcText } from '../../output/ring-arcs.js';
 import { warningLines } from '../../diagnostics/findings.js';
 import { memberText, shardFindingText } from '../../diagnostics/shard-findings.js';
+import { type CliCommand, stringArg } from '../../frame/command.js';
+import { arcText } from '../../output/ring-arcs.js';
 
 /** Names the node that hosts a replica. */
 const nodeNameOf = (id: ReplicaId, detail: ShardDetail): string => memberText(memberOf(id, detail));

@@ -8,10 +8,10 @@ import type { MoveSnapshotProgress } from '../../../health/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 import { sampleEveryMs, sampleMsPerNode } from '../../output/copy-meter.js';
 import { withSnapshots } from '../../output/move-snapshots.js';
 import { copiedText, phaseText } from '../../output/replica-moves.js';
-import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 
 type ReplicaMoveRequest = { readonly shard: number; readonly from: string; readonly to: string };
 

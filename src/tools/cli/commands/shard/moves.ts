@@ -3,8 +3,8 @@ import { fetchView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes } from '../../../terminal/index.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import { type ViewWithSnapshots, withSnapshots } from '../../output/move-snapshots.js';
-import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
 import { printOnce, printRepeatedly, withWatchOption } from '../../output/refresh.js';
+import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
 
 export const moves: CliCommand = {
   command: 'moves',

@@ -1,8 +1,8 @@
 /** Starts the watch of `kvctl watch --after-revision`. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import type { ChangePage, WatchedKeyRange } from '../../../../client/connection/index.js';
-import type { Context } from '../../frame/context.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
+import type { Context } from '../../frame/context.js';
 
 /**
  * The revision is sent as a resume token, which only an ordered bucket accepts. Any other bucket reports an invalid

@@ -4,17 +4,17 @@ import { RingraftError } from '../../../../base/index.js';
 import { parseCount } from '../../../../base/text/index.js';
 import { type ChangePage, type WatchedKeyRange, WatchPosition } from '../../../../client/connection/index.js';
 import { escapeToOneLine, exitCodes, write } from '../../../terminal/index.js';
+import { warnIfBucket } from '../../connection/bucket-hints.js';
 import { type Arguments, type CliCommand, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { warnIfBucket } from '../../connection/bucket-hints.js';
-import { runForChange } from './exec-command.js';
-import { changeLine, reportWatchEvent } from './change-output.js';
 import { filterOf, withFilter } from '../../options/key-filter.js';
 import { prefixArgument, prefixOf, withPrefix } from '../../options/prefix.js';
 import { warnOfPattern } from '../../options/prefix-hints.js';
 import { formatKeyCell } from '../../output/table-cells.js';
-import { SinceFile } from './since-file.js';
 import { changesAfterRevision } from './after-revision.js';
+import { changeLine, reportWatchEvent } from './change-output.js';
+import { runForChange } from './exec-command.js';
+import { SinceFile } from './since-file.js';
 
 function watchedKeys(context: Context, args: Arguments): Omit<WatchedKeyRange, 'bucket'> {
   const { prefix } = prefixOf(context, args);

@@ -3,9 +3,9 @@ import { useState } from 'preact/hooks';
 import type { IndexView } from '../../messages/buckets.js';
 import { addressOf } from '../address.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
-import { indexPrefix } from '../keys/key-location.js';
-import { Failure, TableHead } from '../components/notices.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { Failure, TableHead } from '../components/notices.js';
+import { indexPrefix } from '../keys/key-location.js';
 
 type Props = { readonly bucket: string; readonly onDone: () => void };
 

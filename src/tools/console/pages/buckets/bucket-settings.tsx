@@ -2,11 +2,11 @@
 import { useState } from 'preact/hooks';
 import type { SettingView } from '../../messages/buckets.js';
 import type { BucketSummary } from '../../messages/keys.js';
-import { useOnChange } from '../api/query-hooks.js';
-import { isReadOnly } from './bucket-kinds.js';
 import { isApiError, messageOf, sendCommand } from '../api/http-client.js';
-import { Failure } from '../components/notices.js';
+import { useOnChange } from '../api/query-hooks.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { Failure } from '../components/notices.js';
+import { isReadOnly } from './bucket-kinds.js';
 
 type FieldProps = {
   readonly setting: SettingView;

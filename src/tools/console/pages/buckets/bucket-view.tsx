@@ -3,11 +3,11 @@ import { useState } from 'preact/hooks';
 import type { BucketSummary } from '../../messages/keys.js';
 import { addressOf } from '../address.js';
 import { useQuery } from '../api/query-hooks.js';
+import { Failure } from '../components/notices.js';
 import { Indexes } from './bucket-indexes.js';
 import { kindText } from './bucket-kinds.js';
 import { BucketSettingsForm } from './bucket-settings.js';
 import { keysText, recountDelayMs, sizeText } from './bucket-sizes.js';
-import { Failure } from '../components/notices.js';
 
 const refreshMs = 3000;
 

@@ -2,12 +2,12 @@
 import { useState } from 'preact/hooks';
 import type { BucketSummary } from '../../messages/keys.js';
 import { addressOf } from '../address.js';
+import { messageOf, sendCommand } from '../api/http-client.js';
+import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { ageText } from '../quantities.js';
 import { bucketKindLabels, type ConsoleBucketKind, kindText } from './bucket-kinds.js';
 import { keysText, type SizeMeasurement, sizeText, useSizes } from './bucket-sizes.js';
 import { BucketTags, BucketView } from './bucket-view.js';
-import { messageOf, sendCommand } from '../api/http-client.js';
-import { ageText } from '../quantities.js';
-import { ConfirmDialog } from '../components/confirm-dialog.js';
 
 function BucketRow({
   bucket,

@@ -1,10 +1,10 @@
 /** The cluster view: health, ring, traffic, nodes, hot keys and recent changes. */
 import type { ClusterSummary } from '../../messages/cluster.js';
 import { addressOf } from '../address.js';
-import { HealthBanner } from './health.js';
-import { NodesTable } from './nodes-table.js';
 import type { PollState } from '../api/polls.js';
 import { clockText, countText } from '../quantities.js';
+import { HealthBanner } from './health.js';
+import { NodesTable } from './nodes-table.js';
 import { Ring } from './ring.js';
 import { TrafficCharts } from './traffic.js';
 

@@ -3,9 +3,9 @@ import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import type { NodeSummary } from '../../messages/cluster.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
-import { Swatch } from './node-mark.js';
-import { ageText, bytesText, countText } from '../quantities.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { ageText, bytesText, countText } from '../quantities.js';
+import { Swatch } from './node-mark.js';
 
 type NodeTableColumn = {
   readonly title: string;

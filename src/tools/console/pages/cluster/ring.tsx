@@ -1,10 +1,10 @@
 /** The ring diagram. Each shard is a slice, with its leader on the outer track and its other replicas inside. */
 import { useState } from 'preact/hooks';
 import type { ClusterSummary, MoveSummary, ShardSummary } from '../../messages/cluster.js';
-import { arcPath } from './arcs.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
-import { MarkedPath, Patterns, Swatch } from './node-mark.js';
 import { copiedText, counted } from '../quantities.js';
+import { arcPath } from './arcs.js';
+import { MarkedPath, Patterns, Swatch } from './node-mark.js';
 
 const outerRadius = 108;
 const leaderWidth = 22;

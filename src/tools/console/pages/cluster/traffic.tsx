@@ -1,8 +1,8 @@
 /** The throughput and latency charts. */
 import { useMemo } from 'preact/hooks';
 import type { ChartSample } from '../../messages/cluster.js';
-import { Chart } from './chart.js';
 import { countText, msText } from '../quantities.js';
+import { Chart } from './chart.js';
 
 const rateText = (value: number): string => countText(Math.round(value));
 

@@ -1,13 +1,13 @@
 /** The detail view of one key: its value, its metadata and the available actions. */
 import { useEffect, useState } from 'preact/hooks';
 import type { BucketSummary, KeyRow, KeyValue } from '../../messages/keys.js';
-import { isReadOnly } from '../buckets/bucket-kinds.js';
-import { EditForm } from '../values/edit-form.js';
 import { isApiError, messageOf, queryUrlOf, retryRead, sendCommand, sendQuery } from '../api/http-client.js';
-import { CrdtValue } from '../values/crdt-value.js';
-import { ageText, bytesText, counted, countText } from '../quantities.js';
-import { ValueView } from '../values/value-view.js';
+import { isReadOnly } from '../buckets/bucket-kinds.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
+import { ageText, bytesText, counted, countText } from '../quantities.js';
+import { CrdtValue } from '../values/crdt-value.js';
+import { EditForm } from '../values/edit-form.js';
+import { ValueView } from '../values/value-view.js';
 import { Versions } from './versions.js';
 
 type ValueState = { readonly value?: KeyValue; readonly failure?: string; readonly isDeleted?: boolean };

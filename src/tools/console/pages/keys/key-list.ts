@@ -1,9 +1,9 @@
 /** The state of the key list: loaded page by page, then kept up to date by a watch. */
 import { useEffect, useState } from 'preact/hooks';
 import type { KeyRow, KeyRowChange, KeyRowChanges } from '../../messages/keys.js';
-import { type PagedList, useOnChange, usePages } from '../api/query-hooks.js';
 import { queryUrlOf, sendQuery } from '../api/http-client.js';
 import { whileVisible } from '../api/polls.js';
+import { type PagedList, useOnChange, usePages } from '../api/query-hooks.js';
 import { bytesOfId } from '../values/value-formats.js';
 
 export type ListedKey = KeyRow & {

@@ -1,14 +1,14 @@
 /** The flat views of the key browser: the keys with a prefix, and the results of a search by substring or by index. */
 import { useEffect, useState } from 'preact/hooks';
 import type { KeyRow } from '../../messages/keys.js';
-import { type PagedList, useOnChange, usePages } from '../api/query-hooks.js';
 import { sendQuery } from '../api/http-client.js';
+import { type PagedList, useOnChange, usePages } from '../api/query-hooks.js';
+import { Failure, LoadMoreButton } from '../components/notices.js';
+import { counted, countText } from '../quantities.js';
 import { type KeyList, useKeyList } from './key-list.js';
 import { indexPrefix, type KeyBrowserLocation } from './key-location.js';
 import { KeyRows } from './key-rows.js';
 import { NothingFound } from './nothing-found.js';
-import { Failure, LoadMoreButton } from '../components/notices.js';
-import { counted, countText } from '../quantities.js';
 
 export type ResultsProps = {
   readonly keyLocation: KeyBrowserLocation;

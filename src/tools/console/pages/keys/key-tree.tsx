@@ -1,15 +1,15 @@
 /** The keys as a tree. A folder's entries are loaded when it is opened. */
 import { useState } from 'preact/hooks';
 import type { KeyFolder } from '../../messages/keys.js';
-import { useOnChange, usePages } from '../api/query-hooks.js';
 import { sendQuery } from '../api/http-client.js';
+import { useOnChange, usePages } from '../api/query-hooks.js';
+import { Failure, LoadMoreButton } from '../components/notices.js';
+import { countText } from '../quantities.js';
+import { bytesOfId } from '../values/value-formats.js';
 import { keyLocationUrl } from './key-location.js';
 import { RefreshButton, type ResultsProps } from './key-results.js';
 import { moveFocus } from './key-rows.js';
 import { NothingFound } from './nothing-found.js';
-import { Failure, LoadMoreButton } from '../components/notices.js';
-import { countText } from '../quantities.js';
-import { bytesOfId } from '../values/value-formats.js';
 
 const allSeparators = '/.:';
 

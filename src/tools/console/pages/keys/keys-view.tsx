@@ -3,16 +3,16 @@ import { useState } from 'preact/hooks';
 import type { ClusterSummary } from '../../messages/cluster.js';
 import type { BucketSummary, KeyRow } from '../../messages/keys.js';
 import { addressOf } from '../address.js';
-import { BucketSelect, selectedBucketName } from '../components/bucket-select.js';
 import { isReadOnly } from '../buckets/bucket-kinds.js';
+import { BucketSelect, selectedBucketName } from '../components/bucket-select.js';
+import { SearchBox } from '../components/search-box.js';
+import { isCreatedByCrdtOperation, NewCrdtKey } from '../values/crdt-value.js';
 import { EditForm } from '../values/edit-form.js';
 import { KeyDetail } from './key-detail.js';
 import { indexPrefix, type KeyBrowserLocation, keyLocationUrl, parseKeyLocation } from './key-location.js';
 import { IndexResults, PrefixList, SubstringResults } from './key-results.js';
 import { focusFirstRow } from './key-rows.js';
 import { KeyTree, LayoutSwitch } from './key-tree.js';
-import { isCreatedByCrdtOperation, NewCrdtKey } from '../values/crdt-value.js';
-import { SearchBox } from '../components/search-box.js';
 
 function Search({
   keyLocation,

@@ -1,12 +1,12 @@
 /** Shows the stored value next to the user's, after another client has changed the key during an edit. */
 import type { KeyValue } from '../../messages/keys.js';
-import { hexText } from './hex-text.js';
 import { isApiError, queryUrlOf, sendQuery } from '../api/http-client.js';
-import { indentIfJson, markUniqueLines } from './json-text.js';
 import { bytesText, countText } from '../quantities.js';
-import { ValueView } from './value-view.js';
+import { hexText } from './hex-text.js';
+import { indentIfJson, markUniqueLines } from './json-text.js';
 import { bytesOf, type EditorContent } from './value-field.js';
 import { toBase64 } from './value-formats.js';
+import { ValueView } from './value-view.js';
 
 /** `theirs` is undefined if the key was deleted. */
 export type EditConflict = { readonly id: string; readonly theirs: KeyValue | undefined };

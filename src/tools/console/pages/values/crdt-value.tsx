@@ -3,8 +3,8 @@ import { useState } from 'preact/hooks';
 import type { BucketSummary, KeyValue } from '../../messages/keys.js';
 import type { CrdtChange } from '../../messages/requests.js';
 import { messageOf, queryUrlOf, sendCommand } from '../api/http-client.js';
-import { MapValue, NewFieldForm } from './map-value.js';
 import { type ApplyCrdtChange, Counter, Flag, MemberSet } from './crdt-editors.js';
+import { MapValue, NewFieldForm } from './map-value.js';
 import { ValueView } from './value-view.js';
 
 type Props = { readonly bucket: BucketSummary; readonly value: KeyValue; readonly onDone: () => void };

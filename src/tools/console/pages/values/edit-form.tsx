@@ -4,11 +4,11 @@
  */
 import { useState } from 'preact/hooks';
 import type { BucketSummary, KeyValue } from '../../messages/keys.js';
-import { ConflictView, type EditConflict, fetchCurrentValue, isSameValue } from './conflict.js';
 import { isApiError, messageOf, sendCommand } from '../api/http-client.js';
+import { ageText } from '../quantities.js';
+import { ConflictView, type EditConflict, fetchCurrentValue, isSameValue } from './conflict.js';
 import { indentedJson, jsonSyntaxError } from './json-text.js';
 import { JsonWarning } from './json-warning.js';
-import { ageText } from '../quantities.js';
 import { bytesOf, contentOf, type EditorContent, ValueField } from './value-field.js';
 import { idOf, toBase64 } from './value-formats.js';
 

@@ -1,6 +1,5 @@
 /** The editor for a CRDT map: each field with the controls for its type. */
 import { useState } from 'preact/hooks';
-import { useJsonCheck } from './json-warning.js';
 import {
   type ApplyCrdtChange,
   Counter,
@@ -9,6 +8,7 @@ import {
   MemberSet,
   type SetMemberValue,
 } from './crdt-editors.js';
+import { useJsonCheck } from './json-warning.js';
 
 type MapFieldValue = boolean | number | SetMemberValue | readonly SetMemberValue[];
 

@@ -1,8 +1,8 @@
 /** Displays a value as text, JSON or a hex dump. Its content is never interpreted as HTML. */
 import type { DisplayValue } from '../../messages/keys.js';
+import { bytesText } from '../quantities.js';
 import { hexText } from './hex-text.js';
 import { tokenizeJson } from './json-text.js';
-import { bytesText } from '../quantities.js';
 
 function ValueContent({ type, data }: DisplayValue) {
   if (type === 'bytes') return <>{hexText(data)}</>;

@@ -12,10 +12,10 @@ import { removeAll } from '../../../../../src/client/nats-kv/removal.js';
 import { Bucket } from '../../../../../src/client/sdk/bucket.js';
 import { json, text } from '../../../../../src/client/sdk/index.js';
 import { adminSubject, encodeMergeMetadata, type ManagerRequest } from '../../../../../src/protocol/wire/index.js';
+import { aBucket } from '../../../../support/builders/maps.js';
 import { rejectionOf, startFixture } from '../../../../support/fakes/client-fixture.js';
 import { refusal } from '../../../../support/fakes/fake-cluster.js';
 import { FakeLeaderless } from '../../../../support/fakes/fake-leaderless.js';
-import { aBucket } from '../../../../support/builders/maps.js';
 import { startServiceFixture } from '../../../../support/fakes/service-fixture.js';
 
 const broken = Buffer.from('{no JSON');

@@ -1,7 +1,11 @@
 /** Goal: a cluster is bootstrapped once. Method: scripted nodes answer inquiries over a bus on a virtual clock. */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../../../src/base/index.js';
-import { type BootstrapDeps, type BootstrapResult, decideBootstrap } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
+import {
+  type BootstrapDeps,
+  type BootstrapResult,
+  decideBootstrap,
+} from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
 import { checkConfiguration, foundingMap } from '../../../../../src/node/cluster/bootstrap/founding-map.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import {
@@ -11,8 +15,8 @@ import {
   managerSubject,
   mapSubject,
 } from '../../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../../../support/builders/maps.js';
+import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n4, n5 } from '../fake-system.js';

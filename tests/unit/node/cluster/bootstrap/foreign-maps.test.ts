@@ -2,8 +2,8 @@
 import test from '#ava';
 import { decideBootstrap } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
 import { admitMap } from '../../../../../src/node/cluster/bootstrap/directory-marks.js';
-import { GenerationWatch } from '../../../../../src/node/cluster/recovery/generations.js';
 import { joinCluster } from '../../../../../src/node/cluster/bootstrap/joining.js';
+import { GenerationWatch } from '../../../../../src/node/cluster/recovery/generations.js';
 import { claimDataDirectory } from '../../../../../src/node/daemon/data-directory/identity.js';
 import { LocalMap } from '../../../../../src/node/multiraft/index.js';
 import {

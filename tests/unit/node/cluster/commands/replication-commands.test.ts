@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { isRingraftError, levelFor, nodeId, systemShardId } from '../../../../../src/base/index.js';
-import * as orders from '../../../../../src/node/cluster/commands/admin-commands.js';
 import { checkConfiguration, foundingMap } from '../../../../../src/node/cluster/bootstrap/founding-map.js';
+import * as orders from '../../../../../src/node/cluster/commands/admin-commands.js';
 import { applyChange } from '../../../../../src/node/cluster/map/map-changes.js';
 import type { ChangeDraft } from '../../../../../src/node/cluster/map/map-keeper.js';
 import { plannedShards, replicaNodesOf, withTargetNodes } from '../../../../../src/node/cluster/placement/planning.js';

@@ -11,9 +11,15 @@ import {
 } from '../../../../../src/node/cluster/map/map-records.js';
 import type { SystemRecord } from '../../../../../src/node/multiraft/index.js';
 import { equalArcs } from '../../../../../src/protocol/ring/index.js';
-import type { ClusterMap, MapChange, MapNode, MapShard, NodeCondition } from '../../../../../src/protocol/wire/index.js';
-import { fc } from '../../../../support/fast-check.js';
+import type {
+  ClusterMap,
+  MapChange,
+  MapNode,
+  MapShard,
+  NodeCondition,
+} from '../../../../../src/protocol/wire/index.js';
 import { aBucket, aMapShard, defaultRaftTimings } from '../../../../support/builders/maps.js';
+import { fc } from '../../../../support/fast-check.js';
 import { aMap, n1, n2, n3 } from '../fake-system.js';
 
 const conditions: readonly NodeCondition[] = ['up', 'draining', 'drained', 'down'];

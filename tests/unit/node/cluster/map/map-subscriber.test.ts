@@ -11,8 +11,8 @@ import {
   mapChangeSubject,
   mapSubject,
 } from '../../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { defaultClusterSettings } from '../../../../support/builders/maps.js';
+import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 import { aMap, FakeSystem, fakeHost, n1, n2, n3 } from '../fake-system.js';

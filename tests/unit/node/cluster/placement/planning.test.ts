@@ -14,8 +14,8 @@ import {
 } from '../../../../../src/node/cluster/placement/planning.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapNode } from '../../../../../src/protocol/wire/index.js';
-import { fc } from '../../../../support/fast-check.js';
 import { aMapNode, aMapShard, defaultClusterSettings } from '../../../../support/builders/maps.js';
+import { fc } from '../../../../support/fast-check.js';
 import { aMap, homesIn, moving, n1, n2, n3, n4, n5 } from '../fake-system.js';
 
 test.before(() => initHash());

@@ -10,8 +10,8 @@ import {
   type MemberState,
 } from '../../../../../src/node/cluster/index.js';
 import type { NodeFacts } from '../../../../../src/protocol/wire/index.js';
-import { SimProcess } from '../../../../simulation/world/sim-process.js';
 import { Network, type SimEndpoint } from '../../../../simulation/world/network.js';
+import { SimProcess } from '../../../../simulation/world/sim-process.js';
 import { SimWorld } from '../../../../simulation/world/world.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 

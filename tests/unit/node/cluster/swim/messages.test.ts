@@ -15,8 +15,8 @@ import {
 import { type MemberRecord, memberStates } from '../../../../../src/node/cluster/swim/record.js';
 import { maxMembers } from '../../../../../src/node/cluster/swim/roster.js';
 import { gossipAllSubject, gossipSubject } from '../../../../../src/protocol/wire/index.js';
-import { fc } from '../../../../support/fast-check.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
+import { fc } from '../../../../support/fast-check.js';
 import { sampled } from '../../../../support/sampled.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';

@@ -4,10 +4,14 @@
  */
 import test from '#ava';
 import { type NodeId, seededRandom } from '../../../../../src/base/index.js';
-import { pickSome, shuffled } from '../../../../../src/node/cluster/swim/random-selection.js';
 import { newGossipCounters } from '../../../../../src/node/cluster/swim/counters.js';
-import { defaultSuspicionMs, retransmitLimit, suspicionTimeoutMs } from '../../../../../src/node/cluster/swim/options.js';
+import {
+  defaultSuspicionMs,
+  retransmitLimit,
+  suspicionTimeoutMs,
+} from '../../../../../src/node/cluster/swim/options.js';
 import { ProbeOrder } from '../../../../../src/node/cluster/swim/probe-order.js';
+import { pickSome, shuffled } from '../../../../../src/node/cluster/swim/random-selection.js';
 import {
   comparePrecedence,
   type MemberRecord,

@@ -3,11 +3,14 @@ import test from '#ava';
 import { type NodeId, newestFeatureLevel, RingraftError } from '../../../../../src/base/index.js';
 import { AdminServer, type AdminServerDeps } from '../../../../../src/node/multiraft/administration/admin-server.js';
 import { LocalMap } from '../../../../../src/node/multiraft/map/local-map.js';
-import { type DirectoryLevel, fixedDirectoryLevel } from '../../../../../src/node/multiraft/replicas/directory-level.js';
+import {
+  type DirectoryLevel,
+  fixedDirectoryLevel,
+} from '../../../../../src/node/multiraft/replicas/directory-level.js';
 import { type AdminResponse, adminSubject } from '../../../../../src/protocol/wire/index.js';
-import { fc } from '../../../../support/fast-check.js';
-import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { aClusterMap } from '../../../../support/builders/maps.js';
+import { LocalBus } from '../../../../support/fakes/local-bus.js';
+import { fc } from '../../../../support/fast-check.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const n1 = 'n1' as NodeId;

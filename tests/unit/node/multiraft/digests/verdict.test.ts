@@ -4,7 +4,11 @@
  */
 import test from '#ava';
 import { bucketId, type NodeId, replicaId } from '../../../../../src/base/index.js';
-import { type ComparedReplica, compareDigests, differenceOf } from '../../../../../src/node/multiraft/digests/verdict.js';
+import {
+  type ComparedReplica,
+  compareDigests,
+  differenceOf,
+} from '../../../../../src/node/multiraft/digests/verdict.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import type { DigestResponse } from '../../../../../src/protocol/wire/index.js';
 import { MerkleTree } from '../../../../../src/storage/state-machine/index.js';

@@ -6,8 +6,8 @@ import test from '#ava';
 import { emptyBytes } from '../../../../../src/base/index.js';
 import { CommandBuilder } from '../../../../../src/node/multiraft/groups/command-builder.js';
 import { decodeCommandBatch } from '../../../../../src/protocol/wire/index.js';
-import { fc } from '../../../../support/fast-check.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
+import { fc } from '../../../../support/fast-check.js';
 
 const write = fc.record({
   client: fc.nat(4).map((at) => `client-${at}`),

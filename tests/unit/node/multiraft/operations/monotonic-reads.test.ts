@@ -8,8 +8,8 @@ import { emptyBytes, replicaId, shardId } from '../../../../../src/base/index.js
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
 import type { PendingNodeOperation } from '../../../../../src/node/multiraft/groups/pending.js';
 import { LeaderReads, type LeaderReadsDeps } from '../../../../../src/node/multiraft/operations/reads/leader-reads.js';
-import { ShardReads, type ShardReadsDeps } from '../../../../../src/node/multiraft/operations/reads/shard-reads.js';
 import { LocalReplicaReads } from '../../../../../src/node/multiraft/operations/reads/replica-reads.js';
+import { ShardReads, type ShardReadsDeps } from '../../../../../src/node/multiraft/operations/reads/shard-reads.js';
 import { LargeResponses } from '../../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,

@@ -26,8 +26,8 @@ import {
   OrderRefusal,
 } from '../../../../../src/protocol/wire/index.js';
 import type { StateMachine } from '../../../../../src/storage/state-machine/index.js';
-import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
+import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { VirtualClock, wallStartMs } from '../../../../support/virtual-clock.js';
 
 type Circumstances = {

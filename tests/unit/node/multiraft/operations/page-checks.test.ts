@@ -3,11 +3,14 @@ import test from '#ava';
 import { bucketId, newestFeatureLevel, orderedPrefix } from '../../../../../src/base/index.js';
 import { writeOperation } from '../../../../../src/client/core/operation-builder.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import { validatePage, validatePageAgainstSettings } from '../../../../../src/node/multiraft/operations/validation/page-checks.js';
 import {
   LocalReplicaReads,
   type LocalReplicaReadsDeps,
 } from '../../../../../src/node/multiraft/operations/reads/replica-reads.js';
+import {
+  validatePage,
+  validatePageAgainstSettings,
+} from '../../../../../src/node/multiraft/operations/validation/page-checks.js';
 import {
   CommandKind,
   ConditionKind,

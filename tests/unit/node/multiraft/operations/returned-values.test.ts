@@ -11,8 +11,8 @@ import { okResult } from '../../../../../src/node/multiraft/operations/results.j
 import { OperationValidator } from '../../../../../src/node/multiraft/operations/validation/operation-validator.js';
 import { LargeResponses } from '../../../../../src/protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../../../../src/protocol/wire/index.js';
-import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
+import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 function node() {

@@ -2,7 +2,10 @@
 import test from '#ava';
 import { bucketId, emptyBytes, nodeId, type ShardId, toStoredKey } from '../../../../../src/base/index.js';
 import { LocalMap } from '../../../../../src/node/multiraft/map/local-map.js';
-import { StepValidator, type StepValidatorDeps } from '../../../../../src/node/multiraft/operations/validation/step-validator.js';
+import {
+  StepValidator,
+  type StepValidatorDeps,
+} from '../../../../../src/node/multiraft/operations/validation/step-validator.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import {
   Branch,

@@ -9,7 +9,12 @@ import {
   type LeaderReadsDeps,
   type ServableRead,
 } from '../../../../../src/node/multiraft/operations/reads/leader-reads.js';
-import { Branch, ConsistencyLevel, OperationKind, type OperationResult } from '../../../../../src/protocol/wire/index.js';
+import {
+  Branch,
+  ConsistencyLevel,
+  OperationKind,
+  type OperationResult,
+} from '../../../../../src/protocol/wire/index.js';
 import { TransactionTable } from '../../../../../src/storage/state-machine/shards/transaction-table.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 

@@ -17,8 +17,8 @@ import { LocalMap } from '../../../../../src/node/multiraft/map/local-map.js';
 import { openGroups } from '../../../../../src/node/multiraft/replicas/open-groups.js';
 import type { FirstStartStage, ShardPosition, StateMachine } from '../../../../../src/storage/state-machine/index.js';
 import { aClusterMap, aMapShard } from '../../../../support/builders/maps.js';
-import { MemoryDisk } from '../../../../support/storage/memory-disk.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
+import { MemoryDisk } from '../../../../support/storage/memory-disk.js';
 import {
   commitLog,
   configuration,

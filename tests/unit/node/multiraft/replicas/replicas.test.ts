@@ -29,12 +29,12 @@ import {
 import type { FirstStartStage, StateMachine } from '../../../../../src/storage/state-machine/index.js';
 import { DamagedShards } from '../../../../../src/storage/state-machine/shards/damaged-shards.js';
 import { groupsOf } from '../../../../support/builders/groups.js';
-import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { aClusterMap, aMapShard, defaultRaftTimings } from '../../../../support/builders/maps.js';
-import { MemoryDisk } from '../../../../support/storage/memory-disk.js';
+import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
-import { VirtualClock } from '../../../../support/virtual-clock.js';
+import { MemoryDisk } from '../../../../support/storage/memory-disk.js';
 import { flushTurns, openLog } from '../../../../support/storage/wal-calls.js';
+import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId];
 const shard1 = shardId(1);

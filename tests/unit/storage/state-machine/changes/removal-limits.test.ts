@@ -12,7 +12,13 @@ import { readAllOrThrow } from '../../../../../src/storage/state-machine/records
 import { isDataKey, SystemKind } from '../../../../../src/storage/state-machine/records/keys.js';
 import { PairVerifier } from '../../../../../src/storage/state-machine/records/pair-verifier.js';
 import { writeBatch } from '../../../../../src/storage/state-machine/records/ranges.js';
-import { bucket, type CommandSpec, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
+import {
+  bucket,
+  type CommandSpec,
+  entryAt,
+  StoreFixture,
+  testShard,
+} from '../../../../support/storage/store-fixture.js';
 import { until } from '../../../../support/until.js';
 
 const featureLevel = newestFeatureLevel;

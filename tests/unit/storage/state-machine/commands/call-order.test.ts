@@ -17,7 +17,13 @@ import {
   maxFencedWriters,
   maxKeyFences,
 } from '../../../../../src/storage/state-machine/sessions/key-fences.js';
-import { type CommandSpec, type EntrySpec, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
+import {
+  type CommandSpec,
+  type EntrySpec,
+  entryAt,
+  StoreFixture,
+  testShard,
+} from '../../../../support/storage/store-fixture.js';
 
 const { Fenced, OutOfOrder, ReadTooLarge } = OrderRefusal;
 const featureLevel = newestFeatureLevel;

@@ -14,7 +14,13 @@ import {
   StepKind,
 } from '../../../../../src/protocol/wire/index.js';
 import { indexOn } from '../../../../support/storage/index-fixture.js';
-import { bucket, type CommandSpec, StoreFixture, testShard, wholeRing } from '../../../../support/storage/store-fixture.js';
+import {
+  bucket,
+  type CommandSpec,
+  StoreFixture,
+  testShard,
+  wholeRing,
+} from '../../../../support/storage/store-fixture.js';
 import { until } from '../../../../support/until.js';
 
 const featureLevel = newestFeatureLevel;

@@ -11,7 +11,14 @@ import { CommandKind, encodeTransactionStep, OperationKind, StepKind } from '../
 import type { Outcome } from '../../../../../src/storage/state-machine/index.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
 import { assertSameBytes } from '../../../../support/same-bytes.js';
-import { bucket, type CommandSpec, command, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
+import {
+  bucket,
+  type CommandSpec,
+  command,
+  entryAt,
+  StoreFixture,
+  testShard,
+} from '../../../../support/storage/store-fixture.js';
 import { until } from '../../../../support/until.js';
 
 const mebibyte = 1024 * 1024;

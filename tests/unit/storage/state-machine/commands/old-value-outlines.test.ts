@@ -19,7 +19,13 @@ import {
 } from '../../../../../src/protocol/wire/index.js';
 import { maxReadBytes } from '../../../../../src/storage/state-machine/commands/prefetch.js';
 import { pausedEngine } from '../../../../support/storage/paused-engine.js';
-import { bucket, type CommandSpec, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
+import {
+  bucket,
+  type CommandSpec,
+  entryAt,
+  StoreFixture,
+  testShard,
+} from '../../../../support/storage/store-fixture.js';
 import { until } from '../../../../support/until.js';
 
 const value = JSON.stringify({ email: 'a@x', rest: 'x'.repeat(70_000) });

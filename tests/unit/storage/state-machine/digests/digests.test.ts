@@ -9,7 +9,13 @@ import type { ShardDigest } from '../../../../../src/storage/state-machine/index
 import { dataKey } from '../../../../../src/storage/state-machine/records/keys.js';
 import { writeChanges } from '../../../../support/storage/engine-calls.js';
 import { memoryEngine } from '../../../../support/storage/memory-engine.js';
-import { bucket, type CommandSpec, type EntrySpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
+import {
+  bucket,
+  type CommandSpec,
+  type EntrySpec,
+  StoreFixture,
+  testShard,
+} from '../../../../support/storage/store-fixture.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const puts = (...keys: readonly string[]): readonly CommandSpec[] =>

@@ -5,7 +5,10 @@
  */
 import test from '#ava';
 import { emptyBytes, keyAfter, mapKey, randomBetween, seededRandom } from '../../../../../src/base/index.js';
-import { IndexQueries, type IndexQueriesDeps } from '../../../../../src/node/multiraft/operations/scans/index-queries.js';
+import {
+  IndexQueries,
+  type IndexQueriesDeps,
+} from '../../../../../src/node/multiraft/operations/scans/index-queries.js';
 import { entryOf } from '../../../../../src/protocol/indexes/entries.js';
 import type { ScanRequest } from '../../../../../src/protocol/wire/index.js';
 import { type Engine, engineTypes, openEngine } from '../../../../../src/storage/engine/index.js';
@@ -13,8 +16,8 @@ import { fieldKey } from '../../../../../src/storage/state-machine/indexes/field
 import { IndexChanges } from '../../../../../src/storage/state-machine/indexes/index-changes.js';
 import { writeBatch } from '../../../../../src/storage/state-machine/records/ranges.js';
 import { type EntryQuery, findEntries } from '../../../../../src/storage/state-machine/values/find-entries.js';
-import { indexOn } from '../../../../support/storage/index-fixture.js';
 import { testSeed } from '../../../../support/seed.js';
+import { indexOn } from '../../../../support/storage/index-fixture.js';
 import { inDirectory } from '../../../../support/temporary-directory.js';
 
 type Parts = Parameters<typeof findEntries>[0];

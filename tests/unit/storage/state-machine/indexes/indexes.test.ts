@@ -13,9 +13,9 @@ import {
 } from '../../../../../src/base/index.js';
 import { CommandKind } from '../../../../../src/protocol/wire/index.js';
 import type { SnapshotPreload } from '../../../../../src/storage/state-machine/index.js';
-import { expectedKeys, findAll, indexOn } from '../../../../support/storage/index-fixture.js';
 import { sampled } from '../../../../support/sampled.js';
 import { testSeed as seed } from '../../../../support/seed.js';
+import { expectedKeys, findAll, indexOn } from '../../../../support/storage/index-fixture.js';
 import { bucket, type CommandSpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 import { until } from '../../../../support/until.js';
 

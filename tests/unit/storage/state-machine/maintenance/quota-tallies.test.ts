@@ -13,7 +13,14 @@ import {
   encodeSplitRecord,
 } from '../../../../../src/protocol/wire/index.js';
 import type { BucketTally } from '../../../../../src/storage/state-machine/index.js';
-import { bucket, type CommandSpec, command, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
+import {
+  bucket,
+  type CommandSpec,
+  command,
+  entryAt,
+  StoreFixture,
+  testShard,
+} from '../../../../support/storage/store-fixture.js';
 
 const apply = (fixture: StoreFixture, ...commands: CommandSpec[]) =>
   fixture.apply({ featureLevel: levelFor('caches'), commands });

@@ -7,8 +7,8 @@ import test, { type ExecutionContext } from '#ava';
 import { randomBetween, seededRandom } from '../../../../../src/base/index.js';
 import type { Engine } from '../../../../../src/storage/engine/index.js';
 import { SystemKind, systemKey } from '../../../../../src/storage/state-machine/records/keys.js';
-import { memoryEngine } from '../../../../support/storage/memory-engine.js';
 import { testSeed as seed } from '../../../../support/seed.js';
+import { memoryEngine } from '../../../../support/storage/memory-engine.js';
 import { type EntrySpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 
 /** The number of entries between two writes of the session table. */

@@ -5,7 +5,12 @@
 import test from '#ava';
 import { CommandKind, codeNumber } from '../../../../../src/protocol/wire/index.js';
 import { fc } from '../../../../support/fast-check.js';
-import { type CommandSpec, type EntrySpec, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
+import {
+  type CommandSpec,
+  type EntrySpec,
+  StoreFixture,
+  testShard,
+} from '../../../../support/storage/store-fixture.js';
 
 const idleMs = 100_000;
 const sessions = { maxSessions: 2, maxOutcomes: 4, idleMs };

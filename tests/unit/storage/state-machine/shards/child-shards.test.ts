@@ -8,7 +8,13 @@ import { SystemKind, systemKey } from '../../../../../src/storage/state-machine/
 import { decodePosition } from '../../../../../src/storage/state-machine/shards/shard-records.js';
 import { pendingLimits } from '../../../../../src/storage/state-machine/shards/write-pipeline.js';
 import { indexOn } from '../../../../support/storage/index-fixture.js';
-import { type CommandSpec, type EntrySpec, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
+import {
+  type CommandSpec,
+  type EntrySpec,
+  entryAt,
+  StoreFixture,
+  testShard,
+} from '../../../../support/storage/store-fixture.js';
 import { until } from '../../../../support/until.js';
 
 const half = shardId(2);

@@ -5,8 +5,8 @@ import { newestFeatureLevel } from '../../../../../src/base/index.js';
 import { valueRules } from '../../../../../src/storage/state-machine/value-rules.js';
 import { type MemoryEngine, memoryEngine } from '../../../../support/storage/memory-engine.js';
 import { StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
-import { inDirectory } from '../../../../support/temporary-directory.js';
 import { valueEngine } from '../../../../support/storage/value-engine.js';
+import { inDirectory } from '../../../../support/temporary-directory.js';
 
 async function filled(engine: MemoryEngine, keys: number, valueAt: (at: number) => string): Promise<StoreFixture> {
   const fixture = await StoreFixture.start({}, engine);

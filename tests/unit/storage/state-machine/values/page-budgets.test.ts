@@ -4,7 +4,11 @@
  */
 import test from '#ava';
 import { emptyBytes, keyAfter, levelFor, newestFeatureLevel } from '../../../../../src/base/index.js';
-import { type IndexKeyRange, rangeForConditions, userKeyOfIndexKey } from '../../../../../src/protocol/indexes/index.js';
+import {
+  type IndexKeyRange,
+  rangeForConditions,
+  userKeyOfIndexKey,
+} from '../../../../../src/protocol/indexes/index.js';
 import {
   PageBudget,
   type ReadValue,

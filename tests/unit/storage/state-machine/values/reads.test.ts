@@ -1,8 +1,8 @@
 /** Goal: reads and scans show every applied mutation and nothing older, at every stage of its flush to the engine. */
 import test from '#ava';
 import { fc } from '../../../../support/fast-check.js';
-import { pausedEngine } from '../../../../support/storage/paused-engine.js';
 import { memoryEngine } from '../../../../support/storage/memory-engine.js';
+import { pausedEngine } from '../../../../support/storage/paused-engine.js';
 import { bucket, StoreFixture } from '../../../../support/storage/store-fixture.js';
 
 const keys = ['', 'a', 'a\x00', 'aa', 'b', 'ba', '\x80', '\xff', '\xff\xff'].filter((key) => key !== '');

@@ -5,10 +5,10 @@
  * interleave.
  */
 import { type Random, randomBetween, seededRandom } from '../../../../../src/base/index.js';
-import { Place } from './storage.js';
 import type { Rules } from './rules.js';
 import { type Asked, type Node, Shard } from './shard.js';
 import type { Command, State } from './state.js';
+import { Place } from './storage.js';
 
 type Activity<T = void> = Generator<undefined, T, undefined>;
 

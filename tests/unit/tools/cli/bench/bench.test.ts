@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import test from '#ava';
 import { bucketId, type Clock, pause, RingraftError } from '../../../../../src/base/index.js';
 import type { Key, WriteOptions } from '../../../../../src/client/core/index.js';
-import { FakeClient, type FakeRunOptions, kvctl } from '../../../../support/fakes/fake-client.js';
 import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
+import { FakeClient, type FakeRunOptions, kvctl } from '../../../../support/fakes/fake-client.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 /** Responds to each operation after a given delay. */

@@ -6,8 +6,8 @@ import test from '#ava';
 import { systemClock } from '../../../../../src/base/index.js';
 import { runMachineCommand } from '../../../../../src/tools/cli/commands/scaling/machine-command.js';
 import type { Io } from '../../../../../src/tools/terminal/index.js';
-import { FakeClient, kvctl } from '../../../../support/fakes/fake-client.js';
 import { fakeManager, threeNodes } from '../../../../support/builders/views.js';
+import { FakeClient, kvctl } from '../../../../support/fakes/fake-client.js';
 import { aMap, n1, n2, n3 } from '../../../node/cluster/fake-system.js';
 import { seenWith } from '../../autoscale/cluster-observation.js';
 

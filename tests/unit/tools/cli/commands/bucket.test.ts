@@ -4,8 +4,8 @@ import test from '#ava';
 import { bucketId, nodeId, RingraftError } from '../../../../../src/base/index.js';
 import type { ManagerAnswer, ManagerRequest, MapBucket } from '../../../../../src/protocol/wire/index.js';
 import { askConfirmation } from '../../../../../src/tools/cli/frame/confirm.js';
-import { FakeClient, fakeServerEnv, kvctl } from '../../../../support/fakes/fake-client.js';
 import { aBucket, aClusterMap } from '../../../../support/builders/maps.js';
+import { FakeClient, fakeServerEnv, kvctl } from '../../../../support/fakes/fake-client.js';
 
 const sessions = aBucket({
   id: bucketId(2),

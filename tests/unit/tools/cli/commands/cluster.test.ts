@@ -9,10 +9,10 @@ import type {
   ManagerRequest,
   MapChange,
 } from '../../../../../src/protocol/wire/index.js';
-import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../../support/fakes/fake-client.js';
 import { aClusterMap, aMapShard, defaultClusterSettings } from '../../../../support/builders/maps.js';
 import { aNode, aShard } from '../../../../support/builders/statuses.js';
 import { aMove, aNodeView, aView, fakeManager, threeNodes } from '../../../../support/builders/views.js';
+import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../../support/fakes/fake-client.js';
 
 const ids = ['n1', 'n2', 'n3'].map(nodeId);
 

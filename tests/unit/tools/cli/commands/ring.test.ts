@@ -11,10 +11,10 @@ import { foundingMap } from '../../../../../src/node/cluster/index.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { drawRing } from '../../../../../src/tools/ring-view/draw.js';
 import type { RingLayout } from '../../../../../src/tools/ring-view/layout.js';
-import { FakeClient, type FakeRunResult, kvctl } from '../../../../support/fakes/fake-client.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../../../support/builders/maps.js';
-import { inDirectory } from '../../../../support/temporary-directory.js';
 import { aView, fakeManager, threeNodes } from '../../../../support/builders/views.js';
+import { FakeClient, type FakeRunResult, kvctl } from '../../../../support/fakes/fake-client.js';
+import { inDirectory } from '../../../../support/temporary-directory.js';
 
 test.before(() => initHash());
 

@@ -1,7 +1,10 @@
 /** Goal: the text form of a transaction is parsed as written, and a syntax error is reported with its line. */
 import test from '#ava';
 import { parseJsonTransaction } from '../../../../../src/tools/cli/commands/transactions/transaction-json.js';
-import { decodeInput, parseTextTransaction } from '../../../../../src/tools/cli/commands/transactions/transaction-text.js';
+import {
+  decodeInput,
+  parseTextTransaction,
+} from '../../../../../src/tools/cli/commands/transactions/transaction-text.js';
 import { FakeClient, kvctl } from '../../../../support/fakes/fake-client.js';
 
 const warn = (): void => {};

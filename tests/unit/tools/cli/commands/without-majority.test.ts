@@ -8,9 +8,9 @@ import { initHash, ringHash } from '../../../../../src/protocol/ring/index.js';
 import type { MapShard, ShardStatus } from '../../../../../src/protocol/wire/index.js';
 import { chooseExpired } from '../../../../../src/tools/backup/prune.js';
 import { suggestSiblingDirectory } from '../../../../../src/tools/cli/commands/backup/level-one-backup.js';
-import { FakeClient, fakeServerEnv, fastForwardClock, kvctl } from '../../../../support/fakes/fake-client.js';
 import { aClusterMap, aMapShard } from '../../../../support/builders/maps.js';
 import { aNode, aShard } from '../../../../support/builders/statuses.js';
+import { FakeClient, fakeServerEnv, fastForwardClock, kvctl } from '../../../../support/fakes/fake-client.js';
 
 await initHash();
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'].map(nodeId);

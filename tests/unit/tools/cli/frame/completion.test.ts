@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { bucketId, nodeId, RingraftError, shardId } from '../../../../../src/base/index.js';
-import { FakeClient, type FakeRunOptions, kvctl } from '../../../../support/fakes/fake-client.js';
 import { aBucket, aClusterMap, aMapShard } from '../../../../support/builders/maps.js';
+import { FakeClient, type FakeRunOptions, kvctl } from '../../../../support/fakes/fake-client.js';
 
 const n1 = nodeId('n1');
 const map = aClusterMap([n1, nodeId('n2')], [aMapShard({ id: shardId(1), arcStart: 0, arcEnd: 0xffffffff }, [n1])], {

@@ -1,7 +1,11 @@
 /** Goal: `kvctl up` prefers the right ports. Method: the choice alone, so that no test touches port 4222. */
 import test from '#ava';
+import {
+  firstPortOf,
+  type PortChoice,
+  preferredPorts,
+} from '../../../../../../src/tools/cli/commands/local/local-address.js';
 import type { Context } from '../../../../../../src/tools/cli/frame/context.js';
-import { firstPortOf, type PortChoice, preferredPorts } from '../../../../../../src/tools/cli/commands/local/local-address.js';
 
 test('a new cluster tries 4222, unless its state directory is named or the environment has another port', (t) => {
   const portWith = (args: object, env: object): number => firstPortOf({ args, io: { env } } as Context);

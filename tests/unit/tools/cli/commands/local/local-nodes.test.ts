@@ -9,9 +9,9 @@ import { nodeId, RingraftError } from '../../../../../../src/base/index.js';
 import type { ManagerRequest } from '../../../../../../src/protocol/wire/index.js';
 import { readMembership } from '../../../../../../src/tools/local-cluster/membership.js';
 import { writeState } from '../../../../../../src/tools/local-cluster/state.js';
+import { aMove, aNodeView, aView } from '../../../../../support/builders/views.js';
 import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { FakeLocal } from '../../../../../support/fakes/fake-local.js';
-import { aMove, aNodeView, aView } from '../../../../../support/builders/views.js';
 
 function aLocal(t: ExecutionContext): FakeLocal {
   const local = new FakeLocal();

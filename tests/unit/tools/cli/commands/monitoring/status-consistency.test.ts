@@ -5,11 +5,11 @@
 import test from '#ava';
 import { nodeId, RingraftError, replicaId, shardId } from '../../../../../../src/base/index.js';
 import { allShards, type NodeStatus, type ShardStatus } from '../../../../../../src/protocol/wire/index.js';
-import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
-import { fc } from '../../../../../support/fast-check.js';
 import { aClusterMap, aMapNode, aMapShard } from '../../../../../support/builders/maps.js';
 import { aNode, aPeer, aShard } from '../../../../../support/builders/statuses.js';
 import { aNodeView, aView, fakeManager } from '../../../../../support/builders/views.js';
+import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
+import { fc } from '../../../../../support/fast-check.js';
 
 const replicaFaults: Record<string, Partial<ShardStatus>> = {
   damaged: { role: 'damaged', damage: 'a bad checksum' },

@@ -5,8 +5,8 @@
 import test from '#ava';
 import { replicaId } from '../../../../../../src/base/index.js';
 import type { NodeCondition, NodeStatus } from '../../../../../../src/protocol/wire/index.js';
-import { kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aLeader, aNode, aShard, clusterReporting } from '../../../../../support/builders/statuses.js';
+import { kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const dayMs = 86_400_000;
 

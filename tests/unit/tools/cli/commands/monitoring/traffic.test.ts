@@ -1,7 +1,7 @@
 import test from '#ava';
 import { levelFor, nodeId } from '../../../../../../src/base/index.js';
-import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aClusterMap } from '../../../../../support/builders/maps.js';
+import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aMap } from '../../../../node/cluster/fake-system.js';
 
 const nodes = ['n1', 'n2', 'n3'].map(nodeId);

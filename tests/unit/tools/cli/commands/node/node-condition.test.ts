@@ -5,8 +5,8 @@
 import test from '#ava';
 import { RingraftError } from '../../../../../../src/base/index.js';
 import type { ClusterView, ManagerRequest, NodeStatus, NodeView } from '../../../../../../src/protocol/wire/index.js';
-import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aNodeView, aView, fakeManager, threeNodes } from '../../../../../support/builders/views.js';
+import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const nowhere = ['--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
 

@@ -2,9 +2,15 @@
 import test from '#ava';
 import { RingraftError } from '../../../../../../src/base/index.js';
 import type { ShardStatus } from '../../../../../../src/protocol/wire/index.js';
-import { type FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
-import { aLeader, aNode, clusterReporting, followerOnNode, type ReportedStatus } from '../../../../../support/builders/statuses.js';
+import {
+  aLeader,
+  aNode,
+  clusterReporting,
+  followerOnNode,
+  type ReportedStatus,
+} from '../../../../../support/builders/statuses.js';
 import { aView, fakeManager, threeNodes } from '../../../../../support/builders/views.js';
+import { type FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const second = (fields: Partial<ShardStatus> = {}): ReportedStatus => aNode('n2', [followerOnNode(2, fields)]);
 

@@ -2,7 +2,6 @@
 import test from '#ava';
 import { RingraftError } from '../../../../../../src/base/index.js';
 import type { NodeStatus, NodeView } from '../../../../../../src/protocol/wire/index.js';
-import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 import {
   aLeader,
   aNode,
@@ -12,6 +11,7 @@ import {
   type ReportedStatus,
 } from '../../../../../support/builders/statuses.js';
 import { aNodeView, aView, fakeManager } from '../../../../../support/builders/views.js';
+import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const first = (fields: Partial<NodeStatus> = {}): NodeStatus =>
   aNode('n1', [aLeader()], { peers: [aPeer('n2', 20), aPeer('n3', 900)], ...fields });

@@ -5,9 +5,9 @@
 import test from '#ava';
 import { nodeId, RingraftError, shardId } from '../../../../../../src/base/index.js';
 import type { MoveView, SentSnapshot } from '../../../../../../src/protocol/wire/index.js';
-import { type FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aLeader, aNode, clusterReporting, followerOnNode } from '../../../../../support/builders/statuses.js';
 import { aMove, aNodeView, aView, fakeManager, threeNodes } from '../../../../../support/builders/views.js';
+import { type FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const atStart = aMove({ progress: { matchIndex: 0, lastIndex: 200 } });
 

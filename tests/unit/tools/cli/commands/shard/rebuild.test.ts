@@ -2,8 +2,8 @@
 import test from '#ava';
 import { nodeId, RingraftError, replicaId, shardId } from '../../../../../../src/base/index.js';
 import type { NodeStatus, ShardStatus } from '../../../../../../src/protocol/wire/index.js';
-import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aClusterMap, aMapShard, withoutSystem } from '../../../../../support/builders/maps.js';
+import { FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const n2 = nodeId('n2');
 

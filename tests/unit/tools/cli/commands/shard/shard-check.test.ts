@@ -5,9 +5,9 @@
 import test from '#ava';
 import { bucketId, nodeId, RingraftError, type ShardId, shardId } from '../../../../../../src/base/index.js';
 import type { NodeComparisons, ReplicaDifference, ShardComparison } from '../../../../../../src/protocol/wire/index.js';
-import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aBucket, aClusterMap, aMapShard } from '../../../../../support/builders/maps.js';
 import { aLeader, aNode, clusterReporting, followerOnNode } from '../../../../../support/builders/statuses.js';
+import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const ids = ['n1', 'n2', 'n3'].map(nodeId);
 const map = aClusterMap(

@@ -5,9 +5,9 @@
 import test from '#ava';
 import { nodeId, RingraftError, shardId } from '../../../../../../src/base/index.js';
 import type { ClusterMap, ClusterView, ManagerRequest } from '../../../../../../src/protocol/wire/index.js';
-import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 import { aClusterMap, aMapShard } from '../../../../../support/builders/maps.js';
 import { aMove, aView, fakeManager, threeNodes } from '../../../../../support/builders/views.js';
+import { FakeClient, type FakeRunOptions, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const mapWith = (replicas: readonly string[], leaving: readonly string[] = []): ClusterMap =>
   aClusterMap(['n1', 'n2', 'n3', 'n4'].map(nodeId), [

@@ -5,7 +5,6 @@
 import test from '#ava';
 import { nodeId, RingraftError, replicaId, systemShardId } from '../../../../../../src/base/index.js';
 import type { NodeStatus, ShardStatus } from '../../../../../../src/protocol/wire/index.js';
-import { type FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 import {
   aDetail,
   aFollower,
@@ -16,6 +15,7 @@ import {
   followerOnNode,
   type ReportedStatus,
 } from '../../../../../support/builders/statuses.js';
+import { type FakeClient, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 const well = (): FakeClient =>
   clusterReporting(aNode('n1', [aLeader()]), aNode('n2', [followerOnNode(2)]), aNode('n3', [followerOnNode(3)]));

@@ -28,7 +28,6 @@ export * from './options.js';
 export * from './ordered-keys.js';
 export * from './pacing/background-pacer.js';
 export { Backoff } from './pacing/backoff.js';
-export * from './pacing/foreground-pacer.js';
 export { QueueDelayEstimator } from './pacing/queue-delay.js';
 export { retryUntilAvailable } from './pacing/retry.js';
 export { TokenBucket } from './pacing/token-bucket.js';

@@ -1,47 +1,131 @@
 /**
- * Throttles long background work. The work runs in short slices with pauses between them, so a user operation waits for
- * one slice at most and the processor stays available.
+ * Paces long background work, and holds the share of the time that each kind of it gets. The work runs in short slices
+ * with pauses between them.
+ *
+ * Invariants:
+ * 1. The event loop gets a turn after every slice, so a foreground operation waits for one slice at most.
+ * 2. Foreground operations lengthen the pauses, but the work always keeps the minimum share of its priority.
  */
 import { type Clock, pause } from '../clock.js';
 
-/** There is no pause until the work has run for this long. */
-const minSliceMs = 1;
-/** The pause as a multiple of the time worked, which gives the work a quarter of the time. */
-const pauseFactor = 3;
-/** The multiple that applies while there is foreground demand. */
-const yieldingPauseFactor = 9;
-/** Caps the normal pause, since a long slice has probably waited for the disk rather than used the processor. */
-const maxPauseMs = 20;
+/** The work keeps the event loop for this long before it yields. */
+const sliceMs = 1;
+
+/** Returns the pause after a slice. `operations` counts the foreground operations since the previous pause began. */
+type PausePolicy = (workedMs: number, operations: number) => number;
+
+/** About as long as a write takes, so that an operation that meets the work finishes without meeting it again. */
+const pauseMsPerOperation = 4;
+/** A long slice has probably waited for the disk or the network, and has not used the processor. */
+const maxPauseMs = 60;
+
+/** Full speed on an idle node. Every foreground operation adds to the pause, until the work is down to `minShare`. */
+const downToShare =
+  (minShare: number): PausePolicy =>
+  (workedMs, operations) =>
+    Math.min(operations * pauseMsPerOperation, workedMs / minShare - workedMs, maxPauseMs);
+
+/** The cap on an idle node, where a long slice has probably waited for the disk. */
+const maxIdleMaintenancePauseMs = 20;
 /**
- * The cap while there is foreground demand. On an overloaded node every slice is long, because it queues with the
- * foreground's reads. With short pauses the work would then take as large a share as a busy client.
+ * On an overloaded node every slice is long, because it queues with the foreground's reads. With short pauses the work
+ * would then take as large a share as a busy client.
  */
-const maxYieldingPauseMs = 500;
+const maxBusyMaintenancePauseMs = 500;
 
-/** Paces one background job, which starts at construction. Call `pace` after each slice of work. */
-export class BackgroundPacer {
+const priorities = {
+  /** Sending, receiving or installing a snapshot, and a removal that other work waits for. */
+  snapshot: downToShare(0.2),
+  /** Reading a checkpoint for a backup. */
+  backup: downToShare(0.1),
+  /** Deleting a replica that has left the node. Deleting a key costs as much as sending it. */
+  removal: downToShare(0.05),
+  /** Work that leaves even an idle node mostly free: a quarter of the time, and a tenth beside foreground operations. */
+  maintenance: (workedMs, operations) =>
+    operations === 0
+      ? Math.min(3 * workedMs, maxIdleMaintenancePauseMs)
+      : Math.min(9 * workedMs, maxBusyMaintenancePauseMs),
+} satisfies Record<string, PausePolicy>;
+
+/** Returns a counter of foreground operations, which never falls. */
+export type ForegroundCounter = () => number;
+
+/** What long-running work calls between its slices. */
+export type Pacer = { pace(): Promise<void> };
+
+/** Paces one job, which starts at construction. Call `pace` after every few hundred microseconds of work. */
+export class BackgroundPacer implements Pacer {
   private resumedAtMs: number;
+  /** The part of the time since `resumedAtMs` in which the job did not work. */
+  private waitedMs = 0;
   private lastForegroundCount: number;
+  private isContended = false;
 
-  /** `foregroundCount` returns a counter of foreground operations. The pauses are longer while it rises. */
+  /** Without `foregroundCount`, the job gets the share of an idle node under any load. */
   constructor(
     private readonly clock: Clock,
-    private readonly foregroundCount: () => number = () => 0,
+    private readonly priority: keyof typeof priorities = 'maintenance',
+    private readonly foregroundCount: ForegroundCounter = () => 0,
   ) {
     this.lastForegroundCount = foregroundCount();
     this.resumedAtMs = clock.nowMs();
   }
 
+  /**
+   * Counts a wait for another paced job as a pause. If it counted as work, the two ends of a transfer would lengthen
+   * each other's pauses.
+   */
+  recordWait(waitedMs: number): void {
+    this.waitedMs += waitedMs;
+  }
+
+  /** Makes the next pause as long as under full load, for the sake of work that the foreground counter does not see. */
+  recordContention(): void {
+    this.isContended = true;
+  }
+
   async pace(): Promise<void> {
-    const workedMs = this.clock.nowMs() - this.resumedAtMs;
-    if (workedMs < minSliceMs) return;
+    const workedMs = this.clock.nowMs() - this.resumedAtMs - this.waitedMs;
+    if (workedMs < sliceMs) return;
+    // Operations that arrive during a pause count towards the next one, so the pauses grow under a steady load.
     const foregroundCount = this.foregroundCount();
-    const pauseMs =
-      foregroundCount === this.lastForegroundCount
-        ? Math.min(pauseFactor * workedMs, maxPauseMs)
-        : Math.min(yieldingPauseFactor * workedMs, maxYieldingPauseMs);
+    const operations = this.isContended ? Number.POSITIVE_INFINITY : foregroundCount - this.lastForegroundCount;
     this.lastForegroundCount = foregroundCount;
-    await pause(this.clock, pauseMs);
+    this.isContended = false;
+    const pauseMs = priorities[this.priority](workedMs, operations) - this.waitedMs;
+    if (pauseMs > 0) await pause(this.clock, pauseMs);
+    else await new Promise<void>((resolve) => this.clock.defer(resolve));
     this.resumedAtMs = this.clock.nowMs();
+    this.waitedMs = 0;
+  }
+}
+
+/** Lets concurrent jobs take turns at their slices, so that together they use no more time than one. */
+export class TurnQueue {
+  /** Resolves when the last turn that was requested has ended. */
+  private lastTurn: Promise<void> = Promise.resolve();
+
+  /** `pace` pauses after a slice of any job, before the next turn begins. */
+  constructor(private readonly pace: () => Promise<void>) {}
+
+  async run(job: (pacer: Pacer) => Promise<void>): Promise<void> {
+    let endTurn: (() => void) | undefined;
+    const pace = async (): Promise<void> => {
+      if (endTurn !== undefined) await this.pace();
+      endTurn?.();
+      endTurn = await this.takeTurn();
+    };
+    try {
+      await job({ pace });
+    } finally {
+      endTurn?.();
+    }
+  }
+
+  /** Resolves to the function that ends the turn. */
+  private takeTurn(): Promise<() => void> {
+    return new Promise((resolveStarted) => {
+      this.lastTurn = this.lastTurn.then(() => new Promise<void>((resolveEnded) => resolveStarted(resolveEnded)));
+    });
   }
 }

@@ -39,7 +39,7 @@ export * from './snapshots/snapshot-files.js';
 export { SnapshotParser } from './snapshots/snapshot-parser.js';
 export type { SnapshotPreload } from './snapshots/snapshot-preload.js';
 export type { SnapshotSource } from './snapshots/snapshot-source.js';
-export { minSnapshotShare, type ReceivedSnapshot } from './snapshots/state-replacer.js';
+export type { ReceivedSnapshot } from './snapshots/state-replacer.js';
 export type { SplitListener } from './splits/splitter.js';
 export { StateMachine } from './state-machine.js';
 export type { StateMachineOptions, StoreStatistics } from './state-machine-options.js';

@@ -13,6 +13,7 @@
  */
 
 import {
+  BackgroundPacer,
   messageOf,
   type NodeId,
   noReplica,
@@ -20,6 +21,7 @@ import {
   type ReplicaId,
   RingraftError,
   type ShardId,
+  TurnQueue,
 } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
 import {
@@ -42,7 +44,6 @@ import type { DirectoryLevel } from './directory-level.js';
 import { checkDispensable, shardReportOf, stepMembership } from './membership.js';
 import { commitLog, createReplica, type DamagedReplica, type DeferredCleanups, openGroups } from './open-groups.js';
 import { RangeClaims } from './range-claims.js';
-import { RemovalPacing } from './removal-pacing.js';
 import { ReplicaRepair } from './replica-repair.js';
 import { SplitReplicas } from './split-replicas.js';
 
@@ -86,7 +87,7 @@ export class Replicas {
   /** The shards whose removal an earlier incarnation did not finish. */
   private readonly unfinishedRemovals: ShardId[] = [];
   private readonly repair: ReplicaRepair;
-  private readonly removalPacing: RemovalPacing;
+  private readonly removalTurns: TurnQueue;
   readonly claims: RangeClaims;
   readonly splitReplicas: SplitReplicas;
   /** The shards that were placed here but had no replica at the last check. */
@@ -110,12 +111,7 @@ export class Replicas {
       },
       onCreated: (group) => this.startReplica(group),
     });
-    this.removalPacing = new RemovalPacing({
-      clock: deps.clock,
-      demand: () => deps.store.foregroundActivity() + (deps.leaderlessStore?.foregroundActivity() ?? 0),
-      isMoving: () => deps.localMap.current.shards.some(isMoving),
-      isAwaited: () => this.isRemovalAwaited,
-    });
+    this.removalTurns = this.createRemovalTurns();
     const isChanging = (id: ShardId): boolean =>
       this.removingShards.has(id) || this.repair.isWaiting(id) || this.splitReplicas.isChanging(id);
     this.claims = new RangeClaims({ ...deps, isChanging });
@@ -284,9 +280,22 @@ export class Replicas {
     this.removeData(shardId).catch((error: unknown) => this.deps.groups.fail(error));
   }
 
+  /** Removals give way to clients and to any replica of the cluster that moves, unless other work waits for them. */
+  private createRemovalTurns(): TurnQueue {
+    const { deps } = this;
+    const demand = (): number => deps.store.foregroundActivity() + (deps.leaderlessStore?.foregroundActivity() ?? 0);
+    const awaitedPacer = new BackgroundPacer(deps.clock, 'snapshot', demand);
+    const pacer = new BackgroundPacer(deps.clock, 'removal', demand);
+    return new TurnQueue(() => {
+      if (this.isRemovalAwaited) return awaitedPacer.pace();
+      if (deps.localMap.current.shards.some(isMoving)) pacer.recordContention();
+      return pacer.pace();
+    });
+  }
+
   private async removeData(shardId: ShardId): Promise<void> {
     await commitLog(this.deps.wal);
-    await this.removalPacing.run((pacer) => this.deps.store.removeShard(shardId, pacer));
+    await this.removalTurns.run((pacer) => this.deps.store.removeShard(shardId, pacer));
     this.removedCount++;
     this.removingShards.delete(shardId);
     if (this.removingShards.size === 0) this.isHurried = false;

@@ -10,8 +10,8 @@
  *    and sent again.
  */
 import {
+  BackgroundPacer,
   type ForegroundCounter,
-  ForegroundPacer,
   messageOf,
   RingraftError,
   type Runtime,
@@ -20,7 +20,6 @@ import {
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import type { SnapshotRequest } from '../../../raft/index.js';
 import {
-  minSnapshotShare,
   type ReceivedSnapshot,
   type SnapshotFiles,
   type SnapshotPreload,
@@ -69,14 +68,14 @@ export class SnapshotReceiver {
   private readonly pendingOffers = new Set<string>();
   /** Serializes the steps of all transfers. */
   private stepQueue: Promise<void> = Promise.resolve();
-  private readonly pacer: ForegroundPacer;
+  private readonly pacer: BackgroundPacer;
   private idleSinceMs: number;
   private isStopped = false;
   /** The total bytes staged, including abandoned transfers. */
   stagedBytes = 0;
 
   constructor(private readonly deps: SnapshotReceiverDeps) {
-    this.pacer = new ForegroundPacer(deps.clock, deps.demand, minSnapshotShare);
+    this.pacer = new BackgroundPacer(deps.clock, 'snapshot', deps.demand);
     this.idleSinceMs = deps.clock.nowMs();
   }
 

@@ -14,9 +14,9 @@
  */
 import { crc32 } from 'node:zlib';
 import {
+  type BackgroundPacer,
   type Clock,
   emptyBytes,
-  type ForegroundPacer,
   RingraftError,
   type ShardId,
   type Timer,
@@ -98,7 +98,7 @@ export class SnapshotTransfer {
       /** Whether the receiver's node sends Raft messages. */
       readonly isReceiverAlive: () => boolean;
       readonly onProgress: () => void;
-      readonly pacer: ForegroundPacer;
+      readonly pacer: BackgroundPacer;
       /** The rate limiter that each chunk waits for. */
       readonly bandwidth: TokenBucket;
       /** Called with the size of every message sent, including retransmissions. */

@@ -14,8 +14,8 @@
  *    no more than the cluster map's `settings.snapshotBytesPerSecond`.
  */
 import {
+  BackgroundPacer,
   type ForegroundCounter,
-  ForegroundPacer,
   isRingraftError,
   messageOf,
   type NodeId,
@@ -26,12 +26,7 @@ import {
 import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMap, type SentSnapshot, snapshotSubject } from '../../../protocol/wire/index.js';
 import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
-import {
-  minSnapshotShare,
-  type SnapshotFiles,
-  type SnapshotPreload,
-  type StateMachine,
-} from '../../../storage/state-machine/index.js';
+import { type SnapshotFiles, type SnapshotPreload, type StateMachine } from '../../../storage/state-machine/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -244,7 +239,7 @@ export class SnapshotTransport {
       isStillNeeded,
       onProgress,
       isReceiverAlive: () => hasRecentContact(node),
-      pacer: new ForegroundPacer(clock, this.demand, minSnapshotShare),
+      pacer: new BackgroundPacer(clock, 'snapshot', this.demand),
       bandwidth: this.bandwidth,
       onBytes: (bytes) => {
         this.bytesSent += bytes;

@@ -23,7 +23,6 @@ import {
   type BucketId,
   type Clock,
   emptyBytes,
-  ForegroundPacer,
   isOrderedKey,
   keyAfter,
   mapKey,
@@ -312,7 +311,9 @@ export class Checkpoint {
     // Single-key ranges are the recently changed keys of an incremental backup. Reading them takes a fixed share
     // of the time under any load, because a continuous archive must keep up with the writers.
     const pacer =
-      ranges[0]?.isOneKey === true ? new BackgroundPacer(clock) : new ForegroundPacer(clock, foregroundActivity);
+      ranges[0]?.isOneKey === true
+        ? new BackgroundPacer(clock)
+        : new BackgroundPacer(clock, 'backup', foregroundActivity);
     const deadlineMs = clock.nowMs() + maxChunkMs;
     const lines = new LineBuffer();
     let lastVisitedKey: Buffer | undefined;

@@ -134,7 +134,7 @@ export class Digests {
     const tree = new MerkleTree(arc);
     const buckets = new Map<BucketId, bigint>();
     const pairVerifier = new PairVerifier(engine);
-    const pacer = new BackgroundPacer(clock, foregroundActivity);
+    const pacer = new BackgroundPacer(clock, 'maintenance', foregroundActivity);
     for await (const pairs of readIteratorPages([dataIterator])) {
       await pairVerifier.verify(pairs);
       if (!this.isCurrent(shard, index)) return;

@@ -9,7 +9,6 @@ import {
   type Clock,
   emptyBytes,
   type ForegroundCounter,
-  ForegroundPacer,
   firstFeatureLevel,
   type Pacer,
   RingraftError,
@@ -37,9 +36,6 @@ import {
   writeIntent,
 } from './snapshot-install.js';
 import { SnapshotPreload } from './snapshot-preload.js';
-
-/** The share of a busy node's time that sending, receiving or installing a snapshot keeps. */
-export const minSnapshotShare = 0.2;
 
 /** The path of a staged file, or a preload that has the whole snapshot. */
 export type ReceivedSnapshot = string | SnapshotPreload;
@@ -224,7 +220,7 @@ export class StateReplacer {
   }
 
   private createPacer(): Pacer {
-    const pacer = new ForegroundPacer(this.deps.clock, this.deps.foregroundActivity, minSnapshotShare);
+    const pacer = new BackgroundPacer(this.deps.clock, 'snapshot', this.deps.foregroundActivity);
     return {
       pace: () => {
         this.sliceCount++;

@@ -279,6 +279,23 @@ test('a removal gives way to the clients of leaderless buckets', async (t) => {
   t.is(clock.nowMs() - startedMs, 19);
 });
 
+test('a removal that other work waits for keeps a fifth of a busy node', async (t) => {
+  const fixture = await Fixture.start();
+  const { clock, replicas } = fixture;
+  fixture.holdsRemovals = true;
+  replicas.confirmMap(elsewhere);
+  await fixture.pass(10);
+  replicas.hurryRemovals();
+  const work = fixture.removalWork as Pacer;
+  await clock.until(work.pace());
+  await clock.until(work.pace());
+  fixture.leaderlessDemand = 100;
+  clock.skip(1);
+  const startedMs = clock.nowMs();
+  await clock.until(work.pace());
+  t.is(clock.nowMs() - startedMs, 4);
+});
+
 const waitsForRemoval: Record<string, (fixture: Fixture) => unknown> = {
   'a forced recovery': ({ replicas }) => replicas.hurryRemovals(),
   'the renewal of a damaged ordered index': ({ damage }) => damage.markIndexDamaged('a bad block'),

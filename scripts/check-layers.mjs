@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { allowed, areas, builders, builderUsers, oneDoor, rooms, roots } from './layer-rules.mjs';
+import { allowed, areas, builders, builderUsers, deprecatedTypeLists, oneDoor, rooms, roots } from './layer-rules.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
@@ -205,7 +205,7 @@ export function check(files, plan = rooms) {
     checkChance(path, text, say);
     checkCheckerImports(path, text, say);
     checkFeatureGate(path, text, say);
-    if (!path.startsWith('src/')) continue;
+    if (!path.startsWith('src/') || deprecatedTypeLists.includes(path)) continue;
     checkImports(path, text, say, edges, plan);
     if (spreadsIntoCall(text)) say('makes a list the arguments of a call: use highest, lowest or append of src/base');
   }

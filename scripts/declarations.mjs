@@ -13,10 +13,15 @@ const emitted = join(root, '.build', 'types');
 const target = join(root, 'dist', 'lib');
 /** API Extractor's output. */
 const extracted = join(root, '.build', 'extracted');
-/** By the name of the file: where its types begin. */
+/** By the name of the file that is written: the modules of src that list its public and its deprecated exports. */
+const exportLists = {
+  index: { current: 'index', deprecated: 'deprecated-types' },
+  kv: { current: 'client/nats-kv/index', deprecated: 'deprecated-kv-types' },
+};
+/** API Extractor takes one module for each file that it writes. */
 const entries = {
-  index: join(emitted, 'src', 'index.d.ts'),
-  kv: join(emitted, 'src', 'client', 'nats-kv', 'index.d.ts'),
+  index: join(emitted, 'index.d.ts'),
+  kv: join(emitted, 'kv.d.ts'),
   testing: join(emitted, 'src', 'tools', 'testing', 'test-cluster.d.ts'),
 };
 
@@ -43,7 +48,7 @@ function configOf(name) {
       reportFileName: name,
       reportFolder: join(extracted, 'api'),
       reportTempFolder: extracted,
-      // `withAllTypesExported` makes these public too.
+      // A program depends on the types that public ones mention, although it cannot import them.
       includeForgottenExports: isSelfContained,
     },
     docModel: { enabled: false },
@@ -89,21 +94,44 @@ function withNamedConstants(text) {
   return named;
 }
 
-/**
- * Exports every type that the public ones mention, so that a program can name whatever it is given. A class that the
- * module does not export at run time is exported as a type only.
- */
-function withAllTypesExported(text, values) {
-  const typesOnly = text.replaceAll(/^export (declare (?:abstract )?class (\w+))/gm, (whole, unexported, name) =>
-    values.includes(name) ? whole : unexported,
+/** The names that a module of src exports. */
+function exportsOf(module) {
+  const text = readFileSync(join(emitted, 'src', `${module}.d.ts`), 'utf8').replaceAll(/\/\*[\s\S]*?\*\//g, '');
+  const listed = Array.from(
+    text.matchAll(/^export (?:type )?\{([^}]*)\}/gm),
+    ([, list]) => list.match(/\w+(?=\s*(?:,|$))/g) ?? [],
   );
-  const declared = typesOnly.matchAll(/^declare (?:type|interface|class|abstract class) (\w+)/gm);
-  return `${typesOnly.trimEnd()}\n\nexport type {\n${Array.from(declared, ([, name]) => `    ${name},\n`).join('')}};\n`;
+  const declared = Array.from(text.matchAll(/^export (?:declare )?(?:abstract )?\w+ (\w+)/gm), ([, name]) => name);
+  return [...listed.flat(), ...declared];
+}
+
+/**
+ * API Extractor puts `export` on each declaration. That turns a class that is exported as a type into a value, and a
+ * tag there would also mark the public signatures that mention the type. So both kinds move to a list of their own.
+ */
+function withTypeOnlyExports(text, values, deprecated) {
+  const names = new Set();
+  const declarations = text.replaceAll(
+    /^export (declare (?:abstract )?(\w+) (\w+))/gm,
+    (exported, local, kind, name) => {
+      const staysExported =
+        kind === 'type' || kind === 'interface' ? !deprecated.includes(name) : values.includes(name);
+      if (staysExported) return exported;
+      names.add(name);
+      return local;
+    },
+  );
+  const tag = '/** @deprecated This type is internal. Derive it from the public type or method that uses it. */';
+  const list = [...names].map((name) => `    ${deprecated.includes(name) ? `${tag}\n    ` : ''}${name},\n`);
+  return `${declarations.trimEnd()}\n\nexport type {\n${list.join('')}};\n`;
 }
 
 // The compiler does not emit this file, since protobufjs wrote it as a declaration.
 const messageTypes = join('src', 'protocol', 'proto', 'generated', 'messages.d.ts');
 cpSync(join(root, messageTypes), join(emitted, messageTypes));
+for (const [name, { current, deprecated }] of Object.entries(exportLists)) {
+  writeFileSync(entries[name], `export * from './src/${current}.js';\nexport * from './src/${deprecated}.js';\n`);
+}
 const [stamp, hash] = [join(extracted, 'stamp'), hashOf(emitted)];
 if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== hash) {
   await extract();
@@ -111,13 +139,13 @@ if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== hash) {
 }
 cpSync(join(extracted, 'api'), join(root, 'dist', 'api'), { recursive: true });
 mkdirSync(target, { recursive: true });
-for (const name of ['index', 'kv']) {
+for (const [name, { deprecated }] of Object.entries(exportLists)) {
   const text = readFileSync(join(extracted, `${name}.d.ts`), 'utf8');
   const values = Object.keys(await import(pathToFileURL(join(target, `${name}.js`))));
   // The compiler looks for Node's types only where it is told to.
   writeFileSync(
     join(target, `${name}.d.ts`),
-    `/// <reference types="node" />\n${withAllTypesExported(withNamedConstants(text), values)}`,
+    `/// <reference types="node" />\n${withTypeOnlyExports(withNamedConstants(text), values, exportsOf(deprecated))}`,
   );
 }
 

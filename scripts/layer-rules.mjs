@@ -365,12 +365,23 @@ export const roots = {
   'src/node/run-node.ts': nodeModules,
   'src/node/serve.ts': nodeModules,
   'src/node/services.ts': nodeModules,
-  'src/index.ts': ['base', 'client/core', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport'],
+  'src/index.ts': [
+    'base',
+    'client/core',
+    'client/direct',
+    'client/locks',
+    'client/sdk',
+    'protocol/transport',
+    'protocol/wire',
+  ],
   'src/client/index.ts': ['client/core', 'client/direct'],
   'src/transport/index.ts': ['protocol/transport'],
   'src/tools/faults/main.ts': allowed['tools/faults'],
   'src/tools/test-supervisor/main.ts': allowed['tools/test-supervisor'],
 };
+
+/** These files only list released types, wherever they are declared. No import rule applies to them. */
+export const deprecatedTypeLists = ['src/deprecated-types.ts', 'src/deprecated-kv-types.ts'];
 
 /**
  * The adapter factories with their modules, and the only files outside those modules that may import them. Tests may

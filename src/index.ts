@@ -1,6 +1,7 @@
 /**
  * The public API of the `ringraft` and `ringraft-client` packages. Every export here is a compatibility promise, so
- * each is listed by name. The folders' own index files export more, for internal use only.
+ * each is listed by name. The folders' own index files export more, for internal use only. The build adds the
+ * types of deprecated-types.ts.
  */
 export {
   ConflictError,
@@ -35,6 +36,7 @@ export type {
   KeyClient,
   KeyFacts,
   LeaderlessOptions,
+  LeaseResult,
   LookUpResult,
   MembersResult,
   Merged,
@@ -50,6 +52,7 @@ export type {
   Served,
   Settled,
   TouchResult,
+  TraceSource,
   TransactionComparison,
   TransactionOptions,
   TransactionOutcome,
@@ -61,7 +64,96 @@ export type {
   WriteOptions,
 } from './client/core/index.js';
 export { consistencies } from './client/core/index.js';
-export { connectClient, type Submit } from './client/direct/index.js';
+export { type Client, connectClient, type Submit } from './client/direct/index.js';
 export type { Elected, Held, KeptLease } from './client/locks/index.js';
-export * from './client/sdk/index.js';
-export { type Bus, connectNats, type Lane, type NatsClient, type NatsOptions } from './protocol/transport/index.js';
+export type {
+  Bucket,
+  BucketInfo,
+  BucketSettings,
+  CallOptions,
+  Changed,
+  ChangeOptions,
+  Codec,
+  Coding,
+  Conditions,
+  CopiedEntry,
+  CreateBucketOptions,
+  CreateOptions,
+  DeleteOptions,
+  Duration,
+  EnsureBucketOptions,
+  Entry,
+  EntryListOptions,
+  FoundListOptions,
+  FoundRangeOptions,
+  GetOptions,
+  GoneEvent,
+  HangingOptions,
+  History,
+  IndexInfo,
+  IndexOptions,
+  LeaderlessCallOptions,
+  Lease,
+  LeaseOptions,
+  ListedEntry,
+  ListOptions,
+  LockOptions,
+  Members,
+  MergeOptions,
+  ModifyOptions,
+  PurgeOptions,
+  PutEvent,
+  PutOptions,
+  RangeOptions,
+  RemoveOptions,
+  Replica,
+  ReplicaOptions,
+  Requirement,
+  ResetEvent,
+  ResetReason,
+  Store,
+  StoreAdministration,
+  StoreOptions,
+  TransactedBucket,
+  Transacting,
+  Transaction,
+  TransactionCallOptions,
+  TransactionConditions,
+  TransactionDone,
+  TransactionEntry,
+  TransactionWriteOptions,
+  TtlOptions,
+  UpdateOptions,
+  Version,
+  VersionOptions,
+  Watch,
+  WatchEvent,
+  WatchOptions,
+} from './client/sdk/index.js';
+export { bytes, connect, json, PartlyFailedError, text } from './client/sdk/index.js';
+export type {
+  Bus,
+  BusMessage,
+  BusSubscription,
+  Lane,
+  MessageStatus,
+  NatsClient,
+  NatsOptions,
+  PublishOptions,
+  Secret,
+  SubscribeOptions,
+  TlsServer,
+} from './protocol/transport/index.js';
+export { connectNats } from './protocol/transport/index.js';
+export type {
+  ClusterMap,
+  ClusterMapAnswer,
+  ManagerAnswer,
+  ManagerRequest,
+  MapBucket,
+  MapNode,
+  MapReplica,
+  MapShard,
+  NodeStatus,
+  ShardStatus,
+} from './protocol/wire/index.js';

@@ -43,7 +43,7 @@ export type ErrorDetails = {
 };
 
 /** The contents of `fields` for each error code. A field is present only if its value is known. */
-type KnownFields = {
+export type KnownFields = {
   /**
    * `revision` is the key's current revision, or 0 if the key does not exist. Leaderless buckets have no revisions and
    * report the current causal `context` instead, for use in the next write.

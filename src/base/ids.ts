@@ -8,7 +8,7 @@
  * - **bucket**: a named key space. Its `BucketId` (u16) is part of every stored key.
  */
 declare const brand: unique symbol;
-type Brand<T, Name extends string> = T & { readonly [brand]: Name };
+export type Brand<T, Name extends string> = T & { readonly [brand]: Name };
 
 export type NodeId = Brand<string, 'NodeId'>;
 export type ShardId = Brand<number, 'ShardId'>;

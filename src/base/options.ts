@@ -31,7 +31,7 @@ export type OptionDescription = Readonly<Record<string, OptionKind>>;
 export type BucketKey = { readonly placeholder: 'key' };
 export type BucketValue = { readonly placeholder: 'value' };
 
-type TypeOfKind<Kind, Key, Value> =
+export type TypeOfKind<Kind, Key, Value> =
   Kind extends OptionKind<infer Type>
     ? [Type] extends [BucketKey]
       ? Key

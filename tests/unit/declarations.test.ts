@@ -15,6 +15,27 @@ const { exports, dependencies } = JSON.parse(read('package.json')) as Described;
 const namesIn = (text: string, pattern: RegExp): string[] =>
   Array.from(text.matchAll(pattern), ([, name = '']) => name);
 
+/**
+ * Internal types that public ones mention, and that no release exported. A program cannot import them. If a type is
+ * meant to be public, list it in the entry point instead.
+ */
+const unexported: Readonly<Record<string, readonly string[]>> = {
+  './dist/lib/index.d.ts': [
+    'CoreClient',
+    'Leadership',
+    'LeadersSetting',
+    'NodeMachine',
+    'PlacementView',
+    'ReceptionStatus',
+    'RoutingClient',
+    'StandbyObstacle',
+    'StrayNode',
+    'VersionTraits',
+    'VoterStatus',
+  ],
+  './dist/lib/kv.d.ts': ['AddedField', 'BucketMethods', 'FullStatus'],
+};
+
 for (const entry of Object.values(exports)) {
   if (typeof entry === 'string') continue;
   const declarations = (): string => read(entry.types).replaceAll(/\/\*[\s\S]*?\*\//g, '');
@@ -24,13 +45,14 @@ for (const entry of Object.values(exports)) {
     t.deepEqual([...numbered], [], 'the public API mentions two types of one name: rename one in the source');
   });
 
-  test(`every type in ${entry.types} is exported`, (t) => {
+  test(`every type in ${entry.types} is exported, or known to be internal`, (t) => {
     const text = declarations();
     const listed = namesIn(text, /^export type \{([^}]*)\}/gm).flatMap((list) => list.split(/[\s,]+/));
     const local = namesIn(text, /^(?:declare )?(?:type|interface|enum|class|abstract class) (\w+)/gm);
     t.deepEqual(
-      local.filter((name) => !listed.includes(name)),
-      [],
+      local.filter((name) => !listed.includes(name)).sort(),
+      [...(unexported[entry.types] ?? [])].sort(),
+      'the public API mentions a type that its entry point does not list',
     );
   });
 
@@ -42,6 +64,22 @@ for (const entry of Object.values(exports)) {
     t.deepEqual([...declared].sort(), Object.keys(module).sort());
   });
 }
+
+test('only the exports of internal types are deprecated, and not their declarations', (t) => {
+  for (const [file, internal, wanted] of [
+    ['index', 'Inbox', 'Store'],
+    ['kv', 'OptionsOf', 'RingraftError'],
+  ] as const) {
+    const text = read(`dist/lib/${file}.d.ts`);
+    const deprecated = namesIn(text, /@deprecated This type is internal.*\*\/\s*(\w+),/g);
+    t.deepEqual(
+      [internal, wanted].map((name) => deprecated.includes(name)),
+      [true, false],
+    );
+    // An editor would strike out each use of a deprecated declaration in the public signatures.
+    t.deepEqual(namesIn(text, /@deprecated[^/]*\/\s*declare (?:abstract )?\w+ (\w+)/g), []);
+  }
+});
 
 test('nats is pinned to the version that the tests run against', (t) => {
   t.is(dependencies.nats, JSON.parse(read('node_modules/nats/package.json')).version);

@@ -121,7 +121,7 @@ export type HistoryResult = Served & {
 };
 
 /** The result of an operation that only leaderless buckets have. It has no revision. */
-type WithoutRevision = Merged & { readonly revision?: never };
+export type WithoutRevision = Merged & { readonly revision?: never };
 /** `found` is whether the member is in the set. */
 export type ContainsResult = Served & WithoutRevision & { readonly found: boolean };
 /** All members of a set in byte order, or all siblings of a key. */
@@ -150,10 +150,10 @@ export type LeaseResult = {
   readonly keyCount: number;
 };
 
-type Described = (typeof operations)[OperationName];
+export type Described = (typeof operations)[OperationName];
 /** The method names of the single-key operations. */
 export type MethodName = Described['method'];
-type DescriptionOf<Name extends MethodName> = Extract<Described, { readonly method: Name }>;
+export type DescriptionOf<Name extends MethodName> = Extract<Described, { readonly method: Name }>;
 
 /** The result types, by the `tells` field of an operation's description. */
 export type Results = {
@@ -173,7 +173,7 @@ export type Results = {
 /** The result type of a method. */
 export type ResultOf<Name extends MethodName> = Results[DescriptionOf<Name>['tells']];
 
-type Taken<Description> = Description extends { readonly takes: 'value' }
+export type Taken<Description> = Description extends { readonly takes: 'value' }
   ? { readonly value: Key }
   : Description extends { readonly takes: 'amount' }
     ? { readonly by?: number }
@@ -182,7 +182,9 @@ type Taken<Description> = Description extends { readonly takes: 'value' }
       : Description extends { readonly takes: 'changes' }
         ? { readonly changes: readonly Change[] }
         : unknown;
-type OperationOptions<Description> = Description extends { readonly access: 'read' } ? ReadOptions : WriteOptions;
+export type OperationOptions<Description> = Description extends { readonly access: 'read' }
+  ? ReadOptions
+  : WriteOptions;
 
 /** A single-key operation as data; `op` is the method name. A `touch` without `options.ttlMs` removes the TTL. */
 export type BatchOperation = {
@@ -193,7 +195,9 @@ export type BatchOperation = {
   } & Taken<DescriptionOf<Name>>;
 }[MethodName];
 
-type ServedOf<Description> = Description extends { readonly access: 'read' } ? { readonly served: Served } : unknown;
+export type ServedOf<Description> = Description extends { readonly access: 'read' }
+  ? { readonly served: Served }
+  : unknown;
 
 export type BatchResult = {
   readonly [Name in MethodName]: { readonly op: Name; readonly result: ResultOf<Name> } & ServedOf<DescriptionOf<Name>>;

@@ -1,4 +1,8 @@
-/** The entry point of `ringraft/kv`: the interface of `@nats-io/kv` on Ringraft buckets. */
+/**
+ * The entry point of `ringraft/kv`: the interface of `@nats-io/kv` on Ringraft buckets. Every export here is a compatibility
+ * promise. The build adds the types of src/deprecated-kv-types.ts.
+ */
+export type { ErrorCode, ErrorDetails, Happened, RingraftError } from '../../base/index.js';
 export type { KvCodec, KvCodecs, KvKeyCodec, KvPayloadCodec, Payload } from './codecs.js';
 export { JetStreamApiError } from './errors.js';
 export { Base64KeyCodec, NoopKvCodecs } from './keys.js';

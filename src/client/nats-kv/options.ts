@@ -212,8 +212,8 @@ export function validateOptions<Options extends object>(options: Options, schema
 }
 
 /** The exported types have the same modifiers as the types of the same name in `@nats-io/kv`. */
-type Writable<Options> = { -readonly [Name in keyof Options]: Options[Name] };
-type AllOf<Description> = Writable<Required<ExactOptionsOf<Description>>>;
+export type Writable<Options> = { -readonly [Name in keyof Options]: Options[Name] };
+export type AllOf<Description> = Writable<Required<ExactOptionsOf<Description>>>;
 
 export type KvmOptions = ExactOptionsOf<typeof kvmOptions>;
 export type KvOptions = AllOf<typeof bucketOptions> & Writable<ExactOptionsOf<typeof ringraftBucketOptions>>;

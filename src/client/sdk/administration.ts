@@ -81,10 +81,10 @@ const bucketSettings = {
 
 export type BucketSettings = ExactOptionsOf<typeof bucketSettings>;
 
-type OfCaches = 'cacheEvict' | 'maxBytes' | 'evict';
-type Labels = 'description' | 'metadata';
-type OfOrdered = 'ordered' | 'markerTtlMs';
-type OfLeaderless = 'merge' | 'writeQuorum' | 'readQuorum' | 'strict';
+export type OfCaches = 'cacheEvict' | 'maxBytes' | 'evict';
+export type Labels = 'description' | 'metadata';
+export type OfOrdered = 'ordered' | 'markerTtlMs';
+export type OfLeaderless = 'merge' | 'writeQuorum' | 'readQuorum' | 'strict';
 
 /** A secondary index of a bucket. */
 export type IndexInfo = {
@@ -145,7 +145,7 @@ export type BucketInfo = Required<
     readonly indexes?: readonly IndexInfo[];
   };
 
-type Passed = 'map' | 'nodeStatus' | 'transferLeader' | 'rebuildReplica' | 'metrics' | 'manage';
+export type Passed = 'map' | 'nodeStatus' | 'transferLeader' | 'rebuildReplica' | 'metrics' | 'manage';
 
 /** The admin API. The methods for the cluster map, nodes and the manager are those of the direct client. */
 export class StoreAdministration implements Pick<RingraftClient, Passed> {

@@ -4,6 +4,7 @@ export type {
   BucketSettings,
   CreateBucketOptions,
   IndexInfo,
+  IndexOptions,
   StoreAdministration,
 } from './administration.js';
 export type { Bucket } from './bucket.js';
@@ -16,6 +17,8 @@ export type {
   CallOptions,
   ChangeOptions,
   Conditions,
+  CreateOptions,
+  DeleteOptions,
   Duration,
   EntryListOptions,
   FoundListOptions,
@@ -23,12 +26,18 @@ export type {
   GetOptions,
   HangingOptions,
   LeaderlessCallOptions,
+  Lease,
   LeaseOptions,
   ListOptions,
   LockOptions,
+  MergeOptions,
+  ModifyOptions,
   PurgeOptions,
+  PutOptions,
   RangeOptions,
+  RemoveOptions,
   TtlOptions,
+  UpdateOptions,
   VersionOptions,
   WatchOptions,
 } from './options.js';
@@ -47,4 +56,4 @@ export type {
   TransactionConditions,
   TransactionWriteOptions,
 } from './transaction-options.js';
-export type { GoneEvent, PutEvent, Watch, WatchEvent } from './watch.js';
+export type { GoneEvent, PutEvent, ResetEvent, Watch, WatchEvent } from './watch.js';

@@ -41,7 +41,7 @@ export const duration = optionKind<Duration>(
   (value) => number.accepts(value) || (typeof value === 'string' && tryParseDuration(value) !== undefined),
 );
 
-type Lease = { readonly name: string; readonly revision: number };
+export type Lease = { readonly name: string; readonly revision: number };
 
 const lease = optionKind<Lease>('a lease returned by bucket.lease', (value) => {
   if (!objectOption().accepts(value)) return false;

@@ -31,7 +31,7 @@ export type GoneEvent<Key = string> = {
   readonly revision: number;
 };
 
-type ResetEvent = { readonly type: 'reset'; readonly reason?: ResetReason };
+export type ResetEvent = { readonly type: 'reset'; readonly reason?: ResetReason };
 
 export type WatchEvent<Value, Key = string> =
   | PutEvent<Value, Key>

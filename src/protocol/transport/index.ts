@@ -29,3 +29,4 @@ export { type NatsOptions, natsLoginOptions, natsOptionNames } from './nats-opti
 export { gather, request } from './request-reply.js';
 export { overlapsSubject } from './subject-patterns.js';
 export { connectWire, movableLanesOf, routeWatcherOf } from './wire-client/wire-bus.js';
+export type { Secret } from './credentials/secret-values.js';

@@ -1,2 +1,12 @@
 /** The public API of `ringraft/testing`. */
-export * from './test-cluster.js';
+export {
+  startTestCluster,
+  type TestBucket,
+  type TestCluster,
+  type TestClusterOptions,
+  type TestConnectOptions,
+  type TestIndex,
+  type TestLogin,
+  type TestSecurity,
+  type TestShard,
+} from './test-cluster.js';

@@ -107,7 +107,7 @@ export const leaseOptionKinds = {
   leaseRevision: number,
 };
 
-type ScanLevel = 'linearizable' | 'one';
+export type ScanLevel = 'linearizable' | 'one';
 
 export const filterOptionKinds = {
   /**

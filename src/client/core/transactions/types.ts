@@ -9,8 +9,10 @@ export type ComparisonSign = (typeof comparisonOperators)[number];
  */
 export type TransactionComparison = FieldsOfPart<typeof comparisonFields, 'key'>;
 
-type Operations = typeof operationFields;
-type Unconditional = { readonly [Name in Exclude<keyof Operations['delete'], keyof Operations['get']>]?: undefined };
+export type Operations = typeof operationFields;
+export type Unconditional = {
+  readonly [Name in Exclude<keyof Operations['delete'], keyof Operations['get']>]?: undefined;
+};
 
 export type TransactionWork =
   | ({ readonly op: 'get' | 'delete' } & FieldsOfPart<Operations['get'], 'key'> & Unconditional)

@@ -1,4 +1,5 @@
 /** The process of the program under test. It counts its timers and subscriptions, and has an uplink that can be slow. */
+
 import { type Clock, systemClock, systemRandom } from '../../../src/base/index.js';
 import {
   type BusSubscription,
@@ -6,7 +7,7 @@ import {
   type PublishOptions,
   TrafficMeter,
 } from '../../../src/protocol/transport/index.js';
-import type { Undo } from '../mutants/patching.js';
+import type { Undo } from '../../support/patching.js';
 import { type Network, SimEndpoint } from '../world/network.js';
 import type { SimProcess } from '../world/sim-process.js';
 import type { SimWorld } from '../world/world.js';

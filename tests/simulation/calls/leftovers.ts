@@ -1,12 +1,17 @@
 /** Finds what calls have left behind after their end. Each function describes one leftover, or returns undefined. */
+
+import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import type { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
+import { CoreClient } from '../../../src/client/core/core-client.js';
 import type { Store } from '../../../src/client/sdk/store.js';
 import type { CallsContext } from './context.js';
 import { releasedPrefix } from './store-program.js';
 
 export function findClientLeak({ neverAbortedSignal }: CallsContext, store: Store): string | undefined {
-  const { counts } = Reflect.get(Reflect.get(store, 'deps').keyClient, 'calls') as CallScheduler;
+  const { keyClient } = store['deps'];
+  assert(keyClient instanceof CoreClient);
+  const { counts } = keyClient['calls'] as CallScheduler;
   if (Object.values(counts).some((count) => count !== 0)) return `the scheduler has ${JSON.stringify(counts)}`;
   return getEventListeners(neverAbortedSignal, 'abort').length > 0 ? 'a signal still has a listener' : undefined;
 }

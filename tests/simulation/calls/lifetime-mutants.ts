@@ -1,4 +1,5 @@
 /** Mutants with which calls outlive their end, starve each other, or miss changes; see `../mutants/mutants.ts`. */
+
 import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker.js';
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
@@ -18,7 +19,7 @@ import { RoutedCall } from '../../../src/client/routing/routed-call.js';
 import { AdmissionController as NodeAdmission } from '../../../src/node/api/admission/admission.js';
 import { Cancellations } from '../../../src/node/api/cancellations.js';
 import { LeaderlessRequest } from '../../../src/node/watch/leaderless/leaderless-request.js';
-import { setGetter } from '../mutants/patching.js';
+import { setGetter } from '../../support/patching.js';
 
 export const lifetimeMutants = {
   'aborted-operation-sent'() {

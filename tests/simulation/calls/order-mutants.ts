@@ -1,4 +1,5 @@
 /** Mutants that break the order of calls or their results; see `../mutants/mutants.ts`. */
+
 import { DenialTracker } from '../../../src/client/api/exchange/denial-tracker.js';
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { SameKeyBatch as ApiKeyBatch } from '../../../src/client/api/keys/same-key-batch.js';
@@ -26,7 +27,7 @@ import { WriteRefusals } from '../../../src/node/multiraft/operations/writes/wri
 import { CommandKind } from '../../../src/protocol/wire/index.js';
 import { EntryDeduplicator } from '../../../src/storage/state-machine/commands/entry-deduplicator.js';
 import { KeyFences } from '../../../src/storage/state-machine/sessions/key-fences.js';
-import { setGetter, setReadonly } from '../mutants/patching.js';
+import { setGetter, setReadonly } from '../../support/patching.js';
 
 export const orderMutants = {
   'calls-not-queued': () => setGetter(KeyCall.prototype, 'access', () => []),

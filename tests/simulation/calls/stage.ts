@@ -1,7 +1,8 @@
 /** What scenarios and episodes act on. */
+
 import { ringHash } from '../../../src/protocol/ring/index.js';
 import type { MapShard } from '../../../src/protocol/wire/index.js';
-import type { Undo } from '../mutants/patching.js';
+import { removePatch, type Undo } from '../../support/patching.js';
 import type { SimFault } from '../world/faults/faults.js';
 import type { ClientBus } from './client-process.js';
 import type { CallsContext } from './context.js';
@@ -37,7 +38,7 @@ export function silenceShard({ site }: CallsContext, { id }: MapShard): Undo {
   const rafts = groups.filter(({ shardId }) => shardId === id).map(({ raft }) => raft);
   for (const raft of rafts) raft.step = () => {};
   return () => {
-    for (const raft of rafts) Reflect.deleteProperty(raft, 'step');
+    for (const raft of rafts) removePatch(raft, 'step');
   };
 }
 

@@ -14,14 +14,11 @@ type AdvertisedClock = { readonly shardId: ShardId; readonly clock: NodeClock };
 /** The hook of the current run in this process. */
 let onAdvertised: ((clocks: readonly AdvertisedClock[]) => void) | undefined;
 
-type WriteClocks = (writer: unknown, clocks: readonly AdvertisedClock[]) => void;
-const write = Reflect.get(ClockExchange.prototype, 'writeClocks') as WriteClocks;
-Object.defineProperty(ClockExchange.prototype, 'writeClocks', {
-  value(this: ClockExchange, ...[writer, clocks]: Parameters<WriteClocks>) {
-    onAdvertised?.(clocks);
-    write.call(this, writer, clocks);
-  },
-});
+const writeClocks = ClockExchange.prototype['writeClocks'];
+ClockExchange.prototype['writeClocks'] = function (writer, clocks) {
+  onAdvertised?.(clocks);
+  writeClocks.call(this, writer, clocks);
+};
 
 export class AdvertisedClockCheck {
   /** The last advertised node clock, by node and shard. */

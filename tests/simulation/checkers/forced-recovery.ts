@@ -7,7 +7,7 @@ import type { NodeId, ShardId } from '../../../src/base/index.js';
 import type { Host } from '../../../src/node/multiraft/index.js';
 import { ringHash } from '../../../src/protocol/ring/index.js';
 import { allShards, type ClusterMap } from '../../../src/protocol/wire/index.js';
-import { type StateMachine, splitRecordOf } from '../../../src/storage/state-machine/index.js';
+import { splitRecordOf } from '../../../src/storage/state-machine/index.js';
 import type { SimCluster } from '../world/sim-cluster.js';
 
 /** The greatest index that is still committed in the shard of a key. */
@@ -37,7 +37,7 @@ function survivingIndex(
     return durableIndex === 0 ? [] : [Math.min(index, (lostSplit?.index ?? Number.POSITIVE_INFINITY) - 1)];
   });
   for (const host of hosts.values()) {
-    const { openShards } = (Reflect.get(host, 'deps') as { store: StateMachine }).store;
+    const { openShards } = host['deps'].store;
     if (
       ![...host.replicasAwaitingRebuild()].some((replica) => replica.shardId === shardId) ||
       !openShards.isOpen(shardId)

@@ -26,8 +26,6 @@ import {
   SystemKind,
   userKeyOfDataKey,
 } from '../../../src/storage/state-machine/records/keys.js';
-import type { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
-import type { ValueReader } from '../../../src/storage/state-machine/values/value-reader.js';
 import type { SimNode, SimNodeDeps } from '../world/sim-node.js';
 import type { SimWorld } from '../world/world.js';
 import { Violation } from './raft-checks.js';
@@ -104,10 +102,10 @@ export class IndexChecker {
 
   /** Called right after an entry is applied, before the next one. */
   onApplied({ id, machine }: SimNode, store: StateMachine, shardId: ShardId): void {
-    const shard = (Reflect.get(store, 'shards') as ReadonlyMap<ShardId, ShardState>).get(shardId);
+    const shard = store['shards'].get(shardId);
     if (shard?.indexes === undefined || machine.engine.isDamaged) return;
     this.counts.entries++;
-    const reader = Reflect.get(store, 'reader') as ValueReader;
+    const reader = store['reader'];
     const pairs = new Map(machine.engine.dump().map(([key, value]) => [key.toString('latin1'), value]));
     const unwrittenBatches = [...shard.inFlightWrites, ...(shard.pending === undefined ? [] : [shard.pending])];
     for (const { indexUpdates } of unwrittenBatches) {
@@ -135,9 +133,7 @@ export class IndexChecker {
       const key = Buffer.from(name, 'latin1');
       if (isDataKey(key)) yield [bucketOfDataKey(key), userKeyOfDataKey(key)];
     }
-    const { addedKeys } = Reflect.get(store, 'pipeline') as {
-      readonly addedKeys: readonly { sortedKeys(bucketId: BucketId): readonly string[] }[];
-    };
+    const { addedKeys } = store['pipeline'];
     for (const { bucketId } of this.knownIndexes.all()) {
       for (const keySet of addedKeys) {
         for (const name of keySet.sortedKeys(bucketId)) yield [bucketId, Buffer.from(name, 'latin1')];

@@ -3,7 +3,6 @@
  * had seen. From that follows what a key holds for any set of seen dots. The checker compares responses with it.
  */
 
-import type { CoordinatedRequest } from '../../../src/node/leaderless/coordinator/coordinated-request.js';
 import { LargeObjectAdmission } from '../../../src/node/leaderless/coordinator/large-objects.js';
 import { ReadCoordinator } from '../../../src/node/leaderless/coordinator/reads.js';
 import type { CausalContext } from '../../../src/node/leaderless/crdt/causal-context.js';
@@ -22,7 +21,7 @@ import {
 } from '../../../src/node/leaderless/crdt/version-vector.js';
 import { keyNameOf, type ObjectKey } from '../../../src/node/leaderless/replicas/object-key.js';
 import { isRefusal, ReplicaState } from '../../../src/node/leaderless/replicas/replica-state.js';
-import { type MergeKind, OperationKind, type OperationResult } from '../../../src/protocol/wire/index.js';
+import { type MergeKind, OperationKind } from '../../../src/protocol/wire/index.js';
 import { Violation } from './raft-checks.js';
 
 /** One write, or one change of an edit. The changes of an edit share their dot. */
@@ -111,15 +110,14 @@ const { write } = ReplicaState.prototype;
 ReplicaState.prototype.write = function (this: ReplicaState, key, merge, request, nowMs, timeUs, upToMs) {
   if (onWrite === undefined) return write.call(this, key, merge, request, nowMs, timeUs, upToMs);
   const change = merge === 'map' ? { ...request, maxBytes: maxMapBytes } : request;
-  const objects = Reflect.get(this, 'objects') as { find(key: ObjectKey): CrdtObject };
-  const before = objects.find(key);
+  const before = this['objects'].find(key);
   const written = write.call(this, key, merge, change, nowMs, timeUs, upToMs);
   if (isRefusal(written) && written.code === 'TOO_LARGE') checkSizeRefusal(before, change);
   if (isRefusal(written) || written.dots.length === 0) return written;
   const [actor, counter] = written.dots as [number, number];
   let entriesBeforeEviction = written.object.entries;
   if (merge === 'map' && change.edits !== undefined) {
-    const localObject = Reflect.get(this, 'withoutExpiredEntries').call(this, before, upToMs ?? nowMs) as CrdtObject;
+    const localObject = this['withoutExpiredEntries'](before, upToMs ?? nowMs);
     const unlimitedChange = { ...change, maxBytes: Infinity };
     const changeResult = applyChangeTo(
       localObject,
@@ -152,18 +150,16 @@ let onExpiry: ((expiresAtMs: number) => void) | undefined;
 
 const { compact } = ReplicaState.prototype;
 ReplicaState.prototype.compact = function (this: ReplicaState, key, upToMs, ...otherArgs) {
-  const objects = Reflect.get(this, 'objects') as { find(key: ObjectKey): CrdtObject };
-  for (const { expiresAtMs, isDeleted } of onExpiry === undefined ? [] : objects.find(key).entries)
+  for (const { expiresAtMs, isDeleted } of onExpiry === undefined ? [] : this['objects'].find(key).entries)
     if (!isDeleted && expiresAtMs > 0 && expiresAtMs <= upToMs) onExpiry?.(expiresAtMs);
   return compact.call(this, key, upToMs, ...otherArgs);
 };
 
 /** In a run, the long values and the fuller sets and maps count as large, so that their requests take turns. */
-const isLarge = Reflect.get(LargeObjectAdmission.prototype, 'isLarge') as (bytes: number, entries: number) => boolean;
-Object.defineProperty(LargeObjectAdmission.prototype, 'isLarge', {
-  value: (bytes: number, entries: number) =>
-    onWrite === undefined ? isLarge(bytes, entries) : bytes > 1000 || entries > 2,
-});
+const isLarge = LargeObjectAdmission.prototype['isLarge'];
+LargeObjectAdmission.prototype['isLarge'] = function (bytes, entries) {
+  return onWrite === undefined ? isLarge.call(this, bytes, entries) : bytes > 1000 || entries > 2;
+};
 
 /**
  * Called when a replica lost some objects and resets its node clock. Its other objects still reflect all earlier
@@ -180,24 +176,17 @@ ReplicaState.prototype.markDamaged = function (this: ReplicaState, actor) {
 /** Reports, for each read request, the dots that the queried replicas had seen of its key. */
 let onRead: ((requestId: number, seen: VersionVector) => void) | undefined;
 
-type ReplicaReadResult = { readonly object: CrdtObject; readonly seenDots: VersionVector };
-type ResponseBuilder = (
-  request: CoordinatedRequest,
-  reading: { readonly views: readonly ReplicaReadResult[] },
-) => OperationResult;
-const responseTo = Reflect.get(ReadCoordinator.prototype, 'buildResult') as ResponseBuilder;
-Object.defineProperty(ReadCoordinator.prototype, 'buildResult', {
-  value(this: ReadCoordinator, ...[request, reading]: Parameters<ResponseBuilder>) {
-    let seen = emptyVector;
-    for (const candidate of reading.views)
-      seen = joinVectors(joinVectors(seen, candidate.seenDots), candidate.object.context);
-    for (const { object } of reading.views) {
-      for (const { actor, number: counter } of object.entries) seen = withDot(seen, actor, counter);
-    }
-    onRead?.(request.operation.requestId, seen);
-    return responseTo.call(this, request, reading);
-  },
-});
+const buildResult = ReadCoordinator.prototype['buildResult'];
+ReadCoordinator.prototype['buildResult'] = function (request, reading) {
+  let seen = emptyVector;
+  for (const candidate of reading.views)
+    seen = joinVectors(joinVectors(seen, candidate.seenDots), candidate.object.context);
+  for (const { object } of reading.views) {
+    for (const { actor, number: counter } of object.entries) seen = withDot(seen, actor, counter);
+  }
+  onRead?.(request.operation.requestId, seen);
+  return buildResult.call(this, request, reading);
+};
 
 const dotKey = (actor: number, counter: number): string => `${actor}:${counter}`;
 /** A readable dot. The first digits of the actor are enough. */

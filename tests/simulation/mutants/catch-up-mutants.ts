@@ -1,5 +1,7 @@
 /** Known bugs of catching up behind a snapshot; see `mutants.ts`. */
+
 import { LogRetention } from '../../../src/node/multiraft/snapshots/log-retention.js';
+import { setReadonly } from '../../support/patching.js';
 
 /** A leader keeps only as much of the log behind a snapshot as fits in its memory. */
 function logTrimmedBehindSnapshot(): void {
@@ -7,7 +9,8 @@ function logTrimmedBehindSnapshot(): void {
   LogRetention.prototype.begin = function (this: LogRetention, ...args) {
     const retention = begin.apply(this, args);
     retention?.reader?.close();
-    return retention && Object.assign(retention, { reader: undefined });
+    if (retention !== undefined) setReadonly(retention, 'reader', undefined);
+    return retention;
   };
 }
 

@@ -1,8 +1,9 @@
 /** Mutants of follower reads and term checks; see `mutants.ts`. Each returns a function that undoes it. */
+
 import { FollowerReads } from '../../../src/node/multiraft/operations/reads/follower-reads.js';
 import { TermChecks } from '../../../src/node/multiraft/operations/reads/term-checks.js';
 import { PairedReads } from '../../../src/raft/reads/paired-reads.js';
-import { undoable } from './patching.js';
+import { undoable } from '../../support/patching.js';
 
 /** A follower serves gets as soon as it has a read index, whatever it has committed and applied. */
 function readBeforeCommit(): void {

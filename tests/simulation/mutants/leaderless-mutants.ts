@@ -1,4 +1,5 @@
 /** Mutants of leaderless buckets; see `mutants.ts`. */
+
 import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-exchange.js';
 import { ReplicaMaintenance } from '../../../src/node/leaderless/anti-entropy/maintenance.js';
 import { WriteCoordinator } from '../../../src/node/leaderless/coordinator/writes.js';
@@ -11,7 +12,7 @@ import type { Journal } from '../../../src/node/leaderless/replicas/journal.js';
 import { ReplicaSet } from '../../../src/node/leaderless/replicas/replica-set.js';
 import { ReplicaState } from '../../../src/node/leaderless/replicas/replica-state.js';
 import { OperationKind } from '../../../src/protocol/wire/index.js';
-import { setReadonly } from './patching.js';
+import { setReadonly } from '../../support/patching.js';
 
 /** More than the number of nodes, so that an actor modulo this number identifies its node. */
 const maxNodes = 32;

@@ -1,13 +1,14 @@
 /**
  * Mutants of leases, some modelled on bugs of other systems; see `mutants.ts`. Each returns a function that undoes it.
  */
+
 import { ClusterTime } from '../../../src/node/leaderless/nodes/cluster-time.js';
 import { LeaseKeeper } from '../../../src/node/multiraft/leases/lease-keeper.js';
 import { LedLeases } from '../../../src/node/multiraft/leases/led-leases.js';
 import { LeaseRules } from '../../../src/node/multiraft/operations/validation/lease-rules.js';
 import { LeaseTable } from '../../../src/storage/state-machine/leases/lease-table.js';
 import { SystemKind, systemKey } from '../../../src/storage/state-machine/records/keys.js';
-import { type Undo, undoable } from './patching.js';
+import { type Undo, undoable } from '../../support/patching.js';
 
 /** A lease's remaining time follows the wall clock of the current leader. */
 const leaseByLocalClock = (): Undo =>

@@ -9,7 +9,7 @@ import { IdentityCheck } from '../../../src/node/watch/identity-check.js';
 import { type PageFormat, Watches } from '../../../src/node/watch/index.js';
 import { TokenProof } from '../../../src/node/watch/sharded/token-proof.js';
 import { FailoverLog } from '../../../src/protocol/wire/index.js';
-import { undoable } from './patching.js';
+import { undoable } from '../../support/patching.js';
 
 /** As in release 0.2: a token has a bucket id and revisions, and a reset for another id has no reason. */
 function tokenOfAnotherHistory(): void {

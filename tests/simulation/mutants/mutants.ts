@@ -5,6 +5,7 @@
  * A mutant reaches private members by brackets, so that the compiler checks them; see `patching.ts`.
  * A mutant stays enabled until the process ends, unless `with-mutant.ts` enables it.
  */
+
 import { noReplica, type ShardId } from '../../../src/base/index.js';
 import { DiskSpaceMonitor } from '../../../src/node/multiraft/disks/disk-space-monitor.js';
 import { ReadIndexes } from '../../../src/node/multiraft/operations/reads/read-indexes.js';
@@ -32,6 +33,7 @@ import { Session } from '../../../src/storage/state-machine/sessions/sessions.js
 import { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
 import { SnapshotParser } from '../../../src/storage/state-machine/snapshots/snapshot-parser.js';
 import type { RecoveredGroup, Wal } from '../../../src/storage/wal/index.js';
+import { setGetter, setReadonly } from '../../support/patching.js';
 import { lifetimeMutants } from '../calls/lifetime-mutants.js';
 import { orderMutants } from '../calls/order-mutants.js';
 import { storeMutants } from '../store/mutants.js';
@@ -40,7 +42,6 @@ import { followerMutants } from './follower-mutants.js';
 import { withDelayedIndexEntries } from './index-mutants.js';
 import { leaderlessMutants } from './leaderless-mutants.js';
 import { scriptedLeaderlessSplitMutants } from './leaderless-split-mutants.js';
-import { setGetter, setReadonly } from './patching.js';
 import { quorumMutants } from './quorum-mutants.js';
 import { splitMutants } from './split-mutants.js';
 import { transactionMutants } from './transaction-mutants.js';
@@ -242,8 +243,8 @@ function damageTakenForTornTail(): void {
   mutationHooks.wal = (wal) => {
     const recovered = new Map<ShardId, RecoveredGroup>();
     for (const [shardId, group] of wal.recovered) recovered.set(shardId, { ...group, damage: undefined });
-    setReadonly(wal, 'recovered' satisfies keyof Wal, recovered);
-    setReadonly(wal, 'damage' satisfies keyof Wal, undefined);
+    setReadonly(wal, 'recovered', recovered);
+    setReadonly(wal, 'damage', undefined);
     return wal;
   };
 }

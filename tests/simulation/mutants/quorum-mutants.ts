@@ -1,11 +1,12 @@
 /** Mutants in which a leader skips its quorum; see `mutants.ts`. Real processes can run these too (`tests/chaos`). */
+
 import { noReplica } from '../../../src/base/index.js';
 import { Raft } from '../../../src/raft/index.js';
 import type { ReadIndexQueue } from '../../../src/raft/reads/read-index.js';
 import type { RaftReplica } from '../../../src/raft/replica.js';
 import { Proposals } from '../../../src/raft/replication/proposals.js';
 import type { AppendRequest, RaftMessage } from '../../../src/raft/types.js';
-import { setGetter, undoable } from './patching.js';
+import { setGetter, undoable } from '../../support/patching.js';
 
 /**
  * A node that believes it leads serves reads at once, until it hears of another leader. CheckQuorum is disabled too,

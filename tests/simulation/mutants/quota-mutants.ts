@@ -1,10 +1,11 @@
 /** Mutants of bucket quotas; see `mutants.ts`. Each returns a function that undoes it. */
+
 import { ShardQuotaEnforcer } from '../../../src/node/multiraft/quotas/shard-quota-enforcer.js';
 import { CommandKind } from '../../../src/protocol/wire/index.js';
 import { Applier } from '../../../src/storage/state-machine/commands/apply.js';
 import { LeaseTable } from '../../../src/storage/state-machine/leases/lease-table.js';
 import { QuotaTallies } from '../../../src/storage/state-machine/maintenance/quota-tallies.js';
-import { undoable } from './patching.js';
+import { undoable } from '../../support/patching.js';
 
 export const quotaMutants = {
   /** A victim is evicted even if it was rewritten after it was chosen. */

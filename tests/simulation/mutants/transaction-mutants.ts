@@ -1,4 +1,5 @@
 /** Mutants of transactions, some modelled on bugs of other systems; see `mutants.ts`. */
+
 import { UniqueChecks } from '../../../src/client/routing/unique/checks.js';
 import { WriteBarrier } from '../../../src/node/multiraft/backups/write-barrier.js';
 import type { RaftGroup } from '../../../src/node/multiraft/groups/group.js';
@@ -17,7 +18,7 @@ import type { Outcome } from '../../../src/storage/state-machine/index.js';
 import { UniqueFields } from '../../../src/storage/state-machine/indexes/unique-fields.js';
 import { TransactionTable } from '../../../src/storage/state-machine/shards/transaction-table.js';
 import { TransactionParticipant } from '../../../src/storage/state-machine/transactions/participant.js';
-import { setGetter } from './patching.js';
+import { removePatch, setGetter } from '../../support/patching.js';
 
 const isStep = ({ kind, value }: LogCommand, step: StepKind): boolean =>
   kind === CommandKind.Transaction && decodeTransactionStep(value).kind === step;
@@ -42,7 +43,7 @@ function writeUnderALock(): void {
     try {
       return run();
     } finally {
-      Reflect.deleteProperty(shard.transactions, 'hasLocks' satisfies keyof TransactionTable);
+      removePatch(shard.transactions, 'hasLocks');
     }
   };
 }

@@ -2,13 +2,14 @@
  * Mutants of value files, for `value-simulation.ts`. Each replaces a method of the product, and returns a function that
  * restores it.
  */
+
 import type { EngineBatch } from '../../../src/storage/engine/index.js';
 import { ValueFileAppender } from '../../../src/storage/value-files/appender.js';
 import { FileTable } from '../../../src/storage/value-files/file-table.js';
 import { fileRecordKey } from '../../../src/storage/value-files/format.js';
 import { type MoverDeps, ValueMover } from '../../../src/storage/value-files/mover.js';
 import { ValueBatch } from '../../../src/storage/value-files/value-batch.js';
-import { type Undo, undoable } from './patching.js';
+import { type Undo, undoable } from '../../support/patching.js';
 
 /** A file is deleted before the batches that emptied it are durable. */
 const spaceTakenTooEarly = (): Undo =>

@@ -11,6 +11,7 @@ import { ShardedBucketSource } from '../../../src/node/jetstream-api/consumers/s
 import { JetStreamService } from '../../../src/node/jetstream-api/service.js';
 import { QueueSubscriptions } from '../../../src/node/reception/queue-subscriptions.js';
 import { ReceiverState } from '../../../src/storage/state-machine/shards/receiver-state.js';
+import { setReadonly } from '../../support/patching.js';
 
 /** A JetStream write is executed without its expected revision. */
 function expectedSequenceIgnored(): void {
@@ -43,7 +44,7 @@ function countTooLow(): void {
 function listingUnpinned(): void {
   const { open } = OrderedBucketSource.prototype;
   OrderedBucketSource.prototype.open = function (this: OrderedBucketSource) {
-    Object.assign(this, { deps: { ...this['deps'], featureLevel: () => 0 } });
+    setReadonly(this, 'deps', { ...this['deps'], featureLevel: () => 0 });
     return open.call(this);
   };
 }

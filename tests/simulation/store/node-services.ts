@@ -4,6 +4,7 @@ import { pause, type Random } from '../../../src/base/index.js';
 import { connectRequests, findCluster, WatchClient } from '../../../src/client/api/index.js';
 import type { MirrorSupervisorDeps } from '../../../src/client/mirror/index.js';
 import type { OrderedReads } from '../../../src/node/watch/index.js';
+import { setReadonly } from '../../support/patching.js';
 import type { Network } from '../world/network.js';
 import type { ServiceSettings } from '../world/node-services.js';
 import { SimLeaf } from '../world/sim-leaf.js';
@@ -51,7 +52,7 @@ function observeListings(site: SimSite, process: SimProcess, reads: OrderedReads
       site.pinLostAtMs = site.world.nowMs;
     return page;
   };
-  Object.assign(reads, { read: observedRead });
+  setReadonly(reads, 'read', observedRead);
 }
 
 export async function startSiteServices(site: SimSite, node: SimNode, settings?: ServiceSettings): Promise<void> {

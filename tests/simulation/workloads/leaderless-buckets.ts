@@ -78,19 +78,16 @@ export const withBuckets = (map: ClusterMap, buckets: readonly MapBucket[]): Clu
 });
 
 /** The node's leaderless subsystem, or undefined if it has not started yet. */
-export const leaderlessOf = (host: Host): LeaderlessService | undefined =>
-  Reflect.get(host, 'leaderless') as LeaderlessService | undefined;
+export const leaderlessOf = (host: Host): LeaderlessService | undefined => host['leaderless'];
 
 /** The node's cluster time. */
-export const clusterTimeOf = (host: Host): ClusterTime =>
-  (Reflect.get(host, 'deps') as { readonly clock: ClusterTime }).clock;
+export const clusterTimeOf = (host: Host): ClusterTime => host['deps'].clock;
 
 /** The node's leaderless replicas, by shard. */
 export function leaderlessReplicasOf(host: Host | undefined): ReadonlyMap<ShardId, StoredReplica> {
   const leaderless = host === undefined ? undefined : leaderlessOf(host);
   if (leaderless === undefined) return new Map();
-  const replicas = Reflect.get(leaderless, 'localReplicas') as Iterable<StoredReplica>;
-  return new Map([...replicas].map((replica) => [replica.shardId, replica]));
+  return new Map([...leaderless.localReplicas].map((replica) => [replica.shardId, replica]));
 }
 
 export const replicaNodesAmong = (nodes: readonly SimNode[], shard: MapShard): readonly SimNode[] =>

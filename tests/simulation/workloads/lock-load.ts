@@ -99,7 +99,7 @@ export class LockLoad {
       await pause(clock, randomBetween(this.random, 10, 2500));
       if (randomBetween(this.random, 0, 4) === 0) {
         this.counts.abandoned++;
-        (Reflect.get(heldLock, 'lease') as { stop(): void }).stop();
+        heldLock['lease']['stop']();
         await pause(clock, lockTtlMs);
       } else await heldLock.release().catch(() => {});
     }

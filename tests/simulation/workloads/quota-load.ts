@@ -19,7 +19,6 @@ import {
 import type { BucketTally } from '../../../src/storage/state-machine/index.js';
 import { dataRange, userKeyOfDataKey } from '../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn, versionsIn } from '../../../src/storage/state-machine/records/stored-values.js';
-import type { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { ClusterScenario, ClusterScenarioOptions } from '../scenarios/cluster-scenario.js';
 import type { SimNode } from '../world/sim-node.js';
@@ -69,8 +68,7 @@ export function storedBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd
 
 /** Reads the private table, because the store's accessor would start a tally. */
 function tallyOf({ store }: SimNode, bucket: MapBucket, shard: MapShard): BucketTally | undefined {
-  const shards = store && (Reflect.get(store, 'shards') as ReadonlyMap<number, ShardState>);
-  const tally = shards?.get(shard.id)?.tallies?.get(bucket.id);
+  const tally = store?.['shards'].get(shard.id)?.tallies?.get(bucket.id);
   return tally?.state === 'counted' ? tally : undefined;
 }
 

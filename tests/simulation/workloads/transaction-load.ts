@@ -2,10 +2,11 @@
  * The bank workload: transfers between accounts in a separate bucket, and plain writes beside them, by clients that
  * crash and pause mid-transaction. The result is checked as in chaos runs (`tests/harness/chaos/checkers/ledger.ts`).
  */
+
 import { isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
-import type { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
+import type { RoutingClient } from '../../../src/client/routing/client.js';
 import type { SubmitOperation } from '../../../src/client/routing/transactions/steps.js';
 import { decodeTransactionStep, type MapBucket, normalizeBucket, StepKind } from '../../../src/protocol/wire/index.js';
 import { type Transfer, TransferLedger } from '../../harness/chaos/checkers/index.js';
@@ -129,8 +130,7 @@ export class TransactionLoad {
 
   /** A duplicate of a retried request may arrive after the transaction has ended. This makes that happen often. */
   private sendLateDuplicates(client: RingraftClient, { clock, name }: SimProcess): void {
-    const { coordinator } = Reflect.get(client, 'transactionSteps') as { coordinator: Coordinator };
-    const deps = Reflect.get(coordinator, 'deps') as { submit: SubmitOperation };
+    const deps: { submit: SubmitOperation } = (client as RoutingClient)['transactionSteps'].coordinator['deps'];
     const { submit } = deps;
     deps.submit = async (operation, timeoutMs, scope) => {
       // Delay some decisions until other clients have aborted the transaction.

@@ -9,6 +9,7 @@
  * 4. The only reason for a reset is `expired`.
  * 5. After the faults end, every watcher soon has everything.
  */
+
 import { isRingraftError, type Random, randomBetween, type ShardId } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';
@@ -24,6 +25,7 @@ import {
   shardsAtCount,
 } from '../../../src/protocol/wire/index.js';
 import { type ChangeHead, ChangeRing, StateMachine } from '../../../src/storage/state-machine/index.js';
+import type { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { Network } from '../world/network.js';
 import type { SimNode } from '../world/sim-node.js';
@@ -74,7 +76,7 @@ class ChangeOracle {
     ) {
       note.call(this, head, kind, bucketId, key, value, expiresAtMs);
       if (isLeaderless(bucketId)) return;
-      const { shardId } = head as unknown as { readonly shardId: ShardId };
+      const { shardId } = head as ShardState;
       const { revision } = head;
       newestRevisions.set(shardId, Math.max(newestRevisions.get(shardId) ?? 0, revision));
       if (bucketId !== watchedBucket.id) return;

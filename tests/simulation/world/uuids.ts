@@ -1,7 +1,8 @@
 /** Makes UUIDs deterministic. An application's client names its transactions by them, so they end up in the log. */
+
 import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
-import type { Undo } from '../mutants/patching.js';
+import type { Undo } from '../../support/patching.js';
 
 function replaceRandomUuid(randomUUID: typeof crypto.randomUUID): void {
   Object.assign(crypto, { randomUUID });

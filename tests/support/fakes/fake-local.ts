@@ -2,6 +2,7 @@
  * A local cluster without processes. Its state file and configuration are real, in a directory of its own. Its
  * processes are just ids, and its client responds for those that run.
  */
+
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,6 +14,7 @@ import { type LocalState, readState, writeState } from '../../../src/tools/local
 import { aClusterMap, aMapShard, withoutSystem } from '../builders/maps.js';
 import { aNode, aShard } from '../builders/statuses.js';
 import { aNodeView, aView } from '../builders/views.js';
+import { setGetter } from '../patching.js';
 import { FakeClient, type FakeRunOptions, type FakeRunResult, fastForwardClock, kvctl } from './fake-client.js';
 
 const bootstrapNodes = ['n1', 'n2', 'n3'];
@@ -58,7 +60,7 @@ export class FakeLocal {
     writeState(this.directory, state);
     this.client.statusOf = (id) => this.statusOf(id);
     this.client.onManage = (request) => this.respond(request);
-    Object.defineProperty(this.client, 'clusterMap', { get: () => this.mapResponse() });
+    setGetter(this.client, 'clusterMap', () => this.mapResponse());
   }
 
   get configPath(): string {

@@ -210,8 +210,7 @@ export class StoreFixture {
 
   /** Trims the removal records of the shard now. */
   async trimRemovals(): Promise<void> {
-    const shards = Reflect.get(this.store, 'shards') as ReadonlyMap<ShardId, ShardState>;
-    this.store.removals.trim(shards.get(testShard) as ShardState);
+    this.store.removals.trim(this.store['shards'].get(testShard) as ShardState);
     await this.store.removals.untilIdle();
   }
 

@@ -3,8 +3,10 @@
  * manager.
  * Method: simulated scenarios (`cluster-scenario.ts`).
  */
+
 import test from '#ava';
 import { type ReplicaId, systemShardId } from '../../../../src/base/index.js';
+import type { Manager } from '../../../../src/node/cluster/manager.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
@@ -239,11 +241,10 @@ test(
   'the manager takes one step at a time, however often it is woken',
   clusterScenario({ founders: 3, shards: 2 }, async (t, s) => {
     await s.start();
-    const server = Reflect.get(s.cluster.manager.cluster as object, 'manager') as object;
-    const manager = Reflect.get(server, 'manager') as { step(): Promise<void> };
-    const { step } = manager;
+    const manager = s.cluster.manager.cluster?.['manager']?.['manager'] as Manager;
+    const step = manager['step'];
     let steps = 0;
-    manager.step = () => {
+    manager['step'] = () => {
       steps++;
       return step.call(manager);
     };

@@ -2,6 +2,7 @@
  * Goal: a shard splits while it serves, and all state of a key moves with the key.
  * Method: simulated scenarios (`cluster-scenario.ts`). `cluster-seeds.test.ts` has splits amid random faults.
  */
+
 import test from '#ava';
 import { isRingraftError, type ShardId } from '../../../../src/base/index.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
@@ -10,6 +11,7 @@ import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wi
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
 import { scenarioBucket as bucket } from '../../../simulation/scenarios/scenario-client.js';
 import { retentionLimits, trimLimits } from '../../../simulation/world/retention.js';
+import { setReadonly } from '../../../support/patching.js';
 
 const first = 1 as ShardId;
 const middle = 2 ** 31;
@@ -163,9 +165,9 @@ test(
     const { store, host, process } = stuck as ReturnType<ClusterScenario['node']>;
     const { apply } = store as NonNullable<typeof store>;
     let isStuck = true;
-    Object.assign(store as object, {
-      apply: (...asked: Parameters<typeof apply>) => (isStuck && asked[0] === first ? undefined : apply(...asked)),
-    });
+    setReadonly(store as NonNullable<typeof store>, 'apply', (...asked) =>
+      isStuck && asked[0] === first ? undefined : apply(...asked),
+    );
     await splitFirst(s);
     await s.runFor(300);
     process?.run(() => store?.damagedShards.markDamaged(first, 'it applies nothing'));

@@ -1,4 +1,5 @@
 /** A split of leaderless replicas that meets tombstone collection, a backup, a salvage, or a node of another history. */
+
 import test from '#ava';
 import { type ShardId, systemClock } from '../../../../src/base/index.js';
 import { salvageReplicas } from '../../../../src/node/leaderless/index.js';
@@ -22,6 +23,7 @@ import {
   upperShard,
 } from '../../../simulation/scenarios/leaderless/leaderless-split-scenario.js';
 import { leaderlessReplicasOf } from '../../../simulation/workloads/leaderless-buckets.js';
+import { setReadonly } from '../../../support/patching.js';
 import { memoryEngine } from '../../../support/storage/memory-engine.js';
 
 const nodes = ['n1', 'n2', 'n3'];
@@ -96,7 +98,7 @@ test(
     const at = 0.75 * ringSize;
     const shards = s.map.shards.map((shard) => ({ ...shard, [shard.id === lowerShard ? 'arcEnd' : 'arcStart']: at }));
     const maps: LeaderlessMapSource = { current: { ...s.map, shards } as ClusterMap, bucket: () => story.bucket };
-    Reflect.set(Reflect.get(story.leaderlessAt('n1'), 'layout') as object, 'maps', maps);
+    setReadonly(story.leaderlessAt('n1')['layout'], 'maps', maps);
     story.delaySplits('n1', false);
     await s.runFor(5000);
     t.is(leaderlessReplicasOf(s.node('n1').host).size, 2);

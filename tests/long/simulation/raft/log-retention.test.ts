@@ -3,7 +3,6 @@
  * Method: simulated scenarios (`scenario.ts`).
  */
 import test from '#ava';
-import type { RaftLog } from '../../../../src/raft/log.js';
 import { untilCaughtUp } from '../../../simulation/scenarios/raft/catching-up.js';
 import { scenario } from '../../../simulation/scenarios/scenario.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
@@ -76,7 +75,7 @@ test(
       const [lagging, other] = s.followers() as [SimNode, SimNode];
       await s.fill(5, 300);
       s.partition([old.id], [lagging.id]);
-      const { replica: core } = s.group(other, s.shard).raft as unknown as { replica: { log: RaftLog } };
+      const core = s.group(other, s.shard).raft['replica'];
       for (let round = 0; round < 4; round++) {
         await s.fill(5, 1000, `missed-${round}`);
         await s.runFor(15);

@@ -1,7 +1,8 @@
 /** Goal: a programming error in a mutant is never counted as a finding. Method: direct calls. */
+
 import test from '#ava';
+import { setReadonly } from '../../../support/patching.js';
 import { Violation } from '../../checkers/raft-checks.js';
-import { setReadonly } from '../patching.js';
 import { assertNotStale } from './stale-mutant.js';
 
 test('a TypeError or ReferenceError, thrown or reported, fails the search and names the mutant', (t) => {
@@ -18,5 +19,6 @@ test('a passing run, a violation and a failed assertion are left to the search',
 });
 
 test('a mutant cannot overwrite a member that does not exist', (t) => {
+  // @ts-expect-error The compiler refuses it too.
   t.throws(() => setReadonly(new Map(), 'parts', 1), { message: 'Map has no member parts' });
 });

@@ -2,6 +2,7 @@
  * Goal: a snapshot scan shows one moment or fails, and its limits hold. Method: scripted scenarios on a simulated
  * cluster. The whole-store simulation checks snapshots under concurrent writes and faults.
  */
+
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../../../src/base/index.js';
 import { type ScanItem, type ScanOptions, snapshotHook } from '../../../../src/client/core/index.js';
@@ -13,8 +14,12 @@ import {
   maxSnapshots,
   maxSnapshotsPerBucket,
 } from '../../../../src/node/multiraft/backups/scan-snapshots.js';
+import type { DiskSpaceMonitor } from '../../../../src/node/multiraft/disks/disk-space-monitor.js';
+import type { Host } from '../../../../src/node/multiraft/host.js';
 import { defaultSplitPosition, type MapShard, type ScanSnapshotStep } from '../../../../src/protocol/wire/index.js';
+import type { LedShard } from '../../../../src/protocol/wire/scan-snapshots.js';
 import { takeCut } from '../../../../src/tools/backup/create/cut.js';
+import { removePatch, setReadonly } from '../../../support/patching.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startScenarioService } from '../scenario-service.js';
 
@@ -50,11 +55,11 @@ async function putAll(s: ClusterScenario, keys: string, value: string, bucket = 
 
 /** Pauses the writes of node n1 as a client does that never comes back. Resolves with whether the node agreed. */
 async function abandonPause(s: ClusterScenario, number: number): Promise<boolean> {
-  const { sendRequest } = Reflect.get(snapshotsOf(s.client.raw), 'deps');
-  const about = { op: 'scanSnapshot', snapshot: number.toString(16).padStart(16, '0'), bucket: 1 };
-  const send = (step: ScanSnapshotStep) => sendRequest('n1', { ...about, ...step }, 1000);
+  const { ask } = snapshotsOf(s.client.raw)['deps'];
+  const about = { op: 'scanSnapshot', snapshot: number.toString(16).padStart(16, '0'), bucket: 1 } as const;
+  const send = (step: ScanSnapshotStep) => ask('n1', { ...about, ...step }, 1000);
   try {
-    const { led } = await s.wait<{ led: [] }>(send({ step: 'prepare', mapEpoch: 0 }));
+    const { led } = (await s.wait(send({ step: 'prepare', mapEpoch: 0 }))) as { readonly led: readonly LedShard[] };
     await s.wait(send({ step: 'hold', shards: led }));
     return true;
   } catch (error) {
@@ -204,8 +209,8 @@ test(
     t.is(counted(s, 'scanSnapshots'), 0);
 
     const old = await take(s);
-    const parts = Reflect.get(Reflect.get(s.node('n1').host ?? {}, 'components').scanSnapshots, 'partsByRandomId');
-    for (const part of parts.values()) part.startedMs -= maxSnapshotAgeMs - 5000;
+    const parts = (s.node('n1').host as Host)['components'].scanSnapshots['partsByRandomId'];
+    for (const part of parts.values()) setReadonly(part, 'startedMs', part.startedMs - (maxSnapshotAgeMs - 5000));
     await s.runFor(4000);
     t.is((await read(s, old)).length, 4);
     await s.runFor(2000);
@@ -227,12 +232,12 @@ test(
   clusterScenario(single, async (t, s) => {
     await s.start();
     const snapshot = await take(s);
-    const { diskSpace } = s.node('n1');
-    Object.defineProperty(diskSpace, 'isFull', { value: true, configurable: true });
+    const diskSpace = s.node('n1').diskSpace as DiskSpaceMonitor;
+    setReadonly(diskSpace, 'isFull', true);
     await s.runFor(500);
     await t.throwsAsync(read(s, snapshot), lost);
     await t.throwsAsync(take(s), { code: 'DISK_FULL' });
-    Reflect.deleteProperty(diskSpace ?? {}, 'isFull');
+    removePatch(diskSpace, 'isFull');
   }),
 );
 

@@ -2,10 +2,12 @@
  * Goal: in every kind of bucket, imports, restores and exports give the same result on their fast paths as key by key.
  * Method: each runs both ways, with a split between the backup and the restores.
  */
+
 import test from '#ava';
 import { runBucketCommand } from '../../../../src/client/admin/index.js';
 import { bulkScanHook } from '../../../../src/client/core/index.js';
 import { pagedWritesOf } from '../../../../src/client/routing/index.js';
+import type { PagedWrites } from '../../../../src/client/routing/writes/paged-writes.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { gzip } from '../../../../src/tools/backup/data-files/gzip.js';
 import { createBackup, findChain, restoreBackup } from '../../../../src/tools/backup/index.js';
@@ -40,9 +42,12 @@ async function* groupOf(records: readonly ImportedRecord[]): AsyncGenerator<read
 }
 
 async function withoutPages<T>({ client }: ClusterScenario, work: () => Promise<T>): Promise<T> {
-  const paged = pagedWritesOf(client.raw) as object;
-  Reflect.set(paged, 'supportsPages', () => false);
-  return work().finally(() => Reflect.deleteProperty(paged, 'supportsPages'));
+  const paged = pagedWritesOf(client.raw) as PagedWrites;
+  const supportsPages = paged['supportsPages'];
+  paged['supportsPages'] = () => false;
+  return work().finally(() => {
+    paged['supportsPages'] = supportsPages;
+  });
 }
 
 async function contentOf({ client: { raw } }: ClusterScenario, name: string, isBulk: boolean) {

@@ -2,11 +2,13 @@
  * Goal: a watch, scan, count, lock or admin command that has ended holds nothing on a node, sends nothing more and leaves
  * no timer. Method: a store with each kind of login on a simulated node, whose responses the test can drop.
  */
+
 import { getEventListeners } from 'node:events';
 import test from '#ava';
 import { pause, systemClock } from '../../../../src/base/index.js';
 import { remainingTimeHook } from '../../../../src/client/core/index.js';
 import { bytes } from '../../../../src/client/sdk/index.js';
+import { setReadonly } from '../../../support/patching.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
 import { startNodeServices } from '../scenario-service.js';
 import { bucketKinds, logins, storeScenario } from '../store-scenario.js';
@@ -279,7 +281,7 @@ for (const [login, grants] of Object.entries(logins)) {
       for (running++; options[remainingTimeHook]() > 0; ) await pause(systemClock, 50);
       return running--;
     };
-    Object.assign(await startNodeServices(s, s.node('n1')), { findCount });
+    setReadonly(await startNodeServices(s, s.node('n1')), 'findCount', findCount);
     const failure = codeOf(store.bucket('sharded').findCount({ age: 1 }, { prefix, timeout: 3000 }));
     await s.until(() => running > 0, 1000, 'the count begins');
     t.is(await s.wait(failure), 'TIMEOUT');

@@ -1,8 +1,10 @@
 /** Goal: imports and restores in key pages store what single writes would, also where a page is refused or repeated. */
+
 import test from '#ava';
 import { levelFor } from '../../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../../src/client/admin/index.js';
 import { bulkScanHook, type ScanItem } from '../../../../src/client/core/index.js';
+import type { RoutingClient } from '../../../../src/client/routing/client.js';
 import { defaultSplitPosition, KeyChange, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { type ImportedRecord, storeRecords } from '../../../../src/tools/import-export/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -126,7 +128,7 @@ test(
     const deps = { clock: s.client.process.clock, signal: new AbortController().signal, timeoutMs: 5000 };
     const known = await s.wait(s.client.raw.bucketNamed('users'));
     await s.wait(createUniqueIndex(s.client.raw, { name: 'users', index: 'n', on: '$.n' }, deps));
-    const { buckets } = Reflect.get(Reflect.get(s.client.raw, 'paged'), 'deps');
+    const { buckets } = (s.client.raw as RoutingClient)['paged']['deps'];
     const { find } = buckets;
     buckets.find = async () => {
       buckets.find = find;

@@ -1,8 +1,9 @@
 /** Goal: a write to the new half of a shard succeeds although its client keeps writing to the old half during the split. */
+
 import test from '#ava';
 import { SplitProposer } from '../../../../src/node/multiraft/maintenance/split-proposer.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
-import { setReadonly, undoable } from '../../mutants/patching.js';
+import { undoable } from '../../../support/patching.js';
 import { clusterScenario } from '../cluster-scenario.js';
 
 const at = 2 ** 31;
@@ -14,7 +15,7 @@ test(
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
     await s.start();
     const resume = undoable([SplitProposer], () => {
-      setReadonly(SplitProposer.prototype, 'commandsFor', () => []);
+      SplitProposer.prototype['commandsFor'] = () => [];
     });
     await s.manage({ op: 'split', shard: 1, at });
     await s.runFor(100);

@@ -2,7 +2,9 @@
  * Goal: a full disk loses no data and keeps serving reads, and the node recovers by itself once there is free space.
  * Method: simulated scenarios (`scenario.ts`) in which a full disk cannot create log files.
  */
+
 import test from '#ava';
+import { removePatch } from '../../../support/patching.js';
 import { scenario } from '../scenario.js';
 import { scenarioBucket } from '../scenario-client.js';
 
@@ -144,6 +146,6 @@ test(
     node.start();
     await s.until(() => node.isServing, 3000, 'it starts');
     t.is(s.group(node, stuck).raft.lastIndex, lastIndex);
-    for (const raft of deaf) Reflect.deleteProperty(raft, 'step');
+    for (const raft of deaf) removePatch(raft, 'step');
   }),
 );

@@ -3,9 +3,11 @@
  * acknowledged write.
  * Method: simulated scenarios (`older-disk-stories.ts`). tests/long/simulation/disks/older-disk.test.ts has the rarer cases.
  */
+
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { RollbackDetector } from '../../../../src/node/multiraft/replicas/rollback-detector.js';
+import { setReadonly } from '../../../support/patching.js';
 import type { SimNode } from '../../world/sim-node.js';
 import {
   keyCount,
@@ -23,7 +25,7 @@ import {
 function ignoreLogMarks(t: ExecutionContext): void {
   const { onMarks } = RollbackDetector.prototype;
   RollbackDetector.prototype.onMarks = () => {};
-  t.teardown(() => void Object.assign(RollbackDetector.prototype, { onMarks }));
+  t.teardown(() => setReadonly(RollbackDetector.prototype, 'onMarks', onMarks));
 }
 
 for (const [part, pauseMs] of [

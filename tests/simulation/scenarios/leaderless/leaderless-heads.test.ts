@@ -6,7 +6,7 @@ import test from '#ava';
 import { type BucketId, emptyBytes, levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
 import type { LeaderlessBucket, LeaderlessService } from '../../../../src/node/leaderless/index.js';
 import { OperationKind, type ScanRequest, type ShardScanPage } from '../../../../src/protocol/wire/index.js';
-import type { Engine, EnginePair } from '../../../../src/storage/engine/index.js';
+import type { EnginePair } from '../../../../src/storage/engine/index.js';
 import { PageBudget } from '../../../../src/storage/state-machine/index.js';
 import { isDataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import type { SimNode } from '../../world/sim-node.js';
@@ -20,7 +20,7 @@ const largeBytes = 4000;
 const large = 'x'.repeat(largeBytes);
 
 const bucketOf = (s: Scenario, name: string) => s.map.buckets.find((one) => one.name === name) as LeaderlessBucket;
-const leaderlessOf = (node: SimNode): LeaderlessService => Reflect.get(node.host as object, 'leaderless');
+const leaderlessOf = (node: SimNode) => node.host?.['leaderless'] as LeaderlessService;
 
 /** Keys with their expiry times. */
 async function listed(s: Scenario, node: SimNode, name: string, keysOnly: boolean): Promise<[string, number][]> {
@@ -37,8 +37,8 @@ async function listed(s: Scenario, node: SimNode, name: string, keysOnly: boolea
 /** Empties the cache of the node's leaderless store, and counts the large values that its engine gives from then on. */
 async function cool(s: Scenario, node: SimNode): Promise<{ largeValues: number }> {
   await s.wait(new Promise((resolve) => node.process?.run(() => node.leaderlessStore?.syncMarker(resolve))));
-  const store = node.leaderlessStore as object;
-  const engine: Engine = Reflect.get(store, 'engine');
+  const store = node.leaderlessStore as NonNullable<SimNode['leaderlessStore']>;
+  const engine = store['engine'];
   const [getMany, iterator] = [
     engine.getMany.bind(engine),
     engine.iterate({ gte: Buffer.from('d'), lt: Buffer.from('e') }),
@@ -46,7 +46,7 @@ async function cool(s: Scenario, node: SimNode): Promise<{ largeValues: number }
   const pairs = new Promise<readonly EnginePair[]>((resolve) =>
     node.process?.run(() => iterator.next(1000, (_, found) => resolve(found))),
   );
-  for (const [key] of await s.wait(pairs)) Reflect.get(store, 'values').invalidate(key);
+  for (const [key] of await s.wait(pairs)) store['values'].invalidate(key);
   iterator.close();
   const read = { largeValues: 0 };
   engine.getMany = (keys, callback, ...more) =>
@@ -149,11 +149,11 @@ test(
     await sendTo(s, node, { kind: K.Add, bucket: 'set', key: 'grown', value: large, ttlMs: 3000 });
     await untilReplicasConverge(s);
     // Only reads repair this replica.
-    const peers = Reflect.get(leaderlessOf(behind), 'peers');
-    const answerers: Map<number, unknown> = Reflect.get(peers, 'handlers');
-    const [kept, ask] = [new Map(answerers), peers.sendRequest.bind(peers)];
-    answerers.clear();
-    peers.sendRequest = (to: string, request: number, ...more: unknown[]) => request === 2 && ask(to, request, ...more);
+    const peers = leaderlessOf(behind)['peers'];
+    const handlers = peers['handlers'];
+    const [kept, ask] = [new Map(handlers), peers.sendRequest.bind(peers)];
+    handlers.clear();
+    peers.sendRequest = (to, request, ...more) => request === 2 && ask(to, request, ...more);
     await sendTo(s, node, { kind: K.Delete, bucket: 'siblings', key: 'deleted' });
     await sendTo(s, node, { kind: K.Put, bucket: 'siblings', key: 'new', value: large });
     await sendTo(s, node, { kind: K.Add, bucket: 'set', key: 'grown', value: 'm' });
@@ -167,6 +167,6 @@ test(
     );
     t.is((await sendTo(s, behind, { kind: K.Get, bucket: 'siblings', key: 'new' })).result.value.toString(), large);
     peers.sendRequest = ask;
-    for (const [request, answerer] of kept) answerers.set(request, answerer);
+    for (const [request, answerer] of kept) handlers.set(request, answerer);
   }),
 );

@@ -108,15 +108,15 @@ test(
   scenario(options, async (t, s) => {
     const [node] = s.nodes as [SimNode];
     // With the simulated max_payload no single value is large.
-    const isLarge: unknown = Reflect.get(LargeObjectAdmission.prototype, 'isLarge');
-    Reflect.set(LargeObjectAdmission.prototype, 'isLarge', (bytes: number) => bytes > 1000);
+    const isLarge = LargeObjectAdmission.prototype['isLarge'];
+    LargeObjectAdmission.prototype['isLarge'] = (bytes) => bytes > 1000;
     try {
       for (const key of ['busy', 'k']) await askAll(s, node, [[K.Put, 'siblings', key, Buffer.alloc(2000)]]);
       const ahead = times(40, (): Request => [K.Touch, 'siblings', 'busy']);
       const results = await askAll(s, node, [...ahead, [K.Delete, 'siblings', 'k'], [K.Put, 'siblings', 'k', 'last']]);
       t.is(countOf(results, 'done'), 42);
     } finally {
-      Reflect.set(LargeObjectAdmission.prototype, 'isLarge', isLarge);
+      LargeObjectAdmission.prototype['isLarge'] = isLarge;
     }
     const [read] = await askAll(s, node, [[K.Get, 'siblings', 'k']]);
     t.is(read?.value.toString(), 'last');

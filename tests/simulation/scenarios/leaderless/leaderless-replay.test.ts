@@ -3,14 +3,12 @@
  * Method: a node clock is logged in the same turn as a write, and the node is killed.
  */
 import test from '#ava';
-import type { LeaderlessService } from '../../../../src/node/leaderless/index.js';
 import type { StoredReplica } from '../../../../src/node/leaderless/replicas/stored-replica.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { shard1 } from '../disks/older-disk-scenarios.js';
 
-const copyOn = ({ host }: SimNode): StoredReplica =>
-  (Reflect.get(host as object, 'leaderless') as LeaderlessService).localReplicas.get(shard1) as StoredReplica;
+const copyOn = ({ host }: SimNode): StoredReplica => host?.['leaderless']?.localReplicas.get(shard1) as StoredReplica;
 
 const waysToLogClock = {
   'a rollback is found': (copy: StoredReplica) => copy.setComplete(false),

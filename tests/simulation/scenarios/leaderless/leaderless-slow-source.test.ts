@@ -2,9 +2,10 @@
  * Goal: a leaderless replica catches up from peers whose disks need longer for each response than the usual timeout.
  * Method: a simulated cluster in which every sync request is delayed.
  */
+
 import test from '#ava';
 import { LeaderlessPeers, PeerRequest } from '../../../../src/node/leaderless/nodes/peers.js';
-import { undoable } from '../../mutants/patching.js';
+import { undoable } from '../../../support/patching.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { LeaderlessBench } from './leaderless-bench.js';
 

@@ -3,8 +3,10 @@
  * leader keeps for it is bounded.
  * Method: simulated scenarios (`scenario.ts`) in which memory holds only a few entries.
  */
+
 import test from '#ava';
 import type { ShardId } from '../../../../src/base/index.js';
+import { setReadonly } from '../../../support/patching.js';
 import { scenario } from '../scenario.js';
 import { untilCaughtUp } from './catching-up.js';
 import {
@@ -44,7 +46,7 @@ test(
     await writeUntilRetained(s);
     const leader = s.leader();
     const freeBytes = 1.9 * (leader.diskSpace?.reserveBytes ?? 0);
-    Object.defineProperty(leader.machine, 'space', { value: { ...leader.machine.space, freeBytes } });
+    setReadonly(leader.machine, 'space', { ...leader.machine.space, freeBytes });
     await s.until(() => counterOf(leader, 'catchUpLogBytes') === 0, 1000, 'the segments are removed');
     t.is(counterOf(leader, 'catchUpsAbandoned'), 1);
     await untilCaughtUp(s, node);

@@ -1,5 +1,7 @@
 /** Helpers for scenarios (`scenario.ts`) in which a replica needs a snapshot, and memory holds only a few entries. */
+
 import { pause } from '../../../../src/base/index.js';
+import { setReadonly } from '../../../support/patching.js';
 import type { SimNode } from '../../world/sim-node.js';
 import type { Scenario } from '../scenario.js';
 
@@ -77,5 +79,5 @@ export function slowStaging(node: SimNode, delaysMs: { create?: number; append?:
       finish: () => wait(delaysMs.finish).then(file.finish),
     };
   };
-  Object.defineProperty(node.machine, 'files', { value: { ...files, create } });
+  setReadonly(node.machine, 'files', { ...files, create });
 }

@@ -1,6 +1,6 @@
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import type { Replicas } from '../../../../src/node/multiraft/replicas/replicas.js';
+import type { Host } from '../../../../src/node/multiraft/host.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { clusterScenario } from '../cluster-scenario.js';
 import { rebuild, replicasOf, rollbacksFound, shard1, takeDiskImage } from '../disks/older-disk-scenarios.js';
@@ -117,7 +117,7 @@ test(
     const keys = await fillKeys(s, 'key');
     await s.untilSettled('all replicas have the keys');
     const survivor = s.cluster.founders.find((node) => node !== s.cluster.leaderOf(shard1)) as SimNode;
-    const { splitReplicas } = (Reflect.get(survivor.host as object, 'components') as { replicas: Replicas }).replicas;
+    const { splitReplicas } = (survivor.host as Host)['components'].replicas;
     const prepare = splitReplicas.prepare.bind(splitReplicas);
     let goOn = (): void => {};
     const delayed = new Promise<void>((resolve) => {

@@ -5,7 +5,7 @@ import {
   type DuplicateIndexValues,
   describeDuplicates,
 } from '../../../../src/client/admin/index.js';
-import type { RaftPeers } from '../../../../src/node/multiraft/event-loop/peers.js';
+import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, generationOf, type MapShard, maxFrozenMs } from '../../../../src/protocol/wire/index.js';
@@ -133,7 +133,9 @@ test(
     const survivor = s.node(shard.replicas.slice(1).find(isApart)?.nodeId as NodeId);
     const before = await fillKeys(s, 'before');
     await s.untilSettled('all replicas have the keys');
-    Object.assign(survivor.host as Host, { adoptMap: () => false, confirmMap: () => false });
+    const host = survivor.host as Host;
+    host.adoptMap = () => false;
+    host.confirmMap = () => false;
     await s.manage({ op: 'split', shard: shard.id, at: shard.arcEnd - 2 ** 16 });
     await s.until(() => s.map.shards.every(({ isSplitting }) => !isSplitting), 20_000, 'the split is done');
     const behind = await fillKeys(s, 'behind');
@@ -331,7 +333,7 @@ test(
     // From here on the survivor hears nothing of the first key's shard.
     const survivor = s.cluster.founders.find((node) => node !== s.cluster.leaderOf(shard1)) as SimNode;
     const deaf = [...(survivor.host as Host).replicas()].find(({ shardId }) => shardId === shard1);
-    Object.assign(deaf?.raft as object, { step: () => {} });
+    (deaf as RaftGroup).raft.step = () => {};
     await s.wait(client.delete('default', first));
     await s.wait(client.put('default', second, '{"email":"a@x"}'));
     await s.runFor(500);
@@ -385,7 +387,7 @@ test(
     const lost = nodeIds('n2', 'n3');
     loseNodes(s, lost);
     await recover(s, lost);
-    const { peers } = Reflect.get(s.node('n1').host as Host, 'components') as { peers: RaftPeers };
+    const { peers } = (s.node('n1').host as Host)['components'];
     for (const node of nodeIds('n2', 'n9')) peers.add(node);
     t.deepEqual(
       s.node('n1').host?.status.peers?.map(({ nodeId }) => nodeId),

@@ -1,19 +1,19 @@
 /** A shard's tables in memory must be what a restart would load from the engine. */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { ShardId } from '../../../../src/base/index.js';
-import type { KnownIndexes } from '../../../../src/storage/state-machine/indexes/known-indexes.js';
 import { dataRange, userKeyOfDataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn, versionsIn } from '../../../../src/storage/state-machine/records/stored-values.js';
-import type { SessionLimits } from '../../../../src/storage/state-machine/sessions/sessions.js';
 import { loadShard } from '../../../../src/storage/state-machine/shards/shard-loader.js';
 import { ShardState } from '../../../../src/storage/state-machine/shards/shard-state.js';
+import type { StateMachine } from '../../../../src/storage/state-machine/state-machine.js';
 import { memoryEngine } from '../../../support/storage/memory-engine.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import type { SimNode } from '../../world/sim-node.js';
 import { checkRevisionIndexes, liveHeadsOf } from './revision-indexes.js';
 
 const shardsOf = ({ store }: SimNode): readonly ShardState[] =>
-  store === undefined ? [] : [...(Reflect.get(store, 'shards') as ReadonlyMap<ShardId, ShardState>).values()];
+  store === undefined ? [] : [...store['shards'].values()];
 
 const isFlushed = (shard: ShardState): boolean =>
   shard.pending === undefined &&
@@ -48,9 +48,9 @@ export async function checkTables(node: SimNode): Promise<number> {
   for (const [key, value] of node.machine.engine.dump())
     if (!'dixfo'.includes(String.fromCharCode(key[0] as number))) batch.put(key, value);
   batch.write(false, () => {});
-  const knownIndexes = Reflect.get(node.store as object, 'knownIndexes') as KnownIndexes;
+  const knownIndexes = (node.store as StateMachine)['knownIndexes'];
   for (const [shard, inMemory] of shards.map((shardState) => [shardState, tablesOf(shardState)] as const)) {
-    const loaded = new ShardState(shard.shardId, () => shard.arc, Reflect.get(shard, 'limits') as SessionLimits);
+    const loaded = new ShardState(shard.shardId, () => shard.arc, shard['limits']);
     await loadShard(engineCopy, loaded, knownIndexes);
     const inEngine = tablesOf(loaded);
     const table = Object.keys(inMemory).find((name) => !isDeepStrictEqual(inMemory[name], inEngine[name]));

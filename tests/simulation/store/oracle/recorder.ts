@@ -7,7 +7,6 @@
  */
 import { type BucketId, isOrderedKey, systemBucketId, userKeyOf } from '../../../../src/base/index.js';
 import { generationOf, KeyChange } from '../../../../src/protocol/wire/index.js';
-import type { KeyWriter } from '../../../../src/storage/state-machine/commands/writers/key-writer.js';
 import type { StateMachine } from '../../../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from '../../checkers/raft-checks.js';
@@ -63,7 +62,7 @@ export function recordChanges(site: SimSite, store: StateMachine, node: SimNode)
   /** A survivor keeps applying entries of the old generation until it restarts. */
   const isOfEndedGeneration = (): boolean =>
     node.host !== undefined && generationOf(node.host.localMap.current) < generationOf(site.cluster.map);
-  const writer = Reflect.get(store, 'writer') as KeyWriter;
+  const writer = store['writer'];
   const { put, storeRecord: restore, publishRemoval, eraseRecord } = writer;
   const { world } = site;
   /** The state machine must not see the checkers' exceptions. */

@@ -81,7 +81,7 @@ export class LeaseLoad {
       waitMs,
       signal: this.stopController.signal,
     });
-    const { name: key } = Reflect.get(heldLock, 'lease') as KeptLease;
+    const { name: key } = heldLock['lease'];
     const era = program.site.eras
       .reachableOf(bucket)
       .find(({ oracle }) => oracle.versionsOf(key)[0]?.isRestored === false);

@@ -220,7 +220,7 @@ test('a holder that a simulation kills during a renewal does not renew again', a
   const beforeCall = (operation: string) => (operation === 'renew' ? pause(store.clock, 100) : undefined);
   const held = await lock(store.client({ beforeCall }), 'job', { ttlMs });
   await store.clock.advance(ttlMs / 3 + 50);
-  (Reflect.get(held, 'lease') as { stop(): void }).stop();
+  held['lease']['stop']();
   await store.clock.advance(ttlMs + 100);
   t.is(store.leases.size, 0);
 });

@@ -24,11 +24,10 @@ async function historyOf(keys: readonly string[], current: Record<string, number
     request: async () => ({ data: Buffer.from(JSON.stringify(page)), headers: new Map() }),
   };
   const bucket = new KvBucket({ requester, name: 'b', codec: NoopKvCodecs() } as never);
-  Reflect.set(bucket, 'readStored', async (rawKey: string, revision = current[rawKey]) =>
+  bucket['readStored'] = async (rawKey, revision = current[rawKey]) =>
     revision !== undefined && revision === current[rawKey]
       ? { rawKey, revision, bytes: new Uint8Array(), operation: 'PUT' }
-      : null,
-  );
+      : null;
   const lines: string[] = [];
   for await (const { key, revision, delta } of await bucket.history()) lines.push(`${key} ${revision} ${delta}`);
   return lines;

@@ -142,7 +142,7 @@ test('a consumer that ends while INFO is relayed to it is not found, and one on 
   const info = async (...outcomes: ('TIMEOUT' | 'UNREACHABLE')[]): Promise<unknown> => {
     const { clock, consumers } = start(0, 1_000_000);
     const request = () => Promise.reject(new RingraftError(outcomes.shift() ?? 'UNREACHABLE', 'no response'));
-    Reflect.set(consumers, 'inbox', { request });
+    consumers['inbox'].request = request;
     const response = consumers.executeCommand('INFO', 'KV_b.remote').catch((error: unknown) => error);
     await clock.advance(1000);
     return response;

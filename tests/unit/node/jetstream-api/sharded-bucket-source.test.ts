@@ -73,5 +73,5 @@ test('a source that the budget ends to make space for its own page stays charged
   await source.open();
   pageBudget.charge(1000);
   await source.next();
-  t.is(Reflect.get(pageBudget, 'usedBytes'), 0);
+  t.is(pageBudget['usedBytes'], 0);
 });

@@ -51,7 +51,7 @@ function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, 
     return new ReplicaState({ find, put, shared: noSharedBuckets }, { record: () => {}, clear: () => {} }, actor);
   });
   const stateOf = (copy: ReplicaState): State => ({
-    object: (Reflect.get(copy, 'objects') as { find(at: typeof key): CrdtObject }).find(key),
+    object: copy['objects'].find(key),
     seen: copy.seenOf(key),
   });
   for (const [at, [from, to, drawn]] of all.entries()) {

@@ -415,7 +415,7 @@ test('a watcher joins the others of its key without copying them', (t) => {
   const clock = new VirtualClock();
   const lists = new Set<unknown>();
   const watcherGroups = new WatcherGroups({ clock, onWoken: () => {} });
-  const { waitingGroups } = watcherGroups as unknown as { waitingGroups: { all: ReadonlySet<WatcherGroup> } };
+  const waitingGroups = watcherGroups['waitingGroups'];
   const pages = pageFormatOf(1);
   const requester = { respond: () => {}, fail: () => {} };
   for (let at = 0; at < 100; at++) {

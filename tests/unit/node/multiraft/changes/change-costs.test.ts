@@ -115,8 +115,8 @@ test('a response costs the leader about the same however far the watcher lags', 
   const { sendRequest, write, told, ring } = started(8 * 1024 * 1024);
   for (let at = 1; at <= 50_000; at++) write(1, `large${at}`);
   let steps = 0;
-  const isKept = Reflect.get(ring, 'isRetained') as (place: number) => boolean;
-  Reflect.set(ring, 'isRetained', (place: number) => ++steps && isKept.call(ring, place));
+  const isKept = ring['isRetained'];
+  ring['isRetained'] = (place) => ++steps > 0 && isKept.call(ring, place);
   for (const since of [1, 6, 1022, 30_000]) {
     steps = 0;
     sendRequest({ since: [since], maxBytes: 256 * 1024 });

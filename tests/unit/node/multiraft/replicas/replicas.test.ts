@@ -3,6 +3,7 @@
  * neither too early nor partially. Method: a real log on a simulated disk, real cores, a bus on a virtual clock, and a
  * store that the test can stall.
  */
+
 import test from '#ava';
 import {
   isRingraftError,
@@ -31,6 +32,7 @@ import { DamagedShards } from '../../../../../src/storage/state-machine/shards/d
 import { groupsOf } from '../../../../support/builders/groups.js';
 import { aClusterMap, aMapShard, defaultRaftTimings } from '../../../../support/builders/maps.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
+import { setReadonly } from '../../../../support/patching.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 import { MemoryDisk } from '../../../../support/storage/memory-disk.js';
 import { flushTurns, openLog } from '../../../../support/storage/wal-calls.js';
@@ -348,7 +350,7 @@ test('an invitation from before the replica was admitted is stale', async (t) =>
   const { configurationIndex, currentTerm } = group.raft;
   t.is(fixture.invite({ configurationIndex, term: currentTerm }), 'accepted');
   t.is(fixture.group, group, 'it knows of the same configuration, in which it is a member');
-  Object.defineProperty(group.raft, 'currentTerm', { value: 6 });
+  setReadonly(group.raft, 'currentTerm', 6);
   t.is(fixture.invite({ term: 5 }), 'accepted');
   t.is(fixture.group, group, 'a leader of an earlier term');
   t.is(fixture.invite({ term: 6 }), 'accepted');
@@ -357,7 +359,7 @@ test('an invitation from before the replica was admitted is stale', async (t) =>
 
 test('a replica that leads, or installs a snapshot, is not replaced for an invitation', async (t) => {
   const leading = await Fixture.start();
-  Object.defineProperty((leading.group as RaftGroup).raft, 'isLeader', { value: true });
+  setReadonly((leading.group as RaftGroup).raft, 'isLeader', true);
   leading.invite();
   t.not(leading.group, undefined);
   const installing = await Fixture.start();
@@ -414,10 +416,10 @@ test('a replica that leads or installs a snapshot is removed once it stops doing
     const { group } = fixture as { group: RaftGroup };
     const set = (value: boolean): void => {
       if (hold === 'installing') group.isInstalling = value;
-      else Object.defineProperty(group.raft, 'isLeader', { value, configurable: true });
+      else setReadonly(group.raft, 'isLeader', value);
     };
     set(true);
-    Object.defineProperty(group.raft, 'isConfigurationCommitted', { value: false });
+    setReadonly(group.raft, 'isConfigurationCommitted', false);
     fixture.replicas.confirmMap(elsewhere);
     fixture.replicas.reconcile(0);
     t.is(fixture.group, group, hold);
@@ -460,8 +462,8 @@ test('the first replica in the map is the preferred leader as soon as the map is
 test('a leader invites the node that should have a replica, and names the members', async (t) => {
   const fixture = await Fixture.start();
   const { group } = fixture as { group: RaftGroup };
-  Object.defineProperty(group.raft, 'isLeader', { value: true });
-  Object.defineProperty(group.raft, 'isConfigurationCommitted', { value: true });
+  setReadonly(group.raft, 'isLeader', true);
+  setReadonly(group.raft, 'isConfigurationCommitted', true);
   fixture.replicas.adoptMap(mapWith(aMapShard(arc, [n1, n2, n4], { leaving: [n3] }), 2));
   t.true(fixture.replicas.reconcile(0));
   const sent = fixture.bus.published.filter(({ subject }) => subject === adminSubject('test', n4));

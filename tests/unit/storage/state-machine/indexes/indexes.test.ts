@@ -178,12 +178,12 @@ test('an index created while a snapshot is loaded has the keys of that snapshot'
   const [one, other] = [await StoreFixture.start({ pending }), await StoreFixture.start({ pending })];
   await one.apply({ featureLevel: newestFeatureLevel, commands: [{ key: 'old', value: '{"n":1}' }] });
   const { path, metadata } = await one.stageSnapshot(other.files);
-  const load = Reflect.get(other.store, 'load').bind(other.store);
-  Reflect.set(other.store, 'load', async (shard: unknown) => {
+  const load = other.store['load'].bind(other.store);
+  other.store['load'] = async (shard) => {
     other.store.indexes.setDesired(indexes, 10);
     await pause(50);
     return load(shard);
-  });
+  };
   await other.store.installSnapshot(testShard, path, metadata);
   await built(other);
   await checkAgreement(t, other, 'after the snapshot');

@@ -7,7 +7,7 @@ import { CommandKind } from '../../../../../src/protocol/wire/index.js';
 import { isIntact } from '../../../../../src/storage/state-machine/records/checksums.js';
 import { dataKey } from '../../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn } from '../../../../../src/storage/state-machine/records/stored-values.js';
-import { type ValueArena, wordOffsetOf } from '../../../../../src/storage/state-machine/values/value-arena.js';
+import { wordOffsetOf } from '../../../../../src/storage/state-machine/values/value-arena.js';
 import { ValueTable } from '../../../../../src/storage/state-machine/values/value-table.js';
 import { bucket, entryAt, StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 
@@ -121,7 +121,7 @@ test('a value corrupted in memory is evicted if the engine has it, and otherwise
   const put = (value: string): void => {
     const gathered = table.newDirtySet();
     table.put(gathered, table.find(bucket, key), bucket, key, 1, 0, Buffer.from(value), true, true);
-    const arena = Reflect.get(table, 'arena') as ValueArena;
+    const arena = table['arena'];
     const reference = table.find(bucket, key);
     const stored = arena.segmentOf(reference).encoded(wordOffsetOf(reference));
     t.true(table.isIntact(reference));

@@ -65,9 +65,9 @@ test('an index created while a half opens does not count as built there', async 
 
 test('a store closes while a split waits for a stalled engine', async (t) => {
   const fixture = await filled();
-  const { pipeline } = fixture.store as unknown as { pipeline: { whenWritten: () => void } };
+  const pipeline = fixture.store['pipeline'];
   await new Promise<void>((waits) => {
-    pipeline.whenWritten = waits;
+    pipeline.whenWritten = () => waits();
     void split(fixture).catch(() => {});
   });
   await fixture.store.splitter.stop();

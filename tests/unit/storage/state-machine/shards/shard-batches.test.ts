@@ -15,7 +15,6 @@ import {
   StateMachine,
   type StateMachineOptions,
 } from '../../../../../src/storage/state-machine/index.js';
-import type { WritePipeline } from '../../../../../src/storage/state-machine/shards/write-pipeline.js';
 import { fc } from '../../../../support/fast-check.js';
 import { type PausedEngine, pausedEngine } from '../../../../support/storage/paused-engine.js';
 import {
@@ -99,7 +98,7 @@ class Shards {
 
   /** Whether any new keys are held in memory for scans to merge with the index. */
   get knowsAdded(): boolean {
-    const { pipeline } = this.store as unknown as { readonly pipeline: WritePipeline };
+    const pipeline = this.store['pipeline'];
     return pipeline.addedKeys.some((keys) => !keys.isEmpty);
   }
 

@@ -42,10 +42,7 @@ function fixture(cacheBytes: number) {
     held.clear();
     arena.trim();
   };
-  const inUse = (): readonly ArenaSegment[] =>
-    (arena as unknown as { segments: readonly (ArenaSegment | undefined)[] }).segments.filter(
-      (one) => one !== undefined,
-    );
+  const inUse = (): readonly ArenaSegment[] => arena['segments'].filter((one) => one !== undefined);
   return { arena, add, letGo, inUse, forgotten };
 }
 

@@ -1,4 +1,5 @@
 /** Goal: `node ls` shows which nodes respond, what they hold, and where their views of each other disagree. */
+
 import test from '#ava';
 import { RingraftError } from '../../../../../../src/base/index.js';
 import type { NodeStatus, NodeView } from '../../../../../../src/protocol/wire/index.js';
@@ -12,6 +13,7 @@ import {
 } from '../../../../../support/builders/statuses.js';
 import { aNodeView, aView, fakeManager } from '../../../../../support/builders/views.js';
 import { FakeClient, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
+import { setGetter } from '../../../../../support/patching.js';
 
 const first = (fields: Partial<NodeStatus> = {}): NodeStatus =>
   aNode('n1', [aLeader()], { peers: [aPeer('n2', 20), aPeer('n3', 900)], ...fields });
@@ -210,11 +212,9 @@ test('--watch shows nodes that join', async (t) => {
   const whole = client.clusterMap as NonNullable<typeof client.clusterMap>;
   const fewer = { ...whole, map: { ...whole.map, nodes: whole.map.nodes.slice(0, 2) } };
   let polls = 0;
-  Object.defineProperty(client, 'clusterMap', {
-    get() {
-      if (++polls > 2) interrupt.abort();
-      return polls < 3 ? fewer : whole;
-    },
+  setGetter(client, 'clusterMap', () => {
+    if (++polls > 2) interrupt.abort();
+    return polls < 3 ? fewer : whole;
   });
   const options = { client, signal: interrupt.signal, clock: fastForwardClock() };
   const text = (await kvctl(['node', 'ls', '--watch'], options)).out.toString();

@@ -1,6 +1,7 @@
 /**
- * Helpers for mutants. A mutant reaches a private member by brackets (`this['cursor']`), which the compiler checks.
- * These functions cover what an assignment cannot do.
+ * Helpers for mutants and for tests that patch the product. Reach a private member by brackets (`this['cursor']`),
+ * which the compiler checks. With `Reflect` or `Object.defineProperty`, a patch does nothing once its member is
+ * renamed. These functions cover what an assignment cannot do.
  */
 
 export type Undo = () => void;
@@ -16,9 +17,21 @@ export function setGetter<T extends object, K extends keyof T>(target: T, name: 
   redefine(target, name, { get });
 }
 
-/** Overwrites a read-only field. The compiler cannot check a private name here, so also read it by brackets. */
-export function setReadonly(target: object, name: string, value: unknown): void {
+/** The type of a member, or `never` if there is none of that name. Unlike `keyof`, this also finds private members. */
+type MemberOf<T, Name extends string> = (T & Record<string, never>)[Name];
+
+/** Overwrites a read-only member, which may be private. */
+export function setReadonly<T extends object, Name extends string>(
+  target: T,
+  name: Name,
+  value: NoInfer<MemberOf<T, Name>>,
+): void {
   redefine(target, name, { value, writable: true });
+}
+
+/** Removes a patch from an object, so that the method or getter of its class applies again. */
+export function removePatch<T extends object>(target: T, name: keyof T): void {
+  Reflect.deleteProperty(target, name);
 }
 
 /** Runs `mutate`, and returns a function that restores the methods of the classes. */

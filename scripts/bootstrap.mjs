@@ -174,7 +174,7 @@ const buildScripts = [
   'bootstrap',
   'build-proto',
   'bundle',
-  'bundled-licences',
+  'bundled-packages',
   'declarations',
   'generate-codecs',
   'hide-regex-symbols',

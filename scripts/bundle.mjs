@@ -10,8 +10,8 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, transform } from 'esbuild';
-import { licencesOf } from './bundled-licences.mjs';
-import { copyNativeBuilds } from './native-builds.mjs';
+import { licencesOf, packagesIn, sbomOf } from './bundled-packages.mjs';
+import { copyNativeBuilds, nativeLibraries } from './native-builds.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
@@ -171,7 +171,25 @@ const defaults = {
 
 const oneCommonJsFile = { format: 'cjs', splitting: false, outExtension: { '.js': '.cjs' } };
 
-/** Runs esbuild once for each of `builds`, and writes the licences of the bundled packages next to the code. */
+/** Maps each shipped directory to the libraries in it. */
+const contents = { ...nativeLibraries };
+
+/** Records the packages in a directory of dist, and writes their licences next to the code. */
+function recordPackages(name, metafile) {
+  const packages = packagesIn(root, metafile);
+  contents[`dist/${name}`] = packages;
+  writeFileSync(join(root, 'dist', name, 'LICENSES.txt'), licencesOf(packages));
+}
+
+/** Writes the bills of materials of both packages. `ringraft-client` is dist/lib alone: see pack.mjs. */
+function writeSboms() {
+  const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const client = sbomOf({ ...manifest, name: 'ringraft-client' }, { '.': contents['dist/lib'] });
+  writeFileSync(join(root, 'dist', 'sbom.cdx.json'), sbomOf(manifest, contents));
+  writeFileSync(join(root, 'dist', 'client-sbom.cdx.json'), client);
+}
+
+/** Runs esbuild once for each of `builds`, with the output in one directory of dist. */
 async function bundle(name, ...builds) {
   const target = join(root, 'dist', name);
   rmSync(target, { recursive: true, force: true });
@@ -180,7 +198,7 @@ async function bundle(name, ...builds) {
     const { metafile } = await build({ ...defaults, outdir: target, ...options });
     Object.assign(outputs, metafile.outputs);
   }
-  writeFileSync(join(target, 'LICENSES.txt'), licencesOf(root, { outputs }));
+  recordPackages(name, { outputs });
   return target;
 }
 
@@ -222,7 +240,7 @@ async function bundlePages() {
     metafile: true,
   });
   for (const name of ['index.html', 'icon.svg']) cpSync(join(root, pages, name), join(target, name));
-  writeFileSync(join(target, 'LICENSES.txt'), licencesOf(root, metafile));
+  recordPackages('console', metafile);
 }
 
 const programs = await bundle(
@@ -278,3 +296,4 @@ await bundle('s3', {
 });
 await copyNativeBuilds(root);
 await bundlePages();
+writeSboms();

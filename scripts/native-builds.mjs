@@ -31,6 +31,20 @@ const engines = {
   },
 };
 
+const snappy = { name: 'snappy', version: '1.1.7', license: 'BSD-3-Clause', purl: 'pkg:github/google/snappy@1.1.7' };
+
+/** The C++ libraries that are linked into the builds, by directory. A test compares the versions with the sources. */
+export const nativeLibraries = {
+  'dist/rocksdb': [
+    { name: 'rocksdb', version: '6.17.3', license: 'Apache-2.0', purl: 'pkg:github/facebook/rocksdb@v6.17.3' },
+    snappy,
+  ],
+  'dist/leveldb': [
+    { name: 'leveldb', version: '1.20', license: 'BSD-3-Clause', purl: 'pkg:github/google/leveldb@v1.20' },
+    snappy,
+  ],
+};
+
 /** The highest quality would save another tenth, and add half a minute to every build. */
 const params = { [constants.BROTLI_PARAM_QUALITY]: 5 };
 

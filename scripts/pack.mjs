@@ -82,7 +82,8 @@ function layOutClient() {
     },
     dependencies: { nats: dependencies.nats },
   };
-  const directory = layOut(description, 'scripts/client-readme.md', { '.': 'dist/lib' });
+  const parts = { '.': 'dist/lib', 'sbom.cdx.json': 'dist/client-sbom.cdx.json' };
+  const directory = layOut(description, 'scripts/client-readme.md', parts);
   // A test cluster needs kvd, which only the full package has.
   for (const name of ['testing.js', 'testing.d.ts']) rmSync(join(directory, name));
   return directory;

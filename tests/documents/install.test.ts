@@ -60,6 +60,8 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
           const modules = join(client, 'node_modules');
           t.ok(bytesIn(modules) < maxClientBytes, `the client and all it needs take ${bytesIn(modules)} bytes`);
           t.same(withInstallScripts(modules), [], 'nothing runs when the client is installed');
+          const sbom = readJson<object>(join(modules, 'ringraft-client', 'sbom.cdx.json'));
+          t.match(sbom, { metadata: { component: { name: 'ringraft-client' } } }, 'it lists its bundled libraries');
           await checkLibrary(t, client, 'ringraft-client', server);
           await checkBundles(t, client, 'ringraft-client', server);
         });

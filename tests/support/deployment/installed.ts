@@ -183,6 +183,7 @@ export function checkContents(t: Test, directory: string): void {
     'dist/console/LICENSES.txt',
     'dist/s3/LICENSES.txt',
     'dist/leveldb/LICENSE.leveldb',
+    'dist/sbom.cdx.json',
   ];
   t.same(
     licences.filter((path) => !files.includes(path)),

@@ -42,8 +42,7 @@ export type {
   WithoutRevision,
 } from './client/core/types.js';
 export type { RequiredKey } from './client/locks/kept-lease.js';
-export type { AdministeredClient } from './client/routing/administration/administered-client.js';
-export type { Administration } from './client/routing/administration/administration.js';
+export type { AdministeredClient, Administration } from './client/routing/administration/administration.js';
 export type { BucketNames, BucketNamesParts } from './client/routing/cluster-map/bucket-names.js';
 export type { GivenOptions, LevelParts, LevelWait } from './client/routing/cluster-map/feature-gates.js';
 export type { MapSource } from './client/routing/cluster-map/map-source.js';

@@ -21,7 +21,6 @@ import type { FollowerBacklog } from './replication/backlog.js';
 import { type FollowerLag, lagBytesOf } from './replication/lag.js';
 import type { FollowerProgress } from './replication/progress.js';
 import type { ConfigurationRefusal, ProposalRefusal, ProposedEntry } from './replication/proposals.js';
-import { statusOf } from './status.js';
 import type {
   Configuration,
   Contradiction,
@@ -488,3 +487,26 @@ export class Raft {
     return statusOf(this.replica);
   }
 }
+
+/** A replica's status report, for operators and for leader balancing. */
+const statusOf = ({ id, roleState, log, transfer, followers }: RaftReplica): RaftStatus => ({
+  replicaId: id,
+  role: roleState.role,
+  leader: roleState.leader,
+  currentTerm: roleState.currentTerm,
+  votedFor: roleState.votedFor,
+  commitIndex: log.committed,
+  appliedIndex: log.applied,
+  firstIndex: log.firstIndex,
+  lastIndex: log.lastIndex,
+  persistedIndex: log.persisted,
+  configuration: log.configuration,
+  transferringTo: transfer.target,
+  progress: [...followers.all].map(([replicaId, progress]) => ({
+    replicaId,
+    matchIndex: progress.matchIndex,
+    nextIndex: progress.nextIndex,
+    state: progress.state,
+    recentlyActive: progress.isActive,
+  })),
+});

@@ -1,17 +1,18 @@
 /** Creates a NATS API client on a bus. */
 import {
+  type Clock,
   knownOptions,
   type OptionKind,
   optionKinds,
+  type Random,
   RingraftError,
   systemClock,
   systemRandom,
   validateOptions,
 } from '../../base/index.js';
 import { type Bus, natsOptionNames } from '../../protocol/transport/index.js';
-import { connectKinds, defaultTimeoutMs } from '../core/index.js';
+import { connectKinds, defaultTimeoutMs, type TraceSource } from '../core/index.js';
 import { RequestsClient } from './client.js';
-import type { RequestsOptions } from './types.js';
 
 /** A client on a network gains nothing from more. */
 const defaultMaxInFlight = 256;
@@ -31,6 +32,21 @@ const requestsOptions = knownOptions({
     accepts: (value) => typeof value === 'string' && /^[^\s.*>]+(\.[^\s.*>]+)*$/.test(value),
   },
 });
+
+export type RequestsOptions = {
+  /** The first token or tokens of the public subjects: the cluster's `subjectPrefix`. */
+  readonly prefix: string;
+  /** The default timeout of an operation, including all retries. */
+  readonly timeoutMs?: number;
+  /** Whether `close` closes the bus too. */
+  readonly ownsBus?: boolean;
+  /** The maximum number of requests in flight. Further requests wait in the client. */
+  readonly maxInFlight?: number;
+  /** Called for each request. Returns the `traceparent` of the caller's trace, if there is one. */
+  readonly traceparent?: TraceSource | undefined;
+  readonly clock?: Clock;
+  readonly random?: Random;
+};
 
 /**
  * Creates a client that needs only an application's permissions, on a bus that has the `client` lane. It sends nothing

@@ -1,7 +1,6 @@
 export type { ResetReason } from '../../protocol/wire/index.js';
-export { connectRequests } from './connect.js';
+export { connectRequests, type RequestsOptions } from './connect.js';
 export { findCluster, findClusters } from './discovery.js';
-export type { RequestsOptions } from './types.js';
 export type { ChangeReader, ReadPage } from './watch/change-reader.js';
 export type { SiteChangePage, SiteReader } from './watch/site-reader.js';
 export type { ChangePage, WatchedChange, WatchedKeyRange } from './watch/watch-call.js';

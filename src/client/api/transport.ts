@@ -19,7 +19,7 @@ import { type BucketTarget, KeyApiCall } from './keys/key-call.js';
 import type { SingleKeyRequest } from './keys/key-request.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
-import { sendTransactions } from './transactions/transactions.js';
+import { sendTransactions } from './transactions/transaction-batcher.js';
 
 export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
 

@@ -3,8 +3,10 @@ import { type Clock, type NodeId, type RingraftError, systemClock, systemRandom 
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import { initHash } from '../../protocol/ring/index.js';
 import {
+  type Bus,
   CredentialCheck,
   connectNats,
+  gather,
   type JetStreamEntry,
   type JetStreamStream,
   type NatsOptions,
@@ -13,6 +15,7 @@ import {
   type StreamAddress,
   tlsServersOf,
 } from '../../protocol/transport/index.js';
+import { clusterIdOf, managerSubject, noClusterId, parseEstablishedMap } from '../../protocol/wire/index.js';
 import {
   type ChangePage,
   type ChangeReader,
@@ -25,7 +28,6 @@ import {
 } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../core/index.js';
 import { connectClient } from '../direct/index.js';
-import { discoverClusterIds } from './serving-clusters.js';
 
 export type ConnectRequest = {
   /** The login and other NATS settings; undefined for the defaults. */
@@ -151,4 +153,32 @@ export async function* readChanges(
   } finally {
     await connection.close();
   }
+}
+
+const remoteTimeoutMs = 5000;
+
+/**
+ * The connection settings of another cluster. `remote` is a name under `remotes` in the configuration, or a list of
+ * servers.
+ */
+export function remoteConnectRequest({ remotes }: ClusterConfig, remote: string): ChangesConnectRequest {
+  const nats = remotes[remote];
+  const servers = nats?.servers ?? remote.split(',');
+  return { config: nats && { nats }, servers, cluster: undefined, timeoutMs: remoteTimeoutMs };
+}
+
+/**
+ * Finds all clusters of one name that have a majority. A client hears only the manager that responds first. Returns the
+ * ids of the clusters whose managers respond within `waitMs`, sorted.
+ */
+async function discoverClusterIds(bus: Bus, clock: Clock, cluster: string, waitMs: number): Promise<readonly string[]> {
+  const maps = await gather(bus, clock, {
+    subject: managerSubject(cluster),
+    payload: Buffer.from('{"op":"map"}'),
+    timeoutMs: waitMs,
+    joinsParts: true,
+    ignoresDenial: true,
+    parse: ({ payload }) => parseEstablishedMap(payload),
+  });
+  return [...new Set(maps.map((map) => clusterIdOf(map) ?? noClusterId))].sort();
 }

@@ -20,5 +20,5 @@ export {
   type ReadChangesOptions,
   readChanges,
   readJetStream,
+  remoteConnectRequest,
 } from './connect.js';
-export { remoteConnectRequest } from './remotes.js';

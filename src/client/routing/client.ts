@@ -21,10 +21,8 @@ import type {
   WriteOptions,
 } from '../core/index.js';
 import { type ClosableClock, checkedTimeoutMs, defaultTimeoutMs } from '../core/index.js';
-import { AdministeredClient } from './administration/administered-client.js';
-import { Administration } from './administration/administration.js';
+import { AdministeredClient, Administration } from './administration/administration.js';
 import { CallOrdering } from './call-order.js';
-import { newClientId } from './client-id.js';
 import { BucketNames, mapFreshMs } from './cluster-map/bucket-names.js';
 import { LevelWait } from './cluster-map/feature-gates.js';
 import type { MapSource } from './cluster-map/map-source.js';
@@ -37,6 +35,7 @@ import { NodeReachability } from './links/node-reachability.js';
 import { OrderedCalls } from './ordered-buckets/ordered-calls.js';
 import type { StampedCalls } from './ordered-buckets/stamped-calls.js';
 import { OperationPipeline } from './pipeline/operation-pipeline.js';
+import { newClientId } from './pipeline/sequence-window.js';
 import { ReadRouter } from './reads/read-router.js';
 import { ReplicaReads, replicaTokenPrefix } from './reads/replica-reads.js';
 import { SeenIndexes } from './reads/seen-indexes.js';
@@ -52,8 +51,7 @@ import { TransactionCalls } from './transactions/transaction-calls.js';
 import { TransactionRunner } from './transactions/transaction-runner.js';
 import { BulkOperations } from './writes/bulk-operations.js';
 import { OldValueWrites } from './writes/old-value-writes.js';
-import { PagedWrites } from './writes/paged-writes.js';
-import { createRestoreMethods } from './writes/restore-methods.js';
+import { createRestoreMethods, PagedWrites } from './writes/paged-writes.js';
 
 /** Minimum interval between refreshes of a map that still works although nodes have a newer one. */
 const mapStaleMs = 1000;

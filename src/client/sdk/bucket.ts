@@ -26,8 +26,7 @@ import type {
 import { checkedPair, checkList, copyIfBytes, type StoreLifetime, startEagerly, toBytes } from '../core/index.js';
 import { type Elected, elect, type Held, KeptLease, leaderKey, lock, semaphore } from '../locks/index.js';
 import { listUnlessAborted, unlessAborted } from './aborting.js';
-import { encodedChanges } from './changes.js';
-import { type Codec, Codecs } from './codecs.js';
+import { type Codec, Codecs, encodedChanges } from './codecs.js';
 import type { Changed, Entry, History, ListedEntry, Members } from './entries.js';
 import { IdempotentUpdate } from './idempotent-update.js';
 import { holdOptionsOf, lockDepsOf, ttlOf } from './locks.js';

@@ -1,7 +1,7 @@
 /** Codecs convert a program's values, and keys, to and from bytes. */
 import { isUtf8 } from 'node:buffer';
 import { describeValue, isRingraftError, messageOf, RingraftError, toJsonBytes } from '../../base/index.js';
-import { captureBytes } from '../core/index.js';
+import { type Change, captureBytes, checkList, type Key } from '../core/index.js';
 
 export type Codec<Read, Write = Read> = {
   readonly encode: (value: Write) => string | Uint8Array;
@@ -127,4 +127,18 @@ export class Codecs<Value, Key> {
 function formatKey(bytes: Buffer, key: unknown): string {
   if (key !== undefined && typeof key !== 'object') return JSON.stringify(String(key));
   return isUtf8(bytes) ? JSON.stringify(bytes.toString()) : `0x${bytes.toString('hex')}`;
+}
+
+/**
+ * Encodes the members and values in the changes of an `edit` with the bucket's codec. Malformed changes pass through
+ * unchanged, and the client refuses them later.
+ */
+export function encodedChanges<Value>(changes: readonly Change<Value>[], encode: (value: Value) => Key): Change[] {
+  checkList(changes, 'changes');
+  return changes.map((change) => {
+    if (change?.op === 'put') return { ...change, value: encode(change.value) };
+    if (change?.op !== 'add' && change?.op !== 'remove') return change as Change;
+    checkList(change.members, 'members');
+    return { ...change, members: change.members.map((member) => encode(member)) };
+  });
 }

@@ -14,9 +14,15 @@ import { type KeyOperationHandler, keyOperations } from './operations.js';
 import { prepareFind } from './ranges/find.js';
 import { prepareCount, prepareScan } from './ranges/scan.js';
 import type { RequestFieldReader } from './requests/fields.js';
-import { type EncodedResponse, keyResponse, type WireForm } from './responses/response.js';
-import { limitOldValue, maxEscapedBytes, responseOverheadBytes } from './responses/response-budget.js';
-import { trimVersionsToFit } from './responses/versions.js';
+import {
+  type EncodedResponse,
+  keyResponse,
+  limitOldValue,
+  maxEscapedBytes,
+  responseOverheadBytes,
+  trimVersionsToFit,
+  type WireForm,
+} from './responses/response.js';
 import { prepareTransaction } from './transactions/transaction.js';
 import { prepareWatch } from './watch/watch.js';
 

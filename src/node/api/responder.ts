@@ -2,7 +2,7 @@
  * Admission control and response sending, shared by the NATS API and the JetStream API of a node. A flood of requests
  * on either one is held to the same limits.
  */
-import { type Clock, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { type Clock, type ErrorCode, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import {
   type Bus,
   LargeResponses,
@@ -20,7 +20,6 @@ import {
   QueueBudget,
 } from './admission/admission.js';
 import { LostWriteLog } from './lost-writes.js';
-import { RefusalCounts } from './refusal-counts.js';
 import { type EncodedResponse, headerBytes } from './responses/response.js';
 
 export type ResponderOptions = {
@@ -42,6 +41,18 @@ const responseBacklogError = new RingraftError(
   'BUSY',
   'this node has too many responses waiting to be sent; retry later',
 );
+
+/** Counts the error responses that tell a client that it has exceeded a limit (docs/guarantees.md). */
+class RefusalCounts {
+  readonly counters = { apiBusy: 0, apiTooLarge: 0, apiBadRequests: 0, apiBucketFull: 0 };
+
+  record(code: ErrorCode): void {
+    if (code === 'BUSY') this.counters.apiBusy++;
+    else if (code === 'TOO_LARGE') this.counters.apiTooLarge++;
+    else if (code === 'BAD_REQUEST') this.counters.apiBadRequests++;
+    else if (code === 'BUCKET_FULL') this.counters.apiBucketFull++;
+  }
+}
 
 export class Responder {
   /** For single-key requests and batches. */

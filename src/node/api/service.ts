@@ -11,6 +11,8 @@
  *    so.
  * 4. Every response fits into a message. Untrusted input is never quoted at length.
  */
+
+import { createHash } from 'node:crypto';
 import {
   append,
   type Clock,
@@ -48,7 +50,6 @@ import { LeaderlessSubjects } from './admission/leaderless-subjects.js';
 import { RangeReadAdmission } from './admission/range-read-admission.js';
 import { WatchAdmission } from './admission/watch-admission.js';
 import { AtMostOnceRequests } from './at-most-once-requests.js';
-import { writerIdGenerator } from './batches/writer-ids.js';
 import { Cancellations, cancelKeyOf } from './cancellations.js';
 import { serveDiscovery } from './discovery.js';
 import type { ApiEndpoint, RequestContext, SendEarly } from './endpoint.js';
@@ -445,4 +446,17 @@ class KvService implements Service {
       this.onIdle = resolve;
     });
   }
+}
+
+/**
+ * Writers for batches that state no order. Each has its own, so that its fences refuse no write of another request.
+ * `uniqueText` is called once, and returns a text that no other process has.
+ */
+function writerIdGenerator(uniqueText: () => string): () => number {
+  let lastWriterId: number | undefined;
+  return () => {
+    lastWriterId ??= createHash('sha256').update(uniqueText()).digest().readUIntBE(0, 6);
+    lastWriterId = 1 + (lastWriterId % (2 ** 48 - 1));
+    return lastWriterId;
+  };
 }

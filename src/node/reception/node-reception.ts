@@ -9,7 +9,7 @@
  * 3. A stopping node keeps its subscriptions until no live node relies on it, for at most `maxHandOverMs`.
  * 4. The subscriptions of the leaf link and the client lane overlap by a tick, in which other servers learn of the new ones.
  */
-import { type Clock, type NodeId, supports, type Timer } from '../../base/index.js';
+import { type Clock, type NodeId, type ShardId, supports, type Timer } from '../../base/index.js';
 import type { BusRuntime, LeafPort, RouteWatch, WatchRoutes } from '../../protocol/transport/index.js';
 import {
   allowsOneReceiver,
@@ -20,12 +20,37 @@ import {
   type NodeStatus,
   type StandbyObstacle,
 } from '../../protocol/wire/index.js';
-import { bucketsServedEverywhere, lacksMajority, type ReceptionClusterView } from './cluster-view.js';
 import { ConnectionProbes } from './connection-probes.js';
 import { type ConnectionPresence, isReliable, type ReceptionRole } from './presence.js';
 import { QueueSubscriptions } from './queue-subscriptions.js';
 import type { Reception } from './reception.js';
 import { maxWeight, weightsFor } from './weights.js';
+
+/** What a node knows of its cluster. */
+type ReceptionClusterView = {
+  readonly map: () => ClusterMap;
+  /** Whether the node's Raft messages arrive. True for this node. */
+  readonly hasRecentContact: (node: NodeId) => boolean;
+  readonly leaderOf: (shard: ShardId) => NodeId | undefined;
+  /** Whether nodes of another cluster are in the queue groups too. */
+  readonly hasStrays: () => boolean;
+};
+
+/** Whether most shards have no majority among the nodes that this one hears. */
+function lacksMajority({ map, hasRecentContact }: ReceptionClusterView): boolean {
+  const { nodes, shards } = map();
+  if (nodes.every(({ id }) => hasRecentContact(id))) return false;
+  const reachableShards = shards.filter(
+    ({ replicas }) => 2 * replicas.filter(({ nodeId }) => hasRecentContact(nodeId)).length > replicas.length,
+  );
+  return 2 * reachableShards.length < shards.length;
+}
+
+/** The buckets that a node serves without a leader. */
+const bucketsServedEverywhere = ({ buckets }: ClusterMap): readonly string[] =>
+  buckets
+    .filter(({ mode, isRemoved }) => !isRemoved && (mode === 'available' || mode === 'leaderless'))
+    .map(({ name }) => name);
 
 export type NodeReceptionDeps = ReceptionClusterView &
   Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {

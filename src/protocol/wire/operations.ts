@@ -2,7 +2,7 @@
  * The operations that clients send to nodes, and the commands in the Raft log. These objects are on the hot path, so
  * each type has one shape, with all required fields always present.
  */
-import type { BucketId } from '../../base/index.js';
+import { type BucketId, emptyBytes } from '../../base/index.js';
 
 /**
  * The kinds of command in the log. Their numbers are on the wire and on disk: never change them. The less obvious ones:
@@ -376,3 +376,35 @@ export type ShardScanPage = {
   /** Whether the pairs have `expiresAtMs`. Nodes of earlier versions do not send it. */
   tellsExpiry: boolean;
 };
+
+/**
+ * A command that a node proposes itself, without a client request. It has no condition and no session. It is not
+ * deduplicated, so the proposer must tolerate it being applied twice.
+ */
+export const internalCommand = (
+  kind: CommandKind,
+  bucketId: BucketId,
+  key: Buffer,
+  {
+    value = emptyBytes,
+    expiresAtMs = 0,
+    maxVersions = 0,
+    versionsTtlMs = 0,
+    expectedRevision = 0,
+  }: Partial<Pick<LogCommand, 'value' | 'expiresAtMs' | 'maxVersions' | 'versionsTtlMs' | 'expectedRevision'>> = {},
+): LogCommand => ({
+  kind,
+  bucketId,
+  key,
+  value,
+  condition: ConditionKind.None,
+  expectedRevision,
+  expectedValue: emptyBytes,
+  expiresAtMs,
+  session: 0,
+  sequence: 0,
+  maxValueBytes: 0,
+  maxOldValueBytes: 0,
+  maxVersions,
+  versionsTtlMs,
+});

@@ -1,10 +1,13 @@
 /**
  * Chooses the storage engine for a directory: the configured one, else the one that wrote the directory, else the best
- * one that loads.
+ * one that loads. Also creates its adapter.
  */
 import { readdir } from 'node:fs/promises';
-import { detectEngineType, type EngineType, RingraftError } from '../../base/index.js';
+import { assertNever, detectEngineType, type EngineType, RingraftError } from '../../base/index.js';
+import { classicEngine } from './classic-engine.js';
+import type { Engine, EngineMemory } from './engine.js';
 import { rocksdbLoadFailure } from './rocks-binding.js';
+import { rocksEngine } from './rocks-engine.js';
 
 /**
  * The engine that wrote a directory, or undefined if none has. Each engine would mistake the other's files for damaged
@@ -38,4 +41,16 @@ export async function chooseEngine(
     'CONFIG',
     `${reason}, which cannot be loaded on this machine: ${rocksdbLoadError}. See "Requirements" in docs/deployment.md`,
   );
+}
+
+/** Creates the adapter for an engine type. The caller opens it. */
+export function openEngine(type: EngineType, path: string, memory?: EngineMemory): Engine {
+  switch (type) {
+    case 'rocksdb':
+      return rocksEngine(path, memory);
+    case 'classic-level':
+      return classicEngine(path, memory);
+    default:
+      return assertNever(type, 'engine type');
+  }
 }

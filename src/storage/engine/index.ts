@@ -1,10 +1,10 @@
 export { type EngineType, engineTypes } from '../../base/index.js';
 export * from './choice.js';
+export { openEngine } from './choice.js';
 export * from './deletion-sampler.js';
 export * from './engine.js';
 export { accessAdvice, isEngineDamage } from './engine-errors.js';
 export { NamespacedEngine } from './namespaced-engine.js';
-export { openEngine } from './open.js';
 export { rocksdbDirectory } from './rocks-binding.js';
 export { decompress } from './snappy.js';
 export * from './table-checks.js';

@@ -11,7 +11,7 @@ import { pluralize } from '../../base/text/index.js';
 import { mergeNodeFaults, type NodeFaults } from '../../protocol/node-faults/index.js';
 import type { FaultTarget } from './fault-target.js';
 import type { LedgerEntry } from './ledger.js';
-import { linkEffectsOf } from './link-plans.js';
+import { linkEffectsOf } from './plan.js';
 import type { SmallDisk } from './small-disk.js';
 import { describeFault, type FaultSpec } from './specs.js';
 import { brokerOf, type FaultEndpoint, type Link } from './types.js';

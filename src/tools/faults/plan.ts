@@ -3,6 +3,7 @@
  * its node's name. Pure.
  */
 import { RingraftError } from '../../base/index.js';
+import type { FaultSpec } from './specs.js';
 import { brokerOf, type LinkEffect, type LinkFault } from './types.js';
 
 /** A fault without its id, which the caller assigns. */
@@ -132,3 +133,27 @@ export const slowConsumer = (host: Host): FaultPlan => ({
   description: `${host} does not read from its broker`,
   effects: [{ from: brokerOf(host), to: host, effect: cutEffect }],
 });
+
+/** Maps a fault to its effects on links. Returns no effects for a fault that does not shape links. */
+export function linkEffectsOf(spec: FaultSpec, nodes: readonly string[]): LinkFault['effects'] {
+  switch (spec.kind) {
+    case 'split':
+      return split(spec.groups).effects;
+    case 'isolate':
+      return isolate(nodes, spec.node).effects;
+    case 'bridge':
+      return bridge(nodes, spec.node).effects;
+    case 'majorities-ring':
+      return majoritiesRing(nodes).effects;
+    case 'one-way':
+      return oneWay(spec.from, spec.to).effects;
+    case 'flaky':
+      return flaky(...spec.nodes, spec).effects;
+    case 'throttle':
+      return throttle(...spec.nodes, spec.bytesPerSecond).effects;
+    case 'slow-consumer':
+      return slowConsumer(spec.node).effects;
+    default:
+      return [];
+  }
+}

@@ -2,10 +2,15 @@
 
 import type { ShardId } from '../../base/index.js';
 import { type ClusterHealth, isServing, shortfallText } from '../../protocol/health/index.js';
-import { type ClusterView, featureLevelOf, type NodeView, usesScopedSubjects } from '../../protocol/wire/index.js';
+import {
+  type ClusterView,
+  featureLevelOf,
+  type NodeStatus,
+  type NodeView,
+  usesScopedSubjects,
+} from '../../protocol/wire/index.js';
 import { checkReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
-import { checkPlacement } from './placement.js';
 
 /** A drained node counts as healthy even if it is stopped. */
 export const isNodeHealthy = ({ condition, liveness }: NodeView): boolean =>
@@ -83,3 +88,12 @@ export function checkCluster(
     ...checkPlacement({ ...placement, problems }),
   ];
 }
+
+/** Stuck moves and lack of space for replicas, from the status of the node that manages the cluster. */
+export const checkPlacement = ({
+  problems = [],
+  warnings = [],
+}: Partial<NodeStatus['placement']> = {}): readonly ClusterFinding[] => [
+  ...problems.map((text) => ({ type: 'reported', severity: 'problem', text }) as const),
+  ...warnings.map((text) => ({ type: 'shareWithheld', severity: 'warning', text }) as const),
+];

@@ -1,5 +1,12 @@
 export { type BucketQuotaUsage, bucketUsageOf } from './bucket-usage.js';
-export { checkCluster, checkManagedCluster, checkReplicas, isNodeHealthy, shardsWithoutLeader } from './cluster.js';
+export {
+  checkCluster,
+  checkManagedCluster,
+  checkPlacement,
+  checkReplicas,
+  isNodeHealthy,
+  shardsWithoutLeader,
+} from './cluster.js';
 export {
   type AllComparisons,
   type BucketReplicas,
@@ -32,7 +39,6 @@ export { mapWithLeaders } from './leaders.js';
 export { checkLeafPorts } from './leaf-ports.js';
 export { lastContactsOf } from './links.js';
 export { checkClock, checkDiskRollback, checkNodeHealth, countRebuilding } from './nodes.js';
-export { checkPlacement } from './placement.js';
 export { type ReceiversView, receiversOf } from './receivers.js';
 export { checkMajorities, checkRecovery } from './recovery.js';
 export { replaceabilityOf } from './replacement.js';

@@ -12,11 +12,17 @@
  * 4. A split may move a write to another shard than the one it was numbered for, and the new shard inherits the
  *    sessions of its parent. So `ackedBelow` of the shards involved waits for their writes that were unsettled then.
  */
-import { assert, type ShardId, withItem } from '../../../base/index.js';
+import { assert, type Random, randomId, type ShardId, withItem } from '../../../base/index.js';
 
 /** Must be less than the number of responses that a node keeps per session. */
 export const maxSpan = 4000;
 const compactionThreshold = 1024;
+
+/**
+ * A client id is 8 random bytes as a latin1 string. It identifies the session in which a client numbers its writes.
+ * Writes are deduplicated by (client id, sequence), so it must be unique.
+ */
+export const newClientId = (random: Random): string => randomId(random).toString('latin1');
 
 class ShardWindow {
   /** The sequences in ascending order. The one at `head` is the lowest unsettled one. */

@@ -27,10 +27,10 @@ import {
   type WriteCondition,
 } from '../../core/index.js';
 import type { CallOrdering } from '../call-order.js';
-import { newClientId } from '../client-id.js';
 import { type BucketNames, mapFreshMs } from '../cluster-map/bucket-names.js';
 import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
+import { newClientId } from '../pipeline/sequence-window.js';
 import type { TransactionComponents } from './components.js';
 import { type FailedCondition, failedConditions, withAssumedConditions } from './conditions.js';
 import { isUniqueCheckMissingIn, type TransactionExecution } from './execution.js';

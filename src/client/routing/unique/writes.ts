@@ -2,6 +2,8 @@
  * Writes that add a value to a unique index. A shard refuses them as plain writes, so they run as transactions that
  * first look the value up.
  */
+
+import { createHash } from 'node:crypto';
 import {
   type BucketId,
   type Clock,
@@ -46,7 +48,6 @@ import {
   type UniqueChecks,
 } from './checks.js';
 import { NewValueForecast } from './forecast.js';
-import { nextIdentity } from './identity.js';
 
 /**
  * The share of its timeout that a put may spend on a speculative check. A check needs every shard, while a put that
@@ -310,4 +311,13 @@ function conditionOf(operation: Operation): readonly StepComparison[] {
     return [{ ...revisionEquals(operation, expectedRevision), part: ComparedPart.LastRevision }];
   if (condition !== ConditionKind.Value) return [revisionEquals(operation, expectedRevision)];
   return [{ ...revisionEquals(operation, 0), part: ComparedPart.Value, value: expectedValue }];
+}
+
+/**
+ * The identity to continue with once a shard has recorded a refusal under this one. It is deterministic, so a repeated
+ * request follows the same chain.
+ */
+function nextIdentity({ clientId, sequence }: RequestIdentity): RequestIdentity {
+  const digest = createHash('sha256').update(clientId).update(` ${sequence}`).digest();
+  return { clientId: digest.subarray(0, 8), sequence };
 }

@@ -11,6 +11,7 @@ import {
   acceptsKeyPages,
   encodeKeyPage,
   featureLevelOf,
+  KeyChange,
   type MapBucket,
   maxKeyPageBytes,
   maxPageRecords,
@@ -18,9 +19,21 @@ import {
   OperationKind,
   type PageRecord,
   pageRecordBytes,
+  type RestoredKey,
 } from '../../../protocol/wire/index.js';
-import type { PutResult, Settled, WriteOptions } from '../../core/index.js';
-import { checkedRevision, writeOperation } from '../../core/index.js';
+import {
+  checkedRevision,
+  checkedTimeoutMs,
+  noOptions,
+  type PutResult,
+  type RingraftClient,
+  restoreOperation,
+  type Settled,
+  takeOverOperation,
+  toPutResult,
+  type WriteOptions,
+  writeOperation,
+} from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import type { BulkOperations } from './bulk-operations.js';
@@ -151,3 +164,35 @@ function pageOperation({ id }: MapBucket, { records }: RecordPage, floor: number
 /** Undefined unless it is a direct client. Pages are not part of the public type `RingraftClient`. */
 export const pagedWritesOf = (client: object): PagedWrites | undefined =>
   (client as { readonly paged?: PagedWrites }).paged;
+
+/** Undefined unless the key has a single value, without history or lease. */
+function plainRecord({ key, versions, expiresAtMs, lease }: RestoredKey): PageRecord | undefined {
+  const [onlyVersion] = versions;
+  if (onlyVersion === undefined || versions.length > 1 || lease !== undefined) return undefined;
+  const { kind, writtenAtMs, value, revision } = onlyVersion;
+  return kind === KeyChange.Put && writtenAtMs === 0 ? { key, value, revision, expiresAtMs } : undefined;
+}
+
+/** Writes of keys that were first written elsewhere: in a backup, or at another site. */
+export const createRestoreMethods = (
+  bulk: BulkOperations,
+  pagedWrites: PagedWrites,
+): Pick<RingraftClient, 'restoreMany' | 'takeOverMany'> => ({
+  async restoreMany(bucket, keys, timeoutMs) {
+    const options = timeoutMs === undefined ? noOptions : { timeoutMs: checkedTimeoutMs(timeoutMs) };
+    const writeSingly = (indexes: readonly number[]) =>
+      bulk.run(bucket, indexes, {
+        build: (index, { id }) => restoreOperation(id, keys[index] as RestoredKey),
+        convert: toPutResult,
+        timeoutMs,
+      });
+    const floor = keys[0]?.floor ?? 0;
+    const records = keys.map((key) => (key.floor === floor ? plainRecord(key) : undefined));
+    return pagedWrites.write(bucket, { records, floor, options, writeSingly });
+  },
+
+  async takeOverMany(bucket, keys, timeoutMs) {
+    checkedTimeoutMs(timeoutMs);
+    return bulk.run(bucket, keys, { build: (key, { id }) => takeOverOperation(id, key), convert: () => {}, timeoutMs });
+  },
+});

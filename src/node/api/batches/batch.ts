@@ -21,10 +21,11 @@ import {
   errorFields,
   headersOf,
   jsonFields,
+  limitOldValue,
   type ResponseFields,
+  responseOverheadBytes,
   type WireForm,
 } from '../responses/response.js';
-import { limitOldValue, responseOverheadBytes } from '../responses/response-budget.js';
 import { type BatchItem, type BatchItems, chainsOf, isItem, type KeyChain, parseItems } from './batch-items.js';
 
 /** The maximum size of an outcome's short form, which has no key, value or error message. */

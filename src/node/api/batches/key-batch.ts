@@ -20,8 +20,7 @@ import { keyOperations } from '../operations.js';
 import { badRequest } from '../requests/fields.js';
 import { ProtobufBody } from '../requests/protobuf-body.js';
 import { keyInSubject } from '../requests/subject-key.js';
-import type { EncodedResponse } from '../responses/response.js';
-import { responseOverheadBytes } from '../responses/response-budget.js';
+import { type EncodedResponse, responseOverheadBytes } from '../responses/response.js';
 import { BatchRun, batchWeight, shortFormBytes } from './batch.js';
 import { type BatchItem, type BatchItems, isItem, optionsOf, parseItems } from './batch-items.js';
 

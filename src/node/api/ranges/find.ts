@@ -5,8 +5,7 @@ import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, type RequestFieldReader } from '../requests/fields.js';
 import { omitUndefined } from '../requests/options.js';
-import { type EncodedResponse, keyResponse, type WireForm } from '../responses/response.js';
-import { responseOverheadBytes } from '../responses/response-budget.js';
+import { type EncodedResponse, keyResponse, responseOverheadBytes, type WireForm } from '../responses/response.js';
 import { rangeOptions, ScanLevelTracker, ScanPageBuilder, scanLimitOf } from './scan.js';
 
 export function prepareFind(fields: RequestFieldReader, bucket: string, form: WireForm): PreparedRequest {

@@ -20,10 +20,10 @@ import {
   formatByteList,
   headersOf,
   keyResponse,
+  maxEscapedBytes,
+  responseOverheadBytes,
   type WireForm,
 } from '../responses/response.js';
-import { maxEscapedBytes, responseOverheadBytes } from '../responses/response-budget.js';
-import { lifetimeFields } from './item-lifetimes.js';
 import { parseSnapshotRequest, prepareSnapshotNotice, type RequestedSnapshot, withSnapshot } from './scan-snapshot.js';
 
 const defaultScanLimit = 100;
@@ -313,4 +313,17 @@ export function prepareCount(
       : { ...response, headers: { ...response.headers, [bytesHeader]: String(bytes) } };
   };
   return { weight: 1, run };
+}
+
+/** The fields that `lifetimes` adds to the items of a scan: what ends a key, which an export must know. */
+function lifetimeFields({ expiresAtMs, lease, memberExpiries }: ScanItem, form: WireForm): object {
+  const isProtobuf = form === 'protobuf';
+  return {
+    ...(expiresAtMs !== undefined && { expiresAtMs }),
+    ...(lease && {
+      ...(isProtobuf ? { lease: lease.name } : bytesField('lease', lease.name)),
+      leaseRevision: lease.revision,
+    }),
+    ...(memberExpiries && { memberExpiries: isProtobuf ? JSON.stringify(memberExpiries) : memberExpiries }),
+  };
 }

@@ -1,7 +1,7 @@
 /** Responses of the NATS API: their fields, and their encoding in each form. */
 import { isUtf8 } from 'node:buffer';
 import { emptyBytes, type JsonBytes, type RingraftError, toJsonBytes } from '../../../base/index.js';
-import type { KeptVersion } from '../../../client/core/index.js';
+import type { BatchOperation, KeptVersion } from '../../../client/core/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import {
   contentTypeHeader,
@@ -244,4 +244,44 @@ export function errorResponse(form: WireForm, error: RingraftError): EncodedResp
       ...rawResponse(errorBody, undefined).headers,
     },
   };
+}
+
+/** The space reserved for the headers, and for the body's fields around a list of items. */
+export const responseOverheadBytes = 1024;
+/** The worst-case size of one byte of text in JSON, as in `\u0001`. */
+export const maxEscapedBytes = 6;
+
+/**
+ * Limits a write that returns the old value to values that fit into the response. With a larger value the write does
+ * nothing, because a removed value could not be fetched again.
+ */
+export function limitOldValue(freeBytes: number, form: WireForm, operation: BatchOperation): BatchOperation {
+  const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? freeBytes / maxEscapedBytes : freeBytes));
+  return { ...operation, options: { ...operation.options, maxOldValueBytes } } as BatchOperation;
+}
+
+/** The protobuf size of a version apart from its value. */
+const versionOverheadBytes = 48;
+
+const bytesOf = (version: KeptVersion, form: WireForm): number =>
+  form === 'protobuf'
+    ? version.value.length + versionOverheadBytes
+    : Buffer.byteLength(JSON.stringify(formatVersion(version))) + 1;
+
+/**
+ * Fits the versions of a value into a response: keeps as many of the newest as fit, and sets `more` if some are
+ * dropped. The newest version is always kept. If it alone is too large, the response becomes a TOO_LARGE error.
+ */
+export function trimVersionsToFit(fields: ResponseFields, form: WireForm, freeBytes: number): ResponseFields {
+  const { versions } = fields;
+  if (versions === undefined) return fields;
+  let remainingBytes = freeBytes;
+  let firstKeptIndex = versions.length;
+  while (firstKeptIndex > 0) {
+    remainingBytes -= bytesOf(versions[firstKeptIndex - 1] as KeptVersion, form);
+    if (remainingBytes < 0 && firstKeptIndex < versions.length)
+      return { ...fields, versions: versions.slice(firstKeptIndex), more: true };
+    firstKeptIndex--;
+  }
+  return fields;
 }

@@ -11,8 +11,7 @@ import {
 import type { AdmissionController } from '../admission/admission.js';
 import { badRequest, quoted } from '../requests/fields.js';
 import type { Responder } from '../responder.js';
-import type { EncodedResponse } from '../responses/response.js';
-import { responseOverheadBytes } from '../responses/response-budget.js';
+import { type EncodedResponse, responseOverheadBytes } from '../responses/response.js';
 
 /** A credit in bytes, or a probe. */
 export type StreamOffer = number | typeof streamProbe;

@@ -27,8 +27,14 @@ import {
 import type { LongPollHandle, PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { timeoutOf } from '../requests/options.js';
-import { bytesField, type EncodedResponse, formatByteList, headersOf, type WireForm } from '../responses/response.js';
-import { responseOverheadBytes } from '../responses/response-budget.js';
+import {
+  bytesField,
+  type EncodedResponse,
+  formatByteList,
+  headersOf,
+  responseOverheadBytes,
+  type WireForm,
+} from '../responses/response.js';
 import { descriptionWork } from './description.js';
 import { EncodedEventCache } from './encoded-event-cache.js';
 import { parseStreamOffer } from './watch-stream.js';

@@ -33,7 +33,6 @@ import type { ChangeDraft } from '../map/map-keeper.js';
 import { holdsNoReplicas, isMoving, replicaNodesOf, upNodesOf, withTargetNodes } from '../placement/planning.js';
 import { maxMembers } from '../swim/index.js';
 import { levelTooLowError } from './level-refusal.js';
-import { checkReplication, validReplicationFactors } from './replication-factor.js';
 
 export const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
@@ -311,6 +310,37 @@ function checkLevelCap(map: ClusterMap, level: number): void {
   if (level > newestFeatureLevel) {
     throw badRequest(
       `level must be at most ${newestFeatureLevel}, the highest feature level of this version, not ${level}`,
+    );
+  }
+}
+
+/** An even count tolerates no more failures than the odd count below it. */
+const validReplicationFactors: readonly unknown[] = [1, 3, 5];
+
+/** Throws BAD_REQUEST with the reason if the replication factor cannot be changed to this one. */
+function checkReplication(map: ClusterMap, replication: number): void {
+  if (replication === map.replication) return;
+  const refusal = (reason: string): RingraftError =>
+    new RingraftError('BAD_REQUEST', `cannot change the replication factor to ${replication}: ${reason}`);
+  const upNodeCount = upNodesOf(map).length;
+  if (upNodeCount < replication) {
+    throw refusal(`the cluster has only ${pluralize(upNodeCount, 'node')} up. Add nodes first`);
+  }
+  for (const { name, merging, isRemoved } of map.buckets) {
+    if (isRemoved || merging === undefined) continue;
+    const { writeQuorum, readQuorum } = merging;
+    const quorumSum = writeQuorum + readQuorum;
+    // A cluster with one replica is exempt, because its quorums cannot be raised beforehand.
+    if (merging.isStrict && map.replication > 1 && quorumSum > map.replication && quorumSum <= replication) {
+      throw refusal(
+        `strict bucket ${name} has write quorum ${writeQuorum} and read quorum ${readQuorum}, so a read could miss a write. ` +
+          'Raise its quorums first, with kvctl bucket config',
+      );
+    }
+    if (Math.max(writeQuorum, readQuorum) <= replication) continue;
+    throw refusal(
+      `leaderless bucket ${name} has write quorum ${writeQuorum} and read quorum ${readQuorum}, and neither may exceed the factor. ` +
+        'Lower its quorums first, with kvctl bucket config',
     );
   }
 }

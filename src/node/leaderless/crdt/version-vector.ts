@@ -7,6 +7,8 @@
  *
  * A version vector is immutable once it has been passed on. The empty one is shared.
  */
+
+import type { Random } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from './bytes.js';
 
 export type VersionVector = ReadonlyMap<number, number>;
@@ -15,6 +17,9 @@ export const emptyVector: VersionVector = new Map();
 
 /** The minimum encoded size of an actor and its number. */
 const minPairBytes = 8;
+
+/** Draws an actor id. It is never 0, and is unique across replicas and clusters, whatever the nodes are named. */
+export const newActor = (random: Random): number => (random.nextU32() >>> 11) * 0x1_0000_0000 + random.nextU32() + 1;
 
 export const covers = (context: VersionVector, actor: number, counter: number): boolean =>
   context.size > 0 && (context.get(actor) ?? 0) >= counter;

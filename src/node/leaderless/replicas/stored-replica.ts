@@ -20,7 +20,7 @@ import { type CrdtObject, cacheIfLarge, decodeStored, encodeObject } from '../cr
 import type { CrdtEntry } from '../crdt/entry.js';
 import { beforeAnyExpiryMs, lastExpiryMs, nextExpiryMs } from '../crdt/expiry.js';
 import type { NodeClock } from '../crdt/node-clock.js';
-import { newActor } from './actors.js';
+import { newActor } from '../crdt/version-vector.js';
 import { DotChunk, DotKeyMap, type IsKnownToAll } from './dot-key-map.js';
 import type { Journal, Urgency } from './journal.js';
 import { keyNameOf, moveKeys, type ObjectKey } from './object-key.js';

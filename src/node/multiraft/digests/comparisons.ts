@@ -9,18 +9,19 @@ import {
   type AdminRequest,
   type AdminResponse,
   adminSubject,
+  type DigestResponse,
   featureLevelOf,
+  type HashText,
   isMoving,
   type ReplicaDifference,
   type ShardComparisons,
 } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { ShardDigest, StateMachine } from '../../../storage/state-machine/index.js';
 import { ScrubSchedule } from '../../leaderless/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import { buildDigestResponse } from './digest-responses.js';
 import { ShardScrubber } from './shard-scrubber.js';
 
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
@@ -178,4 +179,31 @@ export class ReplicaComparisons {
     if (requestedShardIds.length > 0) this.nextCheckMs = nowMs;
     return this.ledShards.report(nowMs);
   }
+}
+
+const formatHash = (hash: bigint): HashText => hash.toString(16).padStart(16, '0');
+
+const digestDetails = ({ tree, buckets }: ShardDigest): Pick<DigestResponse, 'leaves' | 'buckets'> => ({
+  leaves: tree.encode().toString('base64'),
+  buckets: [...buckets].map(([id, hash]) => [id, formatHash(hash)]),
+});
+
+/** Builds a replica's response to a request for its state digest at a log index. */
+export function buildDigestResponse(
+  { digests, damagedShards }: Pick<StateMachine, 'digests' | 'damagedShards'>,
+  { shardId, replicaId, raft }: RaftGroup,
+  index: number,
+  isFullDigest: boolean,
+): DigestResponse {
+  if (damagedShards.reasonOf(shardId) !== undefined) return { replicaId, state: 'damaged' };
+  const { newest, inProgressIndex } = digests.digestsOf(shardId);
+  if (newest?.index === index) {
+    return {
+      replicaId,
+      state: 'ready',
+      root: formatHash(newest.tree.root),
+      ...(isFullDigest ? digestDetails(newest) : {}),
+    };
+  }
+  return { replicaId, state: inProgressIndex === index || raft.appliedIndex < index ? 'pending' : 'missed' };
 }

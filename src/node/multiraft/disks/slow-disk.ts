@@ -11,11 +11,10 @@
  */
 import type { Logger, NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
-import type { Wal } from '../../../storage/wal/index.js';
+import type { Wal, WalStatistics } from '../../../storage/wal/index.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { shedLeaderships } from '../replicas/balance.js';
-import { WriteTimes } from './write-times.js';
 
 const checkIntervalMs = 1000;
 /** A disk that writes faster than this never counts as slow, however fast the other disks are. */
@@ -44,6 +43,39 @@ export type NodeDiskSpeed = ComparedDiskSpeed & { readonly nodeId: NodeId };
 /** The lower median. */
 function medianOf(writeTimes: readonly number[]): number | undefined {
   return [...writeTimes].sort((a, b) => a - b)[(writeTimes.length - 1) >> 1];
+}
+
+const windowSeconds = 5;
+/** The minimum number of samples for an estimate. */
+const minSamples = 3;
+
+/**
+ * Estimates the duration of a synced log write: the median of the per-second means, over recent seconds that had
+ * writes. Neither one stalled write nor one bad second affects it, however few writes there are.
+ */
+class WriteTimes {
+  private readonly meanWriteMs: number[] = [];
+  private writes = 0;
+  private spentMs = 0;
+
+  /**
+   * Must be called every second. Returns the mean write time since the last call, or undefined if nothing was written.
+   */
+  sample({ syncs, writingMs }: WalStatistics): number | undefined {
+    const writes = syncs - this.writes;
+    const spentMs = writingMs - this.spentMs;
+    this.writes = syncs;
+    this.spentMs = writingMs;
+    if (writes === 0) return undefined;
+    this.meanWriteMs.push(spentMs / writes);
+    if (this.meanWriteMs.length > windowSeconds) this.meanWriteMs.shift();
+    return spentMs / writes;
+  }
+
+  get medianMs(): number | undefined {
+    if (this.meanWriteMs.length < minSamples) return undefined;
+    return [...this.meanWriteMs].sort((a, b) => a - b)[this.meanWriteMs.length >> 1];
+  }
 }
 
 export class SlowDiskDetector {

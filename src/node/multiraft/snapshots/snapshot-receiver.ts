@@ -13,21 +13,22 @@ import {
   BackgroundPacer,
   type ForegroundCounter,
   messageOf,
+  type Pacer,
   RingraftError,
   type Runtime,
   type ShardId,
 } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import type { SnapshotRequest } from '../../../raft/index.js';
+import type { SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
 import {
   type ReceivedSnapshot,
   type SnapshotFiles,
+  SnapshotParser,
   type SnapshotPreload,
 } from '../../../storage/state-machine/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { fileSink, preloadSink, type SnapshotSink } from './snapshot-sinks.js';
 import { type SnapshotBegin, type SnapshotResponse, stepOf } from './snapshot-transfer.js';
 
 type IncomingTransfer = {
@@ -228,3 +229,38 @@ export class SnapshotReceiver {
     receivedSnapshot.abort();
   }
 }
+
+/**
+ * The two places where an arriving snapshot can go: a staging file, or the engine of an empty replica. After a failure
+ * of `add` or `finish`, only `abandon` may be called.
+ */
+type SnapshotSink = {
+  add(bytes: Buffer, pacer: Pacer): Promise<void>;
+  /** Throws unless the expected snapshot is complete and can be installed. */
+  verify(expected: SnapshotMetadata): void;
+  /** Prepares a verified snapshot for its installation. */
+  finish(): Promise<ReceivedSnapshot>;
+  abandon(): Promise<void>;
+};
+
+async function fileSink(files: SnapshotFiles, shardId: ShardId): Promise<SnapshotSink> {
+  const file = await files.create(shardId);
+  const parser = new SnapshotParser();
+  return {
+    async add(bytes, pacer) {
+      parser.add(bytes);
+      await file.append(bytes);
+      await pacer.pace();
+    },
+    verify: (expected) => parser.end(shardId, expected),
+    finish: async () => (await file.finish()).path,
+    abandon: () => file.abandon(),
+  };
+}
+
+const preloadSink = (preload: SnapshotPreload): SnapshotSink => ({
+  add: (bytes, pacer) => preload.add(bytes, pacer),
+  verify: (expected) => preload.verify(expected),
+  finish: async () => preload,
+  abandon: async () => preload.abort(),
+});

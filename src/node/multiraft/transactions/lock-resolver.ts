@@ -9,13 +9,22 @@
  * 3. Timeouts run on the local monotonic clock from when a lock was first seen. Neither another node's clock nor a
  *    clock jump ends a transaction.
  */
-import { mapKey, messageOf, type Runtime } from '../../../base/index.js';
-import { Branch, type KeyLock, StepKind } from '../../../protocol/wire/index.js';
+import { type Clock, mapKey, messageOf, type Runtime } from '../../../base/index.js';
+import {
+  Branch,
+  CommandKind,
+  encodeTransactionStep,
+  internalCommand,
+  type KeyLock,
+  type KeyName,
+  StepKind,
+  type TransactionStep,
+} from '../../../protocol/wire/index.js';
 import type { AttemptDecision, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
+import { proposeInternal } from '../groups/internal-proposals.js';
 import type { LocalMap } from '../map/local-map.js';
-import { proposeStep } from './step-proposals.js';
 
 /**
  * A client for the other shards of a transaction, on whichever nodes lead them. Each method rejects if a shard is
@@ -174,4 +183,28 @@ export class LockResolver {
       )
       .finally(() => this.runningTasks.delete(attemptKey));
   }
+}
+
+type StepProposalDeps = { readonly clock: Clock; readonly localMap: LocalMap; readonly groups: RaftGroups };
+
+/**
+ * Proposes the transaction steps that a shard's leader takes on its own. Resolves with true if the step was applied
+ * here. With false its outcome is unknown, and it may be proposed again. `shardKey` is any key of the shard.
+ */
+function proposeStep(
+  deps: StepProposalDeps,
+  group: RaftGroup,
+  shardKey: KeyName,
+  step: Partial<TransactionStep>,
+): Promise<boolean> {
+  const command = internalCommand(CommandKind.Transaction, shardKey.bucketId, shardKey.key, {
+    value: encodeTransactionStep(step),
+  });
+  const position = group.isRemoved ? undefined : proposeInternal(deps, group, [command]);
+  if (position === undefined) return Promise.resolve(false);
+  return new Promise((resolve) => {
+    const settle = (outcome: string): void => resolve(outcome === 'applied');
+    group.proposals.push({ ...position, operations: [], settle });
+    deps.groups.markForTurn(group);
+  });
 }

@@ -8,9 +8,9 @@
 import { type Clock, pause, type Timer } from '../../../base/index.js';
 import { hasUpdates, positionAfter, type VersionPage, type VersionPosition } from '../../../protocol/wire/index.js';
 import { VersionTail } from '../../../storage/state-machine/index.js';
-import { idleFeedLifetimeMs, maxUnusedResponses } from '../feed-lifetime.js';
 import { isSelected, PrefixIndex, type Selection } from '../prefix-index.js';
 import type { HeldRequest } from '../read-admission.js';
+import { idleFeedLifetimeMs, maxUnusedResponses } from '../watch-source.js';
 import { everyKey, type OrderedBucket, retryDelayMs, type VersionRequests } from './version-requests.js';
 
 export type OrderedFeedDeps = {

@@ -4,8 +4,8 @@
 import type { RingraftError, ShardId } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import { maxUnusedResponses } from '../feed-lifetime.js';
 import type { TokenIdentity } from '../resume-token.js';
+import { maxUnusedResponses } from '../watch-source.js';
 import { WatcherGroups, type WatcherGroupsDeps } from '../watcher-groups.js';
 import { BucketFeed, type BucketFeedDeps } from './bucket-feed.js';
 import type { FoundValue, SharedValues } from './shared-values.js';

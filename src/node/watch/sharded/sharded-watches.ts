@@ -13,13 +13,18 @@ import {
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { ChangeRequests } from '../change-requests.js';
-import { idleFeedLifetimeMs } from '../feed-lifetime.js';
 import { identityIn } from '../identity-check.js';
 import type { LeaderResolver } from '../leader-resolver.js';
 import type { PageServer } from '../page-server.js';
 import { backfillKind } from '../read-admission.js';
 import { selectionHashOf } from '../resume-token.js';
-import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from '../watch-source.js';
+import {
+  type CheckedWatchQuery,
+  idleFeedLifetimeMs,
+  type PageInProgress,
+  type WatchSource,
+  type WatchSourcePage,
+} from '../watch-source.js';
 import { bucketRemovedError, type WatchedMap } from '../watched-map.js';
 import { earliestDeadlineOf, type WakePositions, WatcherGroup, type WatchWaiter } from '../watcher-groups.js';
 import { BucketWatch } from './bucket-watch.js';

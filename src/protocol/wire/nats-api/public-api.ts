@@ -95,6 +95,22 @@ export const maxPublicBatch = 1000;
  */
 export const streamedHeader = 'Ringraft-Streamed';
 
+/** `true` on a count: the response has `bytesHeader`. Nodes up to release 0.3 ignore it. */
+export const sizesHeader = 'Ringraft-Sizes';
+
+/** The bytes of the counted keys and of their retained versions, in one replica and before compression. */
+export const bytesHeader = 'Ringraft-Bytes';
+
+/**
+ * A client cancels a request with a message on `watch-at`, the one public subject that reaches every node and that
+ * every generated login may use. The message has no reply subject, so nodes up to release 0.3 ignore it. This header
+ * gives a request a unique id, by which it can be cancelled.
+ */
+export const cancelIdHeader = 'Ringraft-Cancel-Id';
+/** On a cancellation: the id. The bucket and keys in its subject must be those in the subject of the request. */
+export const cancelHeader = 'Ringraft-Cancel';
+export const maxCancelIdLength = 64;
+
 /** Invalid UTF-8 is replaced by this character in transit, which would make different keys equal. */
 const replacementCharacter = '\ufffd';
 const invalidSubjectPattern = /[\t\n\r \ufffd]|(?:^|\.)(?:\.|$)/;

@@ -1,6 +1,6 @@
 /** What data commands need to know about a bucket. An administrator reads the cluster map, and an application asks a node. */
-import { emptyBytes, RingraftError } from '../../../base/index.js';
-import { areLocksHeld, findLiveBucket, type MapBucket } from '../../../protocol/wire/index.js';
+import { emptyBytes, failoverCodes, hasCode, RingraftError } from '../../../base/index.js';
+import { areLocksHeld, findLiveBucket, type MapBucket, type MergeKind } from '../../../protocol/wire/index.js';
 import type { Context } from '../frame/context.js';
 
 export type BucketLookup = {
@@ -26,3 +26,20 @@ export async function lookUpBucket(context: Context, name: string, key: Buffer =
   if (description === undefined) throw cannotDescribeError();
   return { bucket: description.bucket, areLocksHeld: description.areLocksHeld === true };
 }
+
+/**
+ * Returns undefined if the bucket does not exist or the cluster does not respond. The first operation on a key then
+ * reports the error. `key` is as in `lookUpBucket`.
+ */
+export async function tryFetchBucket(context: Context, key: Buffer | undefined): Promise<MapBucket | undefined> {
+  try {
+    return (await lookUpBucket(context, context.args.bucket, key)).bucket;
+  } catch (error) {
+    if (hasCode(error, failoverCodes)) return undefined;
+    throw error;
+  }
+}
+
+/** Returns undefined unless the bucket is leaderless. */
+export const fetchMergeKind = async (context: Context, key: Buffer | undefined): Promise<MergeKind | undefined> =>
+  (await tryFetchBucket(context, key))?.merging?.kind;

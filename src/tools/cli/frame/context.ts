@@ -32,7 +32,10 @@ import {
 } from '../../local-cluster/index.js';
 import { escapeKeepingLines, type Io } from '../../terminal/index.js';
 import { ClusterSelection, type ConnectionTarget } from './cluster-selection.js';
-import type { OutputFormat } from './output-formats.js';
+
+export const outputFormats = ['table', 'json', 'raw'] as const;
+
+export type OutputFormat = (typeof outputFormats)[number];
 
 /** The global options as yargs parses them. */
 export type GlobalArguments = {

@@ -1,7 +1,7 @@
 /** Turns the failure of a command into an error message and an exit code. */
 import { isDiskFullError, isRingraftError, messageOf, type RingraftError } from '../../../base/index.js';
+import { bucketOperations } from '../../security/index.js';
 import { escapeKeepingLines, exitCodeOf, exitCodes, type Io, json } from '../../terminal/index.js';
-import { deniedBucketOf, withExplainedDenial } from './denials.js';
 
 export class UsageError extends Error {}
 
@@ -68,4 +68,30 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
     `kvctl: unexpected error, probably a bug: ${escapeKeepingLines(String(error instanceof Error ? error.stack : error))}\n`,
   );
   return exitCodes.error;
+}
+
+/** Matches a public subject, with its bucket. Internal subjects begin with `_`, and those of NATS with `$`. */
+const publicSubject = new RegExp(`^[^_$].*?\\.(?:${bucketOperations.join('|')})\\.([\\w-]+)`);
+
+/** The subject that NATS has denied. A command may have wrapped the error of its request. */
+function deniedSubjectOf(error: unknown): string | undefined {
+  return isRingraftError(error, 'DENIED') ? (error.fields.subject ?? deniedSubjectOf(error.cause)) : undefined;
+}
+
+const deniedBucketOf = (error: RingraftError): string | undefined =>
+  publicSubject.exec(deniedSubjectOf(error) ?? '')?.[1];
+
+/**
+ * Explains a request on a bucket that NATS has denied. NATS checks a subject before any node sees it, so an application
+ * cannot tell a mistyped bucket from one that belongs to another application. Returns the error's message, which is
+ * unchanged unless it reports such a denial.
+ */
+function withExplainedDenial(error: RingraftError): string {
+  const [subject, bucket] = [deniedSubjectOf(error), deniedBucketOf(error)];
+  if (bucket === undefined) return error.message;
+  return error.message.replace(
+    `NATS refuses this user the publish to ${subject}`,
+    () =>
+      `bucket "${bucket}" does not exist, or this login has no rights to it or to these keys (NATS denied ${subject})`,
+  );
 }

@@ -2,8 +2,7 @@
 
 import { encodings } from '../../../base/text/index.js';
 import { consistencies } from '../../../client/core/index.js';
-import { defaultTimeout } from './context.js';
-import { outputFormats } from './output-formats.js';
+import { defaultTimeout, outputFormats } from './context.js';
 import type { Argv } from './yargs.js';
 
 export const globalOptionNames = [

@@ -3,9 +3,12 @@ import { RingraftError } from '../../../base/index.js';
 import { type ColumnOptions, namesStandardColumns, rowReader } from '../fields.js';
 import type { AdviceOptions } from '../key-advice.js';
 import {
+  type BadRecord,
   type ImportReporter,
   type ImportSource,
   inGroups,
+  isBadRecord,
+  maxSourceLength,
   type ParsedRecord,
   type RecordFraming,
   type RecordGroups,
@@ -23,7 +26,6 @@ import {
 } from './json-kind.js';
 import { ambiguousListsError, readLines, readList, readMap, readSequence, readWrapped } from './json-records.js';
 import { endOfObject, hasSecondValue, JsonStreamReader, membersIn } from './json-text.js';
-import { requireKeyOption } from './missing-key.js';
 
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 
@@ -175,4 +177,40 @@ export function openJson(
       return { ...openedSource('an object in JSON', records, asMembers ? mapFrame : undefined), mayBeMisread };
     }
   }
+}
+
+const maxBufferedRows = 1000;
+
+/**
+ * Refuses a JSON file that needs `--key` as a whole, instead of rejecting each of its rows. If the first row has the
+ * wrong fields, holds the rows back until a valid one shows that the file has the form of an export. Throws the first
+ * row's error if none comes.
+ */
+async function* requireKeyOption(groups: RecordGroups): RecordGroups {
+  let bufferedRows: readonly BadRecord[] | undefined = [];
+  let bufferedLength = 0;
+  try {
+    for await (const group of groups) {
+      if (bufferedRows === undefined) yield group;
+      else if (!group.every(isBadRecord) || (bufferedRows[0] ?? group[0])?.error.fields.option !== 'key') {
+        const releasedRows = [...bufferedRows, ...group];
+        if (releasedRows.length > 0) bufferedRows = undefined;
+        yield releasedRows;
+      } else {
+        bufferedRows = [...bufferedRows, ...group];
+        bufferedLength += group.reduce((sum, { source }) => sum + source.length, 0);
+        if (bufferedRows.length >= maxBufferedRows || bufferedLength > maxSourceLength) break;
+        // The empty group lets the caller notice Ctrl-C.
+        yield [];
+      }
+    }
+  } catch (error) {
+    yield bufferedRows ?? [];
+    throw error;
+  }
+  const [first, second] = bufferedRows ?? [];
+  if (first === undefined) return;
+  // A single row with a key may be a faulty row of an export.
+  if (second !== undefined || !/"key(b64)?"\s*:/i.test(first.source)) throw first.error;
+  yield [first];
 }

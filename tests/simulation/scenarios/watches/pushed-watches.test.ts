@@ -5,7 +5,7 @@
 import test from '#ava';
 import { pause, systemClock } from '../../../../src/base/index.js';
 import { maxReferringWatches } from '../../../../src/node/api/watch/watch-stream.js';
-import { maxUnusedResponses } from '../../../../src/node/watch/feed-lifetime.js';
+import { maxUnusedResponses } from '../../../../src/node/watch/watch-source.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { cancelHeader, leaderHeader, parseStreamMark, streamHeader } from '../../../../src/protocol/wire/index.js';
 import { SimProcess } from '../../world/sim-process.js';

@@ -5,8 +5,13 @@ import { formatAge, formatBytes, formatTime, parseDuration, pluralize } from '..
 import { type ArchivedPoint, ContinuousArchive } from '../../../backup/index.js';
 import { exitCodes, jsonLine, write } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { allowsPlaintext, openBackupStorage, plaintextOption, withDirectory } from './backup-options.js';
-import { backupReporter } from './backup-reporter.js';
+import {
+  allowsPlaintext,
+  backupReporter,
+  openBackupStorage,
+  plaintextOption,
+  withDirectory,
+} from './backup-options.js';
 
 const minIntervalMs = 1000;
 /** The minimum interval between lines of text output. One line summarizes all points since the previous one. */

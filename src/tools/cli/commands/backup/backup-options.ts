@@ -1,6 +1,9 @@
 /** The arguments that the backup commands share: the directory, the encryption key and the backup id. */
 import { readFileSync } from 'node:fs';
+import { resolve, sep } from 'node:path';
 import { isRingraftError, messageOf, RingraftError } from '../../../../base/index.js';
+import { BackupReporter } from '../../../../client/admin/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
 import { type BackupChain, keyCountOf, type Manifest, totalBytesOf } from '../../../backup/index.js';
 import { openStorage, parseEncryptionKey, type Storage } from '../../../backup-targets/index.js';
 import { type ProgressReporter, startProgress } from '../../../terminal/index.js';
@@ -85,3 +88,16 @@ export const backupFields = (manifest: Manifest): object => ({
   ...(manifest.bases === undefined ? {} : { base: manifest.bases[0] }),
   ...(manifest.fullBecause === undefined ? {} : { fullBecause: manifest.fullBecause }),
 });
+
+/** Lets `kvctl backup` record the last successful backup in the cluster. */
+export const backupReporter = ({ clock, io }: Context, client: RingraftClient, location: string): BackupReporter =>
+  new BackupReporter({
+    client,
+    clock,
+    // The path must be absolute, because the record is read from other working directories.
+    location: location.includes('://') ? location : resolve(location) + sep,
+    onFailure: (reason) =>
+      void io.err.write(
+        `kvctl: the backup is stored, but \`kvctl status\` may show an older one: ${reason}. No action is needed; the next backup updates it\n`,
+      ),
+  });

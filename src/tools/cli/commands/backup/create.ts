@@ -9,8 +9,14 @@ import { createBackup, keyCountOf, totalBytesOf } from '../../../backup/index.js
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
-import { allowsPlaintext, backupFields, openBackupStorage, plaintextOption, withDirectory } from './backup-options.js';
-import { backupReporter } from './backup-reporter.js';
+import {
+  allowsPlaintext,
+  backupFields,
+  backupReporter,
+  openBackupStorage,
+  plaintextOption,
+  withDirectory,
+} from './backup-options.js';
 import { createAtLevelOne, levelOneConflict, silentNodesWarning, suggestSiblingDirectory } from './level-one-backup.js';
 import { isSalvage, partialOption, salvageOptionNames } from './salvage.js';
 

@@ -1,7 +1,7 @@
 /** kvctl cluster set: changes cluster settings at runtime. */
 import { isRingraftError } from '../../../../base/index.js';
 import { runAdminCommand, tryFetchView } from '../../../../client/admin/index.js';
-import type { ClusterSettings } from '../../../../protocol/wire/index.js';
+import type { ClusterMap, ClusterSettings } from '../../../../protocol/wire/index.js';
 import { colorsFor, exitCodes, json, write } from '../../../terminal/index.js';
 import { warningLines } from '../../diagnostics/findings.js';
 import { type CliCommand, stringListArg } from '../../frame/command.js';
@@ -9,7 +9,6 @@ import type { Context } from '../../frame/context.js';
 import { parserRules } from '../../frame/yargs.js';
 import { parseSettings, settingsLine } from '../../options/cluster-settings.js';
 import { levelsUnsupportedError } from './feature-level.js';
-import { quorumOverlapWarnings } from './quorum-overlap.js';
 
 async function applySettings(context: Context, set: Partial<ClusterSettings>): Promise<number> {
   const { timeoutMs } = context;
@@ -22,6 +21,22 @@ async function applySettings(context: Context, set: Partial<ClusterSettings>): P
     throw view === undefined || view.level !== undefined ? error : levelsUnsupportedError(view);
   }
 }
+
+/**
+ * The quorums of a leaderless bucket do not change with the replication factor. Returns a warning for each bucket where
+ * W + R > N holds now but would not hold with `replication` replicas.
+ */
+const quorumOverlapWarnings = (map: ClusterMap, replication: number): readonly string[] =>
+  map.buckets.flatMap(({ name, merging, isRemoved }) => {
+    if (isRemoved || merging === undefined) return [];
+    const { writeQuorum, readQuorum } = merging;
+    if (writeQuorum + readQuorum <= map.replication || writeQuorum + readQuorum > replication) return [];
+    const majority = (replication + 1) / 2;
+    return [
+      `bucket ${name} writes to ${writeQuorum} and reads from ${readQuorum} of ${replication} nodes, so a read may miss a write. ` +
+        `Once the replica moves have finished, run: kvctl bucket config ${name} --write-quorum ${majority} --read-quorum ${majority}`,
+    ];
+  });
 
 export const set: CliCommand = {
   command: 'set <settings..>',

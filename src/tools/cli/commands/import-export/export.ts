@@ -14,6 +14,7 @@ import {
   recordText,
 } from '../../../import-export/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
+import { fetchMergeKind } from '../../connection/bucket-lookup.js';
 import { exportAdvice, withMajorityAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -28,9 +29,7 @@ import {
   partialOption,
   salvageOptionNames,
 } from '../backup/salvage.js';
-import { namesOtherBucket } from './bucket-as-file.js';
-import { refuseUrls } from './file-arguments.js';
-import { fetchMergeKind } from './merge-kind.js';
+import { namesOtherBucket, refuseUrls } from './file-arguments.js';
 
 const stdoutOutput = ({ io }: Context): FileOutput => ({
   write: (text) => write(io.out, text),

@@ -1,7 +1,9 @@
-/** File arguments of import and export. */
-import { RingraftError } from '../../../../base/index.js';
+/** The file argument of import and export. In `nats kv` the bucket stands in its place, so users may give that. */
+import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { isUrlLike } from '../../../backup-targets/index.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, optionalStringArg } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
 
 /** Rejects a URL in any of the arguments listed in `names`. */
 export function refuseUrls(args: Arguments, names: readonly string[]): void {
@@ -9,5 +11,24 @@ export function refuseUrls(args: Arguments, names: readonly string[]): void {
     if (path === undefined || !isUrlLike(path)) continue;
     const advice = 'Use a local file, or pipe the data to or from another program';
     throw new RingraftError('BAD_REQUEST', `URLs are not supported here: ${path}. ${advice}`);
+  }
+}
+
+const bucketNamePattern = /^\w[\w-]*$/;
+
+/** Whether the file argument is the name of another bucket than the command uses. A failure to find out counts as no. */
+export async function namesOtherBucket(context: Context, path: string | undefined): Promise<boolean> {
+  if (
+    path === undefined ||
+    !bucketNamePattern.test(path) ||
+    path === context.args.bucket ||
+    context.isExplicit('bucket')
+  )
+    return false;
+  try {
+    return (await lookUpBucket(context, path)).bucket !== undefined;
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return false;
   }
 }

@@ -44,14 +44,13 @@ import {
   startProgress,
   write,
 } from '../../../terminal/index.js';
+import { tryFetchBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { namesOtherBucket } from './bucket-as-file.js';
-import { refuseUrls } from './file-arguments.js';
+import { namesOtherBucket, refuseUrls } from './file-arguments.js';
 import { deletionAdvice, importCommandLine, maxKeysToDelete } from './import-command-line.js';
 import { findTarget, ImportPreview, RejectedRecords } from './import-dry-run.js';
 import { withImportOptions } from './import-options.js';
-import { tryFetchBucket } from './merge-kind.js';
 
 async function openInput(
   context: Context,

@@ -13,6 +13,7 @@ import {
   type MemoryParts,
   type NodeCondition,
   type NodeStatus,
+  namedMemoryParts,
   type ReplicaDifference,
   type StrayNode,
   usesScopedSubjects,
@@ -54,7 +55,6 @@ import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { engineLine } from '../../output/engine-line.js';
-import { memoryLine, memoryTable } from './memory-lines.js';
 
 type NodeRow = {
   readonly id: NodeId;
@@ -100,6 +100,37 @@ type NodeRow = {
 };
 
 type DivergedShard = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
+
+/** Older nodes do not report what their memory is made of. */
+type NodeMemory = { readonly id: string; readonly memoryBytes: number | null; readonly memoryParts?: MemoryParts };
+
+/** Explains the node that uses the most memory. Returns an empty string if no node reports its parts. */
+function memoryLine(nodes: readonly NodeMemory[]): string {
+  const nodesWithBreakdown = nodes.filter(({ memoryParts }) => memoryParts !== undefined);
+  const [largestNode] = nodesWithBreakdown.sort((a, b) => (b.memoryBytes ?? 0) - (a.memoryBytes ?? 0));
+  if (largestNode === undefined) return '';
+  const parts = namedMemoryParts(largestNode.memoryParts).map(([name, bytes]) => `${name} ${formatBytes(bytes)}`);
+  return `memory of ${largestNode.id}: ${parts.join(', ')}\n`;
+}
+
+/** Has a row for every node, and a column for every part that some node reports. */
+function memoryTable(nodes: readonly NodeMemory[], colors: Colors): string {
+  const breakdownByNode = nodes.map(({ memoryParts }) => new Map(namedMemoryParts(memoryParts)));
+  const mostDetailed = breakdownByNode.reduce((best, parts) => (parts.size > best.size ? parts : best), new Map());
+  const partNames: readonly string[] = [...mostDetailed.keys()];
+  if (partNames.length === 0) return 'no node reports a breakdown of its memory use\n';
+  const rows = nodes.map(({ id }, index) => [
+    id,
+    ...partNames
+      .map((name) => breakdownByNode[index]?.get(name))
+      .map((bytes) => (bytes === undefined ? '-' : formatBytes(bytes))),
+  ]);
+  return table(
+    [{ name: 'NODE' }, ...partNames.map((name) => ({ name: name.toUpperCase(), right: true }))],
+    rows,
+    colors,
+  );
+}
 
 /** A replica that a move is filling is not being rebuilt. */
 function countRebuilding({ shards }: NodeStatus, id: NodeId, { allShards }: ClusterHealth): number {

@@ -18,8 +18,7 @@ import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 import { CopyMeter } from '../../output/copy-meter.js';
-import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
-import { manualStartAdvice } from './node-process.js';
+import { manualStartAdvice, parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
 
 /** A join normally takes seconds, so reaching this timeout means that something is wrong. */
 const joinTimeoutMs = 60_000;

@@ -3,8 +3,14 @@ import { type RestartStep, requireLocalNode, restartLocalNode } from '../../../l
 import { exitCodes, startGauge } from '../../../terminal/index.js';
 import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
 import type { CliCommand } from '../../frame/command.js';
-import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
-import { manualStopAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
+import {
+  manualStopAdvice,
+  parseNodeArgument,
+  parseWaitTimeout,
+  printResult,
+  withNodeArgument,
+  withWaitTimeout,
+} from './node-options.js';
 import { stepText } from './restart-steps.js';
 
 export const restart: CliCommand = {

@@ -5,8 +5,14 @@ import { nodeCrashedError, requireLocalNode, startLocalNode } from '../../../loc
 import { exitCodes } from '../../../terminal/index.js';
 import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
 import type { CliCommand } from '../../frame/command.js';
-import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
-import { manualStartAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
+import {
+  manualStartAdvice,
+  parseNodeArgument,
+  parseWaitTimeout,
+  printResult,
+  withNodeArgument,
+  withWaitTimeout,
+} from './node-options.js';
 
 export const start: CliCommand = {
   command: 'start <node>',

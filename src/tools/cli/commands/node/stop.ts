@@ -8,8 +8,14 @@ import {
 import { exitCodes } from '../../../terminal/index.js';
 import { requireLocal } from '../../connection/local-cluster.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
-import { parseNodeArgument, printResult, withNodeArgument } from './node-options.js';
-import { manualStopAdvice, parseWaitTimeout, withWaitTimeout } from './node-process.js';
+import {
+  manualStopAdvice,
+  parseNodeArgument,
+  parseWaitTimeout,
+  printResult,
+  withNodeArgument,
+  withWaitTimeout,
+} from './node-options.js';
 
 export const stop: CliCommand = {
   command: 'stop <node>',

@@ -29,9 +29,8 @@ import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from './initia
 import { defaultPort, initialConfig, leafPortOf, parseHost, portOf, readExistingConfig } from './initial-config.js';
 import { plainJetStreamNote, securedJetStreamNote } from './jetstream-access.js';
 import { reportRefreshed } from './refreshed-permissions.js';
-import { type ReloadInstructions, reloadInstructions } from './reload-instructions.js';
+import { printTransactionLimits, type ReloadInstructions, reloadInstructions } from './reload-instructions.js';
 import { findLocalClusterToSecure, securedStartLine } from './securing-local.js';
-import { printTransactionLimits } from './transaction-limits.js';
 
 const changeOptions = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 

@@ -4,8 +4,7 @@ import { pluralize, shellQuote } from '../../../../base/text/index.js';
 import { fileNames, isScopeSubject, type RefreshedUser, type RefreshResult } from '../../../security/index.js';
 import { json, write } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
-import { reloadInstructions } from './reload-instructions.js';
-import { printTransactionLimits } from './transaction-limits.js';
+import { printTransactionLimits, reloadInstructions } from './reload-instructions.js';
 
 /** The subjects of transactions over several buckets are only counted, because there may be thousands. */
 function describeSubjects(subjects: readonly string[], prefix: string): string {

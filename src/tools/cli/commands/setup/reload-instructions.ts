@@ -4,9 +4,16 @@
  * only in its log.
  */
 import { join } from 'node:path';
-import { formatTime, shellQuote } from '../../../../base/text/index.js';
+import { formatTime, pluralize, shellQuote } from '../../../../base/text/index.js';
 import { commandLineFor, readState, searchStateDirectory } from '../../../local-cluster/index.js';
-import { fileNames, type SecuredDirectory } from '../../../security/index.js';
+import {
+  applicationUser,
+  fileNames,
+  maxBucketsPerTransaction,
+  type SecuredDirectory,
+  type SecurityState,
+} from '../../../security/index.js';
+import type { Io } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 
 export type ReloadInstructions = {
@@ -62,4 +69,15 @@ export function reloadInstructions(
       `${addressChangeText}. If it has been running since before then, restart it instead: \`${restart.join(' && ')}\``,
     ],
   };
+}
+
+/** Tells the user of `kvctl init --secure` which applications cannot use all their buckets in one transaction. */
+export function printTransactionLimits({ err }: Io, { applications }: SecurityState): void {
+  for (const { name, grants } of applications) {
+    const bucketCount = new Set(grants.map(({ bucket }) => bucket)).size;
+    const limit = maxBucketsPerTransaction(grants);
+    if (limit >= bucketCount) continue;
+    const limitText = `a transaction of ${applicationUser(name)} can use at most ${limit} of its ${pluralize(bucketCount, 'bucket')}`;
+    err.write(`note: ${limitText}; to raise this limit, give the application fewer grants\n`);
+  }
 }

@@ -1,17 +1,17 @@
 /** kvctl watch: prints the current keys, then streams their changes. */
 import { isUtf8 } from 'node:buffer';
-import { RingraftError } from '../../../../base/index.js';
+import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { parseCount } from '../../../../base/text/index.js';
 import { type ChangePage, type WatchedKeyRange, WatchPosition } from '../../../../client/connection/index.js';
 import { escapeToOneLine, exitCodes, write } from '../../../terminal/index.js';
 import { warnIfBucket } from '../../connection/bucket-hints.js';
+import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, type CliCommand, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { filterOf, withFilter } from '../../options/key-filter.js';
 import { prefixArgument, prefixOf, withPrefix } from '../../options/prefix.js';
 import { warnOfPattern } from '../../options/prefix-hints.js';
 import { formatKeyCell } from '../../output/table-cells.js';
-import { changesAfterRevision } from './after-revision.js';
 import { changeLine, reportWatchEvent } from './change-output.js';
 import { runForChange } from './exec-command.js';
 import { SinceFile } from './since-file.js';
@@ -46,6 +46,27 @@ async function execForChanges(
     return exitCode;
   }
   return exitCodes.ok;
+}
+
+/**
+ * Starts the watch of `kvctl watch --after-revision`. The revision is sent as a resume token, which only an ordered
+ * bucket accepts. Any other bucket reports an invalid token, so its error is replaced by one that names the option.
+ */
+async function* changesAfterRevision(
+  context: Context,
+  keys: Omit<WatchedKeyRange, 'bucket'>,
+  revision: string,
+): AsyncGenerator<ChangePage> {
+  try {
+    yield* context.watchChanges(keys, revision);
+  } catch (cause) {
+    if (!isRingraftError(cause, 'BAD_REQUEST')) throw cause;
+    // A failure here must not hide the original error.
+    const bucket = (await lookUpBucket(context, context.args.bucket, keys.prefix).catch(() => undefined))?.bucket;
+    if (bucket === undefined || bucket.ordered === true) throw cause;
+    const problem = `--after-revision requires an ordered bucket, and bucket ${bucket.name} is not ordered`;
+    throw new RingraftError('BAD_REQUEST', `${problem}. To resume a watch, use --since-file FILE`, { cause });
+  }
 }
 
 /**

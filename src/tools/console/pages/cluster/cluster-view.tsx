@@ -1,12 +1,14 @@
 /** The cluster view: health, ring, traffic, nodes, hot keys and recent changes. */
-import type { ClusterSummary } from '../../messages/cluster.js';
+
+import { useMemo } from 'preact/hooks';
+import type { ChartSample, ClusterSummary } from '../../messages/cluster.js';
 import { addressOf } from '../address.js';
 import type { PollState } from '../api/polls.js';
-import { clockText, countText } from '../quantities.js';
+import { clockText, countText, msText } from '../quantities.js';
+import { Chart } from './chart.js';
 import { HealthBanner } from './health.js';
 import { NodesTable } from './nodes-table.js';
 import { Ring } from './ring.js';
-import { TrafficCharts } from './traffic.js';
 
 /** The table of hot keys. It is hidden when there is no traffic. */
 function HotKeysTable({ keys, advice }: ClusterSummary['busy']) {
@@ -62,6 +64,32 @@ function RecentChangesList({ lately }: Pick<ClusterSummary, 'lately'>) {
           </li>
         ))}
       </ol>
+    </section>
+  );
+}
+
+const rateText = (value: number): string => countText(Math.round(value));
+
+/** The throughput and latency charts. */
+function TrafficCharts({ samples }: { readonly samples: readonly ChartSample[] }) {
+  const { atMs, rates, latencies } = useMemo(() => {
+    const seriesOf = (name: keyof ChartSample) => samples.map((sample) => sample[name]);
+    return {
+      atMs: samples.map((sample) => sample.atMs),
+      rates: [
+        { name: 'reads', color: 'series-0', values: seriesOf('reads') },
+        { name: 'writes', color: 'series-1', values: seriesOf('writes') },
+      ] as const,
+      latencies: [
+        { name: 'reads', color: 'series-0', values: seriesOf('readMs') },
+        { name: 'writes', color: 'series-1', values: seriesOf('writeMs') },
+      ] as const,
+    };
+  }, [samples]);
+  return (
+    <section class="card charts">
+      <Chart title="Operations per second" atMs={atMs} lines={rates} formatValue={rateText} height={20} />
+      <Chart title="Latency (p99)" atMs={atMs} lines={latencies} formatValue={msText} height={5} />
     </section>
   );
 }

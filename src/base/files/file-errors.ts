@@ -1,5 +1,8 @@
-/** Recognizes a full disk, whichever layer reports it. */
+/** Recognizes errors of the file system, whichever layer reports them. */
 import { constants } from 'node:os';
+
+/** Whether a file system error means "no such file or directory". */
+export const isFileNotFound = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT';
 
 /** The engines report only the text of `strerror`. That of EDQUOT begins differently in glibc, musl and macOS. */
 const diskFullMessagePattern = /no space left|quota exceeded/i;

@@ -1,12 +1,15 @@
+/** The parts of every nats-server configuration that kvctl writes. */
+
+/** The figure is `largePayloadBytes`. */
+export const maxPayloadConfig = `# Values of 1 MiB need this. Give every server the same figure.
+max_payload: 2MB
+`;
+
 /**
  * The ping settings that determine how fast nats-server drops a silent connection. Until it drops a silent route, it
  * sends a share of all plain requests into it. These are top-level settings, which also apply to clients: releases
- * before 2.10.10 refuse them inside `cluster`.
- */
-
-/**
- * Part of every server configuration that kvctl writes. A shorter interval can interrupt the handshake of a distant
- * client.
+ * before 2.10.10 refuse them inside `cluster`. A shorter interval
+ * can interrupt the handshake of a distant client.
  */
 export const pingConfig = `# Drop a silent route or client after 10 s. With the defaults, requests are lost for minutes in a partition.
 ping_interval: "2s"

@@ -17,7 +17,7 @@ type Listener = {
 /** The listeners of one subscribed subject, and the number of messages that they got. */
 type SubjectListeners = { readonly members: Listener[]; messages: number };
 
-export const hopMs = 0.1;
+const hopMs = 0.1;
 
 export class CountedNetwork {
   readonly counts: Record<Leg, LegCounts> = {

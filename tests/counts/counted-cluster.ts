@@ -29,7 +29,7 @@ import { CountedNetwork } from './counted-bus.js';
 import { countedDisk, countedEngine, emptyStorageCounts, type StorageCounts } from './counted-storage.js';
 import { type ClockCounts, EventLoop } from './event-loop.js';
 
-export const shards = 16;
+const shards = 16;
 export const bucket = 'default';
 export const prefix = 'kv';
 const cluster = 'counts';

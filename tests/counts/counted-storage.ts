@@ -9,7 +9,7 @@ import { memoryEngine } from '../support/storage/memory-engine.js';
 import { uncounted } from './copies.js';
 import type { EventLoop } from './event-loop.js';
 
-export const syncMs = 0.5;
+const syncMs = 0.5;
 const engineMs = 0.05;
 
 export type StorageCounts = {

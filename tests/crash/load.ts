@@ -19,7 +19,7 @@ import type { GetResult, RingraftClient } from '../../src/client/core/index.js';
 import { valueFor } from './values.js';
 import type { ViolationLog } from './violations.js';
 
-export const bucket = 'default';
+const bucket = 'default';
 /** The backoff after a refusal, which lets the cluster recover. */
 const backoffMs = 25;
 const keysPerRead = 200;

@@ -12,7 +12,7 @@ export type PageCommand = {
 };
 
 /** The expected output of a `console.log`, taken from its trailing comment. */
-export type ExpectedLog = { readonly line: number; readonly expectedOutput: string };
+type ExpectedLog = { readonly line: number; readonly expectedOutput: string };
 
 export type PageProgram = {
   readonly kind: 'program';
@@ -26,7 +26,7 @@ export type PageProgram = {
 /** A program that a session runs, under the name that its first line gives it. */
 export type NamedFile = { readonly kind: 'file'; readonly line: number; readonly name: string; readonly text: string };
 
-export type ShellSession = { readonly kind: 'session'; readonly commands: readonly PageCommand[] };
+type ShellSession = { readonly kind: 'session'; readonly commands: readonly PageCommand[] };
 
 export type Example = ShellSession | PageProgram | NamedFile;
 

@@ -42,7 +42,7 @@ export const sum = <Result>(results: readonly Result[], valueOf: (result: Result
 export const missingKindCount = (results: readonly SeedResult[], kinds: readonly string[]): number =>
   kinds.filter((kind) => !results.some(({ injected }) => kind in injected)).length;
 
-export function sampleTest<Result>(
+function sampleTest<Result>(
   { seeds, coverage }: SeedSample<Result>,
   run: (t: ExecutionContext, seed: number, runsTwice: boolean) => Promise<Result>,
 ): TestBody {

@@ -4,7 +4,7 @@
  */
 
 /** The placeholder for a masked value. */
-export const maskedValue = '*';
+const maskedValue = '*';
 
 type Fields = Readonly<Record<string, unknown>>;
 const isFields = (value: unknown): value is Fields =>

@@ -128,7 +128,7 @@ export class RequestRecorder {
 }
 
 /** Names, kinds and labels of the metrics in a Prometheus text. */
-export function metricsIn(text: string): Readonly<Record<string, unknown>> {
+function metricsIn(text: string): Readonly<Record<string, unknown>> {
   const metrics: Record<string, unknown> = {};
   for (const [, name = '', kind = ''] of text.matchAll(/^# TYPE (\S+) (\S+)$/gm)) metrics[name] = { [kind]: 'kind' };
   for (const [, name = '', labels = ''] of text.matchAll(/^([a-zA-Z_:]+)\{([^}]*)\}/gm)) {

@@ -24,13 +24,13 @@ const createdBuckets: readonly ManagerRequest[] = [
 ];
 const readBuckets = ['default', 'brief', 'small', 'open', 'reused'];
 
-export const largestValueBytes = 512 * 1024;
+const largestValueBytes = 512 * 1024;
 /** Enough for a node to trim its log. */
 const overwriteRounds = 6;
 const overwrittenKeys = 400;
 
 /** Long enough to be read before the upgrade, short enough to end during it. */
-export const shortTtlMs = 10_000;
+const shortTtlMs = 10_000;
 
 const maxCommandAttempts = 100;
 const commandRetryPauseMs = 100;
@@ -38,7 +38,7 @@ const retryRefusalCodes: Readonly<Record<string, string>> = { createBucket: 'CON
 
 type StoredItem = { readonly digest: string; readonly revision: number; readonly expiresAtMs: number | undefined };
 /** By bucket and key; values as their digests. */
-export type StoredContents = ReadonlyMap<string, StoredItem>;
+type StoredContents = ReadonlyMap<string, StoredItem>;
 
 type IdempotentIncrement = {
   readonly key: string;

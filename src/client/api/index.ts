@@ -2,7 +2,7 @@ export type { ResetReason } from '../../protocol/wire/index.js';
 export { connectRequests, type RequestsOptions } from './connect.js';
 export { findCluster, findClusters } from './discovery.js';
 export type { ChangeReader, ReadPage } from './watch/change-reader.js';
-export type { SiteChangePage, SiteReader } from './watch/site-reader.js';
+export type { SiteReader } from './watch/site-reader.js';
 export type { ChangePage, WatchedChange, WatchedKeyRange } from './watch/watch-call.js';
 export { WatchClient } from './watch/watch-client.js';
 export { WatchPosition } from './watch/watch-position.js';

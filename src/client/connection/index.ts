@@ -9,7 +9,6 @@ export {
 export {
   type ChangePageReader,
   type ChangesConnection,
-  type ChangesConnectRequest,
   type ConnectRequest,
   checkCredentials,
   connect,

@@ -1,4 +1,4 @@
-export type { LeaseDeps, LockDeps } from './deps.js';
+export type { LockDeps } from './deps.js';
 export { Elected, elect, Held, type HoldOptions, leaderKey, lock, semaphore } from './held.js';
 export { KeptLease } from './kept-lease.js';
 export { lockOfLease, type NamedLock, readQueue } from './queue-inspection.js';

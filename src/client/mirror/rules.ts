@@ -53,7 +53,7 @@ function indexCommands(
  * The admin commands that give a mirror the history and indexes of `source`. `adopted` is the rules that it adopted
  * last. Pure.
  */
-export function adoptionCommands(
+function adoptionCommands(
   bucket: MapBucket,
   source: BucketRules,
   adopted: BucketRules | undefined,

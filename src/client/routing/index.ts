@@ -1,7 +1,7 @@
 /** Routes operations to the nodes that hold their keys. Both the direct client and a node's APIs are built on it. */
 export { RoutingClient, type RoutingDeps } from './client.js';
 export { connectRouting } from './connect.js';
-export { connectNodeClient, inOrder, type NodeClient, waitsForLeader } from './node-client.js';
+export { connectNodeClient, inOrder, waitsForLeader } from './node-client.js';
 export {
   type CopyStep,
   orderedCallsOf,

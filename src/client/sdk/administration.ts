@@ -128,6 +128,7 @@ export const acceptedSettings = {
   mirror: unused,
 };
 
+/** @visibleForTesting */
 export const acceptedAdminOptions = {
   settings: knownOptions(acceptedSettings, 'setting'),
   create: knownOptions({ ...acceptedSettings, ...createOptionKinds }, 'setting'),

@@ -78,6 +78,7 @@ const storeOptionKinds = {
 
 export type StoreOptions = OptionsOf<typeof storeOptionKinds>;
 
+/** @visibleForTesting */
 export const connectOptions = knownOptions(storeOptionKinds);
 
 type ConnectTarget = {

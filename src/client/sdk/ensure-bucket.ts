@@ -44,6 +44,7 @@ const ensureOptionKinds = {
 
 export type EnsureBucketOptions = BucketSettings & OptionsOf<typeof ensureOptionKinds>;
 
+/** @visibleForTesting */
 export const acceptedDeclarationFields = {
   bucket: knownOptions({ ...acceptedSettings, ...ensureOptionKinds }, 'setting'),
   index: knownOptions({ name: text, on: text, unique: flag }, 'field'),

@@ -25,7 +25,7 @@ import { type CallOptions, limitsOf, millisecondsOf, type PutOptions } from './o
 import type { Coding } from './transaction.js';
 
 /** A larger value is represented by its hash, because it would not fit into one message with its copy. */
-export const maxReceiptValueBytes = 16 * 1024;
+const maxReceiptValueBytes = 16 * 1024;
 
 /** The first byte of a receipt says what follows. Neither begins a receipt of `store.transact`. */
 const valueTag = 1;

@@ -331,7 +331,7 @@ export function writeOptionsOf<Value>(
 }
 
 /** The `timeout` of a call as the option of the underlying clients. */
-export const timeoutOf = ({ timeout }: CallOptions): { readonly timeoutMs?: number } =>
+const timeoutOf = ({ timeout }: CallOptions): { readonly timeoutMs?: number } =>
   timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) };
 
 /** Like `timeoutOf`, with the call's `signal`. */

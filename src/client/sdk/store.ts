@@ -51,6 +51,7 @@ const bindCodec = (userCodec: Codec<unknown>): Codec<unknown> => ({
   decode: (storedBytes) => userCodec.decode(storedBytes),
 });
 
+/** @visibleForTesting */
 export const bucketOptions = lenientOptions('store.bucket', {
   codec,
   keys: codec,

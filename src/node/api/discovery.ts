@@ -6,7 +6,7 @@ import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
 import { type PassOffer, passRequest } from '../../protocol/wire/index.js';
 import type { EndpointStatistics } from './statistics.js';
 
-export const serviceName = 'ringraft';
+const serviceName = 'ringraft';
 
 export type ServiceIdentity = {
   readonly id: string;

@@ -1,5 +1,4 @@
 export {
-  type AdmissionController,
   type AdmissionTicket,
   type AdmittedRequestHandler,
   defaultLimits,
@@ -9,6 +8,5 @@ export {
 export { forbiddenReplyReason } from './lost-writes.js';
 export { Responder } from './responder.js';
 export { type Service, type ServiceOptions, startService } from './service.js';
-export type { EndpointStatistics } from './statistics.js';
 export { streamNamesSubject, warnIfStreamsOverlap } from './stream-overlap.js';
 export type { Span, Tracer } from './traces.js';

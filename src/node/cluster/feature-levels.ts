@@ -40,7 +40,7 @@ export type FeatureLevelsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
 };
 
 /** The cap on the feature level that the cluster setting `level` imposes, or undefined if there is none. */
-export const levelCapOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
+const levelCapOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
 
 export class FeatureLevels {
   private readonly inbox: string;

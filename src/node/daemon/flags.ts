@@ -28,7 +28,7 @@ export type DaemonFlags = {
   readonly logFormat: 'pretty' | 'json' | undefined;
 };
 
-export type JoinFlags = {
+type JoinFlags = {
   readonly cluster: string;
   readonly zone: string;
   readonly weight: number;

@@ -9,7 +9,7 @@ export { withValueFiles } from './data-directory/value-files.js';
 export * from './exit-codes.js';
 export * from './failure-advice.js';
 export * from './flags.js';
-export { type NodeHealthSource, nodePages, reasonsNotReady } from './http-endpoints.js';
+export { type NodeHealthSource, nodePages } from './http-endpoints.js';
 export * from './logging.js';
 export { checkMaxLevel } from './max-level.js';
 export * from './memory/heap-tuning.js';

@@ -1,1 +1,1 @@
-export { type JetStreamApi, startJetStream } from './service.js';
+export { startJetStream } from './service.js';

@@ -16,9 +16,7 @@ export {
 export {
   isLeaderless,
   type LeaderlessBucket,
-  type LeaderlessDeps,
   LeaderlessService,
-  type LeaderlessServiceOptions,
 } from './leaderless.js';
 export { shareMemory } from './memory.js';
 export { ClusterTime } from './nodes/cluster-time.js';

@@ -20,7 +20,7 @@ import {
 import type { LimitCounter } from './read-admission.js';
 
 /** The local source of changes for the shards that this node leads. */
-export type LocalChangeSource = {
+type LocalChangeSource = {
   handleRequest(request: ChangeFeedRequest, onResponse: (response: ChangeFeedResponse) => void): void;
   /** For the node's metrics. */
   countResets?(reason: ResetReason, watchers: number): void;

@@ -1,6 +1,4 @@
 export type { SiteDots } from '../leaderless/index.js';
-export type { LocalChangeSource } from './change-requests.js';
-export type { LeaderLocations } from './leader-resolver.js';
 export { hasSeen } from './leaderless/leaderless-token.js';
 export { isLostRevision } from './ordered/lost-revisions.js';
 export { type OrderedReads, retainedVersions } from './ordered/ordered-reads.js';
@@ -10,6 +8,5 @@ export type { EventSink, PageFormat, WatchResponseEvent, WatchResult } from './r
 export { combineTokens, hasIdentity, highestRevision, rewindToken, withoutLineage } from './resume-token.js';
 export type { RetainedRemovals } from './retained-removals.js';
 export type { WatchQuery } from './watch-source.js';
-export type { WatchedMap } from './watched-map.js';
 export type { ResponseSink } from './watcher-groups.js';
 export { Watches, type WatchesDeps } from './watches.js';

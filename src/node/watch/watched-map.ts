@@ -5,7 +5,7 @@ import type { LeaderLocations } from './leader-resolver.js';
 import type { ShardAt } from './sharded/bucket-watch.js';
 
 /** The placement of shards on the ring. */
-export type WatchedLayout = {
+type WatchedLayout = {
   readonly shardAt: ShardAt;
   /** The shards of user keys, in ring order. */
   readonly shards: readonly ShardId[];

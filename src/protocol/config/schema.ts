@@ -30,7 +30,7 @@ const count = z.int().min(0);
 export const defaultCacheBytes = 33_554_432;
 /** The environment variable that states the memory from which a kvd derives its default sizes. Older releases ignore it. */
 export const availableMemoryVariable = 'RINGRAFT_AVAILABLE_MEMORY';
-export const maxProcesses = 256;
+const maxProcesses = 256;
 const processesMessage = `must be a whole number from 1 to ${maxProcesses}, or "cores"`;
 
 const nats = z

@@ -138,7 +138,7 @@ function isObjectLiteral(value: unknown): boolean {
 }
 
 /** Parses a JSON number, boolean, null or quoted string. Anything else is taken as a literal string. */
-export function parseScalar(text: string): Scalar {
+function parseScalar(text: string): Scalar {
   try {
     const value: unknown = JSON.parse(text);
     if (typeof value !== 'object' || value === null) return value as Scalar;

@@ -21,7 +21,7 @@ export type Scalar = null | boolean | number | string;
 const IndexEntryKind = { Null: 16, False: 17, True: 18, Number: 32, Text: 48, End: 64 } as const;
 
 /** Longer strings are ordered only by this many leading bytes. Equality still works, through their hash. */
-export const maxTextBytes = 512;
+const maxTextBytes = 512;
 /** The maximum number of distinct array elements that are indexed for one key. */
 export const maxElements = 256;
 

@@ -15,7 +15,6 @@ export {
   type IndexKeyRange,
   indexedValues,
   maxElements,
-  maxTextBytes,
   rangeOfEntry,
   type Scalar,
   tooManyElementsMessage,

@@ -1,5 +1,4 @@
 export {
-  type HttpEndpoint,
   openHttpEndpoint,
   type PageHandlers,
   parseListenAddress,

@@ -27,9 +27,9 @@ import { DomainSpread } from './spread.js';
 export type PlacedShard = ShardArc & { readonly replicas: readonly NodeId[] };
 
 /** A null `from` adds a replica, and a null `to` drops one. */
-export type Move = { readonly shardId: ShardId; readonly from: NodeId | null; readonly to: NodeId | null };
+type Move = { readonly shardId: ShardId; readonly from: NodeId | null; readonly to: NodeId | null };
 
-export type PlannedNodeLoad = {
+type PlannedNodeLoad = {
   readonly id: NodeId;
   /** The node's replica count before and after the moves. */
   readonly before: number;

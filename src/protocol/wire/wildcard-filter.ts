@@ -7,7 +7,7 @@ import { emptyBytes, RingraftError } from '../../base/index.js';
 import { combineFilters } from './key-filters.js';
 
 export const maxFilterPatterns = 32;
-export const maxFilterBytes = 2048;
+const maxFilterBytes = 2048;
 
 /** One pattern, or several of which a key must match one. */
 export type FilterPatterns = string | readonly string[];

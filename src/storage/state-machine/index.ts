@@ -2,7 +2,6 @@ export { type ChangedKey, type ChangeHead, ChangeRing, type ChangeRingEntry } fr
 export type { Removal } from './changes/removals.js';
 export type { AppliedEntry } from './commands/apply.js';
 export {
-  type DirectKey,
   type DirectShard,
   ReplicaRecords,
   replicaEventsKey,
@@ -12,13 +11,13 @@ export { parseInteger } from './commands/effects/increment.js';
 export { splitRecordOf } from './commands/effects/split.js';
 export { maxEntryOldBytes } from './commands/old-value-budget.js';
 export { prepareEntry } from './commands/prepared-entry.js';
-export type { Digests, ShardDigest, ShardDigestState } from './digests/digests.js';
+export type { ShardDigest, ShardDigestState } from './digests/digests.js';
 export { MerkleTree } from './digests/merkle-tree.js';
 export { EvictionOrder, type SizedKey } from './eviction/eviction-order.js';
 export type { FieldIndex } from './indexes/field-keys.js';
 export { gatesOfValue, validateUniqueLists } from './indexes/unique-fields.js';
 export { damagedLeaderlessRanges, leaderlessNamespace } from './leaderless-namespace.js';
-export type { AttachedKey, ShardLease } from './leases/lease-records.js';
+export type { ShardLease } from './leases/lease-records.js';
 export type { LeaseTable } from './leases/lease-table.js';
 export { desiredIndexesOf } from './maintenance/index-reconciler.js';
 export { type FirstStartStage, firstLogMarkOf, logMarksPerIncarnation, NodeMetadata } from './node-metadata.js';
@@ -26,30 +25,28 @@ export type { VersionRead } from './ordered/version-reader.js';
 export { bytesOfVersion, VersionTail } from './ordered/version-tail.js';
 export { minLargeValueBytes } from './records/index-entries.js';
 export { isUnreadable } from './records/isolated-reads.js';
-export type { Arc, ExpiredKey, ShardIdAndArc } from './records/keys.js';
+export type { Arc, ExpiredKey } from './records/keys.js';
 export { visibleUntilIn } from './records/visibility.js';
 export { lockedOutcome, type Outcome, reusedIdOutcome } from './sessions/outcome.js';
 export type { BucketTally } from './shards/bucket-tally.js';
-export type { DamagedShards } from './shards/damaged-shards.js';
 export type { ShardQuery } from './shards/shard-find.js';
-export type { ArcOf, ShardPosition } from './shards/shard-state.js';
-export type { AttemptDecision, LockedKey, TransactionTable } from './shards/transaction-table.js';
+export type { ShardPosition } from './shards/shard-state.js';
+export type { AttemptDecision } from './shards/transaction-table.js';
 export * from './snapshots/salvage.js';
 export * from './snapshots/snapshot-files.js';
 export { SnapshotParser } from './snapshots/snapshot-parser.js';
 export type { SnapshotPreload } from './snapshots/snapshot-preload.js';
-export type { SnapshotSource } from './snapshots/snapshot-source.js';
 export type { ReceivedSnapshot } from './snapshots/state-replacer.js';
 export type { SplitListener } from './splits/splitter.js';
 export { StateMachine } from './state-machine.js';
-export type { StateMachineOptions, StoreStatistics } from './state-machine-options.js';
+export type { StateMachineOptions } from './state-machine-options.js';
 export { isWriteInTransaction } from './transactions/plans.js';
 export { valueRules } from './value-rules.js';
 export { defaultPageLimits, PageBudget, type PageWorkLimits } from './values/page-budget.js';
 export type { ScanPageResult } from './values/page-builder.js';
 export { pairOverheadBytes } from './values/page-builder.js';
 export type { ScanQuery } from './values/scan.js';
-export type { ShardRangeQuery, ShardRangeResult } from './values/shard-range.js';
+export type { ShardRangeQuery } from './values/shard-range.js';
 export type { ReadKey, ReadValue } from './values/value-reader.js';
 export type { VersionSelection } from './values/version-reads.js';
 export type { BucketView } from './views/bucket-view.js';

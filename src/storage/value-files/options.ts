@@ -5,7 +5,7 @@ import type { Disk } from '../wal/index.js';
 import type { Compression } from './compression.js';
 
 /** What the engine's user guarantees about its keys and values. */
-export type ValueRules = {
+type ValueRules = {
   /**
    * The key ranges whose values may be stored in value files. None of their values begins with the byte 0x80 or 0x81.
    */

@@ -1,5 +1,5 @@
 export { type ArchivedPoint, ContinuousArchive } from './archive/continuous-archive.js';
-export { type ArchiveGap, gapsIn } from './archive/gaps.js';
+export { gapsIn } from './archive/gaps.js';
 export { pointsIn, type RestorePoint, reachablePoints } from './archive/restore-points.js';
 export { type BackupProblem, Catalog, type CatalogEntry } from './catalog.js';
 export { type BackupChain, openChain } from './chain.js';

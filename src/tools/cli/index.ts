@@ -1,2 +1,2 @@
-export { type CliDependencies, Context } from './frame/context.js';
+export type { CliDependencies } from './frame/context.js';
 export { run } from './run.js';

@@ -1,2 +1,2 @@
 export type { ConsoleDeps, HotKeysReport } from './deps.js';
-export { type RunningConsole, startConsole } from './server.js';
+export { startConsole } from './server.js';

@@ -15,7 +15,6 @@ export type {
   FaultHost,
   FaultServerConfig,
   NetnsServerConfig,
-  ProxiedNode,
   ProxyServerConfig,
 } from './server-config.js';
 export { unshaped } from './shaping.js';

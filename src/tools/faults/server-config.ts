@@ -27,7 +27,7 @@ type CommonConfig = {
 };
 
 /** A proxy between a node and one port of its broker. The node connects to `listenPort`. */
-export type ProxiedNode = { readonly node: string; readonly listenPort: number; readonly targetPort: number };
+type ProxiedNode = { readonly node: string; readonly listenPort: number; readonly targetPort: number };
 
 export type ProxyServerConfig = CommonConfig & {
   readonly backEnd: 'proxy';

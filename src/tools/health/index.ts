@@ -38,7 +38,7 @@ export { checkLeaderlessReplicas, type ReplicaBacklog, replicaBacklogOf } from '
 export { mapWithLeaders } from './leaders.js';
 export { checkLeafPorts } from './leaf-ports.js';
 export { lastContactsOf } from './links.js';
-export { checkClock, checkDiskRollback, checkNodeHealth, countRebuilding } from './nodes.js';
+export { checkClock, checkDiskRollback, checkNodeHealth } from './nodes.js';
 export { type ReceiversView, receiversOf } from './receivers.js';
 export { checkMajorities, checkRecovery } from './recovery.js';
 export { replaceabilityOf } from './replacement.js';

@@ -25,7 +25,7 @@ export const checkDiskRollback = (node: NodeId, rebuilding: number, rollbacksFou
   rollbacksFound === 0 ? [] : [{ type: 'olderDisk', severity: 'warning', node, rebuilding }];
 
 /** Counts the replicas that wait to be replaced, and the new ones that do not vote yet. */
-export const countRebuilding = ({ shards }: NodeStatus): number =>
+const countRebuilding = ({ shards }: NodeStatus): number =>
   shards.filter(({ role }) => role === 'damaged' || role === 'learner').length;
 
 /** `view` is undefined if no manager responds. */

@@ -76,7 +76,7 @@ export type StoreRecordsOptions = {
   readonly wallMs?: () => number;
 };
 
-export type ImportRateLimit = {
+type ImportRateLimit = {
   /** The maximum number of records per second. */
   readonly maxRate: number;
   readonly pause: (ms: number) => Promise<void>;

@@ -1,4 +1,4 @@
-export { type CrdtKind, crdtKinds } from './crdt-writer.js';
+export { crdtKinds } from './crdt-writer.js';
 export { DistinctKeys } from './distinct-keys.js';
 export { DryRunClient, type DryRunTarget } from './dry-run/dry-run-client.js';
 export { type ExportFormat, type ExportOptions, exportFormats, headingOf, recordText } from './export-text.js';
@@ -20,6 +20,6 @@ export {
   type RecordGroups,
 } from './record.js';
 export { checkExportMarkers, filterRecords, leftOutReasons } from './record-filter.js';
-export { balanceText, type RowBalance, RowLedger, type RowOutcomes } from './row-ledger.js';
+export { balanceText, type RowBalance, RowLedger } from './row-ledger.js';
 export { parseTypes } from './table/column-types.js';
 export { type Quoting, quotings } from './table/table-rows.js';

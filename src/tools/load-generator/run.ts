@@ -9,7 +9,7 @@ import { Measurements } from './measurements.js';
 import { createPacer, type LoadIntensity } from './pacer.js';
 
 /** The start or end of the measurement period. */
-export type MeasurementEdge = 'begins' | 'ends';
+type MeasurementEdge = 'begins' | 'ends';
 
 export type LoadRunDeps = {
   readonly clock: Clock;

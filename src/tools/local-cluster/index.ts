@@ -30,7 +30,6 @@ export { type Connect, waitUntilReady } from './readiness.js';
 export {
   type LocalControl,
   nodeCrashedError,
-  type RestartBlocker,
   type RestartStep,
   requireLocalNode,
   restartLocalNode,

@@ -18,7 +18,7 @@ export async function freePorts(count: number): Promise<readonly number[]> {
 }
 
 /** A port that accepts no connections may still be taken, by an outgoing connection. */
-export const canListen = (host: string, port: number): Promise<boolean> =>
+const canListen = (host: string, port: number): Promise<boolean> =>
   new Promise((resolve) => {
     const server = createServer().on('error', () => resolve(false));
     server.listen(port, host, () => server.close(() => resolve(true)));

@@ -18,7 +18,7 @@ export function statOf(pid: number): readonly string[] {
 }
 
 /** Returns the kernel's start time of a process, or undefined if it is not available. */
-export const startTimeOf = (pid: number): string | undefined => statOf(pid)[19];
+const startTimeOf = (pid: number): string | undefined => statOf(pid)[19];
 
 /** Whether it was stopped by SIGSTOP and has not been continued. */
 export const isPaused = ({ pid }: LocalProcess): boolean => statOf(pid)[0] === 'T';

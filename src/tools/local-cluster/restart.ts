@@ -79,7 +79,7 @@ export function startLocalNode(control: LocalControl, id: string): LocalNode {
 }
 
 /** What a restart is currently waiting for. */
-export type RestartBlocker =
+type RestartBlocker =
   | { readonly type: 'needed'; readonly reason: StopBlocker }
   | { readonly type: 'notBack'; readonly reason: NotRejoinedReason }
   /** The cluster does not respond. */

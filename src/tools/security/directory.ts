@@ -48,7 +48,7 @@ export type SecureChange = {
   readonly hosts: readonly string[] | undefined;
 };
 
-export type SecureUser = {
+type SecureUser = {
   readonly name: UserName;
   readonly publicKey: string;
   readonly seedFile: string;
@@ -75,7 +75,7 @@ const isLoopbackHost = (host: string): boolean => host === 'localhost' || host =
 const listenAddressOf = ({ hosts, port }: SecurityState): string =>
   `${hosts.every(isLoopbackHost) ? '127.0.0.1' : '0.0.0.0'}:${port}`;
 
-export const serverUrls = ({ hosts, port }: SecurityState): readonly string[] =>
+const serverUrls = ({ hosts, port }: SecurityState): readonly string[] =>
   (hosts.length === 0 ? loopbackHosts.slice(0, 1) : hosts).map(
     (host) => `tls://${isIP(host) === 6 ? `[${host}]` : host}:${port}`,
   );

@@ -7,8 +7,8 @@ import { RingraftError } from '../../base/index.js';
 /** `from` is the offset of a value's first character, and `to` the offset after its last. */
 type SourceRange = { readonly from: number; readonly to: number };
 /** `isVariable` marks a reference, `$NAME`, whose value is defined elsewhere. */
-export type ConfigText = SourceRange & { readonly type: 'text'; readonly text: string; readonly isVariable: boolean };
-export type ConfigList = SourceRange & { readonly type: 'list'; readonly items: readonly ConfigValue[] };
+type ConfigText = SourceRange & { readonly type: 'text'; readonly text: string; readonly isVariable: boolean };
+type ConfigList = SourceRange & { readonly type: 'list'; readonly items: readonly ConfigValue[] };
 export type ConfigMap = SourceRange & {
   readonly type: 'map';
   readonly entries: readonly (readonly [string, ConfigValue])[];

@@ -5,5 +5,5 @@ export { CoalescingWriter, type Io, readAll, write } from './io.js';
 export { json, jsonLine, StreamingJsonArray } from './json.js';
 export { type Gauge, type ProgressReporter, startGauge, startProgress } from './progress.js';
 export { StreamingTable, type TerminalColumn, type TerminalRow, table } from './table.js';
-export { escapeForTerminal, escapeKeepingLines, escapeToOneLine, escapeValue } from './visible-text.js';
+export { escapeKeepingLines, escapeToOneLine, escapeValue } from './visible-text.js';
 export { refreshMs, refreshUntilInterrupted } from './watch.js';

@@ -2,7 +2,7 @@
 import type { ErrorCode, Happened } from '../../base/index.js';
 import type { BucketSettings } from '../../client/sdk/index.js';
 
-export type PlannedIndex = { readonly name: string; readonly on: string; readonly unique: boolean };
+type PlannedIndex = { readonly name: string; readonly on: string; readonly unique: boolean };
 
 export type PlannedBucket = {
   readonly name: string;

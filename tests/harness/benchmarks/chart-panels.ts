@@ -19,7 +19,7 @@ type Panel = {
 };
 
 export type PlacedPanel = Panel & { readonly left: number; readonly top: number };
-export type SectionHeading = { readonly title: string; readonly top: number };
+type SectionHeading = { readonly title: string; readonly top: number };
 export type ChartLayout = {
   readonly panels: readonly PlacedPanel[];
   readonly headings: readonly SectionHeading[];

@@ -11,8 +11,8 @@ import type { PeerName } from './peer.js';
 import { formatMs, notesOf } from './report.js';
 import type { BenchmarkComparison, ComparisonMeta, SystemResult, WorkloadResult } from './results.js';
 
-export const beginMarker = '<!-- figures: written by bench:compare -- --docs -->';
-export const endMarker = '<!-- end of figures -->';
+const beginMarker = '<!-- figures: written by bench:compare -- --docs -->';
+const endMarker = '<!-- end of figures -->';
 
 /** Returns the page with the text between the markers replaced. */
 export function replaceGeneratedText(page: string, generatedText: string): string {

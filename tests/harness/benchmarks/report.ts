@@ -25,7 +25,7 @@ const columns = [
 
 export const formatMs = (value: number): string =>
   value >= 100 ? value.toFixed(0) : value.toFixed(value >= 10 ? 1 : 2);
-export const formatRatio = (value: number | undefined): string =>
+const formatRatio = (value: number | undefined): string =>
   value === undefined ? '-' : `${value >= 10 ? value.toFixed(0) : value.toFixed(value >= 1 ? 1 : 2)}x`;
 
 export function formatTables({ meta, workloads }: BenchmarkComparison, colors: Colors): string {

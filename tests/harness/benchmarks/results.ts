@@ -8,7 +8,7 @@ import type { PeerName } from './peer.js';
 import { type MedianRange, medianRangeOf, ratioOf, roundSignificant } from './statistics.js';
 import type { BenchmarkWorkload } from './workload.js';
 
-export type SystemInfo = {
+type SystemInfo = {
   readonly name: PeerName;
   readonly title: string;
   readonly version: string;
@@ -59,7 +59,7 @@ export type SystemResult = {
 };
 
 /** The result of Ringraft's direct client, divided by the other system's. */
-export type PeerRatios = { readonly throughput?: number; readonly p50?: number; readonly p99?: number };
+type PeerRatios = { readonly throughput?: number; readonly p50?: number; readonly p99?: number };
 
 export type WorkloadResult = {
   readonly workload: string;
@@ -122,7 +122,7 @@ export class ResultCollector {
   }
 }
 
-export function summarizeRepeats(repeats: readonly RepeatResult[], remark: string | undefined): SystemResult {
+function summarizeRepeats(repeats: readonly RepeatResult[], remark: string | undefined): SystemResult {
   const medianRange = (value: (repeat: RepeatResult) => number): MedianRange => medianRangeOf(repeats.map(value));
   const median = (value: (repeat: RepeatResult) => number): number => roundSignificant(medianRange(value).median);
   const range = ({ min, max }: MedianRange): readonly [number, number] => [
@@ -155,7 +155,7 @@ export function summarizeRepeats(repeats: readonly RepeatResult[], remark: strin
   };
 }
 
-export function ratiosOf(results: WorkloadResult['results']): WorkloadResult['ratios'] {
+function ratiosOf(results: WorkloadResult['results']): WorkloadResult['ratios'] {
   const ringraftResult = results.ringraft;
   if (ringraftResult === undefined) return {};
   const otherResults = Object.entries(results).filter(([name]) => name !== 'ringraft') as [PeerName, SystemResult][];

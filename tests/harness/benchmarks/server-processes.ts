@@ -22,7 +22,7 @@ export const hasCpuTime = (): boolean => existsSync('/proc/self/stat');
 let ticksPerSecond: number | undefined;
 
 /** The user and system time of all threads since the process started, or 0 once it has exited. */
-export function cpuSeconds({ pid }: ServerProcess): number {
+function cpuSeconds({ pid }: ServerProcess): number {
   ticksPerSecond ??= Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }));
   // utime and stime are fields 14 and 15, and `statOf` starts at field 3.
   const fields = statOf(pid);

@@ -1,7 +1,7 @@
 /** A workload, which is the same for every system: the operation mix, the concurrency and the keys. */
 import { type KeyDistribution, numberedKey } from '../../../src/tools/load-generator/index.js';
 
-export const operationKinds = [
+const operationKinds = [
   'read',
   'update',
   'insert',

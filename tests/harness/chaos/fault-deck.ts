@@ -2,7 +2,7 @@
 import { append, assertNever, type Random, randomBetween } from '../../../src/base/index.js';
 import type { FaultKind, FaultSpec } from '../../../src/tools/faults/index.js';
 
-export function shuffled<T>(random: Random, items: readonly T[]): T[] {
+function shuffled<T>(random: Random, items: readonly T[]): T[] {
   const remaining = [...items];
   const shuffledItems: T[] = [];
   while (remaining.length > 0)

@@ -2,7 +2,7 @@
 import { type Clock, pause, type Random, randomBetween } from '../../../src/base/index.js';
 import type { Caller } from './caller.js';
 import type { ChaosLimits } from './limits.js';
-import type { ChaosOperation, ChaosViolation, SingleKeyCall, WorkloadName } from './operation.js';
+import type { ChaosOperation, ChaosViolation, WorkloadName } from './operation.js';
 import type { ShardKeys } from './shard-keys.js';
 
 export type WorkloadContext = {
@@ -74,7 +74,7 @@ export const chance = (random: Random, percent: number): boolean => randomBetwee
 
 /** The error codes that a retry cannot fix. */
 const nonRetryableCodes = ['SESSION_EXPIRED', 'BAD_REQUEST', 'TOO_LARGE', 'DENIED', 'CLOSED', 'THROWN'];
-export const isRetryable = ({ outcome }: ChaosOperation): boolean =>
+const isRetryable = ({ outcome }: ChaosOperation): boolean =>
   (outcome.kind === 'failed' || outcome.kind === 'unknown') && !nonRetryableCodes.includes(outcome.code);
 
 const retryPauseMs = 100;
@@ -95,5 +95,3 @@ export async function retryUntilAnswered(
     await pause(clock, retryPauseMs);
   }
 }
-
-export type { SingleKeyCall };

@@ -2,7 +2,7 @@
 import { type ParseArgsConfig, parseArgs } from 'node:util';
 import { messageOf } from '../../../src/base/index.js';
 
-export type NumberOption = {
+type NumberOption = {
   readonly default: number;
   readonly min: number;
   readonly description: string;
@@ -11,7 +11,7 @@ export type NumberOption = {
 };
 
 /** Several numbers with commas between them. */
-export type ListOption = {
+type ListOption = {
   readonly defaults: readonly number[];
   readonly min: number;
   readonly description: string;

@@ -30,7 +30,7 @@ export type BackupScenario = {
 };
 
 /** What one command cost. The processor times are in seconds. */
-export type CommandCost = {
+type CommandCost = {
   readonly ms: number;
   readonly kvctl: number;
   readonly nodes: number;

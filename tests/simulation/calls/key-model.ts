@@ -8,7 +8,7 @@
 export type KeyState = { readonly value: string | undefined; readonly revision: number };
 
 /** The value that a write leaves, or undefined if it creates no version. */
-export type WriteEffect = (before: KeyState) => Pick<KeyState, 'value'> | undefined;
+type WriteEffect = (before: KeyState) => Pick<KeyState, 'value'> | undefined;
 
 export type ModelStep = {
   /** `refused` is `happened: no`. */

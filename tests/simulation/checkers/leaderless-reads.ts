@@ -23,7 +23,7 @@ export type ReadObservation = {
 };
 
 /** Fields that the workload writes in maps, each always as the same kind. */
-export const fieldKinds: Readonly<Record<string, EntryKind>> = {
+const fieldKinds: Readonly<Record<string, EntryKind>> = {
   name: EntryKind.Register,
   visits: EntryKind.Count,
   tags: EntryKind.Member,

@@ -15,7 +15,7 @@ import { Violation } from '../checkers/raft-checks.js';
 import type { Scenario } from '../scenarios/scenario.js';
 import { type ScenarioClient, scenarioBucket } from '../scenarios/scenario-client.js';
 
-export const lockTtlMs = 2000;
+const lockTtlMs = 2000;
 const lockName = 'resource';
 /** The maximum time between two holders. It allows for three waiters and an election. */
 const maxHandoverMs = 15_000;

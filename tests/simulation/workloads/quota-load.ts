@@ -55,7 +55,7 @@ export async function createBucket(
 }
 
 /** The bytes that the node's engine holds for this bucket and shard. */
-export function storedBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd }: MapShard): number {
+function storedBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd }: MapShard): number {
   const { gte, lt } = dataRange(id, arcStart, arcEnd);
   let bytes = 0;
   for (const [key, encoded] of node.machine.engine.dump()) {

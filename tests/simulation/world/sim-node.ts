@@ -84,7 +84,7 @@ export type SimNodeDeps = {
   readonly managed?: ManagedNodeDeps;
 };
 
-export type ManagedNodeDeps = {
+type ManagedNodeDeps = {
   readonly originOf: (node: NodeId) => NodeOrigin;
   readonly gossip: Partial<FailureDetectorOptions>;
   /** Wraps the node's log at each start. */

@@ -12,7 +12,7 @@ import { changesOf } from './chaos-changes.js';
 import { MemoryLocks } from './chaos-locks.js';
 import { ChaosStore, type StoreBug } from './chaos-store.js';
 
-export const hosts = ['n1', 'n2', 'n3'] as const;
+const hosts = ['n1', 'n2', 'n3'] as const;
 
 export type ChaosFixtureOptions = {
   readonly seed: number;
@@ -27,7 +27,7 @@ export type ChaosFixtureOptions = {
 };
 
 /** Advances the clock until the promise settles. Real file I/O may be pending while no timer is. */
-export async function advanceUntilSettled<T>(clock: VirtualClock, promise: Promise<T>): Promise<T> {
+async function advanceUntilSettled<T>(clock: VirtualClock, promise: Promise<T>): Promise<T> {
   let isSettled = false;
   const markSettled = (): void => {
     isSettled = true;

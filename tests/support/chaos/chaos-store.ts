@@ -28,7 +28,7 @@ import type {
 import { equalArcs } from '../../../src/protocol/ring/index.js';
 import { aBucket, aClusterMap, aMapShard } from '../builders/maps.js';
 
-export const storeBugs = [
+const storeBugs = [
   /** A strong read shows an earlier value. */
   'staleRead',
   /** A write is acknowledged but not applied. */

@@ -310,7 +310,7 @@ export const changesText = (value: string): string => JSON.stringify(toJsonValue
 export const jsonOf = (call: ModelCall): string => JSON.stringify(toJsonValue(fieldsOf(call), false));
 
 /** The request and the response of each endpoint that is not about one key. */
-export const messageTypes: Readonly<Record<string, readonly [request: string, response: string]>> = {
+const messageTypes: Readonly<Record<string, readonly [request: string, response: string]>> = {
   batch: ['KvBatchRequest', 'KvBatchAnswer'],
   txn: ['KvTransactionRequest', 'KvTransactionAnswer'],
   scan: ['KvScanRequest', 'KvScanAnswer'],

@@ -11,7 +11,7 @@ export type ModelVersion = {
   readonly purged?: true;
 };
 
-export type ModelEntry = {
+type ModelEntry = {
   /** The newest last. */
   readonly versions: readonly ModelVersion[];
   readonly ttlMs?: number | undefined;

@@ -139,7 +139,7 @@ const bucketSettings = [
 ] as const;
 
 /** The options of each operation, in any API. A name with a dot is a part of the operation before the dot. */
-export const operationOptions = {
+const operationOptions = {
   get: [...readOptions, 'revision'],
   history: [...callOptions, 'consistency', 'readQuorum', 'maxStalenessMs', 'available', 'revision'],
   exists: readOptions,
@@ -197,7 +197,7 @@ export const operationOptions = {
 } as const satisfies Record<string, readonly OptionName[]>;
 
 export type ModelOp = keyof typeof operationOptions;
-export const ops = Object.keys(operationOptions) as readonly ModelOp[];
+const ops = Object.keys(operationOptions) as readonly ModelOp[];
 export const optionsOf = (op: ModelOp): readonly OptionName[] => operationOptions[op];
 
 /** The operations of src/protocol/operations/catalogue.ts. */

@@ -1,7 +1,7 @@
 /** `kvctl import` of a text into a fake bucket, for tests of file formats. */
 import { FakeClient, kvctl } from './fake-client.js';
 
-export type ImportSummaryJson = {
+type ImportSummaryJson = {
   readonly read: number;
   readonly stored: number;
   readonly replaced: number;

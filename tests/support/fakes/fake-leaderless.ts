@@ -27,7 +27,7 @@ type LeaderlessEntry = {
 const firstId = 10;
 
 /** One bucket for each merge kind, named after the kind. */
-export const leaderlessBuckets: readonly MapBucket[] = mergeKinds.map((kind, at) =>
+const leaderlessBuckets: readonly MapBucket[] = mergeKinds.map((kind, at) =>
   aBucket({
     id: (firstId + at) as BucketId,
     name: kind,

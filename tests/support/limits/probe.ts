@@ -18,7 +18,7 @@ export type RealNodeCase = {
   readonly run: (probe: LimitProbe) => Promise<void>;
 };
 /** Names the test that exceeds the limit, for limits that would take too long to reach on a real node. */
-export type TestReference = { readonly file: string; readonly title: string };
+type TestReference = { readonly file: string; readonly title: string };
 /** By the first cell of the limit's row. */
 export type LimitCases = Readonly<Record<string, RealNodeCase | TestReference>>;
 

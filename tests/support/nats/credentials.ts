@@ -8,7 +8,7 @@ import {
   serverYears,
 } from '../../../src/tools/security/certificates.js';
 
-export const dayMs = 86_400_000;
+const dayMs = 86_400_000;
 
 /** Rounded to a whole second, as in certificates and JWTs. Never 29 February, which most years lack. */
 export function timeInDays(days: number): number {

@@ -71,7 +71,7 @@ export const otherwise = ({ input }: HistoryTransaction): HistoryTransaction => 
 });
 
 /** A store that executes one transaction at a time. */
-export class SerialStore {
+class SerialStore {
   private values = new Map<string, string>();
 
   execute({ comparisons, thenDo, elseDo }: TransactionInput): TransactionOutput {

@@ -19,14 +19,14 @@ const keyCount = 300;
 const incompressibleValue = (key: string): string =>
   createHash('shake256', { outputLength: 500 }).update(key).digest().toString('latin1');
 
-export async function aNodeMap(): Promise<ClusterMap> {
+async function aNodeMap(): Promise<ClusterMap> {
   await initHash();
   const arcs = equalArcs(shardCount);
   const mapShards = arcs.map(({ shardId: id, start, end }) => aMapShard({ id, arcStart: start, arcEnd: end }, nodes));
   return aClusterMap(nodes, mapShards);
 }
 
-export async function openStore(engine: Engine): Promise<StateMachine> {
+async function openStore(engine: Engine): Promise<StateMachine> {
   const onFailure = (error: Error): void => {
     throw error;
   };

@@ -211,7 +211,7 @@ const heartbeat = fc.record({
   leaderCommitIndex: number,
 });
 
-export const raftMessage: fc.Arbitrary<RaftMessage> = fc.oneof(
+const raftMessage: fc.Arbitrary<RaftMessage> = fc.oneof(
   append,
   fc.record({
     type: kind('AppendResponse'),

@@ -4,7 +4,7 @@ import type { Held } from '../../../src/index.js';
 import { until } from '../../support/until.js';
 import { type BuildPrograms, createBucket, type FeatureScenario } from './feature.js';
 
-export const lockBucket = 'locks';
+const lockBucket = 'locks';
 /** No lock ends by itself during a test. */
 export const lockOptions = { ttl: '1h' };
 

@@ -2,7 +2,7 @@
 import { mapKey, warnOnce } from '../../../base/index.js';
 import { accessesOf, type Call, type KeyAccess } from './call.js';
 
-export const maxAbandonedKeys = 100_000;
+const maxAbandonedKeys = 100_000;
 
 const accessKeyOf = ({ bucket, key }: KeyAccess): string => `${bucket} ${mapKey(key)}`;
 

@@ -13,7 +13,7 @@ import { Fifo } from './fifo.js';
 import { KeyTable } from './key-table.js';
 import { type CurrentGet, OverlappingGets } from './overlapping-gets.js';
 
-export const maxBatchCalls = 1000;
+const maxBatchCalls = 1000;
 const maxBatchBytes = 256 * 1024;
 
 class KeyQueue {

@@ -8,8 +8,8 @@ import type { Cancellations } from '../cancellations.js';
 import { maxTimeoutMs } from '../requests/options.js';
 import { AdmissionController, type AdmissionLimits, type QueueBudget } from './admission.js';
 
-export const maxRunningCounts = 4;
-export const maxRunningPages = 64;
+const maxRunningCounts = 4;
+const maxRunningPages = 64;
 /**
  * The lowest limit on running scans and finds. It is more than a node reads concurrently, so that the reading node sees
  * the backlog and can pace it.
@@ -21,7 +21,7 @@ const defaultTimeoutMs = 5000;
  * The time limit of a page that can be resumed, from the request's admission. It is short because a node cannot detect
  * that a client has disconnected.
  */
-export const maxPageMs = 2000;
+const maxPageMs = 2000;
 /** The estimated memory of a running request: a page from a node, and its own response. */
 const bytesPerPage = 512 * 1024;
 

@@ -43,7 +43,7 @@ export function formOf(endpoint: ApiEndpoint, { key }: SubjectTarget, message: B
  * The prefix that the subject requires of all keys in the body, or the unparsed rest of a subject that names several
  * buckets. Throws BAD_REQUEST.
  */
-export function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subject }: BusMessage): Buffer {
+function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subject }: BusMessage): Buffer {
   if (key === undefined || endpoint.limitsKeys !== true) return emptyBytes;
   return bucket === scopeSeparator ? Buffer.from(key) : prefixInSubject(key, subject);
 }
@@ -70,7 +70,7 @@ export const statedTimeoutOf = (binding: EndpointBinding, message: BusMessage): 
     : peekFields(binding, message, timeoutOf);
 
 /** Throws BAD_REQUEST. */
-export function fieldsOf(
+function fieldsOf(
   endpoint: ApiEndpoint,
   target: SubjectTarget,
   form: WireForm,

@@ -38,7 +38,7 @@ function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRule
 }
 
 /** A missing bucket is not an error, because a mirror must still learn which cluster it has reached. */
-export async function describeBucket(client: Client, name: string, nowMs: number): Promise<SourceDescription> {
+async function describeBucket(client: Client, name: string, nowMs: number): Promise<SourceDescription> {
   const { map } = await client.map();
   const baseDescription = {
     ...(map.lineage && { cluster: map.lineage.cluster }),

@@ -34,11 +34,11 @@ import { holdsNoReplicas, isMoving, replicaNodesOf, upNodesOf, withTargetNodes }
 import { maxMembers } from '../swim/index.js';
 import { levelTooLowError } from './level-refusal.js';
 
-export const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
+const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
 export const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-export function nodeOf(map: ClusterMap, id: string): MapNode {
+function nodeOf(map: ClusterMap, id: string): MapNode {
   const node = map.nodes.find((candidate) => candidate.id === id);
   if (node !== undefined) return node;
   throw notInClusterError(map.cluster, 'node', id);

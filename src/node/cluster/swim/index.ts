@@ -1,6 +1,5 @@
-export type { GossipCounters } from './counters.js';
-export { FailureDetector, type FailureDetectorDeps } from './failure-detector.js';
+export { FailureDetector } from './failure-detector.js';
 export type { GossipMember } from './membership.js';
-export { defaultSuspicionMs, type FailureDetectorOptions } from './options.js';
-export { type MemberState, memberStates } from './record.js';
+export type { FailureDetectorOptions } from './options.js';
+export type { MemberState } from './record.js';
 export { maxMembers } from './roster.js';

@@ -19,9 +19,9 @@ const mebibyte = 1024 * 1024;
 
 /** The memory of Node.js and the code in a node without data. */
 const programBytes = 96 * mebibyte;
-export const minNodeBytes = 192 * mebibyte;
+const minNodeBytes = 192 * mebibyte;
 /** The memory of the supervisor process that runs several nodes. */
-export const supervisorBytes = 80 * mebibyte;
+const supervisorBytes = 80 * mebibyte;
 /** Each large value has its own allocation, and Linux allows a process 65,530 mappings by default. */
 const maxCacheBytes = 16 * 1024 * mebibyte;
 /**

@@ -16,7 +16,7 @@ import { keyOf } from '../streams.js';
  * What a consumer delivers before the changes. In a sharded bucket, `resumed` is the newest value of each key, and the
  * removals that the shards retain: revisions of two keys have no order, so a start sequence cannot say what the client has.
  */
-export type ConsumerStart = 'history' | 'newest' | 'resumed' | 'nothing';
+type ConsumerStart = 'history' | 'newest' | 'resumed' | 'nothing';
 
 export type AckSettings = {
   /** Whether an acknowledgement covers all earlier messages too. */

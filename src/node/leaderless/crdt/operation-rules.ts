@@ -13,7 +13,7 @@ const { Value, Register, Count, Member, On } = EntryKind;
  * The kinds of entry that a field may hold. If concurrent writes gave a field several kinds, reads show the first in
  * this list.
  */
-export const fieldKinds: readonly EntryKind[] = [Register, Count, Member, On];
+const fieldKinds: readonly EntryKind[] = [Register, Count, Member, On];
 
 const kindNames: Readonly<Record<EntryKind, string>> = {
   [Value]: 'a value',

@@ -30,7 +30,7 @@ export const updateBatchFormat = 1;
 /** Every encoded item has a bucket, a key length, a dot count, and a flag for its object. */
 const minItemBytes = 4;
 
-export function writeUpdateBatch(writer: ByteWriter, { shardId, seenDots, items }: UpdateBatch): void {
+function writeUpdateBatch(writer: ByteWriter, { shardId, seenDots, items }: UpdateBatch): void {
   writer.u8(updateBatchFormat);
   writer.varint(shardId);
   writeContext(writer, seenDots);

@@ -40,7 +40,7 @@ export type WatchedKeys = {
 };
 export type KeyWithObject = { readonly key: Buffer; readonly object: CrdtObject };
 
-export type WatchedShardState = {
+type WatchedShardState = {
   readonly shardId: ShardId;
   readonly seen: VersionVector;
   readonly isForgotten: boolean;

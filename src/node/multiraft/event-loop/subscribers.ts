@@ -36,12 +36,12 @@ export type RoleListener = {
   onRole(group: RaftGroup): void;
 };
 
-export type LeaderListener = {
+type LeaderListener = {
   /** Called when the group has a new leader on any node (`group.leaderNode`). Not called while there is no leader. */
   onLeader(group: RaftGroup): void;
 };
 
-export type MembershipListener = {
+type MembershipListener = {
   /** Called when the group's members or their nodes change (`group.nodes`). */
   onMembership(group: RaftGroup): void;
 };

@@ -28,18 +28,18 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { TurnSubscribers } from './subscribers.js';
 
 /** The loop's interface to the state machine. */
-export type ApplyPort = {
+type ApplyPort = {
   apply(shardId: ShardId, entries: readonly RaftEntry[], done: (appliedEntries: readonly AppliedEntry[]) => void): void;
 };
 
 /** The loop's interface to the peer links. */
-export type LinkPort = {
+type LinkPort = {
   /** Queues a message for the end of the turn. */
   send(to: NodeId, shardId: ShardId, message: RaftMessage): void;
 };
 
 /** The loop's interface to snapshot transfer. */
-export type SnapshotPort = {
+type SnapshotPort = {
   /** Sends a snapshot to the follower for which the Raft core requested one. */
   send(group: RaftGroup, request: SnapshotRequest): void;
   /** Installs a staged snapshot that the Raft core accepted, then calls `done`. The group is paused until then. */

@@ -47,12 +47,12 @@ import { RangeClaims } from './range-claims.js';
 import { ReplicaRepair } from './replica-repair.js';
 import { SplitReplicas } from './split-replicas.js';
 
-export type ReplicaRemovalListener = {
+type ReplicaRemovalListener = {
   /** Called when a replica stops participating. All operations that wait for it must be answered. */
   onRemoved(group: RaftGroup): void;
 };
 
-export type ReplicaSplitListener = {
+type ReplicaSplitListener = {
   /** Called when a split has moved keys out of the replica. */
   onSplit(group: RaftGroup): void;
 };

@@ -8,7 +8,7 @@ import { isCount, isFlag, isNumber, isObject, isPositive, type JsonRequestFields
 import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyNames } from './quotas.js';
 import { maxLargeValueBytes } from './value-sizes.js';
 
-export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
+const bucketModes = ['consistent', 'available', 'leaderless'] as const;
 export type BucketMode = (typeof bucketModes)[number];
 
 /**

@@ -17,7 +17,7 @@ export const peerReserveBytes = 1024;
  */
 export const maxPartitionSides = 4;
 /** The approximate encoded size of an entry of a leaderless key, apart from its field, member and value. */
-export const entryOverheadBytes = 32;
+const entryOverheadBytes = 32;
 /** Less than `entryOverheadBytes`, because a set member has no timestamp, count or value. */
 const memberOverheadBytes = 16;
 const expiryBytes = 8;

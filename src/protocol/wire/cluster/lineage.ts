@@ -7,7 +7,7 @@
  * `expired`: the resume token is from this history, but too old. `replaced`: this cluster removed the token's bucket.
  * `diverged`: the token is from another cluster or history, or the node cannot prove otherwise.
  */
-export const resetReasons = ['expired', 'replaced', 'diverged'] as const;
+const resetReasons = ['expired', 'replaced', 'diverged'] as const;
 export type ResetReason = (typeof resetReasons)[number];
 
 /**

@@ -54,7 +54,6 @@ type ResponseMessages = {
 };
 export type PublicKeyRequest = messages.IKvRequest;
 export type PublicKeyResponse = messages.IKvAnswer;
-export type PublicScanRequest = messages.IKvScanRequest;
 export type PublicError = messages.IKvError;
 
 /** Encodes a request on the client side. */

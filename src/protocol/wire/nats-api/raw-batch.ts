@@ -13,7 +13,7 @@ export const keepsOrderHeader = 'Ringraft-Keeps-Order';
 /** In the response to a `get` with markers: a raw batch reports the times of its writes. */
 export const writeTimesHeader = 'Ringraft-Write-Times';
 
-export const maxRawBatchWrites = 1000;
+const maxRawBatchWrites = 1000;
 
 /** What a single request would carry. */
 export type RawWrite = {

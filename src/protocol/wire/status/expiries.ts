@@ -1,6 +1,6 @@
 /** When the certificates and logins that a process needs for NATS expire. */
 
-export const expiryWarningMs = 30 * 86_400_000;
+const expiryWarningMs = 30 * 86_400_000;
 
 /**
  * `server`: a NATS server's certificate, or an intermediate that it sends. `ca`: a trusted CA certificate. `login`: a

@@ -11,7 +11,7 @@ export const newestVersionIn = (stored: StoredValue): Version => versionsOf(stor
 export const isHidden = ({ mark }: Version): boolean => mark === Mark.Hidden;
 
 /** Whether the key has a value or a marker that JetStream clients see at this log time. */
-export const isVisible = (stored: StoredValue, timeMs: number): boolean =>
+const isVisible = (stored: StoredValue, timeMs: number): boolean =>
   isRemoved(stored) ? !isHidden(newestVersionIn(stored)) : isLive(stored, timeMs);
 
 /** The revision that `ConditionKind.LastRevision` compares. */

@@ -21,7 +21,7 @@ import { revisionIndexRangeOfArc } from './revision-index.js';
 import { transactionRange } from './transaction-records.js';
 
 /** The number of pairs that background work handles between two pauses. */
-export const pairsPerSlice = 128;
+const pairsPerSlice = 128;
 /** Every batch waits for the disk, so long-running work collects many slices into one. */
 const mutationsPerBatch = 2048;
 const bytesPerBatch = 1024 * 1024;

@@ -21,7 +21,7 @@ export const removedAtMs = 1;
 
 const headerBytes = 7;
 /** The size of an older version without its value. */
-export const olderVersionHeaderBytes = 17;
+const olderVersionHeaderBytes = 17;
 const markShift = 4;
 const createFlag = 4;
 const ttlFlag = 8;

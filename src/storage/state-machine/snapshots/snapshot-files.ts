@@ -5,7 +5,7 @@ import { type ShardId, syncDirectory, syncHandle } from '../../../base/index.js'
 
 export type StagedSnapshot = { readonly path: string };
 
-export type StagingFile = {
+type StagingFile = {
   append(bytes: Buffer): Promise<void>;
   /** Makes the file durable, including its directory entry. */
   finish(): Promise<StagedSnapshot>;

@@ -60,7 +60,7 @@ const noOutcomes: readonly OperationOutcome[] = [];
 const doneOutcome: Outcome = { code: okCode, revision: 0, found: true };
 
 /** The remembered outcomes of requests, which are shared by all attempts of a request. */
-export type RequestOutcomeStore = {
+type RequestOutcomeStore = {
   recallByRequestId(command: LogCommand, clientId: string, sequence: number): Outcome | undefined;
   rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void;
 };

@@ -32,7 +32,7 @@ import type { ShardState } from '../shards/shard-state.js';
 /** Returns a key's stored value, even if it has expired. */
 export type PreviousValueReader = (name: KeyName) => StoredValue | undefined;
 
-export type PlannedChange = KeyName & {
+type PlannedChange = KeyName & {
   readonly plan: KeyPlan;
   /** The key's old value, if the operation needs it. */
   readonly previous: StoredValue | undefined;
@@ -40,7 +40,7 @@ export type PlannedChange = KeyName & {
   readonly outcome: PlannedOutcome;
 };
 
-export type PlannedOutcome = Omit<OperationOutcome, 'revision'> & { revision: number };
+type PlannedOutcome = Omit<OperationOutcome, 'revision'> & { revision: number };
 
 export type BranchPlan = {
   /** In the order of the operations. */

@@ -79,7 +79,7 @@ export type PageCandidate = {
   readonly entry?: Exclude<IndexEntry, ValueHead> | undefined;
 };
 
-export type CandidateSlice = {
+type CandidateSlice = {
   /** The matching names, in order. */
   readonly candidates: readonly PageCandidate[];
   /** The number of index entries examined. */

@@ -10,7 +10,7 @@ import { mapConcurrently } from '../map-concurrently.js';
 import type { ChosenBase } from './cut-manifest.js';
 
 /** The maximum number of incremental backups on top of a full one. A restore reads them all. */
-export const maxIncrements = 30;
+const maxIncrements = 30;
 /** Up to this total size, the increments may be larger than the full backup. */
 const smallChainBytes = 64 * 1024 * 1024;
 /** The number of newest backups that are considered as a base. Ids begin with the time, so they sort by age. */

@@ -28,7 +28,7 @@ import { leaderlessStream } from './leaderless-keys.js';
 import { removeBackup, startHeartbeat } from './progress-file.js';
 
 /** The replicas that are still running. */
-export type SurvivingReplicas = {
+type SurvivingReplicas = {
   readonly map: ClusterMap;
   /** The nodes that respond. */
   readonly nodes: readonly string[];

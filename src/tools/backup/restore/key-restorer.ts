@@ -30,7 +30,7 @@ const revisionsPerMs = 100;
 export const spareRevisions = 1_000_000;
 const maxFloor = 2 ** 46;
 
-export const revisionFloorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): number => {
+const revisionFloorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): number => {
   const floor = revision + spareRevisions + revisionsPerMs * Math.max(0, nowMs - takenAtMs);
   return floor < maxFloor ? floor : revision + spareRevisions;
 };

@@ -9,7 +9,7 @@ export const comparedMetrics = ['perSecond', 'mean', 'p50', 'p90', 'p99', 'p999'
 export type ComparedMetric = (typeof comparedMetrics)[number];
 
 /** A setting that differs between two runs. A value is null if that run did not have the setting. */
-export type SettingDifference = {
+type SettingDifference = {
   readonly setting: string;
   readonly earlier: string | number | null;
   readonly now: string | number | null;

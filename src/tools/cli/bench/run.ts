@@ -17,7 +17,7 @@ export type BenchOptions = {
   readonly version: string;
 };
 
-export function benchSettingsOf({ workload, pressure, seconds, warmupSeconds }: BenchOptions): BenchSettings {
+function benchSettingsOf({ workload, pressure, seconds, warmupSeconds }: BenchOptions): BenchSettings {
   const { operation, bucket, valueBytes, keys, consistency } = workload;
   const { type: loop, ...loadParameters } = pressure;
   const readSettings = operation === 'put' ? {} : { consistency };

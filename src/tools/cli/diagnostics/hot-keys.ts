@@ -4,8 +4,8 @@ import { placementBytes } from '../../../protocol/ring/index.js';
 import { type ClusterMap, featureLevelOf, type KeyTraffic, type NodeTraffic } from '../../../protocol/wire/index.js';
 
 export type Rates = { readonly readsPerSecond: number; readonly writesPerSecond: number };
-export type BusyKey = Rates & { readonly bucketId: number; readonly key: Buffer; readonly shardId?: number };
-export type BusyShard = Rates & { readonly shardId: number };
+type BusyKey = Rates & { readonly bucketId: number; readonly key: Buffer; readonly shardId?: number };
+type BusyShard = Rates & { readonly shardId: number };
 export type TrafficSummary = Rates & {
   readonly keys: readonly BusyKey[];
   /** In these entries, `key` holds the tag. */

@@ -2,7 +2,7 @@
 import yargs, { type Argv } from 'yargs';
 import { tryParseSwitch } from '../../../base/text/index.js';
 
-export type { Argv, CommandModule } from 'yargs';
+export type { Argv } from 'yargs';
 
 export const shells = ['bash', 'zsh', 'fish'] as const;
 

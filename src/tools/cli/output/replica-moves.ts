@@ -16,7 +16,7 @@ const phaseLabels: Readonly<Record<MoveView['phase'], string>> = {
 export const phaseText = ({ phase, stuck }: MoveView): string =>
   stuck === undefined ? phaseLabels[phase] : `stuck: ${stuck}`;
 
-export function progressText({ progress }: MoveView): string {
+function progressText({ progress }: MoveView): string {
   if (progress === null) return '-';
   const { matchIndex, lastIndex } = progress;
   const percent = lastIndex === 0 ? 100 : Math.floor((100 * Math.min(matchIndex, lastIndex)) / lastIndex);

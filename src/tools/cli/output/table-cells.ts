@@ -5,7 +5,7 @@ import type { Context } from '../frame/context.js';
 const maxCellLength = 60;
 
 /** Truncates long text without splitting a surrogate pair. */
-export function truncate(text: string, length = maxCellLength): string {
+function truncate(text: string, length = maxCellLength): string {
   if (text.length <= length) return text;
   return `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…`;
 }

@@ -51,7 +51,7 @@ export const hostTable = (links: readonly LocalLink[], brokerPorts: readonly num
 const unlimitedRate = '10gbit';
 const firstClassId = 0x10;
 
-export const needsNetem = ({ delayMs, jitterMs }: LinkShape): boolean => delayMs > 0 || jitterMs > 0;
+const needsNetem = ({ delayMs, jitterMs }: LinkShape): boolean => delayMs > 0 || jitterMs > 0;
 
 const needsQueue = (shape: LinkShape): boolean => needsNetem(shape) || Number.isFinite(shape.bytesPerSecond);
 

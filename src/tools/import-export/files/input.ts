@@ -10,7 +10,7 @@ export type Chunks = AsyncIterable<Buffer>;
 const headBytes = 64 * 1024;
 
 /** Returns the start of a stream (at least 64 KiB, unless it is shorter), and the whole stream including that start. */
-export async function peekStream(
+async function peekStream(
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<{ readonly head: Buffer; readonly stream: Chunks }> {
   const iterator = chunks[Symbol.asyncIterator]();

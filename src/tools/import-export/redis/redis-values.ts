@@ -8,7 +8,7 @@ import { damagedDumpError, type RdbReader } from './rdb-reader.js';
 export type RdbDialect = 'Redis' | 'Valkey';
 
 /** The number of fields of each hash template, by its id. */
-export type HashTemplates = ReadonlyMap<number, number>;
+type HashTemplates = ReadonlyMap<number, number>;
 
 type ValueSkipper = (rdb: RdbReader, templates: HashTemplates) => Promise<void>;
 type SkippersByType = Readonly<Record<number, readonly [name: string, skip: ValueSkipper]>>;

@@ -38,7 +38,7 @@ export function parseBank(text: string): Bank | undefined {
   }
 }
 
-export const totalOf = ({ accounts }: Bank): number => accounts.reduce((sum, balance) => sum + balance, 0);
+const totalOf = ({ accounts }: Bank): number => accounts.reduce((sum, balance) => sum + balance, 0);
 
 type BankObservation = RankedOperation & { readonly bank: Bank };
 

@@ -8,7 +8,7 @@
  */
 import type { TransactionRequest } from '../../../../src/client/core/index.js';
 
-export type TransferState = 'open' | 'done' | 'not done';
+type TransferState = 'open' | 'done' | 'not done';
 
 export type Transfer = {
   /** Also the transfer's request id. */
@@ -21,7 +21,7 @@ export type Transfer = {
   state: TransferState;
 };
 
-export const initialBalance = 10;
+const initialBalance = 10;
 /** Keeps a journal small enough to fit in a value. */
 const transfersPerJournal = 1000;
 

@@ -41,7 +41,7 @@ const observationOf = ({ context = '', quorum }: ResponseInfo, values: readonly 
 });
 
 /** The effect of a write, without its timing. */
-export type LeaderlessEffect = Pick<LeaderlessWriteRecord, 'value' | 'seenValues' | 'mayReplace'> & {
+type LeaderlessEffect = Pick<LeaderlessWriteRecord, 'value' | 'seenValues' | 'mayReplace'> & {
   /** The amount of an increment, or 0 for other writes. */
   readonly by: number;
 };

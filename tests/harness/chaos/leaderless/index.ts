@@ -1,3 +1,3 @@
-export { type AnsweredShare, minAnsweredShare, responseDeadlineMs } from './availability.js';
+export { minAnsweredShare, responseDeadlineMs } from './availability.js';
 export { type LeaderlessBucketName, leaderlessBucketNames, mergeKindByBucket } from './buckets.js';
-export { type LeaderlessReport, LeaderlessRun, type LeaderlessRunResult } from './run.js';
+export { LeaderlessRun, type LeaderlessRunResult } from './run.js';

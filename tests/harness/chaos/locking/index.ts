@@ -1,7 +1,6 @@
-export { type HeldLock, LockContender, type LockContenderDeps } from './contender.js';
+export { type HeldLock, LockContender } from './contender.js';
 export { FencedResource } from './fenced-resource.js';
 export type {
-  AccessResult,
   ContenderConfig,
   ContenderHandle,
   ContenderPorts,
@@ -9,4 +8,4 @@ export type {
   ResourceAccess,
 } from './ports.js';
 export { lockBucketTtlMs } from './ports.js';
-export { type ContenderAddress, ContenderThread } from './thread.js';
+export { ContenderThread } from './thread.js';

@@ -1,2 +1,2 @@
-export { delaysByKind, delaysOf, type WatchDelay } from './delays.js';
+export { delaysByKind, delaysOf } from './delays.js';
 export { type WatchedBucket, type WatchStatistics, WatchWorkload } from './workload.js';

@@ -19,7 +19,7 @@ export type ProbeRates = {
   readonly readsPerSecond: number;
 };
 
-export const probeLevels = ['linearizable', 'lease', 'quorum', 'one'] as const;
+const probeLevels = ['linearizable', 'lease', 'quorum', 'one'] as const;
 const generationMs = 10_000;
 
 type Generation = { readonly number: number; operations: ChaosOperation[]; inFlightCount: number };

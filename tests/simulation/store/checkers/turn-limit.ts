@@ -4,7 +4,7 @@ import { Violation } from '../../checkers/raft-checks.js';
 import type { SimWorld } from '../../world/world.js';
 
 /** Two pages of 1,024 records, plus overhead. The 1,500 keys of `bulk` are 3,000 records. */
-export const maxRecordsPerTurn = 2500;
+const maxRecordsPerTurn = 2500;
 
 /** Replaces methods of the engine. */
 export function limitRecordsPerTurn(world: SimWorld, node: string, engine: Engine): void {

@@ -52,7 +52,7 @@ export const optInFaultKinds = ['set-replication', 'lost-answers'] as const;
 export const mistakeKinds = ['clone', 'duplicate-name', 'swap', 'allowed-stop'] as const;
 export type MistakeKind = (typeof mistakeKinds)[number];
 /** The operator's actions in the whole-store simulation (`store/operator.ts`). */
-export const actionKinds = [
+const actionKinds = [
   'configure',
   'change-index',
   'recreate',

@@ -31,7 +31,7 @@ const undecidedLockMessage =
   'the key is locked by a transaction, and the shard that decides its outcome is not responding; retry later';
 
 /** Serves lease operations for the shards led here. */
-export type LeaseServer = { serve(group: RaftGroup, pendingOp: PendingNodeOperation): void };
+type LeaseServer = { serve(group: RaftGroup, pendingOp: PendingNodeOperation): void };
 
 export type ShardReadsDeps = {
   readonly leases: LeaseServer;

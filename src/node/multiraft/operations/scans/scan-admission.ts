@@ -4,7 +4,7 @@ import type { ScanRequest } from '../../../../protocol/wire/index.js';
 import { defaultPageLimits, PageBudget, type PageWorkLimits } from '../../../../storage/state-machine/index.js';
 
 /** The maximum total size of the waiting requests. The range bounds of one request can fill a whole message. */
-export const maxWaitingScanBytes = 4 * 1024 * 1024;
+const maxWaitingScanBytes = 4 * 1024 * 1024;
 
 /** Short pages mostly wait for the engine, so running only two at a time would leave the node idle. */
 const pageQueueLimits: WorkLimits = { ...defaultWorkLimits, maxRunningShort: 16 };

@@ -5,7 +5,7 @@ import { chartWindow } from './chart-window.js';
 
 const heightPixels = 140;
 
-export type ChartSeries = {
+type ChartSeries = {
   readonly name: string;
   /** A colour class of the style sheet. */
   readonly color: `series-${number}`;

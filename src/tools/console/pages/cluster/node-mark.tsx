@@ -2,7 +2,7 @@
 const colorCount = 8;
 const patternCount = 4;
 
-export const colorOf = (nodeIndex: number): string => `var(--node-${nodeIndex % colorCount})`;
+const colorOf = (nodeIndex: number): string => `var(--node-${nodeIndex % colorCount})`;
 
 /** Pattern 0 is a solid fill. */
 const patternOf = (nodeIndex: number): number => Math.floor(nodeIndex / colorCount) % patternCount;

@@ -15,7 +15,7 @@ export type ListedKey = KeyRow & {
  * Whether the list is watched. It is `live` only while a watch has caught up and the cluster responds. `tooMany` means
  * that there are too many existing keys for a watch to send.
  */
-export type LiveUpdateStatus =
+type LiveUpdateStatus =
   | { readonly state: 'no' | 'starting' | 'live' | 'tooMany' }
   | { readonly state: 'lost'; readonly reason: string };
 
@@ -25,7 +25,7 @@ export type KeyList = PagedList<ListedKey> & {
 };
 
 /** Compares two keys by their bytes. */
-export const compareKeyRows = (a: KeyRow, b: KeyRow): number => {
+const compareKeyRows = (a: KeyRow, b: KeyRow): number => {
   const [left, right] = [bytesOfId(a.id), bytesOfId(b.id)];
   return left < right ? -1 : Number(left > right);
 };
@@ -33,7 +33,7 @@ export const compareKeyRows = (a: KeyRow, b: KeyRow): number => {
 const isSameRow = (a: KeyRow | undefined, b: KeyRow): boolean =>
   a?.revision === b.revision && a.preview === b.preview && a.bytes === b.bytes;
 
-export function withChanges(
+function withChanges(
   rows: readonly ListedKey[],
   changes: readonly KeyRowChange[],
   isUpdated: boolean,

@@ -17,7 +17,7 @@ export type Part = {
   readonly elseDo: readonly Placed[];
 };
 
-export type Change = { readonly key: string; readonly left: Entry | undefined };
+type Change = { readonly key: string; readonly left: Entry | undefined };
 export type PlacedOutcome = { readonly place: number; readonly outcome: KeyOutcome };
 
 export type Plan = {

@@ -15,7 +15,7 @@ import { SimProcess } from '../../../../simulation/world/sim-process.js';
 import { SimWorld } from '../../../../simulation/world/world.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 
-export const periodMs = 500;
+const periodMs = 500;
 export const cluster = 'test';
 
 export const namesOf = (count: number): readonly NodeId[] =>

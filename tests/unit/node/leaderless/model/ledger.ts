@@ -9,7 +9,7 @@ import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-ob
 import { type CrdtEntry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
 import type { ModelKey } from './writes.js';
 
-export type Register = { readonly timeUs: number; readonly isDeleted: boolean };
+type Register = { readonly timeUs: number; readonly isDeleted: boolean };
 
 export type Write = {
   readonly actor: number;
@@ -112,5 +112,5 @@ function isNewer(other: Write, write: Write): boolean {
   return false;
 }
 
-export const describe = ({ actor, number, key, field, amount }: Write): string =>
+const describe = ({ actor, number, key, field, amount }: Write): string =>
   `${key.name}${field === '' ? '' : `.${field}`} (${actor}, ${number})${amount > 0 ? ` +${amount}` : ''}`;

@@ -83,7 +83,7 @@ const defaultWeights = {
 };
 export type SiteHappening = keyof typeof defaultWeights;
 
-export class SitesRun {
+class SitesRun {
   private readonly chances: Chances;
   private readonly shared = new Map<BucketId, Sharing>();
   private readonly world: World;

@@ -5,7 +5,7 @@ import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { Run } from './run.js';
 
 export type Mistake = keyof typeof mistakes;
-export type Failure = { readonly seed: number; readonly wrong: string };
+type Failure = { readonly seed: number; readonly wrong: string };
 
 export type Played = {
   /** The number of backups that completed. */

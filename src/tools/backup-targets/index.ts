@@ -8,7 +8,7 @@ import { isRepositoryLike, isUrlLike } from './url-like.js';
 
 export { isEncryptedFile, NotEncryptedError, parseEncryptionKey, WrongKeyError } from './encrypted-storage.js';
 export { MemoryStorage } from './memory-storage.js';
-export { type FileSizes, isValidFileName, type Storage } from './storage.js';
+export { type FileSizes, isValidFileName, maxConcurrentReads, type Storage } from './storage.js';
 export { isUrlLike } from './url-like.js';
 
 export type StorageOptions = {

@@ -43,3 +43,6 @@ export function isValidFileName(name: string): boolean {
 export function assertValidFileName(name: string): void {
   assert(isValidFileName(name), () => `invalid file name ${name}`);
 }
+
+/** How many files a command reads at a time. Concurrency hides the latency of storage such as S3. */
+export const maxConcurrentReads = 8;

@@ -6,8 +6,8 @@
  * 2. A storage error is never reported as damage: the backup is `unreadableEntry`.
  * 3. The catalog uses a single listing, so a backup that is finished meanwhile does not appear to lack files.
  */
-import { isRingraftError, type RingraftError } from '../../base/index.js';
-import type { FileSizes, Storage } from '../backup-targets/index.js';
+import { isRingraftError, mapConcurrent, type RingraftError } from '../../base/index.js';
+import { type FileSizes, maxConcurrentReads, type Storage } from '../backup-targets/index.js';
 import { layerOf } from './chain.js';
 import { readProgressMarker } from './create/progress-file.js';
 import { type EncryptionMismatch, findEncryptionMismatch } from './encryption-mismatch.js';
@@ -21,7 +21,6 @@ import {
   readManifest,
   totalBytesOf,
 } from './manifest.js';
-import { mapConcurrently } from './map-concurrently.js';
 import { verifyLayer } from './verify.js';
 
 /**
@@ -130,7 +129,9 @@ export class Catalog {
    */
   async validateChain(manifest: Manifest, depth: CheckDepth): Promise<string | undefined> {
     const chain = [manifest];
-    for (const base of await mapConcurrently(manifest.bases ?? [], (id) => this.manifestOrReason(id))) {
+    for (const base of await mapConcurrent(manifest.bases ?? [], maxConcurrentReads, (id) =>
+      this.manifestOrReason(id),
+    )) {
       if (typeof base === 'string') return base;
       chain.push(base);
     }
@@ -232,7 +233,7 @@ export class Catalog {
 
   /** Returns all backups, oldest first, with their file sizes checked. */
   allEntries(): Promise<readonly CatalogEntry[]> {
-    return mapConcurrently(this.ids, (id) => this.checkedEntry(id));
+    return mapConcurrent(this.ids, maxConcurrentReads, (id) => this.checkedEntry(id));
   }
 
   /** Returns the newest backup taken at or before `atMs` that passes a quick check and is not in `excludedIds`. */

@@ -1,11 +1,10 @@
 /**
  * A backup chain: a backup or point in time, with everything that it builds on. Each element of the chain is a layer.
  */
-import { RingraftError } from '../../base/index.js';
-import type { Storage } from '../backup-targets/index.js';
+import { mapConcurrent, RingraftError } from '../../base/index.js';
+import { maxConcurrentReads, type Storage } from '../backup-targets/index.js';
 import { pointsBefore, type RestorePoint, readPoint } from './archive/restore-points.js';
 import { type ChainLayer, filePathOf, type Manifest, readManifest } from './manifest.js';
-import { mapConcurrently } from './map-concurrently.js';
 
 export type BackupChain = {
   readonly newest: ChainLayer;
@@ -52,7 +51,7 @@ const chainOf = (
 
 /** Returns the manifests of a backup's bases. Throws CORRUPT if one is missing. */
 async function readBaseManifests(store: Storage, { id, bases = [] }: Manifest): Promise<readonly Manifest[]> {
-  return mapConcurrently(bases, async (base) => {
+  return mapConcurrent(bases, maxConcurrentReads, async (base) => {
     const manifest = await readManifest(store, base);
     if (manifest !== undefined) return manifest;
     throw new RingraftError('CORRUPT', `backup ${id} builds on ${base}, which is missing`);

@@ -7,12 +7,11 @@
  * 3. Where an id is missing, as in backups of release 0.3, consecutive chains of one name are in one group unless the
  *    cluster was bootstrapped between them. If that time is unknown, a fall of the revision shows it.
  */
-import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { Storage } from '../backup-targets/index.js';
+import { isRingraftError, mapConcurrent, RingraftError } from '../../base/index.js';
+import { maxConcurrentReads, type Storage } from '../backup-targets/index.js';
 import { pointsIn, readPoint } from './archive/restore-points.js';
 import type { Catalog, CatalogEntry } from './catalog.js';
 import type { Manifest } from './manifest.js';
-import { mapConcurrently } from './map-concurrently.js';
 
 export type BackupCluster = {
   readonly name: string;
@@ -67,12 +66,12 @@ export function groupByCluster(
 
 /** Returns the clusters in the order of their first backups. Backups without a readable manifest belong to none. */
 export async function clustersIn(store: Storage, catalog: Catalog): Promise<readonly BackupCluster[]> {
-  const backups = await mapConcurrently(catalog.ids, (id) => catalog.entry(id));
+  const backups = await mapConcurrent(catalog.ids, maxConcurrentReads, (id) => catalog.entry(id));
   const manifests = backups.flatMap(({ manifest }) => manifest ?? []);
   const points = pointsIn(catalog.names);
   // If an archive began on an empty cluster, only its restore points show how far the revision has risen.
   const lastPoints = new Map<string, Manifest>();
-  await mapConcurrently([...manifests.entries()], async ([index, manifest]) => {
+  await mapConcurrent([...manifests.entries()], maxConcurrentReads, async ([index, manifest]) => {
     const { id, clusterId } = manifest;
     const next = manifests[index + 1];
     if (next === undefined || next.bases !== undefined || (clusterId && next.clusterId)) return;

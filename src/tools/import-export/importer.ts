@@ -10,7 +10,7 @@
  * 5. A record is not refused for a unique value that an earlier write frees. A record that a later one of its
  *    batch replaces is not written, and frees nothing.
  */
-import { isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
+import { InFlightWindow, isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
 import { pagedWritesOf } from '../../client/routing/index.js';
 import { type CrdtKind, CrdtWriter } from './crdt-writer.js';
@@ -119,8 +119,6 @@ type Batch = {
   bytes: number;
 };
 
-type InFlightBatch = { readonly batch: Batch; readonly done: Promise<void> };
-
 const noUniqueValues: readonly string[] = [];
 
 const sharesUniqueValue = (batch: Batch | undefined, uniqueValues: readonly string[]): boolean =>
@@ -150,7 +148,7 @@ class Importer {
     failure: undefined,
     hasUnknownWrites: false,
   };
-  private inFlight: readonly InFlightBatch[] = [];
+  private readonly inFlight = new InFlightWindow<Batch>(batchesInFlight);
   private batch: Batch | undefined;
   private readonly startedMs = performance.now();
   private readonly crdtWriter: CrdtWriter | undefined;
@@ -179,7 +177,7 @@ class Importer {
             const keyId = mapKey(record.key);
             const uniqueValues = this.options.uniqueValuesOf?.(record) ?? noUniqueValues;
             if (sharesUniqueValue(this.batch, uniqueValues)) await this.flush();
-            if (this.isInFlight(keyId, uniqueValues)) await Promise.all(this.inFlight.map(({ done }) => done));
+            if (this.isInFlight(keyId, uniqueValues)) await this.inFlight.waitForAll();
             this.add(keyId, record, uniqueValues);
             if (this.isBatchFull) await this.flush();
           }
@@ -192,7 +190,7 @@ class Importer {
     }
     // The records read before a parse error are still stored, so that the import of the repaired file can resume there.
     if (!this.isStopped) await this.flush();
-    await Promise.all(this.inFlight.map(({ done }) => done));
+    await this.inFlight.waitForAll();
     this.done.allBefore = Math.min(line, this.firstFailedLine, this.batch?.firstLine ?? line);
     this.done.failure ??= readFailure?.error;
     return this.done;
@@ -256,23 +254,19 @@ class Importer {
   }
 
   private isInFlight(keyId: string, uniqueValues: readonly string[]): boolean {
-    return this.inFlight.some(({ batch }) => batch.records.has(keyId) || sharesUniqueValue(batch, uniqueValues));
+    return this.inFlight.some((batch) => batch.records.has(keyId) || sharesUniqueValue(batch, uniqueValues));
   }
 
   private async flush(): Promise<void> {
     const { batch } = this;
     if (batch === undefined) return;
     this.batch = undefined;
-    if (this.inFlight.length >= batchesInFlight) await Promise.race(this.inFlight.map(({ done }) => done));
+    while (this.inFlight.isFull) await this.inFlight.waitForAny();
     await this.throttle(batch.records.size);
-    const done = this.send(batch, this.inFlight)
-      .catch((error: unknown) => {
-        this.stop(batch.firstLine, withLine(batch.firstLine, error));
-      })
-      .then(() => {
-        this.inFlight = this.inFlight.filter((inFlightBatch) => inFlightBatch.batch !== batch);
-      });
-    this.inFlight = [...this.inFlight, { batch, done }];
+    const done = this.send(batch, this.inFlight.waitForAll()).catch((error: unknown) => {
+      this.stop(batch.firstLine, withLine(batch.firstLine, error));
+    });
+    this.inFlight.add(done, batch);
   }
 
   private async throttle(records: number): Promise<void> {
@@ -283,14 +277,14 @@ class Importer {
     if (waitMs > 0) await rateLimit.pause(waitMs);
   }
 
-  private async send({ records, keyless }: Batch, earlierBatches: readonly InFlightBatch[]): Promise<void> {
+  private async send({ records, keyless }: Batch, earlierBatchesDone: Promise<unknown>): Promise<void> {
     const { ifAbsent = false, onStored } = this.options;
     for (const record of keyless) this.rejectRecord(emptyKeyRecord(record));
     for (let pendingByKey = [...records.values()]; pendingByKey.length > 0; ) {
       const attemptedRecords = pendingByKey.map(
         (sameKeyRecords) => (ifAbsent ? sameKeyRecords.shift() : sameKeyRecords.pop()) as ImportedRecord,
       );
-      const outcomes = await this.putRetryingDuplicates(earlierBatches, attemptedRecords);
+      const outcomes = await this.putRetryingDuplicates(earlierBatchesDone, attemptedRecords);
       const stored = attemptedRecords.filter((_, index) => outcomes[index]?.ok);
       this.done.stored += stored.length;
       for (const { line } of stored) this.done.lastStoredLine = Math.max(this.done.lastStoredLine, line);
@@ -314,7 +308,7 @@ class Importer {
    * writes have ended. Only if one of them is then stored, which may free another value, do the rest follow one by one.
    */
   private async putRetryingDuplicates(
-    earlierBatches: readonly InFlightBatch[],
+    earlierBatchesDone: Promise<unknown>,
     records: readonly ImportedRecord[],
   ): Promise<readonly Settled<unknown>[]> {
     const outcomes = [...(await this.put(records))];
@@ -325,7 +319,7 @@ class Importer {
       for (const [retryIndex, index] of indexes.entries())
         outcomes[index] = retryOutcomes[retryIndex] as Settled<unknown>;
     };
-    await Promise.all(earlierBatches.map(({ done }) => done));
+    await earlierBatchesDone;
     await retry(duplicateIndexes);
     if (!duplicateIndexes.some((index) => outcomes[index]?.ok)) return outcomes;
     for (const index of duplicateIndexes) {

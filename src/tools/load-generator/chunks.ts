@@ -1,4 +1,5 @@
 /** Processes a range of numbers in batches with limited concurrency, for example to load or read all keys of a run. */
+import { mapConcurrent } from '../../base/index.js';
 export type ChunkedRange = {
   readonly count: number;
   readonly chunkSize: number;
@@ -13,18 +14,8 @@ export async function forEachChunk(
   { count, chunkSize, concurrency }: ChunkedRange,
   work: (from: number, to: number) => Promise<void>,
 ): Promise<void> {
-  let nextStart = 0;
-  const worker = async (): Promise<void> => {
-    while (nextStart < count) {
-      const from = nextStart;
-      nextStart = Math.min(count, from + chunkSize);
-      try {
-        await work(from, nextStart);
-      } catch (error) {
-        nextStart = count;
-        throw error;
-      }
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(concurrency, Math.ceil(count / chunkSize)) }, worker));
+  const starts = Array.from({ length: Math.ceil(count / chunkSize) }, (_, chunk) => chunk * chunkSize);
+  await mapConcurrent(starts, concurrency, (from) => work(from, Math.min(count, from + chunkSize)), {
+    stopsOnFailure: true,
+  });
 }

@@ -2,11 +2,10 @@
  * Checks that every file that a continuous archive's next recovery point builds on still exists. Each check lists the
  * archive's current backup and, round-robin, one of that backup's bases, so its cost does not grow with the chain.
  */
-import { isRingraftError, RingraftError } from '../../../base/index.js';
-import type { Storage } from '../../backup-targets/index.js';
+import { isRingraftError, mapConcurrent, RingraftError } from '../../../base/index.js';
+import { maxConcurrentReads, type Storage } from '../../backup-targets/index.js';
 import { Catalog } from '../catalog.js';
 import type { Manifest } from '../manifest.js';
-import { mapConcurrently } from '../map-concurrently.js';
 import { verifyLayer } from '../verify.js';
 import { pointsBefore, pointsIn, type RestorePoint, readPoint } from './restore-points.js';
 
@@ -54,8 +53,9 @@ export class ArchiveVerifier {
     const requiredPoints = [lastPoint, ...pointsBefore(lastPoint, points, backup)];
     const isVerified = ({ name }: RestorePoint): boolean =>
       this.sizes.has(name) && (sizes.get(name) === undefined || sizes.get(name) === this.sizes.get(name));
-    await mapConcurrently(
+    await mapConcurrent(
       requiredPoints.filter((point) => !isVerified(point)),
+      maxConcurrentReads,
       async (point) => {
         const [badFile] = await verifyLayer(await readPoint(this.store, point));
         if (badFile !== undefined) throw new RingraftError('CORRUPT', `${point.name} is damaged (checksum mismatch)`);

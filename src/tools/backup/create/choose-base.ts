@@ -2,11 +2,11 @@
  * Chooses the base of an incremental backup: the newest backup of the same cluster, unless its chain is damaged, too
  * long, or has increments that outweigh the full backup.
  */
-import type { Storage } from '../../backup-targets/index.js';
+import { mapConcurrent } from '../../../base/index.js';
+import { maxConcurrentReads, type Storage } from '../../backup-targets/index.js';
 import { Catalog, type CatalogEntry, isUnderAnotherKey } from '../catalog.js';
 import { anotherClusterReason, isAnotherCluster } from '../cluster-identity.js';
 import { isBackupId, type Manifest, totalBytesOf } from '../manifest.js';
-import { mapConcurrently } from '../map-concurrently.js';
 import type { ChosenBase } from './cut-manifest.js';
 
 /** The maximum number of incremental backups on top of a full one. A restore reads them all. */
@@ -32,7 +32,9 @@ export async function findIntactBase(
   catalog: Catalog,
   source: SourceCluster,
 ): Promise<ChosenBase & { readonly base: Manifest | undefined }> {
-  const candidates = await mapConcurrently(catalog.ids.slice(-maxCandidates), (id) => catalog.entry(id));
+  const candidates = await mapConcurrent(catalog.ids.slice(-maxCandidates), maxConcurrentReads, (id) =>
+    catalog.entry(id),
+  );
   // A base without a cluster id may be another cluster's. The shards then do not know its cut, and copy everything.
   const isOfSourceCluster = ({ manifest }: CatalogEntry): boolean =>
     manifest?.cluster === source.cluster && manifest.cut !== undefined && !isAnotherCluster(manifest, source);
@@ -73,7 +75,7 @@ export async function canBuildOn(store: Storage, base: Manifest): Promise<boolea
 async function chainTooLongReason(catalog: Catalog, base: Manifest): Promise<string | undefined> {
   const { bases = [] } = base;
   if (bases.length >= maxIncrements) return `the last full backup already has ${bases.length} increments`;
-  const baseEntries = await mapConcurrently(bases, (id) => catalog.entry(id));
+  const baseEntries = await mapConcurrent(bases, maxConcurrentReads, (id) => catalog.entry(id));
   const sizes = [base, ...baseEntries.flatMap(({ manifest }) => manifest ?? [])].map(totalBytesOf);
   const fullBytes = sizes.at(-1) ?? 0;
   const incrementalBytes = sizes.slice(0, -1).reduce((sum, bytes) => sum + bytes, 0);

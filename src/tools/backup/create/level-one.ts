@@ -6,10 +6,12 @@
  * 2. The manifest has no `cut`, so no other backup builds on it.
  * 3. The manifest names every range that was not read.
  */
-import { RingraftError } from '../../../base/index.js';
+
+import { mapConcurrent, RingraftError } from '../../../base/index.js';
 import { type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
 import type { ScanItem } from '../../../client/core/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
+import { maxConcurrentReads } from '../../backup-targets/index.js';
 import { Catalog, isUnderAnotherKey } from '../catalog.js';
 import { checkSameCluster, identityOf } from '../cluster-identity.js';
 import { FileWriter } from '../data-files/file-writer.js';
@@ -21,7 +23,6 @@ import {
   type MissingRange,
   manifestPathOf,
 } from '../manifest.js';
-import { mapConcurrently } from '../map-concurrently.js';
 import { settingsForBackup } from '../settings.js';
 import { type CreateDeps, newBackupId } from './create.js';
 import { leaderlessStream } from './leaderless-keys.js';
@@ -131,7 +132,7 @@ function withUncheckedIndexes(bucket: ShownBucket): ShownBucket {
  */
 export async function hasConsistentBackups(store: LevelOneDeps['store']): Promise<boolean> {
   const catalog = await Catalog.open(store);
-  const backups = await mapConcurrently(catalog.ids, (id) => catalog.entry(id));
+  const backups = await mapConcurrent(catalog.ids, maxConcurrentReads, (id) => catalog.entry(id));
   // A finished backup with another encryption key may be a consistent one.
   return backups.some((backup) =>
     backup.manifest === undefined

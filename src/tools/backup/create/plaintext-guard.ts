@@ -1,8 +1,7 @@
 /** Prevents a forgotten `--key-file` from writing an unencrypted backup beside encrypted ones. */
-import { RingraftError } from '../../../base/index.js';
-import type { Storage } from '../../backup-targets/index.js';
+import { mapConcurrent, RingraftError } from '../../../base/index.js';
+import { maxConcurrentReads, type Storage } from '../../backup-targets/index.js';
 import { Catalog, type CatalogEntry } from '../catalog.js';
-import { mapConcurrently } from '../map-concurrently.js';
 
 export type PlaintextDeps = {
   readonly store: Storage;
@@ -45,7 +44,7 @@ export async function refusePlaintext({
 }: PlaintextDeps): Promise<void> {
   if (allowsPlaintext || store.isEncrypted === true) return;
   const catalog = await Catalog.open(store);
-  const backups = await mapConcurrently(catalog.ids, (id) => catalog.entry(id));
+  const backups = await mapConcurrent(catalog.ids, maxConcurrentReads, (id) => catalog.entry(id));
   const encryptedBackup = backups.findLast(({ problem }) => problem?.kind === 'encrypted');
   if (encryptedBackup !== undefined) {
     const isDeliberate = isFull || !backups.slice(-recentBackups).includes(encryptedBackup);

@@ -1,8 +1,9 @@
 /** Reads the lines of a backup chain, file by file. Each file's checksum is verified first. */
-import { RingraftError } from '../../../base/index.js';
+
+import { mapConcurrent, RingraftError } from '../../../base/index.js';
+import { maxConcurrentReads } from '../../backup-targets/index.js';
 import type { BackupChain } from '../chain.js';
 import type { BackupFile, ChainLayer, FileContent, Manifest } from '../manifest.js';
-import { mapConcurrently } from '../map-concurrently.js';
 import { sha256Of } from './file-writer.js';
 import { gzip } from './gzip.js';
 import { LatestLines } from './latest-lines.js';
@@ -42,8 +43,9 @@ export async function checkFiles(chain: BackupChain, buckets: ReadonlySet<number
       requiredContents.push('merging');
       needsLeaderless = false;
     }
-    await mapConcurrently(
+    await mapConcurrent(
       requiredContents.flatMap((contentKind) => filesWith(layer.manifest, contentKind, buckets)),
+      maxConcurrentReads,
       async (file) => {
         await readFile(layer, file);
         onFile(file);

@@ -5,7 +5,14 @@
  * Invariant: before the first key is restored, every shard's revision floor is raised above the revisions of the old
  * cluster, so every later write gets a greater revision.
  */
-import { type Clock, isRingraftError, RingraftError, supports } from '../../../base/index.js';
+import {
+  type Clock,
+  InFlightWindow,
+  isRingraftError,
+  mapConcurrent,
+  RingraftError,
+  supports,
+} from '../../../base/index.js';
 import type { RingraftClient, Settled } from '../../../client/core/index.js';
 import { orderedCallsOf } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -59,7 +66,7 @@ export type KeyRestorerDeps = {
 export type BucketNamesById = ReadonlyMap<number, string>;
 
 export class KeyRestorer {
-  private readonly inFlight = new Set<Promise<void>>();
+  private readonly inFlight = new InFlightWindow(batchesInFlight);
   private failure: unknown;
   readonly counts = new Map<number, number>();
   /** The number of leased keys that were not restored, by bucket id. */
@@ -111,21 +118,17 @@ export class KeyRestorer {
   async restore(): Promise<void> {
     const latestLines = new LatestLines(this.chain.length - 1);
     for await (const layer of this.chain.layers()) {
-      const remainingFiles = [...filesWith(layer.manifest, 'keys', this.bucketIds)];
-      const runWorker = async (): Promise<void> => {
-        for (let file = remainingFiles.shift(); file !== undefined; file = remainingFiles.shift()) {
-          await this.restoreFile(await readLines(layer, file), (line) => latestLines.acceptIfLatest(line));
-          this.deps.onFile(file);
-        }
-      };
-      await Promise.all(Array.from({ length: maxConcurrentFiles }, runWorker));
+      await mapConcurrent(filesWith(layer.manifest, 'keys', this.bucketIds), maxConcurrentFiles, async (file) => {
+        await this.restoreFile(await readLines(layer, file), (line) => latestLines.acceptIfLatest(line));
+        this.deps.onFile(file);
+      });
       await finishLayer(layer, latestLines, this.bucketIds, this.deps.onFile);
     }
     await this.waitForBatches();
   }
 
   private async waitForBatches(): Promise<void> {
-    await Promise.all(this.inFlight);
+    await this.inFlight.waitForAll();
     if (this.failure !== undefined) throw this.failure;
   }
 
@@ -152,17 +155,15 @@ export class KeyRestorer {
 
   /** Sends a batch. Waits for a free slot among the batches in flight, but not for the response. */
   private async enqueueBatch(bucket: number, keys: readonly RestoredKey[]): Promise<void> {
-    while (this.inFlight.size >= batchesInFlight) await Promise.race(this.inFlight);
+    while (this.inFlight.isFull) await this.inFlight.waitForAny();
     if (this.deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     if (this.failure !== undefined) throw this.failure;
     const pendingSend = this.send(this.targets.get(bucket) as string, keys).then(
       (leasedKeysSkipped) => {
-        this.inFlight.delete(pendingSend);
         this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + keys.length - leasedKeysSkipped);
         this.leasedKeysSkipped.set(bucket, (this.leasedKeysSkipped.get(bucket) ?? 0) + leasedKeysSkipped);
       },
       (error: unknown) => {
-        this.inFlight.delete(pendingSend);
         this.failure ??= error;
       },
     );

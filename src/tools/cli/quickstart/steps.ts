@@ -1,6 +1,6 @@
 /** The steps of the tour. Each step verifies its claim and throws if the check fails. */
 
-import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { isRingraftError, mapConcurrent, RingraftError } from '../../../base/index.js';
 import { runAdminCommand } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { initHash, ringHash } from '../../../protocol/ring/index.js';
@@ -63,6 +63,7 @@ export async function verifyRecords(
   let correctCount = 0;
   const wrongKeys: string[] = [];
   const readFrom = async (from: number): Promise<void> => {
+    if (io.signal.aborted) return;
     const batch = records.slice(from, from + keysPerRead);
     const outcomes = await client.getMany(
       bucket,
@@ -76,15 +77,8 @@ export async function verifyRecords(
     });
     progress.advance(batch.length);
   };
-  let nextIndex = 0;
-  const reader = async (): Promise<void> => {
-    while (nextIndex < records.length && !io.signal.aborted) {
-      const from = nextIndex;
-      nextIndex += keysPerRead;
-      await readFrom(from);
-    }
-  };
-  await Promise.all(Array.from({ length: readsInFlight }, reader));
+  const starts = Array.from({ length: Math.ceil(records.length / keysPerRead) }, (_, read) => read * keysPerRead);
+  await mapConcurrent(starts, readsInFlight, readFrom);
   progress.stop();
   throwIfInterrupted(io);
   check(wrongKeys.length === 0, `${wrongKeys.length} records are wrong or missing, the first: ${wrongKeys[0]}`);

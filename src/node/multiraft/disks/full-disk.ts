@@ -8,7 +8,7 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { TakeoverCandidates } from '../groups/takeover-candidates.js';
-import { successorFirst } from '../replicas/balance.js';
+import { rankTransferTargets } from '../groups/transfer-targets.js';
 import type { DiskSpaceMonitor } from './disk-space-monitor.js';
 
 export type FullDiskHandlerDeps = {
@@ -50,9 +50,10 @@ export class FullDiskHandler {
     if (freeSpaceCandidates.resetIfNewTerm(raft.currentTerm)) group.fullDiskPolicy = 'elsewhere';
     if (!freeSpaceCandidates.isDue(nowMs)) return;
     const hasSpace = (id: ReplicaId): boolean => !this.isDiskFullOn(nodes.get(id) as NodeId);
-    const target = successorFirst(group, freeSpaceCandidates.candidates(group)).find(hasSpace);
+    const voters = freeSpaceCandidates.untriedVoters(group).filter(hasSpace);
+    const [target] = rankTransferTargets(group, voters, { readiness: 'responsive', prefersSuccessorNode: true });
     if (target === undefined) {
-      group.fullDiskPolicy = freeSpaceCandidates.untriedVoters(group).some(hasSpace) ? 'elsewhere' : 'refused';
+      group.fullDiskPolicy = voters.length > 0 ? 'elsewhere' : 'refused';
       freeSpaceCandidates.scheduleRecheck(nowMs);
       return;
     }

@@ -64,15 +64,6 @@ export class TakeoverCandidates {
     );
   }
 
-  /** The `untriedVoters` voters that are responsive now, the most up to date first. */
-  candidates(group: LocalReplica): readonly ReplicaId[] {
-    const { raft } = group;
-    const matchIndexOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
-    return this.untriedVoters(group)
-      .filter((id) => raft.isResponsive(id))
-      .sort((a, b) => matchIndexOf(b) - matchIndexOf(a));
-  }
-
   /** Whether the group has a leader, or an election in progress may still produce one. Must be called periodically. */
   hasOrExpectsLeader({ raft }: LocalReplica, nowMs: number, electionTimeoutMs: number): boolean {
     if (raft.leader !== noReplica) this.leaderLastSeenMs = nowMs;

@@ -1,9 +1,56 @@
 /**
- * Chooses the target of a leadership transfer. A follower that is up to date may still decline, for example because its state is damaged. The
- * leader cannot see that, so it asks its candidates in turn.
+ * Chooses the target of a leadership transfer. `rankTransferTargets` orders the candidates, whatever the reason for the
+ * transfer. A follower that is up to date may still decline, for example because its state is damaged. The leader
+ * cannot see that, so it asks its candidates in turn.
  */
-import type { ReplicaId } from '../../../base/index.js';
+import type { NodeId, ReplicaId } from '../../../base/index.js';
 import type { Raft } from '../../../raft/index.js';
+
+/** The maximum lag of a target that counts as caught up. The transfer itself replicates the remaining entries. */
+const nearlyCaughtUpEntries = 64;
+
+/** A group that this node leads. */
+type LedGroup = {
+  readonly raft: Raft;
+  readonly replicaId: ReplicaId;
+  readonly nodes: ReadonlyMap<ReplicaId, NodeId>;
+  readonly successorNode: NodeId | undefined;
+};
+
+/**
+ * What a target must be at least. A leader accepts no writes while it waits for the target, so the more urgently it has
+ * to go, the less it requires. `caughtUp` includes `responsive`.
+ */
+type TargetReadiness = 'any' | 'responsive' | 'caughtUp';
+
+type TargetCriteria = {
+  readonly readiness: TargetReadiness;
+  /** Whether the replica on the group's `successorNode` comes first, so that packed leaders stay together. */
+  readonly prefersSuccessorNode: boolean;
+  /** Lower costs come first. By default, the most up-to-date replica does. */
+  readonly costOf?: (replica: ReplicaId) => number;
+};
+
+export function isReadyToLead(raft: Raft, replica: ReplicaId, readiness: TargetReadiness): boolean {
+  if (readiness === 'any') return true;
+  if (!raft.isResponsive(replica)) return false;
+  if (readiness === 'responsive') return true;
+  const progress = raft.progressOf(replica);
+  return progress?.state === 'replicate' && raft.lastIndex - progress.matchIndex <= nearlyCaughtUpEntries;
+}
+
+/** Returns those of `voters` that may take over from this leader, the best first. Equally good ones keep their order. */
+export function rankTransferTargets(
+  { raft, replicaId, nodes, successorNode }: LedGroup,
+  voters: readonly ReplicaId[],
+  { readiness, prefersSuccessorNode, costOf = (id) => -(raft.progressOf(id)?.matchIndex ?? 0) }: TargetCriteria,
+): readonly ReplicaId[] {
+  const isPreferred = (id: ReplicaId): boolean =>
+    prefersSuccessorNode && successorNode !== undefined && nodes.get(id) === successorNode;
+  return voters
+    .filter((id) => id !== replicaId && isReadyToLead(raft, id, readiness))
+    .sort((a, b) => Number(isPreferred(b)) - Number(isPreferred(a)) || costOf(a) - costOf(b));
+}
 
 type LeaderRaft = Pick<Raft, 'currentTerm' | 'status' | 'transferLeadership'>;
 

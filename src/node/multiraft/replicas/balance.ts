@@ -7,10 +7,8 @@
 import { type Logger, type NodeId, noReplica, type ReplicaId } from '../../../base/index.js';
 import { leadingNodeOf, successorOf } from '../../../protocol/wire/index.js';
 import type { RaftGroup } from '../groups/group.js';
+import { isReadyToLead, rankTransferTargets } from '../groups/transfer-targets.js';
 import type { LocalMap } from '../map/local-map.js';
-
-/** The maximum lag of a transfer's target. The transfer itself replicates the remaining entries. */
-const nearlyCaughtUpEntries = 64;
 
 /** The share of a node's replicas that one step may transfer, so that balancing takes as long with many shards as with few. */
 const sharePerStep = 1 / 16;
@@ -31,22 +29,6 @@ export function applyLeaderPreferences(
   else group.raft.setElectionPriority(ownNodeId === leadingNode || ownNodeId === successor ? 'high' : 'low');
 }
 
-/** Puts the candidate on the group's `successorNode` first, so that packed leaders stay together. */
-export function successorFirst(
-  { successorNode, nodes }: RaftGroup,
-  candidates: readonly ReplicaId[],
-): readonly ReplicaId[] {
-  if (successorNode === undefined) return candidates;
-  return candidates.toSorted((a, b) => Number(nodes.get(b) === successorNode) - Number(nodes.get(a) === successorNode));
-}
-
-/** A leader accepts no writes while it waits for the target, so the target must be responsive and nearly caught up. */
-function canTakeOver({ raft }: RaftGroup, replica: ReplicaId): boolean {
-  const progress = raft.progressOf(replica);
-  if (progress?.state !== 'replicate' || !raft.isResponsive(replica)) return false;
-  return raft.lastIndex - progress.matchIndex <= nearlyCaughtUpEntries;
-}
-
 /** Starts the transfers of one step, and none to an unfit node. Returns the affected groups. */
 export function balanceLeaders(
   groups: Iterable<RaftGroup> & { readonly size: number },
@@ -61,7 +43,7 @@ export function balanceLeaders(
     const { preferredLeader } = group;
     if (preferredLeader === noReplica || preferredLeader === group.replicaId) continue;
     if (isUnfit(group.preferredNode) || !group.transferBackoff.canAttempt(raft.currentTerm, nowMs)) continue;
-    if (!canTakeOver(group, preferredLeader)) continue;
+    if (!isReadyToLead(raft, preferredLeader, 'caughtUp')) continue;
     if (raft.transferLeadership(preferredLeader, nowMs) !== 'started') continue;
     group.transferBackoff.recordAttempt(raft.currentTerm, nowMs);
     logger.debug({ shardId: group.shardId, to: group.preferredNode }, 'transferring leadership to the preferred node');
@@ -72,7 +54,7 @@ export function balanceLeaders(
 }
 
 /**
- * Transfers this node's leaderships to fit nodes, preferring the heir and then the node with the fewest leaders.
+ * Transfers this node's leaderships to fit nodes, preferring the successor node and then the node with the fewest leaders.
  * Returns the affected groups. A group without a fit candidate keeps its leader.
  */
 export function shedLeaderships(
@@ -90,26 +72,24 @@ export function shedLeaderships(
     if (!raft.isLeader || !transferBackoff.canAttempt(raft.currentTerm, nowMs)) return false;
     // Sending a snapshot may be what slows a disk. The voters would then pass the transfer around without ever finishing it.
     if (group.isRepairingFollower && group.hasInterruptedRepair) return false;
-    const fitVoters = raft.configuration.voters.flatMap((replica) => {
-      const node = nodes.get(replica);
-      const isFit = replica !== group.replicaId && node !== undefined && !isUnfit(node) && canTakeOver(group, replica);
-      return isFit ? [{ replica, node }] : [];
+    const nodeOf = (id: ReplicaId): NodeId => nodes.get(id) as NodeId;
+    const fitVoters = raft.configuration.voters.filter((id) => nodes.has(id) && !isUnfit(nodeOf(id)));
+    const candidates = rankTransferTargets(group, fitVoters, {
+      readiness: 'caughtUp',
+      prefersSuccessorNode: true,
+      costOf: (id) => leaderCountOf(nodeOf(id)),
     });
-    const candidates = fitVoters
-      .sort((a, b) => leaderCountOf(a.node) - leaderCountOf(b.node))
-      .map(({ replica }) => replica);
-    const target = transferTargets.start(raft, successorFirst(group, candidates), nowMs);
-    const chosenVoter = fitVoters.find(({ replica }) => replica === target);
-    if (chosenVoter === undefined) return false;
+    const target = transferTargets.start(raft, candidates, nowMs);
+    if (target === undefined) return false;
     transferBackoff.recordAttempt(raft.currentTerm, nowMs);
     if (group.isRepairingFollower) group.hasInterruptedRepair = true;
-    leaderCounts.set(chosenVoter.node, leaderCountOf(chosenVoter.node) + 1);
+    leaderCounts.set(nodeOf(target), leaderCountOf(nodeOf(target)) + 1);
     return true;
   });
 }
 
 /**
- * Transfers every leadership to the heir or the most up-to-date follower, and to an unfit one only if there is no
+ * Transfers every leadership to the successor node or the most up-to-date follower, and to an unfit one only if there is no
  * other. Returns the number of transfers started.
  */
 export function transferAllLeaderships(
@@ -121,19 +101,18 @@ export function transferAllLeaderships(
   for (const group of groups) {
     const { raft } = group;
     if (!raft.isLeader) continue;
-    const unfitRank = (replica: ReplicaId): number => {
-      const node = group.nodes.get(replica);
-      return node !== undefined && isUnfit(node) ? 1 : 0;
-    };
-    const voters = raft.configuration.voters.filter((id) => id !== group.replicaId);
-    const candidates = raft.status.progress
-      .filter((peer) => peer.recentlyActive && voters.includes(peer.replicaId))
-      .sort((a, b) => unfitRank(a.replicaId) - unfitRank(b.replicaId) || b.matchIndex - a.matchIndex)
+    const isFit = (id: ReplicaId): boolean => !group.nodes.has(id) || !isUnfit(group.nodes.get(id) as NodeId);
+    const activeVoters = raft.status.progress
+      .filter((peer) => peer.recentlyActive && raft.configuration.voters.includes(peer.replicaId))
       .map(({ replicaId }) => replicaId);
-    const readyCandidates = candidates.filter((id) => unfitRank(id) === 0 && canTakeOver(group, id));
+    const fitVoters = activeVoters.filter(isFit);
+    let targets = rankTransferTargets(group, fitVoters, { readiness: 'caughtUp', prefersSuccessorNode: true });
     // Only equally good candidates take turns. An earlier timeout is no reason to prefer a follower that is unfit or
     // behind.
-    const targets = readyCandidates.length > 0 ? successorFirst(group, readyCandidates) : candidates.slice(0, 1);
+    if (targets.length === 0) {
+      const voters = fitVoters.length > 0 ? fitVoters : activeVoters;
+      targets = rankTransferTargets(group, voters, { readiness: 'any', prefersSuccessorNode: false }).slice(0, 1);
+    }
     if (group.transferTargets.start(raft, targets, nowMs) !== undefined) startedCount++;
   }
   return startedCount;

@@ -12,10 +12,12 @@
  * 2. A shard is reported as settled only once that stamp is committed. Every later leader therefore knows of the move,
  *    and none moves the shard back to a node that the manager has since released.
  */
+
 import { type Logger, type NodeId, type ReplicaId, RingraftError } from '../../../base/index.js';
 import { isMoving, type MapShard, type ShardReport } from '../../../protocol/wire/index.js';
 import { isJoint } from '../../../raft/index.js';
 import type { RaftGroup } from '../groups/group.js';
+import { rankTransferTargets } from '../groups/transfer-targets.js';
 import { isPlacedOn } from '../map/local-map.js';
 
 /**
@@ -249,11 +251,12 @@ class MembershipPlanner {
 
   /** Transfers leadership to the remaining voters in turn, the most up to date first. */
   private transferLeadership(): MembershipStep {
-    const { raft, replicaId, transferTargets } = this.group;
-    const matchIndexOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
-    const candidates = this.voters
-      .filter((id) => id !== replicaId && this.isDesired(id) && raft.isResponsive(id))
-      .sort((a, b) => matchIndexOf(b) - matchIndexOf(a));
+    const { raft, transferTargets } = this.group;
+    const voters = this.voters.filter((id) => this.isDesired(id));
+    const candidates = rankTransferTargets(this.group, voters, {
+      readiness: 'responsive',
+      prefersSuccessorNode: false,
+    });
     return transferTargets.start(raft, candidates, this.nowMs) === undefined ? undefined : 'changed';
   }
 }

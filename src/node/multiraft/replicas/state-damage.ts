@@ -10,12 +10,14 @@
  * 2. If no other replica can stand in, the damaged one serves whatever is readable, so that only damaged data is
  *    unavailable.
  */
+
 import type { Logger, ReplicaId, ShardId } from '../../../base/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { TakeoverCandidates } from '../groups/takeover-candidates.js';
+import { rankTransferTargets } from '../groups/transfer-targets.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads/shard-reads.js';
 import type { Replicas } from './replicas.js';
@@ -195,9 +197,10 @@ export class StateDamageHandler {
     }
     if (takeoverCandidates.resetIfNewTerm(raft.currentTerm)) group.hasHealthyReplacement = true;
     if (!takeoverCandidates.isDue(nowMs)) return;
-    const [target] = takeoverCandidates.candidates(group);
+    const voters = takeoverCandidates.untriedVoters(group);
+    const [target] = rankTransferTargets(group, voters, { readiness: 'responsive', prefersSuccessorNode: false });
     if (target === undefined) {
-      group.hasHealthyReplacement = takeoverCandidates.untriedVoters(group).length > 0;
+      group.hasHealthyReplacement = voters.length > 0;
       takeoverCandidates.scheduleRecheck(nowMs);
       return;
     }

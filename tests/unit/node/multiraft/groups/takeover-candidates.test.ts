@@ -1,8 +1,10 @@
 /** Goal: the right replica is asked to take over leadership from another one, at the right time. */
+
 import test from '#ava';
 import type { ReplicaId } from '../../../../../src/base/index.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
 import { TakeoverCandidates } from '../../../../../src/node/multiraft/groups/takeover-candidates.js';
+import { rankTransferTargets } from '../../../../../src/node/multiraft/groups/transfer-targets.js';
 
 const [second, third] = [2, 3] as ReplicaId[] as [ReplicaId, ReplicaId];
 
@@ -20,9 +22,12 @@ function fixture() {
   return { answering, active, takeoverCandidates, raft, group: { raft, replicaId: 1 } as unknown as RaftGroup };
 }
 
+const responsiveCandidates = (candidates: TakeoverCandidates, group: RaftGroup): readonly ReplicaId[] =>
+  rankTransferTargets(group, candidates.untriedVoters(group), { readiness: 'responsive', prefersSuccessorNode: false });
+
 test('a briefly unresponsive replica is asked as soon as it responds', (t) => {
   const { answering, active, takeoverCandidates, group } = fixture();
-  t.deepEqual(takeoverCandidates.candidates(group), []);
+  t.deepEqual(responsiveCandidates(takeoverCandidates, group), []);
   t.deepEqual(takeoverCandidates.untriedVoters(group), [second, third]);
   active.delete(third);
   t.deepEqual(takeoverCandidates.untriedVoters(group), [second]);
@@ -30,7 +35,7 @@ test('a briefly unresponsive replica is asked as soon as it responds', (t) => {
   t.false(takeoverCandidates.isDue(50));
   answering.add(second);
   t.true(takeoverCandidates.isDue(100));
-  t.deepEqual(takeoverCandidates.candidates(group), [second]);
+  t.deepEqual(responsiveCandidates(takeoverCandidates, group), [second]);
 });
 
 test('a replica that did not take over is asked again with backoff', (t) => {
@@ -39,7 +44,7 @@ test('a replica that did not take over is asked again with backoff', (t) => {
   const askedMs: number[] = [];
   for (let nowMs = 0; nowMs < 100_000; nowMs += 100) {
     if (!takeoverCandidates.isDue(nowMs)) continue;
-    const [next] = takeoverCandidates.candidates(group);
+    const [next] = responsiveCandidates(takeoverCandidates, group);
     if (next === undefined) {
       t.deepEqual(takeoverCandidates.untriedVoters(group), [third]);
       takeoverCandidates.scheduleRecheck(nowMs);

@@ -7,6 +7,7 @@ import {
   type ClusterMap,
   type ClusterView,
   featureLevelOf,
+  isDrainingOrDrained,
   type MapShard,
   type MoveView,
   type NodeView,
@@ -80,7 +81,7 @@ function unmovableReason(node: NodeId, map: ClusterMap, nodeWatch: NodeWatch): s
 function absenceOf({ id, condition }: NodeView, map: ClusterMap, nodeWatch: NodeWatch): Pick<NodeView, 'absence'> {
   const { state, durationMs } = nodeWatch.livenessOf(id);
   if (condition === 'down') return { absence: { problem: `${id} is down`, willMove: false } };
-  if (condition !== 'up' || state === 'alive') return {};
+  if (isDrainingOrDrained(condition) || state === 'alive') return {};
   const blocker = unmovableReason(id, map, nodeWatch);
   const remainingMs = Math.max(0, map.settings.downAfterMs - durationMs);
   const outlook = blocker ?? `its replicas are moved elsewhere in ${Math.ceil(remainingMs / 1000)} s`;

@@ -20,6 +20,7 @@ import {
   type ClusterMap,
   type ClusterSettings,
   featureLevelOf,
+  isDrainingOrDrained,
   leadersSettings,
   type ManagerRequest,
   type MapNode,
@@ -147,7 +148,7 @@ export function releaseLocks({ recovery }: ClusterMap): ChangeDraft | undefined 
 
 export function drainNode(map: ClusterMap, id: string): ChangeDraft | undefined {
   const node = nodeOf(map, id);
-  if (node.condition === 'draining' || node.condition === 'drained') return undefined;
+  if (isDrainingOrDrained(node.condition)) return undefined;
   checkCapacityWithout(map, node);
   return { kind: 'nodeChanged', summary: `${id} is being drained`, nodes: [{ ...node, condition: 'draining' }] };
 }

@@ -11,6 +11,7 @@ import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
 import {
   allShards,
   type ClusterMap,
+  isDrainingOrDrained,
   type MapShard,
   pendingMoveCount,
   splittingShards,
@@ -149,7 +150,7 @@ export class MoveQueue {
     const isLongUnreachable = (id: NodeId): boolean =>
       !isReachable(nodeWatch, id) && nodeWatch.livenessOf(id).durationMs >= minMs;
     return nodes
-      .filter(({ id, condition }) => condition === 'down' || (condition !== 'up' && isLongUnreachable(id)))
+      .filter(({ id, condition }) => condition === 'down' || (isDrainingOrDrained(condition) && isLongUnreachable(id)))
       .map(({ id }) => id);
   }
 

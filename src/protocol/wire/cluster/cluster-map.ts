@@ -14,6 +14,10 @@ import type { MapLineage } from './lineage.js';
  */
 export type NodeCondition = 'up' | 'draining' | 'drained' | 'down';
 
+/** Whether the node was told to give up its replicas. It stays so until it is recommissioned or removed. */
+export const isDrainingOrDrained = (condition: NodeCondition | undefined): condition is 'draining' | 'drained' =>
+  condition === 'draining' || condition === 'drained';
+
 export type MapNode = {
   readonly id: NodeId;
   readonly zone: string;

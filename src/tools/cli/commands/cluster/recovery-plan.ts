@@ -1,7 +1,7 @@
 /** Formats the plan of a forced recovery, as text and as JSON. */
 import { formatDuration, systemShardId } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import { formatRingPosition } from '../../../../protocol/wire/index.js';
+import { formatRingPosition, isDrainingOrDrained } from '../../../../protocol/wire/index.js';
 import { hasLog, type RecoveryPlan, type ShardPlan } from '../../../recovery/index.js';
 import { escapeToOneLine } from '../../../terminal/index.js';
 
@@ -15,7 +15,7 @@ export function planAsJson(
     lost,
     survivors: survey.survivors.map(({ nodeId }) => nodeId),
     endedDrains: survey.map.nodes
-      .filter(({ id, condition }) => !lost.includes(id) && (condition === 'draining' || condition === 'drained'))
+      .filter(({ id, condition }) => !lost.includes(id) && isDrainingOrDrained(condition))
       .map(({ id }) => id),
     shards: shards.map((plan) => ({
       id: plan.shard.id,

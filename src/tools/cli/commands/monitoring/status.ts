@@ -7,6 +7,7 @@ import type { ClusterHealth } from '../../../../protocol/health/index.js';
 import {
   type ComparedDiskSpeed,
   clusterIdOf,
+  isDrainingOrDrained,
   type LastBackup,
   type LeadersView,
   leadersViewOf,
@@ -298,9 +299,6 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
 const formatOrDash = (value: number | null, format: (value: number) => string = String): string =>
   value === null ? '-' : format(value);
 
-const isLeaving = (condition: NodeCondition | undefined): condition is 'draining' | 'drained' =>
-  condition === 'draining' || condition === 'drained';
-
 function formatNodeTable(
   nodes: readonly NodeRow[],
   conditions: StatusObservation['conditions'],
@@ -309,10 +307,10 @@ function formatNodeTable(
   const isRebuilding = nodes.some(({ rebuilding }) => rebuilding > 0);
   const columns = ['NODE', 'STATE', 'PID', 'MEMORY', 'REPLICAS', 'LEADERS', 'LAG', 'LOG'];
   if (isRebuilding) columns.push('REBUILDING');
-  const hasLeaving = [...conditions.values()].some(isLeaving);
+  const hasLeaving = [...conditions.values()].some(isDrainingOrDrained);
   if (hasLeaving) columns.push('CONDITION');
   const conditionText = (condition: NodeCondition | undefined): string =>
-    isLeaving(condition) ? colors.yellow(condition) : '-';
+    isDrainingOrDrained(condition) ? colors.yellow(condition) : '-';
   const rows = nodes.map((node) => [
     node.id,
     node.running ? colors.green('up') : colors.red('down'),

@@ -1,5 +1,5 @@
 /** Queries and admin commands for buckets. */
-import { notInClusterError, RingraftError } from '../../base/index.js';
+import { notInClusterError } from '../../base/index.js';
 import {
   type BucketAdminCommand,
   type BucketIndex,
@@ -9,7 +9,7 @@ import {
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { fetchMap } from './manager-requests.js';
+import { fetchMap, unexpectedResponse } from './manager-requests.js';
 
 /**
  * Runs an admin command. Returns the bucket after the command (or before its removal), and the epoch of the map that
@@ -22,10 +22,7 @@ export async function runBucketCommand(
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
   const response = await client.manage(request, timeoutMs);
   if ('bucket' in response) return { bucket: normalizeBucket(response.bucket), epoch: response.epoch };
-  throw new RingraftError(
-    'BAD_REQUEST',
-    'unexpected response from the manager, probably a bug: please report it. If this was a change, `kvctl cluster history` shows whether it took effect',
-  );
+  throw unexpectedResponse();
 }
 
 export async function fetchBuckets(client: RingraftClient, timeoutMs: number) {

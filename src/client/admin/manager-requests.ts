@@ -3,7 +3,7 @@ import { failoverCodes, hasCode, RingraftError } from '../../base/index.js';
 import type { ClusterMap, ClusterView, ManagerRequest, MapChange, NodeView } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 
-const unexpectedResponse = (): RingraftError =>
+export const unexpectedResponse = (): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
     'unexpected response from the manager, probably a bug: please report it. If this was a change, `kvctl cluster history` shows whether it took effect',

@@ -1,5 +1,5 @@
 /** Converts node responses into the results that callers see. */
-import { emptyBytes, isRingraftError, RingraftError, userKeyOf } from '../../base/index.js';
+import { isRingraftError, RingraftError, userKeyOf } from '../../base/index.js';
 import {
   ConsistencyLevel,
   changeNames,
@@ -7,6 +7,7 @@ import {
   decodeLeaseDetails,
   decodeMergeMetadata,
   decodeVersions,
+  emptyMergeMetadata,
   type MergeMetadata,
   type OperationResult,
   type ScanPair,
@@ -62,14 +63,6 @@ const consistencyOf = (level: ConsistencyLevel): Consistency => {
   }
 };
 
-const emptyMergeInfo: MergeMetadata = {
-  context: emptyBytes,
-  values: [],
-  copies: 0,
-  isQuorumMissed: false,
-  isOverlapping: false,
-};
-
 /** Users see a context as text. */
 export const toMerged = ({ context, copies, isQuorumMissed }: MergeMetadata): Merged => ({
   context: context.toString('base64url'),
@@ -80,9 +73,9 @@ export const toMerged = ({ context, copies, isQuorumMissed }: MergeMetadata): Me
 /** Treats undecodable metadata as empty, because the operation has succeeded regardless. */
 export function mergeInfoOf({ merged }: OperationResult): MergeMetadata {
   try {
-    return decodeMergeMetadata(merged) ?? emptyMergeInfo;
+    return decodeMergeMetadata(merged) ?? emptyMergeMetadata;
   } catch {
-    return emptyMergeInfo;
+    return emptyMergeMetadata;
   }
 }
 

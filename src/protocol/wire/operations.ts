@@ -377,6 +377,17 @@ export type ShardScanPage = {
   tellsExpiry: boolean;
 };
 
+/** A last page without pairs. `notLed` names the requested shards that this node did not scan. */
+export const emptyScanPage = (notLed: number[]): ShardScanPage => ({
+  code: 0,
+  message: '',
+  pairs: [],
+  more: false,
+  resumeAfter: emptyBytes,
+  notLed,
+  tellsExpiry: true,
+});
+
 /**
  * A command that a node proposes itself, without a client request. It has no condition and no session. It is not
  * deduplicated, so the proposer must tolerate it being applied twice.

@@ -1,9 +1,10 @@
 /** A request to a leaderless bucket as its coordinator sees it, and the builders of its responses. */
-import { type BucketId, type ErrorCode, emptyBytes } from '../../../base/index.js';
+import { type BucketId, type ErrorCode } from '../../../base/index.js';
 import {
   blankResult,
   ConsistencyLevel,
   codeNumber,
+  emptyMergeMetadata,
   encodeMergeMetadata,
   type MapBucket,
   type MergeMetadata,
@@ -51,7 +52,7 @@ export function refusalResult(
   result.code = codeNumber(code);
   result.message = message;
   result.maybeHappened = maybeHappened;
-  if (context !== undefined) result.merged = encodeMergeMetadata({ ...emptyMergeInfo, context });
+  if (context !== undefined) result.merged = encodeMergeMetadata({ ...emptyMergeMetadata, context });
   return result;
 }
 
@@ -76,19 +77,11 @@ export function unreachableResult(requestId: number): OperationResult {
     'no replica of the key is reachable; check that the nodes are up',
     false,
   );
-  result.merged = encodeMergeMetadata({ ...emptyMergeInfo, context: emptyCausalContext, isQuorumMissed: true });
+  result.merged = encodeMergeMetadata({ ...emptyMergeMetadata, context: emptyCausalContext, isQuorumMissed: true });
   result.servedLevel = ConsistencyLevel.Quorum;
   result.maybeStale = true;
   return result;
 }
-
-const emptyMergeInfo: MergeMetadata = {
-  context: emptyBytes,
-  values: [],
-  copies: 0,
-  isQuorumMissed: false,
-  isOverlapping: false,
-};
 
 export function okResult(requestId: number, mergeInfo: MergeMetadata): OperationResult {
   const result = blankResult();

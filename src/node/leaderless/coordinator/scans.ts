@@ -1,6 +1,7 @@
 /** Scans of a leaderless bucket. A page is read from this node's replicas only, so it may be stale. */
 import { emptyBytes, type ShardId } from '../../../base/index.js';
 import {
+  emptyScanPage,
   type MapBucket,
   type Merging,
   parseFilterField,
@@ -47,16 +48,6 @@ export function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
   return overflowIndex < 0 ? pairs : pairs.slice(0, Math.max(1, overflowIndex));
 }
 
-export const emptyPage = (notLed: number[]): ShardScanPage => ({
-  code: 0,
-  message: '',
-  pairs: [],
-  more: false,
-  resumeAfter: emptyBytes,
-  notLed,
-  tellsExpiry: true,
-});
-
 export function scanReplicas(
   { store, localReplicas, preferenceList, wallMs }: LeaderlessScanDeps,
   request: ScanRequest,
@@ -68,7 +59,7 @@ export function scanReplicas(
   const isServedLocally = (shardId: ShardId): boolean =>
     preferenceList.isReplica(shardId) && localReplicas.isComplete(shardId);
   const shards = new Set((request.shards as ShardId[]).filter(isServedLocally));
-  const page = emptyPage(request.shards.filter((shardId) => !shards.has(shardId as ShardId)));
+  const page = emptyScanPage(request.shards.filter((shardId) => !shards.has(shardId as ShardId)));
   const { shardCount } = preferenceList;
   if (shards.size === 0) {
     respond(undefined, page);
@@ -95,7 +86,7 @@ export function scanReplicas(
     (error, storedPage) => {
       // A split during the scan has made it skip the keys of the new halves.
       if (shardCount !== preferenceList.shardCount) {
-        respond(error, emptyPage(request.shards));
+        respond(error, emptyScanPage(request.shards));
         return;
       }
       const pairs = storedPage.pairs.flatMap(({ key, value, revision, valueBytes = null }): ScanPair[] => {

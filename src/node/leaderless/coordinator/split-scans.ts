@@ -9,6 +9,7 @@ import { ringHash } from '../../../protocol/ring/index.js';
 import {
   decodeScanPage,
   decodeScanRequest,
+  emptyScanPage,
   encodeScanPage,
   encodeScanRequest,
   type MapBucket,
@@ -20,7 +21,6 @@ import { PageBudget } from '../../../storage/state-machine/index.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { LeaderlessLayout } from '../replicas/shard-layout.js';
 import {
-  emptyPage,
   type LeaderlessScanDeps,
   pairsWithin,
   type ScanPageCallback,
@@ -52,10 +52,10 @@ export class SplitScans {
       const sendPage = (page: ShardScanPage): void => respond((writer) => writer.lengthPrefixed(encodeScanPage(page)));
       const bucket = layout.bucket(request.bucketId);
       const limits = { maxBytes: peers.maxBytes / 2, budget: new PageBudget() };
-      if (bucket?.merging === undefined) sendPage(emptyPage(request.shards));
+      if (bucket?.merging === undefined) sendPage(emptyScanPage(request.shards));
       else
         scanReplicas(deps, request, bucket as Bucket, limits, (error, page) =>
-          sendPage(error === undefined ? page : emptyPage(request.shards)),
+          sendPage(error === undefined ? page : emptyScanPage(request.shards)),
         );
     });
   }
@@ -64,7 +64,7 @@ export class SplitScans {
     const { arcs } = this.deps.layout;
     const shardCount = (request.namesHalves === true && request.shardCount) || arcs.foundingCount;
     if (shardCount > arcs.shards.length) {
-      respond(undefined, emptyPage(request.shards));
+      respond(undefined, emptyScanPage(request.shards));
       return;
     }
     const childShardsById = new Map(
@@ -83,11 +83,11 @@ export class SplitScans {
         const notLed = request.shards.filter((id) => !servedShards.has(id as ShardId));
         const isServedKey = (key: Buffer): boolean => servedShards.has(arcs.shardAt(ringHash(key)));
         respond(undefined, {
-          ...emptyPage(notLed),
+          ...emptyScanPage(notLed),
           ...(servedShards.size > 0 && mergePages(pages, request, limits, isServedKey)),
         });
       },
-      (error: Error) => respond(error, emptyPage(request.shards)),
+      (error: Error) => respond(error, emptyScanPage(request.shards)),
     );
   }
 
@@ -128,7 +128,9 @@ export class SplitScans {
         PeerRequest.Scan,
         (writer) => writer.lengthPrefixed(encodeScanRequest(request)),
         (response) =>
-          resolve(typeof response === 'string' ? emptyPage(request.shards) : decodeScanPage(response.lengthPrefixed())),
+          resolve(
+            typeof response === 'string' ? emptyScanPage(request.shards) : decodeScanPage(response.lengthPrefixed()),
+          ),
         timeoutMs,
       ),
     );

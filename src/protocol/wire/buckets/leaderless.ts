@@ -38,6 +38,14 @@ export type MergeMetadata = {
   readonly isOverlapping: boolean;
 };
 
+export const emptyMergeMetadata: MergeMetadata = {
+  context: emptyBytes,
+  values: [],
+  copies: 0,
+  isQuorumMissed: false,
+  isOverlapping: false,
+};
+
 export const defaultMergeRequest: MergeRequest = {
   field: emptyBytes,
   context: undefined,

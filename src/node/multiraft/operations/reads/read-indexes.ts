@@ -12,7 +12,8 @@
  * 3. A term check confirms no shard in which a transaction's lock may hide a committed write. Only the leader can have
  *    such a lock resolved.
  */
-import { isRingraftError, type NodeId, type ShardId } from '../../../../base/index.js';
+
+import { type NodeId, type ShardId } from '../../../../base/index.js';
 import type { BusMessage, BusRuntime, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
@@ -26,6 +27,7 @@ import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
 import type { HostOptions } from '../../groups/options.js';
 import type { ReadConfirmation } from '../../groups/pending.js';
+import { decodeOrDrop } from '../decode-or-drop.js';
 import type { ShardReads } from './shard-reads.js';
 import type { TermChecks } from './term-checks.js';
 
@@ -211,7 +213,9 @@ export class ReadIndexes {
     const inflightMessage = this.inflightMessages.get(token);
     if (inflightMessage === undefined) return;
     this.inflightMessages.delete(token);
-    const response = noResponders ? undefined : this.tryDecode(payload, decodeReadIndexResponse);
+    const response = noResponders
+      ? undefined
+      : decodeOrDrop(payload, decodeReadIndexResponse, this.deps.logger, 'read index message');
     const indexes = new Map(response?.shards.map((shard, position) => [shard, response.indexes[position]]));
     for (const [shardId, requests] of inflightMessage.byShard) {
       const index = indexes.get(shardId);
@@ -236,7 +240,7 @@ export class ReadIndexes {
   /** Serves another node's request for read indexes. Shards that are not led here are omitted from the response. */
   private onRequest({ payload, replyTo }: BusMessage): void {
     if (replyTo === undefined) return;
-    const request = this.tryDecode(payload, decodeReadIndexRequest);
+    const request = decodeOrDrop(payload, decodeReadIndexRequest, this.deps.logger, 'read index message');
     if (request === undefined) return;
     const response = { shards: [] as number[], indexes: [] as number[] };
     let remainingShards = request.shards.length;
@@ -251,19 +255,6 @@ export class ReadIndexes {
       const group = this.deps.groups.get(shard as ShardId);
       if (group === undefined) settle(undefined);
       else this.deps.reads.confirmReadIndex(group, settle);
-    }
-  }
-
-  private tryDecode<Message>(payload: Buffer, decode: (payload: Buffer) => Message): Message | undefined {
-    try {
-      return decode(payload);
-    } catch (error) {
-      if (!isRingraftError(error)) throw error;
-      this.deps.logger.warn(
-        { error: error.message },
-        'dropped a malformed read index message: if this recurs, check what else publishes on the subjects of the cluster',
-      );
-      return undefined;
     }
   }
 }

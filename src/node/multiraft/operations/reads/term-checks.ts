@@ -7,15 +7,8 @@
  * 1. A request is sent after the reads that it confirms have arrived, and only the response to that request counts.
  * 2. Every check ends once. If it fails or its response is late, the caller uses the ordinary path.
  */
-import {
-  isRingraftError,
-  type NodeId,
-  noReplica,
-  type ReplicaId,
-  type ShardId,
-  supports,
-  withItem,
-} from '../../../../base/index.js';
+
+import { type NodeId, noReplica, type ReplicaId, type ShardId, supports, withItem } from '../../../../base/index.js';
 import type { BusMessage, BusRuntime, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   decodeTermCheckRequest,
@@ -30,6 +23,7 @@ import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
 import type { HostOptions } from '../../groups/options.js';
 import type { LocalMap } from '../../map/local-map.js';
+import { decodeOrDrop } from '../decode-or-drop.js';
 
 /** A response is late after this time plus `timeoutFactor` times the peer's usual response time. */
 const baseTimeoutMs = 30;
@@ -181,7 +175,7 @@ export class TermChecks implements TurnFlusher {
   }
 
   private onRequest({ payload, replyTo }: BusMessage): void {
-    const request = this.tryDecode(payload, decodeTermCheckRequest);
+    const request = decodeOrDrop(payload, decodeTermCheckRequest, this.deps.logger, 'leadership check');
     if (request === undefined || replyTo === undefined) return;
     const { bus, clock } = this.deps;
     const results = request.checks.map((check) => ({ index: this.indexFor(check) }));
@@ -208,7 +202,7 @@ export class TermChecks implements TurnFlusher {
       for (const request of requests.splice(0)) this.fail(peer, request, nowMs);
       return;
     }
-    const response = this.tryDecode(payload, decodeTermCheckResponse);
+    const response = decodeOrDrop(payload, decodeTermCheckResponse, this.deps.logger, 'leadership check');
     const request = response === undefined ? undefined : takeRequest(requests, response.id);
     if (response === undefined || request === undefined) return;
     const { sentMs, checks } = request;
@@ -228,18 +222,5 @@ export class TermChecks implements TurnFlusher {
     if (responseIndex === 0 || isRemoved) return 0;
     if (asLeader) return raft.pairedReadIndex(to as ReplicaId, term);
     return raft.isFollowerOf(to as ReplicaId, term) ? responseIndex : 0;
-  }
-
-  private tryDecode<Message>(payload: Buffer, decode: (payload: Buffer) => Message): Message | undefined {
-    try {
-      return decode(payload);
-    } catch (error) {
-      if (!isRingraftError(error)) throw error;
-      this.deps.logger.warn(
-        { error: error.message },
-        'dropped a malformed leadership check: if this recurs, check what else publishes on the subjects of the cluster',
-      );
-      return undefined;
-    }
   }
 }

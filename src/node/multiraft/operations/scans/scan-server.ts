@@ -25,6 +25,7 @@ import {
   ConsistencyLevel,
   codeNumber,
   decodeScanRequest,
+  emptyScanPage,
   encodeScanPage,
   parseFilterField,
   responseTooLargeAdvice,
@@ -191,7 +192,7 @@ export class ScanServer {
     const validationError = bucket?.ordered && validateKeyPrefix(bucket, request.query?.prefix ?? request.gte);
     if (validationError || request.shards.length === 0)
       respond(errorPage('BAD_REQUEST', validationError || 'a scan request must name at least one shard'));
-    else if (shardCount === undefined) respond(emptyPage(request.shards));
+    else if (shardCount === undefined) respond(emptyScanPage(request.shards));
     else {
       const recordAndRespond: RespondWithPage = (page) => {
         if (page.code === 0 && page.notLed.length < request.shards.length)
@@ -224,7 +225,7 @@ export class ScanServer {
         isUnchanged(confirmedReplicas) &&
         (!mayBeUnsplit || areHoldersUnchanged());
       const confirmedRead = { confirmedReplicas, notLed: [...notLed], isStillValid };
-      if (confirmedReplicas.size === 0) respond(emptyPage(request.shards));
+      if (confirmedReplicas.size === 0) respond(emptyScanPage(request.shards));
       else whenAdmitted((budget) => this.readPage(request, indexQuery, confirmedRead, budget, respond));
     };
     let pendingConfirmations = requestedShards.reduce((sum, { parts }) => sum + parts.length, 0);
@@ -267,7 +268,7 @@ export class ScanServer {
     const query = { ...this.pageOptionsOf(request, budget, atMs), ...range, ...selection };
     view.scan(query, (error, { pairs, more, resumeAfter }) => {
       if (error !== undefined) respond(errorPage('CORRUPT', damagedReadMessage(error)));
-      else respond({ ...emptyPage([]), pairs: [...pairs], more, resumeAfter });
+      else respond({ ...emptyScanPage([]), pairs: [...pairs], more, resumeAfter });
     });
   }
 
@@ -323,7 +324,7 @@ export class ScanServer {
     budget: PageBudget,
     respond: RespondWithPage,
   ): void {
-    const basePage = emptyPage(notLed);
+    const basePage = emptyScanPage(notLed);
     if (!isStillValid()) {
       respond({ ...basePage, notLed: request.shards });
       return;
@@ -397,18 +398,8 @@ function encodeWithinPayload(page: ShardScanPage, maxPayloadBytes: number): Buff
   return encodeScanPage(errorPage('TOO_LARGE', message));
 }
 
-const emptyPage = (notLed: number[]): ShardScanPage => ({
-  code: 0,
-  message: '',
-  pairs: [],
-  more: false,
-  resumeAfter: emptyBytes,
-  notLed,
-  tellsExpiry: true,
-});
-
 const errorPage = (code: Parameters<typeof codeNumber>[0], message: string): ShardScanPage => ({
-  ...emptyPage([]),
+  ...emptyScanPage([]),
   code: codeNumber(code),
   message,
 });

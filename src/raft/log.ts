@@ -1,7 +1,7 @@
 /**
  * The in-memory Raft log: the entries after the snapshot, and the committed, applied, persisted and handed-out indexes.
  *
- * Invariants:
+ * Invariants, asserted after each change that could break them:
  * 1. snapshot.index <= applied <= committed <= last index, and `committed` and `applied` never decrease. While a
  *    snapshot is being installed (`installingIndex`), `applied` and `persisted` may be below its index.
  * 2. persisted <= handedOut <= last index.
@@ -72,6 +72,21 @@ export class RaftLog {
     assert(this.applied >= this.snapshot.index, 'the applied index must not be below the snapshot index');
     assert(this.applied <= this.committed, 'only committed entries are applied');
     assert(this.committed <= this.lastIndex, 'a committed entry is in the log');
+  }
+
+  /** Checks invariants 1, 2, 4 and 5 in constant time. */
+  private assertInvariants(): void {
+    const { applied, committed, persisted, lastIndex } = this;
+    assert(applied <= this.handedToApply && this.handedToApply <= committed, 'only committed entries are applied');
+    assert(committed <= lastIndex, 'a committed entry is in the log');
+    assert(persisted <= this.handedToWrite, 'only entries that were handed out can be durable');
+    assert(this.handedToWrite <= lastIndex, 'an entry that was handed out is in the log');
+    assert(
+      this.installingIndex > 0 || this.lastPackedIndex <= Math.min(applied, persisted),
+      'packed and discarded entries are applied and durable',
+    );
+    assert(this.configurations[0]?.index === this.snapshot.index, "the oldest configuration is the snapshot's");
+    assert(this.configuration === this.newestConfiguration.configuration, 'the newest configuration is in force');
   }
 
   /** The first index that has not been compacted. */
@@ -167,6 +182,7 @@ export class RaftLog {
     for (const write of this.pendingWrites) write.intactIndex = Math.min(write.intactIndex, index - 1);
     while (this.newestConfiguration.index >= index) this.configurations.pop();
     this.configuration = this.newestConfiguration.configuration;
+    this.assertInvariants();
   }
 
   /**
@@ -210,6 +226,7 @@ export class RaftLog {
     this.handedToWrite = snapshot.index;
     this.handedToApply = snapshot.index;
     this.installingIndex = snapshot.index;
+    this.assertInvariants();
   }
 
   /** A snapshot was installed and is durable. */
@@ -218,6 +235,7 @@ export class RaftLog {
     this.persisted = Math.max(this.persisted, index);
     this.applied = Math.max(this.applied, index);
     if (index >= this.installingIndex) this.installingIndex = 0;
+    this.assertInvariants();
   }
 
   /** Hands out the entries that the host has to persist. */
@@ -250,6 +268,7 @@ export class RaftLog {
       this.pendingWrites = withoutFirst(this.pendingWrites, position + 1);
       const hasAdvanced = durableIndex > this.persisted;
       this.persisted = durableIndex;
+      this.assertInvariants();
       return hasAdvanced;
     }
     return false;
@@ -261,6 +280,7 @@ export class RaftLog {
     if (this.handedToApply >= lastApplicable) return noEntries;
     const entries = this.slice(this.handedToApply + 1, lastApplicable, Number.POSITIVE_INFINITY);
     this.handedToApply = lastApplicable;
+    this.assertInvariants();
     return entries;
   }
 
@@ -295,6 +315,7 @@ export class RaftLog {
     const count = index - this.lastPackedIndex;
     for (let position = 0; position < count; position++) this.packed.push(this.entries[position] as RaftEntry);
     if (count > 0) this.entries = this.entries.slice(count);
+    this.assertInvariants();
   }
 
   /** Discards the entries up to `index`. */
@@ -311,6 +332,7 @@ export class RaftLog {
       ...this.configurations.filter((configurationEntry) => configurationEntry.index > index),
     ];
     this.snapshot = snapshot;
+    this.assertInvariants();
   }
 
   /** The data of all entries in memory. */

@@ -370,7 +370,8 @@ export class Raft {
   }
 
   private beginReads(): void {
-    const { heartbeats, isSoleVoter, log, reads } = this.replica;
+    const { heartbeats, isSoleVoter, log, proposals, reads } = this.replica;
+    proposals.assertCommittedInTerm();
     reads.beginRound(heartbeats.round + 1, log.committed);
     heartbeats.broadcast();
     if (isSoleVoter) heartbeats.confirmRounds();

@@ -58,7 +58,7 @@ export type RaftReplicaView = {
     takeActivity(): ReadonlyMap<ReplicaId, boolean>;
     assumeActive(): void;
   };
-  readonly proposals: { readonly hasCommittedInTerm: boolean; maybeCommit(): void };
+  readonly proposals: { readonly hasCommittedInTerm: boolean; assertCommittedInTerm(): void; maybeCommit(): void };
   readonly heartbeats: { readonly round: number; pause(): void; resume(): void };
   readonly lease: {
     readonly isInUse: boolean;

@@ -61,12 +61,14 @@ export class RoleState {
 
   /** A pre-candidate keeps its term while it finds out whether it could be elected. */
   becomePreCandidate(): void {
+    assert(this.role !== 'leader', 'a leader does not campaign');
     this.role = 'preCandidate';
     this.leader = noReplica;
   }
 
   /** Starts a new term and votes for this replica. */
   becomeCandidate(): void {
+    assert(this.role !== 'leader', 'a leader does not campaign');
     this.role = 'candidate';
     this.leader = noReplica;
     this.enterTerm(this.currentTerm + 1, this.id);
@@ -74,6 +76,7 @@ export class RoleState {
 
   becomeLeader(): void {
     assert(this.role === 'candidate', 'only a candidate becomes leader');
+    assert(this.votedFor === this.id, 'a leader has voted for itself');
     assert(this.leaderOfTerm === noReplica, () => `${this.leaderOfTerm} leads term ${this.currentTerm} already`);
     this.role = 'leader';
     this.leader = this.id;

@@ -8,6 +8,7 @@
  * 3. Sending TimeoutNow forbids leases for the rest of the term, since the target may act on it at any later time
  *    (docs/internals/pitfalls.md 28).
  */
+import { assert } from '../../base/index.js';
 import type { RaftReplicaView } from '../replica-view.js';
 
 type SentRound = { readonly round: number; readonly sentMs: number };
@@ -31,6 +32,8 @@ export class LeaderLease {
   constructor(private readonly replica: RaftReplicaView) {}
 
   recordRoundSent(round: number, sentMs: number): void {
+    assert(round > this.revokedRound, 'a new round must follow the last revocation');
+    assert(round > (this.sentRounds.at(-1)?.round ?? 0), 'rounds must ascend');
     this.sentRounds.push({ round, sentMs });
   }
 
@@ -47,7 +50,7 @@ export class LeaderLease {
    */
   confirmEntry(index: number): void {
     if (this.trackedIndex === 0 || index < this.trackedIndex) return;
-    this.startMs = Math.max(this.startMs, this.trackedEntryMs);
+    this.extendFrom(this.trackedEntryMs);
     this.trackedIndex = 0;
   }
 
@@ -57,9 +60,14 @@ export class LeaderLease {
     for (; confirmedCount < this.sentRounds.length; confirmedCount++) {
       const sentRound = this.sentRounds[confirmedCount] as SentRound;
       if (sentRound.round > round) break;
-      if (sentRound.round > this.revokedRound) this.startMs = Math.max(this.startMs, sentRound.sentMs);
+      if (sentRound.round > this.revokedRound) this.extendFrom(sentRound.sentMs);
     }
     if (confirmedCount > 0) this.sentRounds.splice(0, confirmedCount);
+  }
+
+  private extendFrom(startMs: number): void {
+    assert(startMs <= this.replica.clock.nowMs, 'a lease must not start in the future');
+    this.startMs = Math.max(this.startMs, startMs);
   }
 
   /** Ends the lease. No existing round or entry can start a new one. */

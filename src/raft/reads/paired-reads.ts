@@ -60,6 +60,7 @@ export class PairedReads {
     if (roleState.currentTerm !== term || !proposals.hasCommittedInTerm || audit.contradiction !== undefined) return 0;
     if (!this.isQuorumWith(follower)) return 0;
     if (!quiescence.isQuiescent) quiescence.recordActivity();
+    proposals.assertCommittedInTerm();
     return log.committed;
   }
 

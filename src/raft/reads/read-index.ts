@@ -4,7 +4,7 @@
  * Invariant: every batch of reads has its own heartbeat round, started after the reads arrived. Only responses to that
  * round or a later one release them (docs/internals/pitfalls.md 27).
  */
-import { append } from '../../base/index.js';
+import { append, assert } from '../../base/index.js';
 import type { ReadState } from '../types.js';
 
 type ReadIndexRound = { readonly round: number; readonly index: number; readonly contexts: readonly unknown[] };
@@ -39,6 +39,9 @@ export class ReadIndexQueue {
 
   /** Assigns the reads that arrived since the last round to this round. */
   beginRound(round: number, commitIndex: number): void {
+    const previous = this.rounds.at(-1);
+    assert(previous === undefined || round > previous.round, 'every batch of reads has its own round');
+    assert(previous === undefined || commitIndex >= previous.index, 'a later read never has a lower index');
     this.rounds.push({ round, index: commitIndex, contexts: this.newReads });
     this.newReads = [];
   }

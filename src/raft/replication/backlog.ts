@@ -21,6 +21,7 @@ export class FollowerBacklog {
     log: Readonly<RaftLog>,
     private readonly leaderTerm: number,
   ) {
+    assert(log.lastTerm === leaderTerm, "a backlog must end with the leader's term");
     this.baseTerm = log.snapshotAt(baseIndex).term;
     this.append(log.slice(baseIndex + 1, log.lastIndex, Number.POSITIVE_INFINITY));
   }

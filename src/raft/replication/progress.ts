@@ -4,7 +4,7 @@
  * Invariants: matchIndex < nextIndex. In `probe` at most one append is in flight, in `replicate` at most `maxInflight`,
  * and in `snapshot` none is sent.
  */
-import { withItem, withoutFirst } from '../../base/index.js';
+import { assert, withItem, withoutFirst } from '../../base/index.js';
 import type { FollowerBacklog } from './backlog.js';
 
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
@@ -135,6 +135,8 @@ export class FollowerProgress {
 
   /** Records an append up to `lastIndex`. An append without entries only checks whether the logs match. */
   onAppendSent(lastIndex: number, hasEntries: boolean, nowMs: number): void {
+    assert(!this.isPaused, 'no append is sent beyond the window or during a snapshot');
+    assert(this.matchIndex < this.nextIndex, 'an append must start after the entries that the follower holds');
     this.suspectsLostAppend = false;
     this.lastSentMs = nowMs;
     if (this.state === 'probe') {

@@ -38,6 +38,12 @@ export class Proposals {
     return roleState.role === 'leader' && log.committed >= this.termStartIndex;
   }
 
+  /** Checks invariant 2 against the log itself. Reads rely on it too: an index of an older term may be stale. */
+  assertCommittedInTerm(): void {
+    const { roleState, log } = this.replica;
+    assert(log.term(log.committed) === roleState.currentTerm, "the leader's commit index must be of its own term");
+  }
+
   /** See `Raft.propose`. */
   propose(data: Buffer): ProposedEntry | ProposalRefusal {
     return this.checkProposal(data.length) ?? this.append(EntryType.Normal, data);
@@ -67,6 +73,7 @@ export class Proposals {
 
   private append(type: EntryType, data: Buffer): ProposedEntry {
     const { clock, followers, lease, log, quiescence, replication, roleState } = this.replica;
+    assert(roleState.role === 'leader', 'only a leader creates entries');
     quiescence.recordActivity();
     const term = roleState.currentTerm;
     const index = log.lastIndex + 1;
@@ -81,6 +88,7 @@ export class Proposals {
   /** Commits what a quorum holds, if it is of this term (Raft §5.4.2, Figure 8). */
   maybeCommit(): void {
     const { configuration, followers, lease, log, roleState } = this.replica;
+    assert(roleState.role === 'leader', 'only a leader commits by counting replicas');
     const index = quorumReached(configuration, followers.matchIndexOf);
     if (index <= log.committed || log.term(index) !== roleState.currentTerm) return;
     lease.confirmEntry(index);
@@ -92,6 +100,7 @@ export class Proposals {
     const firstUncommitted = Math.max(log.committed + 1, this.termStartIndex);
     this.uncommittedBytes -= log.dataBytes(firstUncommitted, index);
     log.commitTo(index);
+    this.assertCommittedInTerm();
     if (log.isConfigurationCommitted && this.hasCommittedInTerm) this.onConfigurationCommitted();
   }
 

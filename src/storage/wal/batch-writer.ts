@@ -6,7 +6,7 @@
  * Invariant: the pieces of a taken batch do not change until it is passed to `release`.
  */
 import { crc32 } from 'node:zlib';
-import { type ShardId, withItem } from '../../base/index.js';
+import { assert, type ShardId, withItem } from '../../base/index.js';
 import {
   batchHeaderBytes,
   type RecordType,
@@ -42,6 +42,8 @@ export class BatchWriter {
   private offset = batchHeaderBytes;
   private chunkStart = 0;
   private chunks: Buffer[] = [];
+  /** The total size of `chunks`. */
+  private closedBytes = 0;
   private batchBytes = 0;
   private batchRecords = 0;
   /** The buffer that begins with the batch header. */
@@ -106,6 +108,7 @@ export class BatchWriter {
     if (bytes.length >= minZeroCopyBytes) {
       this.closeChunk();
       this.chunks.push(bytes);
+      this.closedBytes += bytes.length;
       this.crc = crc32(bytes, this.crc);
       return;
     }
@@ -115,6 +118,8 @@ export class BatchWriter {
   }
 
   end(): void {
+    const writtenBytes = this.closedBytes + this.offset - this.chunkStart;
+    assert(writtenBytes === batchHeaderBytes + this.batchBytes, 'a record must have the length that its header states');
     this.updateCrc();
     this.recordHeaderBuffer.writeUInt32BE(this.crc, this.recordHeaderOffset + 4);
   }
@@ -136,6 +141,7 @@ export class BatchWriter {
     // long time.
     this.recordHeaderBuffer = this.buffer;
     this.chunks = [];
+    this.closedBytes = 0;
     this.chunkStart = 0;
     this.offset = batchHeaderBytes;
     this.batchBytes = 0;
@@ -146,6 +152,10 @@ export class BatchWriter {
 
   /** Recycles the buffer of a batch whose pieces are no longer needed. */
   release({ buffer }: SealedBatch): void {
+    assert(
+      buffer !== this.buffer && buffer !== this.spareBuffer,
+      'a batch is released once, or its memory would be shared',
+    );
     if (buffer.length <= maxPooledBytes) this.spareBuffer = buffer;
   }
 
@@ -159,6 +169,7 @@ export class BatchWriter {
   private closeChunk(): void {
     this.updateCrc();
     if (this.offset > this.chunkStart) this.chunks.push(this.buffer.subarray(this.chunkStart, this.offset));
+    this.closedBytes += this.offset - this.chunkStart;
     this.chunkStart = this.offset;
   }
 

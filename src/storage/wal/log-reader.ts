@@ -7,7 +7,7 @@
  * 2. Every returned record has a valid checksum. The records of other groups are skipped unverified: damage that hides a
  *    record of this group shows as a gap in the indexes.
  */
-import { RingraftError, type ShardId } from '../../base/index.js';
+import { assert, RingraftError, type ShardId } from '../../base/index.js';
 import type { RaftEntry } from '../../raft/index.js';
 import {
   batchHeaderBytes,
@@ -61,6 +61,7 @@ export class SegmentReader implements LogReader {
   }
 
   private moveTo({ sequence, offset }: LogPosition): void {
+    assert(sequence > this.sequence, 'a reader only moves forward, because earlier segments may be gone');
     this.sequence = sequence;
     this.offset = offset;
     this.batch = { end: 0, seed: 0 };

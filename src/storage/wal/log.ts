@@ -198,7 +198,10 @@ class SegmentedWal implements Wal {
       this.completeBatch(callbacks, 0, 0);
       return;
     }
+    // The numbers differ while a write is in flight and after one has failed, so this covers invariants 1, 2 and 4.
+    assert(this.pendingBatch.batchNumber === this.durableBatch + 1, 'a batch must follow the last durable one');
     const batch = this.pendingBatch.seal();
+    assert(this.position + batch.bytes <= this.currentSegment.sizeBytes, 'a batch must lie in one segment');
     this.groupIndex.assignSegment(this.currentSegment.sequence);
     // The oldest segment needed once this batch is durable. Computed now, because later appends are not durable and
     // must not free a segment.
@@ -210,6 +213,7 @@ class SegmentedWal implements Wal {
     const startedMs = this.options.clock.nowMs();
     this.writingSinceMs = startedMs;
     this.currentSegment.file.writeDurably(batch.chunks, this.position, (error) => {
+      assert(this.isWriting, 'only a write in flight can complete');
       this.pendingBatch.release(batch);
       this.isWriting = false;
       this.writingSinceMs = undefined;
@@ -230,6 +234,10 @@ class SegmentedWal implements Wal {
   }
 
   private completeBatch(callbacks: readonly CommitCallback[], bytes: number, recordCount: number): void {
+    assert(
+      this.durableBatch === this.pendingBatch.batchNumber - 1,
+      'a callback runs only after every earlier batch is durable',
+    );
     this.totals.bytesWritten += bytes;
     this.totals.records += recordCount;
     for (const callback of callbacks) callback(undefined);
@@ -275,6 +283,8 @@ class SegmentedWal implements Wal {
       this.setDiskFull(this.retryTimer !== undefined);
       return;
     }
+    assert(!this.isWriting, 'a segment is not closed during a write');
+    assert(nextSegment.sequence === this.currentSegment.sequence + 1, 'segments have consecutive numbers');
     this.segments.finishSegment(this.currentSegment, this.position);
     this.currentSegment = nextSegment;
     this.nextSegment = undefined;
@@ -329,6 +339,7 @@ class SegmentedWal implements Wal {
 
   /** Removes the segments before `oldestNeeded`. */
   private removeOldSegments(oldestNeeded: number): void {
+    assert(oldestNeeded <= this.currentSegment.sequence, 'the current segment is never removed');
     if (this.segments.isCollecting) this.isCollectionDue = true;
     else void this.segments.removeBefore(oldestNeeded);
   }

@@ -9,6 +9,7 @@
  * 4. A segment that only a reader needs is retained under the name of a spare file. Recovery loads the whole log into memory,
  *    whereas it deletes those files unread.
  */
+import { assert } from '../../base/index.js';
 import type { Disk, DiskFile } from './disk.js';
 import { encodeSegmentHeader } from './record.js';
 import { type RecoveredSegment, segmentPath, sparePath } from './recover.js';
@@ -156,6 +157,7 @@ export class WalSegments {
 
   /** Removes or recycles the segments before `oldestNeeded`. Calls must not overlap. */
   async removeBefore(oldestNeeded: number): Promise<void> {
+    assert(!this.collecting, 'segments are removed by one collection at a time, in order');
     this.collecting = true;
     try {
       for (const sequence of [...this.sizeBySequence.keys()]) {

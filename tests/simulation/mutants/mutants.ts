@@ -53,11 +53,17 @@ export const mutationHooks: { wal: (wal: Wal) => Wal; engine: (engine: Engine) =
   engine: (engine) => engine,
 };
 
+/** Disables the assertion that would stop the node, so that a checker of the simulation has to find the mutant. */
+function trustCommitIndex(): void {
+  Proposals.prototype.assertCommittedInTerm = () => {};
+}
+
 /**
  * Commits entries of any term by counting replicas, which Raft §5.4.2 allows only for the current term. It also omits
  * the no-op entry at the start of a term, which would nearly always hide the bug. The paper's Figure 8 has none either.
  */
 function commitOldTerms(): void {
+  trustCommitIndex();
   const { beginTerm } = Proposals.prototype;
   Proposals.prototype.beginTerm = function (this: Proposals) {
     beginTerm.call(this);
@@ -132,6 +138,7 @@ function earlyElectionOutrunsLease(): void {
 }
 
 function readIndexBeforeNoOp(): void {
+  trustCommitIndex();
   setGetter(Proposals.prototype, 'hasCommittedInTerm', function (this: Proposals) {
     return this['replica'].roleState.role === 'leader';
   });

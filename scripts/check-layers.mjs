@@ -5,12 +5,24 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { allowed, areas, builders, builderUsers, deprecatedTypeLists, oneDoor, rooms, roots } from './layer-rules.mjs';
+import {
+  allowed,
+  areas,
+  builders,
+  builderUsers,
+  deprecatedTypeLists,
+  oneDoor,
+  rooms,
+  roots,
+  twiceReleased,
+} from './layer-rules.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
 /** Biome limits the length of a function. This limit only catches a file that has gathered several jobs. */
 const maxLines = 800;
+/** A reader can take in a folder of this many files at a glance. */
+const maxFilesPerFolder = 32;
 const importPattern = /(?:^|\n)\s*(?:import|export)\s[^;]*?\bfrom\s+'([^']+)'|\bimport\(\s*'([^']+)'\s*\)/g;
 
 /** Matches the names in an import or re-export that is not type-only. */
@@ -209,9 +221,33 @@ export function check(files, plan = rooms) {
     checkImports(path, text, say, edges, plan);
     if (spreadsIntoCall(text)) say('makes a list the arguments of a call: use highest, lowest or append of src/base');
   }
+  breaches.push(...crowdedFolders(files), ...repeatedTypeNames(files));
   for (const cycle of cycles(edges)) breaches.push(`src: a cycle of folders: ${cycle.join(' -> ')}`);
   for (const cycle of cycles(fileImports(files))) breaches.push(`src: a cycle of files: ${cycle.join(' -> ')}`);
   return breaches;
+}
+
+function crowdedFolders(files) {
+  const counts = new Map();
+  for (const { path } of files) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
+  return [...counts]
+    .filter(([, count]) => count > maxFilesPerFolder)
+    .map(([folder, count]) => `${folder}: has ${count} files, more than ${maxFilesPerFolder}: group them by idea`);
+}
+
+const exportedTypePattern = /^export (?:declare )?(?:abstract )?(?:type|class|interface|enum) (\w+)/gm;
+
+/** A search for a type name must lead to one declaration. */
+function repeatedTypeNames(files) {
+  const pathsByName = new Map();
+  for (const { path, text } of files.filter((file) => file.path.startsWith('src/'))) {
+    for (const [, name] of text.matchAll(exportedTypePattern)) {
+      if (twiceReleased[name] !== path) pathsByName.set(name, [...(pathsByName.get(name) ?? []), path]);
+    }
+  }
+  return [...pathsByName]
+    .filter(([, paths]) => paths.length > 1)
+    .map(([name, paths]) => `src: type ${name} is declared in ${paths.join(' and ')}: give each a specific name`);
 }
 
 /** File of src -> the files that it imports or re-exports, including those that it needs only for types. */

@@ -420,3 +420,9 @@ export const oneDoor = {
   preact: 'src/tools/console/pages/',
   uplot: 'src/tools/console/pages/',
 };
+
+/** Type names that two entry points have released for different types -> the file of the second declaration. */
+export const twiceReleased = {
+  // `ringraft/kv` uses the names of `@nats-io/kv`.
+  Bucket: 'src/client/nats-kv/kvm.ts',
+};

@@ -123,6 +123,32 @@ test('files do not import each other in a cycle, even for types', (t) => {
   ]);
 });
 
+test('a folder has at most 32 files side by side', (t) => {
+  const filesIn = (folder: string, length: number): File[] =>
+    Array.from({ length }, (_, index) => ({ path: `${folder}/a${index}.ts`, text: '' }));
+  for (const folder of ['src/raft', 'tests/unit']) {
+    t.deepEqual(checker.check([...filesIn(folder, 32), ...filesIn(`${folder}/reads`, 32)]), []);
+    t.deepEqual(checker.check(filesIn(folder, 33)), [`${folder}: has 33 files, more than 32: group them by idea`]);
+  }
+});
+
+test('an exported type name is declared once in src', (t) => {
+  const breachesOf = (texts: Readonly<Record<string, string>>): string[] =>
+    checker.check(Object.entries(texts).map(([path, text]) => ({ path, text })));
+  const first = { 'src/raft/a.ts': 'export type Vote = number;' };
+  for (const text of ['export type Vote<T> = T;', 'export abstract class Vote {}', 'export interface Vote {}']) {
+    t.deepEqual(breachesOf({ ...first, 'src/base/b.ts': text }), [
+      'src: type Vote is declared in src/raft/a.ts and src/base/b.ts: give each a specific name',
+    ]);
+    t.deepEqual(breachesOf({ ...first, 'tests/unit/b.ts': text }), []);
+  }
+  t.deepEqual(breachesOf({ ...first, 'src/base/b.ts': 'type Vote = string;\nexport type Voter = Vote;' }), []);
+  const bucket = 'export class Bucket {}';
+  const released = { 'src/client/sdk/bucket.ts': bucket, 'src/client/nats-kv/kvm.ts': bucket };
+  t.deepEqual(breachesOf(released), []);
+  t.is(breachesOf({ ...released, 'src/base/b.ts': bucket }).length, 1);
+});
+
 test('the check accepts what the rules allow', (t) => {
   t.is(breach('src/base/a.ts', 'list.push({ ...row, id }, [...rows], size(...rows));\n'), '');
   t.is(breach('src/node/run-node.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');

@@ -21,7 +21,7 @@ import type {
 } from './options/option-descriptions.js';
 import type { ScanHooks } from './scans/scan-hooks.js';
 
-export type { Conditions as IndexConditions, Scalar as IndexedValue, Where } from '../../protocol/indexes/index.js';
+export type { IndexConditions, Scalar as IndexedValue, Where } from '../../protocol/indexes/index.js';
 
 /** The consistency levels that a read can request. The result reports the level at which it was served. */
 export const consistencies = bucketLevels;

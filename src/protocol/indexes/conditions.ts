@@ -15,7 +15,7 @@ import {
 import type { IndexSource } from './source.js';
 
 /** A match must meet all of the conditions. Without any, everything in the index matches. */
-export type Conditions = {
+export type IndexConditions = {
   readonly eq?: Scalar;
   readonly gt?: Scalar;
   readonly gte?: Scalar;
@@ -26,9 +26,9 @@ export type Conditions = {
 };
 
 /** An index name and its conditions. A plain value means equality. */
-export type Where = { readonly [index: string]: Scalar | Conditions };
+export type Where = { readonly [index: string]: Scalar | IndexConditions };
 
-export type IndexSelection = { readonly index: string; readonly conditions: Conditions };
+export type IndexSelection = { readonly index: string; readonly conditions: IndexConditions };
 
 const conditionNames = ['eq', 'gt', 'gte', 'lt', 'lte', 'prefix'] as const;
 type ConditionName = (typeof conditionNames)[number];
@@ -56,7 +56,7 @@ function checkOperand(name: ConditionName, operand: unknown): asserts operand is
 }
 
 /** Returns the index range that meets all the conditions, or undefined if it is empty. */
-export function rangeForConditions(conditions: Conditions): IndexKeyRange | undefined {
+export function rangeForConditions(conditions: IndexConditions): IndexKeyRange | undefined {
   let { gte, lt } = fullIndexRange;
   for (const name of conditionNames) {
     const operand = conditions[name];
@@ -72,7 +72,7 @@ export function rangeForConditions(conditions: Conditions): IndexKeyRange | unde
 /**
  * Like `rangeForConditions`, but for an index over a key part the operands are treated as strings, since key parts always are.
  */
-export function rangeForSource(source: IndexSource, conditions: Conditions): IndexKeyRange | undefined {
+export function rangeForSource(source: IndexSource, conditions: IndexConditions): IndexKeyRange | undefined {
   if (source.type === 'value') return rangeForConditions(conditions);
   return rangeForConditions(
     Object.fromEntries(Object.entries(conditions).map(([name, operand]) => [name, String(operand)])),
@@ -106,7 +106,7 @@ function storedForm(operand: unknown): unknown {
  * Validates the conditions and drops undefined ones. Only a literal `{}` and a range without bounds match everything: an
  * undefined value or an opaque object has no conditions either, and must not match every key.
  */
-function parseConditions(index: string, condition: unknown): Conditions {
+function parseConditions(index: string, condition: unknown): IndexConditions {
   const operatorEntries = isRecord(condition) ? Object.entries(withOwnProperties(condition)) : [];
   const unknownOperator = operatorEntries.find(([name]) => !conditionNames.includes(name as ConditionName));
   if (unknownOperator !== undefined || Array.isArray(condition)) {
@@ -147,7 +147,7 @@ function parseScalar(text: string): Scalar {
 }
 
 /** Parses the operand of `=`: `an*` is a prefix, and `18..30` an inclusive range. In quotes, neither is special. */
-function parseEquality(operand: string): Conditions {
+function parseEquality(operand: string): IndexConditions {
   if (operand.startsWith('"')) return { eq: parseScalar(operand) };
   const separatorIndex = operand.indexOf('..');
   if (separatorIndex >= 0) {
@@ -157,7 +157,7 @@ function parseEquality(operand: string): Conditions {
   return operand.endsWith('*') ? { prefix: operand.slice(0, -1) } : { eq: parseScalar(operand) };
 }
 
-const parserByOperator: ReadonlyMap<string, (operand: string) => Conditions> = new Map([
+const parserByOperator: ReadonlyMap<string, (operand: string) => IndexConditions> = new Map([
   ['>=', (operand) => ({ gte: parseScalar(operand) })],
   ['<=', (operand) => ({ lte: parseScalar(operand) })],
   ['=', parseEquality],

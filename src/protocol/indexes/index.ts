@@ -1,5 +1,5 @@
 export {
-  type Conditions,
+  type IndexConditions,
   type IndexSelection,
   parseCondition,
   parseWhere,

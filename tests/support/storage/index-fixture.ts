@@ -1,6 +1,6 @@
 /** Secondary indexes over a test's state machine, and their expected content, computed naively from the data. */
 import {
-  type Conditions,
+  type IndexConditions,
   parseIndexSource,
   rangeForConditions,
   userKeyOfIndexKey,
@@ -22,7 +22,7 @@ export type IndexQueryResult = {
 };
 
 export type IndexQueryOptions = {
-  readonly conditions?: Conditions;
+  readonly conditions?: IndexConditions;
   readonly reverse?: boolean;
   readonly limit?: number;
   readonly nowMs?: number;

@@ -2,8 +2,8 @@
 
 import test from '#ava';
 import {
-  type Conditions,
   entriesOf,
+  type IndexConditions,
   parseCondition,
   parseIndexSource,
   parseWhere,
@@ -59,7 +59,7 @@ test('an interval has the entries that meet its conditions, and no others', (t) 
   const isAlike = (one: Scalar, other: Scalar) => typeof one === typeof other && (one === null) === (other === null);
   fc.assert(
     fc.property(fc.constantFrom(...Object.keys(meets)), anyScalar, anyScalar, (name, operand, value) => {
-      const places = rangeForConditions({ [name]: operand } as Conditions);
+      const places = rangeForConditions({ [name]: operand } as IndexConditions);
       const entry = entryOf(value);
       const isWithin =
         places !== undefined && Buffer.compare(entry, places.gte) >= 0 && Buffer.compare(entry, places.lt) < 0;
@@ -81,7 +81,7 @@ test('long strings equal only themselves, and sort by their first 512 bytes', (t
 });
 
 test('conditions are parsed from text', (t) => {
-  const written: Readonly<Record<string, Conditions>> = {
+  const written: Readonly<Record<string, IndexConditions>> = {
     'f=anna@example.org': { eq: 'anna@example.org' },
     'f=12': { eq: 12 },
     'f="12"': { eq: '12' },

@@ -5,7 +5,7 @@
 import { isRingraftError } from '../../../../base/index.js';
 import type { FindOptions, ScanItem } from '../../../../client/core/index.js';
 import {
-  type Conditions,
+  type IndexConditions,
   type IndexSelection,
   indexedValues,
   parseIndexSource,
@@ -23,7 +23,7 @@ const isNumber = (text: string): boolean => /^-?(0|[1-9]\d{0,14})([.,]\d+)?$/.te
 const isBoolean = (text: string): boolean => /^(true|false)$/i.test(text);
 
 /** The strings that begin with a minus sign or a digit. */
-const numberLikeRange: Conditions = { gte: '-', lt: ':' };
+const numberLikeRange: IndexConditions = { gte: '-', lt: ':' };
 
 const remedy = (typeName: string): string =>
   `Store them as JSON ${typeName}; for a CSV or TSV file, import it again with --types auto`;
@@ -87,7 +87,7 @@ async function checkIndexForText(
   const probes = booleanOperand === undefined ? [numberLikeRange] : spellings.map((eq) => ({ eq }));
   const client = await context.connectKeys();
   const { bucket: name } = context.args;
-  const fetchSample = (probe: Conditions) =>
+  const fetchSample = (probe: IndexConditions) =>
     collectSample(client.find(name, { [index]: probe }, { ...options, limit: maxSampleKeys }));
   const items = (await Promise.all(probes.map(fetchSample))).flat();
   if (items.length === 0) return;

@@ -162,27 +162,10 @@ export async function serve(
   stopSteps.push(() => laneMeeting?.stop());
   stopSteps.push(() => node.stop());
   const { host } = node;
-  if (processContext.memoryGuard !== undefined)
-    processContext.memoryGuard.onCacheFractionChange = () => host.resizeCaches();
-  host.resizeCaches();
-  const memoryConsumers = { engine: resources.engine, stores: [storage.store, storage.leaderlessStore], host };
-  host.statusSources.push(credentialWatch, leafPortWatch, {
-    get status() {
-      return { memory: memoryStatus(memoryConsumers) };
-    },
-  });
+  const memoryStatusSource = manageMemory(processContext, resources, storage, host);
+  host.statusSources.push(credentialWatch, leafPortWatch, memoryStatusSource);
 
-  const ports: ServicePorts = {
-    clock,
-    logger,
-    stopping,
-    tracer,
-    bus: node.bus,
-    random: systemRandom,
-    connectRemote: (from, onFailing) => connectForChanges(remoteConnectRequest(config, from), onFailing),
-    connectLeaf: () => connectLeaf(connectedContext),
-    watchRoutes: routeWatcherOf(bus),
-  };
+  const ports = servicePortsOf({ ...connectedContext, tracer }, node.bus);
   services = await startServices(host, ports, { ...config, nodeId, version, admission: memoryBudget.service });
   if (services === undefined) return;
   healthSource.status = () => host.status;
@@ -195,6 +178,42 @@ export async function serve(
   logger.info({ directory, servers, shards: startState.map.shards.length, version }, 'serving');
   parent?.reportServing();
   reconcileMembership();
+}
+
+/** Sizes the caches by the free memory from here on. Returns the source of the `memory` part of the node's status. */
+function manageMemory(
+  { memoryGuard }: NodeProcessContext,
+  { engine }: IncarnationResources,
+  { store, leaderlessStore }: NodeStorage,
+  host: ClusterNode['host'],
+) {
+  if (memoryGuard !== undefined) memoryGuard.onCacheFractionChange = () => host.resizeCaches();
+  host.resizeCaches();
+  const memoryConsumers = { engine, stores: [store, leaderlessStore], host };
+  return {
+    get status() {
+      return { memory: memoryStatus(memoryConsumers) };
+    },
+  };
+}
+
+/** The real adapters for the node's services, which tests replace with their own. */
+function servicePortsOf(
+  context: ConnectedContext & { readonly tracer: Tracing | undefined },
+  clusterBus: Bus,
+): ServicePorts {
+  const { config, clock, logger, stopping, tracer, bus } = context;
+  return {
+    clock,
+    logger,
+    stopping,
+    tracer,
+    bus: clusterBus,
+    random: systemRandom,
+    connectRemote: (from, onFailing) => connectForChanges(remoteConnectRequest(config, from), onFailing),
+    connectLeaf: () => connectLeaf(context),
+    watchRoutes: routeWatcherOf(bus),
+  };
 }
 
 /** Opens the two stores and the node's metadata on the engine. Its stop steps also close the log and the engine. */

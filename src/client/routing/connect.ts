@@ -6,11 +6,11 @@ import { Inbox, rejectWhenClosed } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, clusterIdHeader } from '../../protocol/wire/index.js';
 import type { ConnectOptions } from '../core/index.js';
 import { ClosableClock, defaultTimeoutMs, validateConnectOptions } from '../core/index.js';
-import type { RoutingDeps } from './client.js';
 import { MapSource } from './cluster-map/map-source.js';
 import { RollbackCheck } from './cluster-map/rollback-check.js';
 import { RoutingTable } from './cluster-map/routing-table.js';
 import { ServingCluster } from './cluster-map/serving-cluster.js';
+import type { RoutingDeps } from './wiring.js';
 
 const maxScopeAgeMs = 1000;
 

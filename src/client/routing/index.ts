@@ -1,5 +1,5 @@
 /** Routes operations to the nodes that hold their keys. Both the direct client and a node's APIs are built on it. */
-export { RoutingClient, type RoutingDeps } from './client.js';
+export { RoutingClient } from './client.js';
 export { connectRouting } from './connect.js';
 export { connectNodeClient, inOrder, waitsForLeader } from './node-client.js';
 export {
@@ -14,4 +14,5 @@ export { type StampedCalls, stampedCallsOf } from './ordered-buckets/stamped-cal
 export { snapshotsOf } from './scans/snapshots.js';
 export type { SubmitOperation } from './transactions/steps.js';
 export { isUniqueCheckMissing } from './unique/writes.js';
+export type { RoutingDeps } from './wiring.js';
 export { pagedWritesOf } from './writes/paged-writes.js';

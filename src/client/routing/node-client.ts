@@ -4,8 +4,9 @@
  */
 import type { Bus } from '../../protocol/transport/index.js';
 import { type Call, type CallSink, type ConnectOptions, createImmediateSink, dispatchTo } from '../core/index.js';
-import { RoutingClient, type RoutingDeps } from './client.js';
+import { RoutingClient } from './client.js';
 import { connectRouting } from './connect.js';
+import type { RoutingDeps } from './wiring.js';
 
 export class NodeClient extends RoutingClient {
   protected calls: CallSink;

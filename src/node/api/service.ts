@@ -200,22 +200,7 @@ class KvService implements Service {
       refuse: (message, reason) => this.refuse(message, reason),
     });
     this.subscriptions.push(this.atMostOnce.listen());
-    for (const route of this.routes) {
-      const handle = (message: BusMessage): void =>
-        message.headers?.[onceHeader] === undefined ? this.receive(route, message) : this.atMostOnce.receive(message);
-      const subjects = [
-        route.counter.subject,
-        ...(route.endpoint.limitsKeys ? [`${prefix}.${route.endpoint.name}`] : []),
-      ];
-      const subjectsOfBucket = (bucket: string) => [route.subjectRoot + bucket, `${route.subjectRoot}${bucket}.>`];
-      const reach = route.endpoint.readsRange || route.endpoint.isLongPoll ? 'every-node' : 'receiver';
-      for (const subject of subjects) {
-        const subjectsOf = subject === route.counter.subject ? subjectsOfBucket : undefined;
-        this.subscriptions.push(reception.subscribe(reach, subject, queueGroup, handle, subjectsOf));
-        if (!route.endpoint.isNodeAddressed) continue;
-        this.subscriptions.push(bus.subscribe('client', subject, (message) => this.receiveAddressed(route, message)));
-      }
-    }
+    for (const route of this.routes) this.subscribe(route, prefix, reception);
     const startedAtMs = this.clock.wallMs();
     const identity = { id: `${cluster}-${nodeId}`, version, metadata: { cluster, node: nodeId }, startedAtMs };
     const discovery = serveDiscovery(
@@ -226,6 +211,25 @@ class KvService implements Service {
       () => this.createPassOffer(prefix, options.map?.()),
     );
     append(this.subscriptions, discovery);
+  }
+
+  private subscribe(route: Route, prefix: string, reception: NonNullable<ServiceOptions['reception']>): void {
+    const handle = (message: BusMessage): void =>
+      message.headers?.[onceHeader] === undefined ? this.receive(route, message) : this.atMostOnce.receive(message);
+    const subjects = [
+      route.counter.subject,
+      ...(route.endpoint.limitsKeys ? [`${prefix}.${route.endpoint.name}`] : []),
+    ];
+    const subjectsOfBucket = (bucket: string) => [route.subjectRoot + bucket, `${route.subjectRoot}${bucket}.>`];
+    const reach = route.endpoint.readsRange || route.endpoint.isLongPoll ? 'every-node' : 'receiver';
+    for (const subject of subjects) {
+      const subjectsOf = subject === route.counter.subject ? subjectsOfBucket : undefined;
+      this.subscriptions.push(reception.subscribe(reach, subject, queueGroup, handle, subjectsOf));
+      if (!route.endpoint.isNodeAddressed) continue;
+      this.subscriptions.push(
+        this.bus.subscribe('client', subject, (message) => this.receiveAddressed(route, message)),
+      );
+    }
   }
 
   private routeOf(binding: EndpointBinding): Route {

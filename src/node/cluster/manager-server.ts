@@ -74,6 +74,28 @@ export type ManagerServerDeps = BusRuntime & {
   readonly onFatal: (error: unknown) => void;
 };
 
+type RequestOf<Op> = ReceivedRequest['request'] & { readonly op: Op };
+
+/** The commands that change one bucket. */
+type BucketOp =
+  | 'createBucket'
+  | 'configureBucket'
+  | 'renameBucket'
+  | 'renewMirror'
+  | 'removeBucket'
+  | 'createIndex'
+  | 'setUnique'
+  | 'dropIndex';
+
+/** Returns undefined if the command changes nothing in this map. */
+type DraftOfMap = (map: ClusterMap) => ChangeDraft | undefined;
+
+/** A command that is refused or changes nothing does not remove the shard from the manager's rebalancing plan. */
+function overridePlan(manager: Manager, shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined {
+  if (draft !== undefined) manager.moveQueue.dropShard(manager.map, shard as ShardId);
+  return draft;
+}
+
 export class ManagerServer {
   readonly backups: BackupRecord;
   private readonly statusRequests: StatusRequests;
@@ -306,34 +328,35 @@ export class ManagerServer {
     return draft;
   }
 
+  private async changeMap(manager: Manager, draft: DraftOfMap): Promise<ManagerAnswer> {
+    const epoch = await manager.keeper.change((map) => this.checkMapSize(map, draft(map)));
+    manager.wake();
+    return { done: true, epoch };
+  }
+
+  /** Responds with the bucket `name` as the change leaves it. `orderId` identifies the command across its retries. */
+  private async changeBucket(
+    manager: Manager,
+    orderId: ReceivedRequest['orderId'],
+    name: string,
+    draft: DraftOfMap,
+  ): Promise<ManagerAnswer> {
+    let bucket: MapBucket | undefined;
+    let originalChange: MapChange | undefined;
+    const latestEpoch = await manager.keeper.change((map) => {
+      // Check for a retry inside the serialized step, because the command's first attempt may have been in flight
+      // until now.
+      originalChange = orderId === undefined ? undefined : manager.keeper.changeOf(orderId);
+      const checkedDraft = originalChange === undefined ? this.checkMapSize(map, draft(map)) : undefined;
+      bucket = (originalChange ?? checkedDraft)?.buckets?.[0] ?? bucketCommands.bucketOf(map, name);
+      return checkedDraft === undefined || orderId === undefined ? checkedDraft : { ...checkedDraft, orderId };
+    });
+    const epoch = originalChange?.epoch ?? latestEpoch;
+    return bucket === undefined ? { done: true, epoch } : { done: true, epoch, bucket };
+  }
+
   private async execute(manager: Manager, { request, orderId }: ReceivedRequest): Promise<ManagerAnswer> {
-    const change = async (draft: (map: ClusterMap) => ChangeDraft | undefined): Promise<ManagerAnswer> => {
-      const epoch = await manager.keeper.change((map) => this.checkMapSize(map, draft(map)));
-      manager.wake();
-      return { done: true, epoch };
-    };
-    const changeBucket = async (
-      name: string,
-      draft: (map: ClusterMap) => ChangeDraft | undefined,
-    ): Promise<ManagerAnswer> => {
-      let bucket: MapBucket | undefined;
-      let originalChange: MapChange | undefined;
-      const latestEpoch = await manager.keeper.change((map) => {
-        // Check for a retry inside the serialized step, because the command's first attempt may have been in flight
-        // until now.
-        originalChange = orderId === undefined ? undefined : manager.keeper.changeOf(orderId);
-        const checkedDraft = originalChange === undefined ? this.checkMapSize(map, draft(map)) : undefined;
-        bucket = (originalChange ?? checkedDraft)?.buckets?.[0] ?? bucketCommands.bucketOf(map, name);
-        return checkedDraft === undefined || orderId === undefined ? checkedDraft : { ...checkedDraft, orderId };
-      });
-      const epoch = originalChange?.epoch ?? latestEpoch;
-      return bucket === undefined ? { done: true, epoch } : { done: true, epoch, bucket };
-    };
-    // A command that is refused or changes nothing does not remove the shard from the manager's rebalancing plan.
-    const overridePlan = (shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined => {
-      if (draft !== undefined) manager.moveQueue.dropShard(manager.map, shard as ShardId);
-      return draft;
-    };
+    const change = (draft: DraftOfMap) => this.changeMap(manager, draft);
     switch (request.op) {
       case 'report':
         manager.recordReports(request.shards, manager.map.nodes.find(({ id }) => id === request.node)?.id);
@@ -364,56 +387,40 @@ export class ManagerServer {
         return change((map) => adminCommands.drainNode(map, request.node));
       case 'recommission':
         return change((map) => adminCommands.recommission(map, request.node));
-      case 'decommission': {
-        const response = await change((map) =>
-          map.nodes.some(({ id }) => id === request.node) ? adminCommands.decommission(map, request.node) : undefined,
-        );
-        const remainingNode = manager.map.nodes.find(({ id }) => id === request.node);
-        if (remainingNode === undefined) return response;
-        const replicaStatus = holdsNoReplicas(manager.map, remainingNode.id)
-          ? 'has no replicas left'
-          : 'still has replicas';
-        throw new RingraftError(
-          'BUSY',
-          `${request.node} is being drained and ${replicaStatus}. Repeat the command when it is drained`,
-        );
-      }
+      case 'decommission':
+        return this.decommission(manager, request);
       case 'setNode':
         await this.waitForFeature(manager, adminCommands.featureOfCommand(request));
         return change((map) => adminCommands.setNode(map, request));
-      case 'move': {
-        const { moveTargets, moveWatch } = manager;
-        const [shardId, to] = [request.shard as ShardId, request.to as NodeId];
-        let warning: string | undefined;
-        const response = await change((map) => {
-          const draft = adminCommands.moveReplica(map, request, moveWatch.stuck.has(shardId));
-          // Sizes are estimates and gossip is late, so the administrator has the last word.
-          if (draft !== undefined && !moveTargets.hasSpaceFor(to, shardId))
-            warning = `${moveTargets.rejectionReason(to)}. The move is cancelled if it gets stuck`;
-          return overridePlan(shardId, draft);
-        });
-        return warning === undefined ? response : { ...response, warning };
-      }
+      case 'move':
+        return this.moveReplica(manager, request);
       case 'cancelMove':
         return change((map) =>
           overridePlan(
+            manager,
             request.shard,
             adminCommands.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId)),
           ),
         );
       case 'split':
         await this.waitForFeature(manager, 'splits');
-        return change((map) => overridePlan(request.shard, splitShard(map, request.shard, request.at)));
-      case 'settings': {
-        await this.waitForFeature(manager, adminCommands.featureOfCommand(request.set));
-        const response = await change((map) => {
-          if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
-          return adminCommands.changeSettings(map, request.set);
-        });
-        // The setting `level` caps the feature level, and that cap may just have been lifted.
-        if (request.set.level !== undefined) this.featureLevels?.startRound();
-        return response;
-      }
+        return change((map) => overridePlan(manager, request.shard, splitShard(map, request.shard, request.at)));
+      case 'settings':
+        return this.changeSettings(manager, request);
+      case 'renewBuckets':
+        return change((map) => bucketCommands.renewBuckets(map, request, Math.floor(this.deps.clock.wallMs())));
+      default:
+        return this.executeOnBucket(manager, request, orderId);
+    }
+  }
+
+  private async executeOnBucket(
+    manager: Manager,
+    request: RequestOf<BucketOp>,
+    orderId: ReceivedRequest['orderId'],
+  ): Promise<ManagerAnswer> {
+    const changeBucket = (name: string, draft: DraftOfMap) => this.changeBucket(manager, orderId, name, draft);
+    switch (request.op) {
       case 'createBucket':
         await this.waitForFeature(manager, bucketCommands.featureOfBucket(request));
         return changeBucket(request.name, (map) =>
@@ -428,8 +435,6 @@ export class ManagerServer {
         return changeBucket(request.name, (map) =>
           bucketCommands.renewMirror(map, request, Math.floor(this.deps.clock.wallMs())),
         );
-      case 'renewBuckets':
-        return change((map) => bucketCommands.renewBuckets(map, request, Math.floor(this.deps.clock.wallMs())));
       case 'removeBucket':
         return changeBucket(request.name, (map) => bucketCommands.removeBucket(map, request));
       case 'createIndex':
@@ -442,5 +447,45 @@ export class ManagerServer {
       default:
         return assertNever(request, 'request to the manager');
     }
+  }
+
+  private async decommission(manager: Manager, request: RequestOf<'decommission'>): Promise<ManagerAnswer> {
+    const response = await this.changeMap(manager, (map) =>
+      map.nodes.some(({ id }) => id === request.node) ? adminCommands.decommission(map, request.node) : undefined,
+    );
+    const remainingNode = manager.map.nodes.find(({ id }) => id === request.node);
+    if (remainingNode === undefined) return response;
+    const replicaStatus = holdsNoReplicas(manager.map, remainingNode.id)
+      ? 'has no replicas left'
+      : 'still has replicas';
+    throw new RingraftError(
+      'BUSY',
+      `${request.node} is being drained and ${replicaStatus}. Repeat the command when it is drained`,
+    );
+  }
+
+  private async moveReplica(manager: Manager, request: RequestOf<'move'>): Promise<ManagerAnswer> {
+    const { moveTargets, moveWatch } = manager;
+    const [shardId, to] = [request.shard as ShardId, request.to as NodeId];
+    let warning: string | undefined;
+    const response = await this.changeMap(manager, (map) => {
+      const draft = adminCommands.moveReplica(map, request, moveWatch.stuck.has(shardId));
+      // Sizes are estimates and gossip is late, so the administrator has the last word.
+      if (draft !== undefined && !moveTargets.hasSpaceFor(to, shardId))
+        warning = `${moveTargets.rejectionReason(to)}. The move is cancelled if it gets stuck`;
+      return overridePlan(manager, shardId, draft);
+    });
+    return warning === undefined ? response : { ...response, warning };
+  }
+
+  private async changeSettings(manager: Manager, request: RequestOf<'settings'>): Promise<ManagerAnswer> {
+    await this.waitForFeature(manager, adminCommands.featureOfCommand(request.set));
+    const response = await this.changeMap(manager, (map) => {
+      if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
+      return adminCommands.changeSettings(map, request.set);
+    });
+    // The setting `level` caps the feature level, and that cap may just have been lifted.
+    if (request.set.level !== undefined) this.featureLevels?.startRound();
+    return response;
   }
 }

@@ -2,9 +2,6 @@
  * Leaderless (Dynamo-style) buckets on one node. This file connects the parts: the local replicas (`replicas/`), the
  * CRDTs that they store (`crdt/`), the read and write coordinators (`coordinator/`), and anti-entropy
  * (`anti-entropy/`). Every dependency is a port, so that a simulation can replace it.
- *
- * Some identifiers use other words than the comments: `copy` is a replica, `guest` a fallback replica, `event` a dot,
- * `stretch` a range, `fill` a full sync, `isWhole` complete, and `isDoubted` damaged.
  */
 import { isRingraftError, type NodeId } from '../../base/index.js';
 import type { BusRuntime } from '../../protocol/transport/index.js';
@@ -102,6 +99,81 @@ function unsupportedReason(
 /** No client waits longer than this for one attempt. */
 const maxWaitMs = 3200;
 
+/** The local replicas, the links to other nodes and the clocks, which all other components depend on. */
+function buildShared(deps: LeaderlessDeps, options: LeaderlessServiceOptions) {
+  const { clock, bus, localMap } = deps;
+  const layout = new LeaderlessLayout(localMap);
+  const preferenceList = new PreferenceList(layout, options.nodeId, clock);
+  const journal = new Journal(deps);
+  const localReplicas = new ReplicaSet({
+    ...deps,
+    journal,
+    layout,
+    startsComplete: (shardId, firstEpoch) => preferenceList.startsComplete(shardId, firstEpoch),
+    isReplica: (shardId) => preferenceList.isReplica(shardId),
+    shared: () => preferenceList.shared,
+    supportsHeads: () => preferenceList.supports('objectHeads'),
+  });
+  const peers = new LeaderlessPeers({
+    bus,
+    clock,
+    layout,
+    ...options,
+    sendsParts: () => preferenceList.supports('largeValues'),
+  });
+  const hybridClock = new HybridClock(clock);
+  // An unreadable value is not fatal. Its replica has already been marked as damaged, and the requester tries another
+  // one.
+  const onFatal = (error: unknown): void => {
+    if (!isUnreadable(error)) deps.onFatal(error);
+  };
+  const clockPoll = new ClockPoll({ ...deps, clusterTime: clock, peers, preferenceList });
+  return {
+    ...deps,
+    localMap: layout,
+    layout,
+    onFatal,
+    journal,
+    localReplicas,
+    peers,
+    preferenceList,
+    clusterTime: clock,
+    hybridClock,
+    clockPoll,
+  };
+}
+
+/** The components that make replicas converge in the background, and that collect tombstones once they have. */
+function buildAntiEntropy(
+  sharedDeps: ReturnType<typeof buildShared>,
+  localMap: LeaderlessMapSource,
+  reads: ReadCoordinator,
+) {
+  const { layout } = sharedDeps;
+  const buckets = (): readonly MapBucket[] =>
+    localMap.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
+  const exchange: ClockExchange = new ClockExchange({
+    ...sharedDeps,
+    onBehind: (replica, node) => syncClient.scheduleSync(replica, node),
+  });
+  const syncClient = new SyncClient({
+    ...sharedDeps,
+    maxBytesPerSecond: () => localMap.current.settings.snapshotBytesPerSecond,
+    buckets,
+    clockOf: (node, shardId) => exchange.clockOf(node, shardId),
+  });
+  new SyncServer(sharedDeps);
+  const scrubScheduler = new ScrubScheduler({ ...sharedDeps, reads, buckets });
+  reads.onContradiction = (shardId) => scrubScheduler.reportContradiction(shardId);
+  const stability = new CausalStability(sharedDeps);
+  const tombstoneCollector = new TombstoneCollector({ ...sharedDeps, stability });
+  const siteTombstones = new SharedTombstoneCollector({ ...sharedDeps, stability, shards: () => layout.arcs.shards });
+  const handoffBacklog = new HandoffBacklog(sharedDeps);
+  const maintenance = new ReplicaMaintenance({ ...sharedDeps, handoffBacklog, map: () => layout.current });
+  const repairTasks = [syncClient, maintenance, scrubScheduler, tombstoneCollector, siteTombstones];
+  return { exchange, handoffBacklog, scrubScheduler, siteTombstones, repairTasks };
+}
+
 export class LeaderlessService {
   private readonly peers: LeaderlessPeers;
   private readonly preferenceList: PreferenceList;
@@ -128,74 +200,22 @@ export class LeaderlessService {
     private readonly deps: LeaderlessDeps,
     options: LeaderlessServiceOptions,
   ) {
-    const { clock, bus, store, localMap } = deps;
-    const layout = new LeaderlessLayout(localMap);
-    const preferenceList = new PreferenceList(layout, options.nodeId, clock);
-    const journal = new Journal(deps);
-    const localReplicas = new ReplicaSet({
-      ...deps,
-      journal,
-      layout,
-      startsComplete: (shardId, firstEpoch) => preferenceList.startsComplete(shardId, firstEpoch),
-      isReplica: (shardId) => preferenceList.isReplica(shardId),
-      shared: () => preferenceList.shared,
-      supportsHeads: () => preferenceList.supports('objectHeads'),
-    });
-    const peers = new LeaderlessPeers({
-      bus,
-      clock,
-      layout,
-      ...options,
-      sendsParts: () => preferenceList.supports('largeValues'),
-    });
-    const hybridClock = new HybridClock(clock);
-    // An unreadable value is not fatal. Its replica has already been marked as damaged, and the requester tries another
-    // one.
-    const onFatal = (error: unknown): void => {
-      if (!isUnreadable(error)) deps.onFatal(error);
-    };
-    const buckets = (): readonly MapBucket[] =>
-      localMap.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
-    const clockPoll = new ClockPoll({ ...deps, clusterTime: clock, peers, preferenceList });
-    const sharedDeps = {
-      ...deps,
-      localMap: layout,
-      layout,
-      onFatal,
-      journal,
-      localReplicas,
-      peers,
-      preferenceList,
-      clusterTime: clock,
-      hybridClock,
-      clockPoll,
-    };
+    const { clock, store } = deps;
+    const sharedDeps = buildShared(deps, options);
+    const { layout, preferenceList, journal, localReplicas, peers, clockPoll } = sharedDeps;
     const largeObjects = new LargeObjectAdmission({
       ...deps,
       maxPendingWriteBytes: options.limits.maxPendingWriteBytes,
     });
     const reads = new ReadCoordinator({ ...sharedDeps, largeObjects });
     const writes = new WriteCoordinator({ ...sharedDeps, largeObjects, reads });
-    const exchange: ClockExchange = new ClockExchange({
-      ...sharedDeps,
-      onBehind: (replica, node) => syncClient.scheduleSync(replica, node),
-    });
-    const syncClient = new SyncClient({
-      ...sharedDeps,
-      maxBytesPerSecond: () => localMap.current.settings.snapshotBytesPerSecond,
-      buckets,
-      clockOf: (node, shardId) => exchange.clockOf(node, shardId),
-    });
-    new SyncServer(sharedDeps);
-    const scrubScheduler = new ScrubScheduler({ ...sharedDeps, reads, buckets });
-    reads.onContradiction = (shardId) => scrubScheduler.reportContradiction(shardId);
-    const stability = new CausalStability(sharedDeps);
-    const tombstoneCollector = new TombstoneCollector({ ...sharedDeps, stability });
-    const siteTombstones = new SharedTombstoneCollector({ ...sharedDeps, stability, shards: () => layout.arcs.shards });
-    const handoffBacklog = new HandoffBacklog(sharedDeps);
-    const maintenance = new ReplicaMaintenance({ ...sharedDeps, handoffBacklog, map: () => layout.current });
+    const { exchange, handoffBacklog, scrubScheduler, siteTombstones, repairTasks } = buildAntiEntropy(
+      sharedDeps,
+      deps.localMap,
+      reads,
+    );
     store.setArcResolver((shardId) => {
-      // A half is opened just before the layout has it.
+      // A child shard is opened just before the layout has it.
       const shard = layout.shard(shardId) ?? layout.nextLayout?.shard(shardId);
       return { start: shard?.arcStart ?? 0, end: shard?.arcEnd ?? 0 };
     });
@@ -222,31 +242,8 @@ export class LeaderlessService {
     this.watchedReplicas = new WatchedReplicas(sharedDeps);
     this.backupReader = new BackupReader(sharedDeps);
     this.siteTombstones = siteTombstones;
-    this.components = [
-      peers,
-      clockPoll,
-      journal,
-      exchange,
-      syncClient,
-      maintenance,
-      scrubScheduler,
-      tombstoneCollector,
-      siteTombstones,
-      splitter,
-    ];
-    this.counterSources = [
-      handoffBacklog,
-      peers,
-      clockPoll,
-      largeObjects,
-      reads,
-      writes,
-      syncClient,
-      maintenance,
-      scrubScheduler,
-      tombstoneCollector,
-      siteTombstones,
-    ];
+    this.components = [peers, clockPoll, journal, exchange, ...repairTasks, splitter];
+    this.counterSources = [handoffBacklog, peers, clockPoll, largeObjects, reads, writes, ...repairTasks];
   }
 
   static async start(deps: LeaderlessDeps, options: LeaderlessServiceOptions): Promise<LeaderlessService> {

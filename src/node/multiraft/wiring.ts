@@ -101,12 +101,8 @@ export function buildPeers(sharedDeps: SharedDeps) {
   return { peers, diskHealth };
 }
 
-/** The path of client requests: writes, reads, leases, changes and scans, and their responses. */
-export function buildRequestPath(
-  sharedDeps: SharedDeps,
-  { peers }: WithPeers,
-  { leaderless, transactionClient }: HostHooks,
-) {
+/** The path of results back to clients. */
+function buildResponsePath(sharedDeps: SharedDeps) {
   const { bus, clock, localMap, groups, options } = sharedDeps;
   const largeResponses = new LargeResponses(
     bus,
@@ -123,6 +119,16 @@ export function buildRequestPath(
   );
   const operationMetrics = new OperationMetrics(sharedDeps);
   const responder = new OperationResponder({ outbox, options, operationMetrics });
+  return { largeResponses, outbox, operationMetrics, responder };
+}
+
+/** The path of client requests: writes, reads, leases, changes and scans, and their responses. */
+export function buildRequestPath(
+  sharedDeps: SharedDeps,
+  { peers }: WithPeers,
+  { leaderless, transactionClient }: HostHooks,
+) {
+  const { largeResponses, outbox, operationMetrics, responder } = buildResponsePath(sharedDeps);
   const lockResolver = new LockResolver({ ...sharedDeps, client: transactionClient });
   const quotas = new BucketQuotas(sharedDeps);
   const writes = new ShardWrites({ ...sharedDeps, responder, quotas });

@@ -46,29 +46,12 @@ export type WalRecovery = {
 type ScannedSegment = { readonly sequence: number; readonly path: string; readonly scan: SegmentScan };
 
 export async function recoverWal(disk: Disk, directory: string): Promise<WalRecovery> {
-  await disk.makeDirectory(directory);
-  const files = await disk.list(directory);
-  for (const name of files.filter((fileName) => spareNamePattern.test(fileName)))
-    await disk.remove(join(directory, name));
-  const names = files.filter((name) => segmentNamePattern.test(name));
-  const sequences = names
-    .map((name) => Number.parseInt(segmentNamePattern.exec(name)?.[1] ?? '', 16))
-    .sort((a, b) => a - b);
+  const sequences = await listSegments(disk, directory);
   const replay = new WalReplay();
   const notes: string[] = [];
   const keptSegments: RecoveredSegment[] = [];
   const oldestNeeded = new Map<ShardId, number>();
-  let lastBatchNumber: number | undefined;
-  const scannedSegments: ScannedSegment[] = [];
-  for (const sequence of sequences) {
-    const path = segmentPath(directory, sequence);
-    const file = await disk.open(path);
-    const bytes = await file.read(0, await file.sizeBytes());
-    await file.close();
-    const scan = scanSegment(bytes, sequence, lastBatchNumber);
-    lastBatchNumber = scan.batches[scan.batches.length - 1]?.number ?? lastBatchNumber;
-    scannedSegments.push({ sequence, path, scan });
-  }
+  const { scannedSegments, lastBatchNumber } = await scanSegments(disk, directory, sequences);
   // A preallocated segment at the end holds nothing yet. An empty segment before used ones was skipped, because the
   // first write after a start was too large for it. It is kept, since segment numbers must have no gaps.
   const isUnused = ({ scan }: ScannedSegment): boolean =>
@@ -126,4 +109,29 @@ export async function recoverWal(disk: Disk, directory: string): Promise<WalReco
     notes,
     oldestNeeded,
   };
+}
+
+/** Returns the numbers of the segments in ascending order. It also creates the directory and removes spare files. */
+async function listSegments(disk: Disk, directory: string): Promise<readonly number[]> {
+  await disk.makeDirectory(directory);
+  const files = await disk.list(directory);
+  for (const name of files.filter((fileName) => spareNamePattern.test(fileName)))
+    await disk.remove(join(directory, name));
+  const names = files.filter((name) => segmentNamePattern.test(name));
+  return names.map((name) => Number.parseInt(segmentNamePattern.exec(name)?.[1] ?? '', 16)).sort((a, b) => a - b);
+}
+
+async function scanSegments(disk: Disk, directory: string, sequences: readonly number[]) {
+  let lastBatchNumber: number | undefined;
+  const scannedSegments: ScannedSegment[] = [];
+  for (const sequence of sequences) {
+    const path = segmentPath(directory, sequence);
+    const file = await disk.open(path);
+    const bytes = await file.read(0, await file.sizeBytes());
+    await file.close();
+    const scan = scanSegment(bytes, sequence, lastBatchNumber);
+    lastBatchNumber = scan.batches[scan.batches.length - 1]?.number ?? lastBatchNumber;
+    scannedSegments.push({ sequence, path, scan });
+  }
+  return { scannedSegments, lastBatchNumber };
 }

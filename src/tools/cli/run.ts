@@ -168,11 +168,42 @@ const exitCodesText =
   'Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 conflict, 5 no leader or quorum,\n' +
   '6 timeout (outcome unknown), 7 permission denied, 8 partial export or backup.';
 
+const createParser = ({ maskedArgv, shell }: ParsedCommandLine): Argv =>
+  globalOptions(createYargs(maskedArgv, shell))
+    // kvctl's own texts are in English, so yargs must not translate its part of the help.
+    .locale('en')
+    .scriptName('kvctl')
+    .usage(`${helpTitle} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`)
+    .parserConfiguration(parserRules);
+
+/** Refuses what yargs has accepted but misread. Returns the options that the user typed, and warnings about likely slips. */
+function checkArguments(
+  parser: Argv,
+  { argv, maskedArgv, path, takesData }: ParsedCommandLine,
+  args: Record<string, unknown>,
+  rawArgs: Record<string, unknown>,
+) {
+  checkBooleanVariables(parser, args);
+  const explicit = findExplicitOptions(parser, maskedArgv);
+  refuseLostValues(parser, explicit, rawArgs);
+  if (takesData)
+    refuseSentenceAsOption(
+      maskedArgv,
+      path.at(-1)?.positionals.includes('value') === true && (args.value ?? args.fromFile) === undefined,
+    );
+  const warnings = [
+    ...overriddenSelectors(explicit).map((name) => `--${name} is given more than once: only the last value is used`),
+    ...ambiguityWarnings(argv, stringListArg(args, 'words')[0]),
+    ...(takesData ? swallowedArgumentWarnings(parser, maskedArgv) : []),
+  ];
+  return { typedNames: explicit.map(({ name }) => name), warnings };
+}
+
 /** Runs one command line and resolves with the exit code. It never throws for a user error. */
 export async function run(rawArgv: readonly string[], streams: Io, dependencies: CliDependencies): Promise<number> {
   const io = withGuardedTerminals(streams);
   const line = await parseCommandLine(rawArgv);
-  const { argv, commandIndex, commands, path, takesData, isCompleting, shell, maskedArgv, operands } = line;
+  const { argv, commandIndex, commands, path, isCompleting, maskedArgv, operands } = line;
   let nameRequest: CompletionNameRequest | undefined;
   let exitCode: number = exitCodes.ok;
   let wantsJson = false;
@@ -187,34 +218,16 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
       exitCode = await run(normalizedArgv, io, dependencies);
       return;
     }
-    checkBooleanVariables(parser, args);
-    const explicit = findExplicitOptions(parser, maskedArgv);
-    refuseLostValues(parser, explicit, rawArgs);
-    if (takesData)
-      refuseSentenceAsOption(
-        maskedArgv,
-        path.at(-1)?.positionals.includes('value') === true && (args.value ?? args.fromFile) === undefined,
-      );
-    const typedNames = explicit.map(({ name }) => name);
+    const { typedNames, warnings } = checkArguments(parser, line, args, rawArgs);
     const context = new Context(io, { ...(args as unknown as GlobalArguments), typedNames }, dependencies);
-    for (const name of overriddenSelectors(explicit))
-      context.warn(`--${name} is given more than once: only the last value is used`);
-    const swallowedWarnings = takesData ? swallowedArgumentWarnings(parser, maskedArgv) : [];
-    for (const warning of [...ambiguityWarnings(argv, stringListArg(args, 'words')[0]), ...swallowedWarnings])
-      context.warn(warning);
+    for (const warning of warnings) context.warn(warning);
     try {
       exitCode = (await command.run(context, args)) ?? exitCodes.ok;
     } finally {
       await context.close();
     }
   };
-  const baseParser = globalOptions(createYargs(maskedArgv, shell))
-    // kvctl's own texts are in English, so yargs must not translate its part of the help.
-    .locale('en')
-    .scriptName('kvctl')
-    .usage(`${helpTitle} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`)
-    .parserConfiguration(parserRules);
-  const parserWithCommands = withCompletion(withCommands(baseParser, line, io.env, execute), line, (names) => {
+  const parserWithCommands = withCompletion(withCommands(createParser(line), line, io.env, execute), line, (names) => {
     nameRequest = names;
   });
   const parser = parserWithCommands

@@ -157,20 +157,8 @@ export class AdminServer {
       case 'transferLeader':
         this.transferLeader(request.shardId, request.to);
         return { done: true };
-      case 'replaceReplica': {
-        const group = this.requireGroup(request.shardId);
-        // The leader's node is up but its replica is gone. A quiescent group would otherwise wait for that leader
-        // forever.
-        if (group.leaderNode === request.nodeId) group.raft.reportLeaderUnreachable(this.deps.clock.nowMs());
-        try {
-          this.checkLevel(request.nodeId, request.level);
-          const shard = this.deps.localMap.shard(group.shardId);
-          addLearner(group, shard, request.nodeId as NodeId, request.newReplicaId as ReplicaId);
-        } finally {
-          this.deps.groups.markForTurn(group);
-        }
-        return { member: request.newReplicaId, level: this.deps.directoryLevel.current };
-      }
+      case 'replaceReplica':
+        return this.replaceReplica(request);
       case 'rebuildReplica':
         this.deps.replicas.rebuild(request.shardId as ShardId, 'requested by an administrator');
         return { done: true };
@@ -223,6 +211,21 @@ export class AdminServer {
       default:
         return assertNever(request, 'admin request');
     }
+  }
+
+  private replaceReplica(request: Extract<AdminRequest, { readonly op: 'replaceReplica' }>): AdminResponse {
+    const group = this.requireGroup(request.shardId);
+    // The leader's node is up but its replica is gone. A quiescent group would otherwise wait for that leader
+    // forever.
+    if (group.leaderNode === request.nodeId) group.raft.reportLeaderUnreachable(this.deps.clock.nowMs());
+    try {
+      this.checkLevel(request.nodeId, request.level);
+      const shard = this.deps.localMap.shard(group.shardId);
+      addLearner(group, shard, request.nodeId as NodeId, request.newReplicaId as ReplicaId);
+    } finally {
+      this.deps.groups.markForTurn(group);
+    }
+    return { member: request.newReplicaId, level: this.deps.directoryLevel.current };
   }
 
   private readVersions(request: Extract<AdminRequest, { readonly op: 'versions' }>): Promise<ChangeFeedResponse> {

@@ -13,6 +13,7 @@ import {
   ConsistencyLevel,
   decodeOperationBatch,
   isLeaseKind,
+  type MapBucket,
   maxReturnedValueBytes,
   nodeSubject,
   type OperationBatch,
@@ -20,6 +21,7 @@ import {
   type OperationResult,
 } from '../../../protocol/wire/index.js';
 import { type LeaderlessBucket, type LeaderlessService, lateWriteResult } from '../../leaderless/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingNodeOperation } from '../groups/pending.js';
@@ -181,7 +183,7 @@ export class OperationServer {
 
   private accept(pendingOp: PendingNodeOperation, batch: OperationBatch, wallMs: number): void {
     const { operation, replyTo } = pendingOp;
-    const { bus, localMap, groups, validator, stepValidator, responder, writes, reads, followerReads } = this.deps;
+    const { localMap, groups, validator, responder, reads, followerReads } = this.deps;
     const bucket = localMap.bucket(operation.bucketId);
     const refusal = validator.checkNodeAccepts(operation, bucket, batch.mapEpoch);
     if (refusal !== undefined) {
@@ -235,6 +237,18 @@ export class OperationServer {
       this.refuse(pendingOp, responder.notLeaderResult(operation.requestId, leader, false));
       return;
     }
+    this.acceptAsLeader(group, pendingOp, batch, bucket, wallMs);
+  }
+
+  private acceptAsLeader(
+    group: RaftGroup,
+    pendingOp: PendingNodeOperation,
+    batch: OperationBatch,
+    bucket: MapBucket | undefined,
+    wallMs: number,
+  ): void {
+    const { operation } = pendingOp;
+    const { bus, groups, validator, stepValidator, writes, reads } = this.deps;
     const isTransactionStep = operation.kind === OperationKind.Transaction;
     const shardRefusal =
       validator.checkShardWritable(operation, group) ??

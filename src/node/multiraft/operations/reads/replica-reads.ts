@@ -89,36 +89,12 @@ export class LocalReplicaReads {
     const isHiddenByLock = mayHideWrite(store.transactionsIn(group.shardId).lockOf(operation));
     const { appliedIndex } = group.raft;
     const ageMs = group.raft.dataAgeMs(clock.nowMs());
-    if (level === ConsistencyLevel.One) {
-      // A locked key is not served to a session that has used this shard, because that session may already have seen
-      // the transaction's outcome.
-      if (appliedIndex < operation.atLeastIndex || (isHiddenByLock && operation.atLeastIndex > 0)) {
-        // The session's `atLeastIndex` may come from the other half of a split, and this shard may never reach it. The
-        // leader has all the data anyway.
-        if (group.raft.isLeader && store.openShards.positionOf(group.shardId).storedArc !== undefined) return false;
-        // `atLeastIndex` may also come from a history that was rolled back. The leader confirms its leadership and
-        // answers.
-        if (group.raft.isLeader && operation.atLeastIndex > group.raft.lastIndex) return false;
-        responder.respond(
-          pendingOp,
-          errorResult(requestId, 'BUSY', 'this replica is behind what the client has already seen; retry shortly'),
-        );
-        return true;
-      }
-      if (operation.maxStalenessMs > 0 && (ageMs === undefined || ageMs > operation.maxStalenessMs)) {
-        // A leader can confirm that its data is current.
-        if (group.raft.isLeader) return false;
-        const ageText = ageMs === undefined ? 'of unknown age' : `up to ${Math.ceil(ageMs)} ms old`;
-        responder.respond(
-          pendingOp,
-          errorResult(
-            requestId,
-            'TOO_STALE',
-            `the data of this replica is ${ageText}; raise the maximum staleness, or retry when the shard has a leader`,
-          ),
-        );
-        return true;
-      }
+    const refusal =
+      level === ConsistencyLevel.One ? this.checkFreshness(group, operation, ageMs, isHiddenByLock) : undefined;
+    if (refusal === 'needs confirmation') return false;
+    if (refusal !== undefined) {
+      responder.respond(pendingOp, refusal);
+      return true;
     }
     const replicaMetadata = this.replicaMetadataOf(group, operation, ageMs, isHiddenByLock);
     const cacheHit = readNow(store, operation, clock.wallMs(), shouldSendNow ? undefined : largeValueBytes);
@@ -158,6 +134,38 @@ export class LocalReplicaReads {
       this.deps.groups.scheduleTurn();
     });
     return true;
+  }
+
+  /** Checks a read at consistency `one` against the client's bounds. Returns undefined if this replica meets them. */
+  private checkFreshness(
+    { raft, shardId }: RaftGroup,
+    { requestId, atLeastIndex, maxStalenessMs }: Operation,
+    ageMs: number | undefined,
+    isHiddenByLock: boolean,
+  ): OperationResult | 'needs confirmation' | undefined {
+    // A locked key is not served to a session that has used this shard, because that session may already have seen the
+    // transaction's outcome.
+    if (raft.appliedIndex < atLeastIndex || (isHiddenByLock && atLeastIndex > 0)) {
+      // The session's `atLeastIndex` may come from the other child of a split, and this shard may never reach it. The
+      // leader has all the data anyway.
+      if (raft.isLeader && this.deps.store.openShards.positionOf(shardId).storedArc !== undefined)
+        return 'needs confirmation';
+      // `atLeastIndex` may also come from a history that was rolled back. The leader confirms its leadership and
+      // answers.
+      if (raft.isLeader && atLeastIndex > raft.lastIndex) return 'needs confirmation';
+      return errorResult(requestId, 'BUSY', 'this replica is behind what the client has already seen; retry shortly');
+    }
+    if (maxStalenessMs > 0 && (ageMs === undefined || ageMs > maxStalenessMs)) {
+      // A leader can confirm that its data is current.
+      if (raft.isLeader) return 'needs confirmation';
+      const ageText = ageMs === undefined ? 'of unknown age' : `up to ${Math.ceil(ageMs)} ms old`;
+      return errorResult(
+        requestId,
+        'TOO_STALE',
+        `the data of this replica is ${ageText}; raise the maximum staleness, or retry when the shard has a leader`,
+      );
+    }
+    return undefined;
   }
 
   /**

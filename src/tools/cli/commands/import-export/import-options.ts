@@ -2,7 +2,8 @@
 import { importFormats, quotings } from '../../../import-export/index.js';
 import type { Argv } from '../../frame/yargs.js';
 
-export const withImportOptions = (parser: Argv): Argv =>
+/** The file, its format, and where its keys and values are. */
+const withFormatOptions = (parser: Argv): Argv =>
   parser
     .positional('file', { type: 'string', describe: 'Input file, optionally gzipped; - is standard input' })
     .option('format', {
@@ -18,7 +19,11 @@ export const withImportOptions = (parser: Argv): Argv =>
       type: 'string',
       requiresArg: true,
       describe: 'Column or field that holds the value [default with --key: the whole row as JSON]',
-    })
+    });
+
+/** How the text of a table or JSON file is read. */
+const withParsingOptions = (parser: Argv): Argv =>
+  parser
     .option('types', {
       type: 'string',
       requiresArg: true,
@@ -70,7 +75,11 @@ export const withImportOptions = (parser: Argv): Argv =>
       type: 'string',
       requiresArg: true,
       describe: 'Character encoding, such as windows-1252 [default: UTF-8, or as the byte-order mark says]',
-    })
+    });
+
+/** Which records are imported, and how they are written. */
+const withWriteOptions = (parser: Argv): Argv =>
+  parser
     .option('prefix', { alias: 'p', type: 'string', requiresArg: true, describe: 'Import only keys with this prefix' })
     .option('add-prefix', { type: 'string', requiresArg: true, describe: 'Prepend this prefix to each key' })
     .option('if-absent', { type: 'boolean', describe: 'Do not overwrite existing keys' })
@@ -88,7 +97,11 @@ export const withImportOptions = (parser: Argv): Argv =>
       requiresArg: true,
       describe: 'Start at this line, to resume an interrupted import',
     })
-    .option('max-rate', { type: 'string', requiresArg: true, describe: 'Maximum records per second' })
+    .option('max-rate', { type: 'string', requiresArg: true, describe: 'Maximum records per second' });
+
+/** The sources that are other stores: Redis and JetStream. */
+const withStoreOptions = (parser: Argv): Argv =>
+  parser
     .option('redis-database', {
       type: 'string',
       requiresArg: true,
@@ -109,7 +122,10 @@ export const withImportOptions = (parser: Argv): Argv =>
       requiresArg: true,
       describe:
         'NATS URL for --from-nats-kv, or a name under "remotes" in --config [default: the servers of the cluster]',
-    })
+    });
+
+export const withImportOptions = (parser: Argv): Argv =>
+  withStoreOptions(withWriteOptions(withParsingOptions(withFormatOptions(parser))))
     .example(
       '$0 import -b cities cities.ndjson',
       'one {"key":"...","value":"..."} per line; keyB64 and valueB64 for binary data',

@@ -47,7 +47,8 @@ type Props = {
   readonly onDone: () => void;
 };
 
-export function BucketSettingsForm({ bucket, settings: polledSettings, onDone }: Props) {
+/** The user's unsaved changes to the settings, and how they are saved. */
+function useSettingDrafts({ bucket, settings: polledSettings, onDone }: Props) {
   const [settings, setSettings] = useState(polledSettings);
   useOnChange(polledSettings, () => setSettings(polledSettings));
   const [drafts, setDrafts] = useState<Readonly<Record<string, string>>>({});
@@ -80,6 +81,13 @@ export function BucketSettingsForm({ bucket, settings: polledSettings, onDone }:
     setDrafts({});
     setOutcome({});
   };
+  return { settings, drafts, setDrafts, changedSettings, outcome, setOutcome, isBusy, send, save, discard };
+}
+
+export function BucketSettingsForm(props: Props) {
+  const { bucket } = props;
+  const { settings, drafts, setDrafts, changedSettings, outcome, setOutcome, isBusy, send, save, discard } =
+    useSettingDrafts(props);
   return (
     <section class="card">
       <h2>Settings</h2>

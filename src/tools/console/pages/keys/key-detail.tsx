@@ -105,6 +105,81 @@ function ValuePanel({ bucket, value, onDone }: { bucket: BucketSummary; value: K
   return <ValueView value={onlyValue} downloadUrl={queryUrlOf('file', { bucket: bucket.name, key: value.id })} />;
 }
 
+function KeyHeader({ name, closeUrl }: { readonly name: string; readonly closeUrl: string }) {
+  return (
+    <header>
+      <a class="back" href={closeUrl} aria-label="Back to the keys">
+        ←
+      </a>
+      <h2 class="key">{name}</h2>
+    </header>
+  );
+}
+
+type KeyAction = 'edit' | 'delete' | 'versions';
+
+type LoadedKey = { readonly id: string; readonly bucket: BucketSummary; readonly value: KeyValue };
+
+type KeyActionsProps = LoadedKey & {
+  readonly isDeleted: boolean | undefined;
+  readonly action: KeyAction | undefined;
+  readonly onAction: (action: KeyAction | undefined) => void;
+};
+
+function KeyActions({ id, bucket, value, isDeleted, action, onAction }: KeyActionsProps) {
+  const isWritable = !isReadOnly(bucket);
+  const canEdit = isWritable && (bucket.merge === null || bucket.merge === 'siblings' || bucket.merge === 'newest');
+  return (
+    <footer class="actions">
+      {canEdit && !isDeleted ? (
+        <button type="button" class="main" onClick={() => onAction('edit')}>
+          {value.shown.some(({ isCut }) => isCut) ? 'Replace' : 'Edit'}
+        </button>
+      ) : null}
+      <a class="button" href={queryUrlOf('file', { bucket: bucket.name, key: id })}>
+        Download
+      </a>
+      {bucket.history > 1 ? (
+        <button
+          type="button"
+          aria-expanded={action === 'versions'}
+          onClick={() => onAction(action === 'versions' ? undefined : 'versions')}
+        >
+          Versions
+        </button>
+      ) : null}
+      {isWritable ? (
+        <button type="button" class="danger" disabled={isDeleted} onClick={() => onAction('delete')}>
+          Delete ...
+        </button>
+      ) : null}
+    </footer>
+  );
+}
+
+function DeleteDialog({
+  id,
+  bucket,
+  value,
+  onDeleted,
+  onClose,
+}: LoadedKey & { onDeleted: () => void; onClose: () => void }) {
+  return (
+    <ConfirmDialog
+      title="Delete this key?"
+      text={`This deletes the key and its value (${counted(value.bytes, 'byte')}).`}
+      name={value.name}
+      buttonLabel="Delete"
+      onConfirm={async (typedName) => {
+        const { revision, context } = value;
+        await sendCommand('delete', { bucket: bucket.name, key: id, revision, context, typed: typedName });
+        onDeleted();
+      }}
+      onClose={onClose}
+    />
+  );
+}
+
 type Props = {
   readonly id: string;
   readonly bucket: BucketSummary;
@@ -118,7 +193,7 @@ type Props = {
 export function KeyDetail({ id, bucket, row, closeUrl, onWritten }: Props) {
   const version = row === undefined ? '' : `${row.revision} ${row.bytes} ${row.preview}`;
   const [{ value, failure, isDeleted }, reloadValue] = useValue(bucket.name, id, version);
-  const [action, setAction] = useState<'edit' | 'delete' | 'versions'>();
+  const [action, setAction] = useState<KeyAction>();
   const reload = (): void => {
     reloadValue();
     onWritten();
@@ -126,6 +201,10 @@ export function KeyDetail({ id, bucket, row, closeUrl, onWritten }: Props) {
   const finishAction = (): void => {
     setAction(undefined);
     reload();
+  };
+  const onDeleted = (): void => {
+    onWritten();
+    location.replace(closeUrl);
   };
   if (value === undefined) {
     return (
@@ -137,16 +216,9 @@ export function KeyDetail({ id, bucket, row, closeUrl, onWritten }: Props) {
       </p>
     );
   }
-  const isWritable = !isReadOnly(bucket);
-  const canEdit = isWritable && (bucket.merge === null || bucket.merge === 'siblings' || bucket.merge === 'newest');
   return (
     <>
-      <header>
-        <a class="back" href={closeUrl} aria-label="Back to the keys">
-          ←
-        </a>
-        <h2 class="key">{value.name}</h2>
-      </header>
+      <KeyHeader name={value.name} closeUrl={closeUrl} />
       <ValueMetadata value={value} merge={bucket.merge} />
       {failure === undefined ? null : (
         <p class="failure">{isDeleted ? 'This key no longer exists. Its last value is shown below.' : failure}</p>
@@ -156,53 +228,31 @@ export function KeyDetail({ id, bucket, row, closeUrl, onWritten }: Props) {
       ) : (
         <>
           <ValuePanel bucket={bucket} value={value} onDone={reload} />
-          <footer class="actions">
-            {canEdit && !isDeleted ? (
-              <button type="button" class="main" onClick={() => setAction('edit')}>
-                {value.shown.some(({ isCut }) => isCut) ? 'Replace' : 'Edit'}
-              </button>
-            ) : null}
-            <a class="button" href={queryUrlOf('file', { bucket: bucket.name, key: id })}>
-              Download
-            </a>
-            {bucket.history > 1 ? (
-              <button
-                type="button"
-                aria-expanded={action === 'versions'}
-                onClick={() => setAction(action === 'versions' ? undefined : 'versions')}
-              >
-                Versions
-              </button>
-            ) : null}
-            {isWritable ? (
-              <button type="button" class="danger" disabled={isDeleted} onClick={() => setAction('delete')}>
-                Delete ...
-              </button>
-            ) : null}
-          </footer>
+          <KeyActions
+            id={id}
+            bucket={bucket}
+            value={value}
+            isDeleted={isDeleted}
+            action={action}
+            onAction={setAction}
+          />
           {action === 'versions' ? (
             <Versions
               bucket={bucket.name}
               value={value}
               isDeleted={isDeleted === true}
-              isWritable={isWritable}
+              isWritable={!isReadOnly(bucket)}
               onDone={reload}
             />
           ) : null}
         </>
       )}
       {action === 'delete' ? (
-        <ConfirmDialog
-          title="Delete this key?"
-          text={`This deletes the key and its value (${counted(value.bytes, 'byte')}).`}
-          name={value.name}
-          buttonLabel="Delete"
-          onConfirm={async (typedName) => {
-            const { revision, context } = value;
-            await sendCommand('delete', { bucket: bucket.name, key: id, revision, context, typed: typedName });
-            onWritten();
-            location.replace(closeUrl);
-          }}
+        <DeleteDialog
+          id={id}
+          bucket={bucket}
+          value={value}
+          onDeleted={onDeleted}
           onClose={() => setAction(undefined)}
         />
       ) : null}

@@ -29,13 +29,25 @@ const isJson = (text: string): boolean => {
   }
 };
 
-export function EditForm({ bucket, value: latestValue, onDone, onCancel }: Props) {
+/** When the written value expires: at the same time as the one that it replaces, or after a new TTL. */
+function useExpiry(value: KeyValue | undefined, activeConflict: EditConflict | undefined) {
+  const [ttl, setTtl] = useState('');
+  const [keepsExpiry, setKeepsExpiry] = useState(true);
+  // The expiry that can be kept is that of the replaced value. With an older one, the key would vanish too early.
+  const lastExpiryMs = value === undefined ? null : (activeConflict?.theirs ?? value).expiresAtMs;
+  const isDeleted = activeConflict !== undefined && activeConflict.theirs === undefined;
+  const hasExpired = isDeleted && lastExpiryMs !== null && lastExpiryMs <= Date.now();
+  const expiresAtMs = hasExpired ? null : lastExpiryMs;
+  const fields = expiresAtMs !== null && keepsExpiry ? { expiresAtMs } : { ttl };
+  return { ttl, setTtl, keepsExpiry, setKeepsExpiry, hasExpired, expiresAtMs, fields };
+}
+
+/** The state of an edit, and how it is saved. */
+function useEdit({ bucket, value: latestValue, onDone }: Props) {
   // The key may change during the edit. The write must refer to the value that the edit began with.
   const [value] = useState(latestValue);
   const [name, setName] = useState('');
   const [content, setContent] = useState(() => contentOf(value));
-  const [ttl, setTtl] = useState('');
-  const [keepsExpiry, setKeepsExpiry] = useState(true);
   const [conflict, setConflict] = useState<EditConflict>();
   const [warning, setWarning] = useState<{ readonly text: string; readonly content: EditorContent }>();
   const [failure, setFailure] = useState<string>();
@@ -44,11 +56,7 @@ export function EditForm({ bucket, value: latestValue, onDone, onCancel }: Props
   const id = value?.id ?? idOf(name);
   const activeConflict = conflict?.id === id ? conflict : undefined;
   const activeWarning = warning?.content === content ? warning.text : undefined;
-  // The expiry that can be kept is that of the replaced value. With an older one, the key would vanish too early.
-  const lastExpiryMs = value === undefined ? null : (activeConflict?.theirs ?? value).expiresAtMs;
-  const isDeleted = activeConflict !== undefined && activeConflict.theirs === undefined;
-  const hasExpired = isDeleted && lastExpiryMs !== null && lastExpiryMs <= Date.now();
-  const expiresAtMs = hasExpired ? null : lastExpiryMs;
+  const expiry = useExpiry(value, activeConflict);
 
   /** Replaces `baseValue`, or creates the key if that is undefined. Shows both values if the key has changed since. */
   const write = async (bytes: Uint8Array, baseValue: KeyValue | undefined): Promise<void> => {
@@ -57,10 +65,15 @@ export function EditForm({ bucket, value: latestValue, onDone, onCancel }: Props
       const theirs = await fetchCurrentValue(bucket.name, id);
       if (!isSameValue(theirs, baseValue)) return setConflict({ id, theirs });
     }
-    const expiry = expiresAtMs !== null && keepsExpiry ? { expiresAtMs } : { ttl };
     const condition = { revision: baseValue?.revision ?? 0, context: baseValue?.context ?? null };
     try {
-      await sendCommand('put', { bucket: bucket.name, key: id, base64: toBase64(bytes), ...condition, ...expiry });
+      await sendCommand('put', {
+        bucket: bucket.name,
+        key: id,
+        base64: toBase64(bytes),
+        ...condition,
+        ...expiry.fields,
+      });
       onDone(id);
     } catch (error) {
       if (!isApiError(error, 'CONFLICT') || typeof error.told.fields.revision !== 'number') throw error;
@@ -86,47 +99,43 @@ export function EditForm({ bucket, value: latestValue, onDone, onCancel }: Props
     }
     setIsBusy(false);
   };
-  const isWarned = activeWarning !== undefined;
+  return {
+    id,
+    value,
+    name,
+    setName,
+    content,
+    setContent,
+    expiry,
+    activeConflict,
+    activeWarning,
+    failure,
+    isBusy,
+    save,
+  };
+}
+
+function KeyField({ name, onName }: { readonly name: string; readonly onName: (name: string) => void }) {
   return (
-    <form
-      class="edit"
-      onSubmit={(event) => {
-        event.preventDefault();
-        // Overriding a conflict or a warning takes a button of its own, so that a repeated Ctrl+Enter does neither.
-        void save({});
-      }}
-      onKeyDown={(event) => {
-        if (event.key === 'Escape') onCancel();
-        if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) event.currentTarget.requestSubmit();
-      }}
-    >
-      {value === undefined ? (
-        <>
-          <h2>New key in {bucket.name}</h2>
-          <label>
-            <span>Key</span>
-            <input
-              class="key"
-              required
-              value={name}
-              onInput={({ currentTarget }) => setName(currentTarget.value)}
-              ref={(input) => (name === '' && document.activeElement === document.body ? input?.focus() : undefined)}
-              autocapitalize="off"
-              spellcheck={false}
-            />
-          </label>
-        </>
-      ) : null}
-      {activeConflict === undefined ? null : (
-        <ConflictView
-          bucket={bucket.name}
-          conflict={activeConflict}
-          isNew={value === undefined}
-          hasExpired={hasExpired}
-          mine={content}
-        />
-      )}
-      <ValueField content={content} onContent={setContent} hasFocus={value !== undefined} />
+    <label>
+      <span>Key</span>
+      <input
+        class="key"
+        required
+        value={name}
+        onInput={({ currentTarget }) => onName(currentTarget.value)}
+        ref={(input) => (name === '' && document.activeElement === document.body ? input?.focus() : undefined)}
+        autocapitalize="off"
+        spellcheck={false}
+      />
+    </label>
+  );
+}
+
+function ExpiryFields({ bucket, expiry }: { bucket: BucketSummary; expiry: ReturnType<typeof useExpiry> }) {
+  const { ttl, setTtl, keepsExpiry, setKeepsExpiry, expiresAtMs } = expiry;
+  return (
+    <>
       {expiresAtMs === null ? null : (
         <label class="line">
           <input
@@ -154,42 +163,94 @@ export function EditForm({ bucket, value: latestValue, onDone, onCancel }: Props
           />
         </label>
       )}
+    </>
+  );
+}
+
+function EditActions({
+  edit,
+  onDone,
+  onCancel,
+}: Pick<Props, 'onDone' | 'onCancel'> & { edit: ReturnType<typeof useEdit> }) {
+  const { id, content, setContent, activeConflict, isBusy, save } = edit;
+  const isWarned = edit.activeWarning !== undefined;
+  return (
+    <footer class="actions">
+      {activeConflict === undefined && !isWarned ? (
+        <button key="save" type="submit" class="main" disabled={isBusy || id === ''} title="Ctrl+Enter">
+          Save
+        </button>
+      ) : (
+        <button
+          key="override"
+          type="button"
+          class="caution"
+          disabled={isBusy}
+          onClick={() => save({ overwrites: true, isWarned })}
+        >
+          {activeConflict === undefined ? 'Save anyway' : isWarned ? 'Save yours anyway' : 'Save yours'}
+        </button>
+      )}
+      {activeConflict === undefined ? null : (
+        <button type="button" onClick={() => (activeConflict.theirs === undefined ? onCancel() : onDone(id))}>
+          {activeConflict.theirs === undefined ? 'Leave it deleted' : 'Keep theirs'}
+        </button>
+      )}
+      <button type="button" onClick={onCancel} title="Esc">
+        Cancel
+      </button>
+      {content.form === 'text' && isJson(content.text) ? (
+        <button type="button" onClick={() => setContent({ ...content, text: indentedJson(content.text) })}>
+          Indent
+        </button>
+      ) : null}
+    </footer>
+  );
+}
+
+export function EditForm(props: Props) {
+  const { bucket, onDone, onCancel } = props;
+  const edit = useEdit(props);
+  const { value, name, content, setContent, expiry, activeConflict, activeWarning, failure, save } = edit;
+  return (
+    <form
+      class="edit"
+      onSubmit={(event) => {
+        event.preventDefault();
+        // Overriding a conflict or a warning takes a button of its own, so that a repeated Ctrl+Enter does neither.
+        void save({});
+      }}
+      onKeyDown={(event) => {
+        if (event.key === 'Escape') onCancel();
+        if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) event.currentTarget.requestSubmit();
+      }}
+    >
+      {value === undefined ? (
+        <>
+          <h2>New key in {bucket.name}</h2>
+          <KeyField name={name} onName={edit.setName} />
+        </>
+      ) : null}
+      {activeConflict === undefined ? null : (
+        <ConflictView
+          bucket={bucket.name}
+          conflict={activeConflict}
+          isNew={value === undefined}
+          hasExpired={expiry.hasExpired}
+          mine={content}
+        />
+      )}
+      <ValueField content={content} onContent={setContent} hasFocus={value !== undefined} />
+      <ExpiryFields bucket={bucket} expiry={expiry} />
       {failure === undefined ? null : (
         <p class="failure" role="alert">
           {failure}
         </p>
       )}
-      {isWarned ? <JsonWarning problem={activeWarning} hasIndexes={bucket.indexes.length > 0} /> : null}
-      <footer class="actions">
-        {activeConflict === undefined && !isWarned ? (
-          <button key="save" type="submit" class="main" disabled={isBusy || id === ''} title="Ctrl+Enter">
-            Save
-          </button>
-        ) : (
-          <button
-            key="override"
-            type="button"
-            class="caution"
-            disabled={isBusy}
-            onClick={() => save({ overwrites: true, isWarned })}
-          >
-            {activeConflict === undefined ? 'Save anyway' : isWarned ? 'Save yours anyway' : 'Save yours'}
-          </button>
-        )}
-        {activeConflict === undefined ? null : (
-          <button type="button" onClick={() => (activeConflict.theirs === undefined ? onCancel() : onDone(id))}>
-            {activeConflict.theirs === undefined ? 'Leave it deleted' : 'Keep theirs'}
-          </button>
-        )}
-        <button type="button" onClick={onCancel} title="Esc">
-          Cancel
-        </button>
-        {content.form === 'text' && isJson(content.text) ? (
-          <button type="button" onClick={() => setContent({ ...content, text: indentedJson(content.text) })}>
-            Indent
-          </button>
-        ) : null}
-      </footer>
+      {activeWarning === undefined ? null : (
+        <JsonWarning problem={activeWarning} hasIndexes={bucket.indexes.length > 0} />
+      )}
+      <EditActions edit={edit} onDone={onDone} onCancel={onCancel} />
     </form>
   );
 }

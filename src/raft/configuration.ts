@@ -112,7 +112,7 @@ export const membersOf = (configuration: Configuration): readonly ReplicaId[] =>
   ]),
 ];
 
-/** Returns `configuration` with the node name of each member, taken from `known` or else from `addedNodes`. */
+/** Returns `configuration` with the node name of each member, taken from `knownNodes` or else from `addedNodes`. */
 function withNodes(
   configuration: Configuration,
   knownNodes: Readonly<Record<number, string>> | undefined,

@@ -90,7 +90,7 @@ async function outcomeAt(
 ): Promise<string> {
   const settings = { lane: 'client', timeoutMs, signal: new AbortController().signal } as const;
   const attempt = await dial(new ServerPool([url]).next(), { name: 'test', servers: [url], tls }, settings);
-  if (!isConnection(attempt)) return attempt.what;
+  if (!isConnection(attempt)) return attempt.messageTemplate;
   attempt.destroy();
   return 'connected';
 }
@@ -210,7 +210,7 @@ test('TLS that only the server demands is verified against the address', async (
       const settings = { lane: 'client', timeoutMs: 60000, signal: new AbortController().signal };
       const servers = ['nats://127.0.0.1:' + port];
       const attempt = await dialLibrary(new ServerPool(servers).next(), { name: 'test', servers }, settings);
-      console.log(attempt.what ?? attempt.isEncrypted);
+      console.log(attempt.messageTemplate ?? attempt.isEncrypted);
       attempt.destroy?.();
     }`;
   const env = { ...process.env, NODE_EXTRA_CA_CERTS: caFile };

@@ -141,7 +141,7 @@ testDiallingSerially('a connection that fails names the certificate or login tha
       signal,
     });
     await server.stop();
-    return isConnection(attempt) ? 'connected' : attempt.what;
+    return isConnection(attempt) ? 'connected' : attempt.messageTemplate;
   };
   const at = `expired at ${new Date(past).toISOString().slice(0, 19)}Z\\)$`;
   t.regex(await failureWith('ca'), new RegExp(`\\(the CA certificate "CN=ca" in \\S+ca.pem ${at}`));

@@ -31,7 +31,7 @@ export class RequestForms {
     addBounded(this.deniedSubjects, subject);
   }
 
-  /** For a subject that is not about one bucket. */
+  /** Records that NATS denies this very subject, which is that of a batch or a transaction. */
   recordDeniedSubject(subject: string): void {
     addBounded(this.deniedSubjects, subject);
   }

@@ -79,7 +79,7 @@ export function mergeInfoOf({ merged }: OperationResult): MergeMetadata {
   }
 }
 
-/** Adds the metadata of a leaderless response. For a bucket with leaders it returns `shown` unchanged. */
+/** Adds the metadata of a leaderless response. For a bucket with leaders it returns `base` unchanged. */
 const withMergeInfo = <BaseResult extends object>(
   base: BaseResult,
   result: OperationResult,

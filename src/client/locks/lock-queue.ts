@@ -1,19 +1,19 @@
 /**
- * One client's place in the line for a lock, an election or a semaphore. The first `limit` clients in the line hold it.
+ * One client's place in the queue for a lock, an election or a semaphore. The first `limit` clients in the queue hold it.
  *
- *   {name}/KIND/ID                         The place. The revision of its first write is the client's ticket, and tickets order the line.
+ *   {name}/KIND/ID                         The ticket key. The revision of its first write is the client's ticket, and tickets order the queue.
  *   {name}/tickets/KIND-order/NUMBER-ID    The index entry, which lets a client find its predecessors with a short reverse scan.
  *   {name}/tickets/KIND-holders/ID         Only for holders of a semaphore, so that the first waiter needs one watch for all of them.
  *
- * All three are attached to the client's lease, which has the name of the place. Clients of release 0.2 write and read places only.
- * No other prefix may end in `/KIND/`, or its keys would be places in the line of another name.
+ * All three are attached to the client's lease, which has the name of the ticket key. Clients of release 0.2 write and read ticket keys only.
+ * No other prefix may end in `/KIND/`, or its keys would be ticket keys in the queue of another name.
  *
  * Invariants:
  * 1. A holder has seen, in linearizable reads after it got its ticket, that fewer than `limit` clients have a smaller one.
- * 2. While an indexed place exists, it has an index entry whose number is at most its ticket. As in Lamport's bakery algorithm, a client announces
+ * 2. While an indexed ticket key exists, it has an index entry whose number is at most its ticket. As in Lamport's bakery algorithm, a client announces
  *    itself before it draws a ticket: it writes a provisional entry under the revision of its lease. A waiter then moves the entry to its ticket.
  *    In an ordered bucket, keys have lower revisions than leases. There the entry is first moved to its own revision.
- * 3. The ID of an indexed place begins with `indexedIdPrefix`. All other places sort before it, and are read in full.
+ * 3. The ID of an indexed ticket key begins with `indexedIdPrefix`. All other ticket keys sort before it, and are read in full.
  * 4. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
  */
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
@@ -25,7 +25,7 @@ import type { LockWait } from './lock-wait.js';
 
 export type LockKind = 'lock' | 'semaphore' | 'election';
 
-/** The key prefixes of a line, and how many clients may hold it. */
+/** The key prefixes of a queue, and how many clients may hold it. */
 export type LockQueue = {
   readonly ticketPrefix: string;
   readonly indexPrefix: string;
@@ -51,7 +51,7 @@ const holdingValue = (ticket: number): string => JSON.stringify({ holding: ticke
 
 export const newWaiterId = ({ random }: LockDeps): string => indexedIdPrefix + randomId(random).toString('hex');
 
-/** A client in the line, as its place or its index entry shows it. */
+/** A client in the queue, as its ticket key or its index entry shows it. */
 type Contender = {
   readonly id: string;
   readonly key: string;
@@ -102,7 +102,7 @@ export class LockWaiter {
   }
 
   /**
-   * Resolves with the ticket once this client holds the lock. Rejects with LEASE_OVER if it lost its place in the line.
+   * Resolves with the ticket once this client holds the lock. Rejects with LEASE_OVER if it lost its place in the queue.
    */
   async acquire(): Promise<number> {
     this.indexKeyRevision = await this.put(this.indexKey, waitingValue);
@@ -124,7 +124,7 @@ export class LockWaiter {
   }
 
   /**
-   * Deletes this client's other keys if its place key was removed by force. That removal frees the lock, but waiters
+   * Deletes this client's other keys if its ticket key was removed by force. That removal frees the lock, but waiters
    * read the index, so the index entry must go too. If the lock is lost in any other way, the keys stay until the
    * holder releases them or the lease expires, which gives the holder time to stop its work.
    */
@@ -190,7 +190,7 @@ export class LockWaiter {
   }
 
   /**
-   * Whether a scan of the place keys, without the index, shows that this client holds the lock. A client with time to
+   * Whether a scan of the ticket keys, without the index, shows that this client holds the lock. A client with time to
    * wait reads one short page. A try-lock needs an exact result, or two try-locks could refuse each other, so it reads
    * more until it has one.
    */
@@ -278,7 +278,7 @@ export class LockWaiter {
     return revisions.size === 0 ? exactWatches : [{ prefix, isExact: false, revisions }, ...exactWatches];
   }
 
-  /** Marks this client as a holder of the semaphore. Resolves with the new revision of its place key. */
+  /** Marks this client as a holder of the semaphore. Resolves with the new revision of its ticket key. */
   private async announceHolding(): Promise<number> {
     const { lease, queue, id, indexKey, ticket } = this;
     const value = holdingValue(ticket);

@@ -1,4 +1,4 @@
-/** Shows who holds a lock, an election or a semaphore and who waits for it, without joining its line. */
+/** Shows who holds a lock, an election or a semaphore and who waits for it, without joining its queue. */
 
 import { type LockDeps, linearizable } from './deps.js';
 import { contenderFromTicket, type LockKind, lockQueueOf } from './lock-queue.js';
@@ -21,13 +21,13 @@ export function lockOfLease(lease: string): NamedLock | undefined {
   return /\{[^}]+\}/.test(name) ? { name, kind: kind as LockKind } : undefined;
 }
 
-/** The clients in the line, first one first. */
+/** The clients in the queue, first one first. */
 export async function readQueue(
   { keyClient, bucket }: Pick<LockDeps, 'keyClient' | 'bucket'>,
   { name, kind }: NamedLock,
   timeoutMs: number,
 ): Promise<readonly LockQueueEntry[]> {
-  // The store does not know the limit of a semaphore. If it is above 1, the holders mark their places.
+  // The store does not know the limit of a semaphore. If it is above 1, the holders mark their ticket keys.
   const queue = lockQueueOf(name, kind, 1);
   const contenders = [];
   for await (const item of keyClient.scan(bucket, {

@@ -118,7 +118,7 @@ export class OrderedFollower {
   private signal: AbortSignal | undefined;
   private writeCount = 0;
   private progress: OrderedMirrorProgress = { ...noProgress, isCopying: true, ordered: initialOrderedProgress };
-  /** The revision of the key that has `held`. */
+  /** The revision of the key that has `progress`. */
   private revision = 0;
   private pendingOutline: SourceOutlinePage | undefined;
   /** The time up to which the mirror is complete once the running comparison has ended. */

@@ -1,8 +1,9 @@
 /**
- * Replaces an ordered mirror with an empty bucket, when its source has another sequence of revisions. A sequence cannot go
- * back, so the mirror cannot copy in place. Watchers and backups see a bucket that was replaced.
+ * Replaces an ordered mirror with an empty bucket, when its source has another sequence of revisions. A sequence cannot
+ * go back, so the mirror cannot copy in place. Watchers and backups see a bucket that was replaced.
  *
- * The manager gives the new bucket the settings of the old one. What it cannot carry over goes through a note.
+ * The manager gives the new bucket the settings of the old one. What it cannot carry over goes through a record in
+ * `mirrorsBucket`.
  */
 import { isRingraftError } from '../../base/index.js';
 import {
@@ -18,7 +19,7 @@ import { fetchBuckets, runBucketCommand } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { commandTimeoutMs, fetchRules } from './rules.js';
 
-/** The note has the settings that came from the former source, and the indexes that did not. */
+/** The record has the settings that came from the former source, and the indexes that did not. */
 const handoverKeyOf = (bucket: Pick<MapBucket, 'id' | 'name'>): string => `${mirrorKeyPrefixOf(bucket)}/handover`;
 
 /** Requires that the progress has `isRenewing`. Safe to repeat. */

@@ -197,7 +197,7 @@ export class ManagerServer {
           fields,
           'could not start the cluster manager: retrying. Reads and writes do not need the manager; run `kvctl status` if this recurs',
         );
-      // The next `look` retries, unless the term has ended by then.
+      // The next `syncWithLeadership` retries, unless the term has ended by then.
       if (this.term === term) this.term = 0;
     }
   }

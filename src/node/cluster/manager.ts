@@ -14,6 +14,7 @@ import type { Bus } from '../../protocol/transport/index.js';
 import {
   allShards,
   type ClusterMap,
+  isMoving,
   type MapNode,
   type MapShard,
   type ShardReport,
@@ -29,7 +30,7 @@ import type { NodeWatch } from './node-watch.js';
 import { MoveQueue } from './placement/move-queue.js';
 import { MoveTargets } from './placement/move-targets.js';
 import { MoveWatch, type MoveWatchDeps } from './placement/move-watch.js';
-import { holdsNoReplicas, isMoving, replicaNodesOf, withMoveFinished } from './placement/planning.js';
+import { holdsNoReplicas, replicaNodesOf, withMoveFinished } from './placement/planning.js';
 import { AutoSplitter, draftFinishedSplits, draftGrowthSplits } from './placement/splits.js';
 import { ShardLoads } from './shard-loads.js';
 

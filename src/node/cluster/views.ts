@@ -8,6 +8,7 @@ import {
   type ClusterView,
   featureLevelOf,
   isDrainingOrDrained,
+  isMoving,
   type MapShard,
   type MoveView,
   type NodeView,
@@ -15,7 +16,7 @@ import {
 import type { Manager } from './manager.js';
 import type { NodeWatch } from './node-watch.js';
 import { placementView } from './placement/placement-view.js';
-import { isMoving, isStranded, replicaNodesOf, upNodesOf } from './placement/planning.js';
+import { isStranded, replicaNodesOf, upNodesOf } from './placement/planning.js';
 
 function nodeViews(map: ClusterMap, nodeWatch: NodeWatch): readonly NodeView[] {
   const counts = new Map<NodeId, { replicas: number; leaving: number; preferred: number }>();

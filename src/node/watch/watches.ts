@@ -110,7 +110,7 @@ export class Watches {
   }
 
   /**
-   * Like `answer`, with callbacks, so that a waiting request retains only those callbacks and its selection of keys.
+   * Like `watchOnce`, with callbacks, so that a waiting request retains only those callbacks and its selection of keys.
    */
   watch<Message>(query: WatchQuery<Message>, responseSink: ResponseSink<Message>): void {
     const { bucket, selection, since, isForSite } = query;

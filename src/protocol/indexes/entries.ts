@@ -1,15 +1,15 @@
 /**
- * The order-preserving byte encoding of secondary index entries. An entry is an encoded value, and a place is an entry
+ * The order-preserving byte encoding of secondary index entries. An entry is an encoded value, and an index key is an entry
  * followed by the user key. They are stored on disk and sent between nodes (docs/internals/data-format.md), so changing
  * the encoding loses entries.
  *
- *   place = entry user-key
+ *   index-key = entry user-key
  *   entry = kind:u8 rest
  *     16 null, 17 false, 18 true
  *     32 number: an f64, with all bits flipped if it is negative, otherwise only the sign bit
  *     48 string: its bytes with 00 escaped as 00 ff, then 00 01; if truncated, 00 02 and a 16-byte hash
  *
- * Invariant: no entry is a prefix of another, so places sort by entry and then by key.
+ * Invariant: no entry is a prefix of another, so index keys sort by entry and then by key.
  */
 import { createHash } from 'node:crypto';
 import { prefixEnd, RingraftError } from '../../base/index.js';
@@ -170,7 +170,7 @@ export const tooManyElementsMessage = ({ name, on }: { readonly name: string; re
   // This text must stay: clients extract the name of the index from it when an error has no field for it.
   `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`;
 
-/** Returns the offset in an index key (a "place") at which the entry ends and the user key begins. */
+/** Returns the offset in an index key at which the entry ends and the user key begins. */
 function endOfEntry(indexKey: Buffer): number {
   if (indexKey[0] === IndexEntryKind.Number) return numberBytes;
   if (indexKey[0] !== IndexEntryKind.Text) return 1;
@@ -186,7 +186,7 @@ function endOfEntry(indexKey: Buffer): number {
 
 export const userKeyOfIndexKey = (indexKey: Buffer): Buffer => indexKey.subarray(endOfEntry(indexKey));
 
-/** A range [gte, lt) of index keys ("places"), each an encoded value followed by the user key. */
+/** A range [gte, lt) of index keys, each an encoded value followed by the user key. */
 export type IndexKeyRange = { readonly gte: Buffer; readonly lt: Buffer };
 
 const rangeWithPrefix = (start: Buffer): IndexKeyRange => ({ gte: start, lt: prefixEnd(start) as Buffer });

@@ -26,7 +26,7 @@ export class WireReader {
   private offset = 0;
   private end: number;
 
-  /** `what` names the expected message in error messages. */
+  /** `messageName` names the expected message in error messages. */
   constructor(
     private readonly bytes: Buffer,
     private readonly messageName: string,

@@ -1,12 +1,12 @@
 /**
- * The working assignment of shards to nodes while a plan is computed. A holding is one replica on one node. It uses
+ * The working assignment of shards to nodes while a plan is computed. A slot is one replica on one node. It uses
  * plain mutable typed arrays: a plan of 100,000 shards accesses them hundreds of millions of times, and a shard-by-node
  * table would take hundreds of megabytes.
  *
  * Invariants:
  * 1. A shard is held by at most `replication` nodes, all distinct.
  * 2. The nodes that hold a shard are within the bounds of their domains, or can be completed to be (`DomainSpread`).
- * 3. Every holding is in its node's linked list, so a node's shards are found without scanning all shards.
+ * 3. Every slot is in its node's linked list, so a node's shards are found without scanning all shards.
  */
 import { assert } from '../../base/index.js';
 import type { DomainSpread } from './spread.js';
@@ -35,7 +35,7 @@ export type AssignmentProblem = {
   readonly walk?: (shard: number, accept: (node: number) => boolean) => number | undefined;
 };
 
-/** No node, or no holding. */
+/** No node, or no slot. */
 export const noIndex = -1;
 
 export class AssignmentTable {
@@ -47,12 +47,12 @@ export class AssignmentTable {
   private spreadShard = noIndex;
   private spreadExcludedNode = noIndex;
   private readonly replicaCounts: Uint8Array;
-  /** The node of holding `shard * copies + slot`, and the holding's neighbours in the list of that node. */
+  /** The node of slot `shard * replication + replica`, and the slot's neighbours in the list of that node. */
   private readonly nodeBySlot: Int32Array;
   private readonly nextSlot: Int32Array;
   private readonly previousSlot: Int32Array;
   private readonly headSlot: Int32Array;
-  /** 1 for a holding that is not in the current placement. */
+  /** 1 for a slot that is not in the current placement. */
   private readonly isNew: Uint8Array;
 
   constructor(readonly problem: AssignmentProblem) {
@@ -183,7 +183,7 @@ export class AssignmentTable {
     (this.load[node] as number)--;
   }
 
-  /** `firstSlotOf` and `slotAfter` iterate over a node's holdings, and return `noIndex` at the end. */
+  /** `firstSlotOf` and `slotAfter` iterate over a node's slots, and return `noIndex` at the end. */
   firstSlotOf(node: number): number {
     return this.headSlot[node] as number;
   }
@@ -192,7 +192,7 @@ export class AssignmentTable {
     return this.nextSlot[slot] as number;
   }
 
-  /** `placementCost` of the holding's shard on its node. */
+  /** `placementCost` of the slot's shard on its node. */
   slotCost(slot: number): number {
     return this.isNew[slot] as number;
   }

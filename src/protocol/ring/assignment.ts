@@ -218,7 +218,7 @@ class AssignmentSolver {
     this.assignment.addReplica(shard, to);
   }
 
-  /** Moves replicas to one node from the overloaded nodes (`givers`), fullest first. */
+  /** Moves replicas to one node from the overloaded nodes (`sources`), fullest first. */
   private moveReplicasTo(to: number, sources: readonly number[], { highWatermarks, lowWatermarks }: PathKind): void {
     let candidates = sources.filter((node) => node !== to);
     // While only `to` gains replicas, a shard that did not fit will not fit later, so each giver's list is traversed

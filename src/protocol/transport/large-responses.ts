@@ -1,7 +1,7 @@
 /**
  * Paces large responses to prevent head-of-line blocking. A connection sends in order, so one client that reads a lot
  * would delay the small responses of all other clients. The bytes of large responses in flight are therefore limited,
- * in total and per client ("asker"). The rest wait, and clients are served round-robin.
+ * in total and per client. The rest wait, and clients are served round-robin.
  *
  * Invariants:
  * 1. A response is either sent or refused, once.

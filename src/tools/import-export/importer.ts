@@ -4,8 +4,8 @@
  * Invariants:
  * 1. Among records with the same key, the last one in the file is stored, in whatever order the batches arrive. With
  *    `ifAbsent` it is the first one.
- * 2. Every record before the line `allBefore` was stored, left out on purpose, or put aside in the rejects file.
- * 3. Unless the import stops early, every record is counted once in `StoreRecordsResult` or passed to `putAside`.
+ * 2. Every record before the line `allBefore` was stored, left out on purpose, or written to the rejects file.
+ * 3. Unless the import stops early, every record is counted once in `StoreRecordsResult` or passed to `onRejected`.
  * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  * 5. A record is not refused for a unique value that an earlier write frees. A record that a later one of its
  *    batch replaces is not written, and frees nothing.
@@ -62,7 +62,7 @@ export type StoreRecordsOptions = {
   readonly signal: AbortSignal;
   readonly onStored?: (records: readonly ImportedRecord[]) => void;
   /** Receives each record that cannot be stored. If undefined, the first such record stops the import. */
-  readonly putAside?: ((rejectedRecord: BadRecord) => void) | undefined;
+  readonly onRejected?: ((rejectedRecord: BadRecord) => void) | undefined;
   readonly ifAbsent?: boolean;
   /** The CRDT type of the bucket, if it holds counters, sets, flags or maps. */
   readonly merge?: CrdtKind | undefined;
@@ -110,7 +110,7 @@ type Batch = {
    * tried.
    */
   readonly records: Map<string, ImportedRecord[]>;
-  /** Records with an empty key. Each is put aside when the batch is sent; they do not count as duplicates. */
+  /** Records with an empty key. Each is rejected when the batch is sent; they do not count as duplicates. */
   readonly keyless: ImportedRecord[];
   readonly uniqueValues: Set<string>;
   readonly firstLine: number;
@@ -138,7 +138,7 @@ export async function storeRecords(
 }
 
 class Importer {
-  private readonly done: StoreRecordsResult = {
+  private readonly result: StoreRecordsResult = {
     stored: 0,
     replaced: 0,
     present: 0,
@@ -191,18 +191,18 @@ class Importer {
     // The records read before a parse error are still stored, so that the import of the repaired file can resume there.
     if (!this.isStopped) await this.flush();
     await this.inFlight.waitForAll();
-    this.done.allBefore = Math.min(line, this.firstFailedLine, this.batch?.firstLine ?? line);
-    this.done.failure ??= readFailure?.error;
-    return this.done;
+    this.result.allBefore = Math.min(line, this.firstFailedLine, this.batch?.firstLine ?? line);
+    this.result.failure ??= readFailure?.error;
+    return this.result;
   }
 
   private get isStopped(): boolean {
-    return this.done.failure !== undefined || this.options.signal.aborted;
+    return this.result.failure !== undefined || this.options.signal.aborted;
   }
 
   private rejectRecord(rejectedRecord: BadRecord): void {
-    if (this.options.putAside === undefined) throw rejectedRecord.error;
-    this.options.putAside(rejectedRecord);
+    if (this.options.onRejected === undefined) throw rejectedRecord.error;
+    this.options.onRejected(rejectedRecord);
   }
 
   /**
@@ -211,15 +211,15 @@ class Importer {
    */
   private detachSource(parsedRecord: ImportedRecord): ImportedRecord {
     if (parsedRecord.source === undefined) return parsedRecord;
-    return { ...parsedRecord, source: this.options.putAside === undefined ? '' : detachString(parsedRecord.source) };
+    return { ...parsedRecord, source: this.options.onRejected === undefined ? '' : detachString(parsedRecord.source) };
   }
 
   private add(keyId: string, parsedRecord: ImportedRecord, uniqueValues: readonly string[]): void {
     const record = this.detachSource(parsedRecord);
     const { wallMs = Date.now } = this.options;
-    if (keyId === '' && this.options.putAside === undefined) throw emptyKeyRecord(record).error;
+    if (keyId === '' && this.options.onRejected === undefined) throw emptyKeyRecord(record).error;
     if (keyId !== '' && record.expiresAtMs !== undefined && record.expiresAtMs <= wallMs()) {
-      this.done.expired++;
+      this.result.expired++;
       return;
     }
     this.batch ??= {
@@ -286,13 +286,14 @@ class Importer {
       );
       const outcomes = await this.putRetryingDuplicates(earlierBatchesDone, attemptedRecords);
       const stored = attemptedRecords.filter((_, index) => outcomes[index]?.ok);
-      this.done.stored += stored.length;
-      for (const { line } of stored) this.done.lastStoredLine = Math.max(this.done.lastStoredLine, line);
+      this.result.stored += stored.length;
+      for (const { line } of stored) this.result.lastStoredLine = Math.max(this.result.lastStoredLine, line);
       onStored?.(stored);
       pendingByKey = pendingByKey.filter((sameKeyRecords, index) => {
         const outcome = outcomes[index] as Settled<unknown>;
-        if (outcome.ok) this.done[ifAbsent ? 'present' : 'replaced'] += sameKeyRecords.length;
-        else if (ifAbsent && isRingraftError(outcome.error, 'CONFLICT')) this.done.present += 1 + sameKeyRecords.length;
+        if (outcome.ok) this.result[ifAbsent ? 'present' : 'replaced'] += sameKeyRecords.length;
+        else if (ifAbsent && isRingraftError(outcome.error, 'CONFLICT'))
+          this.result.present += 1 + sameKeyRecords.length;
         else
           return (
             this.rejectOrStop(attemptedRecords[index] as ImportedRecord, outcome.error, sameKeyRecords) &&
@@ -399,20 +400,20 @@ class Importer {
    * unavailable cluster, stops the import.
    */
   private rejectOrStop(record: ImportedRecord, error: Error, sameKeyRecords: readonly ImportedRecord[]): boolean {
-    const { putAside } = this.options;
+    const { onRejected } = this.options;
     const errorWithLine = withLine(record.line, error);
-    if (putAside === undefined || !isInputError(error)) {
+    if (onRejected === undefined || !isInputError(error)) {
       this.stop(Math.min(record.line, sameKeyRecords[0]?.line ?? record.line), errorWithLine);
       return false;
     }
-    putAside(badRecord(record.line, sourceOf(record), errorWithLine));
+    onRejected(badRecord(record.line, sourceOf(record), errorWithLine));
     return true;
   }
 
   /** Records a failure that leaves the import undone from `line` on. The failure with the lowest line is reported. */
   private stop(line: number, failure: unknown): void {
-    if (line < this.firstFailedLine) [this.firstFailedLine, this.done.failure] = [line, failure];
-    if (isRingraftError(failure) && failure.happened === 'unknown') this.done.hasUnknownWrites = true;
+    if (line < this.firstFailedLine) [this.firstFailedLine, this.result.failure] = [line, failure];
+    if (isRingraftError(failure) && failure.happened === 'unknown') this.result.hasUnknownWrites = true;
   }
 }
 

@@ -1,7 +1,7 @@
 /**
  * Row accounting for an import: how many rows had each outcome.
  *
- * Invariant: if the import ran to its end, read = stored + replaced + put aside + present + expired + left out.
+ * Invariant: if the import ran to its end, read = stored + replaced + rejected + present + expired + left out.
  */
 import { assert } from '../../base/index.js';
 import { formatCount, pluralize } from '../../base/text/index.js';

@@ -228,7 +228,7 @@ class BucketMove {
     return reachedRevision;
   }
 
-  /** Undefined if the source has changed since it had the state `before`. */
+  /** Undefined if the source has changed since it had the state `stateBefore`. */
   private async compare({ config, state: stateBefore }: JetStreamInfo): Promise<VersionComparisonResult | undefined> {
     const canExpire = ttlOf(config) > 0 || config.allow_msg_ttl === true;
     let checkedUpTo = stateBefore.last_seq;

@@ -6,8 +6,8 @@
  *    committed entry that any survivor has. The one exception is an older replica with the last copy of a split-off
  *    half (`sourceOf`).
  * 2. Every position on the ring has one source. A chosen replica that has not applied a split still has the keys of the
- *    upper half, and splits again. Its new half is kept only if no replica of that half survives; otherwise the
- *    surviving half is forced.
+ *    upper half, and splits again. Its new child shard is kept only if no replica of that child shard survives;
+ *    otherwise the surviving child shard is forced.
  */
 import { type BucketId, type NodeId, noReplica, type ShardId, systemShardId } from '../../base/index.js';
 import {
@@ -79,7 +79,7 @@ export class RecoveryPlanner {
   plan(namedLostNodes: readonly NodeId[]): RecoveryPlan {
     const { survey } = this;
     const { map } = survey;
-    // Parents are planned first: a split-off half has a greater id than its parent shard.
+    // Parents are planned first: a child shard has a greater id than its parent shard.
     for (const shard of allShards(map).toSorted((a, b) => a.id - b.id)) this.plans.set(shard.id, this.planOf(shard));
     const shards = [...this.plans.values()];
     const sources = new Set(shards.flatMap((plan) => ('source' in plan ? [plan.source] : [])));
@@ -123,8 +123,8 @@ export class RecoveryPlanner {
   }
 
   /**
-   * Chooses the newest replica that still has the keys of every split-off half without a survivor. A learner discards
-   * the half when it applies a split, so an older replica may have the last copy of those keys.
+   * Chooses the newest replica that still has the keys of every child shard without a survivor. A learner discards
+   * the child shard when it applies a split, so an older replica may have the last copy of those keys.
    */
   private sourceOf({ id }: MapShard, newestFirst: readonly SourceReplica[]): SourceReplica | undefined {
     const childArcStarts = this.survey.map.shards
@@ -190,8 +190,8 @@ function canElect(newestFirst: readonly SourceReplica[], survivingReplicas: read
 }
 
 /**
- * Whether a log has a split that is in no surviving map. Its replica would wait forever for a map with the new half.
- * Forcing the shard removes that entry from the log.
+ * Whether a log has a split that is in no surviving map. Its replica would wait forever for a map with the new child
+ * shard. Forcing the shard removes that entry from the log.
  */
 const hasLostSplit = (survivingReplicas: readonly SourceReplica[], { shards }: ClusterMap): boolean =>
   survivingReplicas.some(({ splitsInto }) => splitsInto > shards.length);

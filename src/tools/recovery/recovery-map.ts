@@ -168,8 +168,8 @@ export class RecoveryMapBuilder {
   }
 
   /**
-   * A split-off half gets a greater term than its parent shard, so that if the parent repeats the split, the duplicate
-   * half is discarded.
+   * A child shard gets a greater term than its parent shard, so that if the parent repeats the split, the duplicate
+   * child shard is discarded.
    */
   private termOf({ split }: MapShard): number {
     return split === undefined ? this.firstTerm : this.termOf(this.shards.get(split.from) as MapShard) + termLeap;

@@ -19,7 +19,7 @@ import { type NodeId, type ReplicaId, type ShardId, systemShardId } from '../../
 import { applyChange, checkMap } from '../../../src/node/cluster/map/map-changes.js';
 import { foundingRecords, historyOfRecords, mapOfRecords } from '../../../src/node/cluster/map/map-records.js';
 import { stuckAfterFaultMs } from '../../../src/node/cluster/placement/move-watch.js';
-import { isMoving, movesInFlight } from '../../../src/node/cluster/placement/planning.js';
+import { movesInFlight } from '../../../src/node/cluster/placement/planning.js';
 import { isLeaderlessGroup } from '../../../src/node/leaderless/index.js';
 import type { Host } from '../../../src/node/multiraft/index.js';
 import { isPlacedOn } from '../../../src/node/multiraft/map/local-map.js';
@@ -30,6 +30,7 @@ import {
   decodeCommandBatch,
   featureLevelOf,
   generationOf,
+  isMoving,
   type MapChange,
   type MapShard,
   type NodeCondition,

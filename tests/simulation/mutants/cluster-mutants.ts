@@ -3,9 +3,9 @@ import { newestFeatureLevel } from '../../../src/base/index.js';
 import { FoundingStates } from '../../../src/node/cluster/bootstrap/founding-states.js';
 import { FeatureLevels } from '../../../src/node/cluster/feature-levels.js';
 import { Manager } from '../../../src/node/cluster/manager.js';
-import { isMoving } from '../../../src/node/cluster/placement/planning.js';
 import { SystemShard } from '../../../src/node/multiraft/administration/system-shard.js';
 import { MapSaver } from '../../../src/node/multiraft/map/map-saver.js';
+import { isMoving } from '../../../src/protocol/wire/index.js';
 
 /** The manager treats a move as complete as soon as it starts, without a report that the new replica votes. */
 function moveNotWaitedFor(): void {

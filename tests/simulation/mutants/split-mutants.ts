@@ -2,10 +2,9 @@
 
 import { supports } from '../../../src/base/index.js';
 import { Manager } from '../../../src/node/cluster/manager.js';
-import { isMoving } from '../../../src/node/cluster/placement/planning.js';
 import { splitShard } from '../../../src/node/cluster/placement/splits.js';
 import { ringHash } from '../../../src/protocol/ring/index.js';
-import { defaultSplitPosition, featureLevelOf, splittingShards } from '../../../src/protocol/wire/index.js';
+import { defaultSplitPosition, featureLevelOf, isMoving, splittingShards } from '../../../src/protocol/wire/index.js';
 import { isOnArc } from '../../../src/storage/state-machine/records/keys.js';
 import { lockKey } from '../../../src/storage/state-machine/records/transaction-records.js';
 import { TransactionTable } from '../../../src/storage/state-machine/shards/transaction-table.js';

@@ -5,12 +5,12 @@
  */
 import type { ExecutionContext } from 'ava';
 import type { ShardId } from '../../../src/base/index.js';
-import { isMoving } from '../../../src/node/cluster/placement/planning.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
 import {
   allShards,
   type ClusterMap,
   type ClusterSettings,
+  isMoving,
   type ManagerAnswer,
   type ManagerRequest,
   type MapChange,

@@ -13,7 +13,6 @@ import {
 } from '../../../src/base/index.js';
 import { type FailureDetectorOptions, foundingMap } from '../../../src/node/cluster/index.js';
 import {
-  isMoving,
   isStranded,
   leadersToSpread,
   plannedShards,
@@ -27,6 +26,7 @@ import {
   type ClusterSettings,
   canPackLeaders,
   featureLevelOf,
+  isMoving,
   leadingNodeOf,
   type MapChange,
   type MapNode,

@@ -28,7 +28,7 @@ export class RequestAttempt {
   message: OutgoingMessage | undefined = undefined;
   sendCount = 1;
   resendDueMs = 0;
-  /** When the last copy was published, and its position in the connection's `Traffic`. */
+  /** When the last copy was published, and its position in the connection's `LaneTraffic`. */
   lastSentMs: number;
   trafficPosition = 0;
 

@@ -229,7 +229,10 @@ export class Exchange {
     if (sendCount === 1) this.queueDelay.recordResponse(timeoutFactor, nowMs - sentMs, nowMs);
   }
 
-  /** `read` returns an unsettled request's result in a response, or throws its error. Returns whether it has succeeded. */
+  /**
+   * `parseResult` returns an unsettled request's result in a response, or throws its error. Returns whether it has
+   * succeeded.
+   */
   onResult(pending: PendingRequest, attempt: RequestAttempt, parseResult: () => unknown): boolean {
     let result: unknown;
     try {

@@ -30,8 +30,8 @@ export class Cohort<Member extends CohortMember> {
   }
 
   /**
-   * Records a heartbeat: the node holds `heldRequests` of the cohort's requests, and has pushed them `pushed` pages. Those were
-   * sent before the heartbeat, so any that has not arrived is lost.
+   * Records a heartbeat: the node holds `heldRequests` of the cohort's requests, and has pushed them `pushedPages`
+   * pages. Those were sent before the heartbeat, so any that has not arrived is lost.
    */
   onHeartbeat(node: string, heldRequests: number, pushedPages = 0): void {
     this.reports.set(node, { heldRequests, silentTicks: 0 });

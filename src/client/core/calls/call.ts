@@ -66,7 +66,7 @@ export abstract class Call {
   /** The position in the list of calls that wait, or in that of admitted calls. */
   slot = -1;
   admittedMs = 0;
-  /** The lane of `Admission` in which it occupies a slot. */
+  /** The lane of `CallAdmission` in which it occupies a slot. */
   lane: unknown = undefined;
 
   constructor(readonly timeoutMs: number) {}

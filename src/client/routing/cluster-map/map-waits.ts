@@ -43,7 +43,8 @@ const joinWithinMs = 50;
 const maxLookups = 256;
 
 type Lookup = {
-  readonly outcome: Promise<MapBucket | undefined> /** It serves the calls that were made before this time. */;
+  readonly outcome: Promise<MapBucket | undefined>;
+  /** It serves the calls that were made before this time. */
   joinableUntilMs: number;
   isRunning: boolean;
 };

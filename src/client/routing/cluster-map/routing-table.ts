@@ -71,7 +71,7 @@ export class RoutingTable {
   hasRegions = false;
   /**
    * Called when a newer map begins or ends a split, with each new shard and the shard that held its keys before.
-   * `changed` has the shards between whose sessions keys have moved, or are about to.
+   * `changedShards` has the shards between whose sessions keys have moved, or are about to.
    */
   onNewArcs: (
     childShards: readonly (readonly [half: ShardId, whole: ShardId])[],

@@ -62,7 +62,7 @@ const conflictOf = ({ place, foundRevision }: FailedCondition): OperationOutcome
   expiresAtMs: 0,
 });
 
-/** The transaction for the assumption that the conditions in `failed` do not hold, and that all others do. */
+/** The transaction for the assumption that the conditions in `failedList` do not hold, and that all others do. */
 export function withAssumedConditions(
   transaction: RefusableTransaction,
   conditions: readonly WriteCondition[],

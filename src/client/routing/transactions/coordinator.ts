@@ -1,7 +1,7 @@
 /**
  * The transaction coordinator. It runs a single-shard transaction in one step, and a multi-shard transaction by
- * two-phase commit (docs/internals/protocol.md, "Transactions"). `home` is a key of the primary shard, which makes and
- * records the decision.
+ * two-phase commit (docs/internals/protocol.md, "Transactions"). The primary key (`home` on the wire) is a key of the
+ * primary shard, which makes and records the decision.
  *
  * Invariants:
  * 1. Nothing takes effect before the primary shard has decided, so an earlier failure has not happened.
@@ -68,7 +68,7 @@ export type CoordinatorDeps = Pick<Runtime, 'clock' | 'random'> & {
 };
 
 type FinishedAttempts = {
-  /** The `home` key of one of the attempts, which routes the Forget step. */
+  /** The primary key of one of the attempts, which routes the Forget step. */
   readonly primaryKey: KeyName;
   readonly attempts: Buffer[];
   readonly timer: Timer;

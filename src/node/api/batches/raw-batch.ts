@@ -78,7 +78,7 @@ async function runRawBatch(
   return { payload: Buffer.from(JSON.stringify(results)), headers: { [contentTypeHeader]: 'application/json' } };
 }
 
-/** `waitedMs` is the time in the node's queue. Throws BAD_REQUEST unless the fault is that of a single write. */
+/** `waitedMs` is the time in the node's queue. Throws BAD_REQUEST unless only a single write is invalid. */
 export function prepareRawBatch(
   endpoint: string,
   bucket: string,

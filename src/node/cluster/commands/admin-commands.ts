@@ -21,6 +21,7 @@ import {
   type ClusterSettings,
   featureLevelOf,
   isDrainingOrDrained,
+  isMoving,
   leadersSettings,
   type ManagerRequest,
   type MapNode,
@@ -31,7 +32,7 @@ import {
   splittingShards,
 } from '../../../protocol/wire/index.js';
 import type { ChangeDraft } from '../map/map-keeper.js';
-import { holdsNoReplicas, isMoving, replicaNodesOf, upNodesOf, withTargetNodes } from '../placement/planning.js';
+import { holdsNoReplicas, replicaNodesOf, upNodesOf, withTargetNodes } from '../placement/planning.js';
 import { maxMembers } from '../swim/index.js';
 import { levelTooLowError } from './level-refusal.js';
 

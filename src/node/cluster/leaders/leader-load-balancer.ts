@@ -52,7 +52,7 @@ function loadsByLeader({ shards }: ClusterMap, sample: LoadSample): LoadByNode {
 }
 
 /**
- * Returns the connected components ("circles") of nodes that can pass leaderships to each other, directly or
+ * Returns the connected components of nodes that can pass leaderships to each other, directly or
  * indirectly. A node that may lead no shard is in none.
  */
 function connectedComponents(candidates: LeaderCandidates): readonly (readonly NodeId[])[] {

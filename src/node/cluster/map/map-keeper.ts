@@ -109,7 +109,7 @@ export class MapKeeper {
     return this.map;
   }
 
-  /** Returns the changes before epoch `before`, newest first. */
+  /** Returns the changes before epoch `beforeEpoch`, newest first. */
   history(limit: number, beforeEpoch = Number.POSITIVE_INFINITY): readonly MapChange[] {
     return this.changes
       .filter(({ epoch }) => epoch < beforeEpoch)

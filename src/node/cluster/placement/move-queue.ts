@@ -12,6 +12,7 @@ import {
   allShards,
   type ClusterMap,
   isDrainingOrDrained,
+  isMoving,
   type MapShard,
   pendingMoveCount,
   splittingShards,
@@ -21,7 +22,6 @@ import type { NodeWatch } from '../node-watch.js';
 import { isReachable, type MoveTargets } from './move-targets.js';
 import type { MoveWatch } from './move-watch.js';
 import {
-  isMoving,
   isStranded,
   type MovePlan,
   movesInFlight,

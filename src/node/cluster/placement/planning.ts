@@ -25,8 +25,6 @@ import {
   pendingMoveCount,
 } from '../../../protocol/wire/index.js';
 
-export { isMoving };
-
 /** A shard and the nodes that should hold its replicas. */
 export type PlannedShard = {
   readonly shardId: ShardId;

@@ -12,6 +12,7 @@ import {
   defaultSplitPosition,
   featureLevelOf,
   formatRingPosition,
+  isMoving,
   type MapShard,
   maxShardCount,
   mirrorBlockingSplits,
@@ -21,7 +22,6 @@ import {
 import { badRequest, shardOf } from '../commands/admin-commands.js';
 import { type ChangeDraft, shardsPerChange } from '../map/map-keeper.js';
 import type { ShardLoadSource } from '../shard-loads.js';
-import { isMoving } from './planning.js';
 
 /**
  * Limits the concurrent splits that the manager starts by itself, because operations on each upper half wait for an

@@ -92,8 +92,8 @@ export class FailureDetector {
   }
 
   /**
-   * Sets the facts that this node gossips about itself. The map epoch is sent immediately, and the rest at most once
-   * per `factsIntervalMs`.
+   * Sets the metadata that this node gossips about itself. The map epoch goes out with the next message, and the rest
+   * at most once per `factsIntervalMs`.
    */
   setMetadata(metadata: NodeFacts): void {
     this.ownRecord.setMetadata(metadata);

@@ -69,7 +69,7 @@ export class ClaimedDirectory {
       const change = computeChange();
       if (change === undefined) return;
       const record = { ...this.record, ...change };
-      await retryWhileDiskFull(() => this.file.write(JSON.stringify(record)));
+      await writeUntilStored(() => this.file.write(JSON.stringify(record)));
       this.record = record;
     });
     this.pendingUpdates = updateDone.catch(() => {});
@@ -127,7 +127,7 @@ export async function readClusterId(directory: string): Promise<string | undefin
 /**
  * Retries while the disk is full. Waiting is safe, because no record of the new level is written before this succeeds.
  */
-async function retryWhileDiskFull(write: () => Promise<void>): Promise<void> {
+async function writeUntilStored(write: () => Promise<void>): Promise<void> {
   for (;;) {
     try {
       return await write();

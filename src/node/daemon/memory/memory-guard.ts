@@ -45,8 +45,8 @@ export type MemoryLimits = {
 };
 
 /**
- * The places where entries pile up in a follower whose disk is slower than the majority's, and the value cache's
- * overhead, and the engine's own memory.
+ * What the guard reads to explain the memory in use. In a follower whose disk is slower than the majority's, entries
+ * pile up in the log and the store. The value cache's overhead and the engine's own memory add to them.
  */
 export type NodeMemoryBacklog = {
   readonly wal: { readonly writingSinceMs: number | undefined };

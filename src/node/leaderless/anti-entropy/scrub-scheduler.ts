@@ -92,7 +92,7 @@ export class ScrubScheduler {
   }
 
   /**
-   * Returns the latest results, and scrubs as soon as possible those shards of `order` that this node is responsible
+   * Returns the latest results, and scrubs as soon as possible those shards of `shardIds` that this node is responsible
    * for.
    */
   requestScrubs(shardIds: readonly ShardId[]): ShardComparisons {

@@ -1,8 +1,8 @@
 /**
  * Tombstone garbage collection. The tombstone of a register or count is removed once no write that it must suppress can
  * still arrive (`../replicas/tombstone-rule.ts`). A node with tombstones periodically requests every node's clock of
- * the shard, and removes nothing unless all respond. `sites.ts` collects the tombstones of buckets that two sites
- * write.
+ * the shard, and removes nothing unless all respond. `shared-tombstone-collector.ts` collects the tombstones of buckets
+ * that two sites write.
  */
 import type { Clock, ShardId, Timer } from '../../../base/index.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';

@@ -1,6 +1,6 @@
 /**
  * Admission control for reads and writes of large objects. A request of a few bytes can cost as much as its key holds,
- * so such requests queue for one of a few slots (`slot` in identifiers), while requests for small objects pass at once.
+ * so such requests queue for one of a few slots, while requests for small objects pass at once.
  *
  * Invariants:
  * 1. A request is admitted before its object is decoded. A waiting request holds no value.

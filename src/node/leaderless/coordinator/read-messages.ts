@@ -4,7 +4,7 @@
  * A read that returns no value requests outlines. The outline of a large object is its entries with empty values, which
  * merge as the full entries do. If the requester's digest shows that it has the same entries, the outline omits them.
  *
- * Invariant: an outline is never `isLasting`, so read repair never writes it to a replica.
+ * Invariant: an outline is never `isDurable`, so read repair never writes it to a replica.
  */
 import { emptyBytes } from '../../../base/index.js';
 import { hash64 } from '../../../protocol/ring/index.js';

@@ -84,7 +84,7 @@ export function scanReplicas(
       budget,
     },
     (error, storedPage) => {
-      // A split during the scan has made it skip the keys of the new halves.
+      // A split during the scan has made it skip the keys of the new child shards.
       if (shardCount !== preferenceList.shardCount) {
         respond(error, emptyScanPage(request.shards));
         return;

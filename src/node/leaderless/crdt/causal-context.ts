@@ -42,7 +42,9 @@ const noCounts: readonly CrdtEntry[] = [];
  */
 const maxActors = 100;
 
-/** The context of a read of the whole key. `seen` is what the replicas had seen in addition to the object's context. */
+/**
+ * The context of a read of the whole key. `seenDots` is what the replicas had seen in addition to the object's context.
+ */
 export function contextOf(object: CrdtObject, seenDots: VersionVector): CausalContext {
   const dots = new NodeClock();
   const versionVector = joinVectors(seenDots, object.context);

@@ -40,7 +40,10 @@ export type CrdtObject = {
 
 export const emptyObject: CrdtObject = { entries: [], context: emptyVector };
 
-/** Returns the entry that is superseded when `entry` is appended to `others`, if any. It may be `entry` itself. */
+/**
+ * Returns the entry that is superseded when `entry` is appended to `precedingEntries`, if any. It may be `entry`
+ * itself.
+ */
 function supersededEntry(entry: CrdtEntry, precedingEntries: readonly CrdtEntry[]): CrdtEntry | undefined {
   const previousEntry = precedingEntries[precedingEntries.length - 1];
   if (previousEntry === undefined) return undefined;
@@ -71,8 +74,8 @@ const isSeen = ({ actor, number: counter }: CrdtEntry, context: VersionVector, s
   covers(context, actor, counter) || covers(seenDots, actor, counter);
 
 /**
- * The CRDT merge. `localSeen` and `remoteSeen` are the bases of the two node clocks: what each side has seen in addition
- * to its object's context. Returns `one` itself if `other` adds nothing.
+ * The CRDT merge. `localSeen` and `remoteSeen` are the bases of the two node clocks: what each side has seen in
+ * addition to its object's context. Returns `local` itself if `remote` adds nothing.
  */
 export function mergeObjects(
   local: CrdtObject,

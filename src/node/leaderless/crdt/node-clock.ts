@@ -116,7 +116,7 @@ export class NodeClock {
     return this.bases;
   }
 
-  /** Whether this clock has every dot of `other`. */
+  /** Whether this clock has every dot of `otherClock`. */
   includes(otherClock: NodeClock): boolean {
     for (const [actor, ranges] of otherClock.rangesByActor) {
       const ownRanges = this.rangesByActor.get(actor);

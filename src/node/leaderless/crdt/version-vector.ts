@@ -1,9 +1,9 @@
 /**
- * Version vectors: for each actor, the number up to which all its writes have been seen.
+ * Version vectors: for each actor, the counter up to which all its writes have been seen.
  *
- * An *actor* numbers the writes of one replica, from 1. The pair (actor, number) is a *dot*, which identifies a write
- * for ever (`event` in identifiers). An actor id is 53 random bits, and a replica draws a new one whenever it may have
- * lost its last number.
+ * An *actor* numbers the writes of one replica, from 1. The pair (actor, counter) is a *dot*, which identifies a write
+ * for ever. An actor id is 53 random bits, and a replica draws a new one whenever it may have
+ * lost its last counter.
  *
  * A version vector is immutable once it has been passed on. The empty one is shared.
  */

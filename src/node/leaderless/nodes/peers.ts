@@ -78,7 +78,7 @@ export type PeerFailure = 'absent' | 'silent' | 'outdated';
 export type RequestOrigin = { readonly shardCount: number; readonly refuse: () => void };
 type ResponseCallback = (response: ByteReader | PeerFailure) => void;
 type LateResponseCallback = (response: ByteReader) => void;
-/** A request handler. It calls `answer` at most once, immediately or later. */
+/** A request handler. It calls `respond` at most once, immediately or later. */
 export type PeerRequestHandler = (
   from: NodeId,
   request: ByteReader,

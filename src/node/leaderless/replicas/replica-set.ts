@@ -42,10 +42,11 @@ export type ReplicaSetDeps = Runtime & {
 };
 
 /**
- * The number of fully replicated dots that are kept for watchers: in total, and at least per replica. Each takes about
+ * The number of fully replicated dots that are kept for watchers, over all replicas. Each takes about
  * 40 bytes.
  */
 const totalRecentDots = 262_144;
+/** The minimum share of one replica. */
 const minRecentDots = 2048;
 /**
  * The first epoch of a disk that was rolled back. The node may have lost writes of any bucket, so no replica created

@@ -9,7 +9,8 @@
  * 1. A clock says nothing about keys outside its arc. Clocks are exchanged only between nodes of one layout
  *    (`../nodes/peers.ts`), or a replica that has not split yet would take the other half's keys for deleted.
  * 2. A replica changes no object from the moment when its clock is copied until the split is durable.
- * 3. One engine batch holds the new layout and the records of all new halves. A crash before it leaves the old layout.
+ * 3. One engine batch holds the new layout and the records of all new child shards. A crash before it leaves the old
+ *    layout.
  * 4. The map is on disk before the layout. Otherwise a forced recovery could continue from a map without the split.
  */
 import type { Logger, ShardId } from '../../../base/index.js';
@@ -41,7 +42,7 @@ export type ReplicaSplitterDeps = {
   readonly onFatal: (error: unknown) => void;
 };
 
-/** A replica that is being split, and what its new halves inherit. */
+/** A replica that is being split, and what its new child shards inherit. */
 type ParentReplica = {
   readonly replica: StoredReplica;
   readonly childShards: readonly ShardId[];

@@ -342,9 +342,9 @@ export class ReplicaState {
   }
 
   /**
-   * Merges one range of a full sync. `seenDots` is what the source had seen when it started to read the range. `own` lists
-   * the local keys in the range that the source did not send. Returns the keys that other replicas might never fetch on
-   * their own: see `announce`.
+   * Merges one range of a full sync. `seenDots` is what the source had seen when it started to read the range.
+   * `localOnlyKeys` lists the local keys in the range that the source did not send. Returns the keys that other
+   * replicas might never fetch on their own: see `announce`.
    */
   receiveRange(
     seenDots: VersionVector,

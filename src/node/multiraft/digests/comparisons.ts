@@ -164,8 +164,8 @@ export class ReplicaComparisons {
   }
 
   /**
-   * Reports the comparisons of the shards led here, and schedules new ones for the shards in `order`. Throws CONFIG if
-   * the cluster's feature level has no digest entries yet.
+   * Reports the comparisons of the shards led here, and schedules new ones for the shards in `requestedShardIds`.
+   * Throws CONFIG if the cluster's feature level has no digest entries yet.
    */
   scheduleAndReport(requestedShardIds: readonly ShardId[]): ShardComparisons {
     const { clock, localMap } = this.deps;

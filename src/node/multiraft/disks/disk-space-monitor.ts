@@ -60,7 +60,10 @@ export class DiskSpaceMonitor {
   state: FreeSpaceState = 'roomy';
   /** Undefined until the engine is open. Until then the delete reserve keeps its previous size. */
   valueFileSizes: (() => ValueFileSizes) | undefined;
-  /** Accepted writes that the engine has yet to store. Deletes reach the engine only after them, so their space counts as used. */
+  /**
+   * The bytes of accepted writes that the engine has yet to store. Deletes reach the engine only after them, so their
+   * space counts as used.
+   */
   backlogBytes: () => number = () => 0;
   /** How often the node has started since the disk last had free space or a value file was removed. */
   startsWithoutProgress = 0;

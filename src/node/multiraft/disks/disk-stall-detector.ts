@@ -1,4 +1,7 @@
-/** Detects that this node's disk is stalled or full, and transfers its leaderships to nodes that can write. */
+/**
+ * Detects that writes to the log stall, or fail for lack of space, and transfers this node's leaderships to nodes that
+ * can write. `full-disk.ts` acts earlier, on the space monitor's report.
+ */
 import type { Logger } from '../../../base/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { RaftGroup } from '../groups/group.js';

@@ -1,6 +1,6 @@
 /**
- * Transfers leadership from a node whose disk is full to replicas that have free space. If none has, the node stays
- * leader to serve reads and deletes, and refuses all other writes.
+ * Transfers leadership from a node whose space monitor reports a full disk to replicas that have free space. If none
+ * has, the node stays leader to serve reads and deletes, and refuses all other writes.
  */
 
 import type { NodeId, ReplicaId } from '../../../base/index.js';

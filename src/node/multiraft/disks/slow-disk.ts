@@ -7,7 +7,7 @@
  * 2. A slow disk must be healthy for a probation period before its node leads again. The period grows with each
  *    relapse.
  *
- * `disk-watch.ts` handles a disk that does not respond at all.
+ * `disk-stall-detector.ts` handles a disk that does not respond at all.
  */
 import type { Logger, NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';

@@ -60,7 +60,7 @@ export class RaftGroup {
   isRemoved = false;
   /**
    * Whether the replica continues from a rolled-back disk because its shard had too few other replicas
-   * (`rollback-watch.ts`).
+   * (`rollback-detector.ts`).
    */
   isFromRolledBackDisk = false;
   /**

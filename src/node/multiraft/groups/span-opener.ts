@@ -33,7 +33,10 @@ export class SpanOpener {
     this.openedTerm = 0;
   }
 
-  /** Draws a nonzero number. The time is mixed in because a resumed machine repeats its buffered random bytes. */
+  /**
+   * Draws a nonzero number. The time is mixed in because a resumed machine repeats its buffered random bytes. The term
+   * is passed only for the mutant that returns it, which shows that a term would not do.
+   */
   drawFailoverNumber(_term: number): number {
     const { random, clock } = this.deps;
     return (random.nextU32() ^ clock.wallMs()) >>> 0 || 1;

@@ -86,7 +86,7 @@ export class ShardQuotaEnforcer {
   private readonly proposedUsage: PendingUsage[] = [];
   /** The bytes reserved by writes in flight, by key. Repeated writes to one key replace each other's reservation. */
   private readonly reservedBytes = new Map<string, number>();
-  /** The sum of `unproposedUsage` and `proposed`. */
+  /** The sum of `unproposedUsage` and `proposedUsage`. */
   private readonly pendingUsage = new PendingUsage();
   private readonly evictingIndexes = new Set<number>();
   /** Keys chosen for eviction that a transaction has locked. They are set aside while other keys are chosen. */

@@ -11,8 +11,9 @@
  *    restarts after the state. Nothing is lost, because applied entries are committed.
  * 3. The state is behind the log's start, or the log is damaged. Acknowledged entries or votes may be missing, so the
  *    replica never votes or acknowledges under its id again. It is replaced (`replica-repair.ts`).
- * 4. The shard is a split-off half whose keys another local replica still has. It stays dormant (`split-replicas.ts`).
- * 5. Data is left of a removed replica or of an interrupted preload. It is deleted once the node serves (`DeferredCleanups`).
+ * 4. The shard is a child shard whose keys another local replica still has. It stays dormant (`split-replicas.ts`).
+ * 5. Data is left of a removed replica or of an interrupted preload. It is deleted once the node serves
+ *    (`DeferredCleanups`).
  */
 import { type NodeId, noReplica, type ReplicaId, type Runtime, replicaId, type ShardId } from '../../../base/index.js';
 import { allShards, type ClusterMap, type MapShard } from '../../../protocol/wire/index.js';
@@ -64,7 +65,10 @@ type OpenedGroups = {
   readonly dormantGroups: readonly RecoveredGroup[];
 };
 
-/** Takes the deletions that the start does not wait for. Each shard must claim its range from that call on (`claims.ts`). */
+/**
+ * Takes the deletions that the start does not wait for. Each shard must claim its range from that call on
+ * (`range-claims.ts`).
+ */
 export type DeferredCleanups = {
   removeLater(shardId: ShardId): void;
   openLater(group: RecoveredGroup): void;
@@ -114,8 +118,8 @@ export async function openGroups(
 }
 
 /**
- * Split-off halves that have a state are opened before their parent shards, and those without one after them
- * (`claims.ts`). The keys of an interrupted preload count as a state, so that no parent claims them.
+ * Child shards that have a state are opened before their parent shards, and those without one after them
+ * (`range-claims.ts`). The keys of an interrupted preload count as a state, so that no parent claims them.
  */
 async function shardsInOpenOrder({ localMap, store }: OpenGroupsDeps): Promise<readonly MapShard[]> {
   const childShardsWithState: MapShard[] = [];
@@ -296,7 +300,7 @@ function restoreLog(
   if (appliedTerm === position.appliedTerm && position.appliedIndex <= lastIndex) {
     return { hardState: withCommit(recovered.hardState, position.appliedIndex), snapshot, entries };
   }
-  // An empty log behind the state is normal for a split-off half, and needs no warning.
+  // An empty log behind the state is normal for a child shard, and needs no warning.
   if (shard.split === undefined || lastIndex > 0) {
     const fields = { shardId: shard.id, appliedIndex: position.appliedIndex, lastIndex };
     logger.warn(

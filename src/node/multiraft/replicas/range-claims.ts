@@ -1,11 +1,11 @@
 /**
  * Determines the ring range that each local replica's state may occupy. The map is ahead of a shard that has not
  * applied a split yet, and an empty replica does not know how old its first snapshot will be. It therefore claims the
- * shard's whole original range, up to the first split-off half that is on this node.
+ * shard's whole original range, up to the first child shard that is on this node.
  *
  * Invariants:
  * 1. The claims of a node's replicas do not overlap, so none clears or writes another's keys.
- * 2. A replica of a split-off half is neither created nor active while another replica's claim covers it.
+ * 2. A replica of a child shard is neither created nor active while another replica's claim covers it.
  */
 import type { ShardId } from '../../../base/index.js';
 import type { Arc, StateMachine } from '../../../storage/state-machine/index.js';

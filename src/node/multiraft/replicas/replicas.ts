@@ -162,7 +162,7 @@ export class Replicas {
     return this.repair.waitingReplicas;
   }
 
-  /** The ids of this node's active replicas and dormant split-off halves. */
+  /** The ids of this node's active replicas and dormant child shards. */
   get replicaIds(): ReadonlySet<ReplicaId> {
     return new Set([...[...this.deps.groups].map(({ replicaId }) => replicaId), ...this.splitReplicas.dormantIds]);
   }
@@ -204,7 +204,7 @@ export class Replicas {
     groups.markForTurn(group);
   }
 
-  /** Starts the replica of a split-off half, which inherits any damage of its parent. */
+  /** Starts the replica of a child shard, which inherits any damage of its parent. */
   private startChildShard(group: RaftGroup): void {
     const { damagedShards } = this.deps.store;
     this.startReplica(group);
@@ -212,7 +212,7 @@ export class Replicas {
     if (reason !== undefined) damagedShards.onDamaged(group.shardId, reason);
   }
 
-  /** Adopts the map if it is newer. Throws CONFIG if it belongs to another cluster. */
+  /** Adopts the map if it is newer. Throws CONFIG if it has another cluster name or places keys differently. */
   adoptMap(map: ClusterMap): boolean {
     const { localMap, groups } = this.deps;
     if (!localMap.adopt(map)) return false;
@@ -222,8 +222,8 @@ export class Replicas {
   }
 
   /**
-   * Adopts a map that was the manager's current one during this incarnation, which allows removals. Throws CONFIG if it
-   * belongs to another cluster.
+   * Adopts a map that was the manager's current one during this incarnation, which allows removals. Throws as
+   * `adoptMap` does.
    */
   confirmMap(map: ClusterMap): boolean {
     this.isMapConfirmed = true;
@@ -252,7 +252,7 @@ export class Replicas {
       const shard = localMap.shard(shardId);
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
       this.repair.cancel(shardId);
-      // The old state is removed, because it would use space and block its split-off halves.
+      // The old state is removed, because it would use space and block its child shards.
       if (this.repair.isWaiting(shardId) || !store.openShards.isOpen(shardId)) continue;
       // A replica that was found damaged at start is still in the log, and would pin its segments.
       this.deps.wal.appendTombstone(shardId);
@@ -411,7 +411,7 @@ export class Replicas {
    * changed.
    */
   reconcile(nowMs: number): boolean {
-    // A split counts as a change, because the manager is waiting for the new half's report.
+    // A split counts as a change, because the manager is waiting for the new child shard's report.
     let hasChanged = this.deps.localMap.isSplitting;
     this.removeObsolete();
     this.splitReplicas.startUncovered();

@@ -4,11 +4,11 @@
  * that entry, or the parent is discarded before applying it.
  *
  * Invariants:
- * 1. The saved map contains the new half before any local state is split for it.
- * 2. The half's group is in the log before the parent releases its keys, and participates only afterwards. So it never
- *    votes while the parent still has the keys, and is created under that id only once.
- * 3. Before the half participates, the parent's log is released past the split, so no entry is ever replayed on the
- *    half's keys.
+ * 1. The saved map contains the new child shard before any local state is split for it.
+ * 2. The child shard's group is in the log before the parent releases its keys, and participates only afterwards. So it
+ *    never votes while the parent still has the keys, and is created under that id only once.
+ * 3. Before the child shard participates, the parent's log is released past the split, so no entry is ever replayed on
+ *    the child shard's keys.
  */
 import { pause, type ReplicaId, type Runtime, type ShardId } from '../../../base/index.js';
 import type { MapShard, SplitRecord } from '../../../protocol/wire/index.js';
@@ -52,11 +52,11 @@ export type SplitReplicasDeps = OpenGroupsDeps &
   };
 
 export class SplitReplicas implements SplitListener {
-  /** The halves that are in the log but whose range is still covered by an ancestor's state. */
+  /** The child shards that are in the log but whose range is still covered by an ancestor's state. */
   private readonly dormantGroups = new Map<ShardId, RecoveredGroup>();
-  /** The halves whose states are being created, opened or removed. */
+  /** The child shards whose states are being created, opened or removed. */
   private readonly changingShards = new Set<ShardId>();
-  /** The parent and its position right after the split, by the new half's id. */
+  /** The parent and its position right after the split, by the new child shard's id. */
   private readonly splitPoints = new Map<ShardId, { readonly group: RaftGroup; readonly position: ShardPosition }>();
   /** The parent shards whose states are being split. */
   private readonly splittingShards = new Set<ShardId>();
@@ -82,12 +82,12 @@ export class SplitReplicas implements SplitListener {
     this.isStopped = true;
   }
 
-  /** Registers a dormant half that an earlier incarnation left in the log. */
+  /** Registers a dormant child shard that an earlier incarnation left in the log. */
   addDormant(group: RecoveredGroup): void {
     this.dormantGroups.set(group.shardId, group);
   }
 
-  /** Whether a split has started and the replica of its new half is not running yet. */
+  /** Whether a split has started and the replica of its new child shard is not running yet. */
   get isBusy(): boolean {
     return this.splittingShards.size + this.changingShards.size > 0;
   }
@@ -96,7 +96,10 @@ export class SplitReplicas implements SplitListener {
     return [...this.dormantGroups.values()].map(({ replicaId }) => replicaId);
   }
 
-  /** Discards the matching dormant halves, which then never participate under their ids. The caller commits the log. */
+  /**
+   * Discards the matching dormant child shards, which then never participate under their ids. The caller commits the
+   * log.
+   */
   dropDormant(isLost: (id: ReplicaId) => boolean): void {
     for (const { shardId, replicaId } of [...this.dormantGroups.values()]) {
       if (!isLost(replicaId)) continue;
@@ -141,8 +144,8 @@ export class SplitReplicas implements SplitListener {
   }
 
   /**
-   * Called before a replica is removed. For each of its committed but unapplied splits, logs a replica of the new half,
-   * because that half counts on this node's vote. The caller commits the log.
+   * Called before a replica is removed. For each of its committed but unapplied splits, logs a replica of the new child
+   * shard, because that child shard counts on this node's vote. The caller commits the log.
    */
   logPendingChildVoters(group: RaftGroup): void {
     const { localMap, store } = this.deps;
@@ -168,7 +171,7 @@ export class SplitReplicas implements SplitListener {
     await commitLog(this.deps.wal);
   }
 
-  /** Learners get no replica of a half, unless a forced recovery has chosen them. */
+  /** Learners get no replica of a child shard, unless a forced recovery has chosen them. */
   private appendGroups(
     { replicaId }: RaftGroup,
     voters: Configuration['voters'],
@@ -178,7 +181,7 @@ export class SplitReplicas implements SplitListener {
     for (const childShard of childShards) {
       const isForced = isChosenReplica(childShard, options.nodeId, replicaId);
       if (!voters.includes(replicaId) && !isForced) continue;
-      // A replica that a forced recovery created from a discarded replica's state has a new id. Its split-off half
+      // A replica that a forced recovery created from a discarded replica's state has a new id. Its child shard
       // replaces a dormant one with the old id.
       const dormantGroup = this.dormantGroups.get(childShard.id);
       if (dormantGroup !== undefined && (dormantGroup.replicaId === replicaId || !isForced)) continue;
@@ -210,10 +213,10 @@ export class SplitReplicas implements SplitListener {
     this.startInBackground(into);
   }
 
-  /** Starts the split-off halves that were dormant and whose range no ancestor's local state covers any more. */
+  /** Starts the child shards that were dormant and whose range no ancestor's local state covers any more. */
   startUncovered(): void {
     const { groups, claims } = this.deps;
-    // An ancestor's installed snapshot reaches the log a few turns after the engine. The half waits until it has.
+    // An ancestor's installed snapshot reaches the log a few turns after the engine. The child shard waits until it has.
     const isInstalling = (shardId: ShardId): boolean =>
       claims.ancestorsOf(shardId).some((id) => groups.get(id)?.isInstalling);
     for (const shardId of [...this.dormantGroups.keys()].sort((a, b) => a - b)) {

@@ -105,7 +105,7 @@ export class SnapshotTransport {
   }
 
   /**
-   * Rejects if the snapshot would clear another local replica's keys, or leave keys to a split-off half that the local
+   * Rejects if the snapshot would clear another local replica's keys, or leave keys to a child shard that the local
    * map lacks.
    */
   private async prepareRange(group: RaftGroup, keptEnd: number | undefined): Promise<void> {

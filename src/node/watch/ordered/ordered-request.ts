@@ -1,13 +1,13 @@
 /**
- * Serves one watch request on an ordered bucket. The watcher gets the newest value of each key, and then every change, all
- * in the order of their revisions.
+ * Serves one watch request on an ordered bucket. The watcher gets the newest value of each key, and then every change,
+ * all in the order of their revisions.
  *
- * The token is a `Place` with two revisions instead of one per shard: the bucket's, and that of its shard, which the
- * failover number proves. So the mirrors of every release can join and compare these tokens. A plain number also serves as
- * a token, without that proof.
+ * The token is a `ResumePosition` with two revisions instead of one per shard: the bucket's, and that of its shard,
+ * which the failover number proves. So the mirrors of every release can join and compare these tokens. A plain number
+ * also serves as a token, without that proof.
  *
- * Invariant: a watcher that may have missed the marker of a key that it knows is reset, unless it has asked for `versions`.
- * Such a watcher gets what the history retains, markers included, and is reset only for another history.
+ * Invariant: a watcher that may have missed the marker of a key that it knows is reset, unless it has asked for
+ * `versions`. Such a watcher gets what the history retains, markers included, and is reset only for another history.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import {

@@ -217,7 +217,7 @@ export class Backfill {
     const { readAdmission } = this.cursor.query;
     for (;;) {
       const outcome = await this.readScanPage();
-      if (outcome === 'all' || outcome === 'no room') return outcome === 'all';
+      if (outcome === 'all' || outcome === 'page full') return outcome === 'all';
       if (readAdmission.isBudgetSpent()) return readAdmission.recordTruncation();
     }
   }
@@ -251,7 +251,7 @@ export class Backfill {
     });
   }
 
-  private async readScanPage(): Promise<'all' | 'some' | 'no room'> {
+  private async readScanPage(): Promise<'all' | 'some' | 'page full'> {
     const { isInitialListing } = this;
     const { clock } = this.cursor.deps;
     const { readAdmission } = this.cursor.query;
@@ -271,16 +271,16 @@ export class Backfill {
       readAdmission.chargeRecords(1);
       if (this.isInBackfill(item.revision, this.shardIndexOf(item.key))) {
         if (!isInitialListing) changedItems.push(item);
-        else if (!this.addItem(item)) return 'no room';
+        else if (!this.addItem(item)) return 'page full';
       }
       if (changedItems.length >= this.valuesPerRead) {
-        if (!(await this.addChanged(changedItems))) return 'no room';
+        if (!(await this.addChanged(changedItems))) return 'page full';
         changedItems = [];
       }
       isTruncated = ++keyCount === keysPerScan || (clock.nowMs() >= processUntilMs && readAdmission.isBudgetSpent());
       if (isTruncated) break;
     }
-    if (!(await this.addChanged(changedItems))) return 'no room';
+    if (!(await this.addChanged(changedItems))) return 'page full';
     if (!isTruncated) return 'all';
     this.cursor.setBackfillProgress({ ...(this.cursor.backfillProgress as BackfillProgress), lastKey });
     return 'some';

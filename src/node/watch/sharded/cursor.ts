@@ -58,7 +58,7 @@ export class WatchCursor {
   readonly shards: readonly ShardFeed[];
   readonly holdDeadline: HoldDeadline;
   readonly feed: BucketFeed;
-  /** `since` and `ahead` hold one revision per entry of `shards`: see `Place`. */
+  /** `since` and `ahead` hold one revision per entry of `shards`: see `ResumePosition`. */
   private resumePosition: { since: number[]; ahead: number[]; backfillProgress: BackfillProgress | undefined };
   /**
    * Whether the watcher may already have changes up to `ahead`. An example is a mirror that was interrupted within a
@@ -75,7 +75,7 @@ export class WatchCursor {
    * gets failover numbers only if all are known.
    */
   private readonly mayLackFailoverNumbers: boolean;
-  /** The last response that `told` built lacks its failover numbers: see `named`. */
+  /** The last response that `buildResult` built lacks its failover numbers: see `withFailoverNumbers`. */
   private lacksFailoverNumbers = false;
   /** The watcher has no usable position yet. */
   private hasNoPosition: boolean;
@@ -350,8 +350,8 @@ export class WatchCursor {
   }
 
   /**
-   * Completes a response from `told` with the failover number of each shard. Throws NO_LEADER if one is unavailable;
-   * the watcher then repeats its request.
+   * Completes a response from `buildResult` with the failover number of each shard. Throws NO_LEADER if one is
+   * unavailable; the watcher then repeats its request.
    */
   async withFailoverNumbers(result: WatchResult): Promise<WatchResult> {
     if (!this.lacksFailoverNumbers) return result;

@@ -36,10 +36,10 @@ const maxKeptValueBytes = 1024 * 1024;
 const eventOverheadBytes = 40;
 
 /** The next step for a request that has no response yet. */
-type NextStep = 'look again' | 'wait';
+type NextStep = 'recheck' | 'wait';
 
 /** The outcome of adding a change to the response. `later` means that the shard's leader is not responding. */
-type AddOutcome = 'told' | 'no room' | 'later';
+type AddOutcome = 'added' | 'page full' | 'later';
 
 export class WatchRequest {
   readonly cursor: WatchCursor;
@@ -49,7 +49,7 @@ export class WatchRequest {
   private leaderSync: Promise<void> | undefined;
   /** A shard needed data from its leader, and the leader was unreachable. */
   private isWithoutLeader = false;
-  /** The last call of `news` skipped a shard. */
+  /** The last call of `collectUpdates` skipped a shard. */
   private hasSkippedShard = false;
   /** A leader had more changes than fitted into its response. */
   private hasMore = false;
@@ -96,7 +96,7 @@ export class WatchRequest {
       if (this.unsyncedShards.length > 0 && events.count === 0) await this.syncWithLeadersBriefly();
       const result = await this.addLiveChanges();
       if (result === 'wait') return undefined;
-      if (result !== 'look again') return result;
+      if (result !== 'recheck') return result;
     }
   }
 
@@ -161,7 +161,7 @@ export class WatchRequest {
     const { updateCount } = feed;
     const updates = await this.collectUpdates();
     if (updates === undefined) {
-      if ((await this.prove(true)) && (await this.backfill.begin())) return 'look again';
+      if ((await this.prove(true)) && (await this.backfill.begin())) return 'recheck';
       return this.cursor.buildResult(false);
     }
     if (this.isCostly(updates)) await readAdmission.acquire('values');
@@ -204,7 +204,7 @@ export class WatchRequest {
         return feed.isInContact(shard) && shard.revision >= since && (this.cursor.ahead[shardIndex] as number) <= since;
       });
     // The skipped shard became known, or its claim proven, while the other shards were processed.
-    if (isCurrent && this.hasSkippedShard) return 'look again';
+    if (isCurrent && this.hasSkippedShard) return 'recheck';
     const { remainingMs } = this.cursor;
     const hasContent = events.count > 0 || this.cursor.isReset;
     if (isCurrent && (hasContent || !this.cursor.isCaughtUpSent)) return this.cursor.buildResult(true);
@@ -212,12 +212,12 @@ export class WatchRequest {
     if (!isCurrent) {
       if (hasContent && !(await this.waitForCatchUp())) return this.cursor.buildResult(false);
       if (!hasContent) await (hasAllLeaders ? feed.nextUpdate(remainingMs, updateCount) : this.cursor.backOff());
-      return 'look again';
+      return 'recheck';
     }
     // A waiting request is woken only by future changes, so it must not wait if any have arrived since they were last
     // collected.
     if (!this.cursor.shards.every(({ revision }, shardIndex) => revision === this.cursor.since[shardIndex]))
-      return 'look again';
+      return 'recheck';
     this.cursor.query.onWait();
     return 'wait';
   }
@@ -348,13 +348,13 @@ export class WatchRequest {
         newestByKey.set(keyText, change);
       }
       const outcome = await this.addShardChanges(newestByKey.values(), shardIndex);
-      if (outcome === 'told') {
+      if (outcome === 'added') {
         this.cursor.advance(shardIndex, revision);
         continue;
       }
       // Older changes of keys that changed again were skipped, so the watcher has to reach this revision.
       this.cursor.requireRevision(shardIndex, revision);
-      if (outcome === 'no room') return false;
+      if (outcome === 'page full') return false;
       // The changes of other shards do not wait for this one.
       this.isWithoutLeader = true;
     }
@@ -367,13 +367,13 @@ export class WatchRequest {
     for (const change of changes) {
       if (lacksValue(change) && events.count > 0 && readAdmission.isBudgetSpent()) {
         readAdmission.recordTruncation();
-        return 'no room';
+        return 'page full';
       }
       const outcome = await this.addChange(change, shardIndex);
-      if (outcome !== 'told') return outcome;
+      if (outcome !== 'added') return outcome;
       this.cursor.advance(shardIndex, change.revision);
     }
-    return 'told';
+    return 'added';
   }
 
   private async tryReadValue({ key, revision }: ChangeRingEntry): Promise<boolean> {
@@ -392,19 +392,19 @@ export class WatchRequest {
   }
 
   private async addChange(change: ChangeRingEntry, shardIndex: number): Promise<AddOutcome> {
-    const add = (sentChange: ChangeRingEntry): AddOutcome => (this.cursor.add(sentChange) ? 'told' : 'no room');
+    const add = (sentChange: ChangeRingEntry): AddOutcome => (this.cursor.add(sentChange) ? 'added' : 'page full');
     if (!lacksValue(change)) return add(change);
     if (!(await this.tryReadValue(change))) return 'later';
     const stored = await this.cursor.deps.watch.read(change.key, change.revision);
     if (stored === undefined) {
       // The key has expired, or was deleted. A deletion is sent later, and the watcher is not caught up until then.
       if ((await this.cursor.syncWithLeaders([shardIndex])).length > 0) return 'later';
-      return change.expiresAtMs > 0 ? add({ ...change, kind: KeyChange.Expire }) : 'told';
+      return change.expiresAtMs > 0 ? add({ ...change, kind: KeyChange.Expire }) : 'added';
     }
     // If the key has changed again, the newer value is not sent out of order: it follows with its own change.
     if (stored.revision === change.revision) return add({ ...change, ...stored });
     this.cursor.requireRevision(shardIndex, stored.revision);
-    return 'told';
+    return 'added';
   }
 }
 

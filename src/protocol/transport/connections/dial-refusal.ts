@@ -3,12 +3,12 @@ import { messageOf } from '../../../base/index.js';
 import { isLoginRefusal, NotNatsError } from './connection.js';
 
 /**
- * Why a connection attempt failed. `what` has the placeholder `PLACES` for the address, so that identical failures of
- * several servers merge into one sentence.
+ * Why a connection attempt failed. `messageTemplate` has the placeholder `PLACES` for the address, so that identical
+ * failures of several servers merge into one sentence.
  */
 export type DialRefusal = {
   readonly code: 'DENIED' | 'UNREACHABLE';
-  readonly what: string;
+  readonly messageTemplate: string;
   readonly cause: unknown;
   /**
    * The server closed the connection and its error text was lost, because a write to a closed socket ends reading too.
@@ -42,7 +42,7 @@ export class DialTimeout extends Error {
 export const noServerMessage = 'no NATS server answers at PLACES';
 export const unreachableRefusal = (messageTemplate: string, cause?: unknown): DialRefusal => ({
   code: 'UNREACHABLE',
-  what: messageTemplate,
+  messageTemplate,
   cause,
 });
 
@@ -71,7 +71,7 @@ export function untrustedRefusal(cause: unknown): DialRefusal {
 
 export const malformedLoginRefusal = (cause: unknown): DialRefusal => ({
   code: 'DENIED',
-  what: `cannot log in to NATS at PLACES: ${messageOf(cause)}`,
+  messageTemplate: `cannot log in to NATS at PLACES: ${messageOf(cause)}`,
   cause,
   isPersistent: true,
 });
@@ -94,7 +94,7 @@ export function explainDialFailure(progress: DialProgress, cause: Error | undefi
   if (serverError !== undefined) {
     const isLoginError = isLoginRefusal(serverError);
     const messageTemplate = `NATS at PLACES refused the ${isLoginError ? 'log-in' : 'connection'}: ${serverError}`;
-    return { code: isLoginError ? 'DENIED' : 'UNREACHABLE', what: messageTemplate, cause, isPersistent: true };
+    return { code: isLoginError ? 'DENIED' : 'UNREACHABLE', messageTemplate, cause, isPersistent: true };
   }
   if (!hasConnected) return unreachableRefusal(noServerMessage, cause);
   if (cause instanceof NotNatsError)

@@ -16,7 +16,8 @@ import { type DialRefusal, noServerMessage, unreachableRefusal } from './dial-re
 
 export type DialAttempt<C extends Connection> = C | DialRefusal;
 
-export const isConnection = <C extends Connection>(attempt: DialAttempt<C>): attempt is C => !('what' in attempt);
+export const isConnection = <C extends Connection>(attempt: DialAttempt<C>): attempt is C =>
+  !('messageTemplate' in attempt);
 
 /** Throws CONFIG if a file with a secret cannot be read. Any other failure is returned as a `DialRefusal`. */
 export type Dial<C extends Connection> = (
@@ -124,7 +125,11 @@ async function withExpiryDetails(
   const { expiries } = await new CredentialCheck(options, systemClock).run(isChainExpired ? [server] : [], signal);
   const expiredMessages = expiries.filter(({ leftMs }) => leftMs < 0).map(expiryMessage);
   if (expiredMessages.length === 0) return refusal;
-  return { ...refusal, isPersistent: true, what: `${refusal.what.trimEnd()} (${expiredMessages.join('; ')})` };
+  return {
+    ...refusal,
+    isPersistent: true,
+    messageTemplate: `${refusal.messageTemplate.trimEnd()} (${expiredMessages.join('; ')})`,
+  };
 }
 
 /** Runs `work` with a signal that is aborted at the timeout, or with the caller's signal. */

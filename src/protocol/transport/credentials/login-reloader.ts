@@ -45,7 +45,7 @@ async function testLogin(options: NatsOptions, isLeaf: boolean): Promise<readonl
         attempt.destroy();
         return { type: 'accepted' };
       }
-      const problem = attempt.what.replace('PLACES', () => server.shown);
+      const problem = attempt.messageTemplate.replace('PLACES', () => server.shown);
       // A silent server says nothing about the login. A `RingraftError` comes from a file that cannot be read.
       return { type: attempt.isRejection || isRingraftError(attempt.cause) ? 'refused' : 'unreachable', problem };
     });

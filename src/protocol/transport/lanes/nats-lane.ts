@@ -56,7 +56,7 @@ function asRingraftError(error: unknown): RingraftError {
 
 const mergeRefusals = (refusals: ReadonlyMap<PooledServer, DialRefusal>): RingraftError => {
   const addressesByMessage = new Map<string, string[]>();
-  for (const [{ shown: displayAddress }, { what: messageTemplate }] of refusals)
+  for (const [{ shown: displayAddress }, { messageTemplate }] of refusals)
     addressesByMessage.set(messageTemplate, [...(addressesByMessage.get(messageTemplate) ?? []), displayAddress]);
   const sentences = [...addressesByMessage].map(([messageTemplate, displayAddress]) =>
     messageTemplate.replace('PLACES', () => displayAddress.sort().join(', ')),
@@ -217,7 +217,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
       return attempt;
     }
     attempt.destroy();
-    return { code: 'UNREACHABLE', what: 'NATS at PLACES is shutting down', cause: undefined };
+    return { code: 'UNREACHABLE', messageTemplate: 'NATS at PLACES is shutting down', cause: undefined };
   }
 
   private useConnection(connection: C, server: PooledServer): void {

@@ -181,7 +181,7 @@ export class StandbyLink {
         acceptsServer,
       });
       if (isConnection(attempt)) return this.createLink(attempt);
-      if (isBetterServer) this.lastFailure = attempt.what.replace('PLACES', () => server.shown);
+      if (isBetterServer) this.lastFailure = attempt.messageTemplate.replace('PLACES', () => server.shown);
     } catch (error) {
       // Certificate and key files may be missing briefly while they are renewed.
       if (!isRingraftError(error)) throw error;

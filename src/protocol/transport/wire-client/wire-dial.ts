@@ -115,9 +115,9 @@ export async function openWire(target: DialTarget, isTlsFirst: boolean): Promise
   connection.destroy();
   const hasAdvice = connection.isLeaf && connection.hasConnected;
   const messageTemplate = hasAdvice
-    ? `${refusal.what.trimEnd()} (${leafAdvice(connection, target.requiresTls)})`
-    : refusal.what;
-  return withRejection({ ...refusal, what: messageTemplate }, connection);
+    ? `${refusal.messageTemplate.trimEnd()} (${leafAdvice(connection, target.requiresTls)})`
+    : refusal.messageTemplate;
+  return withRejection({ ...refusal, messageTemplate }, connection);
 }
 
 export async function dialWire(

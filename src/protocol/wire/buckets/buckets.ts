@@ -16,7 +16,7 @@ import {
 import { labelBytes, type MapBucketSettings, storedSettings } from './bucket-settings.js';
 
 export const maxIndexes = 16;
-/** The limit exists because the cluster map must fit into one message. */
+/** The limit keeps the cluster map small. Below the feature `largeMaps` it must fit into one message. */
 export const maxClusterIndexes = 500;
 
 export type BucketIndex = {
@@ -50,7 +50,7 @@ export type MapBucket = MapBucketSettings & {
   readonly createdAtMs?: number;
 };
 
-/** The maximum number of buckets in the map, including those marked as removed. The map must fit into one message. */
+/** The maximum number of buckets in the map, including those marked as removed. It bounds the size of the map. */
 export const maxBuckets = 1000;
 /** The maximum number of buckets over a cluster's lifetime, because ids are never reused. */
 export const maxLifetimeBuckets = 0xfffe;

@@ -34,7 +34,7 @@ export class PartCollector {
       this.bodies = [];
     }
     if (messageNumber !== this.messageNumber || partIndex !== this.bodies.length) return undefined;
-    // The part is copied because its buffer may be reused.
+    // The part is copied, because a slice would keep the whole buffer of its connection alive.
     this.bodies.push(Buffer.from(part.subarray(headerBytes)));
     if (this.bodies.length < count) return undefined;
     const message = Buffer.concat(this.bodies);

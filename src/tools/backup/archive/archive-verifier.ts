@@ -1,5 +1,5 @@
 /**
- * Checks that every file that a continuous archive's next recovery point builds on still exists. Each check lists the
+ * Checks that every file that a continuous archive's next restore point builds on still exists. Each check lists the
  * archive's current backup and, round-robin, one of that backup's bases, so its cost does not grow with the chain.
  */
 import { isRingraftError, mapConcurrent, RingraftError } from '../../../base/index.js';

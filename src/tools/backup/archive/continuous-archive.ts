@@ -36,7 +36,7 @@ const retryMs = 2000;
 /** The timeout for an unresponsive node. It is short, because the next point includes the changes of a failed one. */
 const retryTimeoutMs = 3000;
 /**
- * After a failure, the archive looks up its last recovery point in the storage again if the point is older than this,
+ * After a failure, the archive looks up its last restore point in the storage again if the point is older than this,
  * because `prune` spares only the points of the last hour.
  */
 const stalePointAgeMs = 1_800_000;
@@ -58,7 +58,7 @@ export type ArchiveDeps = Omit<CreateDeps, 'onProgress' | 'isFull' | 'obsoleteCu
 
 export type ArchivedPoint = {
   readonly takenAtMs: number;
-  /** The time from the moment that the recovery point captures until its file was stored. */
+  /** The time from the moment that the restore point captures until its file was stored. */
   readonly lagMs: number;
   readonly records: number;
   readonly bytes: number;
@@ -87,12 +87,12 @@ export class ContinuousArchive {
   private pendingRenewal: Promise<void> | undefined;
   private needsRenewal = false;
   /**
-   * The cuts (named points in time) of superseded backups and recovery points, which the shards still remember and will
+   * The cuts (named points in time) of superseded backups and restore points, which the shards still remember and will
    * be told to forget.
    */
   private obsoleteCuts: string[] = [];
   /**
-   * The cut (named point in time) of the backup that is being merged from recovery points. The shards must not forget
+   * The cut of the backup that is being merged from restore points. The shards must not forget
    * it.
    */
   private pinnedCut: string | undefined;
@@ -101,7 +101,7 @@ export class ContinuousArchive {
    * points are known.
    */
   private pointsSinceRenewal: TakenPoint[] | undefined;
-  /** The cut (named point in time) of the new backup. Undefined if that backup is merged from recovery points. */
+  /** The cut of the new backup. Undefined if that backup is merged from restore points. */
   private newCut: BackupCut | undefined;
   private fatalError: unknown;
   private readonly verifier: ArchiveVerifier;

@@ -79,7 +79,7 @@ type IndexProblems = Pick<RestoredBucket, 'indexesWithDuplicates' | 'indexesWith
 
 export type PlanDeps = Pick<KeyRestorerDeps, 'client' | 'signal'> & {
   /** Called for each file that passes its checksum. */
-  readonly onChecked?: (file: BackupFile) => void;
+  readonly onFileChecked?: (file: BackupFile) => void;
 };
 
 export type RestoreDeps = KeyRestorerDeps &
@@ -110,7 +110,7 @@ function selectBuckets({ newest: { manifest } }: BackupChain, { bucket }: Restor
 
 /** Makes the checks that precede a restore, and changes nothing. */
 export async function planRestore(
-  { client, signal, onChecked }: PlanDeps,
+  { client, signal, onFileChecked }: PlanDeps,
   chain: BackupChain,
   options: RestoreOptions,
 ): Promise<readonly PlannedRestore[]> {
@@ -122,7 +122,7 @@ export async function planRestore(
   const existingBuckets = isPartial ? [] : await checkTargetBuckets(client, targets, options.shouldReplace);
   await checkFiles(chain, new Set(selectedBuckets.map(({ id }) => id)), (file) => {
     if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
-    onChecked?.(file);
+    onFileChecked?.(file);
   });
   return targets.map(({ name }) => {
     if (isPartial) return { bucket: name, action: 'write' };

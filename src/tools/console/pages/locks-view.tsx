@@ -18,7 +18,7 @@ import { ageText, counted, countText } from './quantities.js';
 const maxRefreshedLeases = 2000;
 const refreshMs = ({ total }: LeaseList): number | undefined => (total > maxRefreshedLeases ? undefined : 2000);
 
-/** `onRevoke` asks for the user's consent. */
+/** `onRevoke` asks the user for confirmation. */
 type Props = { readonly bucket: string; readonly onRevoke: (lease: LeaseView) => void };
 
 const timeLeftText = ({ leftMs, grantedMs }: LeaseView): string =>

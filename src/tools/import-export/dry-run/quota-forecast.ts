@@ -1,4 +1,4 @@
-/** Follows how an import would fill a bucket's quota. Each shard enforces its own share of the quota. */
+/** Predicts how an import would fill a bucket's quota. Each shard enforces its own share of the quota. */
 import { RingraftError } from '../../../base/index.js';
 import { formatBytes } from '../../../base/text/index.js';
 import { type KeyClient, type RingRange, withSizesHook } from '../../../client/core/index.js';

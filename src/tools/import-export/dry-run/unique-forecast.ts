@@ -1,4 +1,4 @@
-/** Follows which key would hold each value of a unique index during an import. */
+/** Predicts which key would hold each value of a unique index during an import. */
 import { mapKey, RingraftError } from '../../../base/index.js';
 import type { KeyClient } from '../../../client/core/index.js';
 import {

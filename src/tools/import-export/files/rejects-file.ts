@@ -1,5 +1,5 @@
 /**
- * The rejects file of `--skip-errors`. It holds the records that were "put aside" because they could not be stored,
+ * The rejects file of `--skip-errors`. It holds the records that were rejected because they could not be stored,
  * complete and in the input's format, so that the user can repair and import them.
  */
 import { createWriteStream, type WriteStream } from 'node:fs';
@@ -14,7 +14,7 @@ const maxShownReasons = 10;
 
 /** How the import ended. */
 export type ImportOutcome = {
-  /** Whether every input row that was not put aside is stored. Only then may the rejects file overwrite the input. */
+  /** Whether every input row that was not rejected is stored. Only then may the rejects file overwrite the input. */
   readonly hasStoredAll: boolean;
   /** Whether no row was read, because standard input was empty or the import failed first. */
   readonly hasReadNothing: boolean;

@@ -238,7 +238,7 @@ export class TableColumns {
 
   /**
    * The error for a missing key or value column. Every row would fail, so the whole file is refused instead of being
-   * put aside row by row.
+   * rejected row by row.
    */
   private missingColumnError(key: string | undefined): RingraftError {
     const { heading } = this.layout;

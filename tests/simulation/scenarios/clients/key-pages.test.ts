@@ -28,7 +28,7 @@ async function imported({ client }: ClusterScenario, bucket: string, records = r
   const { stored, failure } = await storeRecords(client.raw, bucket, groups(), {
     timeoutMs: 30_000,
     signal: new AbortController().signal,
-    putAside: ({ line, error }) => aside.push(`${line} ${error.code}`),
+    onRejected: ({ line, error }) => aside.push(`${line} ${error.code}`),
   });
   return { stored, failure, aside };
 }

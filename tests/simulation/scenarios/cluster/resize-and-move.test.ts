@@ -3,8 +3,8 @@
  * meanwhile.
  */
 import test from '#ava';
-import { isMoving, replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
-import { allShards, type MapShard } from '../../../../src/protocol/wire/index.js';
+import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
+import { allShards, isMoving, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../cluster-scenario.js';
 
 test(

@@ -1,7 +1,7 @@
 /** Injects the faults of a self-managed cluster: admin commands, restarts, upgrades and the loss of machines. */
 
-import { isMoving, replicaNodesOf, upNodesOf } from '../../../../src/node/cluster/placement/planning.js';
-import { allShards, canPackLeaders, type ManagerRequest } from '../../../../src/protocol/wire/index.js';
+import { replicaNodesOf, upNodesOf } from '../../../../src/node/cluster/placement/planning.js';
+import { allShards, canPackLeaders, isMoving, type ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { hasAllVoters } from '../../checkers/convergence.js';
 import { splitRequestFor } from '../../workloads/split-load.js';
 import type { SimCluster } from '../sim-cluster.js';

@@ -3,9 +3,16 @@
 import { type NodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
 import type { RaftLivenessView } from '../../../../src/node/cluster/leaders/leader-mode.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
-import { isMoving, movesInFlight } from '../../../../src/node/cluster/placement/planning.js';
+import { movesInFlight } from '../../../../src/node/cluster/placement/planning.js';
 import { clusterView } from '../../../../src/node/cluster/views.js';
-import type { ClusterMap, ClusterView, MapChange, MapNode, MapShard } from '../../../../src/protocol/wire/index.js';
+import {
+  type ClusterMap,
+  type ClusterView,
+  isMoving,
+  type MapChange,
+  type MapNode,
+  type MapShard,
+} from '../../../../src/protocol/wire/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aReport, FakeSystem, FakeWatch, n1 } from './fake-system.js';

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { type NodeId, type ShardId, shardId } from '../../../../src/base/index.js';
-import { isMoving, movesInFlight, replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
+import { movesInFlight, replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import type { ClusterMap, MapShard } from '../../../../src/protocol/wire/index.js';
+import { type ClusterMap, isMoving, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { aMapNode, defaultClusterSettings } from '../../../support/builders/maps.js';
 import { aMap, aReport, busy, moving, n1, n2, n3, n4, n5, notLeader } from './fake-system.js';
 import { Fixture, stepMs } from './manager-fixture.js';

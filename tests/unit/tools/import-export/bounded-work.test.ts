@@ -49,7 +49,7 @@ async function importUnique(rows: readonly (readonly [key: number, value: number
   const { stored } = await storeRecords({ putMany } as ImportClient, 'b', groups(), {
     timeoutMs: 1000,
     signal: new AbortController().signal,
-    putAside: () => {},
+    onRejected: () => {},
     uniqueValuesOf: ({ value }) => [`${value}`],
   });
   return { stored, requests, owners };

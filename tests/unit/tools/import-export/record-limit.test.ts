@@ -94,17 +94,17 @@ test('records that wait to be stored keep their text only for --skip-errors, and
     for (let line = 1; line <= 8; line++)
       yield [{ key: Buffer.from(`k${line}`), value: Buffer.from('v'), line, source }];
   }
-  for (const putAside of [undefined, () => {}]) {
+  for (const onRejected of [undefined, () => {}]) {
     const held: number[] = [];
     const onStored = (records: readonly ImportedRecord[]) =>
       held.push(records.reduce((sum, record) => sum + (record.source?.length ?? 0), 0));
     await storeRecords(new FakeClient(), 'default', groups(), {
       timeoutMs: 1000,
       signal: new AbortController().signal,
-      putAside,
+      onRejected,
       onStored,
     });
-    t.deepEqual(held, putAside === undefined ? [0] : [4 * source.length, 4 * source.length]);
+    t.deepEqual(held, onRejected === undefined ? [0] : [4 * source.length, 4 * source.length]);
   }
 });
 

@@ -1,5 +1,6 @@
 /**
- * Validates client operations and builds the error results. It has no side effects.
+ * Validates client operations and builds the error results. It changes no shard, but the memory guard that it consults
+ * counts bytes and refusals, and may force a garbage collection.
  *
  * Invariant: an operation that the state machine could not process or store is refused here. Once in the log, it would
  * crash every replica at every restart.

@@ -127,7 +127,7 @@ async function runDryRun(context: Context, job: RestoreJob): Promise<number> {
   const progress = fileProgress({ io }, 'checking', chain);
   try {
     const buckets = await planRestore(
-      { client, signal, onChecked: ({ bytes }) => progress.advance(bytes) },
+      { client, signal, onFileChecked: ({ bytes }) => progress.advance(bytes) },
       chain,
       options,
     );
@@ -158,7 +158,7 @@ async function runRestore(context: Context, job: RestoreJob, withSettings: boole
     progress = fileProgress({ io }, 'restoring', chain);
   };
   try {
-    const deps = { client, clock, signal, onFile, onChecked: onFile, onBegin, random: systemRandom };
+    const deps = { client, clock, signal, onFile, onFileChecked: onFile, onBegin, random: systemRandom };
     const restored = await restoreBackup(deps, chain, options);
     progress.stop();
     const settings = withSettings ? await restoreClusterSettings(context, backupSettings) : {};

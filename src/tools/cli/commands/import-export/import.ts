@@ -346,7 +346,7 @@ async function runStore(
   context.disableInterruptTimeout();
   const storeResult = await storeRecords(client, context.args.bucket, records, {
     ...storeOptions(context, args, job, bucket),
-    putAside: job.rejectsFile?.add,
+    onRejected: job.rejectsFile?.add,
     rateLimit: maxRate === undefined ? undefined : { maxRate, pause: (ms) => context.pause(ms) },
   });
   progress.stop();
@@ -420,7 +420,7 @@ async function runDryRun(
   const rejects = job.rejectsFile ?? refusals;
   const options = {
     ...storeOptions(context, args, job, target?.bucket),
-    putAside: rejects.add,
+    onRejected: rejects.add,
     appliesInOrder: true,
   };
   const storeResult = await storeRecords(

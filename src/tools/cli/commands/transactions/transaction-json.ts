@@ -41,8 +41,8 @@ const unicodeTextKind = optionKind<string>('Unicode text', (value) => typeof val
 const jsonNames: Readonly<Record<string, string>> = { ifRevision: 'expectedRevision', ifValue: 'expectedValue' };
 
 /**
- * The fields of a comparison or operation. `description` uses the client's names. `known` uses the JSON names, where
- * bytes are text or base64.
+ * The fields of a comparison or operation. `description` uses the client's names. `knownFields` uses the JSON names,
+ * where bytes are text or base64.
  */
 type TransactionItemSchema = { readonly description: OptionDescription; readonly knownFields: KnownOptions };
 

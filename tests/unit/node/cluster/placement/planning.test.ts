@@ -5,7 +5,6 @@ import test from '#ava';
 import { type NodeId, type ShardId, systemShardId } from '../../../../../src/base/index.js';
 import {
   holdsNoReplicas,
-  isMoving,
   leadersToSpread,
   movesInFlight,
   plannedShards,
@@ -13,7 +12,7 @@ import {
   withTargetNodes,
 } from '../../../../../src/node/cluster/placement/planning.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
-import type { ClusterMap, MapNode } from '../../../../../src/protocol/wire/index.js';
+import { type ClusterMap, isMoving, type MapNode } from '../../../../../src/protocol/wire/index.js';
 import { aMapNode, aMapShard, defaultClusterSettings } from '../../../../support/builders/maps.js';
 import { fc } from '../../../../support/fast-check.js';
 import { aMap, homesIn, moving, n1, n2, n3, n4, n5 } from '../fake-system.js';

@@ -17,7 +17,7 @@ class AlwaysNews extends MapChangeProposer {
 test('the entry for a newer map is proposed at the first check after the entry in flight is applied', (t) => {
   let lastIndex = 0;
   const raft = { isLeader: true, currentTerm: 1, appliedIndex: 0 };
-  const group = { shardId: 1, raft, spans: { propose: () => ({ term: 1, index: ++lastIndex }) } };
+  const group = { shardId: 1, raft, spanOpener: { propose: () => ({ term: 1, index: ++lastIndex }) } };
   const localMap = { current: { epoch: 1 }, featureLevel: newestFeatureLevel };
   const groups = Object.assign([group], { markForTurn: () => {} });
   const proposer = new AlwaysNews({ clock: { wallMs: () => 0 }, localMap, groups } as never);

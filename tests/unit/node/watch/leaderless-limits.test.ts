@@ -83,8 +83,8 @@ test('a listing that moves to a lagging replica lowers its token before it sends
   const clock = new VirtualClock();
   const sendRequest = (since: string | undefined, dots: number, last: Buffer | undefined) => {
     const seen = new Map([[1, dots]]);
-    const find = async () => ({ keys: Array(maxRecordsPerPage).fill(deleted), shards: [{ shardId, seen }], last });
-    const replicas = { arcs: { shards: [shardId], foundingCount: 1 }, find, wallMs: () => 0 } as never;
+    const read = async () => ({ keys: Array(maxRecordsPerPage).fill(deleted), shards: [{ shardId, seen }], last });
+    const replicas = { arcs: { shards: [shardId], foundingCount: 1 }, read, wallMs: () => 0 } as never;
     const query = {
       bucket: { id: 1, merging: { kind: 'siblings' } } as never,
       selection: { prefix: Buffer.alloc(0), isExact: false },

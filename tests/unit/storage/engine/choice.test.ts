@@ -15,7 +15,7 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 const engineModule = pathToFileURL(join(packageRoot(), 'dist', 'src', 'storage', 'engine', 'index.js')).href;
 
 /** Returns the result of `chooseEngine`, or its error message, in a process without RocksDB. */
-function chosenWithoutRocksdb(asked: EngineType | undefined, path: string): { type?: string; lack?: string } | string {
+function chosenWithoutRocksdb(asked: EngineType | undefined, path: string): { type?: string; rocksdbLoadError?: string } | string {
   const program = `import { chooseEngine } from ${JSON.stringify(engineModule)};
     const said = await chooseEngine(${JSON.stringify(asked)}, [${JSON.stringify(path)}]).catch(({ message }) => message);
     console.log(JSON.stringify(said));`;
@@ -43,7 +43,7 @@ test('without a configured engine a state keeps the one that wrote it, and a new
 test('if RocksDB does not load, a new state gets the other engine and the reason is reported', (t) =>
   inDirectory('choice', async (directory) => {
     t.like(chosenWithoutRocksdb(undefined, join(directory, 'new')), { type: 'classic-level' });
-    t.regex(JSON.stringify(chosenWithoutRocksdb(undefined, join(directory, 'new'))), /"lack":"No native build/);
+    t.regex(JSON.stringify(chosenWithoutRocksdb(undefined, join(directory, 'new'))), /"rocksdbLoadError":"No native build/);
   }));
 
 test('a RocksDB build that the system cannot load is reported as the reason', (t) =>
@@ -53,7 +53,7 @@ test('a RocksDB build that the system cannot load is reported as the reason', (t
     writeFileSync(join(builds, 'node.napi.node'), 'no library');
     const chosen = chosenWithoutRocksdb(undefined, directory);
     t.like(chosen, { type: 'classic-level' });
-    t.regex(JSON.stringify(chosen), /"lack":"[^"]*node\.napi\.node/);
+    t.regex(JSON.stringify(chosen), /"rocksdbLoadError":"[^"]*node\.napi\.node/);
   }));
 
 test('if RocksDB is required and does not load, that is an error without a fallback', (t) =>

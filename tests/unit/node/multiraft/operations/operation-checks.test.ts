@@ -52,11 +52,11 @@ async function outcomeOf(
 ): Promise<number | 'accepted'> {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
-  const largeAnswers = new LargeResponses(bus, clock);
+  const largeResponses = new LargeResponses(bus, clock);
   const outbox = new ResultOutbox(
     bus,
     () => 1,
-    largeAnswers,
+    largeResponses,
     { scheduleTurn: () => {} },
     () => 0,
   );
@@ -69,9 +69,9 @@ async function outcomeOf(
   const deps = {
     bus,
     clock,
-    largeAnswers,
+    largeResponses,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits },
-    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 }, calls },
+    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 }, callRecords: calls },
     localMap: {
       current: {},
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),
@@ -106,7 +106,7 @@ async function outcomeOf(
     options: deps.options,
     operationMetrics: { record: () => {}, flush: () => {} },
   });
-  const rest = { ...deps, answers } as never;
+  const rest = { ...deps, responder: answers } as never;
   const rooms = {
     responder: answers,
     validator: new OperationValidator(rest),

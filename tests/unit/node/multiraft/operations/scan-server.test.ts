@@ -25,7 +25,7 @@ function fixture() {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const raft = { configuration: { voters: [1, 2, 3] } };
-  const groups = shards.map((id) => ({ shardId: id, isReadable: true, installations: 0, raft }));
+  const groups = shards.map((id) => ({ shardId: id, isReadable: true, installCount: 0, raft }));
   const damagedShards = { indexDamage: undefined as string | undefined };
   const confirmations: ((confirmed: boolean) => void)[] = [];
   const reads: { readonly share: number; readonly done: () => void }[] = [];
@@ -137,11 +137,11 @@ for (const level of levels) {
   });
 
   test(`level ${level}: a replica that is being replaced, or was meanwhile, has nothing in a page`, async (t) => {
-    const begun = (group: { isReadable: boolean; installations: number }): void => {
+    const begun = (group: { isReadable: boolean; installCount: number }): void => {
       group.isReadable = false;
-      group.installations++;
+      group.installCount++;
     };
-    const done = (group: { installations: number }): void => void group.installations++;
+    const done = (group: { installCount: number }): void => void group.installCount++;
     if (level === ConsistencyLevel.Linearizable) {
       const { page: none, reads } = await pageWithReplacement(level, 'before it was read', begun);
       t.deepEqual([none.pairs.length, none.notLed, reads], [0, [1, 2], []]);

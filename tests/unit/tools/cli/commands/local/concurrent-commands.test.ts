@@ -41,7 +41,7 @@ test('two processes that add and start nodes at once record all of them', async 
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
       return { pid: 1, startTime: undefined };
     };
-    const control = { stateDirectory, processes: { start, isRunning: () => true }, current: () => readState(stateDirectory) };
+    const control = { stateDirectory, processes: { start, isRunning: () => true }, currentState: () => readState(stateDirectory) };
     console.log('ready');
     for await (const _ of process.stdin);
     for (let at = 0; at < ${count}; at++) {

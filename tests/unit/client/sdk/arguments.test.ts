@@ -217,7 +217,7 @@ test('a codec that uses `this` encodes the changes of an edit, the bounds of a s
     put: async (_bucket: string, _key: string, _value: string, { ifValue }: { ifValue: string }) =>
       sent.push(String(ifValue)),
   };
-  const store = new Store(wrong({ cluster: 'test', keys, timeoutMs: 5000 }));
+  const store = new Store(wrong({ cluster: 'test', keyClient: keys, timeoutMs: 5000 }));
   const bucket = store.bucket('tags', { codec: new Tagged(), keys: new Tagged() });
   await bucket.edit('k', [{ op: 'add', members: ['a'] }]);
   await bucket.count({ prefix: 'p' });

@@ -1,15 +1,14 @@
-export { type BrokerOptions, brokerConfig } from './broker-config.js';
+export { brokerConfig } from './broker-config.js';
 export { connectFaultControl } from './control-client.js';
 export type { FaultProcesses, FaultTarget, ProcessRunState } from './fault-target.js';
-export { healAll, type Injection, type InjectOptions, injectFault, nodesOf, removeFault } from './injection.js';
-export { Ledger, type LedgerEntry } from './ledger.js';
-export { type CommandResult, type CommandRunner, runCommand } from './netns/command-runner.js';
+export { healAll, type Injection, injectFault, nodesOf, removeFault } from './injection.js';
+export { Ledger } from './ledger.js';
+export { runCommand } from './netns/command-runner.js';
 export { addressOf, commandPrefix, prepareNetns, setUpNetns, tearDownNetns } from './netns/netns.js';
-export type { NetnsHost, NetnsPlan } from './netns/netns-plan.js';
+export type { NetnsPlan } from './netns/netns-plan.js';
 export * from './plan.js';
 export { linkEffectsOf } from './plan.js';
 export { LinkProxy } from './proxy/link-proxy.js';
-export type { ProxiedPair } from './proxy/proxy-back-end.js';
 export { ShapedLink } from './proxy/shaped-link.js';
 export type {
   FaultHost,

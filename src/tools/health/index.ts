@@ -15,16 +15,13 @@ export {
   type ReportedComparisons,
   replicasOfBucket,
 } from './comparisons.js';
-export { type CredentialUser, checkCredentialExpiry } from './credentials.js';
+export { checkCredentialExpiry } from './credentials.js';
 export { checkDiskSpeed, checkFreeSpace } from './disks.js';
 export type {
   BackupFinding,
   ClusterFinding,
   CredentialFinding,
-  DiskFinding,
   LastContact,
-  LeaderlessFinding,
-  LinkFinding,
   NodeFinding,
   RecoveryFinding,
   ReplicaMember,

@@ -116,7 +116,7 @@ const acceptedReadOptions = (extraKinds: Kinds = {}): TakenOptions => ({
 
 export const readOptions = acceptedReadOptions();
 const versionOptions = acceptedReadOptions(versionOptionKinds);
-export const writeOptions = acceptedWriteOptions();
+const writeOptions = acceptedWriteOptions();
 
 const keepTtlRefusal: Kinds = {
   keepTtl: refusedOption('is not for a leaderless bucket: its replicas may disagree on the expiry time'),

@@ -106,7 +106,7 @@ export function bytesField(
 export const formatByteList = (list: readonly Buffer[]): readonly JsonBytes[] => list.map(toJsonBytes);
 
 /** Renders one version as JSON. Only a put has a value. */
-export const formatVersion = ({ op, value, ...version }: KeptVersion): object => ({
+const formatVersion = ({ op, value, ...version }: KeptVersion): object => ({
   op,
   ...version,
   ...(op === 'put' ? bytesField('value', value) : {}),

@@ -39,6 +39,15 @@ test('every file that the page names exists', (t) => {
   }
 });
 
+test('every method that the page places in a file is declared there', (t) => {
+  const steps = [...page.matchAll(/`(\w+)\.(\w+)` in \[[\w.-]+\]\(([^)]+)\)/g)];
+  t.true(steps.length > 30);
+  for (const [, className, method, target = ''] of steps) {
+    const declaration = new RegExp(`class ${className}\\b.*^  (private |async )*${method}\\(`, 'ms');
+    t.true(declaration.test(read(posix.join('docs/internals', target))), `${className}.${method}`);
+  }
+});
+
 test('every module has one row', (t) => {
   const modules = [...page.matchAll(/^\| `src\/([\w/-]+)` \| .+ \|$/gm)].map(([, module = '']) => module);
   t.deepEqual(modules.sort(), Object.keys(allowed).sort());

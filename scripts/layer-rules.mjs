@@ -350,7 +350,7 @@ export const rooms = {
     snapshots: ['indexes', 'records', 'sessions', 'values', 'shards'],
     digests: ['records', 'shards'],
     backups: ['changes', 'leases', 'records', 'shards'],
-    views: ['backups', 'leases', 'records', 'shards', 'values'],
+    views: ['leases', 'records', 'shards', 'values'],
     maintenance: ['changes', 'eviction', 'indexes', 'records', 'values', 'shards'],
   },
 };

@@ -149,7 +149,7 @@ export class StateMachine {
       changeRing,
       recentVersions,
       expiryHints,
-      removalKeeper,
+      removalTrimmer: removalKeeper,
       onDropped,
     });
     this.writer = writer;

@@ -5,7 +5,7 @@ import { WatchedReplicas } from '../../../src/node/leaderless/watching/watched-r
 import { Backfill } from '../../../src/node/watch/sharded/backfill.js';
 import { WatchCursor } from '../../../src/node/watch/sharded/cursor.js';
 import { StreamReceiver } from '../../../src/protocol/wire/index.js';
-import { KeyWriter } from '../../../src/storage/state-machine/commands/writers/key-writer.js';
+import { ShardedWriter } from '../../../src/storage/state-machine/commands/writers/sharded-writer.js';
 import { ChangeRing, type ChangeRingEntry, StateMachine } from '../../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
 
@@ -40,8 +40,8 @@ function tokenFromTheScansEnd(): void {
 
 /** Expired keys are removed without an event. */
 function expiryWithoutRevision(): void {
-  KeyWriter.prototype.expire = function (this: KeyWriter, shard: ShardState, keyName) {
-    this.deleteRecord(shard, keyName);
+  ShardedWriter.prototype.expire = function (this: ShardedWriter, shard: ShardState, keyName) {
+    this['records'].deleteRecord(shard, keyName);
     return 0;
   };
 }

@@ -23,7 +23,6 @@ import {
   type BucketId,
   type Clock,
   emptyBytes,
-  isOrderedKey,
   keyAfter,
   mapKey,
   RingraftError,
@@ -44,6 +43,7 @@ import type { ChangeHead, ChangeRing } from '../changes/change-ring.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { decodeRemoval, hasAllRemovalsSince, isDroppedHistoryKey, removalKey } from '../changes/removals.js';
 import { decodeAttachedKey, decodeLeaseRecord } from '../leases/lease-records.js';
+import { layoutOf } from '../records/bucket-layouts.js';
 import {
   type Arc,
   bucketOfDataKey,
@@ -57,12 +57,12 @@ import {
 } from '../records/keys.js';
 import { PairVerifier } from '../records/pair-verifier.js';
 import { fullKeyRange, PinnedIterator } from '../records/pinned-iterator.js';
-import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
+import { decodeValue, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { decodeTransactionKey, transactionRange } from '../records/transaction-records.js';
-import { isRemoved } from '../records/versions.js';
+import { hasExpired } from '../records/versions.js';
 import { LineBuffer, maxPlainLineBytes } from './line-buffer.js';
 import { type BackupLineLease, decisionLine, goneLine, keyLine, leaseLine, lockLine } from './record-lines.js';
-import { settledKeyOf, settledOrderedValue, settledValue } from './settled-keys.js';
+import { settledKeyOf } from './settled-keys.js';
 
 const pairsPerRead = 256;
 /** About one read of small records. */
@@ -242,7 +242,7 @@ export class Checkpoint {
           });
         return this.collectLines(ranges, after, maxBytes, ([key, value], lines) => {
           const isUnchanged = since !== undefined && revisionOfValueAt(value, 0) <= since;
-          if (isUnchanged && !fullBuckets.has(bucketOfDataKey(key)) && !isOrderedKey(userKeyOfDataKey(key)))
+          if (isUnchanged && !fullBuckets.has(bucketOfDataKey(key)) && !layoutOf(userKeyOfDataKey(key)).hasOwnRevisions)
             return undefined;
           if (leases.attachedKeys.size + settledKeys.size > 0) {
             const keyId = keyIdOf(keyNameOf(key));
@@ -294,8 +294,8 @@ export class Checkpoint {
     lease?: BackupLineLease,
     mayBeInBase = false,
   ): string | undefined {
-    const isExpired = !isLive(stored, this.deps.metadata.timeMs) && !isRemoved(stored);
-    if (!isExpired || versionsIn(stored).length > 0) return keyLine(name, stored, lease);
+    if (!hasExpired(stored, this.deps.metadata.timeMs) || versionsIn(stored).length > 0)
+      return keyLine(name, stored, lease);
     return mayBeInBase ? goneLine(name) : undefined;
   }
 
@@ -430,15 +430,8 @@ export class Checkpoint {
     const { name, plan } = settledKey;
     const { metadata } = this.deps;
     const previous = await this.readValue(name);
-    // No revision of an ordered bucket is above the shard's.
-    const stored = isOrderedKey(name.key)
-      ? settledOrderedValue(
-          plan,
-          previous,
-          metadata.revision + (settledNumbers.get(keyIdOf(name)) as number),
-          metadata.timeMs,
-        )
-      : settledValue(plan, previous, metadata);
+    const ordinal = settledNumbers.get(keyIdOf(name)) as number;
+    const stored = layoutOf(name.key).settledValue(plan, previous, metadata, ordinal);
     return stored === undefined ? undefined : this.lineOfKey(name, stored);
   }
 }
@@ -483,5 +476,5 @@ function goneKeyOf(
     return removal.revision > sinceRevision || isDroppedHistoryKey(key) ? removal : undefined;
   }
   const attachedKey = decodeAttachedKey(key, record);
-  return attachedKey.revision > sinceRevision || isOrderedKey(attachedKey.key) ? attachedKey : undefined;
+  return attachedKey.revision > sinceRevision || layoutOf(attachedKey.key).hasOwnRevisions ? attachedKey : undefined;
 }

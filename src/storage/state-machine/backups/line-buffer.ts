@@ -1,6 +1,6 @@
 /** Collects the lines of one piece of a checkpoint as bytes. */
 import { isUtf8 } from 'node:buffer';
-import { isOrderedKey } from '../../../base/index.js';
+import { layoutOf } from '../records/bucket-layouts.js';
 import { bucketOfDataKey, dataHeaderBytes, userKeyOfDataKey } from '../records/keys.js';
 import {
   checksumBytes,
@@ -119,7 +119,7 @@ export class LineBuffer {
     const expiresAtMs = expiryOfValueAt(encoded, 0);
     const size = dataKey.length + encoded.length;
     if (size > maxPlainBytes || trailerBytes > checksumBytes || (expiresAtMs > 0 && expiresAtMs <= nowMs)) return false;
-    if (dataKey[dataHeaderBytes] === openingBrace && isOrderedKey(userKeyOfDataKey(dataKey))) return false;
+    if (dataKey[dataHeaderBytes] === openingBrace && layoutOf(userKeyOfDataKey(dataKey)).prefixBytes > 0) return false;
     this.reserve(2 * size + lineOverheadBytes);
     const { bytes } = this;
     let offset = writeNumber(bytes, writeAscii(bytes, this.length, '{"bucket":'), bucketOfDataKey(dataKey));

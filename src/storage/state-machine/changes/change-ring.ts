@@ -12,8 +12,9 @@
  *
  *   change = revision:u48 previous:u48 expires:u48 kind:u8 bucket:u16 key length:u16 value length:u32 key value
  */
-import { type BucketId, isOrderedKey } from '../../../base/index.js';
+import { type BucketId } from '../../../base/index.js';
 import type { KeyChange, KeyName } from '../../../protocol/wire/index.js';
+import { layoutOf } from '../records/bucket-layouts.js';
 import { copyBytes } from '../records/keys.js';
 import { u16At, u32At, u48At, writeU16, writeU32, writeU48 } from '../records/numbers.js';
 
@@ -291,7 +292,7 @@ export class ChangeRing {
       bucketId: this.readBucketId(offset),
       key: Buffer.from(bytes.subarray(offset + headerBytes, this.keyEnd(offset))),
     };
-    return isOrderedKey(changedKey.key)
+    return layoutOf(changedKey.key).hasOwnRevisions
       ? { ...changedKey, orderedRevision: u48At(bytes, offset + expiresOffset) }
       : changedKey;
   }

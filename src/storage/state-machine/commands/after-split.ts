@@ -2,7 +2,6 @@
 import { emptyBytes } from '../../../base/index.js';
 import {
   Branch,
-  CommandKind,
   encodeTransactionResponse,
   keysOfStep,
   type LogCommand,
@@ -14,7 +13,7 @@ import {
 import type { Outcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { hasKey } from './command-kinds.js';
+import { definitionOf } from './command-kinds.js';
 
 /** Whether the command belongs to another shard. A `Finish` step never does, because each half unlocks its own keys. */
 export function belongsToOtherShard(
@@ -23,8 +22,7 @@ export function belongsToOtherShard(
   step: TransactionStep | undefined,
 ): boolean {
   if (shard.storedArc === undefined) return false;
-  const targetsKey =
-    step === undefined ? hasKey(command) || command.kind === CommandKind.Fence : step.kind !== StepKind.Finish;
+  const targetsKey = step === undefined ? definitionOf(command.kind).isRoutedByKey : step.kind !== StepKind.Finish;
   return targetsKey && shard.hasMovedKey(command.key);
 }
 

@@ -13,7 +13,7 @@
  * 7. A command that is refused for its stamp or its call order does nothing and is not remembered, so its request id
  *    stays unused. A remembered outcome takes precedence over such a refusal.
  */
-import { assert, isOrderedKey, supports } from '../../../base/index.js';
+import { assert, supports } from '../../../base/index.js';
 import {
   type Barrier,
   CommandKind,
@@ -26,6 +26,7 @@ import {
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import { decodeConfiguration, EntryType, type RaftEntry } from '../../../raft/index.js';
+import { layoutOf } from '../records/bucket-layouts.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
@@ -35,11 +36,11 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { ValueReader } from '../values/value-reader.js';
 import { belongsToOtherShard, spansShardsOutcome, withoutAcknowledgements } from './after-split.js';
-import { effectOf, hasKey, needsOldValue, outlivesBucket } from './command-kinds.js';
+import { definitionOf, effectOf, needsOldValue } from './command-kinds.js';
 import { comparedRevision, conditionHolds } from './conditions.js';
 import { droppedBucketOutcome, refusedOutcome } from './effect.js';
-import { isPage, writePage } from './effects/key-page.js';
-import { isReadCommand, loggedRead } from './effects/logged-read.js';
+import { writePage } from './effects/key-page.js';
+import { loggedRead } from './effects/logged-read.js';
 import { put } from './effects/put.js';
 import { EntryDeduplicator } from './entry-deduplicator.js';
 import { EntryOrder, writerIdOf } from './entry-order.js';
@@ -79,8 +80,8 @@ export type StepApplier = {
 
 /** With the time of its version in an ordered bucket, a caller knows what a read directly after its write would find. */
 function withWriteTime(shard: ShardState, { kind, key, callSequence }: LogCommand, outcome: Outcome): Outcome {
-  if (callSequence === undefined || outcome.code !== okCode || !isOrderedKey(key)) return outcome;
-  return kind === CommandKind.Put || kind === CommandKind.Delete ? { ...outcome, number: shard.timeMs } : outcome;
+  if (callSequence === undefined || outcome.code !== okCode || !layoutOf(key).hasWriteTimes) return outcome;
+  return definitionOf(kind).reportsWriteTime ? { ...outcome, number: shard.timeMs } : outcome;
 }
 
 export class Applier {
@@ -126,7 +127,7 @@ export class Applier {
     if (entry.type === EntryType.Normal) {
       shard.raiseFeatureLevel(prepared.featureLevel);
       if (prepared.failoverNumber !== undefined) this.openSpan(shard, prepared.failoverNumber);
-      if (shard.needsRemovalRecords) this.writer.beginRemovalRecords(shard);
+      if (shard.needsRemovalRecords) this.writer.records.beginRemovalRecords(shard);
       const { slot } = shard;
       shard.advanceTime(prepared.timeStampMs);
       if (shard.slot > slot && supports(shard.featureLevel, 'durableOutcomes')) this.onSlotEnded(shard);
@@ -241,11 +242,12 @@ export class Applier {
       const previousValueOf = (name: KeyName): StoredValue | undefined => this.previousValueOf(name, prefetched);
       return this.transactions.apply({ shard, command, step, previousValueOf, deduplicator });
     }
-    if (isPage(command.kind)) return this.applyPage(shard, command, prefetched);
-    if (shard.transactions.hasLocks && hasKey(command) && shard.transactions.lockOf(command) !== undefined) {
+    const { isPage, hasKey, outlivesBucket } = definitionOf(command.kind);
+    if (isPage) return this.applyPage(shard, command, prefetched);
+    if (shard.transactions.hasLocks && hasKey && shard.transactions.lockOf(command) !== undefined) {
       return lockedOutcome;
     }
-    if (shard.hasDropped(command.bucketId) && !outlivesBucket(command)) return droppedBucketOutcome;
+    if (shard.hasDropped(command.bucketId) && !outlivesBucket) return droppedBucketOutcome;
     const isPut = command.kind === CommandKind.Put;
     if (needsOldValue(command) || (isPut && shard.needsOldValue(command.bucketId))) {
       return this.applyWithOldValue(shard, command, prefetched);
@@ -270,7 +272,7 @@ export class Applier {
   private applyWithOldValue(shard: ShardState, command: LogCommand, prefetched: Prefetched): Outcome {
     const previous = this.previousValueOf(command, prefetched);
     const current = previous !== undefined && isLive(previous, shard.timeMs) ? previous : undefined;
-    if (isReadCommand(command)) return loggedRead(command, current);
+    if (definitionOf(command.kind).isRead) return loggedRead(command, current);
     if (command.condition !== ConditionKind.None) {
       const revision = comparedRevision(command, previous, current, shard.timeMs);
       if (!conditionHolds(command, current, revision))

@@ -1,8 +1,11 @@
-/** The table of commands by kind, and predicates on commands. */
+/** The table of commands: what each kind does, and what applying it requires. */
 
-import { assert, isOrderedKey } from '../../../base/index.js';
-import { CommandKind, ConditionKind, type LogCommand } from '../../../protocol/wire/index.js';
-import type { CommandEffect } from './effect.js';
+import { assert } from '../../../base/index.js';
+import { CommandKind, ConditionKind, type LogCommand, replayedValueOf } from '../../../protocol/wire/index.js';
+import { layoutOf } from '../records/bucket-layouts.js';
+import type { StoredValue } from '../records/stored-values.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { CommandEffect, KeyEffect } from './effect.js';
 import { append } from './effects/append.js';
 import { barrier } from './effects/barrier.js';
 import { deleteOrMark } from './effects/delete.js';
@@ -13,7 +16,6 @@ import { evict } from './effects/evict.js';
 import { expireLeased } from './effects/expire-leased.js';
 import { grantLease } from './effects/grant-lease.js';
 import { increment } from './effects/increment.js';
-import { isPage } from './effects/key-page.js';
 import { migrateLeased } from './effects/migrate-leased.js';
 import { purge } from './effects/purge.js';
 import { put } from './effects/put.js';
@@ -26,97 +28,131 @@ import { setUniqueFields } from './effects/set-unique-fields.js';
 import { split } from './effects/split.js';
 import { touch } from './effects/touch.js';
 import { trim } from './effects/trim.js';
+import { plannedChange } from './writers/planned-change.js';
 
-/** Every kind except fences, logged reads, and transactions and pages, which involve several keys. */
-const effectsByKind: Readonly<Partial<Record<CommandKind, CommandEffect>>> = {
-  [CommandKind.Put]: put,
-  [CommandKind.Delete]: deleteOrMark,
-  [CommandKind.Increment]: increment,
-  [CommandKind.Append]: append,
-  [CommandKind.Touch]: touch,
-  [CommandKind.Reclaim]: reclaim,
-  [CommandKind.Purge]: purge,
-  [CommandKind.Evict]: evict,
-  [CommandKind.Refuse]: refuse,
-  [CommandKind.Trim]: trim,
-  [CommandKind.Replay]: replay,
-  [CommandKind.GrantLease]: grantLease,
-  [CommandKind.EndLease]: endLease,
-  [CommandKind.ExpireLeased]: expireLeased,
-  [CommandKind.MigrateLeased]: migrateLeased,
-  [CommandKind.DropBucket]: dropBucket,
-  [CommandKind.Digest]: digest,
-  [CommandKind.UniqueFields]: setUniqueFields,
-  [CommandKind.Barrier]: barrier,
-  [CommandKind.Restore]: restore,
-  [CommandKind.Split]: split,
-  [CommandKind.Recover]: recover,
+type CommandDefinition = {
+  /** Undefined for the kinds that `Applier` handles itself: reads, pages, fences and transaction steps. */
+  readonly effect: CommandEffect | undefined;
+  /** Whether the command addresses a key, and so waits for a lock on it. A page is addressed by its first key. */
+  readonly hasKey: boolean;
+  /** Whether `key` decides which shard the command belongs to after a split. */
+  readonly isRoutedByKey: boolean;
+  /** Whether `key` is the name of a lease, which has no record among the bucket's data. */
+  readonly namesLease: boolean;
+  /** Whether `value` is a page of records (`key-page.ts`). */
+  readonly isPage: boolean;
+  /** Whether the command only reads its key (`logged-read.ts`). */
+  readonly isRead: boolean;
+  /** Whether the outcome depends on the key's old value even if no option of the command asks for it. */
+  readonly needsOldValue: boolean;
+  /** Whether the effect reads the bytes of the old value, and not only its revision, expiry time and size. */
+  readonly needsOldBytes: (command: LogCommand) => boolean;
+  /** Whether the command still has an effect after its bucket was dropped, as ending an orphaned lease does. */
+  readonly outlivesBucket: boolean;
+  /** Whether the outcome's `number` is free to carry the write time of the new version. */
+  readonly reportsWriteTime: boolean;
+  /** The new value that the command would write, if any. Quotas and unique indexes check it. */
+  readonly newValue: (
+    shard: ShardState,
+    command: LogCommand,
+    previous: StoredValue | undefined,
+    current: StoredValue | undefined,
+  ) => Buffer | undefined;
 };
 
+const never = (): boolean => false;
+const forHistory = ({ maxVersions }: LogCommand): boolean => maxVersions > 1;
+const forHistoryOrQuota = (command: LogCommand): boolean => forHistory(command) || command.fullBuckets !== undefined;
+
+const plannedValueOf =
+  (effect: KeyEffect): CommandDefinition['newValue'] =>
+  (shard, command, previous, current) =>
+    plannedChange(effect, shard, command, previous, current).plan?.value;
+
+/** The defaults of a command on the whole shard or on a whole bucket. */
+const onShard: CommandDefinition = {
+  effect: undefined,
+  hasKey: false,
+  isRoutedByKey: false,
+  namesLease: false,
+  isPage: false,
+  isRead: false,
+  needsOldValue: true,
+  needsOldBytes: () => true,
+  outlivesBucket: false,
+  reportsWriteTime: false,
+  newValue: () => undefined,
+};
+const onKey: CommandDefinition = { ...onShard, hasKey: true, isRoutedByKey: true };
+const onLease: CommandDefinition = { ...onKey, namesLease: true, needsOldValue: false };
+const onPage: CommandDefinition = { ...onKey, isPage: true, needsOldValue: false };
+
+const definitions: Readonly<Record<CommandKind, CommandDefinition>> = {
+  [CommandKind.Put]: {
+    ...onKey,
+    effect: put,
+    needsOldValue: false,
+    needsOldBytes: forHistoryOrQuota,
+    reportsWriteTime: true,
+    newValue: (_shard, { value }) => value,
+  },
+  [CommandKind.Delete]: { ...onKey, effect: deleteOrMark, needsOldBytes: forHistory, reportsWriteTime: true },
+  [CommandKind.Increment]: { ...onKey, effect: increment, newValue: plannedValueOf(increment) },
+  [CommandKind.Append]: { ...onKey, effect: append, newValue: plannedValueOf(append) },
+  [CommandKind.Touch]: { ...onKey, effect: touch },
+  [CommandKind.Reclaim]: { ...onKey, effect: reclaim, needsOldBytes: forHistory, outlivesBucket: true },
+  [CommandKind.Purge]: { ...onKey, effect: purge, needsOldBytes: never },
+  [CommandKind.Evict]: { ...onKey, effect: evict, needsOldBytes: never },
+  [CommandKind.Refuse]: { ...onKey, effect: refuse, needsOldBytes: never },
+  [CommandKind.Trim]: { ...onKey, effect: trim },
+  [CommandKind.Replay]: { ...onKey, effect: replay, newValue: (_shard, { value }) => replayedValueOf(value) },
+  [CommandKind.PutPage]: onPage,
+  [CommandKind.Get]: { ...onKey, isRead: true },
+  [CommandKind.Exists]: { ...onKey, isRead: true, needsOldBytes: never },
+  [CommandKind.FenceKey]: { ...onKey, needsOldValue: false },
+  // The keys of a transaction are in its step.
+  [CommandKind.Transaction]: onShard,
+  [CommandKind.GrantLease]: { ...onLease, effect: grantLease },
+  [CommandKind.EndLease]: { ...onLease, effect: endLease, outlivesBucket: true },
+  [CommandKind.ExpireLeased]: { ...onKey, effect: expireLeased, needsOldBytes: forHistory },
+  [CommandKind.MigrateLeased]: { ...onKey, effect: migrateLeased },
+  [CommandKind.DropBucket]: { ...onShard, effect: dropBucket, outlivesBucket: true },
+  [CommandKind.Digest]: { ...onShard, effect: digest },
+  [CommandKind.UniqueFields]: { ...onShard, effect: setUniqueFields },
+  [CommandKind.Barrier]: { ...onShard, effect: barrier },
+  [CommandKind.Restore]: { ...onKey, effect: restore, needsOldValue: false },
+  [CommandKind.RestorePage]: onPage,
+  [CommandKind.Split]: { ...onShard, effect: split },
+  [CommandKind.Recover]: { ...onShard, effect: recover },
+  [CommandKind.Fence]: { ...onShard, isRoutedByKey: true },
+};
+
+/** A kind of a newer version gets the defaults, so that the node stops at the entry's feature level, with a clear message. */
+export const definitionOf = (kind: CommandKind): CommandDefinition => definitions[kind] ?? onShard;
+
 export function effectOf(kind: CommandKind): CommandEffect {
-  const effect = effectsByKind[kind];
+  const { effect } = definitionOf(kind);
   assert(effect !== undefined, () => `unexpected kind of command: ${kind}`);
   return effect;
 }
 
-/** Whether the command's key is the name of a lease. */
-const isLeaseCommand = (kind: CommandKind): boolean => kind === CommandKind.GrantLease || kind === CommandKind.EndLease;
-
-/** Whether the outcome of a command depends on the key's old value. */
-export const needsOldValue = ({
-  kind,
-  key,
-  condition,
-  maxOldValueBytes,
-  maxVersions,
-  fullBuckets,
-  keepsTtl,
-}: LogCommand): boolean =>
-  (kind !== CommandKind.Put &&
-    kind !== CommandKind.Restore &&
-    kind !== CommandKind.FenceKey &&
-    !isLeaseCommand(kind) &&
-    !isPage(kind)) ||
-  condition !== ConditionKind.None ||
-  maxOldValueBytes > 0 ||
-  maxVersions > 1 ||
-  fullBuckets !== undefined ||
-  keepsTtl === true ||
-  (isOrderedKey(key) && !isLeaseCommand(kind));
-
-/** Whether a command reads the bytes of the old value, in a bucket without indexes. Others need its revision, expiry time and size. */
-export function needsOldBytes({
-  kind,
-  key,
-  condition,
-  maxOldValueBytes,
-  maxVersions,
-  fullBuckets,
-}: LogCommand): boolean {
-  if (condition === ConditionKind.Value || maxOldValueBytes > 0 || isOrderedKey(key)) return true;
-  switch (kind) {
-    case CommandKind.Purge:
-    case CommandKind.Evict:
-    case CommandKind.Refuse:
-    case CommandKind.Exists:
-      return false;
-    case CommandKind.Delete:
-    case CommandKind.Reclaim:
-    case CommandKind.ExpireLeased:
-      return maxVersions > 1;
-    case CommandKind.Put:
-      return maxVersions > 1 || fullBuckets !== undefined;
-    default:
-      return true;
-  }
+/** Whether the outcome of a command depends on the key's old value. Hot path. */
+export function needsOldValue(command: LogCommand): boolean {
+  const definition = definitionOf(command.kind);
+  return (
+    definition.needsOldValue ||
+    command.condition !== ConditionKind.None ||
+    command.maxOldValueBytes > 0 ||
+    command.maxVersions > 1 ||
+    command.fullBuckets !== undefined ||
+    command.keepsTtl === true ||
+    (layoutOf(command.key).needsOldRecord && !definition.namesLease)
+  );
 }
 
-/** Whether the command addresses a key. A page is addressed by its first one. */
-export const hasKey = ({ kind }: LogCommand): boolean =>
-  kind === CommandKind.Restore ||
-  kind === CommandKind.RestorePage ||
-  (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);
-
-/** Whether the command still has an effect after its bucket was dropped, as ending an orphaned lease does. */
-export const outlivesBucket = ({ kind }: LogCommand): boolean =>
-  kind === CommandKind.DropBucket || kind === CommandKind.Reclaim || kind === CommandKind.EndLease;
+/** Whether a command reads the bytes of the old value, in a bucket without indexes. */
+export const needsOldBytes = (command: LogCommand): boolean =>
+  command.condition === ConditionKind.Value ||
+  command.maxOldValueBytes > 0 ||
+  layoutOf(command.key).needsOldRecord ||
+  definitionOf(command.kind).needsOldBytes(command);

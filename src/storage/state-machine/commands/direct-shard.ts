@@ -130,13 +130,13 @@ export class DirectShard {
   ): void {
     const revisionField = visibleUntilMs === undefined ? undefined : revisionFieldOf(visibleUntilMs);
     if (revisionField !== undefined) this.shard.raiseFeatureLevel(levelFor('objectHeads'));
-    this.writer.put(this.shard, key, expiresAtMs, value, previous ?? undefined, revisionField);
+    this.writer.shardedWriter.put(this.shard, key, expiresAtMs, value, previous ?? undefined, revisionField);
   }
 
   remove(key: DirectKey, expiredAtMs: number): void {
-    this.writer.deleteRecord(this.shard, key);
-    this.writer.publishRemoval(this.shard, key, KeyChange.Delete);
-    if (expiredAtMs > 0) this.writer.removeExpiryHint(this.shard, key, expiredAtMs);
+    this.writer.records.deleteRecord(this.shard, key);
+    this.writer.records.publishRemoval(this.shard, key, KeyChange.Delete);
+    if (expiredAtMs > 0) this.writer.records.removeExpiryHint(this.shard, key, expiredAtMs);
   }
 
   /** The removed buckets that the shard has dropped, including before a restart. */

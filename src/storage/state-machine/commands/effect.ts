@@ -1,8 +1,9 @@
-/** The interface of a command's effect on the state. Each kind of command has its own file, and `effectOf` finds it. */
+/** The interface of a command's effect on the state. Each kind of command has its own file, and a row in `command-kinds.ts`. */
 import { codeNumber, type LogCommand } from '../../../protocol/wire/index.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
+import type { BucketWriter } from './writers/bucket-writer.js';
 import type { KeyWriter } from './writers/key-writer.js';
 
 /**
@@ -19,7 +20,7 @@ export type CommandEffect<Writer = KeyWriter> = (
 ) => Outcome;
 
 /** Receives the changes of keys: either the shard's writer, or a recorder that only plans them. */
-export type KeyChangeSink = Pick<KeyWriter, 'put' | 'remove' | 'expire'>;
+export type KeyChangeSink = { writerOf(key: Buffer): Pick<BucketWriter, 'put' | 'remove' | 'expire'> };
 
 /** The fields that a single write and an operation of a transaction have in common. */
 export type KeyWrite = Pick<

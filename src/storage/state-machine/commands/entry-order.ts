@@ -23,8 +23,9 @@ import {
 import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
 import { expiredOutcome } from '../sessions/sessions.js';
 import type { ShardState } from '../shards/shard-state.js';
+import { definitionOf } from './command-kinds.js';
 import { refusedOutcome } from './effect.js';
-import { isPage, pageKeysOf } from './effects/key-page.js';
+import { pageKeysOf } from './effects/key-page.js';
 import type { PreparedEntry } from './prepared-entry.js';
 
 const outOfOrderOutcome = refusedOutcome(OrderRefusal.OutOfOrder, undefined);
@@ -54,7 +55,7 @@ function isDecided({ kind }: LogCommand, outcome: Outcome): boolean {
 function fenceableKeys(command: LogCommand, step: TransactionStep | undefined): readonly KeyName[] {
   if (step !== undefined) return [...step.thenDo, ...step.elseDo].filter(({ kind }) => kind !== OperationKind.Get);
   const { kind, bucketId } = command;
-  return isPage(kind) ? Array.from(pageKeysOf(command), (key) => ({ bucketId, key })) : [command];
+  return definitionOf(kind).isPage ? Array.from(pageKeysOf(command), (key) => ({ bucketId, key })) : [command];
 }
 
 export const writerIdOf = ({ writer, session }: LogCommand, { sessions }: PreparedEntry): number =>

@@ -5,7 +5,7 @@
  * Invariant: what is found in memory is held from then on, because it may be evicted or flushed before it is needed.
  * What is absent stays absent, because a shard's entries are applied one after another.
  */
-import { type BucketId, isOrderedKey, mapKey, supports } from '../../../base/index.js';
+import { type BucketId, mapKey, supports } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type CommandBatch,
@@ -21,6 +21,7 @@ import {
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
+import { layoutOf } from '../records/bucket-layouts.js';
 import { parkedSessionKey, requestKey } from '../records/deduplication-keys.js';
 import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
@@ -29,8 +30,8 @@ import { type StoredValue, ValueOutline } from '../records/stored-values.js';
 import { isRequest, liveSlots } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { ValueReader } from '../values/value-reader.js';
-import { hasKey, needsOldBytes, needsOldValue } from './command-kinds.js';
-import { isPage, pageKeysOf } from './effects/key-page.js';
+import { definitionOf, needsOldBytes, needsOldValue } from './command-kinds.js';
+import { pageKeysOf } from './effects/key-page.js';
 import type { PrefetchedRecords } from './entry-deduplicator.js';
 import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
@@ -115,7 +116,7 @@ export const dependsOnOldValue = (
   kind !== OperationKind.Put ||
   maxVersions > 1 ||
   keepsTtl === true ||
-  isOrderedKey(key) ||
+  layoutOf(key).needsOldRecord ||
   shard.needsOldValue(bucketId);
 
 /** Whether the planned change of a locked key needs its old value. */
@@ -124,7 +125,8 @@ export const planDependsOnOldValue = (
   { bucketId, key }: KeyName,
   plan: KeyPlan | null,
 ): boolean =>
-  plan !== null && (plan.isRemoved || plan.maxVersions > 1 || isOrderedKey(key) || shard.needsOldValue(bucketId));
+  plan !== null &&
+  (plan.isRemoved || plan.maxVersions > 1 || layoutOf(key).needsOldRecord || shard.needsOldValue(bucketId));
 
 const operationNeedsBytes = (
   needs: OldValueNeeds,
@@ -132,7 +134,7 @@ const operationNeedsBytes = (
 ): boolean =>
   (kind !== OperationKind.Put && kind !== OperationKind.Delete) ||
   maxVersions > 1 ||
-  isOrderedKey(key) ||
+  layoutOf(key).needsOldRecord ||
   needs.needsBytes(bucketId);
 
 const keepsVersions = (plan: KeyPlan | null | undefined): boolean => (plan?.maxVersions ?? 0) > 1;
@@ -162,7 +164,7 @@ function visitKeysOfStep(
       visitKey(
         name,
         needs.needsBytes(name.bucketId) ||
-          isOrderedKey(name.key) ||
+          layoutOf(name.key).needsOldRecord ||
           keepsVersions(lock?.thenPlan) ||
           keepsVersions(lock?.elsePlan),
       );
@@ -178,9 +180,10 @@ function visitKeysOfEntry(
 ): void {
   for (const command of commands) {
     const isNeeded = needsOldValue(command) || needs.needsOldValue(command.bucketId);
-    if (!isNeeded || !hasKey(command)) continue;
-    const { kind, bucketId } = command;
-    if (isPage(kind)) for (const key of pageKeysOf(command)) visitKey({ bucketId, key }, needs.needsBytes(bucketId));
+    const { hasKey, isPage } = definitionOf(command.kind);
+    if (!isNeeded || !hasKey) continue;
+    const { bucketId } = command;
+    if (isPage) for (const key of pageKeysOf(command)) visitKey({ bucketId, key }, needs.needsBytes(bucketId));
     else visitKey(command, needsOldBytes(command) || needs.needsBytes(bucketId));
   }
   for (const [i, step] of steps.entries()) {
@@ -229,7 +232,7 @@ const returnedValueCopies = 2;
 export function oldValueBytesOf(shard: ShardState, command: LogCommand, reader: ValueReader): number {
   if (command.kind === CommandKind.Transaction) return oldValueBytesOfStep(shard, command, reader);
   const needsBytes = (needsOldValue(command) && needsOldBytes(command)) || shard.needsOldValue(command.bucketId);
-  if (!needsBytes || !hasKey(command)) return 0;
+  if (!needsBytes || !definitionOf(command.kind).hasKey) return 0;
   return estimatedBytesOf(command, reader) + returnedValueCopies * returnedBytesOf(command, undefined, reader);
 }
 

@@ -3,14 +3,11 @@
  * because the leader knows neither what the key will hold by then nor whether the write is a retry.
  */
 
-import { isOrderedKey, supports } from '../../../base/index.js';
-import { CommandKind, isFullFor, KeyChange, type KeyPlan, type LogCommand } from '../../../protocol/wire/index.js';
-import { versionsAfterWrite } from '../records/ordered-versions.js';
-import { contentBytesOf, type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
-import { encodeVersionList } from '../records/versions.js';
+import { CommandKind, isFullFor, type KeyPlan, type LogCommand } from '../../../protocol/wire/index.js';
+import { layoutOf } from '../records/bucket-layouts.js';
+import { type StoredValue, valueIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { valueAfterWrite } from './unique-guard.js';
-import { keepsVersions, versionBytesAfterPut } from './writers/key-history.js';
+import { definitionOf } from './command-kinds.js';
 
 /** Whether the key would count more towards the quota after the write. */
 export function addsBytes(
@@ -19,20 +16,7 @@ export function addsBytes(
   write: Pick<KeyPlan, 'value' | 'maxVersions'>,
   previous: StoredValue | undefined,
 ): boolean {
-  if (previous === undefined) return true;
-  const { value, maxVersions } = write;
-  const { length } = value;
-  if (isOrderedKey(key)) {
-    const version = { revision: 0, writtenAtMs: shard.timeMs, kind: KeyChange.Put, value };
-    const versionsAfter = versionsAfterWrite(version, previous, maxVersions, shard.timeMs);
-    return length + encodeVersionList(versionsAfter).length > contentBytesOf(previous);
-  }
-  // Below this feature level, every write to a key with history counts as growth.
-  if (!supports(shard.featureLevel, 'exactQuotas')) return keepsVersions(write) || length > valueIn(previous).length;
-  return (
-    length + versionBytesAfterPut(shard, write, length, previous) >
-    valueIn(previous).length + versionsIn(previous).length
-  );
+  return previous === undefined || layoutOf(key).addsBytes(write, previous, shard);
 }
 
 export function exceedsQuota(
@@ -48,6 +32,6 @@ export function exceedsQuota(
   const value =
     command.kind === CommandKind.Touch
       ? current && valueIn(current)
-      : valueAfterWrite(shard, command, previous, current);
+      : definitionOf(command.kind).newValue(shard, command, previous, current);
   return value !== undefined && addsBytes(shard, command.key, { value, maxVersions }, previous);
 }

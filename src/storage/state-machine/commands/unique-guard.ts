@@ -3,34 +3,11 @@
  * shards.
  */
 import { emptyBytes, supports } from '../../../base/index.js';
-import {
-  CommandKind,
-  type KeyName,
-  type LogCommand,
-  replayedValueOf,
-  type TransactionOperation,
-} from '../../../protocol/wire/index.js';
+import type { KeyName, LogCommand, TransactionOperation } from '../../../protocol/wire/index.js';
 import { indexableValueOf } from '../indexes/field-entries.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { append } from './effects/append.js';
-import { increment } from './effects/increment.js';
-import { plannedChange } from './writers/planned-change.js';
-
-/** The value that the command would write, or undefined if it writes no new value. */
-export function valueAfterWrite(
-  shard: ShardState,
-  command: LogCommand,
-  previous: StoredValue | undefined,
-  current: StoredValue | undefined,
-): Buffer | undefined {
-  const { kind } = command;
-  if (kind === CommandKind.Put) return command.value;
-  if (kind === CommandKind.Replay) return replayedValueOf(command.value);
-  if (kind !== CommandKind.Increment && kind !== CommandKind.Append) return undefined;
-  const effect = kind === CommandKind.Increment ? increment : append;
-  return plannedChange(effect, shard, command, previous, current).plan?.value;
-}
+import { definitionOf } from './command-kinds.js';
 
 export function addsUncheckedValue(
   shard: ShardState,
@@ -39,7 +16,7 @@ export function addsUncheckedValue(
   current: StoredValue | undefined,
 ): boolean {
   if (!shard.uniqueFields.has(command.bucketId)) return false;
-  const value = valueAfterWrite(shard, command, previous, current);
+  const value = definitionOf(command.kind).newValue(shard, command, previous, current);
   return value !== undefined && isUncheckedUnique(shard, command, previous, value);
 }
 

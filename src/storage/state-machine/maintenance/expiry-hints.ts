@@ -8,13 +8,13 @@
  * 2. A pass reads the values of a sample of each page of hints, and reads all of them only if the sample has stale
  *    hints. Keys that are never overwritten thus cost almost nothing.
  */
-import { BackgroundPacer, type BucketId, type Clock, isOrderedKey, type ShardId } from '../../../base/index.js';
-import { type MapBucket, Mark } from '../../../protocol/wire/index.js';
+import { BackgroundPacer, type BucketId, type Clock, type ShardId } from '../../../base/index.js';
+import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
+import { layoutOf } from '../records/bucket-layouts.js';
 import { isIntact } from '../records/checksums.js';
 import { readAllOrThrow } from '../records/isolated-reads.js';
 import { decodeExpiryKey, type ExpiredKey, expiryKey, expiryRange, storedKeyOf } from '../records/keys.js';
-import { newestVersionIn } from '../records/ordered-versions.js';
 import { readPages } from '../records/ranges.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import { isRemoved, removalTimeMs } from '../records/versions.js';
@@ -117,8 +117,7 @@ export class ExpiryHints {
       if (value === undefined || !isRemoved(value) || ttlMs === undefined) continue;
       if (ttlMs === 0) {
         // A snapshot brings a hint for every marker. No leader reclaims one that stays for ever.
-        if (isOrderedKey(hint.key) && (newestVersionIn(value).mark ?? Mark.Plain) < Mark.Transient)
-          staleHints.push(hint);
+        if (layoutOf(hint.key).isPermanent(value)) staleHints.push(hint);
         continue;
       }
       const historyExpiryMs = removalTimeMs(value) + ttlMs;

@@ -1,13 +1,13 @@
 /**
  * The keys of a shard's two-phase commit records (docs/internals/data-format.md). They are stored under a ring
- * position, like the keys that they refer to. The `primaryKey` key of a transaction determines its primary shard.
+ * position, like the keys that they refer to. The primary key of a transaction determines its primary shard.
  *
  *   lock key     = "t" ring:u32 1 bucket:u16 user-key      value = a KeyLock
- *   decision key = "t" ring:u32 2 attempt:8 bytes          value = a Decision; the position is that of the home key
+ *   decision key = "t" ring:u32 2 attempt:8 bytes          value = a Decision; the position is that of the primary key
  *   aborted      = "t" ring:u32 3 attempt:8 bytes          value = session time:u48 of the abort; the same position
  */
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { KeyName } from '../../../protocol/wire/index.js';
+import { Branch, type KeyLock, type KeyName, type KeyPlan } from '../../../protocol/wire/index.js';
 import type { Arc } from './keys.js';
 import { writeU16, writeU32 } from './numbers.js';
 
@@ -56,6 +56,12 @@ export const decodeTransactionKey = (key: Buffer): TransactionRecordKey =>
   key[kindOffset] === lockKind
     ? { lock: { bucketId: key.readUInt16BE(headerBytes) as KeyName['bucketId'], key: key.subarray(headerBytes + 2) } }
     : { attempt: key.subarray(headerBytes), isAborted: key[kindOffset] === abortedKind };
+
+/** The change that a lock makes once its transaction has taken this branch. Null if the key stays as it is. */
+export function planOf({ thenPlan, elsePlan }: KeyLock, branch: number): KeyPlan | null {
+  if (branch === Branch.None) return null;
+  return branch === Branch.Then ? thenPlan : elsePlan;
+}
 
 /** The range of the transaction records on a shard's arc. */
 export const transactionRange = ({ start, end }: Arc): { readonly gte: Buffer; readonly lt: Buffer } => ({

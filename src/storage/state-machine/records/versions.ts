@@ -14,7 +14,7 @@
 import { emptyBytes } from '../../../base/index.js';
 import { KeyChange, type Mark, type Version } from '../../../protocol/wire/index.js';
 import { u48At, writeU48 } from './numbers.js';
-import { type StoredValue, valueIn, versionsIn } from './stored-values.js';
+import { isLive, type StoredValue, valueIn, versionsIn } from './stored-values.js';
 
 /** The expiry time that marks a removed key with history. No real TTL ends at this time. */
 export const removedAtMs = 1;
@@ -41,6 +41,10 @@ export const olderVersionBytes = (version: Version): number =>
   olderVersionHeaderBytes + traitBytesOf(version) + version.value.length;
 
 export const isRemoved = ({ expiresAtMs }: Pick<StoredValue, 'expiresAtMs'>): boolean => expiresAtMs === removedAtMs;
+
+/** Whether the record still has a value whose TTL is over. */
+export const hasExpired = (stored: StoredValue, timeMs: number): boolean =>
+  !isRemoved(stored) && !isLive(stored, timeMs);
 
 /** The time at which a key that has only its history left was removed. */
 export const removalTimeMs = (removedValue: StoredValue): number => readHeader(versionsIn(removedValue)).writtenAtMs;

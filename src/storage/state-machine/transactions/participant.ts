@@ -16,7 +16,6 @@ import {
   codeNumber,
   encodeTransactionResponse,
   isCopyOperation,
-  type KeyLock,
   type KeyName,
   type KeyPlan,
   keysOfStep,
@@ -35,7 +34,7 @@ import { spansShardsOutcome, spansSplitShards } from '../commands/after-split.js
 import { droppedBucketOutcome, refusedOutcome } from '../commands/effect.js';
 import { planDependsOnOldValue } from '../commands/prefetch.js';
 import type { KeyWriter } from '../commands/writers/key-writer.js';
-import { abortedKey } from '../records/transaction-records.js';
+import { abortedKey, planOf } from '../records/transaction-records.js';
 import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -354,8 +353,3 @@ function lockAll(
   for (const change of elseBranch.changes) lock(change, transactions.lockOf(change)?.thenPlan ?? null, change.plan);
   for (const name of keysOfStep(step)) if (transactions.lockOf(name) === undefined) lock(name, null, null);
 }
-
-const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: Branch): KeyPlan | null => {
-  if (branch === Branch.None) return null;
-  return branch === Branch.Then ? thenPlan : elsePlan;
-};

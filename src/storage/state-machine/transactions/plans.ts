@@ -133,7 +133,7 @@ export function applyPlan(
   { isRemoved, value, expiresAtMs, maxVersions }: KeyPlan,
   previous: StoredValue | undefined,
 ): number {
-  if (!isRemoved) return writer.put(shard, { bucketId, key, maxVersions }, expiresAtMs, value, previous);
+  if (!isRemoved) return writer.writerOf(key).put(shard, { bucketId, key, maxVersions }, expiresAtMs, value, previous);
   const command = internalCommand(CommandKind.Delete, bucketId, key, { maxVersions });
   return deleteKey(writer, shard, command, previous, liveValueOf(shard, previous)).revision;
 }

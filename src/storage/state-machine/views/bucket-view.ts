@@ -7,12 +7,12 @@
  * 1. Nothing that is applied after the capture shows, and neither does a split, a move or a replaced state.
  * 2. A key that a transaction had locked shows that transaction's write if `settle` names its decision.
  */
-import { type BucketId, emptyBytes, isOrderedKey, keyAfter, mapKey, type ShardId } from '../../../base/index.js';
+import { type BucketId, emptyBytes, keyAfter, mapKey, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { DecidedAttempt, LeaseReference } from '../../../protocol/wire/index.js';
 import type { EngineIterator, EngineRange } from '../../engine/index.js';
-import { planOf, settledValue } from '../backups/settled-keys.js';
 import { attachedRecordKey, decodeAttachedKey, decodeLeaseRecord } from '../leases/lease-records.js';
+import { layoutOf, shardedLayout } from '../records/bucket-layouts.js';
 import { decodeIndexEntry, type IndexEntry, type ValueHead } from '../records/index-entries.js';
 import { noDamage } from '../records/isolated-reads.js';
 import {
@@ -29,6 +29,7 @@ import { verifyKey } from '../records/pair-verifier.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
 import { PinnedRecords } from '../records/pinned-records.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
+import { planOf } from '../records/transaction-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { LockedKey } from '../shards/transaction-table.js';
 import { AddedKeys } from '../values/added-keys.js';
@@ -119,9 +120,11 @@ export class BucketView {
         if (plan === null) continue;
         const shardTime = {
           timeMs: shard.timeMs,
-          revision: isOrderedKey(key) ? shard.orderedRevision : shard.revision,
+          revision: layoutOf(key).hasOwnRevisions ? shard.orderedRevision : shard.revision,
         };
-        this.settledWrites.set(mapKey(key), settledValue({ ...plan, maxVersions: 1 }, undefined, shardTime) ?? null);
+        // A scan shows no versions, so a bare value serves for either layout.
+        const settledValue = shardedLayout.settledValue({ ...plan, maxVersions: 1 }, undefined, shardTime, 1);
+        this.settledWrites.set(mapKey(key), settledValue ?? null);
         this.settledKeys.add(this.bucketId, mapKey(key));
       }
     }

@@ -63,7 +63,9 @@ export function recordChanges(site: SimSite, store: StateMachine, node: SimNode)
   const isOfEndedGeneration = (): boolean =>
     node.host !== undefined && generationOf(node.host.localMap.current) < generationOf(site.cluster.map);
   const writer = store['writer'];
-  const { put, storeRecord: restore, publishRemoval, eraseRecord } = writer;
+  const { records, shardedWriter } = writer;
+  const { put } = shardedWriter;
+  const { storeRecord: restore, publishRemoval, eraseRecord } = records;
   const { world } = site;
   /** The state machine must not see the checkers' exceptions. */
   const runGuarded = (work: () => void): void => {
@@ -90,25 +92,25 @@ export function recordChanges(site: SimSite, store: StateMachine, node: SimNode)
     });
   };
   const orderedRecorder = new OrderedRecorder({ site, runGuarded, record }, writer.orderedWriter);
-  writer.put = (shard, keyName, expiresAtMs, value, ...otherArgs) => {
+  shardedWriter.put = (shard, keyName, expiresAtMs, value, ...otherArgs) => {
     const text = value.toString();
-    const revision = put.call(writer, shard, keyName, expiresAtMs, value, ...otherArgs);
-    if (!isOrderedKey(keyName.key)) record(shard, keyName, { revision, value: text, expiresAtMs, isRestored: false });
+    const revision = put.call(shardedWriter, shard, keyName, expiresAtMs, value, ...otherArgs);
+    record(shard, keyName, { revision, value: text, expiresAtMs, isRestored: false });
     return revision;
   };
-  writer.storeRecord = (shard, keyName, before, after, expiresAtMs) => {
+  records.storeRecord = (shard, keyName, before, after, expiresAtMs) => {
     const [newest] = after;
     const value = newest.kind === KeyChange.Put ? newest.value.toString() : undefined;
     if (isOrderedKey(keyName.key)) orderedRecorder.onChange({ shard, keyName, before, after, expiresAtMs });
     else record(shard, keyName, { revision: newest.revision, value, expiresAtMs, isRestored: true });
-    return restore.call(writer, shard, keyName, before, after, expiresAtMs);
+    return restore.call(records, shard, keyName, before, after, expiresAtMs);
   };
-  writer.eraseRecord = (shard, keyName, before) => {
+  records.eraseRecord = (shard, keyName, before) => {
     orderedRecorder.onChange({ shard, keyName, before, after: [], expiresAtMs: 0 });
-    eraseRecord.call(writer, shard, keyName, before);
+    eraseRecord.call(records, shard, keyName, before);
   };
-  writer.publishRemoval = (shard, keyName, kind, ...otherArgs) => {
-    const revision = publishRemoval.call(writer, shard, keyName, kind, ...otherArgs);
+  records.publishRemoval = (shard, keyName, kind, ...otherArgs) => {
+    const revision = publishRemoval.call(records, shard, keyName, kind, ...otherArgs);
     record(shard, keyName, { revision, value: undefined, expiresAtMs: 0, isRestored: false }, kind);
     return revision;
   };

@@ -8,6 +8,8 @@ const tooLargeCode = codeNumber('TOO_LARGE');
 export const append: KeyEffect = (writer, shard, command, previous, current) => {
   const value = current === undefined ? command.value : Buffer.concat([valueIn(current), command.value]);
   if (value.length > command.maxValueBytes) return refusedOutcome(tooLargeCode, current);
-  const revision = writer.put(shard, command, expiryAfterUpdate(shard, command, current), value, previous);
+  const revision = writer
+    .writerOf(command.key)
+    .put(shard, command, expiryAfterUpdate(shard, command, current), value, previous);
   return { code: 0, revision, found: true, number: value.length };
 };

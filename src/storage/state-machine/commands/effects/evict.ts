@@ -9,5 +9,5 @@ export const evict: CommandEffect = (writer, shard, command, previous) => {
   if (previous?.revision !== command.expectedRevision) return notFoundOutcome;
   // A leased key may be a lock, which its holder would lose without knowing.
   if (shard.leases.attachmentOf(command.bucketId, command.key) !== undefined) return notFoundOutcome;
-  return { code: 0, revision: writer.purge(shard, command, previous), found: true };
+  return { code: 0, revision: writer.writerOf(command.key).purge(shard, command, previous), found: true };
 };

@@ -6,5 +6,5 @@ export const expireLeased: CommandEffect = (writer, shard, command, previous) =>
   // The key was rewritten since the leader saw it.
   if (attachment?.lease.isEnded !== true || attachment.revision !== command.expectedRevision) return notFoundOutcome;
   if (previous === undefined) return notFoundOutcome;
-  return { code: 0, revision: writer.expire(shard, command, previous), found: true };
+  return { code: 0, revision: writer.writerOf(command.key).expire(shard, command, previous), found: true };
 };

@@ -17,6 +17,6 @@ export const increment: KeyEffect = (writer, shard, command, previous, current) 
   const sum = (current === undefined ? 0 : parseInteger(valueIn(current))) + parseInteger(command.value);
   if (!Number.isSafeInteger(sum)) return refusedOutcome(badRequestCode, current);
   const expiresAtMs = expiryAfterUpdate(shard, command, current);
-  const revision = writer.put(shard, command, expiresAtMs, Buffer.from(String(sum)), previous);
+  const revision = writer.writerOf(command.key).put(shard, command, expiresAtMs, Buffer.from(String(sum)), previous);
   return { code: 0, revision, found: true, number: sum };
 };

@@ -21,8 +21,6 @@ import type { KeyWriter } from '../writers/key-writer.js';
 
 const pageRefusedOutcome: Outcome = { code: codeNumber('CONFLICT'), revision: 0, found: false };
 
-export const isPage = (kind: CommandKind): boolean => kind === CommandKind.PutPage || kind === CommandKind.RestorePage;
-
 export const pageKeysOf = ({ kind, value }: LogCommand): readonly Buffer[] =>
   keysOfPage(value, kind === CommandKind.RestorePage);
 
@@ -54,8 +52,9 @@ export function writePage(
     const { value } = cursor;
     if (isRestore) {
       const version = { revision: cursor.revision, writtenAtMs: 0, kind: KeyChange.Put, value };
-      writer.storeRecord(shard, keyName, undefined, [version], cursor.expiresAtMs);
-    } else writer.put(shard, keyName, expiresAtMs, value, needsPrevious ? previousValueOf(key) : undefined);
+      writer.records.storeRecord(shard, keyName, undefined, [version], cursor.expiresAtMs);
+    } else
+      writer.writerOf(key).put(shard, keyName, expiresAtMs, value, needsPrevious ? previousValueOf(key) : undefined);
   }
   return { code: 0, revision: shard.revision, found: true };
 }

@@ -7,8 +7,6 @@ import { type StoredValue, valueIn } from '../../records/stored-values.js';
 import type { Outcome } from '../../sessions/outcome.js';
 import { notFoundOutcome, refusedOutcome } from '../effect.js';
 
-export const isReadCommand = ({ kind }: LogCommand): boolean => kind === CommandKind.Get || kind === CommandKind.Exists;
-
 /** The outcome's `number` is the key's expiry time. */
 export function loggedRead(
   { kind, maxValueBytes, expectedValue }: LogCommand,

@@ -19,6 +19,6 @@ export const migrateLeased: CommandEffect = (writer, shard, command, previous, c
   if (attachment === undefined && (!isTargetRevision || current === undefined)) return doneOutcome;
   writer.reattach(shard, lease, command, revision);
   if (value.length > 0 && current !== undefined && current.expiresAtMs > 0)
-    writer.removeExpiry(shard, command, current);
+    writer.records.removeExpiry(shard, command, current);
   return doneOutcome;
 };

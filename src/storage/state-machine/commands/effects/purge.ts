@@ -2,4 +2,6 @@
 import { type CommandEffect, notFoundOutcome } from '../effect.js';
 
 export const purge: CommandEffect = (writer, shard, command, previous) =>
-  previous === undefined ? notFoundOutcome : { code: 0, revision: writer.purge(shard, command, previous), found: true };
+  previous === undefined
+    ? notFoundOutcome
+    : { code: 0, revision: writer.writerOf(command.key).purge(shard, command, previous), found: true };

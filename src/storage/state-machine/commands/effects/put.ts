@@ -17,7 +17,9 @@ export const put: CommandEffect = (writer, shard, command, previous, current) =>
 
 /** A put without a lease. */
 export const plainPut: KeyEffect = (writer, shard, command, previous, current) => {
-  const revision = writer.put(shard, command, expiryAfterPut(shard, command, current), command.value, previous);
+  const revision = writer
+    .writerOf(command.key)
+    .put(shard, command, expiryAfterPut(shard, command, current), command.value, previous);
   return { code: 0, revision, found: true };
 };
 

@@ -3,9 +3,7 @@
  * (`ExpiredKey`). The command removes the hint too, whatever has happened to the key or its bucket.
  */
 
-import { isOrderedKey } from '../../../../base/index.js';
 import { u48At } from '../../records/numbers.js';
-import { isRemoved } from '../../records/versions.js';
 import { type CommandEffect, droppedBucketOutcome, notFoundOutcome } from '../effect.js';
 
 export const reclaim: CommandEffect = (writer, shard, command, previous, current) => {
@@ -13,12 +11,11 @@ export const reclaim: CommandEffect = (writer, shard, command, previous, current
   // is kept, so that it is found again.
   const isNotYetExpired = current !== undefined && current.expiresAtMs === command.expiresAtMs;
   if (!isNotYetExpired || shard.hasDropped(command.bucketId))
-    writer.removeExpiryHint(shard, command, command.expiresAtMs);
+    writer.records.removeExpiryHint(shard, command, command.expiresAtMs);
   if (shard.hasDropped(command.bucketId)) return droppedBucketOutcome;
   // The key is gone, or was rewritten with another expiry time or none since it was found expired.
   if (previous === undefined || current !== undefined) return notFoundOutcome;
-  if (!isOrderedKey(command.key)) return { code: 0, revision: writer.expire(shard, command, previous), found: true };
   const markerTtlMs = command.value.length === 0 ? 0 : u48At(command.value, 0);
-  if (isRemoved(previous)) writer.orderedWriter.expireMarker(shard, command, previous, markerTtlMs);
-  return { code: 0, revision: writer.orderedWriter.expire(shard, command, previous, markerTtlMs), found: true };
+  const revision = writer.writerOf(command.key).reclaim(shard, command, previous, markerTtlMs);
+  return { code: 0, revision, found: true };
 };

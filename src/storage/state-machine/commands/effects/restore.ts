@@ -3,7 +3,6 @@
  * higher than those assigned before the restore.
  */
 
-import { isOrderedKey } from '../../../../base/index.js';
 import {
   codeNumber,
   decodeLease,
@@ -11,7 +10,6 @@ import {
   KeyChange,
   type LogCommand,
   type Version,
-  withoutTraits,
 } from '../../../../protocol/wire/index.js';
 import type { VersionList } from '../../records/ordered-versions.js';
 import { removedAtMs } from '../../records/versions.js';
@@ -23,9 +21,8 @@ const leaseNameOf = ({ lease }: LogCommand): Buffer | undefined =>
   lease === undefined ? undefined : decodeLease(lease).name;
 
 export const restore: CommandEffect = (writer, shard, command, previous) => {
-  const isOrdered = isOrderedKey(command.key);
-  if (isOrdered) writer.orderedWriter.jumpRevision(shard, command, command.expectedRevision);
-  else if (command.expectedRevision > shard.revision) shard.revision = command.expectedRevision;
+  const bucketWriter = writer.writerOf(command.key);
+  bucketWriter.jumpRevision(shard, command, command.expectedRevision);
   if (command.value.length === 0) return { code: 0, revision: shard.revision, found: false };
   const { versions, expiresAtMs } = decodeRestoredKey(command.value);
   const newestVersion = versions[0] as Version;
@@ -33,15 +30,7 @@ export const restore: CommandEffect = (writer, shard, command, previous) => {
   const lease = leaseName === undefined ? undefined : shard.leases.find(command.bucketId, leaseName);
   if (leaseName !== undefined && lease === undefined) return { code: leaseOverCode, revision: 0, found: false };
   const recordExpiresAtMs = newestVersion.kind === KeyChange.Put ? expiresAtMs : removedAtMs;
-  if (isOrdered) writer.orderedWriter.restore(shard, command, previous, versions as VersionList, recordExpiresAtMs);
-  else
-    writer.storeRecord(
-      shard,
-      command,
-      undefined,
-      [withoutTraits(newestVersion), ...versions.slice(1).map(withoutTraits)],
-      recordExpiresAtMs,
-    );
+  bucketWriter.restore(shard, command, previous, versions as VersionList, recordExpiresAtMs);
   if (lease !== undefined) writer.attachToLease(shard, lease, command, newestVersion.revision);
   return { code: 0, revision: newestVersion.revision, found: true };
 };

@@ -4,6 +4,8 @@ import { type KeyEffect, notFoundOutcome } from '../effect.js';
 
 export const touch: KeyEffect = (writer, shard, command, previous, current) => {
   if (current === undefined) return notFoundOutcome;
-  const revision = writer.put(shard, command, shard.expiryOf(command.expiresAtMs), valueIn(current), previous);
+  const revision = writer
+    .writerOf(command.key)
+    .put(shard, command, shard.expiryOf(command.expiresAtMs), valueIn(current), previous);
   return { code: 0, revision, found: true };
 };

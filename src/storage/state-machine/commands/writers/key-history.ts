@@ -4,17 +4,14 @@
  */
 import { emptyBytes } from '../../../../base/index.js';
 import { KeyChange, type LogCommand } from '../../../../protocol/wire/index.js';
-import { isLive, type StoredValue } from '../../records/stored-values.js';
-import { encodeHistoryAfter, isRemoved, removalTimeMs } from '../../records/versions.js';
+import type { StoredValue } from '../../records/stored-values.js';
+import { encodeHistoryAfter, hasExpired, removalTimeMs } from '../../records/versions.js';
 import type { ShardState } from '../../shards/shard-state.js';
 
 /** The history settings of a write. They are absent for writes that keep no history. */
 export type HistorySettings = Partial<Pick<LogCommand, 'maxVersions' | 'versionsTtlMs'>>;
 
-export const keepsVersions = ({ maxVersions = 0 }: HistorySettings): boolean => maxVersions > 1;
-
-const isExpired = (shard: ShardState, stored: StoredValue): boolean =>
-  !isRemoved(stored) && !isLive(stored, shard.timeMs);
+const keepsVersions = ({ maxVersions = 0 }: HistorySettings): boolean => maxVersions > 1;
 
 /**
  * Returns the encoded history for a new version. Allocate the new version's revision after this call: if the replaced
@@ -29,27 +26,9 @@ export function encodeHistory(
 ): Buffer {
   if (!keepsVersions(settings)) return emptyBytes;
   const expiryRevision =
-    previous !== undefined && isExpired(shard, previous) && kind === KeyChange.Put ? ++shard.revision : 0;
+    previous !== undefined && hasExpired(previous, shard.timeMs) && kind === KeyChange.Put ? ++shard.revision : 0;
   const newVersion = { writtenAtMs: shard.timeMs, kind };
   return encodeHistoryAfter(newVersion, valueBytes, previous, settings.maxVersions ?? 0, expiryRevision);
-}
-
-/** The length of what `encodeHistory` would return for a put. It allocates no revision. */
-export function versionBytesAfterPut(
-  shard: ShardState,
-  settings: HistorySettings,
-  valueBytes: number,
-  previous: StoredValue,
-): number {
-  if (!keepsVersions(settings)) return 0;
-  const newVersion = { writtenAtMs: shard.timeMs, kind: KeyChange.Put };
-  return encodeHistoryAfter(
-    newVersion,
-    valueBytes,
-    previous,
-    settings.maxVersions ?? 0,
-    Number(isExpired(shard, previous)),
-  ).length;
 }
 
 /**

@@ -34,9 +34,10 @@ import { isLive, type StoredValue } from '../../records/stored-values.js';
 import { isRemoved, removedAtMs, versionsOf } from '../../records/versions.js';
 import type { ShardState } from '../../shards/shard-state.js';
 import type { WritePipeline } from '../../shards/write-pipeline.js';
-import type { HistorySettings } from './key-history.js';
+import type { BucketWriter, KeyTarget } from './bucket-writer.js';
+import type { RecordWriter } from './record-writer.js';
 
-type OrderedKeyTarget = KeyName & HistorySettings & Partial<Pick<LogCommand, 'condition' | 'expectedRevision'>>;
+type OrderedKeyTarget = KeyTarget & Partial<Pick<LogCommand, 'condition' | 'expectedRevision'>>;
 
 const expectsNoKey = ({ condition, expectedRevision }: OrderedKeyTarget): boolean =>
   condition === ConditionKind.Absent ||
@@ -49,32 +50,18 @@ const toStorableVersion = (shard: ShardState, version: Version): Version =>
 /** How far a replayed revision that overtakes the shard's pushes it ahead. Each push costs other watchers a backfill. */
 const replayHeadroom = 2 ** 20;
 
-/** The part of `KeyWriter` that stores a record with everything that derives from its value. */
-export type RecordWriter = {
-  storeRecord(
-    shard: ShardState,
-    target: OrderedKeyTarget,
-    previous: StoredValue | undefined,
-    newVersions: VersionList,
-    expiresAtMs: number,
-  ): void;
-  eraseRecord(shard: ShardState, target: OrderedKeyTarget, previous: StoredValue): void;
-  addExpiryHint(shard: ShardState, target: OrderedKeyTarget, expiresAtMs: number): void;
-};
-
 export type OrderedWriterDeps = {
   readonly pipeline: WritePipeline;
   readonly changeRing: ChangeRing;
   readonly recentVersions: RecentVersions;
 };
 
-export class OrderedWriter {
+export class OrderedWriter implements BucketWriter {
   constructor(
     private readonly deps: OrderedWriterDeps,
-    private readonly recordWriter: RecordWriter,
+    private readonly records: RecordWriter,
   ) {}
 
-  /** Returns the new revision. */
   put(
     shard: ShardState,
     target: OrderedKeyTarget,
@@ -88,6 +75,24 @@ export class OrderedWriter {
     const version = { revision, writtenAtMs: shard.timeMs, kind: KeyChange.Put, value, isCreate };
     this.append(shard, target, previous, version, expiresAtMs, isLeased);
     return revision;
+  }
+
+  putLeased(
+    shard: ShardState,
+    target: OrderedKeyTarget,
+    expiresAtMs: number,
+    value: Buffer,
+    previous?: StoredValue,
+  ): number {
+    return this.put(shard, target, expiresAtMs, value, previous, true);
+  }
+
+  remove(shard: ShardState, target: OrderedKeyTarget, previous: StoredValue): number {
+    return this.writeMarker(shard, target, previous, KeyChange.Delete, Mark.Plain);
+  }
+
+  purge(shard: ShardState, target: OrderedKeyTarget, previous: StoredValue): number {
+    return this.writeMarker(shard, target, previous, KeyChange.Delete, Mark.Transient);
   }
 
   /** Writes a marker, and returns its revision. */
@@ -127,6 +132,11 @@ export class OrderedWriter {
     return this.writeMarker(shard, target, previous, KeyChange.Expire, isSilent ? Mark.Hidden : Mark.Transient);
   }
 
+  reclaim(shard: ShardState, target: OrderedKeyTarget, previous: StoredValue, markerTtlMs: number): number {
+    if (isRemoved(previous)) this.expireMarker(shard, target, previous, markerTtlMs);
+    return this.expire(shard, target, previous, markerTtlMs);
+  }
+
   /** Drops the record of a removed key if its time is over, and otherwise leaves a hint for that time. */
   expireMarker(shard: ShardState, target: OrderedKeyTarget, previous: StoredValue, markerTtlMs: number): void {
     const { mark = Mark.Plain, writtenAtMs, ownTtlMs = 0 } = newestVersionIn(previous);
@@ -136,7 +146,7 @@ export class OrderedWriter {
     const ttlMs = Math.min(ownTtlMs, versionsTtlMs || ownTtlMs) || defaultTtlMs;
     if (ttlMs === 0) return;
     if (writtenAtMs + ttlMs <= shard.timeMs) this.dropRecord(shard, target, previous);
-    else this.recordWriter.addExpiryHint(shard, target, writtenAtMs + ttlMs);
+    else this.records.addExpiryHint(shard, target, writtenAtMs + ttlMs);
   }
 
   /** Drops the key's versions below a revision, and returns how many. A hidden marker stays until its time is over. */
@@ -207,7 +217,6 @@ export class OrderedWriter {
     head.vanishedAfter = floorRevision - 1;
   }
 
-  /** Writes a key from a backup with its original versions. */
   restore(
     shard: ShardState,
     target: OrderedKeyTarget,
@@ -224,7 +233,7 @@ export class OrderedWriter {
     const head = shard.heads.mutableHeadOf(target);
     head.writtenAtMs = Math.max(head.writtenAtMs, writtenAtMs);
     this.updateIndexAndTotals(shard, target, previous, newVersions);
-    this.recordWriter.storeRecord(shard, target, previous, newVersions, expiresAtMs);
+    this.records.storeRecord(shard, target, previous, newVersions, expiresAtMs);
     this.deps.recentVersions.dropTail(target.bucketId);
   }
 
@@ -257,7 +266,7 @@ export class OrderedWriter {
     announcedRevision: number,
   ): void {
     this.updateIndexAndTotals(shard, target, previous, newVersions);
-    this.recordWriter.storeRecord(shard, target, previous, newVersions, expiresAtMs);
+    this.records.storeRecord(shard, target, previous, newVersions, expiresAtMs);
     shard.revision++;
     this.deps.changeRing.appendOrdered(shard, newVersions[0].kind, target, announcedRevision);
   }
@@ -275,7 +284,7 @@ export class OrderedWriter {
       head.vanishedAfter = head.revision;
     }
     this.updateIndexAndTotals(shard, target, previous, []);
-    this.recordWriter.eraseRecord(shard, target, previous);
+    this.records.eraseRecord(shard, target, previous);
   }
 
   /** Updates the revision index and the totals for a record that changes from `previous` to `newVersions`. */

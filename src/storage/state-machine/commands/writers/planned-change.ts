@@ -5,32 +5,31 @@ import type { StoredValue } from '../../records/stored-values.js';
 import type { Outcome } from '../../sessions/outcome.js';
 import type { ShardState } from '../../shards/shard-state.js';
 import type { KeyChangeSink, KeyEffect, KeyWrite } from '../effect.js';
-
-type PlannedKeyTarget = Parameters<KeyChangeSink['put']>[1];
+import type { KeyTarget } from './bucket-writer.js';
 
 /** Records the change of one key. */
 class ChangeRecorder implements KeyChangeSink {
   plan: KeyPlan | undefined;
 
-  put(_shard: ShardState, target: PlannedKeyTarget, expiresAtMs: number, value: Buffer): number {
+  /** A plan is the same for every layout. */
+  writerOf(): this {
+    return this;
+  }
+
+  put(_shard: ShardState, target: KeyTarget, expiresAtMs: number, value: Buffer): number {
     return this.record(target, false, value, expiresAtMs);
   }
 
-  remove(_shard: ShardState, target: PlannedKeyTarget): number {
+  remove(_shard: ShardState, target: KeyTarget): number {
     return this.record(target, true, emptyBytes, 0);
   }
 
-  expire(_shard: ShardState, target: PlannedKeyTarget): number {
+  expire(_shard: ShardState, target: KeyTarget): number {
     return this.record(target, true, emptyBytes, 0);
   }
 
   /** Returns 0, because the revision is assigned only when the change is made. */
-  private record(
-    { maxVersions = 0 }: PlannedKeyTarget,
-    isRemoved: boolean,
-    value: Buffer,
-    expiresAtMs: number,
-  ): number {
+  private record({ maxVersions = 0 }: KeyTarget, isRemoved: boolean, value: Buffer, expiresAtMs: number): number {
     this.plan = { isRemoved, value, expiresAtMs, maxVersions };
     return 0;
   }

@@ -27,7 +27,7 @@ import {
 } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import type { WaitingEngine } from '../storage/engine/index.js';
-import { leaderlessNamespace, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
+import { leaderlessNamespace, LeaderlessStore, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
 import { streamNamesSubject } from './api/index.js';
 import {
@@ -250,7 +250,7 @@ async function openStorage(
     onFailure: onFatal,
     freeBytes: async () => diskSpace.compactionBytes,
   });
-  const leaderlessStore = await StateMachine.open(leaderlessNamespace(engine), {
+  const leaderlessStore = await LeaderlessStore.open(leaderlessNamespace(engine), {
     clock,
     ...memoryBudget.store,
     files,

@@ -18,7 +18,7 @@ import {
   type OperationResult,
   type ScanRequest,
 } from '../../protocol/wire/index.js';
-import { isUnreadable, type StateMachine } from '../../storage/state-machine/index.js';
+import { isUnreadable, type LeaderlessStore } from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
 import { CausalStability } from './anti-entropy/causal-stability.js';
 import { ClockExchange } from './anti-entropy/clock-exchange.js';
@@ -58,7 +58,7 @@ export type LeaderlessDeps = Pick<BusRuntime, 'bus' | 'logger' | 'random'> & {
   readonly clock: ClusterTime;
   readonly wal: Wal;
   /** A separate store, which no Raft group writes to. */
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly localMap: LeaderlessMapSource;
   /** Resolves once the current cluster map is durable. */
   readonly persistMap: () => Promise<void>;

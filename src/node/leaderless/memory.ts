@@ -4,7 +4,7 @@
  */
 
 import type { MapBucket } from '../../protocol/wire/index.js';
-import type { StateMachine } from '../../storage/state-machine/index.js';
+import type { LeaderlessStore, StateMachine } from '../../storage/state-machine/index.js';
 
 /** The share of a store that has no buckets. Every store needs some memory to work. */
 const minShare = 0.05;
@@ -12,7 +12,7 @@ const minShare = 0.05;
 /** The two stores together get `cacheFraction` of the cache's configured size. */
 export function shareMemory(
   raftStore: StateMachine,
-  leaderlessStore: StateMachine | undefined,
+  leaderlessStore: LeaderlessStore | undefined,
   buckets: readonly MapBucket[],
   cacheFraction = 1,
 ): void {

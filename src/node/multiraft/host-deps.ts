@@ -2,7 +2,7 @@
 import type { ShardId } from '../../base/index.js';
 import type { BusRuntime } from '../../protocol/transport/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
-import type { NodeMetadata, SnapshotFiles, StateMachine } from '../../storage/state-machine/index.js';
+import type { LeaderlessStore, NodeMetadata, SnapshotFiles, StateMachine } from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
 import type { ProcessStats } from './administration/status.js';
 import type { DiskSpaceMonitor } from './disks/disk-space-monitor.js';
@@ -16,7 +16,7 @@ export type HostDeps = BusRuntime & {
   readonly wal: Wal;
   readonly store: StateMachine;
   /** A separate store for leaderless buckets, on the same engine. If absent, they are not served. */
-  readonly leaderlessStore?: StateMachine;
+  readonly leaderlessStore?: LeaderlessStore;
   readonly nodeMetadata: NodeMetadata;
   readonly snapshotFiles: SnapshotFiles;
   /** The disk space monitor. If absent, the disk never counts as full. */

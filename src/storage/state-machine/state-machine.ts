@@ -1,251 +1,128 @@
 /**
- * The replicated state machine of a node: all its shards on one storage engine. This file wires together the submodules
- * beside it.
+ * The replicated state machine of a node: a `KeyStore` that Raft entries change, and the features on top of it.
  *
- * Invariants:
- * 1. What `apply` reports is visible to every read that starts afterwards.
- * 2. A failed engine write stops the node (`onFailure`), and nothing is reported as applied after it.
+ * Invariant: what `apply` reports is visible to every read that starts afterwards.
  */
 
-import { type BucketId, type IdRanges, messageOf, type Pacer, RingraftError, type ShardId } from '../../base/index.js';
+import { type BucketId, type IdRanges, mapKey, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import type { CommandBatch, MapBucket } from '../../protocol/wire/index.js';
+import { type CommandBatch, type FailoverLog, type KeyName, okCode } from '../../protocol/wire/index.js';
 import type { Configuration, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
 import type { Engine } from '../engine/index.js';
 import { Checkpoints } from './backups/checkpoints.js';
-import { type ChangedKey, type ChangeFilter, ChangeRing, type ChangeRingEntry } from './changes/change-ring.js';
+import type { ChangedKey, ChangeFilter, ChangeRingEntry } from './changes/change-ring.js';
 import type { Removal } from './changes/removals.js';
 import { type AppliedEntry, Applier } from './commands/apply.js';
-import { DirectShard, ReplicaRecords } from './commands/direct-shard.js';
 import { EntryQueue } from './commands/entry-queue.js';
 import { OldValueBudget } from './commands/old-value-budget.js';
-import { KeyWriter } from './commands/writers/key-writer.js';
 import { Digests } from './digests/digests.js';
-import { KnownIndexes } from './indexes/known-indexes.js';
+import { KeyStore, type KeyStoreOptions } from './key-store.js';
 import type { LeaseTable } from './leases/lease-table.js';
-import { Compactor } from './maintenance/compactor.js';
 import { unreclaimedExpiries } from './maintenance/expired-keys.js';
-import { defaultMinHintsPerPass, ExpiryHints } from './maintenance/expiry-hints.js';
 import { IndexReconciler } from './maintenance/index-reconciler.js';
 import { QuotaTallies } from './maintenance/quota-tallies.js';
-import { RemovalTrimmer } from './maintenance/removal-trimmer.js';
-import { ShardCleaner } from './maintenance/shard-cleaner.js';
-import { RecentVersions } from './ordered/recent-versions.js';
 import { VersionReader } from './ordered/version-reader.js';
-import { isUnreadable, readAllOrThrow } from './records/isolated-reads.js';
-import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
-import { bytesOfRange } from './records/ranges.js';
-import { defaultSessionLimits } from './sessions/sessions.js';
-import { CallRecords } from './shards/call-records.js';
-import { DamagedShards } from './shards/damaged-shards.js';
-import { LocalBuckets } from './shards/local-buckets.js';
-import { OpenShards } from './shards/open-shards.js';
-import { findInShards, type ShardQuery } from './shards/shard-find.js';
-import { loadShard } from './shards/shard-loader.js';
-import { type ArcOf, type ShardPosition, ShardState } from './shards/shard-state.js';
+import { type Arc, isOnArc } from './records/keys.js';
+import { recordsSuccess, requestKeysOf, type WriteIdentity } from './sessions/request-records.js';
+import type { ShardPosition, ShardState } from './shards/shard-state.js';
 import type { TransactionTable } from './shards/transaction-table.js';
-import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import { openSnapshot, type SnapshotSource } from './snapshots/snapshot-source.js';
-import { type ReceivedSnapshot, StateReplacer } from './snapshots/state-replacer.js';
+import type { ReceivedSnapshot } from './snapshots/state-replacer.js';
 import { Splitter, type SplitterDeps } from './splits/splitter.js';
-import type { StateMachineOptions, StoreStatistics } from './state-machine-options.js';
 import { TransactionParticipant } from './transactions/participant.js';
-import type { ScanCallback, ScanDeps } from './values/page-builder.js';
-import { type ScanQuery, scan } from './values/scan.js';
-import { readShardRange, type ShardRangeQuery, type ShardRangeResult } from './values/shard-range.js';
-import { type CachedRead, ValueReader } from './values/value-reader.js';
-import { ValueTable } from './values/value-table.js';
+import { type FindQuery, find } from './values/find.js';
+import { type EntryQuery, findEntries } from './values/find-entries.js';
+import type { ScanCallback } from './values/page-builder.js';
 import { BucketViews } from './views/bucket-views.js';
 
-type SyncCallback = (error: Error | undefined, durablePositions: readonly ShardPosition[]) => void;
+export type StateMachineOptions = KeyStoreOptions & {
+  /** The memory for the eviction orders of buckets. Defaults to the size of the cache. */
+  readonly orderBytes?: number;
+};
 
-export class StateMachine {
-  /** See `setArcResolver`. */
-  private arcOf: ArcOf = (shardId) => {
-    throw new RingraftError('WRONG_SHARD', `the ring range of shard ${shardId} is not known yet`);
-  };
-  private readonly shards = new Map<ShardId, ShardState>();
-  readonly openShards = new OpenShards(this.shards);
-  private readonly changeRing: ChangeRing;
-  readonly damagedShards = new DamagedShards();
-  readonly buckets: LocalBuckets;
-  private readonly values: ValueTable;
-  private readonly pipeline: WritePipeline;
-  readonly reader: ValueReader;
+export type ShardQuery = Omit<FindQuery, 'isChanged' | 'isNewer'> & Partial<Pick<EntryQuery, 'entries'>>;
+
+export class StateMachine extends KeyStore {
+  private readonly applier: Applier;
   private readonly entryQueue: EntryQueue;
   readonly oldValueBudget: OldValueBudget;
-  readonly callRecords: CallRecords;
   readonly splitter: Splitter;
-  private activityCount = 0;
-  readonly foregroundActivity = (): number =>
-    this.activityCount + this.reader.statistics.hits + this.reader.statistics.misses;
-  private readonly writer: KeyWriter;
-  readonly replacer: StateReplacer;
-  private readonly cleaner: ShardCleaner;
-  readonly removals: RemovalTrimmer;
-  readonly expiryHints: ExpiryHints;
   readonly digests: Digests;
-  readonly replicaRecords: ReplicaRecords;
   /** The checkpoints for backups. */
   readonly checkpoints: Checkpoints;
   readonly views: BucketViews;
-  private readonly knownIndexes = new KnownIndexes();
   readonly indexes: IndexReconciler;
   readonly tallies: QuotaTallies;
   /** Reads of ordered buckets. */
   readonly versionReader: VersionReader;
-  private readonly compactor: Compactor | undefined;
 
-  private constructor(
-    private readonly engine: Engine,
-    private readonly options: StateMachineOptions,
-  ) {
-    const { clock, cacheBytes, files, onFailure, pending = pendingLimits(cacheBytes) } = options;
-    const { freeBytes = () => Promise.resolve(Number.POSITIVE_INFINITY) } = options;
-    const { damagedShards, shards } = this;
-    this.changeRing = new ChangeRing(options.changeBytes);
-    const buckets = new LocalBuckets(engine, shards, damagedShards);
-    const { orderBytes: orderMemoryBytes = cacheBytes, minHintsPerPass = defaultMinHintsPerPass } = options;
-    const values = new ValueTable(cacheBytes, ringHash, options.policyBytes);
-    const pipeline = new WritePipeline(engine, values, clock, pending, onFailure);
-    const reader = new ValueReader(engine, values, (key, error) => this.markKeyDamaged(key, error));
-    this.replicaRecords = new ReplicaRecords(engine);
-    this.buckets = buckets;
-    this.values = values;
-    this.pipeline = pipeline;
-    this.reader = reader;
-    const removalKeeper = new RemovalTrimmer({ engine, clock, pipeline, damagedShards, shards, onFailure });
-    const expiryHints = new ExpiryHints({ engine, clock, reader, pipeline, shards, minHintsPerPass });
-    this.removals = removalKeeper;
-    this.expiryHints = expiryHints;
-    this.cleaner = new ShardCleaner({
-      engine,
-      clock,
-      reader,
-      sync: () => this.syncApplied(),
-      isOpen: (shard) => shards.get(shard.shardId) === shard,
-      onFailure,
-      expiryHints,
-      onRemoved: (bucketId) => buckets.forgetIfEmpty(bucketId),
-    });
-    const onDropped = (shard: ShardState, bucketId: BucketId): void => {
-      if (buckets.onDropped(bucketId) || shard.heads.headOf(bucketId)) this.cleaner.removeBucket(shard, bucketId);
-    };
-    const recentVersions = new RecentVersions();
-    this.versionReader = new VersionReader({
-      engine,
-      clock,
-      pipeline,
-      reader,
-      recentVersions,
-      shardOf: (id) => this.requireShard(id),
-    });
-    const { changeRing } = this;
-    const writer = new KeyWriter({
-      pipeline,
-      values,
-      reader,
-      buckets,
-      changeRing,
-      recentVersions,
-      expiryHints,
-      removalTrimmer: removalKeeper,
-      onDropped,
-    });
-    this.writer = writer;
-    const digests = new Digests({
-      engine,
-      clock,
-      pipeline,
-      buckets,
-      damagedShards,
-      shards,
-      onFailure,
-      foregroundActivity: this.foregroundActivity,
-    });
-    this.digests = digests;
-    const checkpoints = new Checkpoints({
-      engine,
-      clock,
-      pipeline,
-      buckets,
-      damagedShards,
-      changes: changeRing,
-      foregroundActivity: this.foregroundActivity,
-    });
-    this.checkpoints = checkpoints;
-    this.views = new BucketViews(this.scanDeps, pipeline, (id) => this.requireShard(id));
+  private constructor(engine: Engine, options: StateMachineOptions) {
+    super(engine, options);
+    const { clock, onFailure, orderBytes: orderMemoryBytes = options.cacheBytes } = options;
+    const { tasks, shards, damagedShards, buckets, pipeline, reader, writer, removals, foregroundActivity } = this;
+    const sync = (): Promise<void> => this.syncApplied();
+    const shardOf = (shardId: ShardId): ShardState => this.requireShard(shardId);
+    const deps = { engine, clock, shards, damagedShards, buckets, pipeline, reader, foregroundActivity, sync, onFailure };
+
+    this.versionReader = tasks.add(new VersionReader({ ...deps, recentVersions: this.recentVersions, shardOf }));
+    this.views = tasks.add(new BucketViews(this.scanDeps, pipeline, shardOf));
+    this.checkpoints = tasks.add(new Checkpoints({ ...deps, changes: this.changeRing }));
+    this.digests = tasks.add(new Digests(deps));
+    this.tallies = tasks.add(new QuotaTallies({ ...deps, orderMemoryBytes }));
+    this.indexes = tasks.add(new IndexReconciler({ ...deps, knownIndexes: this.knownIndexes }));
+
     const onSlotEnded = (shard: ShardState): void => {
       this.cleaner.expireDedupRecords(shard);
-      removalKeeper.trim(shard);
+      removals.trim(shard);
     };
+    const onDigest = (shard: ShardState): void => this.digests.startDigest(shard);
+    const onBarrier: Checkpoints['takeCheckpoint'] = (shard, barrier) => this.checkpoints.takeCheckpoint(shard, barrier);
     const transactions = new TransactionParticipant(writer, pipeline);
-    const onDigest = (shard: ShardState): void => digests.startDigest(shard);
-    const onBarrier: Checkpoints['takeCheckpoint'] = (shard, barrier) => checkpoints.takeCheckpoint(shard, barrier);
     const applier = new Applier(pipeline, reader, writer, onSlotEnded, onDigest, onBarrier, transactions);
-    const sync = (): Promise<void> => this.syncApplied();
-    const open: SplitterDeps['open'] = (id, leases) => this.openShard(id, leases).then(() => this.requireShard(id));
-    this.splitter = new Splitter({
-      engine,
-      clock,
-      pipeline,
-      applier,
-      damagedShards,
-      removals: removalKeeper,
-      sync,
-      open,
-      onFailure,
-    });
-    this.callRecords = new CallRecords(engine, shards, applier.counters);
-    this.oldValueBudget = new OldValueBudget(shards, reader, pipeline);
+    const open: SplitterDeps['open'] = (id, leases) => this.openShard(id, leases).then(() => shardOf(id));
+    this.applier = applier;
+    this.splitter = tasks.add(new Splitter({ ...deps, applier, removals, open }));
+    this.oldValueBudget = tasks.add(new OldValueBudget(shards, reader, pipeline));
     this.entryQueue = new EntryQueue(engine, reader, applier, damagedShards, this.splitter, this.oldValueBudget);
-    const { knownIndexes } = this;
-    const replacerDeps = { engine, clock, files, reader, pipeline, buckets, shards, onFailure };
-    this.replacer = new StateReplacer({
-      ...replacerDeps,
-      indexes: knownIndexes,
-      foregroundActivity: this.foregroundActivity,
-    });
-    this.indexes = new IndexReconciler({
-      engine,
-      clock,
-      pipeline,
-      damagedShards,
-      shards,
-      knownIndexes,
-      sync,
-      onFailure,
-    });
-    this.tallies = new QuotaTallies({ engine, clock, pipeline, shards, orderMemoryBytes });
-    const { deletions } = engine;
-    const isDeleting = (): boolean => this.replacer.isRemoving;
-    this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes, isDeleting });
   }
 
   /** The engine must be open already, and the caller remains responsible for closing it. */
   static async open(engine: Engine, options: StateMachineOptions): Promise<StateMachine> {
     const store = new StateMachine(engine, options);
-    await store.buckets.discover(true);
-    await store.indexes.discoverIndexes();
-    await store.compactor?.start();
+    await store.start();
     return store;
   }
 
-  /** Sets how to find the arc of a shard that was never split. No shard can be opened before this call. */
-  setArcResolver(arcOf: ArcOf): void {
-    this.arcOf = arcOf;
+  protected override onShardOpened(shard: ShardState): void {
+    this.indexes.onShardOpened(shard);
   }
 
-  /** Sets each bucket's share of the cache and its cache eviction policy. */
-  configureBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
-    const shares = buckets.filter(({ cacheShare, isRemoved }) => cacheShare > 0 && !isRemoved);
-    this.values.setShares(new Map(shares.map(({ id, cacheShare }) => [id, cacheShare])));
-    this.values.setPolicies(new Map(shares.flatMap(({ id, cacheEvict }) => (cacheEvict ? [[id, cacheEvict]] : []))));
+  isOpen(shardId: ShardId): boolean {
+    return this.shards.has(shardId);
   }
 
-  /** Resizes the cache to this fraction of its configured size. Another store on the node uses the rest. */
-  setCacheFraction(fraction: number): void {
-    this.values.resize(Math.floor(this.options.cacheBytes * fraction));
+  /** The arc according to the shard's own state, which the cluster map may be ahead of. Undefined if it is not open. */
+  arcOf(shardId: ShardId): Arc | undefined {
+    return this.shards.get(shardId)?.arc;
+  }
+
+  /** Whether a split has moved the key to another shard. Hot path. */
+  hasMovedKey(shardId: ShardId, key: Buffer): boolean {
+    return this.shards.get(shardId)?.hasMovedKey(key) === true;
+  }
+
+  /** The shard's applied position, whether or not the engine has it yet. */
+  positionOf(shardId: ShardId): ShardPosition {
+    return this.requireShard(shardId).position;
+  }
+
+  /** The log time of the last write that the shard has applied. */
+  logTimeOf(shardId: ShardId): number {
+    return this.requireShard(shardId).timeMs;
+  }
+
+  failoverLogOf(shardId: ShardId): FailoverLog {
+    return this.requireShard(shardId).failoverLog;
   }
 
   /** Whether a shard here has dropped the bucket. If so, it was removed, whatever this node's cluster map says. */
@@ -261,82 +138,6 @@ export class StateMachine {
   /** Whether the shard has ever applied a mutation here, including before a restart. False if the shard is not open. */
   hasMutations(shardId: ShardId): boolean {
     return (this.shards.get(shardId)?.revision ?? 0) > 0;
-  }
-
-  private markKeyDamaged(dataKey: Buffer, error: Error): void {
-    for (const shardId of this.openShards.shardsHolding(dataKey))
-      this.damagedShards.markDamaged(shardId, messageOf(error));
-  }
-
-  /** Bytes applied and not yet in the engine. */
-  get pendingWriteBytes(): number {
-    return this.pipeline.pendingBytes;
-  }
-
-  /** Bytes written to the engine since the start, counted like `pendingWriteBytes`. */
-  get writtenBytes(): number {
-    return this.pipeline.writtenBytes;
-  }
-
-  /** The memory that the value cache uses beyond its nominal size. */
-  get cacheOverheadBytes(): number {
-    return this.values.overheadBytes;
-  }
-
-  get statistics(): StoreStatistics {
-    return {
-      unwrittenEntries: this.values.unwrittenCount,
-      cachedBytes: this.values.bytes,
-      cacheHits: this.reader.statistics.hits,
-      cacheMisses: this.reader.statistics.misses,
-      valueFiles: this.engine.separatedValues?.metrics(),
-      engineBatches: this.pipeline.statistics.batches,
-      engineMutations: this.pipeline.statistics.mutations,
-    };
-  }
-
-  private requireShard(shardId: ShardId): ShardState {
-    const shard = this.shards.get(shardId);
-    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open on this node`);
-    return shard;
-  }
-
-  private resetShardState(shardId: ShardId): ShardState {
-    const { sessions = defaultSessionLimits, removals } = this.options;
-    const shard = new ShardState(shardId, (id) => this.arcOf(id), sessions, removals);
-    this.shards.set(shardId, shard);
-    return shard;
-  }
-
-  /**
-   * Loads a shard, and finishes a snapshot installation that a crash interrupted. In the result, an `appliedIndex` of 0
-   * means that the node has no state of the shard. `needsSnapshot` means that an interrupted installation has lost its
-   * staged file, or that the shard's system records are unreadable (`damagedShards`). For `leases`, see `loadShard`.
-   */
-  async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
-    const shard = this.resetShardState(shardId);
-    shard.isInTransition = true;
-    const isComplete = !(await this.isInterrupted(shardId)) || (await this.replacer.resume(shard));
-    this.buckets.onShardOpened(shardId);
-    try {
-      await this.load(shard, leases);
-      shard.needsSnapshot = !isComplete;
-      shard.isInTransition = false;
-      this.indexes.onShardOpened(shard);
-      return shard.position;
-    } catch (error) {
-      if (!isUnreadable(error)) throw error;
-      this.damagedShards.markDamaged(shardId, messageOf(error));
-      const emptyShard = this.resetShardState(shardId);
-      emptyShard.needsSnapshot = true;
-      return emptyShard.position;
-    }
-  }
-
-  private async load(shard: ShardState, leases?: LeaseTable): Promise<void> {
-    if (!(await loadShard(this.engine, shard, this.knownIndexes, leases))) return;
-    this.pipeline.setWrittenPosition(shard.position);
-    for (const id of this.buckets.onShardLoaded(shard)) this.cleaner.removeBucket(shard, id);
   }
 
   /** Initializes a shard that has applied nothing. */
@@ -363,14 +164,53 @@ export class StateMachine {
     if (shard !== undefined) this.oldValueBudget.prefetch(shard, batch);
   }
 
-  /** The write interface of an open shard that has no Raft log. No entries may be applied to that shard. */
-  directShard(shardId: ShardId): DirectShard {
-    return new DirectShard(this.requireShard(shardId), this.writer, this.pipeline);
-  }
-
   /** Whether an entry needs a value that cannot be read. If so, the shard applies nothing more. */
   isStuck(shardId: ShardId): boolean {
     return this.shards.get(shardId)?.isStuck === true;
+  }
+
+  /** The number of key fences in all open shards. */
+  get keyFences(): number {
+    let count = 0;
+    for (const { fences } of this.shards.values()) count += fences.size;
+    return count;
+  }
+
+  get keyFencesEvicted(): number {
+    return this.applier.counters.keyFencesEvicted;
+  }
+
+  /** The size of the values that the shard's sessions hold in memory. */
+  sessionValueBytes(shardId: ShardId): number {
+    return this.shards.get(shardId)?.sessions.valueBytes ?? 0;
+  }
+
+  isFenced(shardId: ShardId, name: KeyName, writerId: number, callSequence: number): boolean {
+    return this.shards.get(shardId)?.fences.refuses(name, writerId, callSequence) === true;
+  }
+
+  /** See `KeyFences.awaitsDrop`. */
+  awaitsDrop(shardId: ShardId, writerId: number, removedBuckets: Pick<Set<BucketId>, 'has'>): boolean {
+    return this.shards.get(shardId)?.fences.awaitsDrop(writerId, removedBuckets) === true;
+  }
+
+  /** Whether memory shows that the write has succeeded. `clientId` owns its sequence. */
+  hasSucceeded(shardId: ShardId, write: WriteIdentity, clientId: string): boolean {
+    const shard = this.shards.get(shardId);
+    if (shard === undefined) return false;
+    if (shard.sessions.find(clientId)?.recall(write.sequence)?.code === okCode) return true;
+    return requestKeysOf(shard.slot, write).some((key) => recordsSuccess(shard.readPending(mapKey(key)), write));
+  }
+
+  /** Looks a request id up in the engine. If the engine fails, the write may have succeeded. */
+  lookUpRequest(shardId: ShardId, write: WriteIdentity, done: (mayHaveSucceeded: boolean) => void): void {
+    const shard = this.shards.get(shardId);
+    const keys = shard === undefined ? [] : requestKeysOf(shard.slot, write);
+    if (keys.length === 0) done(false);
+    else
+      this.engine.getMany(keys, (error, records) =>
+        done(error !== undefined || records.some((record) => recordsSuccess(record, write))),
+      );
   }
 
   /** The shard's two-phase commit state: its locks and decisions. The table changes as entries are applied. */
@@ -378,41 +218,20 @@ export class StateMachine {
     return this.requireShard(shardId).transactions;
   }
 
-  /** Reads a key from memory (see `ValueReader.getCached`). Returns undefined if the engine must be read (`getMany`). */
-  getCached(bucketId: BucketId, key: Buffer, nowMs: number, maxBytes?: number): CachedRead {
-    return this.reader.getCached({ bucketId, key }, nowMs, maxBytes);
-  }
-
-  readonly getMany: ValueReader['getMany'] = (...args) => this.reader.getMany(...args);
-
-  /** Reads one page of a bucket's keys, in key order. */
-  scan(bucketId: BucketId, query: ScanQuery, callback: ScanCallback): void {
-    this.activityCount++;
-    scan(this.scanDeps, this.pipeline.addedKeys, bucketId, query, callback);
-  }
-
   /** Reads one page of a secondary index for these shards, which must have built it. */
   find(shardIds: readonly ShardId[], query: ShardQuery, callback: ScanCallback): void {
     const shards = shardIds.map((id) => this.requireShard(id));
     this.activityCount++;
-    findInShards(this.scanDeps, shards, query, callback);
-  }
-
-  private get scanDeps(): ScanDeps {
-    const { engine, reader } = this;
-    return { engine, reader, onDamagedIndex: (error) => this.damagedShards.markIndexDamaged(messageOf(error)) };
-  }
-
-  /** See `readShardRange`. A read from the start of the shard includes everything applied so far. */
-  async readRingRange(shardId: ShardId, bucketId: BucketId, query: ShardRangeQuery): Promise<ShardRangeResult> {
-    const shard = this.requireShard(shardId);
-    if (query.after.length === 0) await this.untilWritten(shard);
-    try {
-      return await readShardRange(this.engine, this.options.clock, bucketId, shard.arc, query);
-    } catch (error) {
-      if (isUnreadable(error)) this.damagedShards.markDamaged(shardId, messageOf(error));
-      throw error;
-    }
+  const startRevisions = shards.map(({ revision }) => revision);
+  const isChanged = (): boolean => shards.some(({ revision }, i) => revision !== startRevisions[i]);
+  const isNewer = (key: Buffer, revision: number): boolean => {
+    const ringPosition = ringHash(key);
+    return revision > (startRevisions[shards.findIndex(({ arc }) => isOnArc(ringPosition, arc))] ?? 0);
+  };
+  const changes = shards.flatMap((shard) => [...shard.unwrittenIndexChanges()]);
+  const { entries = [] } = query;
+  if (entries.length > 0) findEntries(this.scanDeps, changes, { ...query, entries }, callback);
+  else find(this.scanDeps, changes, { ...query, isChanged, isNewer }, callback);
   }
 
   /** Sets whether the change ring keeps values, which is worthwhile only while there are watchers. */
@@ -423,11 +242,6 @@ export class StateMachine {
   /** The shard's lease table. It is live, and changes as entries are applied. */
   leasesOf(shardId: ShardId): LeaseTable {
     return this.requireShard(shardId).leases;
-  }
-
-  /** The approximate size on disk of a bucket's data on an arc. Undefined if the engine cannot estimate it. */
-  approximateBytes(bucketId: BucketId, { start, end }: Arc): Promise<number | undefined> {
-    return bytesOfRange(this.engine, dataRange(bucketId, start, end));
   }
 
   /** The shard's newest revision. */
@@ -471,16 +285,6 @@ export class StateMachine {
     return unreclaimedExpiries(this.scanDeps, shard, bucketId, revision, wallMs);
   }
 
-  /** Makes everything applied durable, and reports each shard's durable position. */
-  syncMarker(done: SyncCallback): void {
-    this.pipeline.sync('applied', done);
-  }
-
-  /** Like `syncMarker`, but covers only what was already written to the engine, not the pending changes. */
-  syncWritten(done: SyncCallback): void {
-    this.pipeline.sync('written', done);
-  }
-
   /** Opens a snapshot at the current applied position or later. It pins engine data until the caller closes it. */
   createSnapshot(shardId: ShardId): Promise<SnapshotSource> {
     const shard = this.requireShard(shardId);
@@ -504,62 +308,4 @@ export class StateMachine {
     this.indexes.onShardOpened(freshShard);
   }
 
-  /** Resolves once the engine has everything that the shard has applied so far, and no write is in flight. */
-  private untilWritten(shard: ShardState): Promise<void> {
-    return new Promise((resolve) => this.pipeline.whenWritten(shard, resolve));
-  }
-
-  /** Removes everything of a shard, durably, and opens it as a new one. Nothing may apply to it any more. Safe to repeat after a crash. */
-  async clearShard(shardId: ShardId): Promise<void> {
-    const oldShard = this.shards.get(shardId);
-    if (oldShard !== undefined) await this.replacer.quiesce(oldShard);
-    // Clears only the shard's current hash range. After a split, the other half may already be starting in the rest of
-    // the former range.
-    await this.replacer.clear({ shardId, arc: oldShard?.storedArc ?? this.arcOf(shardId) });
-    const freshShard = this.resetShardState(shardId);
-    this.damagedShards.clearDamage(shardId);
-    this.indexes.onShardOpened(freshShard);
-  }
-
-  /** Whether the engine has a state of the shard, with or without a replica. */
-  async hasStateOf(shardId: ShardId): Promise<boolean> {
-    return (await readAllOrThrow(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
-  }
-
-  readonly isInterrupted: StateReplacer['isInterrupted'] = (shardId) => this.replacer.isInterrupted(shardId);
-
-  /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */
-  async removeShard(shardId: ShardId, pacer?: Pacer): Promise<void> {
-    await this.replacer.markRemoval(shardId, pacer);
-    await this.clearShard(shardId);
-    this.shards.delete(shardId);
-    this.pipeline.forgetShard(shardId);
-  }
-
-  /** Stops background work, and makes everything applied durable. The engine stays open. */
-  async close(): Promise<void> {
-    this.oldValueBudget.isStopped = true;
-    await this.replacer.stop();
-    await this.splitter.stop();
-    await this.removals.stop();
-    await this.expiryHints.stop();
-    await this.indexes.stop();
-    await this.tallies.stop();
-    await this.cleaner.stop();
-    await this.digests.stop();
-    await this.checkpoints.stop();
-    await this.views.stop();
-    await this.versionReader.stop();
-    try {
-      await this.syncApplied();
-    } finally {
-      await this.compactor?.stop();
-    }
-  }
-
-  private syncApplied(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.pipeline.sync('applied', (error) => (error === undefined ? resolve() : reject(error)));
-    });
-  }
 }

@@ -37,13 +37,13 @@ function survivingIndex(
     return durableIndex === 0 ? [] : [Math.min(index, (lostSplit?.index ?? Number.POSITIVE_INFINITY) - 1)];
   });
   for (const host of hosts.values()) {
-    const { openShards } = host['deps'].store;
+    const { store } = host['deps'];
     if (
       ![...host.replicasAwaitingRebuild()].some((replica) => replica.shardId === shardId) ||
-      !openShards.isOpen(shardId)
+      !store.isOpen(shardId)
     )
       continue;
-    const position = openShards.positionOf(shardId);
+    const position = store.positionOf(shardId);
     if (position.appliedIndex > 0 && !position.needsSnapshot) survivingIndexes.push(position.appliedIndex);
   }
   return survivingIndexes.length === 0 ? undefined : Math.max(...survivingIndexes);

@@ -32,6 +32,7 @@ import { type ClusterMap, generationOf } from '../../../src/protocol/wire/index.
 import { type Engine, WaitingEngine } from '../../../src/storage/engine/index.js';
 import {
   leaderlessNamespace,
+  LeaderlessStore,
   NodeMetadata,
   StateMachine,
   type StateMachineOptions,
@@ -119,7 +120,7 @@ export class SimNode {
   directory: ClaimedDirectory | undefined;
   host: Host | undefined;
   store: StateMachine | undefined;
-  leaderlessStore: StateMachine | undefined;
+  leaderlessStore: LeaderlessStore | undefined;
   cluster: ClusterNode | undefined;
   /** They run only once a test starts them. */
   services: NodeServices | undefined;
@@ -256,7 +257,7 @@ export class SimNode {
       ...(changeBytes === undefined ? {} : { changeBytes }),
       ...upkeep,
     });
-    const leaderlessStore = await StateMachine.open(leaderlessNamespace(engine), {
+    const leaderlessStore = await LeaderlessStore.open(leaderlessNamespace(engine), {
       clock,
       cacheBytes,
       files,

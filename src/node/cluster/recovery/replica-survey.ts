@@ -46,7 +46,7 @@ type ReplicaLogInfo = Pick<
 
 /** The replica must not be installing a snapshot. */
 function surveyGroup(store: StateMachine, { shardId, replicaId, raft, damage }: RaftGroup): SurveyedReplica {
-  const { appliedIndex, appliedTerm } = store.openShards.positionOf(shardId);
+  const { appliedIndex, appliedTerm } = store.positionOf(shardId);
   const lastIndex = Math.max(raft.status.persistedIndex, appliedIndex);
   return surveyReplica(store, shardId, raft.isRestoring ? [] : raft.unappliedEntries, {
     replicaId,
@@ -60,7 +60,7 @@ function surveyGroup(store: StateMachine, { shardId, replicaId, raft, damage }: 
 
 /** Surveys a replica that has state but no log, as if its log ended at the last applied entry. */
 function surveyState(store: StateMachine, shardId: ShardId): SurveyedReplica {
-  const { appliedIndex, appliedTerm, configuration } = store.openShards.positionOf(shardId);
+  const { appliedIndex, appliedTerm, configuration } = store.positionOf(shardId);
   return surveyReplica(store, shardId, [], {
     replicaId: noReplica,
     term: appliedTerm,
@@ -76,7 +76,7 @@ export function* surveyReplicas(store: StateMachine, host: Host, from: number): 
   const groups = new Map([...host.replicas()].map((group) => [group.shardId, group]));
   const stateOnlyShardIds = [...host.replicasAwaitingRebuild()]
     .map(({ shardId }) => shardId)
-    .filter((id) => store.openShards.isOpen(id) && hasUsableState(store.openShards.positionOf(id)));
+    .filter((id) => store.isOpen(id) && hasUsableState(store.positionOf(id)));
   for (const shardId of [...groups.keys(), ...stateOnlyShardIds].filter((id) => id >= from).sort((a, b) => a - b)) {
     const group = groups.get(shardId);
     yield group === undefined ? surveyState(store, shardId) : surveyGroup(store, group);
@@ -89,7 +89,7 @@ function surveyReplica(
   entries: RaftGroup['raft']['unappliedEntries'],
   log: ReplicaLogInfo,
 ): SurveyedReplica {
-  const position = store.openShards.positionOf(shardId);
+  const position = store.positionOf(shardId);
   const unapplied = entries.map(prepareEntry);
   const dropCommands = unapplied.flatMap(({ commands }) =>
     commands.filter(({ kind }) => kind === CommandKind.DropBucket),
@@ -103,9 +103,9 @@ function surveyReplica(
     shardId,
     ...log,
     lastWriteMs:
-      unapplied.findLast(({ timeStampMs }) => timeStampMs > 0)?.timeStampMs ?? store.openShards.logTimeOf(shardId),
+      unapplied.findLast(({ timeStampMs }) => timeStampMs > 0)?.timeStampMs ?? store.logTimeOf(shardId),
     revision: store.revisionOf(shardId),
-    arcEnd: store.openShards.arcOf(shardId)?.end ?? 0,
+    arcEnd: store.arcOf(shardId)?.end ?? 0,
     splitsInto: entries.reduce((max, entry) => Math.max(max, splitRecordOf(entry)?.into ?? 0), 0),
     lastBucketId: highest(
       bucketIds.filter((id) => id !== gatesBucketId),

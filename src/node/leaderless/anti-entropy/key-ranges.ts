@@ -1,6 +1,6 @@
 /** Reads the keys of a bucket in order, one range at a time. */
 import { type BucketId, keyAfter } from '../../../base/index.js';
-import type { PageBudget, ScanPageResult, StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore, PageBudget, ScanPageResult } from '../../../storage/state-machine/index.js';
 
 export type KeyPredicate = (key: Buffer) => boolean;
 
@@ -16,7 +16,7 @@ export type KeyRangeLimits = {
 
 /** Reads one page of the keys that follow `after`. An empty `after` starts at the first key. */
 export function scanKeyRange(
-  store: StateMachine,
+  store: LeaderlessStore,
   bucketId: BucketId,
   after: Buffer,
   accept: KeyPredicate,
@@ -45,7 +45,7 @@ export function scanKeyRange(
 
 /** Lists all keys that follow `after`, up to and including `upTo`. An empty `upTo` means the end of the bucket. */
 export async function scanKeys(
-  store: StateMachine,
+  store: LeaderlessStore,
   bucketId: BucketId,
   after: Buffer,
   upTo: Buffer,

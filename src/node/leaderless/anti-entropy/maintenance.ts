@@ -5,7 +5,7 @@
 import type { Clock, ShardId, Timer } from '../../../base/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import { removedBucketsOf } from '../../../protocol/wire/index.js';
-import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/index.js';
+import type { ExpiredKey, LeaderlessStore } from '../../../storage/state-machine/index.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
 import { type ClusterTime, toleranceMs } from '../nodes/cluster-time.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
@@ -22,7 +22,7 @@ export type ReplicaMaintenanceDeps = {
   readonly clusterTime: ClusterTime;
   readonly clockPoll: ClockPoll;
   readonly handoffBacklog: HandoffBacklog;
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly map: () => ClusterMap;
   readonly onFatal: (error: unknown) => void;
 };

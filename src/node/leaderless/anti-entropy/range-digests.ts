@@ -14,7 +14,7 @@ import {
   TokenBucket,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { isUnreadable, type ShardRangeQuery, type StateMachine } from '../../../storage/state-machine/index.js';
+import { isUnreadable, type LeaderlessStore, type ShardRangeQuery } from '../../../storage/state-machine/index.js';
 import { type ByteReader, type ByteWriter, hashBytes } from '../crdt/bytes.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';
@@ -69,7 +69,7 @@ export type RangeDigestsDeps = {
   readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly preferenceList: Pick<PreferenceList, 'nodeId'>;
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly hybridClock: Pick<HybridClock, 'latestMs'>;
   readonly onFatal: (error: unknown) => void;
 };

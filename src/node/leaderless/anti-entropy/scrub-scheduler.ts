@@ -8,7 +8,7 @@
  */
 import { Backoff, type NodeId, type Runtime, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
 import type { MapBucket, ShardComparisons } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
 import type { ReadCoordinator } from '../coordinator/reads.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
@@ -33,7 +33,7 @@ export type ScrubSchedulerDeps = Runtime & {
   readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly preferenceList: PreferenceList;
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly hybridClock: HybridClock;
   readonly reads: Pick<ReadCoordinator, 'readAllReplicas'>;
   /** The existing leaderless buckets. */

@@ -9,7 +9,7 @@
  * 2. A tombstone that was written or changed since then stays.
  */
 import { type BucketId, type Clock, emptyBytes, pause, pauseUnlessAborted, type ShardId } from '../../../base/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
@@ -35,7 +35,7 @@ export type SharedTombstoneCollectorDeps = {
   readonly preferenceList: PreferenceList;
   readonly stability: CausalStability;
   readonly clusterTime: ClusterTime;
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly shards: () => readonly ShardId[];
   readonly onFatal: (error: unknown) => void;
 };

@@ -10,7 +10,7 @@
  */
 import { type BucketId, emptyBytes, type NodeId, pause, type Runtime, type ShardId } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
 import { ByteReader } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { type LeaderlessPeers, type PeerFailure, PeerRequest } from '../nodes/peers.js';
@@ -35,7 +35,7 @@ export type SyncClientDeps = Runtime & {
   readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly preferenceList: PreferenceList;
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly maxBytesPerSecond: () => number;
   /** The existing leaderless buckets. */
   readonly buckets: () => readonly MapBucket[];

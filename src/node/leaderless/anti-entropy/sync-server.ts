@@ -3,7 +3,7 @@
  * that a peer lacks.
  */
 import { type BucketId, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
@@ -26,7 +26,7 @@ export type SyncServerDeps = {
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;
   readonly preferenceList: PreferenceList;
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly onFatal: (error: unknown) => void;
 };
 

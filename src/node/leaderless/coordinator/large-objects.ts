@@ -12,7 +12,7 @@
  */
 import { type BucketId, type Clock, WorkQueue } from '../../../base/index.js';
 import { OperationKind } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
 import { entryCountOf } from '../crdt/crdt-object.js';
 import { keyNameOf } from '../replicas/object-key.js';
 import { type CoordinatedRequest, refusalResult } from './coordinated-request.js';
@@ -45,7 +45,7 @@ const assumeLargeMs = 500;
 
 export type LargeObjectAdmissionDeps = {
   readonly clock: Clock;
-  readonly store: Pick<StateMachine, 'reader' | 'pendingWriteBytes'>;
+  readonly store: Pick<LeaderlessStore, 'reader' | 'pendingWriteBytes'>;
   readonly maxPendingWriteBytes: number;
   /** Absent if the node has no memory limit. */
   readonly memory?: { writeRefusalReason(bytes: number, inflightBytes: number): string | undefined } | undefined;

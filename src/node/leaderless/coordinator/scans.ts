@@ -10,9 +10,9 @@ import {
   type ShardScanPage,
 } from '../../../protocol/wire/index.js';
 import {
+  type LeaderlessStore,
   type PageBudget,
   pairOverheadBytes,
-  type StateMachine,
   visibleUntilIn,
 } from '../../../storage/state-machine/index.js';
 import { decodeObject } from '../crdt/crdt-object.js';
@@ -26,7 +26,7 @@ const maxPageKeys = 10_000;
 const filterShare = 1 / 16;
 
 export type LeaderlessScanDeps = {
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly localReplicas: ReplicaSet;
   readonly preferenceList: PreferenceList;
   readonly wallMs: () => number;

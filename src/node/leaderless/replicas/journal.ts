@@ -8,7 +8,7 @@
  */
 import { type Clock, noReplica, type ReplicaId, type ShardId, type Timer } from '../../../base/index.js';
 import { type Configuration, EntryType, type RaftEntry } from '../../../raft/index.js';
-import type { ShardPosition, StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore, ShardPosition } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 
 /** Shard ids have 16 bits, so group ids from here on cannot collide with Raft groups. */
@@ -31,7 +31,7 @@ const deferredSyncMs = 10;
 
 export type JournalDeps = {
   readonly wal: Wal;
-  readonly store: Pick<StateMachine, 'syncWritten' | 'syncMarker'>;
+  readonly store: Pick<LeaderlessStore, 'syncWritten' | 'syncMarker'>;
   readonly clock: Clock;
   readonly onFatal: (error: unknown) => void;
 };

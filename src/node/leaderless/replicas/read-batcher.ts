@@ -6,7 +6,7 @@
  * each were as large as the largest value of the previous call, and that number at most doubles per call.
  */
 import type { Clock } from '../../../base/index.js';
-import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore, ReadValue } from '../../../storage/state-machine/index.js';
 import type { ObjectKey } from './object-key.js';
 
 type QueuedRead = {
@@ -27,7 +27,7 @@ export class ReadBatcher {
   private queuedReads: QueuedRead[] = [];
   private isScheduled = false;
 
-  constructor(private readonly deps: { readonly clock: Clock; readonly store: Pick<StateMachine, 'getMany'> }) {}
+  constructor(private readonly deps: { readonly clock: Clock; readonly store: Pick<LeaderlessStore, 'getMany'> }) {}
 
   /** An unreadable value is returned as absent. Its replica has already been marked as damaged. */
   enqueue(collectKeys: QueuedRead['collectKeys'], done: QueuedRead['done']): void {

@@ -5,7 +5,7 @@
 import type { Runtime, ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore } from '../../../storage/state-machine/index.js';
 import type { Journal, Urgency } from './journal.js';
 import type { ObjectKey } from './object-key.js';
 import { ReadBatcher } from './read-batcher.js';
@@ -22,7 +22,7 @@ import { StoredReplica } from './stored-replica.js';
 import type { UpdateBatch } from './update-batch.js';
 
 export type ReplicaSetDeps = Runtime & {
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly journal: Journal;
   readonly layout: LeaderlessLayout;
   readonly persistMap: () => Promise<void>;

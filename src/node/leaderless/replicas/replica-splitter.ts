@@ -14,7 +14,7 @@
  * 4. The map is on disk before the layout. Otherwise a forced recovery could continue from a map without the split.
  */
 import type { Logger, ShardId } from '../../../base/index.js';
-import { isUnreadable, type StateMachine } from '../../../storage/state-machine/index.js';
+import { isUnreadable, type LeaderlessStore } from '../../../storage/state-machine/index.js';
 import type { NodeClock } from '../crdt/node-clock.js';
 import { DotChunk } from './dot-key-map.js';
 import type { Journal } from './journal.js';
@@ -32,7 +32,7 @@ const dotsPerChunk = 1024;
 
 export type ReplicaSplitterDeps = {
   readonly logger: Logger;
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly journal: Journal;
   readonly localReplicas: ReplicaSet;
   readonly layout: LeaderlessLayout;

@@ -5,7 +5,7 @@
  * 1. Tasks run in call order, each once the objects of all its keys are in memory.
  * 2. No key is read from the engine for a request that has timed out, or that has to queue for admission first.
  */
-import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore, ReadValue } from '../../../storage/state-machine/index.js';
 import { keyNameOf, type ObjectKey } from './object-key.js';
 import type { ReadBatcher } from './read-batcher.js';
 
@@ -20,7 +20,7 @@ export type TaskCaller = {
 
 type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void; readonly caller?: TaskCaller | undefined };
 
-export type ReplicaTasksDeps = { readonly store: StateMachine; readonly readBatcher: ReadBatcher };
+export type ReplicaTasksDeps = { readonly store: LeaderlessStore; readonly readBatcher: ReadBatcher };
 
 /** Thrown when a key's object is not in memory. It is not an Error, so throwing it is cheap. */
 const keyNotLoaded = Object.freeze({ isUnknownKey: true });

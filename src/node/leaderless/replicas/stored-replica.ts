@@ -11,9 +11,9 @@
 import { assert, type BucketId, type IdRanges, type Runtime, type ShardId } from '../../../base/index.js';
 import {
   type DirectShard,
+  type LeaderlessStore,
   replicaEventsKey,
   replicaStateKey,
-  type StateMachine,
 } from '../../../storage/state-machine/index.js';
 import { ByteReader } from '../crdt/bytes.js';
 import { type CrdtObject, cacheIfLarge, decodeStored, encodeObject } from '../crdt/crdt-object.js';
@@ -60,7 +60,7 @@ function visibleUntilMs({ entries }: CrdtObject): number {
 }
 
 export type StoredReplicaDeps = Pick<Runtime, 'clock' | 'random'> & {
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly readBatcher: ReadBatcher;
   readonly journal: Journal;
   readonly shared: () => SharedBuckets;

@@ -18,7 +18,7 @@ import {
   type ShardId,
 } from '../../../base/index.js';
 import { WildcardFilter } from '../../../protocol/wire/index.js';
-import { PageBudget, type StateMachine } from '../../../storage/state-machine/index.js';
+import { type LeaderlessStore, PageBudget } from '../../../storage/state-machine/index.js';
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject, encodeObject } from '../crdt/crdt-object.js';
@@ -59,7 +59,7 @@ export type WatchReadResult = {
 
 export type WatchedReplicasDeps = {
   readonly clock: Clock;
-  readonly store: StateMachine;
+  readonly store: LeaderlessStore;
   readonly localReplicas: ReplicaSet;
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;

@@ -51,7 +51,7 @@ export type ScanSnapshotsDeps = {
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly options: { readonly nodeId: NodeId };
-  readonly store: Pick<StateMachine, 'views' | 'openShards' | 'transactionsIn' | 'damagedShards'>;
+  readonly store: Pick<StateMachine, 'views' | 'arcOf' | 'transactionsIn' | 'damagedShards'>;
   readonly reads: { confirmIgnoringLocks(group: RaftGroup, confirmation: ReadConfirmation): void };
   readonly diskSpace?: { readonly isFull: boolean };
 };
@@ -208,7 +208,7 @@ export class ScanSnapshots {
   }
 
   private describe({ shardId, raft }: RaftGroup): LedShard {
-    const { start, end } = this.deps.store.openShards.arcOf(shardId) as Arc;
+    const { start, end } = this.deps.store.arcOf(shardId) as Arc;
     return { shardId, term: raft.currentTerm, arcStart: start, arcEnd: end };
   }
 

@@ -394,7 +394,7 @@ export class ChangeServer {
   private failoverLogFor(shardId: ShardId, knownFailoverNumber: number | undefined): Buffer | undefined {
     if (knownFailoverNumber === undefined) return undefined;
     const { store } = this.deps;
-    const log = store.openShards.failoverLogOf(shardId);
+    const log = store.failoverLogOf(shardId);
     return log.numberAt(store.revisionOf(shardId)) === knownFailoverNumber ? undefined : log.bytes;
   }
 

@@ -105,7 +105,7 @@ export class VersionServer {
   /** Undefined unless the bucket is led or pinned here. The sender learns of its removal from the cluster map. */
   private groupOf({ shardId, read }: VersionPoll): RaftGroup | undefined {
     const { store, groups, ledGroup } = this.deps;
-    const arc = store.openShards.arcOf(shardId);
+    const arc = store.arcOf(shardId);
     const position = ringHash(read.prefix);
     const isInShard = arc !== undefined && position >= arc.start && position < arc.end;
     if (!isInShard || store.isDropped(read.bucketId)) return undefined;
@@ -119,7 +119,7 @@ export class VersionServer {
       query.after <= store.versionReader.headOf(shardId, read.bucketId).revision &&
       query.shardRevision <= store.revisionOf(shardId) &&
       (query.failoverNumber === 0 ||
-        store.openShards.failoverLogOf(shardId).numberAt(query.shardRevision) === query.failoverNumber)
+        store.failoverLogOf(shardId).numberAt(query.shardRevision) === query.failoverNumber)
     );
   }
 
@@ -182,7 +182,7 @@ export class VersionServer {
   }: VersionPoll): Pick<VersionPage, 'shardRevision' | 'failoverNumber' | 'firstHead'> {
     const { store } = this.deps;
     const shardRevision = store.revisionOf(shardId);
-    const failoverNumber = store.openShards.failoverLogOf(shardId).numberAt(shardRevision) ?? 0;
+    const failoverNumber = store.failoverLogOf(shardId).numberAt(shardRevision) ?? 0;
     return { shardRevision, failoverNumber, firstHead: store.versionReader.headOf(shardId, read.bucketId).revision };
   }
 

@@ -54,7 +54,7 @@ const maxListedKeyBytes = 64 * 1024;
 
 export type LeaseKeeperDeps = {
   readonly clock: Clock;
-  readonly store: Pick<StateMachine, 'oldValueBudget' | 'leasesOf' | 'openShards' | 'callRecords'>;
+  readonly store: Pick<StateMachine, 'oldValueBudget' | 'leasesOf' | 'hasMovedKey' | 'isFenced'>;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly responder: OperationResponder;
@@ -214,7 +214,7 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
       responder.respond(pendingOp, responder.notLeaderResult(requestId, group.leaderNode, false));
       return;
     }
-    if (store.openShards.hasMovedKey(group.shardId, key)) {
+    if (store.hasMovedKey(group.shardId, key)) {
       responder.respond(pendingOp, keyMovedResult(requestId));
       return;
     }
@@ -222,7 +222,7 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     const isOrdered = kind === OperationKind.EndLease && callSequence;
     if (
       isOrdered &&
-      store.callRecords.isFenced(group.shardId, pendingOp.operation, writerOf(pendingOp), callSequence)
+      store.isFenced(group.shardId, pendingOp.operation, writerOf(pendingOp), callSequence)
     ) {
       responder.respond(pendingOp, orderRefusalResult(requestId, OrderRefusal.Fenced));
       return;

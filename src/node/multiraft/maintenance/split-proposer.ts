@@ -13,7 +13,7 @@ import { MapChangeProposer, type MapChangeProposerDeps } from './map-change-prop
 const splitCheckIntervalMs = 20;
 const lostSplitCheckIntervalMs = 1000;
 
-export type SplitProposerDeps = MapChangeProposerDeps & { readonly store: Pick<StateMachine, 'openShards'> };
+export type SplitProposerDeps = MapChangeProposerDeps & { readonly store: Pick<StateMachine, 'positionOf'> };
 
 export class SplitProposer extends MapChangeProposer {
   constructor(
@@ -29,7 +29,7 @@ export class SplitProposer extends MapChangeProposer {
 
   protected commandsFor({ shardId, raft }: RaftGroup): LogCommand[] {
     const { localMap, store } = this.deps;
-    const keptArcEnd = store.openShards.positionOf(shardId).storedArc?.end ?? Number.POSITIVE_INFINITY;
+    const keptArcEnd = store.positionOf(shardId).storedArc?.end ?? Number.POSITIVE_INFINITY;
     // After a forced recovery the log may lack several splits. The earliest one is proposed first: it is the one that
     // cut off the end of the range.
     const childShard = localMap

@@ -13,7 +13,7 @@ import type { LocalMap } from '../map/local-map.js';
 
 export type RangeClaimsDeps = {
   readonly localMap: LocalMap;
-  readonly store: Pick<StateMachine, 'openShards'>;
+  readonly store: Pick<StateMachine, 'arcOf' | 'isOpen'>;
   /** Whether a replica of the shard is being created or removed. */
   readonly isChanging: (shardId: ShardId) => boolean;
 };
@@ -26,7 +26,7 @@ export class RangeClaims {
     const { localMap, store, isChanging } = this.deps;
     let arc = localMap.arcOf(shardId);
     for (const { id, arcEnd } of localMap.childShardsOf(shardId)) {
-      if (store.openShards.isOpen(id) || isChanging(id)) break;
+      if (store.isOpen(id) || isChanging(id)) break;
       arc = { start: arc.start, end: arcEnd };
     }
     return arc;
@@ -42,7 +42,7 @@ export class RangeClaims {
   isCoveredByOpenState(shardId: ShardId): boolean {
     const { localMap, store } = this.deps;
     return this.ancestorsOf(shardId).some(
-      (ancestor) => (store.openShards.arcOf(ancestor)?.end ?? 0) > localMap.arcOf(shardId).start,
+      (ancestor) => (store.arcOf(ancestor)?.end ?? 0) > localMap.arcOf(shardId).start,
     );
   }
 
@@ -50,7 +50,7 @@ export class RangeClaims {
   isCovered(shardId: ShardId): boolean {
     const { localMap, store, isChanging } = this.deps;
     return this.ancestorsOf(shardId).some((ancestor) => {
-      const claim = store.openShards.arcOf(ancestor) ?? (isChanging(ancestor) ? this.arcOf(ancestor) : undefined);
+      const claim = store.arcOf(ancestor) ?? (isChanging(ancestor) ? this.arcOf(ancestor) : undefined);
       return claim !== undefined && claim.end > localMap.arcOf(shardId).start;
     });
   }

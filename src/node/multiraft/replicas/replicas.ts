@@ -33,7 +33,7 @@ import {
   type MapShard,
   type ShardReport,
 } from '../../../protocol/wire/index.js';
-import type { NodeMetadata, StateMachine } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore, NodeMetadata, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -61,7 +61,7 @@ export type ReplicasDeps = BusRuntime & {
   readonly wal: Wal;
   readonly store: StateMachine;
   /** The store of the leaderless buckets. */
-  readonly leaderlessStore?: Pick<StateMachine, 'foregroundActivity'>;
+  readonly leaderlessStore?: Pick<LeaderlessStore, 'foregroundActivity'>;
   readonly nodeMetadata: Pick<NodeMetadata, 'firstStart' | 'saveFirstStart'>;
   readonly localMap: LocalMap;
   readonly directoryLevel: DirectoryLevel;
@@ -253,7 +253,7 @@ export class Replicas {
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
       this.repair.cancel(shardId);
       // The old state is removed, because it would use space and block its child shards.
-      if (this.repair.isWaiting(shardId) || !store.openShards.isOpen(shardId)) continue;
+      if (this.repair.isWaiting(shardId) || !store.isOpen(shardId)) continue;
       // A replica that was found damaged at start is still in the log, and would pin its segments.
       this.deps.wal.appendTombstone(shardId);
       this.remove(shardId);

@@ -131,14 +131,14 @@ export class SplitReplicas implements SplitListener {
   /** Resolves once a snapshot of the group whose range ends at `arcEnd` may be installed. */
   async prepareSnapshot(group: RaftGroup, arcEnd: number): Promise<void> {
     const { localMap, store } = this.deps;
-    const claimEnd = store.openShards.arcOf(group.shardId)?.end ?? 0;
+    const claimEnd = store.arcOf(group.shardId)?.end ?? 0;
     const skippedChildShards = localMap
       .childShardsOf(group.shardId)
       .filter(({ arcStart }) => arcStart >= arcEnd && arcStart < claimEnd);
     if (skippedChildShards.length > 0)
       await this.persistChildGroups(
         group,
-        store.openShards.positionOf(group.shardId).configuration.voters,
+        store.positionOf(group.shardId).configuration.voters,
         skippedChildShards,
       );
   }
@@ -151,7 +151,7 @@ export class SplitReplicas implements SplitListener {
     const { localMap, store } = this.deps;
     const { raft, shardId } = group;
     if (localMap.childShardsOf(shardId).length === 0) return;
-    let { voters } = store.openShards.positionOf(shardId).configuration;
+    let { voters } = store.positionOf(shardId).configuration;
     for (const entry of raft.unappliedEntries.filter(({ index }) => index <= raft.commitIndex)) {
       if (entry.type === EntryType.Configuration) ({ voters } = decodeConfiguration(entry.data));
       const into = splitRecordOf(entry)?.into;
@@ -198,7 +198,7 @@ export class SplitReplicas implements SplitListener {
     this.splitsApplied++;
     const group = groups.get(shardId);
     if (group === undefined) return;
-    this.splitPoints.set(into, { group, position: store.openShards.positionOf(shardId) });
+    this.splitPoints.set(into, { group, position: store.positionOf(shardId) });
     onSplit(group);
   }
 
@@ -234,11 +234,11 @@ export class SplitReplicas implements SplitListener {
   private async startReplica(shardId: ShardId): Promise<void> {
     const { store, wal, localMap, groups, options, onStarted, onDamaged } = this.deps;
     const shard = localMap.shard(shardId) as MapShard;
-    if (!store.openShards.isOpen(shardId)) await store.openShard(shardId);
+    if (!store.isOpen(shardId)) await store.openShard(shardId);
     if (this.isStopped || groups.hasEnded) return;
     const recovered = this.dormantGroups.get(shardId);
     const resumeResult =
-      recovered && resumeGroup(this.deps, options, shard, recovered, store.openShards.positionOf(shardId));
+      recovered && resumeGroup(this.deps, options, shard, recovered, store.positionOf(shardId));
     if (resumeResult === undefined) await store.removeShard(shardId);
     else await commitLog(wal);
     if (this.isStopped || groups.hasEnded) return;

@@ -26,7 +26,7 @@ import {
 import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMap, type SentSnapshot, snapshotSubject } from '../../../protocol/wire/index.js';
 import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
-import { type SnapshotFiles, type SnapshotPreload, type StateMachine } from '../../../storage/state-machine/index.js';
+import { type LeaderlessStore, type SnapshotFiles, type SnapshotPreload, type StateMachine } from '../../../storage/state-machine/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -44,7 +44,7 @@ const maxTransfersPerNode = 3;
 export type SnapshotTransportDeps = BusRuntime & {
   readonly store: StateMachine;
   /** The store of the leaderless buckets. */
-  readonly leaderlessStore?: StateMachine;
+  readonly leaderlessStore?: LeaderlessStore;
   readonly directoryLevel: { readonly current: number };
   readonly files: SnapshotFiles;
   readonly diskSpace?: DiskSpaceMonitor;
@@ -114,7 +114,7 @@ export class SnapshotTransport {
     const arcEnd = keptEnd ?? localMap.originalArcOf(shardId).end;
     if (arcEnd < localMap.arcOf(shardId).end)
       throw new RingraftError('BUSY', `shard ${shardId} was split, but this node has not learned of the split yet`);
-    if (arcEnd > (store.openShards.arcOf(shardId)?.end ?? 0)) {
+    if (arcEnd > (store.arcOf(shardId)?.end ?? 0)) {
       throw new RingraftError(
         'BUSY',
         `the Raft snapshot is from before a split of shard ${shardId} that this node has already made`,

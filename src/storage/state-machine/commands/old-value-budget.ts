@@ -42,6 +42,10 @@ export class OldValueBudget {
     private readonly pipeline: WritePipeline,
   ) {}
 
+  stop(): void {
+    this.isStopped = true;
+  }
+
   /** Estimates, from this node's memory, the bytes of old values that replicas will hold to apply a command. */
   estimateBytes(shardId: ShardId, command: LogCommand): number {
     const shard = this.shards.get(shardId);

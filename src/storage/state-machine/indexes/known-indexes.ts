@@ -3,16 +3,40 @@
  * them, and a leaving shard must remove its entries.
  */
 import type { BucketId } from '../../../base/index.js';
+import { parseIndexSource } from '../../../protocol/indexes/index.js';
+import type { Engine } from '../../engine/index.js';
+import { readAllOrThrow } from '../records/isolated-reads.js';
 import { bucketOfDataKey, isDataKey, userKeyOfDataKey } from '../records/keys.js';
+import { firstKey } from '../records/ranges.js';
 import { decodeValue } from '../records/stored-values.js';
 import { fieldEntries, indexableValueOf } from './field-entries.js';
-import type { FieldIndex } from './field-keys.js';
+import { allFieldKeys, type FieldIndex, fieldKey, fieldRange, indexOfFieldKey } from './field-keys.js';
+
+/** The definition record of an index is `activePrefix` followed by the indexed expression, or `droppedMarker`. */
+export const activePrefix = '+';
+export const droppedMarker = Buffer.from('-');
 
 export class KnownIndexes {
   private readonly indexesByBucket: Map<BucketId, readonly FieldIndex[]>;
+  /** Dropped indexes that still have entries in the engine, by id. */
+  readonly dropped = new Map<number, Pick<FieldIndex, 'bucketId' | 'id'>>();
 
   constructor(indexesByBucket: Iterable<readonly [BucketId, readonly FieldIndex[]]> = []) {
     this.indexesByBucket = new Map(indexesByBucket);
+  }
+
+  /** Adds the indexes that are in the engine. */
+  async discover(engine: Engine): Promise<void> {
+    for (let gte: Buffer = allFieldKeys.gte; ; ) {
+      const firstFieldKey = await firstKey(engine, { gte, lt: allFieldKeys.lt, keysOnly: true });
+      if (firstFieldKey === undefined) return;
+      const index = indexOfFieldKey(firstFieldKey);
+      const [record] = await readAllOrThrow(engine, [fieldKey(index)]);
+      const text = record?.toString() ?? '';
+      if (text.startsWith(activePrefix)) this.add({ ...index, on: text.slice(1), source: parseIndexSource(text.slice(1)) });
+      else this.dropped.set(index.id, index);
+      gte = fieldRange(index).lt;
+    }
   }
 
   forBucket(bucketId: BucketId): readonly FieldIndex[] {
@@ -37,7 +61,7 @@ export class KnownIndexes {
     else this.indexesByBucket.set(bucketId, remainingIndexes);
   }
 
-  /** A copy of the current set. */
+  /** A copy of the indexes that are not dropped. */
   clone(): KnownIndexes {
     return new KnownIndexes(this.indexesByBucket);
   }

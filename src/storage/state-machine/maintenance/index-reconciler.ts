@@ -18,12 +18,12 @@ import {
 } from '../../../base/index.js';
 import { parseIndexSource } from '../../../protocol/indexes/index.js';
 import type { Engine } from '../../engine/index.js';
-import { allFieldKeys, type FieldIndex, fieldKey, fieldRange, indexOfFieldKey } from '../indexes/field-keys.js';
-import type { KnownIndexes } from '../indexes/known-indexes.js';
+import { type FieldIndex, fieldKey, fieldRange } from '../indexes/field-keys.js';
+import { activePrefix, droppedMarker, type KnownIndexes } from '../indexes/known-indexes.js';
 import { buildNotStarted, type ShardIndex, ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
-import { isUnreadable, readAllOrThrow } from '../records/isolated-reads.js';
-import { clearRange, firstKey, writeBatch } from '../records/ranges.js';
+import { isUnreadable } from '../records/isolated-reads.js';
+import { clearRange, writeBatch } from '../records/ranges.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -31,7 +31,7 @@ import { builtFraction, IndexBuilder } from './index-builder.js';
 
 const noUniqueFields = new UniqueFields();
 
-export type IndexKeeperDeps = {
+export type IndexReconcilerDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
@@ -44,18 +44,12 @@ export type IndexKeeperDeps = {
   readonly onFailure: (error: Error) => void;
 };
 
-/** The definition record of an index is `activePrefix` followed by the indexed expression, or the marker `droppedMarker`. */
-const activePrefix = '+';
-const droppedMarker = Buffer.from('-');
-
 type IndexBuild = { readonly shard: ShardState; readonly shardIndex: ShardIndex };
 
 export class IndexReconciler {
   /** The indexes in the cluster map. Undefined until `setDesired` is called. */
   private desiredIndexes: ReadonlyMap<number, FieldIndex> | undefined;
   private epoch = 0;
-  /** Dropped indexes that still have entries in the engine. */
-  private readonly droppedIndexes = new Map<number, Pick<FieldIndex, 'bucketId' | 'id'>>();
   private readonly builder: IndexBuilder;
   private runPromise: Promise<void> | undefined;
   /** Indexes whose build hit damaged data. Their shards are going to be replaced. */
@@ -64,29 +58,8 @@ export class IndexReconciler {
   private readonly pendingBuilds: IndexBuild[] = [];
   private isStopped = false;
 
-  constructor(private readonly deps: IndexKeeperDeps) {
+  constructor(private readonly deps: IndexReconcilerDeps) {
     this.builder = new IndexBuilder(deps);
-  }
-
-  /** Discovers the indexes that are in the engine. */
-  async discoverIndexes(): Promise<void> {
-    const { engine, knownIndexes, damagedShards } = this.deps;
-    try {
-      for (let gte: Buffer = allFieldKeys.gte; ; ) {
-        const firstFieldKey = await firstKey(engine, { gte, lt: allFieldKeys.lt, keysOnly: true });
-        if (firstFieldKey === undefined) return;
-        const index = indexOfFieldKey(firstFieldKey);
-        const [record] = await readAllOrThrow(engine, [fieldKey(index)]);
-        const text = record?.toString() ?? '';
-        if (text.startsWith(activePrefix))
-          knownIndexes.add({ ...index, on: text.slice(1), source: parseIndexSource(text.slice(1)) });
-        else this.droppedIndexes.set(index.id, index);
-        gte = fieldRange(index).lt;
-      }
-    } catch (error) {
-      if (!isUnreadable(error)) throw error;
-      damagedShards.markIndexDamaged(messageOf(error));
-    }
   }
 
   /** Sets the indexes of the cluster map of this epoch. Returns at once. */
@@ -133,7 +106,7 @@ export class IndexReconciler {
     }));
   }
 
-  /** Resolves once the keeper no longer uses the engine. Remaining work resumes after the next start. */
+  /** Resolves once the reconciler no longer uses the engine. Remaining work resumes after the next start. */
   async stop(): Promise<void> {
     this.isStopped = true;
     this.builder.stop();
@@ -155,7 +128,7 @@ export class IndexReconciler {
 
   private get hasWork(): boolean {
     return (
-      this.droppedIndexes.size > 0 ||
+      this.deps.knownIndexes.dropped.size > 0 ||
       this.nextIndexToDrop !== undefined ||
       this.nextIndexToCreate !== undefined ||
       this.nextBuild !== undefined
@@ -166,7 +139,7 @@ export class IndexReconciler {
     await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
     while (!this.isStopped && this.hasWork) {
       const { nextIndexToDrop, nextIndexToCreate, nextBuild } = this;
-      const [indexToClear] = this.droppedIndexes.values();
+      const [indexToClear] = this.deps.knownIndexes.dropped.values();
       if (nextIndexToDrop !== undefined) await this.dropIndex(nextIndexToDrop);
       else if (nextIndexToCreate !== undefined) await this.createIndex(nextIndexToCreate);
       else if (nextBuild !== undefined) await this.build(nextBuild);
@@ -188,7 +161,7 @@ export class IndexReconciler {
 
   private get nextIndexToCreate(): FieldIndex | undefined {
     for (const index of this.desiredIndexes?.values() ?? []) {
-      if (!this.deps.knownIndexes.has(index) && !this.droppedIndexes.has(index.id)) return index;
+      if (!this.deps.knownIndexes.has(index) && !this.deps.knownIndexes.dropped.has(index.id)) return index;
     }
     return undefined;
   }
@@ -272,7 +245,7 @@ export class IndexReconciler {
     const batch = engine.batch();
     batch.put(fieldKey(index), droppedMarker);
     await writeBatch(batch, true);
-    this.droppedIndexes.set(index.id, index);
+    knownIndexes.dropped.set(index.id, index);
     knownIndexes.remove(index);
     for (const shard of shards.values()) {
       if (shard.indexes?.find(index) === undefined) continue;
@@ -301,7 +274,7 @@ export class IndexReconciler {
     const batch = engine.batch();
     batch.delete(fieldKey(index));
     await writeBatch(batch, false);
-    this.droppedIndexes.delete(index.id);
+    this.deps.knownIndexes.dropped.delete(index.id);
   }
 }
 

@@ -37,7 +37,7 @@ const readAheadBytes = 256 * 1024;
 /** If the shard has more pending bytes than this, the work waits until they are written. */
 const maxPendingBytes = 1024 * 1024;
 
-export type RemovalKeeperDeps = {
+export type RemovalTrimmerDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
@@ -61,7 +61,7 @@ export class RemovalTrimmer {
   /** The number of records that were deleted early because of a limit. */
   droppedRecords = 0;
 
-  constructor(private readonly deps: RemovalKeeperDeps) {
+  constructor(private readonly deps: RemovalTrimmerDeps) {
     this.pipelineWaits = new PipelineWaits(deps.pipeline);
   }
 
@@ -116,7 +116,7 @@ export class RemovalTrimmer {
       await Promise.all([this.trimPromise, ...this.runningCopies]);
   }
 
-  /** Resolves once the keeper no longer uses the engine. */
+  /** Resolves once the trimmer no longer uses the engine. */
   stop(): Promise<void> {
     this.pipelineWaits.stop();
     return this.untilIdle();

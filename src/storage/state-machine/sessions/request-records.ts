@@ -16,7 +16,10 @@
  *    past slot is never written again, so an expired record may be deleted at any time.
  */
 
-import { CommandKind, type LogCommand } from '../../../protocol/wire/index.js';
+import { mapKey } from '../../../base/index.js';
+import { CommandKind, type LogCommand, type Operation, okCode } from '../../../protocol/wire/index.js';
+import { clientIdBytes, requestKey } from '../records/deduplication-keys.js';
+import { lastBucketId } from '../records/keys.js';
 import { type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
 import { decodeSession, type Session } from './sessions.js';
 
@@ -88,3 +91,14 @@ export function encodeParkedSession(session: Session): Buffer {
 }
 
 export const decodeParkedSession = (bytes: Buffer): Session => decodeSession(bytes, 0).session;
+
+export type WriteIdentity = Pick<Operation, 'bucketId' | 'key' | 'clientId' | 'sequence'>;
+
+/** The keys under which the write's outcome may be. The write may be malformed, since that is one reason to refuse it. */
+export function requestKeysOf(slot: number, write: WriteIdentity): Buffer[] {
+  if (write.clientId.length !== clientIdBytes || write.bucketId > lastBucketId) return [];
+  return liveSlots(slot).map((writtenSlot) => requestKey(write, mapKey(write.clientId), writtenSlot));
+}
+
+export const recordsSuccess = (record: Buffer | undefined, { sequence }: WriteIdentity): boolean =>
+  record !== undefined && decodeOutcome(record, sequence)?.code === okCode;

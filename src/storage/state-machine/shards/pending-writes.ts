@@ -5,7 +5,7 @@
 import { mapKey } from '../../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { IndexChanges } from '../indexes/index-changes.js';
-import type { DirtyValueSet } from '../values/dirty-value-set.js';
+import type { DirtyValueSet } from '../values/value-table.js';
 
 /** The approximate memory of a pending pair, besides its bytes. */
 const mutationOverheadBytes = 64;

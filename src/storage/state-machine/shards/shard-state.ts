@@ -18,6 +18,7 @@ import type { Configuration } from '../../../raft/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { defaultRemovalLimits, RemovalTally } from '../changes/removal-tally.js';
+import type { IndexChanges } from '../indexes/index-changes.js';
 import { encodeShardIndexes, type ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
 import { LeaseTable } from '../leases/lease-table.js';
@@ -205,6 +206,12 @@ export class ShardState {
     for (let i = this.inFlightWrites.length - 1; record === undefined && i >= 0; i--)
       record = this.inFlightWrites[i]?.readPending(name);
     return record;
+  }
+
+  /** Yields the index changes that are not in the engine yet, oldest first. */
+  *unwrittenIndexChanges(): Generator<IndexChanges> {
+    for (const { indexUpdates } of this.inFlightWrites) if (indexUpdates !== undefined) yield indexUpdates;
+    if (this.pending?.indexUpdates !== undefined) yield this.pending.indexUpdates;
   }
 
   get position(): ShardPosition {

@@ -29,8 +29,7 @@ import {
 import type { Engine, EngineBatch } from '../../engine/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { AddedKeys } from '../values/added-keys.js';
-import type { DirtyValueSet } from '../values/dirty-value-set.js';
-import type { ValueTable } from '../values/value-table.js';
+import type { DirtyValueSet, ValueTable } from '../values/value-table.js';
 import { PendingWrites } from './pending-writes.js';
 import type { ShardPosition, ShardState } from './shard-state.js';
 

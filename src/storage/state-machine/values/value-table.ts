@@ -44,7 +44,6 @@ import {
   valueTrailerBytesAt,
   writeValue,
 } from '../records/stored-values.js';
-import { type BatchWriteProgress, DirtyValueSet, WrittenFlag } from './dirty-value-set.js';
 import { KeyHashIndex } from './key-hash-index.js';
 import { RetainedRecords } from './retained-records.js';
 import { type ArenaSegment, copyOf, RecordFlag, recordBytes, ValueArena, wordOffsetOf } from './value-arena.js';
@@ -52,6 +51,35 @@ import { type ArenaSegment, copyOf, RecordFlag, recordBytes, ValueArena, wordOff
 /** A 32-bit ring position, combined with an index below this limit, fits exactly into a double. */
 const maxSortedRecords = 2 ** 21;
 const emptySortOrder = new Float64Array(0);
+
+/** The progress of copying a gathering into a batch. */
+type BatchWriteProgress = {
+  readonly batch: EngineBatch;
+  /** The shard's feature level, which determines the format of the ordered index entries. */
+  readonly featureLevel: number;
+  /** For each record of the gathering, the `WrittenFlag` flags of what is in the batch. */
+  readonly writtenFlags: Uint8Array;
+  /** Sorted numbers that combine ring position and record index, for up to `maxSortedRecords` records at a time. */
+  sortOrder: Float64Array;
+  /** The number of records visited so far. */
+  nextIndex: number;
+};
+
+const WrittenFlag = { Value: 1, Entry: 2 } as const;
+
+/** Mutations in memory that will be written to the engine together. Created by `ValueTable.newDirtySet`. */
+export class DirtyValueSet {
+  /** The references of the records. An entry is 0 once its record has left the gathering. */
+  readonly recordRefs: number[] = [];
+  /** The total size of all records that were added, including their headers. */
+  bytes = 0;
+  /** The number of keys that the ordered index may lack. */
+  addedKeyCount = 0;
+  /** Set once writing has started. Nothing may be added afterwards. */
+  writeProgress: BatchWriteProgress | undefined;
+
+  constructor(readonly id: number) {}
+}
 
 export class ValueTable {
   private readonly arena: ValueArena;

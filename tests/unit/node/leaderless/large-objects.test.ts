@@ -6,7 +6,7 @@ import { LargeObjectAdmission } from '../../../../src/node/leaderless/coordinato
 import { ReadBatcher } from '../../../../src/node/leaderless/replicas/read-batcher.js';
 import { ReplicaTasks } from '../../../../src/node/leaderless/replicas/replica-tasks.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
-import type { StateMachine } from '../../../../src/storage/state-machine/index.js';
+import type { LeaderlessStore } from '../../../../src/storage/state-machine/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const keyOf = (at: number) => ({ bucketId: 1 as BucketId, key: Buffer.from(`k${at}`) });
@@ -16,7 +16,7 @@ async function callsFor(valueBytes: number, matches: (at: number) => boolean = (
   const clock = new VirtualClock();
   const calls: number[] = [];
   const found = { value: Buffer.alloc(valueBytes), revision: 1, expiresAtMs: 0 };
-  const getMany: StateMachine['getMany'] = (keys, _, callback) => {
+  const getMany: LeaderlessStore['getMany'] = (keys, _, callback) => {
     calls.push(keys.length);
     clock.defer(() =>
       callback(
@@ -26,7 +26,7 @@ async function callsFor(valueBytes: number, matches: (at: number) => boolean = (
       ),
     );
   };
-  const store = { getCached: () => undefined, getMany } as unknown as StateMachine;
+  const store = { getCached: () => undefined, getMany } as unknown as LeaderlessStore;
   const tasks = new ReplicaTasks({ store, readBatcher: new ReadBatcher({ clock, store }) }, { isRemoved: false });
   for (let at = 0; at < 1000; at++) {
     tasks.schedule([keyOf(at)], () => tasks.storedValueOf(keyOf(at)), {
@@ -52,7 +52,7 @@ test('no key is read for a caller that has given up', async (t) => {
 test('a small write to a large key is refused while memory is full, a delete is not, and both are while the store is behind', (t) => {
   const store = {
     pendingWriteBytes: 0,
-    reader: { cachedStoredBytes: () => 250_000 } as unknown as StateMachine['reader'],
+    reader: { cachedStoredBytes: () => 250_000 } as unknown as LeaderlessStore['reader'],
   };
   const memory = { writeRefusalReason: (bytes: number) => `no space for ${bytes}` };
   const large = new LargeObjectAdmission({ clock: new VirtualClock(), store, memory, maxPendingWriteBytes: 10 });
@@ -68,7 +68,7 @@ test('a small write to a large key is refused while memory is full, a delete is 
 test('uncached keys wait for a turn only while the engine returns one large object after another', (t) => {
   const store = {
     pendingWriteBytes: 0,
-    reader: { cachedStoredBytes: () => undefined } as unknown as StateMachine['reader'],
+    reader: { cachedStoredBytes: () => undefined } as unknown as LeaderlessStore['reader'],
   };
   const large = new LargeObjectAdmission({ clock: new VirtualClock(), store, maxPendingWriteBytes: 10 });
   const request = (more?: Partial<CoordinatedRequest>) =>

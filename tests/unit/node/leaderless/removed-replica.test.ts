@@ -17,7 +17,7 @@ import type { UpdateBatch } from '../../../../src/node/leaderless/replicas/updat
 import { LocalMap } from '../../../../src/node/multiraft/index.js';
 import { initHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
-import { StateMachine } from '../../../../src/storage/state-machine/index.js';
+import { LeaderlessStore } from '../../../../src/storage/state-machine/index.js';
 import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { MemoryDisk } from '../../../support/storage/memory-disk.js';
@@ -51,7 +51,7 @@ async function startNode(t: ExecutionContext) {
   const onFatal = (error: unknown): void => t.fail(String(error));
   await engine.open();
   const options = { clock, cacheBytes: 100_000, files: new MemoryFiles(), onFailure: onFatal };
-  const store = await StateMachine.open(engine, options);
+  const store = await LeaderlessStore.open(engine, options);
   store.setArcResolver(() => wholeRing);
   const wal = await openLog(new MemoryDisk());
   const journal = new Journal({ wal, store, clock, onFatal });

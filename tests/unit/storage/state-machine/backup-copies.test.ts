@@ -288,7 +288,7 @@ test('key fences and logged reads leave no trace in changes, histories or copies
     for (const entry of [session, request, write('second')]) await fixture.apply(entry);
     await takeCopy(fixture);
     const changes = listOf(fixture.store.changesSince(testShard, 0));
-    return { changes, lines: await linesOf(fixture, 'keys'), fences: fixture.store.callRecords.keyFences };
+    return { changes, lines: await linesOf(fixture, 'keys'), fences: fixture.store.keyFences };
   };
   const plain = await observe([]);
   t.is(plain.changes?.length, 2);

@@ -96,7 +96,7 @@ export class LeaderReads {
     const { store, respond } = this.deps;
     const { pendingOp, level, group } = read;
     const { operation } = pendingOp;
-    if (store.openShards.hasMovedKey(group.shardId, operation.key)) {
+    if (store.hasMovedKey(group.shardId, operation.key)) {
       respond(read, keyMovedResult(operation.requestId), shouldSendNow);
       return;
     }
@@ -109,7 +109,7 @@ export class LeaderReads {
   private respondWithDecision(read: ServableRead): void {
     const { pendingOp, level, group } = read;
     const { requestId, key, value } = pendingOp.operation;
-    if (this.deps.store.openShards.hasMovedKey(group.shardId, key)) {
+    if (this.deps.store.hasMovedKey(group.shardId, key)) {
       this.deps.respond(read, keyMovedResult(requestId), false);
       return;
     }

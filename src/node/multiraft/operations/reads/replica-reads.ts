@@ -82,7 +82,7 @@ export class LocalReplicaReads {
       );
       return true;
     }
-    if (store.openShards.hasMovedKey(group.shardId, operation.key)) {
+    if (store.hasMovedKey(group.shardId, operation.key)) {
       responder.respond(pendingOp, keyMovedResult(requestId), shouldSendNow);
       return true;
     }
@@ -113,7 +113,7 @@ export class LocalReplicaReads {
     }
     const { installCount } = group;
     this.lookUp(group, pendingOp, turn, (error, value) => {
-      if (store.openShards.hasMovedKey(group.shardId, operation.key))
+      if (store.hasMovedKey(group.shardId, operation.key))
         responder.respond(pendingOp, keyMovedResult(requestId));
       else if (error === undefined && (!group.isReadable || group.installCount !== installCount)) {
         responder.respond(pendingOp, stateReplacedResult(requestId), shouldSendNow);
@@ -148,7 +148,7 @@ export class LocalReplicaReads {
     if (raft.appliedIndex < atLeastIndex || (isHiddenByLock && atLeastIndex > 0)) {
       // The session's `atLeastIndex` may come from the other child of a split, and this shard may never reach it. The
       // leader has all the data anyway.
-      if (raft.isLeader && this.deps.store.openShards.positionOf(shardId).storedArc !== undefined)
+      if (raft.isLeader && this.deps.store.positionOf(shardId).storedArc !== undefined)
         return 'needs confirmation';
       // `atLeastIndex` may also come from a history that was rolled back. The leader confirms its leadership and
       // answers.

@@ -254,7 +254,7 @@ export class ScanServer {
     if (ownGroup !== undefined || shard?.split === undefined) return ownGroup;
     const parentGroup = this.replicaHoldingKeysOf(shard.split.from);
     if (parentGroup === undefined || parentGroup.raft.appliedIndex === 0) return undefined;
-    return (store.openShards.arcOf(parentGroup.shardId)?.end ?? 0) >= shard.arcEnd ? parentGroup : undefined;
+    return (store.arcOf(parentGroup.shardId)?.end ?? 0) >= shard.arcEnd ? parentGroup : undefined;
   }
 
   private readSnapshot({ request, respond }: ReceivedScan, id: string, budget: PageBudget): void {

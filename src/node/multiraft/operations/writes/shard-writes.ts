@@ -68,7 +68,7 @@ export type ShardWritesDeps = {
   readonly options: Pick<HostOptions, 'limits'>;
   readonly store: Pick<
     StateMachine,
-    'prefetch' | 'oldValueBudget' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets' | 'callRecords'
+    'prefetch' | 'oldValueBudget' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets' | 'awaitsDrop' | 'hasSucceeded' | 'lookUpRequest' | 'sessionValueBytes'
   >;
   readonly groups: RaftGroups;
   readonly localMap: LocalMap;
@@ -150,7 +150,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     { operation }: PendingNodeOperation,
   ): OperationResult | undefined {
     const { store, localMap } = this.deps;
-    if (!operation.writer || !store.callRecords.awaitsDrop(shardId, operation.writer, localMap.removedBuckets))
+    if (!operation.writer || !store.awaitsDrop(shardId, operation.writer, localMap.removedBuckets))
       return undefined;
     return errorResult(
       operation.requestId,
@@ -186,7 +186,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     const { deps } = this;
     if (operation.kind === OperationKind.Append) return appendLimitOf(deps, bucket);
     return operation.kind === OperationKind.LoggedGet
-      ? sessionReadLimit(deps.store.callRecords.sessionValueBytes(shardId))
+      ? sessionReadLimit(deps.store.sessionValueBytes(shardId))
       : 0;
   }
 

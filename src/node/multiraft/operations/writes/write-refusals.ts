@@ -33,7 +33,7 @@ type QueuedRefusal = {
 };
 
 export type WriteRefusalsDeps = {
-  readonly store: Pick<StateMachine, 'callRecords'>;
+  readonly store: Pick<StateMachine, 'hasSucceeded' | 'lookUpRequest'>;
   readonly groups: Pick<RaftGroups, 'scheduleTurn'>;
   readonly responder: OperationResponder;
 };
@@ -75,7 +75,7 @@ export class WriteRefusals {
       if (isAccepted) responder.endInflight(pendingOp);
     } else if (
       duplicateCheck.hasDuplicate(pendingOp) ||
-      store.callRecords.hasSucceeded(shardId, operation, sequenceOwnerOf(pendingOp))
+      store.hasSucceeded(shardId, operation, sequenceOwnerOf(pendingOp))
     ) {
       this.send(refusal, true);
     } else if (operation.clientId.length === 0 || isRedirect(result.code)) {
@@ -84,7 +84,7 @@ export class WriteRefusals {
       this.send(refusal, true);
     } else {
       this.inflightLookups++;
-      store.callRecords.lookUpRequest(shardId, operation, (mayHaveSucceeded) => {
+      store.lookUpRequest(shardId, operation, (mayHaveSucceeded) => {
         this.inflightLookups--;
         this.send(refusal, mayHaveSucceeded);
         groups.scheduleTurn();

@@ -61,12 +61,7 @@ async function started(history = 0) {
   const maps = { featureLevel: newestFeatureLevel as number, bucket, current: { buckets } };
   const keeper = new LeaseKeeper({
     clock,
-    store: {
-      leasesOf: (id) => fixture.store.leasesOf(id),
-      openShards: fixture.store.openShards,
-      callRecords: fixture.store.callRecords,
-      oldValueBudget: fixture.store.oldValueBudget,
-    },
+    store: fixture.store,
     localMap: maps as never,
     groups: groups as never,
     responder: responses,

@@ -165,7 +165,7 @@ function reads(isReadable = true) {
   const answered: OperationResult[] = [];
   const copied = { bytes: 0 };
   const store = {
-    openShards: { hasMovedKey: () => false },
+    hasMovedKey: () => false,
     getCached: (_: number, key: Buffer, _nowMs: number, maxBytes = Number.POSITIVE_INFINITY) => {
       const bytes = key.toString() === 'large' ? largeBytes : 1;
       if (bytes > maxBytes) return bytes;

@@ -55,7 +55,7 @@ function surroundings() {
   };
   const group = { raft, isReadable: true, replicaId: replicaId(1), shardId: shardId(1), waitingReads: [] };
   const store = {
-    openShards: { hasMovedKey: () => false },
+    hasMovedKey: () => false,
     getCached: () => undefined,
     transactionsIn: () => new TransactionTable(),
     getMany: (

@@ -62,7 +62,7 @@ async function outcomeOf(
   );
   let accepted = false;
   const limits = { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 10, maxPendingWriteBytes: 1000 };
-  const calls: Partial<StateMachine['callRecords']> = {
+  const calls: Pick<StateMachine, 'hasSucceeded' | 'lookUpRequest'> = {
     hasSucceeded: () => false,
     lookUpRequest: (_shard, _write, done) => done(false),
   };
@@ -71,7 +71,7 @@ async function outcomeOf(
     clock,
     largeResponses,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits },
-    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 }, callRecords: calls },
+    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 }, ...calls },
     localMap: {
       current: {},
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),

@@ -50,7 +50,7 @@ function fixture() {
     store: {
       prefetch: () => {},
       oldValueBudget: { estimateBytes: () => 0 },
-      callRecords: { hasSucceeded: () => false },
+      hasSucceeded: () => false,
     } as never,
     groups: [] as never,
     options: { limits: { maxValueBytes: 100 } } as never,

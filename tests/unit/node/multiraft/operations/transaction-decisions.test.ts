@@ -26,7 +26,7 @@ test('a decision is returned although a transaction has locked the key in the re
   const responses: OperationResult[] = [];
   const deps = {
     clock: new VirtualClock(),
-    store: { transactionsIn: () => table, openShards: { hasMovedKey: () => false } },
+    store: { transactionsIn: () => table, hasMovedKey: () => false },
     respond: (_: unknown, result: OperationResult) => void responses.push(result),
     waitsForTransaction: () => true,
   };

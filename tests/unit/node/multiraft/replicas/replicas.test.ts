@@ -97,7 +97,7 @@ class Fixture {
         configuration: { voters: [], outgoing: [], learners: [], learnersNext: [] },
       }),
       createShard: () => {},
-      openShards: { isOpen: () => isDamaged },
+      isOpen: () => isDamaged,
       damagedShards: this.damage,
       foregroundActivity: () => 0,
       clearShard: async () => void this.actions.push('cleared'),

@@ -138,7 +138,7 @@ test('a fence expires by session time, which a clock that jumps ahead does not a
       await fixture.apply({ featureLevel, timeMs, commands: [] });
     await fixture.sync();
     await fixture.restart();
-    return fixture.store.callRecords.keyFences;
+    return fixture.store.keyFences;
   }
   await fixture.apply(entry(fence(2)));
   t.is(await fencesAfter(keyFenceLifetimeMs), 1);
@@ -149,14 +149,14 @@ test('beyond the limit the oldest fence is evicted, and its call stays refused',
   const fixture = await StoreFixture.start();
   const fences = Array.from({ length: maxKeyFences }, (_, at) => fence(at === 2 ? 3 : 5, `k${at}`));
   await fixture.apply(entry({ ...fence(5), bucketId: 2 }, ...fences, fence(9, 'k0'), fence(9, 'a'), fence(9, 'b')));
-  t.is(fixture.store.callRecords.counters.keyFencesEvicted, 2);
+  t.is(fixture.store.keyFencesEvicted, 2);
   await fixture.sync();
   await fixture.restart();
   const late = [put(8, { key: 'k0' }), put(4, { key: 'k1' }), put(2, { key: 'k2' }), put(1, { bucketId: 2 })];
   t.deepEqual(await codes(fixture.apply(entry(...late))), Array(4).fill(Fenced));
   const others = [put(5), put(3, { bucketId: 2, key: 'k1' }), put(6, { order: { callSequence: 1, writer: 1 } })];
   t.deepEqual(await codes(fixture.apply(entry(...others))), Array(3).fill(okCode));
-  t.is(fixture.store.callRecords.keyFences, maxKeyFences + 2);
+  t.is(fixture.store.keyFences, maxKeyFences + 2);
 });
 
 test('a bucket with too many writers refuses only the fences of its new writers', async (t) => {

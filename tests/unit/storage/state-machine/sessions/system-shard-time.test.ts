@@ -12,7 +12,7 @@ test('a system shard that is ahead in session time deletes no outcome of another
   const increment = () => fixture.apply({ featureLevel, timeMs: 1000, client: 'request1', commands });
   const first = await increment();
   await store.openShard(systemShardId);
-  store.createShard(systemShardId, store.openShards.positionOf(testShard).configuration);
+  store.createShard(systemShardId, store.positionOf(testShard).configuration);
   const entries = [1, 2, 3, 4].map((index) => entryAt(index, { featureLevel, timeMs: 10_000 * index, commands: [] }));
   await new Promise((resolve) => store.apply(systemShardId, entries, resolve));
   await store['cleaner']['runPromise'];

@@ -71,7 +71,7 @@ test('a store closes while a split waits for a stalled engine', async (t) => {
     void split(fixture).catch(() => {});
   });
   await fixture.store.splitter.stop();
-  t.false(fixture.store.openShards.isOpen(half));
+  t.false(fixture.store.isOpen(half));
 });
 
 const isInHalf = (key: string): boolean => ringHash(Buffer.from(key)) >= middle;

@@ -287,7 +287,7 @@ test('only an empty shard is preloaded, and a crash at any batch leaves it empty
       if (isFinished) t.deepEqual((await target.scan()).pairs, (await source.scan()).pairs);
       if (isFinished) target.engine.crash();
       t.is(await target.restart(), isFinished ? metadata.index : 0);
-      t.false(target.store.openShards.positionOf(testShard).needsSnapshot, 'the replica keeps its id and its vote');
+      t.false(target.store.positionOf(testShard).needsSnapshot, 'the replica keeps its id and its vote');
       t.deepEqual(target.dump(), isFinished ? source.dump() : []);
     }
   }

@@ -15,8 +15,7 @@ import {
   userKeyOfIndexKey,
 } from '../../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn } from '../../../../../src/storage/state-machine/records/stored-values.js';
-import type { DirtyValueSet } from '../../../../../src/storage/state-machine/values/dirty-value-set.js';
-import { ValueTable } from '../../../../../src/storage/state-machine/values/value-table.js';
+import { type DirtyValueSet, ValueTable } from '../../../../../src/storage/state-machine/values/value-table.js';
 import { fc } from '../../../../support/fast-check.js';
 
 const one = bucketId(1);

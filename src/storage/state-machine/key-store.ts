@@ -1,0 +1,318 @@
+/**
+ * The keys of a node's shards on one storage engine: the value cache, the write pipeline, reads, scans, expiry hints, and
+ * the opening and removal of shards. It knows no log. `StateMachine` changes it by applying Raft entries, and
+ * `LeaderlessStore` lets the owner of another log write to it directly.
+ *
+ * Invariants:
+ * 1. A write is visible to every read that starts afterwards, whether or not the engine has it yet.
+ * 2. A failed engine write stops the node (`onFailure`), and nothing is written after it.
+ */
+
+import { type BucketId, type Clock, mapKey, messageOf, type Pacer, RingraftError, type ShardId } from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import type { MapBucket } from '../../protocol/wire/index.js';
+import type { Engine, ValueFileMetrics } from '../engine/index.js';
+import { BackgroundTasks } from './background-tasks.js';
+import { ChangeRing } from './changes/change-ring.js';
+import type { RemovalLimits } from './changes/removal-tally.js';
+import { KeyWriter } from './commands/writers/key-writer.js';
+import { KnownIndexes } from './indexes/known-indexes.js';
+import type { LeaseTable } from './leases/lease-table.js';
+import { Compactor } from './maintenance/compactor.js';
+import { defaultMinHintsPerPass, ExpiryHints } from './maintenance/expiry-hints.js';
+import { RemovalTrimmer } from './maintenance/removal-trimmer.js';
+import { ShardCleaner } from './maintenance/shard-cleaner.js';
+import { RecentVersions } from './ordered/recent-versions.js';
+import { isUnreadable, readAllOrThrow } from './records/isolated-reads.js';
+import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
+import { bytesOfRange } from './records/ranges.js';
+import { defaultSessionLimits, type SessionLimits } from './sessions/sessions.js';
+import { DamagedShards } from './shards/damaged-shards.js';
+import { LocalBuckets } from './shards/local-buckets.js';
+import { loadShard } from './shards/shard-loader.js';
+import { type ArcOf, isOfShard, type ShardPosition, ShardState } from './shards/shard-state.js';
+import { type PendingLimits, pendingLimits, WritePipeline } from './shards/write-pipeline.js';
+import type { SnapshotFiles } from './snapshots/snapshot-files.js';
+import { StateReplacer } from './snapshots/state-replacer.js';
+import type { ScanCallback, ScanDeps } from './values/page-builder.js';
+import { type ScanQuery, scan } from './values/scan.js';
+import { type CachedRead, ValueReader } from './values/value-reader.js';
+import { ValueTable } from './values/value-table.js';
+
+export type KeyStoreOptions = {
+  readonly clock: Clock;
+  readonly cacheBytes: number;
+  readonly files: SnapshotFiles;
+  readonly sessions?: SessionLimits;
+  readonly removals?: RemovalLimits;
+  /** The minimum number of expiry hints that are added before a pass looks for stale ones. */
+  readonly minHintsPerPass?: number;
+  readonly pending?: PendingLimits;
+  /** The size of the change ring. */
+  readonly changeBytes?: number;
+  /** The memory for the cache's eviction policies. Defaults to the size of the cache. */
+  readonly policyBytes?: number;
+  /** Called when the engine failed to write. The node must stop. */
+  readonly onFailure: (error: Error) => void;
+  /** Returns the free disk space. If absent, space is assumed to be unlimited. */
+  readonly freeBytes?: () => Promise<number>;
+};
+
+type StoreStatistics = {
+  readonly unwrittenEntries: number;
+  readonly cachedBytes: number;
+  readonly cacheHits: number;
+  readonly cacheMisses: number;
+  /** The value file metrics of the whole engine. */
+  readonly valueFiles: ValueFileMetrics | undefined;
+  readonly engineBatches: number;
+  readonly engineMutations: number;
+};
+
+type SyncCallback = (error: Error | undefined, durablePositions: readonly ShardPosition[]) => void;
+
+export abstract class KeyStore {
+  /** See `setArcResolver`. */
+  private arcResolver: ArcOf = (shardId) => {
+    throw new RingraftError('WRONG_SHARD', `the ring range of shard ${shardId} is not known yet`);
+  };
+  protected readonly tasks = new BackgroundTasks();
+  protected readonly shards = new Map<ShardId, ShardState>();
+  readonly damagedShards = new DamagedShards();
+  readonly buckets: LocalBuckets;
+  private readonly values: ValueTable;
+  protected readonly pipeline: WritePipeline;
+  readonly reader: ValueReader;
+  protected readonly writer: KeyWriter;
+  readonly expiryHints: ExpiryHints;
+  protected readonly cleaner: ShardCleaner;
+  readonly replacer: StateReplacer;
+  // What the writer and the replacer keep in step with the keys, for features to read.
+  protected readonly changeRing: ChangeRing;
+  readonly removals: RemovalTrimmer;
+  protected readonly recentVersions = new RecentVersions();
+  protected readonly knownIndexes = new KnownIndexes();
+  protected activityCount = 0;
+  readonly foregroundActivity = (): number =>
+    this.activityCount + this.reader.statistics.hits + this.reader.statistics.misses;
+
+  protected constructor(
+    protected readonly engine: Engine,
+    protected readonly options: KeyStoreOptions,
+  ) {
+    const { clock, cacheBytes, files, onFailure, pending = pendingLimits(cacheBytes) } = options;
+    const { freeBytes = () => Promise.resolve(Number.POSITIVE_INFINITY), minHintsPerPass = defaultMinHintsPerPass } = options;
+    const { tasks, shards, damagedShards, recentVersions, knownIndexes, foregroundActivity } = this;
+    this.changeRing = new ChangeRing(options.changeBytes);
+    this.buckets = new LocalBuckets(engine, shards, damagedShards);
+    this.values = new ValueTable(cacheBytes, ringHash, options.policyBytes);
+    this.pipeline = new WritePipeline(engine, this.values, clock, pending, onFailure);
+    this.reader = new ValueReader(engine, this.values, (key, error) => this.markKeyDamaged(key, error));
+    const { changeRing, buckets, values, pipeline, reader } = this;
+    const deps = { engine, clock, shards, damagedShards, buckets, pipeline, reader, onFailure };
+    const sync = (): Promise<void> => this.syncApplied();
+
+    // The last sync follows every task that writes. Only the compactor outlasts it, to save the count of its deletions.
+    const { deletions } = engine;
+    const isDeleting = (): boolean => this.replacer.isRemoving;
+    if (deletions !== undefined) tasks.add(new Compactor({ engine, deletions, clock, freeBytes, isDeleting }));
+    tasks.add({ stop: sync });
+    this.removals = tasks.add(new RemovalTrimmer(deps));
+    this.expiryHints = tasks.add(new ExpiryHints({ ...deps, minHintsPerPass }));
+    const { expiryHints, removals: removalTrimmer } = this;
+    const isOpen = (shard: ShardState): boolean => shards.get(shard.shardId) === shard;
+    const onRemoved = (bucketId: BucketId): Promise<void> => buckets.forgetIfEmpty(bucketId);
+    this.cleaner = tasks.add(new ShardCleaner({ ...deps, sync, isOpen, expiryHints, onRemoved }));
+    this.replacer = tasks.add(new StateReplacer({ ...deps, files, indexes: knownIndexes, foregroundActivity }));
+
+    const onDropped = (shard: ShardState, bucketId: BucketId): void => {
+      if (buckets.onDropped(bucketId) || shard.heads.headOf(bucketId)) this.cleaner.removeBucket(shard, bucketId);
+    };
+    this.writer = new KeyWriter({ pipeline, values, reader, buckets, changeRing, recentVersions, expiryHints, removalTrimmer, onDropped });
+  }
+
+  /** Finds the buckets and indexes that the engine has, and starts the background tasks. */
+  protected async start(): Promise<void> {
+    await this.buckets.discover(true);
+    try {
+      await this.knownIndexes.discover(this.engine);
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      this.damagedShards.markIndexDamaged(messageOf(error));
+    }
+    await this.tasks.start();
+  }
+
+  /** Sets how to find the arc of a shard that was never split. No shard can be opened before this call. */
+  setArcResolver(arcOf: ArcOf): void {
+    this.arcResolver = arcOf;
+  }
+
+  /** Sets each bucket's share of the cache and its cache eviction policy. */
+  configureBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
+    const shares = buckets.filter(({ cacheShare, isRemoved }) => cacheShare > 0 && !isRemoved);
+    this.values.setShares(new Map(shares.map(({ id, cacheShare }) => [id, cacheShare])));
+    this.values.setPolicies(new Map(shares.flatMap(({ id, cacheEvict }) => (cacheEvict ? [[id, cacheEvict]] : []))));
+  }
+
+  /** Resizes the cache to this fraction of its configured size. Another store on the node uses the rest. */
+  setCacheFraction(fraction: number): void {
+    this.values.resize(Math.floor(this.options.cacheBytes * fraction));
+  }
+
+  private markKeyDamaged(dataKey: Buffer, error: Error): void {
+    const name = mapKey(dataKey);
+    for (const shard of [...this.shards.values()])
+      if (isOfShard(name, shard)) this.damagedShards.markDamaged(shard.shardId, messageOf(error));
+  }
+
+  /** Bytes applied and not yet in the engine. */
+  get pendingWriteBytes(): number {
+    return this.pipeline.pendingBytes;
+  }
+
+  /** Bytes written to the engine since the start, counted like `pendingWriteBytes`. */
+  get writtenBytes(): number {
+    return this.pipeline.writtenBytes;
+  }
+
+  /** The memory that the value cache uses beyond its nominal size. */
+  get cacheOverheadBytes(): number {
+    return this.values.overheadBytes;
+  }
+
+  get statistics(): StoreStatistics {
+    return {
+      unwrittenEntries: this.values.unwrittenCount,
+      cachedBytes: this.values.bytes,
+      cacheHits: this.reader.statistics.hits,
+      cacheMisses: this.reader.statistics.misses,
+      valueFiles: this.engine.separatedValues?.metrics(),
+      engineBatches: this.pipeline.statistics.batches,
+      engineMutations: this.pipeline.statistics.mutations,
+    };
+  }
+
+  protected requireShard(shardId: ShardId): ShardState {
+    const shard = this.shards.get(shardId);
+    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open on this node`);
+    return shard;
+  }
+
+  protected resetShardState(shardId: ShardId): ShardState {
+    const { sessions = defaultSessionLimits, removals } = this.options;
+    const shard = new ShardState(shardId, (id) => this.arcResolver(id), sessions, removals);
+    this.shards.set(shardId, shard);
+    return shard;
+  }
+
+  /**
+   * Loads a shard, and finishes a snapshot installation that a crash interrupted. In the result, an `appliedIndex` of 0
+   * means that the node has no state of the shard. `needsSnapshot` means that an interrupted installation has lost its
+   * staged file, or that the shard's system records are unreadable (`damagedShards`). For `leases`, see `loadShard`.
+   */
+  async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
+    const shard = this.resetShardState(shardId);
+    shard.isInTransition = true;
+    const isComplete = !(await this.isInterrupted(shardId)) || (await this.replacer.resume(shard));
+    this.buckets.onShardOpened(shardId);
+    try {
+      await this.load(shard, leases);
+      shard.needsSnapshot = !isComplete;
+      shard.isInTransition = false;
+      this.onShardOpened(shard);
+      return shard.position;
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      this.damagedShards.markDamaged(shardId, messageOf(error));
+      const emptyShard = this.resetShardState(shardId);
+      emptyShard.needsSnapshot = true;
+      return emptyShard.position;
+    }
+  }
+
+  /** Called when a shard's state has been loaded, replaced or cleared. */
+  protected onShardOpened(_shard: ShardState): void {}
+
+  protected async load(shard: ShardState, leases?: LeaseTable): Promise<void> {
+    if (!(await loadShard(this.engine, shard, this.knownIndexes, leases))) return;
+    this.pipeline.setWrittenPosition(shard.position);
+    for (const id of this.buckets.onShardLoaded(shard)) this.cleaner.removeBucket(shard, id);
+  }
+
+  /** Reads a key from memory (see `ValueReader.getCached`). Returns undefined if the engine must be read (`getMany`). */
+  getCached(bucketId: BucketId, key: Buffer, nowMs: number, maxBytes?: number): CachedRead {
+    return this.reader.getCached({ bucketId, key }, nowMs, maxBytes);
+  }
+
+  readonly getMany: ValueReader['getMany'] = (...args) => this.reader.getMany(...args);
+
+  /** Reads one page of a bucket's keys, in key order. */
+  scan(bucketId: BucketId, query: ScanQuery, callback: ScanCallback): void {
+    this.activityCount++;
+    scan(this.scanDeps, this.pipeline.addedKeys, bucketId, query, callback);
+  }
+
+  protected get scanDeps(): ScanDeps {
+    const { engine, reader } = this;
+    return { engine, reader, onDamagedIndex: (error) => this.damagedShards.markIndexDamaged(messageOf(error)) };
+  }
+
+  /** The approximate size on disk of a bucket's data on an arc. Undefined if the engine cannot estimate it. */
+  approximateBytes(bucketId: BucketId, { start, end }: Arc): Promise<number | undefined> {
+    return bytesOfRange(this.engine, dataRange(bucketId, start, end));
+  }
+
+  /** Makes everything applied durable, and reports each shard's durable position. */
+  syncMarker(done: SyncCallback): void {
+    this.pipeline.sync('applied', done);
+  }
+
+  /** Like `syncMarker`, but covers only what was already written to the engine, not the pending changes. */
+  syncWritten(done: SyncCallback): void {
+    this.pipeline.sync('written', done);
+  }
+
+  /** Resolves once the engine has everything that the shard has applied so far, and no write is in flight. */
+  protected untilWritten(shard: ShardState): Promise<void> {
+    return new Promise((resolve) => this.pipeline.whenWritten(shard, resolve));
+  }
+
+  /** Removes everything of a shard, durably, and opens it as a new one. Nothing may apply to it any more. Safe to repeat after a crash. */
+  async clearShard(shardId: ShardId): Promise<void> {
+    const oldShard = this.shards.get(shardId);
+    if (oldShard !== undefined) await this.replacer.quiesce(oldShard);
+    // Clears only the shard's current hash range. After a split, the child may already be starting in the rest of
+    // the former range.
+    await this.replacer.clear({ shardId, arc: oldShard?.storedArc ?? this.arcResolver(shardId) });
+    const freshShard = this.resetShardState(shardId);
+    this.damagedShards.clearDamage(shardId);
+    this.onShardOpened(freshShard);
+  }
+
+  /** Whether the engine has a state of the shard, with or without a replica. */
+  async hasStateOf(shardId: ShardId): Promise<boolean> {
+    return (await readAllOrThrow(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
+  }
+
+  readonly isInterrupted: StateReplacer['isInterrupted'] = (shardId) => this.replacer.isInterrupted(shardId);
+
+  /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */
+  async removeShard(shardId: ShardId, pacer?: Pacer): Promise<void> {
+    await this.replacer.markRemoval(shardId, pacer);
+    await this.clearShard(shardId);
+    this.shards.delete(shardId);
+    this.pipeline.forgetShard(shardId);
+  }
+
+  /** Stops background work, and makes everything applied durable. The engine stays open. */
+  close(): Promise<void> {
+    return this.tasks.stop();
+  }
+
+  protected syncApplied(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.pipeline.sync('applied', (error) => (error === undefined ? resolve() : reject(error)));
+    });
+  }
+}

@@ -9,6 +9,7 @@
  * 3. With `sync`, the batch and every earlier batch are durable when the callback runs. Without it, they survive a
  *    process crash, but a machine crash may lose the latest ones. What survives any crash is a prefix of the batches.
  *    Otherwise a shard's applied position would cover missing changes, and they would never be applied again.
+ *    RocksDB and LevelDB keep that prefix only if every batch is synced, so their adapters ignore `sync`.
  * 4. Batches that are written one after another become visible in that order.
  * 5. An iterator sees a snapshot of the state at its creation, which is synchronous.
  * 6. Callbacks run on a later turn of the event loop, never before the call returns.

@@ -5,7 +5,7 @@
  *   file        = chunk*
  *   chunk       = "VALS" crc:u32 directory bytes:u32 value bytes:u32 directory value*     crc over the two lengths and the directory
  *   directory   = (value bytes:u32 key bytes:u32 key)*
- *   pointer     = kind:u8 file:u32 offset:u32 bytes:u32 seal:u32                          under the value's key
+ *   pointer     = kind:u8 file:u32 offset:u32 bytes:u32 checksum:u32                      under the value's key
  *   file record = version:u8 bytes:u32 (offset:u32 weight:u32 key bytes:u32 key)*         under "v" file:u32
  */
 import { crc32 } from 'node:zlib';

@@ -1,9 +1,9 @@
 /**
  * Serializes a log batch as records are appended. The records go into one buffer, so that a batch of many groups is a
- * single piece to write and headers allocate no objects. Large payloads are not copied: each becomes a piece of its
+ * single chunk to write and headers allocate no objects. Large payloads are not copied: each becomes a chunk of its
  * own.
  *
- * Invariant: the pieces of a taken batch do not change until it is passed to `release`.
+ * Invariant: the chunks of a taken batch do not change until it is passed to `release`.
  */
 import { crc32 } from 'node:zlib';
 import { assert, type ShardId, withItem } from '../../base/index.js';
@@ -29,7 +29,7 @@ const lengthScratch = Buffer.alloc(4);
 export type SealedBatch = {
   /** Header and records, in order. */
   readonly chunks: readonly Buffer[];
-  /** The total size of the pieces. */
+  /** The total size of the chunks. */
   readonly bytes: number;
   readonly recordCount: number;
   readonly buffer: Buffer;
@@ -38,7 +38,7 @@ export type SealedBatch = {
 export class BatchWriter {
   private buffer: Buffer = Buffer.allocUnsafeSlow(initialBytes);
   private spareBuffer: Buffer | undefined;
-  /** The offsets of the next byte and of the start of the current piece. */
+  /** The offsets of the next byte and of the start of the current chunk. */
   private offset = batchHeaderBytes;
   private chunkStart = 0;
   private chunks: Buffer[] = [];
@@ -150,7 +150,7 @@ export class BatchWriter {
     return { chunks, bytes, recordCount, buffer };
   }
 
-  /** Recycles the buffer of a batch whose pieces are no longer needed. */
+  /** Recycles the buffer of a batch whose chunks are no longer needed. */
   release({ buffer }: SealedBatch): void {
     assert(
       buffer !== this.buffer && buffer !== this.spareBuffer,
@@ -173,7 +173,7 @@ export class BatchWriter {
     this.chunkStart = this.offset;
   }
 
-  /** Makes sure that `bytes` more bytes fit into the buffer. Finished pieces do not move. */
+  /** Makes sure that `bytes` more bytes fit into the buffer. Finished chunks do not move. */
   private reserve(bytes: number): void {
     if (this.offset + bytes <= this.buffer.length) return;
     const { buffer: oldBuffer, chunkStart } = this;
@@ -181,7 +181,7 @@ export class BatchWriter {
     const buffer = Buffer.allocUnsafeSlow(Math.max(2 * oldBuffer.length, partialBytes + bytes));
     oldBuffer.copy(buffer, 0, chunkStart, this.offset);
     this.buffer = buffer;
-    // Headers inside the moved piece have moved with it.
+    // Headers inside the moved chunk have moved with it.
     if (this.batchHeaderBuffer === oldBuffer && chunkStart === 0) this.batchHeaderBuffer = buffer;
     if (this.recordHeaderBuffer === oldBuffer && this.recordHeaderOffset >= chunkStart) {
       this.recordHeaderBuffer = buffer;

@@ -8,7 +8,7 @@ import { InlineReadPolicy } from './inline-read-policy.js';
 import { InlineWritePolicy } from './inline-write-policy.js';
 
 const zeroChunkBytes = 1024 * 1024;
-/** With more pieces than this, copying them into one buffer is cheaper than `writev`. */
+/** With more chunks than this, copying them into one buffer is cheaper than `writev`. */
 const maxWritevBuffers = 64;
 
 /**

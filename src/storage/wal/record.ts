@@ -1,14 +1,14 @@
 /**
  * The byte format of the log (docs/internals/data-format.md). All numbers are big-endian.
  *
- *   segment = header batch*            header = "RRWAL\0\0\2" sequence:u64 from:u64 crc:u32 zero:u32
+ *   segment = header batch*            header = "RRWAL\0\0\2" sequence:u64 minBatchNumber:u64 crc:u32 zero:u32
  *   batch   = "BTCH" crc:u32 number:u64 bytes:u32 records:u32 record*     crc is over number, bytes and records
  *   record  = length:u32 crc:u32 shard:u32 type:u8 payload                length is of payload; crc is over the batch's number
  *                                                                         and the rest
  *
- * A segment may be a recycled file. The stale batches after its own have numbers below `from`. A record's checksum
+ * A segment may be a recycled file. The stale batches after its own have numbers below `minBatchNumber`. A record's checksum
  * includes the batch number, so a stale record cannot pass for a new one, wherever a write was torn. Version 1 has no
- * `from`, and no batch number in a record's checksum.
+ * `minBatchNumber`, and no batch number in a record's checksum.
  *
  * These constants are on disk: changing one loses data.
  */

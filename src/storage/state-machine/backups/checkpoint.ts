@@ -1,6 +1,6 @@
 /**
  * A checkpoint for a backup: one shard's state after one log entry, pinned by an engine iterator for as long as the
- * backup needs it. It is read in pieces. Each request names the position to continue from, so requests can be retried.
+ * backup needs it. It is read in chunks. Each request names the position to continue from, so requests can be retried.
  *
  * Invariants:
  * 1. All reads see that one state. A key that a transaction had locked is reported according to `decided`, which the
@@ -70,7 +70,7 @@ const readAheadBytes = 32 * 1024;
 const changesPerRead = 1000;
 const recentBaseMs = 120_000;
 /**
- * The time limit for one piece, so that the requester gets a response soon even if reading is slow or little has
+ * The time limit for one chunk, so that the requester gets a response soon even if reading is slow or little has
  * changed.
  */
 const maxChunkMs = 2000;
@@ -78,7 +78,7 @@ const maxChunkMs = 2000;
 export type CheckpointChunk = {
   readonly lines: Buffer;
   readonly records: number;
-  /** The position to continue from. Undefined after the last piece. */
+  /** The position to continue from. Undefined after the last chunk. */
   readonly next: string | undefined;
 };
 
@@ -328,7 +328,7 @@ export class Checkpoint {
         for (const pair of pairs) {
           const lineOrPromise = formatLine(pair, lines);
           const line = typeof lineOrPromise === 'object' ? await lineOrPromise : lineOrPromise;
-          // A long record may fill a whole message, so the piece ends before it, and it is sent alone in the next one.
+          // A long record may fill a whole message, so the chunk ends before it, and it is sent alone in the next one.
           if (line !== undefined && lines.recordCount > 0 && line.length >= maxBytes)
             return toChunk(lines, lastVisitedKey);
           if (line !== undefined) lines.add(line);

@@ -1,4 +1,4 @@
-/** Collects the lines of one piece of a checkpoint as bytes. */
+/** Collects the lines of one chunk of a checkpoint as bytes. */
 import { isUtf8 } from 'node:buffer';
 import { layoutOf } from '../records/bucket-layouts.js';
 import { bucketOfDataKey, dataHeaderBytes, userKeyOfDataKey } from '../records/keys.js';

@@ -22,7 +22,7 @@ export class RemovalTally {
   bytes = 0;
   /** The engine has no record below this revision. A trim starts here, and so skips the engine's tombstones. */
   firstRevision = 1;
-  /** Resolves when the new half of a split has copied the records from before the split, or has given up doing so. */
+  /** Resolves when the child of a split has copied the records from before the split, or has given up doing so. */
   inheritPromise: Promise<void> | undefined;
   private addedRecords = 0;
   private addedBytes = 0;

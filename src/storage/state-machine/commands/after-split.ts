@@ -15,7 +15,7 @@ import type { SessionTouch } from '../sessions/outcome-record.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { definitionOf } from './command-kinds.js';
 
-/** Whether the command belongs to another shard. A `Finish` step never does, because each half unlocks its own keys. */
+/** Whether the command belongs to another shard. A `Finish` step never does, because each shard unlocks its own keys. */
 export function belongsToOtherShard(
   shard: ShardState,
   command: LogCommand,
@@ -52,7 +52,7 @@ export const spansShardsOutcome: Outcome = {
 
 /**
  * For a while after a split, ignores the clients' acknowledgements (`ackedBelow`), so that their outcomes stay
- * remembered. Clients of release 0.1 acknowledge writes per shard, so an acknowledgement that they send to the new half
+ * remembered. Clients of release 0.1 acknowledge writes per shard, so an acknowledgement that they send to the child
  * overlooks writes that they sent to the old shard and may still retry.
  */
 export function withoutAcknowledgements(shard: ShardState, callers: readonly SessionTouch[]): readonly SessionTouch[] {

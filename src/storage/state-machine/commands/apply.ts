@@ -9,7 +9,7 @@
  * 4. A repeated command (same client, same sequence number) gets its first outcome and changes nothing.
  * 5. A command on a key that a transaction has locked does nothing and is not remembered. The leader proposes it again.
  * 6. A command on a key that a split has moved away does nothing and is not remembered either. The client retries at
- *    the other half, which has inherited this shard's remembered outcomes.
+ *    the child, which has inherited this shard's remembered outcomes.
  * 7. A command that is refused for its stamp or its call order does nothing and is not remembered, so its request id
  *    stays unused. A remembered outcome takes precedence over such a refusal.
  */

@@ -149,7 +149,7 @@ export class DirectShard {
     if (this.shard.dropBucket(bucketId)) this.writer.recordBucketDropped(this.shard, bucketId);
   }
 
-  /** The position record of a half that is split off this shard, and whose own log continues from `appliedIndex`. */
+  /** The position record of a child that is split off this shard, and whose own log continues from `appliedIndex`. */
   childShardPosition(appliedIndex: number): Buffer {
     const { featureLevel, appliedTerm, revision, timeMs, sessionTimeMs, configuration } = this.shard;
     return encodePosition({ featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs, configuration });

@@ -1,5 +1,5 @@
 /**
- * Trims each shard's removal records to their limits, and copies them to the new half of a split. Each replica does
+ * Trims each shard's removal records to their limits, and copies them to the child of a split. Each replica does
  * both independently, in the background, because no command depends on the records and digests exclude them.
  *
  * Invariants:
@@ -75,8 +75,8 @@ export class RemovalTrimmer {
   }
 
   /**
-   * Starts copying to the new half of a split its share of the original shard's records, and returns at once. Until
-   * that is done, the half reports that it knows no removal from before the split.
+   * Starts copying to the child of a split its share of the parent's records, and returns at once. Until
+   * that is done, the child reports that it knows no removal from before the split.
    */
   inheritRemovals(parent: ShardState, child: ShardState): void {
     const copyPromise: Promise<void> = this.copyToChild(parent, child)
@@ -217,7 +217,7 @@ export class RemovalTrimmer {
     // these records from `child`.
     const { arc, removalsFrom: splitRevision } = child;
     if (!Number.isFinite(splitRevision)) return;
-    // The original shard may itself be the new half of a recent split.
+    // The parent may itself be the child of a recent split.
     await parent.removals.inheritPromise;
     if (!this.isOpen(parent)) return;
     const range = { ...rangeFrom(parent.shardId, 0), lt: removalKey(parent.shardId, splitRevision + 1) };

@@ -6,9 +6,10 @@
  *   index key   = "i" bucket:u16 user-key                value = see `index-entries.ts`
  *   expiry key  = "x" expires:u48 data-key               value = `placeholderValue`; a hint, see `ExpiredKey`
  *   system key  = "s" shard:u16 kind:u8 [index:u48]
- *   request key = "q" ...                                 see `remembered-keys.ts`
+ *   request key = "q" ...                                 see `deduplication-keys.ts`
  *   order key   = "o" ...                                 see `revision-index.ts`
  *   field key   = "f" ...                                 see `../indexes/field-keys.ts`
+ *   transaction = "t" ...                                 see `transaction-records.ts`
  *   file record = "v" ...                                 see `src/storage/value-files/format.ts`
  *
  * A shard is an arc of the ring, so its data is one contiguous range per bucket. These constants are on disk: changing

@@ -145,7 +145,7 @@ export class KeyFences {
     }
   }
 
-  /** Writes the records for the new half of a split. Both halves keep all fences, as they keep all sessions. */
+  /** Writes the records for the child of a split. Parent and child keep all fences, as they keep all sessions. */
   copyTo(shardId: ShardId, records: FenceRecordSink): void {
     for (const fence of this.byAge)
       records.put(systemKey(shardId, SystemKind.KeyFences, fence.serial), encodeFence(fence));

@@ -48,7 +48,7 @@ export class BucketTally {
     return this.upperTally;
   }
 
-  /** The tallies of both halves of a split at `position`. Undefined if they must be recounted. */
+  /** The tallies of the parent and the child of a split at `position`. Undefined if they must be recounted. */
   splitAt(position: number): readonly [lower: BucketTally, upper: BucketTally] | undefined {
     const { upperTally } = this;
     if (this.state !== 'counted' || upperTally?.state !== 'counted' || upperTally.arc.start !== position)

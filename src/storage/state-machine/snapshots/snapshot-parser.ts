@@ -28,7 +28,7 @@ export type SnapshotHeader = {
 export type SnapshotPairHandler = (key: Buffer, value: Buffer) => void;
 
 const headerPrefixBytes = 5;
-/** Values are under 1 MB, but a shard's session table is a single record and can be much larger. */
+/** A shard's session table is a single record, and can be much larger than any value. */
 const maxRecordBytes = 512 * 1024 * 1024;
 
 const corruptError = (problem: string): RingraftError => new RingraftError('CORRUPT', `the staged snapshot ${problem}`);

@@ -50,7 +50,7 @@ export class SnapshotPreload {
     this.writer = new SnapshotWriter(engine, shard.shardId, indexes);
     shard.isApplying = true;
     shard.isInTransition = true;
-    // The arc may hold what an interrupted installation of a split-off half has left.
+    // The arc may hold what an interrupted installation of a child shard has left.
     this.stepQueue = this.reportingFailure(writeIntent(engine, shard.shardId, preloadIntent).then(clear)).catch(
       () => {},
     );

@@ -1,13 +1,13 @@
 /**
  * Applies the log entry that splits a shard. No data moves, because everything that belongs to a key is stored under
- * its ring position. The new half gets a copy of the shard-wide records, and its log continues from the same entry.
+ * its ring position. The child gets a copy of the shard-wide records, and its log continues from the same entry.
  *
  * Invariants:
  * 1. The shard applies nothing else meanwhile.
- * 2. One engine batch holds the arcs and positions of both halves. Until it is written, the new half does not exist,
+ * 2. One engine batch holds the arcs and positions of parent and child. Until it is written, the child does not exist,
  *    and every step can be repeated.
- * 3. That batch is durable before the new half is opened.
- * 4. No command depends on removal records, so they are copied afterwards, while both halves serve (`RemovalTrimmer`).
+ * 3. That batch is durable before the child is opened.
+ * 4. No command depends on removal records, so they are copied afterwards, while parent and child serve (`RemovalTrimmer`).
  */
 import { BackgroundPacer, type Clock, messageOf, type ShardId } from '../../../base/index.js';
 import { FailoverLog, type SplitRecord } from '../../../protocol/wire/index.js';
@@ -38,7 +38,7 @@ const recordsPerPage = 4096;
 const readAheadBytes = 256 * 1024;
 
 /**
- * Keeps the tallies of the lower half in the shard, and returns those of the upper half. Tallies that cannot be divided
+ * Keeps the tallies of the parent in the shard, and returns those of the child. Tallies that cannot be divided
  * are recounted.
  */
 function splitTallies(shard: ShardState, position: number): ShardState['tallies'] {
@@ -56,12 +56,12 @@ function splitTallies(shard: ShardState, position: number): ShardState['tallies'
 /** The callbacks through which the owner of the shards' Raft logs takes part in a split. */
 export type SplitListener = {
   /**
-   * Resolves once the split may proceed, or to false if the replica is gone. `voters` are the voters of both halves.
+   * Resolves once the split may proceed, or to false if the replica is gone. `voters` are the voters of parent and child.
    */
   prepare(shardId: ShardId, splitRecord: SplitRecord, voters: Configuration['voters']): Promise<boolean>;
-  /** Called at the moment from which the shard no longer owns the other half. */
+  /** Called at the moment from which the shard no longer owns the child. */
   onSplit(shardId: ShardId, splitRecord: SplitRecord): void;
-  /** Called once both halves are durable and open, or the split was abandoned. */
+  /** Called once parent and child are durable and open, or the split was abandoned. */
   onEnded(shardId: ShardId, splitRecord: SplitRecord): void;
 };
 
@@ -147,7 +147,7 @@ export class Splitter {
     this.listener.onSplit(shardId, splitRecord);
     await sync();
     const childShard = await open(splitRecord.into, leases);
-    // The original shard's changes in the change ring serve both halves.
+    // The parent's changes in the change ring serve parent and child.
     childShard.lastChange = lastChange;
     childShard.tallies = tallies;
     removals.inheritRemovals(shard, childShard);
@@ -166,7 +166,7 @@ export class Splitter {
     return clearRange(engine, range, { pacer: new BackgroundPacer(clock), onCleared: () => {} });
   }
 
-  /** The old half keeps all parked sessions too, because a session does not belong to a key. */
+  /** The parent keeps all parked sessions too, because a session does not belong to a key. */
   private async copyParkedSessions({ shardId, slot }: ShardState, copier: SplitRecordCopier): Promise<void> {
     const { engine } = this.deps;
     const range = { ...systemRange(shardId, SystemKind.ParkedSession), readAheadBytes };
@@ -179,7 +179,7 @@ export class Splitter {
     }
   }
 
-  /** Copies the records of the new half's leases, and returns their keys in the old half. */
+  /** Copies the records of the child's leases, and returns their keys in the parent. */
   private async copyLeases(
     { leases }: ShardState,
     childArc: Arc,
@@ -193,7 +193,7 @@ export class Splitter {
     return keys;
   }
 
-  /** Divides the shard's state between the halves. Returns the leases of the new half. */
+  /** Divides the shard's state between parent and child. Returns the leases of the child. */
   private divideState(
     shard: ShardState,
     childShardId: ShardId,
@@ -223,7 +223,7 @@ export class Splitter {
     for (const key of leaseRecordKeys) pending.delete(key);
     const leases = shard.leases.splitOff(childArc, childShardId);
     shard.transactions.splitOff(childArc);
-    // The next backup of both halves is a full one.
+    // The next backup of parent and child is a full one.
     shard.cuts = new RememberedCuts();
     pending.delete(systemKey(shard.shardId, SystemKind.Cuts));
     const { keepsOutcomesUntilMs = 0 } = shard.storedArc ?? {};
@@ -233,7 +233,7 @@ export class Splitter {
     return leases;
   }
 
-  /** Learners stay with the old half, because each is about to replace one of its replicas. */
+  /** Learners stay with the parent, because each is about to replace one of its replicas. */
   private childPosition(shard: ShardState): PositionRecord {
     const { featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs } = shard;
     const { voters, nodes = {} } = shard.configuration;

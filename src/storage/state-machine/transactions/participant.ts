@@ -265,7 +265,7 @@ export class TransactionParticipant {
       }
       transactions.unlock(name);
     }
-    // After a split, the primary shard must not forget its decision while the other half still has keys to unlock.
+    // After a split, the primary shard must not forget its decision while a child shard still has keys to unlock.
     return spansSplitShards(shard, step) ? wrongShardOutcome : doneOutcome;
   }
 

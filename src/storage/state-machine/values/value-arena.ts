@@ -4,9 +4,7 @@
  * segment, those used since they were placed (FIFO with a second chance). V8 has nothing to collect here. A bucket may
  * have its own share of the cache (a `CachePartition`), with its own segments.
  *
- *   record = encoded bytes:u32, flags and data key bytes:u32, gathering:u32, index in it:u32, data key, value as in the engine
- *
- * A *gathering* is a set of unwritten mutations (`DirtyValueSet`).
+ *   record = encoded bytes:u32, flags and data key bytes:u32, dirty set:u32, index in it:u32, data key, value as in the engine
  *
  * Invariants:
  * 1. A record is moved or evicted only while another is added, or by `trim` and `setShares`.
@@ -36,7 +34,7 @@ const maxKeyBytes = (1 << flagsShift) - 1;
 /** A reference is the segment's number times this, plus the word offset of the record. It may exceed 32 bits. */
 const segmentWords = standardSegmentBytes / 4;
 const minSegmentBytes = 512;
-/** The number of segments in a part, unless that would make them larger than the usual size. */
+/** The number of segments in a partition, unless that would make them larger than the usual size. */
 const targetSegmentCount = 16;
 /** A record larger than 1/`largeRecordDivisor` of a segment gets a segment of its own. */
 const largeRecordDivisor = 8;
@@ -68,7 +66,7 @@ export class ArenaSegment {
   usedBytes = 0;
   /** The number of records, including superseded ones. */
   recordCount = 0;
-  /** The next newer segment of its part. */
+  /** The next newer segment of its partition. */
   next: ArenaSegment | undefined;
 
   constructor(
@@ -108,12 +106,12 @@ export class ArenaSegment {
     this.words[wordOffset + keyBytesField] = (this.words[wordOffset + keyBytesField] as number) & ~(flag << flagsShift);
   }
 
-  /** The number of the gathering in which the record waits to be written, or 0 if the engine already has it. */
+  /** The number of the dirty set in which the record waits to be written, or 0 if the engine already has it. */
   dirtySetId(wordOffset: number): number {
     return this.words[wordOffset + dirtySetField] as number;
   }
 
-  /** The record's index in its gathering. */
+  /** The record's index in its dirty set. */
   dirtyIndex(wordOffset: number): number {
     return this.words[wordOffset + dirtyIndexField] as number;
   }
@@ -177,14 +175,14 @@ class CachePartition {
   /** The limit for the segments and the overhead of their records together. */
   private maxFootprint = 0;
 
-  /** Sets the part's capacity within a cache of `cacheBytes`. */
+  /** Sets the partition's capacity within a cache of `cacheBytes`. */
   resize(capacity: number, cacheBytes: number): void {
     this.capacity = capacity;
     this.maxFootprint = capacity * (1 + Math.max(freeOverheadShare, minFreeOverheadBytes / Math.max(1, cacheBytes)));
   }
 
   /**
-   * The size of the next segment. A part that unwritten records have grown far beyond its capacity gets larger
+   * The size of the next segment. A partition that unwritten records have grown far beyond its capacity gets larger
    * segments.
    */
   get segmentBytes(): number {
@@ -220,7 +218,7 @@ class CachePartition {
     this.bytes -= segment.bytes.length;
   }
 
-  /** Takes over the segments of a part that is removed. They are recycled first. */
+  /** Takes over the segments of a partition that is removed. They are recycled first. */
   prepend(removedPartition: CachePartition): void {
     if (removedPartition.lastSegment === undefined) return;
     removedPartition.lastSegment.next = this.oldestSegment;
@@ -231,7 +229,7 @@ class CachePartition {
     this.bytes += removedPartition.bytes;
   }
 
-  /** Reserves a record at the end of one of the part's segments, and returns its reference. */
+  /** Reserves a record at the end of one of the partition's segments, and returns its reference. */
   append(segment: ArenaSegment, bytes: number): number {
     const wordOffset = segment.usedBytes >>> 2;
     segment.usedBytes += bytes;
@@ -261,7 +259,7 @@ export class ValueArena {
   private readonly freeNumbers: number[] = [];
   private readonly memory = new SegmentMemory();
   private isMoving = false;
-  /** Set while `trim` has not caught up with parts that became smaller. */
+  /** Set while `trim` has not caught up with partitions that became smaller. */
   private isShrinking = false;
   /** The remaining budget of `trim`. */
   private trimmableRecords = 0;
@@ -298,12 +296,12 @@ export class ValueArena {
     return this.dedicatedPartitions.get(bucketId) ?? this.sharedPartition;
   }
 
-  /** Whether a record of this size fits into the capacity of the bucket's part. */
+  /** Whether a record of this size fits into the capacity of the bucket's partition. */
   hasSpaceFor(bucketId: BucketId, bytes: number): boolean {
     return bytes <= this.partitionOf(bucketId).capacity;
   }
 
-  /** The capacity of the part that holds the bucket's records. */
+  /** The capacity of the partition that holds the bucket's records. */
   capacityOf(bucketId: BucketId): number {
     return this.partitionOf(bucketId).capacity;
   }
@@ -380,7 +378,7 @@ export class ValueArena {
     return segment;
   }
 
-  /** Recycles segments beyond the capacity, after unwritten records were written or a part became smaller. */
+  /** Recycles segments beyond the capacity, after unwritten records were written or a partition became smaller. */
   trim(recordCount = maxTrimmedRecords): void {
     if (this.isMoving) return;
     // A segment is recycled as a whole, so the last call may have exceeded its budget.

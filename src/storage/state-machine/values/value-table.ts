@@ -7,13 +7,13 @@
  * 1. If the table has a key, it has the newest value, or knows that the key was deleted.
  * 2. A mutation stays until `onWritten` reports that the engine has it. A deleted key is then dropped at once. Absence
  *    is not cached, because a snapshot may bring the key back without notifying the table.
- * 3. Unwritten mutations are collected in *gatherings* (`DirtyValueSet`), each key once, with its newest mutation. A
- *    record is in at most one gathering, and in none if the engine has it. An entry of the ordered index is written
+ * 3. Unwritten mutations are collected in *dirty sets* (`DirtyValueSet`), each key once, with its newest mutation. A
+ *    record is in at most one dirty set, and in none if the engine has it. An entry of the ordered index is written
  *    together with its value.
  *
- * A gathering is written in ring order, which is the engine's key order, because inserting adjacent keys into the
+ * A dirty set is written in ring order, which is the engine's key order, because inserting adjacent keys into the
  * memtable takes fewer steps. For the same reason, entries of the ordered index do not alternate with the values: they
- * follow in runs, in the order of arrival. A gathering is copied into its batch incrementally, since thousands of records
+ * follow in runs, in the order of arrival. A dirty set is copied into its batch incrementally, since thousands of records
  * take milliseconds. A record that is mutated meanwhile is copied first, so that the batch has the state at the start of
  * the write.
  *
@@ -52,12 +52,12 @@ import { type ArenaSegment, copyOf, RecordFlag, recordBytes, ValueArena, wordOff
 const maxSortedRecords = 2 ** 21;
 const emptySortOrder = new Float64Array(0);
 
-/** The progress of copying a gathering into a batch. */
+/** The progress of copying a dirty set into a batch. */
 type BatchWriteProgress = {
   readonly batch: EngineBatch;
   /** The shard's feature level, which determines the format of the ordered index entries. */
   readonly featureLevel: number;
-  /** For each record of the gathering, the `WrittenFlag` flags of what is in the batch. */
+  /** For each record of the dirty set, the `WrittenFlag` flags of what is in the batch. */
   readonly writtenFlags: Uint8Array;
   /** Sorted numbers that combine ring position and record index, for up to `maxSortedRecords` records at a time. */
   sortOrder: Float64Array;
@@ -69,7 +69,7 @@ const WrittenFlag = { Value: 1, Entry: 2 } as const;
 
 /** Mutations in memory that will be written to the engine together. Created by `ValueTable.newDirtySet`. */
 export class DirtyValueSet {
-  /** The references of the records. An entry is 0 once its record has left the gathering. */
+  /** The references of the records. An entry is 0 once its record has left the dirty set. */
   readonly recordRefs: number[] = [];
   /** The total size of all records that were added, including their headers. */
   bytes = 0;
@@ -87,7 +87,7 @@ export class ValueTable {
   /** Absent while no bucket has a cache eviction policy. */
   private retainedRecords: RetainedRecords | undefined;
   private readonly policyShare: number;
-  /** The gatherings by number. Number 0 is unused. */
+  /** The dirty sets by number. Number 0 is unused. */
   private readonly dirtySets: (DirtyValueSet | undefined)[] = [undefined];
   private readonly freeDirtySetIds: number[] = [];
 
@@ -155,7 +155,7 @@ export class ValueTable {
     return count;
   }
 
-  /** Begins a gathering; it ends with `onWritten`. */
+  /** Begins a dirty set; it ends with `onWritten`. */
   newDirtySet(): DirtyValueSet {
     const dirtySetId = this.freeDirtySetIds.pop() ?? this.dirtySets.length;
     const dirtySet = new DirtyValueSet(dirtySetId);
@@ -378,7 +378,7 @@ export class ValueTable {
     dirtySet.bytes += segment.recordBytes(wordOffset);
   }
 
-  /** Removes the record from its gathering, because that mutation is superseded. */
+  /** Removes the record from its dirty set, because that mutation is superseded. */
   private removeFromDirtySet(segment: ArenaSegment, wordOffset: number): void {
     const dirtySetId = segment.dirtySetId(wordOffset);
     if (dirtySetId !== 0) this.dirtySetById(dirtySetId).recordRefs[segment.dirtyIndex(wordOffset)] = 0;
@@ -394,7 +394,7 @@ export class ValueTable {
     return this.arena.segmentOf(recordRef).dirtySetId(wordOffsetOf(recordRef)) !== 0;
   }
 
-  /** Starts copying the gathering, as it is now, into the batch. Later mutations must go into another gathering. */
+  /** Starts copying the dirty set, as it is now, into the batch. Later mutations must go into another dirty set. */
   beginWriting(dirtySet: DirtyValueSet, batch: EngineBatch, featureLevel: number): void {
     const writtenFlags = new Uint8Array(dirtySet.recordRefs.length);
     dirtySet.writeProgress = { batch, featureLevel, writtenFlags, sortOrder: emptySortOrder, nextIndex: 0 };
@@ -429,7 +429,7 @@ export class ValueTable {
     return sortOrder.sort();
   }
 
-  /** Returns the record's reference and marks the part as written, or returns 0 if that part needs no writing. */
+  /** Returns the record's reference and sets `flag`, or returns 0 if what the flag stands for needs no writing. */
   private claimWrite(
     { recordRefs }: DirtyValueSet,
     { writtenFlags }: BatchWriteProgress,
@@ -465,7 +465,7 @@ export class ValueTable {
     segment.clearFlag(wordOffset, RecordFlag.Added);
   }
 
-  /** Called before a record changes. If its gathering is being written, the record is first copied into the batch. */
+  /** Called before a record changes. If its dirty set is being written, the record is first copied into the batch. */
   private copyBeforeChange(recordRef: number): void {
     if (recordRef === 0) return;
     const segment = this.arena.segmentOf(recordRef);
@@ -484,10 +484,10 @@ export class ValueTable {
     return ringOfDataKey(segment.bytes, segment.keyOffset(wordOffsetOf(recordRef)));
   }
 
-  /** Called once the engine has the batch that these gatherings were written to. */
+  /** Called once the engine has the batch that these dirty sets were written to. */
   onWritten(writtenSets: readonly DirtyValueSet[]): void {
     for (const { recordRefs, id } of writtenSets) {
-      // Records that were mutated again meanwhile have left this gathering.
+      // Records that were mutated again meanwhile have left this dirty set.
       for (const recordRef of recordRefs) if (recordRef !== 0) this.markClean(recordRef);
       this.dirtySets[id] = undefined;
       this.freeDirtySetIds.push(id);
@@ -502,7 +502,7 @@ export class ValueTable {
     if (segment.hasFlag(wordOffset, RecordFlag.Deleted)) this.drop(recordRef);
   }
 
-  /** Takes the record out of the table, and out of its gathering. */
+  /** Takes the record out of the table, and out of its dirty set. */
   private drop(recordRef: number): void {
     const segment = this.arena.segmentOf(recordRef);
     const wordOffset = wordOffsetOf(recordRef);

@@ -27,7 +27,13 @@ import {
 } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import type { WaitingEngine } from '../storage/engine/index.js';
-import { leaderlessNamespace, LeaderlessStore, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
+import {
+  LeaderlessStore,
+  leaderlessNamespace,
+  NodeMetadata,
+  nodeSnapshotFiles,
+  StateMachine,
+} from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
 import { streamNamesSubject } from './api/index.js';
 import {

@@ -8,7 +8,15 @@
  * 2. A failed engine write stops the node (`onFailure`), and nothing is written after it.
  */
 
-import { type BucketId, type Clock, mapKey, messageOf, type Pacer, RingraftError, type ShardId } from '../../base/index.js';
+import {
+  type BucketId,
+  type Clock,
+  mapKey,
+  messageOf,
+  type Pacer,
+  RingraftError,
+  type ShardId,
+} from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { Engine, ValueFileMetrics } from '../engine/index.js';
@@ -101,7 +109,8 @@ export abstract class KeyStore {
     protected readonly options: KeyStoreOptions,
   ) {
     const { clock, cacheBytes, files, onFailure, pending = pendingLimits(cacheBytes) } = options;
-    const { freeBytes = () => Promise.resolve(Number.POSITIVE_INFINITY), minHintsPerPass = defaultMinHintsPerPass } = options;
+    const { freeBytes = () => Promise.resolve(Number.POSITIVE_INFINITY), minHintsPerPass = defaultMinHintsPerPass } =
+      options;
     const { tasks, shards, damagedShards, recentVersions, knownIndexes, foregroundActivity } = this;
     this.changeRing = new ChangeRing(options.changeBytes);
     this.buckets = new LocalBuckets(engine, shards, damagedShards);
@@ -128,7 +137,17 @@ export abstract class KeyStore {
     const onDropped = (shard: ShardState, bucketId: BucketId): void => {
       if (buckets.onDropped(bucketId) || shard.heads.headOf(bucketId)) this.cleaner.removeBucket(shard, bucketId);
     };
-    this.writer = new KeyWriter({ pipeline, values, reader, buckets, changeRing, recentVersions, expiryHints, removalTrimmer, onDropped });
+    this.writer = new KeyWriter({
+      pipeline,
+      values,
+      reader,
+      buckets,
+      changeRing,
+      recentVersions,
+      expiryHints,
+      removalTrimmer,
+      onDropped,
+    });
   }
 
   /** Finds the buckets and indexes that the engine has, and starts the background tasks. */

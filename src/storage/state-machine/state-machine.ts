@@ -62,7 +62,18 @@ export class StateMachine extends KeyStore {
     const { tasks, shards, damagedShards, buckets, pipeline, reader, writer, removals, foregroundActivity } = this;
     const sync = (): Promise<void> => this.syncApplied();
     const shardOf = (shardId: ShardId): ShardState => this.requireShard(shardId);
-    const deps = { engine, clock, shards, damagedShards, buckets, pipeline, reader, foregroundActivity, sync, onFailure };
+    const deps = {
+      engine,
+      clock,
+      shards,
+      damagedShards,
+      buckets,
+      pipeline,
+      reader,
+      foregroundActivity,
+      sync,
+      onFailure,
+    };
 
     this.versionReader = tasks.add(new VersionReader({ ...deps, recentVersions: this.recentVersions, shardOf }));
     this.views = tasks.add(new BucketViews(this.scanDeps, pipeline, shardOf));
@@ -76,7 +87,8 @@ export class StateMachine extends KeyStore {
       removals.trim(shard);
     };
     const onDigest = (shard: ShardState): void => this.digests.startDigest(shard);
-    const onBarrier: Checkpoints['takeCheckpoint'] = (shard, barrier) => this.checkpoints.takeCheckpoint(shard, barrier);
+    const onBarrier: Checkpoints['takeCheckpoint'] = (shard, barrier) =>
+      this.checkpoints.takeCheckpoint(shard, barrier);
     const transactions = new TransactionParticipant(writer, pipeline);
     const applier = new Applier(pipeline, reader, writer, onSlotEnded, onDigest, onBarrier, transactions);
     const open: SplitterDeps['open'] = (id, leases) => this.openShard(id, leases).then(() => shardOf(id));
@@ -222,16 +234,16 @@ export class StateMachine extends KeyStore {
   find(shardIds: readonly ShardId[], query: ShardQuery, callback: ScanCallback): void {
     const shards = shardIds.map((id) => this.requireShard(id));
     this.activityCount++;
-  const startRevisions = shards.map(({ revision }) => revision);
-  const isChanged = (): boolean => shards.some(({ revision }, i) => revision !== startRevisions[i]);
-  const isNewer = (key: Buffer, revision: number): boolean => {
-    const ringPosition = ringHash(key);
-    return revision > (startRevisions[shards.findIndex(({ arc }) => isOnArc(ringPosition, arc))] ?? 0);
-  };
-  const changes = shards.flatMap((shard) => [...shard.unwrittenIndexChanges()]);
-  const { entries = [] } = query;
-  if (entries.length > 0) findEntries(this.scanDeps, changes, { ...query, entries }, callback);
-  else find(this.scanDeps, changes, { ...query, isChanged, isNewer }, callback);
+    const startRevisions = shards.map(({ revision }) => revision);
+    const isChanged = (): boolean => shards.some(({ revision }, i) => revision !== startRevisions[i]);
+    const isNewer = (key: Buffer, revision: number): boolean => {
+      const ringPosition = ringHash(key);
+      return revision > (startRevisions[shards.findIndex(({ arc }) => isOnArc(ringPosition, arc))] ?? 0);
+    };
+    const changes = shards.flatMap((shard) => [...shard.unwrittenIndexChanges()]);
+    const { entries = [] } = query;
+    if (entries.length > 0) findEntries(this.scanDeps, changes, { ...query, entries }, callback);
+    else find(this.scanDeps, changes, { ...query, isChanged, isNewer }, callback);
   }
 
   /** Sets whether the change ring keeps values, which is worthwhile only while there are watchers. */
@@ -307,5 +319,4 @@ export class StateMachine extends KeyStore {
     freshShard.isInTransition = false;
     this.indexes.onShardOpened(freshShard);
   }
-
 }

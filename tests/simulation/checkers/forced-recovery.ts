@@ -38,10 +38,7 @@ function survivingIndex(
   });
   for (const host of hosts.values()) {
     const { store } = host['deps'];
-    if (
-      ![...host.replicasAwaitingRebuild()].some((replica) => replica.shardId === shardId) ||
-      !store.isOpen(shardId)
-    )
+    if (![...host.replicasAwaitingRebuild()].some((replica) => replica.shardId === shardId) || !store.isOpen(shardId))
       continue;
     const position = store.positionOf(shardId);
     if (position.appliedIndex > 0 && !position.needsSnapshot) survivingIndexes.push(position.appliedIndex);

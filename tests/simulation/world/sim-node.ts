@@ -31,8 +31,8 @@ import {
 import { type ClusterMap, generationOf } from '../../../src/protocol/wire/index.js';
 import { type Engine, WaitingEngine } from '../../../src/storage/engine/index.js';
 import {
-  leaderlessNamespace,
   LeaderlessStore,
+  leaderlessNamespace,
   NodeMetadata,
   StateMachine,
   type StateMachineOptions,

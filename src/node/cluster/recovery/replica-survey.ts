@@ -102,8 +102,7 @@ function surveyReplica(
   return {
     shardId,
     ...log,
-    lastWriteMs:
-      unapplied.findLast(({ timeStampMs }) => timeStampMs > 0)?.timeStampMs ?? store.logTimeOf(shardId),
+    lastWriteMs: unapplied.findLast(({ timeStampMs }) => timeStampMs > 0)?.timeStampMs ?? store.logTimeOf(shardId),
     revision: store.revisionOf(shardId),
     arcEnd: store.arcOf(shardId)?.end ?? 0,
     splitsInto: entries.reduce((max, entry) => Math.max(max, splitRecordOf(entry)?.into ?? 0), 0),

@@ -220,10 +220,7 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     }
     // A revocation that was given up must not end a later lease of the same name.
     const isOrdered = kind === OperationKind.EndLease && callSequence;
-    if (
-      isOrdered &&
-      store.isFenced(group.shardId, pendingOp.operation, writerOf(pendingOp), callSequence)
-    ) {
+    if (isOrdered && store.isFenced(group.shardId, pendingOp.operation, writerOf(pendingOp), callSequence)) {
       responder.respond(pendingOp, orderRefusalResult(requestId, OrderRefusal.Fenced));
       return;
     }

@@ -136,11 +136,7 @@ export class SplitReplicas implements SplitListener {
       .childShardsOf(group.shardId)
       .filter(({ arcStart }) => arcStart >= arcEnd && arcStart < claimEnd);
     if (skippedChildShards.length > 0)
-      await this.persistChildGroups(
-        group,
-        store.positionOf(group.shardId).configuration.voters,
-        skippedChildShards,
-      );
+      await this.persistChildGroups(group, store.positionOf(group.shardId).configuration.voters, skippedChildShards);
   }
 
   /**
@@ -237,8 +233,7 @@ export class SplitReplicas implements SplitListener {
     if (!store.isOpen(shardId)) await store.openShard(shardId);
     if (this.isStopped || groups.hasEnded) return;
     const recovered = this.dormantGroups.get(shardId);
-    const resumeResult =
-      recovered && resumeGroup(this.deps, options, shard, recovered, store.positionOf(shardId));
+    const resumeResult = recovered && resumeGroup(this.deps, options, shard, recovered, store.positionOf(shardId));
     if (resumeResult === undefined) await store.removeShard(shardId);
     else await commitLog(wal);
     if (this.isStopped || groups.hasEnded) return;

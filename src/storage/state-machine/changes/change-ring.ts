@@ -12,7 +12,7 @@
  *
  *   change = revision:u48 previous:u48 expires:u48 kind:u8 bucket:u16 key length:u16 value length:u32 key value
  */
-import { type BucketId } from '../../../base/index.js';
+import { assert, type BucketId } from '../../../base/index.js';
 import type { KeyChange, KeyName } from '../../../protocol/wire/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import { copyBytes } from '../records/keys.js';
@@ -190,10 +190,10 @@ export class ChangeRing {
   ): Generator<ChangeRingEntry> {
     for (const offset of oldestOffsets) yield this.read(offset);
     for (const rangeEnd of laterRanges) {
-      // `collect` cannot fail here: `previousRangeEnd` has already walked this revision range, and the ring still has an older
-      // one.
-      for (const offset of this.collect(rangeEnd, rangeStart(rangeEnd), select) as readonly number[])
-        yield this.read(offset);
+      // `previousRangeEnd` has already walked this revision range, and the ring still has an older one.
+      const offsets = this.collect(rangeEnd, rangeStart(rangeEnd), select);
+      assert(offsets !== undefined, 'changes must be read before the next one is appended');
+      for (const offset of offsets) yield this.read(offset);
     }
   }
 

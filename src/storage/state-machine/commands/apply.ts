@@ -123,9 +123,11 @@ export class Applier {
       entry.index === shard.appliedIndex + 1,
       () => `entry ${entry.index} is applied out of order, after ${shard.appliedIndex}`,
     );
+    assert(!shard.isStuck, 'a shard that could not read an old value must apply nothing more');
     if (entry.type === EntryType.Configuration) shard.configuration = decodeConfiguration(entry.data);
+    shard.raiseFeatureLevel(prepared.featureLevel);
+    shard.isInsideEntry = true;
     if (entry.type === EntryType.Normal) {
-      shard.raiseFeatureLevel(prepared.featureLevel);
       if (prepared.failoverNumber !== undefined) this.openSpan(shard, prepared.failoverNumber);
       if (shard.needsRemovalRecords) this.writer.records.beginRemovalRecords(shard);
       const { slot } = shard;
@@ -139,6 +141,7 @@ export class Applier {
         : this.applyAll(shard, prepared, prefetched);
     shard.appliedIndex = entry.index;
     shard.appliedTerm = entry.term;
+    shard.isInsideEntry = false;
     if (shard.isSessionTableDue) this.writeSessions(shard);
     if (shard.isDigestRequested) {
       shard.isDigestRequested = false;

@@ -6,7 +6,7 @@
  *    entries.
  * 2. Entries that do not fit into the shared budget are applied one at a time on the whole node.
  */
-import type { ShardId } from '../../../base/index.js';
+import { assert, type ShardId } from '../../../base/index.js';
 import type { CommandBatch, KeyName, LogCommand } from '../../../protocol/wire/index.js';
 import type { IndexEntry } from '../records/index-entries.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -115,6 +115,7 @@ export class OldValueBudget {
 
   release(bytes: number): void {
     this.sharedBytes -= bytes;
+    assert(this.sharedBytes >= 0, 'only reserved bytes may be released');
   }
 
   /**
@@ -130,6 +131,7 @@ export class OldValueBudget {
    * Starts the next queued entry. If the shard has a full batch pending, that happens only once the batch is written.
    */
   finishOversized(shard: ShardState): void {
+    assert(this.oversizedQueue.length > 0, 'an oversized entry must be queued until it has finished');
     const startNext = (): void => {
       this.oversizedQueue.shift();
       this.oversizedQueue[0]?.();

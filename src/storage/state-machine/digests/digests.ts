@@ -10,6 +10,7 @@
  * 3. Data that does not read back as written is reported as damage, and no digest is produced.
  */
 import {
+  assert,
   BackgroundPacer,
   type BucketId,
   type Clock,
@@ -103,6 +104,10 @@ export class Digests {
     pipeline.whenWrittenExactly(shard, () => {
       if (!this.isCurrent(shard, index)) return;
       const bucketIds = this.deps.buckets.bucketsOf(position);
+      assert(
+        pipeline.writtenPosition(shard.shardId)?.appliedIndex === index,
+        'a digest must cover the state after exactly its entry',
+      );
       const digestPromise = this.computeDigest(shard, { index, appliedMs, bucketIds }).catch((error: unknown) =>
         this.onDigestFailed(shard, index, error),
       );

@@ -33,7 +33,8 @@ export class KnownIndexes {
       const index = indexOfFieldKey(firstFieldKey);
       const [record] = await readAllOrThrow(engine, [fieldKey(index)]);
       const text = record?.toString() ?? '';
-      if (text.startsWith(activePrefix)) this.add({ ...index, on: text.slice(1), source: parseIndexSource(text.slice(1)) });
+      if (text.startsWith(activePrefix))
+        this.add({ ...index, on: text.slice(1), source: parseIndexSource(text.slice(1)) });
       else this.dropped.set(index.id, index);
       gte = fieldRange(index).lt;
     }

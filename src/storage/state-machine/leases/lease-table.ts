@@ -9,7 +9,7 @@
  * 4. An orphan is a lease of a bucket that was replaced. It has no keys, and stays until it ends, because its holder
  *    may still rely on it.
  */
-import type { BucketId, ShardId } from '../../../base/index.js';
+import { assert, type BucketId, type ShardId } from '../../../base/index.js';
 import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import type { EnginePair } from '../../engine/index.js';
 import { type Arc, isOnArc, SystemKind, systemKey } from '../records/keys.js';
@@ -163,6 +163,7 @@ export class LeaseTable implements Iterable<ShardLease> {
   /** The name must not be in use. */
   grant(records: RecordSink, grantedLease: Omit<ShardLease, 'isEnded' | 'keys'>): void {
     const lease = newMutableLease(grantedLease, false);
+    assert(!this.byName.has(nameOf(lease.bucketId, lease.name)), 'the name of a live lease must not be granted again');
     this.add(lease);
     records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
@@ -212,6 +213,7 @@ export class LeaseTable implements Iterable<ShardLease> {
   ): void {
     const lease = this.leases.get(leaseRevision);
     if (lease === undefined) return;
+    assert(!lease.isEnded, 'no key may be attached to an ended lease');
     const attachment = { bucketId, key: copyOf(key), revision, isLegacy, lease };
     this.addAttachment(attachment);
     records.put(this.attachmentRecordKey(attachment), encodeAttachedKey(lease, attachment));

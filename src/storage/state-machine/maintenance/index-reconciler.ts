@@ -9,6 +9,7 @@
  * 3. By the time the drop marker is deleted, no shard's record lists the index any more.
  */
 import {
+  assert,
   BackgroundPacer,
   type BucketId,
   type Clock,
@@ -271,6 +272,8 @@ export class IndexReconciler {
       { pacer: new BackgroundPacer(clock), onCleared: () => {}, shouldContinue },
     );
     if (this.isStopped) return;
+    for (const { indexes } of this.deps.shards.values())
+      assert(indexes?.find(index) === undefined, 'no shard may list an index whose drop marker is deleted');
     const batch = engine.batch();
     batch.delete(fieldKey(index));
     await writeBatch(batch, false);

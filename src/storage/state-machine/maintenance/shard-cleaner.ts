@@ -9,7 +9,7 @@
  *    replaced.
  */
 
-import { BackgroundPacer, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
+import { assert, BackgroundPacer, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { requestRange, slotOf } from '../records/deduplication-keys.js';
 import { bucketOfKeyString, dataRange, SystemKind, systemRange } from '../records/keys.js';
@@ -90,6 +90,7 @@ export class ShardCleaner {
   }
 
   private async deleteBucketData(shard: ShardState, bucketId: BucketId, pacer: BackgroundPacer): Promise<void> {
+    assert(shard.hasDropped(bucketId), 'only the data of a dropped bucket may be deleted');
     const { engine, reader } = this.deps;
     const { shardId, arc } = shard;
     const isCleared = (name: string): boolean =>

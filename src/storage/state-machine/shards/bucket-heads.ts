@@ -7,7 +7,7 @@
  * Invariant: a bucket's revision never exceeds that of its shard. So a restore or a recovery that leaps past the shard's
  * revisions also leaps past the bucket's.
  */
-import type { BucketId, ShardId } from '../../../base/index.js';
+import { assert, type BucketId, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { type BucketHead, emptyBucketHead, type KeyName } from '../../../protocol/wire/index.js';
 import type { EngineBatch } from '../../engine/index.js';
@@ -99,9 +99,11 @@ export class BucketHeads {
     return bytes;
   }
 
-  writeTo(batch: EngineBatch, shardId: ShardId): void {
+  writeTo(batch: EngineBatch, shardId: ShardId, shardRevision: number): void {
     if (!this.isDirty) return;
     this.isDirty = false;
+    for (const { revision } of this.heads.values())
+      assert(revision <= shardRevision, 'the revision of an ordered bucket must not exceed that of its shard');
     const key = systemKey(shardId, SystemKind.BucketHeads);
     if (this.heads.size === 0) batch.delete(key);
     else batch.put(key, this.encode());

@@ -161,6 +161,8 @@ export class ShardState {
    */
   readonly inFlightWrites: PendingWrites[] = [];
   isApplying = false;
+  /** Set while only some of an entry's changes are made. */
+  isInsideEntry = false;
   /** Set by an entry that requests a digest of the state after it (`Digests`). */
   isDigestRequested = false;
   /** Set by an entry that requests a checkpoint of the state after it (`Checkpoints`). */
@@ -254,6 +256,7 @@ export class ShardState {
 
   /** Runs the queued work, until some of it has to wait again. */
   resumeApplying(): void {
+    assert(this.isApplying, 'only the apply that holds up the queue may resume it');
     this.isApplying = false;
     while (!this.isApplying && this.applyQueue.length > 0) this.applyQueue.shift()?.();
   }
@@ -311,7 +314,7 @@ export class ShardState {
       batch.put(systemKey(this.shardId, SystemKind.FieldIndexes), encodeShardIndexes(this.indexes.all()));
       this.indexes.isDirty = false;
     }
-    this.heads.writeTo(batch, this.shardId);
+    this.heads.writeTo(batch, this.shardId, this.revision);
     this.receiver.writeTo(batch, this.shardId);
     this.transactions.writeTo(batch);
     this.onWriting?.(batch);

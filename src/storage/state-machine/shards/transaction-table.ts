@@ -67,6 +67,9 @@ export class TransactionTable {
    * engine.
    */
   lock({ bucketId, key }: KeyName, lock: KeyLock): void {
+    const heldLock = this.lockedKeys.get(bucketId, key);
+    assert(heldLock?.lock.attempt.equals(lock.attempt) !== false, 'a key must be locked by only one attempt');
+    assert(heldLock?.isInEngine !== true, 'a lock that is in the engine must not be replaced');
     this.byAttempt = undefined;
     this.lockedKeys.set(bucketId, key, { bucketId, key, lock, isInEngine: false });
   }
@@ -101,6 +104,7 @@ export class TransactionTable {
 
   /** As with `lock`, bytes may be views. */
   decide(decision: AttemptDecision): void {
+    assert(!this.isAborted(decision.attempt), 'an aborted attempt must never commit');
     const name = mapKey(decision.attempt);
     this.decisionsByAttempt.set(name, decision);
     this.newDecisions.add(name);

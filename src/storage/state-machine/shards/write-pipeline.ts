@@ -17,6 +17,7 @@
  * 4. Pending changes are bounded in bytes, in keys that are missing from the ordered index, and in age.
  */
 import {
+  assert,
   type BucketId,
   type Clock,
   isRingraftError,
@@ -325,12 +326,17 @@ export class WritePipeline {
 
   /** Removes the shard from the waiting sets, and returns the size of its pending changes. */
   private dequeueShard(shard: ShardState): number {
+    assert(!shard.isInsideEntry, 'a batch must not hold a part of a log entry');
     const { countedBytes, countedAddedKeys } = shard.pending as PendingWrites;
     this.waitingBytes -= countedBytes;
     this.waitingAddedKeys -= countedAddedKeys;
     this.writingBytes += countedBytes;
     this.urgentShards.delete(shard);
     this.waitingShards.delete(shard);
+    assert(
+      this.waitingShards.size > 0 || (this.waitingBytes === 0 && this.waitingAddedKeys === 0),
+      'the totals must count only the waiting shards',
+    );
     return countedBytes;
   }
 
@@ -365,6 +371,8 @@ export class WritePipeline {
   }
 
   private startBatch(batch: EngineBatch, shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
+    assert(!this.isWriting, 'only one batch may be in flight');
+    assert(this.failure === undefined, 'nothing may be written after a failed write');
     this.timer?.cancel();
     this.timer = undefined;
     this.isWriting = true;
@@ -390,6 +398,8 @@ export class WritePipeline {
 
   private submit(batch: EngineBatch, shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
     const isSynced = syncs.length > 0;
+    for (const { pending } of shardWrites)
+      assert(pending.values.isCopied, 'a batch must hold all changes of its shards');
     this.statistics.batches++;
     this.statistics.mutations += batch.size;
     batch.write(isSynced, (cause) => {
@@ -404,8 +414,9 @@ export class WritePipeline {
   }
 
   private onWritten(shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
-    for (const { shard, position } of shardWrites) {
-      shard.inFlightWrites.shift();
+    for (const { shard, position, pending } of shardWrites) {
+      const oldestWrites = shard.inFlightWrites.shift();
+      assert(oldestWrites === pending, 'the changes of a shard must reach the engine in order');
       this.writtenPositions.set(position.shardId, position);
     }
     const writtenValues: DirtyValueSet[] = [];

@@ -9,7 +9,7 @@
  * 3. That batch is durable before the child is opened.
  * 4. No command depends on removal records, so they are copied afterwards, while parent and child serve (`RemovalTrimmer`).
  */
-import { BackgroundPacer, type Clock, messageOf, type ShardId } from '../../../base/index.js';
+import { assert, BackgroundPacer, type Clock, messageOf, type ShardId } from '../../../base/index.js';
 import { FailoverLog, type SplitRecord } from '../../../protocol/wire/index.js';
 import type { Configuration } from '../../../raft/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -140,6 +140,7 @@ export class Splitter {
     await this.copyParkedSessions(shard, copier);
     const leaseRecordKeys = await this.copyLeases(shard, childArc, copier);
     await copier.finish();
+    assert(shard.isApplying, 'a shard must apply nothing while it is split');
     const applied = [applier.applyEntry(shard, entry, emptyPrefetch)];
     const { lastChange } = shard;
     const leases = this.divideState(shard, splitRecord.into, childArc, leaseRecordKeys);

@@ -79,6 +79,11 @@ export class DirtyValueSet {
   writeProgress: BatchWriteProgress | undefined;
 
   constructor(readonly id: number) {}
+
+  /** Whether the batch has all the records. */
+  get isCopied(): boolean {
+    return this.writeProgress?.nextIndex === this.recordRefs.length;
+  }
 }
 
 export class ValueTable {
@@ -396,6 +401,7 @@ export class ValueTable {
 
   /** Starts copying the dirty set, as it is now, into the batch. Later mutations must go into another dirty set. */
   beginWriting(dirtySet: DirtyValueSet, batch: EngineBatch, featureLevel: number): void {
+    assert(dirtySet.writeProgress === undefined, 'a dirty set must go into only one batch');
     const writtenFlags = new Uint8Array(dirtySet.recordRefs.length);
     dirtySet.writeProgress = { batch, featureLevel, writtenFlags, sortOrder: emptySortOrder, nextIndex: 0 };
   }
@@ -522,6 +528,7 @@ export class ValueTable {
 
   private onEvicted(recordRef: number): void {
     if (this.arena.segmentOf(recordRef).hasFlag(wordOffsetOf(recordRef), RecordFlag.Superseded)) return;
+    assert(!this.isUnwritten(recordRef), 'an unwritten record must not be evicted');
     this.keyIndex.remove(recordRef);
   }
 }

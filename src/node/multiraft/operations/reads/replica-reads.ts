@@ -113,8 +113,7 @@ export class LocalReplicaReads {
     }
     const { installCount } = group;
     this.lookUp(group, pendingOp, turn, (error, value) => {
-      if (store.hasMovedKey(group.shardId, operation.key))
-        responder.respond(pendingOp, keyMovedResult(requestId));
+      if (store.hasMovedKey(group.shardId, operation.key)) responder.respond(pendingOp, keyMovedResult(requestId));
       else if (error === undefined && (!group.isReadable || group.installCount !== installCount)) {
         responder.respond(pendingOp, stateReplacedResult(requestId), shouldSendNow);
       } else if (error === undefined) {

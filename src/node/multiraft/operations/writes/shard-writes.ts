@@ -68,7 +68,15 @@ export type ShardWritesDeps = {
   readonly options: Pick<HostOptions, 'limits'>;
   readonly store: Pick<
     StateMachine,
-    'prefetch' | 'oldValueBudget' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets' | 'awaitsDrop' | 'hasSucceeded' | 'lookUpRequest' | 'sessionValueBytes'
+    | 'prefetch'
+    | 'oldValueBudget'
+    | 'transactionsIn'
+    | 'leasesOf'
+    | 'droppedBuckets'
+    | 'awaitsDrop'
+    | 'hasSucceeded'
+    | 'lookUpRequest'
+    | 'sessionValueBytes'
   >;
   readonly groups: RaftGroups;
   readonly localMap: LocalMap;
@@ -150,8 +158,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     { operation }: PendingNodeOperation,
   ): OperationResult | undefined {
     const { store, localMap } = this.deps;
-    if (!operation.writer || !store.awaitsDrop(shardId, operation.writer, localMap.removedBuckets))
-      return undefined;
+    if (!operation.writer || !store.awaitsDrop(shardId, operation.writer, localMap.removedBuckets)) return undefined;
     return errorResult(
       operation.requestId,
       'BUSY',
@@ -185,9 +192,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
   ): number {
     const { deps } = this;
     if (operation.kind === OperationKind.Append) return appendLimitOf(deps, bucket);
-    return operation.kind === OperationKind.LoggedGet
-      ? sessionReadLimit(deps.store.sessionValueBytes(shardId))
-      : 0;
+    return operation.kind === OperationKind.LoggedGet ? sessionReadLimit(deps.store.sessionValueBytes(shardId)) : 0;
   }
 
   private attachOldValueSizer({ commandBuilder, shardId }: RaftGroup): void {

@@ -8,7 +8,7 @@
  * 3. A value that disappears leaves a marker, or else `vanishedAt` in the head, which resets the bucket's watchers.
  * 4. Every change of a record is in the shard's change ring or leaves a removal record, as incremental backups require.
  */
-import { emptyBytes, orderedPrefixBytes, supports, userKeyOf } from '../../../../base/index.js';
+import { assert, emptyBytes, orderedPrefixBytes, supports, userKeyOf } from '../../../../base/index.js';
 import {
   ConditionKind,
   type CopiedRange,
@@ -245,6 +245,7 @@ export class OrderedWriter implements BucketWriter {
     expiresAtMs: number,
     isLeased = false,
   ): void {
+    assert(!shard.hasDropped(target.bucketId), 'a dropped bucket must get no new version');
     const version = toStorableVersion(shard, newVersion);
     const head = shard.heads.mutableHeadOf(target);
     head.revision = version.revision;

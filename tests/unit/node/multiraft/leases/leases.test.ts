@@ -61,7 +61,10 @@ async function started(history = 0) {
   const maps = { featureLevel: newestFeatureLevel as number, bucket, current: { buckets } };
   const keeper = new LeaseKeeper({
     clock,
-    store: fixture.store,
+    // A restart of the fixture replaces its store.
+    get store() {
+      return fixture.store;
+    },
     localMap: maps as never,
     groups: groups as never,
     responder: responses,

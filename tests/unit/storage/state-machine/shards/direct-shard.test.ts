@@ -3,14 +3,14 @@
  * reached.
  */
 import test from '#ava';
+import { systemClock } from '../../../../../src/base/index.js';
+import { initHash } from '../../../../../src/protocol/ring/index.js';
+import { LeaderlessStore } from '../../../../../src/storage/state-machine/index.js';
 import { readAllOrThrow } from '../../../../../src/storage/state-machine/records/isolated-reads.js';
 import { SystemKind, systemKey } from '../../../../../src/storage/state-machine/records/keys.js';
 import { decodePosition } from '../../../../../src/storage/state-machine/shards/shard-records.js';
-import { bucket, MemoryFiles, testShard, wholeRing } from '../../../../support/storage/store-fixture.js';
-import { systemClock } from '../../../../../src/base/index.js';
-import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { memoryEngine } from '../../../../support/storage/memory-engine.js';
-import { LeaderlessStore } from '../../../../../src/storage/state-machine/index.js';
+import { bucket, MemoryFiles, testShard, wholeRing } from '../../../../support/storage/store-fixture.js';
 
 test('a leaderless replica stores the level that release 0.2 stores', async (t) => {
   await initHash();

@@ -71,7 +71,7 @@ async function outcomeOf(
     clock,
     largeResponses,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits },
-    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 }, ...calls },
+    store: { pendingWriteBytes: 0, isDropped: () => false, oldValueBudget: { estimateBytes: () => 0 }, ...calls },
     localMap: {
       current: {},
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),

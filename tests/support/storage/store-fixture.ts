@@ -89,7 +89,9 @@ export function command(spec: CommandSpec): LogCommand {
     maxVersions: spec.maxVersions ?? 0,
     versionsTtlMs: spec.versionsTtlMs ?? 0,
     ...spec.order,
-    ...(spec.lease && { lease: encodeLease({ name: Buffer.from(spec.lease[0]), revision: spec.lease[1] }) }),
+    ...(spec.lease && {
+      lease: encodeLease({ name: Buffer.from(spec.lease[0], 'latin1'), revision: spec.lease[1] }),
+    }),
   };
 }
 

@@ -1,7 +1,7 @@
 /** Goal: a key lives as long as its lease, identically on every replica, across restarts and snapshots. */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
-import { CommandKind, codeNumber, KeyChange } from '../../../../src/protocol/wire/index.js';
+import { newestFeatureLevel, orderedPrefix } from '../../../../src/base/index.js';
+import { CommandKind, codeNumber, encodeRestoredKey, KeyChange } from '../../../../src/protocol/wire/index.js';
 import { maxAttachedKeys, maxLeases } from '../../../../src/storage/state-machine/leases/lease-table.js';
 import { listOf } from '../../../support/list-of.js';
 import { bucket, type CommandSpec, StoreFixture, testShard } from '../../../support/storage/store-fixture.js';
@@ -168,4 +168,20 @@ test('a shard has a limit of leased keys', async (t) => {
   t.deepEqual(await apply(put('{jobs}/more', 1)), [[tooLarge, 0, false]]);
   await apply({ key: '{jobs}/0', value: 'not leased' });
   t.is((await apply(put('{jobs}/more', 1)))[0]?.[0], 0);
+});
+
+test('a leased key that is restored twice into an ordered bucket is attached once', async (t) => {
+  const { apply, leases } = await started();
+  const prefix = orderedPrefix(1).toString('latin1');
+  const [leaseName, key] = [`${prefix}w1`, `${prefix}a`];
+  const versions = [{ revision: 5, writtenAtMs: 1000, kind: KeyChange.Put, value: Buffer.from('x') }];
+  const value = encodeRestoredKey({ versions, expiresAtMs: 0 }).toString('latin1');
+  const restore: CommandSpec = { kind: CommandKind.Restore, key, value, lease: [leaseName, 0] };
+  const [, ...restored] = await apply(grant(leaseName), restore, restore);
+  t.deepEqual(restored, [
+    [0, 5, true],
+    [0, 5, true],
+  ]);
+  await apply(end(1, leaseName), expire(key, 5));
+  t.deepEqual(leases(), []);
 });

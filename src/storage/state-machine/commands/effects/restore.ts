@@ -31,6 +31,7 @@ export const restore: CommandEffect = (writer, shard, command, previous) => {
   if (leaseName !== undefined && lease === undefined) return { code: leaseOverCode, revision: 0, found: false };
   const recordExpiresAtMs = newestVersion.kind === KeyChange.Put ? expiresAtMs : removedAtMs;
   bucketWriter.restore(shard, command, previous, versions as VersionList, recordExpiresAtMs);
-  if (lease !== undefined) writer.attachToLease(shard, lease, command, newestVersion.revision);
+  // An ordered key that already had this revision is still attached.
+  if (lease !== undefined) writer.reattach(shard, lease, command, newestVersion.revision);
   return { code: 0, revision: newestVersion.revision, found: true };
 };

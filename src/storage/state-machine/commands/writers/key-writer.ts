@@ -68,7 +68,7 @@ export class KeyWriter {
   }
 
   /** Attaches a key, which was just written with this revision, to the lease. */
-  attachToLease(shard: ShardState, lease: ShardLease, { bucketId, key }: KeyTarget, revision: number): void {
+  private attachToLease(shard: ShardState, lease: ShardLease, { bucketId, key }: KeyTarget, revision: number): void {
     const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
     shard.leases.attach(this.deps.pipeline.pendingWritesOf(shard), lease, { bucketId, key, revision, isLegacy });
   }

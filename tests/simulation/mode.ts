@@ -1,9 +1,10 @@
 /** The kinds of simulation that a seed can be run in. */
-import { runCallsSeed } from './calls/simulation.js';
-import { runClusterSeed } from './cluster-simulation.js';
-import { runHostSeed } from './host-simulation.js';
+import { CallsSimulation } from './calls/simulation.js';
+import { ClusterSimulation } from './cluster-simulation.js';
+import { runSeed, type SimulationClass } from './driver.js';
+import { HostSimulation } from './host-simulation.js';
 import type { SimRunOptions, SimRunResult } from './run.js';
-import { runStoreSeed } from './store/simulation.js';
+import { StoreSimulation } from './store/simulation.js';
 
 export type SimMode = SimRunOptions & {
   /** Runs whole nodes of a self-managed cluster instead of bare hosts. */
@@ -18,11 +19,14 @@ export type SeedResult = Omit<SimRunResult, 'history'> & {
   readonly isUnstable: boolean;
 };
 
-export function runInMode(seed: number, mode: SimMode): Promise<SimRunResult> {
-  if (mode.isCalls === true) return runCallsSeed(seed, mode);
-  if (mode.preset !== undefined) return runStoreSeed(seed, mode);
-  return mode.isCluster === true ? runClusterSeed(seed, mode) : runHostSeed(seed, mode);
+function simulationOf({ isCalls, isCluster, preset }: SimMode): SimulationClass {
+  if (isCalls === true) return CallsSimulation;
+  if (preset !== undefined) return StoreSimulation;
+  return isCluster === true ? ClusterSimulation : HostSimulation;
 }
+
+export const runInMode = (seed: number, mode: SimMode): Promise<SimRunResult> =>
+  runSeed(simulationOf(mode), seed, mode);
 
 /** When a seed is run again, to compare the two runs. */
 export type RepeatPolicy = 'always' | 'on failure' | 'never';

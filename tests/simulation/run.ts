@@ -1,8 +1,8 @@
 /** The options and the result of one seeded run. */
 import type { OperationRecord } from '../harness/checker/index.js';
 import type { FeaturePreset } from './store/features.js';
-import type { TransactionLoad } from './workloads/transaction-load.js';
-import type { WatchLoad } from './workloads/watch-load.js';
+import type { zeroTransactionCounts } from './workloads/transaction-load.js';
+import type { zeroWatchCounts } from './workloads/watch-load.js';
 import type { FaultKind, SimFault } from './world/faults/faults.js';
 
 export type SimRunOptions = {
@@ -35,10 +35,10 @@ export type SimRunOptions = {
   readonly onTrace?: (line: string) => void;
 };
 
-export type SimRunResult = {
-  readonly seed: number;
-  readonly failure: { readonly check: string; readonly message: string } | undefined;
-  readonly faults: readonly SimFault[];
+export type SimRunFailure = { readonly check: string; readonly message: string };
+
+/** What a run has exercised. */
+export type SimRunCounts = {
   readonly injected: Readonly<Record<string, number>>;
   readonly operations: {
     readonly ok: number;
@@ -62,12 +62,18 @@ export type SimRunResult = {
   readonly valueFiles: number;
   /** The executed writes and checked reads of leaderless buckets. */
   readonly leaderless: { readonly writes: number; readonly reads: number };
-  readonly watches: WatchLoad['counts'];
+  readonly watches: typeof zeroWatchCounts;
   /** How often an index was compared with its data after an entry. */
   readonly indexChecks: number;
-  readonly transactions: TransactionLoad['counts'];
+  readonly transactions: typeof zeroTransactionCounts;
   /** For the whole-store simulation: the pairs of features that interacted. */
   readonly pairs?: readonly string[];
+};
+
+export type SimRunResult = SimRunCounts & {
+  readonly seed: number;
+  readonly failure: SimRunFailure | undefined;
+  readonly faults: readonly SimFault[];
   readonly events: number;
   readonly virtualMs: number;
   readonly digest: string;

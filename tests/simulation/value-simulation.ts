@@ -15,6 +15,8 @@ import { getManyFromTree } from '../../src/storage/value-files/tree-reads.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { memoryEngine } from '../support/storage/memory-engine.js';
 import { Violation } from './checkers/raft-checks.js';
+import { failureOf } from './driver.js';
+import type { SimRunFailure } from './run.js';
 import { SimProcess } from './world/sim-process.js';
 import { ValueDisk, valueDirectory } from './world/value-disk.js';
 import { SimWorld } from './world/world.js';
@@ -36,7 +38,7 @@ const isIntact = (key: Buffer, value: Buffer): boolean =>
 
 export const zeroValueCounts = { batches: 0, reads: 0, crashes: 0, torn: 0, flips: 0, removed: 0, movedBytes: 0 };
 export type ValueRun = {
-  readonly failure: { readonly check: string; readonly message: string } | undefined;
+  readonly failure: SimRunFailure | undefined;
   readonly counts: typeof zeroValueCounts;
 };
 
@@ -307,13 +309,7 @@ class ValueSimulation {
 
 export async function runValueSeed(seed: number, compression: Compression): Promise<ValueRun> {
   const simulation = new ValueSimulation(new SimWorld(seed), compression);
-  const failure = await simulation.run().then(
-    () => undefined,
-    (error: unknown) => ({
-      check: error instanceof Violation ? error.check : error instanceof Error ? error.name : 'error',
-      message: messageOf(error),
-    }),
-  );
+  const failure = await simulation.run().then(() => undefined, failureOf);
   const { torn, removed } = simulation.disk.counts;
   return { failure, counts: { ...simulation.counts, torn, removed } };
 }

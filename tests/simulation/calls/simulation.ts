@@ -1,22 +1,21 @@
 /**
- * One seeded run of a program whose calls overlap, time out and are aborted, against whole nodes with their services
+ * The simulation of a program whose calls overlap, time out and are aborted, against whole nodes with their services
  * (docs/internals/testing.md, "Overlapping calls").
  */
-import { crc32 } from 'node:zlib';
-import { isRingraftError, messageOf, newestFeatureLevel } from '../../../src/base/index.js';
+import { isRingraftError, newestFeatureLevel } from '../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../src/client/admin/index.js';
-import { initHash } from '../../../src/protocol/ring/index.js';
 import { Violation } from '../checkers/raft-checks.js';
-import type { SimRunOptions, SimRunResult } from '../run.js';
+import { countClusterWork, type SimContext, type Simulation } from '../driver.js';
+import type { SimRunCounts } from '../run.js';
 import { defaultHostLimits, defaultRaftSettings } from '../scenarios/scenario.js';
 import { FeatureEffects } from '../store/features.js';
 import { commandTimeoutMs, SimSite } from '../store/site.js';
-import { zeroTransactionCounts } from '../workloads/transaction-load.js';
+import { WorkloadSet } from '../workloads/workload.js';
 import { drawFaults, type FaultKind, type SimFault } from '../world/faults/faults.js';
 import { logIn } from '../world/login.js';
 import { SimProcess } from '../world/sim-process.js';
 import { useSequentialUuids } from '../world/uuids.js';
-import { SimWorld } from '../world/world.js';
+import type { SimTrace, SimWorld } from '../world/world.js';
 import { ClientBus, ClientTimers } from './client-process.js';
 import { CallsContext } from './context.js';
 import { KvProgram } from './kv-program.js';
@@ -46,26 +45,24 @@ export const callFaultKinds: readonly FaultKind[] = [
 
 const maxRunMs = 300_000;
 
-export async function runCallsSeed(seed: number, options: SimRunOptions): Promise<SimRunResult> {
-  await initHash();
-  return new CallsSimulation(new SimWorld(seed), options).runToResult();
-}
-
-class CallsSimulation {
+export class CallsSimulation implements Simulation {
+  readonly faults: readonly SimFault[];
+  /** The program starts, checks and ends its own calls. */
+  readonly workloads = new WorkloadSet([]);
+  private readonly world: SimWorld;
+  private readonly trace: SimTrace;
   private readonly site: SimSite;
   private readonly context: CallsContext;
   private readonly bus: ClientBus;
   private readonly timers = new ClientTimers();
-  private readonly faults: readonly SimFault[];
 
-  constructor(
-    private readonly world: SimWorld,
-    private readonly options: SimRunOptions,
-  ) {
+  constructor({ world, options, trace }: SimContext) {
+    this.world = world;
+    this.trace = trace;
     const raft = { ...defaultRaftSettings, heartbeatIntervalMs: 90, quiesceAfterMs: 500 };
     this.site = new SimSite({
       world,
-      trace: this.trace,
+      trace,
       effects: new FeatureEffects(),
       name: 'site',
       settings: { raft, limits: defaultHostLimits, segmentBytes: 256 * 1024, cacheBytes: 100_000 },
@@ -87,13 +84,6 @@ class CallsSimulation {
     this.faults = options.faults ?? drawnFaults;
     world.applyVariant(options.variant);
   }
-
-  private readonly trace = (node: string, event: string, fields: Readonly<Record<string, unknown>> = {}): void => {
-    this.world.addToDigest(crc32(node + event));
-    this.options.onTrace?.(
-      `${this.world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${event} ${JSON.stringify(fields)}`,
-    );
-  };
 
   private async createBuckets(): Promise<void> {
     const { site, context } = this;
@@ -188,7 +178,7 @@ class CallsSimulation {
     });
   }
 
-  private async run(): Promise<void> {
+  private async runProgram(): Promise<void> {
     const { context, site, world } = this;
     await this.createBuckets();
     const stage = await this.connect();
@@ -207,12 +197,12 @@ class CallsSimulation {
     context.ledger.check();
   }
 
-  private async findFailure(): Promise<SimRunResult['failure']> {
+  async run(): Promise<void> {
     const { world } = this;
     const undos = [useSequentialUuids(), this.timers.install(world, this.bus.process)];
     let isDone = false;
     try {
-      this.run().then(
+      this.runProgram().then(
         () => {
           isDone = true;
         },
@@ -220,14 +210,6 @@ class CallsSimulation {
       );
       await world.runUntil(maxRunMs, () => isDone);
       if (!isDone) throw new Violation('hang', 'the program does not end');
-      return undefined;
-    } catch (error) {
-      this.options.onTrace?.(`FAILED ${error instanceof Error ? error.stack : String(error)}`);
-      const check = error instanceof Violation ? error.check : error instanceof Error ? error.name : 'error';
-      return {
-        check,
-        message: `${this.context.clientKind} client, ${scenarioKindOf(world.seed)}: ${messageOf(error)}`,
-      };
     } finally {
       // The program's pending promises must not reach the real clock.
       await new Promise(setImmediate);
@@ -235,35 +217,23 @@ class CallsSimulation {
     }
   }
 
-  async runToResult(): Promise<SimRunResult> {
-    const { world, site, context, faults } = this;
-    const failure = await this.findFailure();
-    const { checks, clusterChecks } = site.cluster;
+  get failurePrefix(): string {
+    return `${this.context.clientKind} client, ${scenarioKindOf(this.world.seed)}: `;
+  }
+
+  get counts(): Partial<SimRunCounts> {
+    const { world, site, context } = this;
+    const { elections, configurations, splits, mapChanges } = countClusterWork([site.cluster]);
     const scenario = scenarioKindOf(world.seed);
     const injected = Object.fromEntries(site.injectors.flatMap((injector) => [...injector.injectedCounts]));
     return {
-      seed: world.seed,
-      failure,
-      faults,
       injected: scenario === 'faults' || scenario === 'healthy' ? injected : { [scenario]: 1 },
       operations: { ...context.ledger.counts, proven: 0, aged: 0 },
       checked: site.checkedCount,
-      elections: checks.electionCount,
-      configurations: checks.configurationCount,
-      splits: checks.splitCount,
-      mapChanges: clusterChecks.changes.length,
-      snapshots: 0,
-      entriesReadBack: 0,
-      repairs: 0,
-      valueFiles: 0,
-      indexChecks: 0,
-      leaderless: { writes: 0, reads: 0 },
-      watches: { answers: 0, events: 0, caughtUp: 0, resets: 0 },
-      transactions: zeroTransactionCounts,
-      history: [],
-      events: world.eventCount,
-      virtualMs: Math.round(world.nowMs),
-      digest: world.digest,
+      elections,
+      configurations,
+      splits,
+      mapChanges,
     };
   }
 }

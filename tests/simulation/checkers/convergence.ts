@@ -16,6 +16,7 @@ import {
 } from '../../../src/storage/state-machine/records/keys.js';
 import { checkHistory, type OperationRecord } from '../../harness/checker/index.js';
 import type { SimNode } from '../world/sim-node.js';
+import type { SimWorld } from '../world/world.js';
 import { Violation } from './raft-checks.js';
 
 /** Applied entries are in the engine after this delay: a batch gathers for 250 ms. */
@@ -27,6 +28,18 @@ const requestTag = 0x71;
 /** The key tag of the records of cross-shard transactions. */
 const transactionTag = 0x74;
 const comparedTags: readonly unknown[] = [dataTag, indexTag, requestTag, transactionTag];
+
+/** Runs the world until the condition holds. If it does not by `endMs`, that is a liveness violation. */
+export async function runUntilMet(
+  world: SimWorld,
+  endMs: number,
+  condition: () => boolean,
+  describe: () => string,
+  checkEveryMs = 0,
+): Promise<void> {
+  await world.runUntil(endMs, world.throttle(checkEveryMs, condition));
+  if (!condition()) throw new Violation('liveness', describe());
+}
 
 /** Whether each shard that the map places on this node has a running voter on it. */
 export function hasAllVoters(node: SimNode): boolean {
@@ -42,8 +55,8 @@ export function hasAllVoters(node: SimNode): boolean {
   );
 }
 
-/** Promotes learners back to voters, so that the run ends with its initial membership. */
-export function restoreMembership(nodes: readonly SimNode[]): void {
+/** Keeps promoting learners back to voters, so that the run ends with its initial membership. */
+export function restoreMembership(world: SimWorld, nodes: readonly SimNode[]): void {
   for (const node of nodes) {
     for (const group of node.host?.replicas() ?? []) {
       const { raft } = group;
@@ -60,6 +73,7 @@ export function restoreMembership(nodes: readonly SimNode[]): void {
       });
     }
   }
+  world.schedule(200, () => restoreMembership(world, nodes));
 }
 
 /** Whether every replica is a voter and has applied its shard's whole log. */

@@ -1,6 +1,6 @@
 /**
  * A scripted scenario in the deterministic simulation: a cluster, clients, and faults at exact moments. The checks of
- * `checks.ts` run after every event. At the end all faults are healed: the cluster must recover, its replicas must hold
+ * `raft-checks.ts` run after every event. At the end all faults are healed: the cluster must recover, its replicas must hold
  * the same bytes, and the history must be linearizable.
  *
  * `scenario(options, body)` builds one test. It runs the script under a few seeds, and prints a failing seed with the
@@ -11,7 +11,7 @@ import { nodeId, type ShardId } from '../../../src/base/index.js';
 import { foundingMap } from '../../../src/node/cluster/index.js';
 import type { RaftGroup } from '../../../src/node/multiraft/groups/group.js';
 import type { HostLimits } from '../../../src/node/multiraft/groups/options.js';
-import { arcIndexAt, initHash, ringHash } from '../../../src/protocol/ring/index.js';
+import { arcIndexAt, ringHash } from '../../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
 import type { RaftOptions } from '../../../src/raft/index.js';
 import type { OperationRecord } from '../../harness/checker/index.js';
@@ -29,17 +29,14 @@ import {
   hasConverged,
   restoreMembership,
 } from '../checkers/convergence.js';
-import { RaftChecks, Violation } from '../checkers/raft-checks.js';
-import { SimClientWorkload, type WorkloadOptions } from '../workloads/client-workload.js';
+import { RaftChecks } from '../checkers/raft-checks.js';
 import { bucketsWith, withBuckets } from '../workloads/leaderless-buckets.js';
 import { Network } from '../world/network.js';
 import { noDiskFaults } from '../world/sim-disk.js';
 import { SimNode, type SimNodeSettings } from '../world/sim-node.js';
-import { SimProcess } from '../world/sim-process.js';
 import { TrafficMonitor } from '../world/traffic.js';
-import { SimWorld } from '../world/world.js';
+import { BaseScenario, scenarioTest } from './base-scenario.js';
 import { ScenarioClient, scenarioBucket } from './scenario-client.js';
-import { scenarioSeeds } from './scenario-seeds.js';
 
 export type ScenarioOptions = {
   readonly nodes?: number;
@@ -89,31 +86,23 @@ export const defaultHostLimits: HostLimits = {
 
 /** The maximum time for a cluster to recover after the faults end. */
 const maxRecoveryMs = 30_000;
-const maxReportedLines = 40;
 
-export class Scenario {
-  readonly world: SimWorld;
+export class Scenario extends BaseScenario {
   readonly network: Network;
   readonly traffic: TrafficMonitor;
   readonly checks: RaftChecks;
   readonly map: ClusterMap;
   readonly nodes: readonly SimNode[];
   readonly shards: number;
-  /** The trace, one line per event. */
-  readonly traceLines: string[] = [];
-  /** The default client. A scenario may create more. */
   readonly client: ScenarioClient;
   private readonly clients: ScenarioClient[] = [];
-  private readonly workloads: SimClientWorkload[] = [];
-  private lastStamp = 0;
-  private readonly logTriggers: { readonly text: string; readonly action: (node: SimNode) => void }[] = [];
 
   constructor(
-    readonly seed: number,
+    seed: number,
     private readonly options: ScenarioOptions,
   ) {
-    const world = new SimWorld(seed);
-    this.world = world;
+    super(seed, { keys: 6, thinkMs: 20, timeoutMs: 3000 });
+    const { world, trace } = this;
     this.network = new Network(world);
     this.traffic = new TrafficMonitor(this.network);
     this.checks = new RaftChecks(
@@ -144,8 +133,6 @@ export class Scenario {
       cacheBytes: options.cacheBytes ?? 100_000,
       cpu: options.cpu,
     };
-    const trace = (node: string, event: string, fields: Readonly<Record<string, unknown>> = {}): void =>
-      this.trace(node, event, fields);
     const deps = { world, network: this.network, checks: this.checks, map: this.map, settings, trace };
     this.nodes = ids.map((id) => new SimNode(id, deps));
     world.afterEvent = (processName) => {
@@ -155,16 +142,12 @@ export class Scenario {
     this.client = this.newClient('c1');
   }
 
-  private trace(name: string, event: string, fields: Readonly<Record<string, unknown>>): void {
-    this.traceLines.push(
-      `${this.world.nowMs.toFixed(2).padStart(9)} ${name.padEnd(5)} ${event} ${JSON.stringify(fields)}`,
-    );
-    const node = this.nodes.find(({ id }) => id === name);
-    for (const trigger of [...this.logTriggers]) {
-      if (!event.includes(trigger.text) || node === undefined) continue;
-      this.logTriggers.splice(this.logTriggers.indexOf(trigger), 1);
-      this.world.schedule(0, () => trigger.action(node));
-    }
+  protected get machines(): readonly SimNode[] {
+    return this.nodes;
+  }
+
+  protected describe(): string {
+    return describeNodes(this.nodes);
   }
 
   /** Waits until every node runs, every shard has its preferred leader, and the client is connected. */
@@ -239,40 +222,6 @@ export class Scenario {
     return this.followers(shardId)[0] as SimNode;
   }
 
-  runFor(ms: number): Promise<void> {
-    return this.world.runUntil(this.world.nowMs + ms);
-  }
-
-  /** Runs until the condition holds; returns the milliseconds that took. */
-  async until(condition: () => boolean, maxMs: number, description: string): Promise<number> {
-    const startMs = this.world.nowMs;
-    await this.world.runUntil(startMs + maxMs, condition);
-    if (condition()) return this.world.nowMs - startMs;
-    throw new Violation('liveness', `not within ${maxMs} ms: ${description}; ${describeNodes(this.nodes)}`);
-  }
-
-  /** Runs until the promise is settled. */
-  async wait<T>(promise: Promise<T>, maxMs = 60_000): Promise<T> {
-    let isSettled = false;
-    const onSettled = (): void => {
-      isSettled = true;
-    };
-    promise.then(onSettled, onSettled);
-    await this.until(() => isSettled, maxMs, 'an operation is answered');
-    return promise;
-  }
-
-  /** Writes and waits; returns the milliseconds that took. */
-  async put(key: string, value: string): Promise<number> {
-    const startMs = this.world.nowMs;
-    await this.wait(this.client.put(key, value));
-    return this.world.nowMs - startMs;
-  }
-
-  get(key: string, consistency?: 'linearizable' | 'lease'): Promise<string | null> {
-    return this.wait(this.client.get(key, consistency));
-  }
-
   /** Fills a shard: `count` values of `bytes` each, one after another, so that each has an entry of its own. */
   async fill(count: number, bytes: number, name = 'filler', shardId: ShardId = this.shard): Promise<void> {
     for (let n = 0; n < count; n++) {
@@ -288,8 +237,7 @@ export class Scenario {
   }
 
   newClient(name: string, hostNode?: SimNode): ScenarioClient {
-    const { world, network } = this;
-    const nextStamp = (): number => this.lastStamp++;
+    const { world, network, nextStamp } = this;
     const { timeoutMs = 10_000 } = this.options;
     const hostOption = hostNode === undefined ? {} : { hostNode };
     const clientNumber = this.clients.length + 1;
@@ -298,43 +246,18 @@ export class Scenario {
     return client;
   }
 
-  /** Runs random operations until `finish`. */
-  startWorkload(options: Partial<WorkloadOptions> = {}): SimClientWorkload {
-    const clientNumber = 100 + this.workloads.length;
-    const process = new SimProcess(`w${clientNumber}`, this.world, { rate: 1, wallOffsetMs: 0 });
-    const bus = this.network.connect(process.name, process);
-    const defaults = {
-      cluster: 'sim',
-      bucket: scenarioBucket,
-      keys: 6,
-      concurrency: 2,
-      thinkMs: 20,
-      leaseShare: 0.3,
-      quorumShare: 0.2,
-      singleReplicaShare: 0.1,
-      largeShare: 0.1,
-    };
-    const fullOptions = { ...defaults, timeoutMs: 3000, ...options };
-    const workload = new SimClientWorkload(clientNumber, this.world, process, bus, fullOptions, () => this.lastStamp++);
-    this.workloads.push(workload);
-    workload.start();
-    return workload;
-  }
-
   private get processNames(): readonly string[] {
-    const workloads = this.workloads.map((_, index) => `w${100 + index}`);
-    return [...this.nodes.map(({ id }) => id as string), ...this.clients.map(({ name }) => name), ...workloads];
+    return [
+      ...this.nodes.map(({ id }) => id as string),
+      ...this.clients.map(({ name }) => name),
+      ...this.workloadNames,
+    ];
   }
 
   /** Partitions the two sides. The NATS servers notice after the delay, or never. */
   partition(side: readonly string[], otherSide: readonly string[], noticedAfterMs = Number.POSITIVE_INFINITY): void {
     this.trace('fault', `cut ${side.join(' ')} from ${otherSide.join(' ')}`, { noticedAfterMs });
-    for (const a of side) {
-      for (const b of otherSide) {
-        this.network.cutLink(a, b, noticedAfterMs);
-        this.network.cutLink(b, a, noticedAfterMs);
-      }
-    }
+    this.cutLinks(side, otherSide, noticedAfterMs);
   }
 
   /** Partitions these processes from all others. */
@@ -343,34 +266,18 @@ export class Scenario {
     this.partition(side, otherNames, noticedAfterMs);
   }
 
-  healPartitions(): void {
-    this.trace('fault', 'all links mended', {});
-    this.network.healAllLinks();
-  }
-
   /** Hangs the node's log writes for that long. */
   hangDisk(node: SimNode, forMs: number): void {
     this.trace('fault', `the disk of ${node.id} hangs`, { forMs });
     node.machine.faults.hangsUntilMs = this.world.nowMs + forMs;
   }
 
-  /** How often this text was logged. */
-  logCount(text: string): number {
-    return this.traceLines.filter((line) => line.includes(text)).length;
-  }
-
-  /** The first time that a node logs this text, runs the action on that node as a separate event. */
-  whenLogged(text: string, action: (node: SimNode) => void): void {
-    this.logTriggers.push({ text, action });
-  }
-
   get history(): readonly OperationRecord[] {
     return [...this.clients.flatMap(({ history }) => history), ...this.workloads.flatMap(({ history }) => history)];
   }
 
-  /** Heals all faults, and checks recovery, convergence and linearizability. */
   async finish(): Promise<void> {
-    this.trace('fault', 'all faults end', {});
+    this.trace('fault', 'all faults end');
     this.traffic.rules.clear();
     this.logTriggers.length = 0;
     this.network.healAllLinks();
@@ -381,11 +288,7 @@ export class Scenario {
       node.start();
     }
     for (const workload of this.workloads) workload.stop();
-    const restore = (): void => {
-      restoreMembership(this.nodes);
-      this.world.schedule(200, restore);
-    };
-    restore();
+    restoreMembership(this.world, this.nodes);
     const isSettled = (): boolean => this.workloads.every(({ isIdle }) => isIdle) && hasConverged(this.nodes);
     await this.until(isSettled, maxRecoveryMs, 'the cluster comes back and agrees');
     const keys = new Set(this.history.map(({ key }) => key));
@@ -401,20 +304,12 @@ export class Scenario {
 const defaultSeeds = [1, 2, 3];
 
 /** Builds a test that runs the scenario, with its final checks, under each seed that `scenarioSeeds` selects. */
-export const scenario =
-  (options: ScenarioOptions, body: (t: ExecutionContext, s: Scenario) => Promise<void>) =>
-  async (t: ExecutionContext): Promise<void> => {
-    await initHash();
-    for (const seed of scenarioSeeds(options.seeds ?? defaultSeeds)) {
-      const s = new Scenario(seed, options);
-      try {
-        await s.start();
-        await body(t, s);
-        await s.finish();
-      } catch (error) {
-        t.log(`seed ${seed}; the last of what happened:\n${s.traceLines.slice(-maxReportedLines).join('\n')}`);
-        throw error;
-      }
-    }
-    t.pass();
-  };
+export const scenario = (options: ScenarioOptions, body: (t: ExecutionContext, s: Scenario) => Promise<void>) =>
+  scenarioTest(
+    options.seeds ?? defaultSeeds,
+    (seed) => new Scenario(seed, options),
+    async (t, s) => {
+      await s.start();
+      await body(t, s);
+    },
+  );

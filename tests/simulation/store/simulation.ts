@@ -1,21 +1,18 @@
 /**
- * One seeded run of the whole store. The seed draws the enabled features, the bucket settings, the operator's actions
+ * The simulation of the whole store. The seed draws the enabled features, the bucket settings, the operator's actions
  * and the faults. All workloads use the same buckets, and their clients outlive every fault (docs/internals/testing.md).
  */
-import { crc32 } from 'node:zlib';
-import { messageOf } from '../../../src/base/index.js';
-import { initHash } from '../../../src/protocol/ring/index.js';
 import { defaultSessionLimits } from '../../../src/storage/state-machine/sessions/sessions.js';
 import { gzip } from '../../../src/tools/backup/data-files/gzip.js';
 import { syncGzip } from '../../support/backup/sync-gzip.js';
-import { Violation } from '../checkers/raft-checks.js';
-import { drawNodeSettings, smallValueLimits } from '../cluster-settings.js';
 import { defaultClusterKinds } from '../cluster-simulation.js';
-import type { SimRunOptions, SimRunResult } from '../run.js';
-import { zeroTransactionCounts } from '../workloads/transaction-load.js';
+import { countClusterWork, type SimContext, type Simulation } from '../driver.js';
+import { drawNodeSettings, smallValueLimits } from '../node-settings.js';
+import type { SimRunCounts } from '../run.js';
+import { WorkloadSet } from '../workloads/workload.js';
 import { isAction, type SimFault } from '../world/faults/faults.js';
 import { useSequentialUuids } from '../world/uuids.js';
-import { SimWorld } from '../world/world.js';
+import type { SimTrace, SimWorld } from '../world/world.js';
 import { FinalChecks } from './checkers/final-checks.js';
 import { checkReception } from './checkers/reception.js';
 import { checkTables } from './checkers/tables.js';
@@ -28,41 +25,32 @@ import { machinesPerSite, SimSite } from './site.js';
 import { checkIntervalMs } from './workloads/lease-load.js';
 import { StoreWorkloads } from './workloads/workloads.js';
 
-export async function runStoreSeed(seed: number, options: SimRunOptions = {}): Promise<SimRunResult> {
-  await initHash();
-  const originalGzip = { ...gzip };
-  Object.assign(gzip, syncGzip);
-  const restoreUuids = useSequentialUuids();
-  try {
-    return await new StoreSimulation(seed, options).runToResult();
-  } finally {
-    Object.assign(gzip, originalGzip);
-    restoreUuids();
-  }
-}
-
 const smallUpkeep = { removals: { maxRecords: 48, maxBytes: 1500 }, minHintsPerPass: 8 };
 
-class StoreSimulation {
+export class StoreSimulation implements Simulation {
+  readonly faults: readonly SimFault[];
+  readonly workloads: WorkloadSet;
   private readonly world: SimWorld;
-  private readonly run: StoreRun;
+  private readonly trace: SimTrace;
+  private readonly state: StoreRun;
   private readonly sites: readonly SimSite[];
   private readonly mirroring: Mirroring | undefined;
   private readonly operator: Operator;
-  private readonly workloads: StoreWorkloads;
-  private readonly faults: readonly SimFault[];
+  private readonly finalChecks: FinalChecks;
+  private readonly load: StoreWorkloads;
   private readonly faultPhaseMs: number;
 
-  constructor(
-    private readonly seed: number,
-    private readonly options: SimRunOptions,
-  ) {
-    const world = new SimWorld(seed);
+  constructor({ world, options, trace, defer }: SimContext) {
+    const originalGzip = { ...gzip };
+    Object.assign(gzip, syncGzip);
+    defer(() => Object.assign(gzip, originalGzip));
+    defer(useSequentialUuids());
     this.world = world;
+    this.trace = trace;
     const features = drawFeatures(world, options.preset ?? {});
     const rememberedMs = world.pick([8000, defaultSessionLimits.idleMs]);
     const run = new StoreRun(world, features, new FeatureEffects(), rememberedMs);
-    this.run = run;
+    this.state = run;
     this.trace('run', 'features', {
       on: [...features],
       rememberedMs,
@@ -74,8 +62,10 @@ class StoreSimulation {
     this.sites = mirrorSite === undefined ? [firstSite] : [firstSite, mirrorSite];
     if (mirrorSite !== undefined) firstSite.clients.push(...mirrorSite.cluster.nodes.map(({ id }) => id));
     this.mirroring = mirrorSite && new Mirroring(run, firstSite, mirrorSite);
-    this.operator = new Operator(this.run, firstSite, this.mirroring);
-    this.workloads = new StoreWorkloads(run, this.sites);
+    this.operator = new Operator(run, firstSite, this.mirroring);
+    this.finalChecks = new FinalChecks(run, this.sites);
+    this.load = new StoreWorkloads(run, this.sites, this.finalChecks);
+    this.workloads = new WorkloadSet([this.load]);
     this.faultPhaseMs = world.pick([5000, 8000, 12_000]);
     const drawnFaults = drawPlan(run, this.faultPhaseMs, options.kinds ?? defaultClusterKinds);
     this.faults = options.faults ?? drawnFaults;
@@ -83,15 +73,8 @@ class StoreSimulation {
     this.startContinuousChecks();
   }
 
-  private readonly trace = (node: string, event: string, fields: Readonly<Record<string, unknown>> = {}): void => {
-    this.world.addToDigest(crc32(node + event));
-    this.options.onTrace?.(
-      `${this.world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${event} ${JSON.stringify(fields)}`,
-    );
-  };
-
   private createSite(name: string, source: SimSite | undefined): SimSite {
-    const { world, run, trace } = this;
+    const { world, state: run, trace } = this;
     const settings = {
       ...drawNodeSettings(world, run.has('value-files')),
       ...(run.has('value-files') && run.has('bulk') ? { valueLimits: smallValueLimits } : {}),
@@ -120,7 +103,7 @@ class StoreSimulation {
     const { world, sites } = this;
     const check = (): void => {
       for (const { eras, cluster } of sites) eras.settle(cluster);
-      this.workloads.leases.checkHolders();
+      this.load.leases.checkHolders();
       world.schedule(checkIntervalMs, check);
     };
     check();
@@ -135,9 +118,8 @@ class StoreSimulation {
     checkNextNode();
   }
 
-  private async runFaultPhase(): Promise<void> {
-    const { world, sites, operator, run } = this;
-    const finalChecks = new FinalChecks(run, sites);
+  async run(): Promise<void> {
+    const { world, sites, operator, finalChecks, state: run } = this;
     await finalChecks.until(() =>
       sites.every(({ cluster }) => cluster.map.level === run.firstLevel) ? undefined : 'the clusters are founded',
     );
@@ -152,11 +134,11 @@ class StoreSimulation {
     for (const { kind, atMs, strength } of this.faults)
       if (isAction(kind)) world.schedule(atMs, () => operator.perform(kind, strength));
     await world.runUntil(world.nowMs + this.faultPhaseMs);
+    await this.recover();
   }
 
   private async recover(): Promise<void> {
-    const { world, sites, operator, workloads, run } = this;
-    const finalChecks = new FinalChecks(run, sites);
+    const { world, sites, operator, workloads, load, finalChecks, state: run } = this;
     this.trace('fault', 'all faults end');
     for (const site of sites) site.endFaults();
     const untilOperator = (isDone: () => boolean, event: string): Promise<void> =>
@@ -171,7 +153,7 @@ class StoreSimulation {
     for (const site of sites) site.loadShare = 0.1;
     await untilOperator(() => !operator.isMakingMistakes, 'has an opportunity for each mistake');
     await operator.oldMachines?.untilWithdrawn(finalChecks);
-    run.isLoadRunning = false;
+    workloads.stop();
     // A rollback may have returned to the time between a bucket's removal and its recreation.
     operator.setUp();
     for (const site of sites) site.unblockSettling();
@@ -179,65 +161,29 @@ class StoreSimulation {
     await finalChecks.untilClustersSettle();
     await finalChecks.untilTransactionsEnd();
     this.trace('run', 'at rest');
-    await workloads.checkFinalState(finalChecks);
+    await workloads.check();
     await this.mirroring?.checkFinalState(finalChecks);
-    workloads.stop();
+    load.release();
     await finalChecks.untilLeasedKeysRemoved();
     await this.mirroring?.end(finalChecks);
     await finalChecks.untilLeasedKeysRemoved();
     await finalChecks.checkStates();
-    await finalChecks.checkEmptiedBuckets(workloads.survivors);
+    await finalChecks.checkEmptiedBuckets(load.survivors);
     const nodes = sites.flatMap(({ cluster }) => cluster.nodes);
     if (nodes.some(({ machine }) => machine.valueDisk.counts.writes > 0)) run.effects.recordClusterWide('value-files');
     await finalChecks.checkRemovedBuckets();
     await operator.oldMachines?.checkData(finalChecks);
   }
 
-  async runToResult(): Promise<SimRunResult> {
-    const { world, sites, run, workloads } = this;
-    let failure: SimRunResult['failure'];
-    try {
-      await this.runFaultPhase();
-      await this.recover();
-    } catch (error) {
-      const check = error instanceof Violation ? error.check : error instanceof Error ? error.name : 'error';
-      failure = { check, message: messageOf(error) };
-      this.options.onTrace?.(`FAILED ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`);
-    }
+  get counts(): Partial<SimRunCounts> {
+    const { sites, state: run } = this;
     const injected = new Map<string, number>([...this.operator.completedActions, ...run.mistakeCounts]);
-    for (const [kind, count] of sites.flatMap(({ injectors }) =>
-      injectors.flatMap((injector) => [...injector.injectedCounts]),
-    ))
-      injected.set(kind, (injected.get(kind) ?? 0) + count);
-    const sum = (valueOf: (site: SimSite) => number): number => sites.reduce((total, site) => total + valueOf(site), 0);
-    const counterTotal = (name: string): number =>
-      sum(({ cluster }) => cluster.nodes.reduce((total, { host }) => total + (host?.status.counters[name] ?? 0), 0));
+    for (const injector of sites.flatMap(({ injectors }) => injectors))
+      for (const [kind, count] of injector.injectedCounts) injected.set(kind, (injected.get(kind) ?? 0) + count);
     return {
-      seed: this.seed,
-      failure,
-      faults: this.faults,
+      ...countClusterWork(sites.map(({ cluster }) => cluster)),
       injected: Object.fromEntries(injected),
-      operations: { ...run.counts, proven: 0, aged: 0 },
-      checked: sum(({ checkedCount }) => checkedCount),
-      elections: sum(({ cluster }) => cluster.checks.electionCount),
-      entriesReadBack: counterTotal('catchUpEntriesRead'),
-      snapshots: counterTotal('snapshotsInstalled'),
-      configurations: sum(({ cluster }) => cluster.checks.configurationCount),
-      repairs: counterTotal('replicasRebuilt'),
-      mapChanges: sum(({ cluster }) => cluster.clusterChecks.changes.length),
-      splits: sum(({ cluster }) => cluster.checks.splitCount),
-      valueFiles: sum(({ cluster }) =>
-        cluster.nodes.reduce((total, { machine }) => total + machine.valueDisk.counts.removed, 0),
-      ),
-      leaderless: workloads.sets.counts,
-      watches: workloads.watchCounts,
-      transactions: zeroTransactionCounts,
-      indexChecks: 0,
-      history: [],
       pairs: run.effects.pairs,
-      events: world.eventCount,
-      virtualMs: Math.round(world.nowMs),
-      digest: world.digest,
     };
   }
 }

@@ -10,7 +10,7 @@ import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { featureLevelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
 import { checkLeases } from '../checkers/convergence.js';
 import type { KeptIndex } from '../checkers/forced-recovery.js';
-import { leadersSettingOf } from '../cluster-settings.js';
+import { leadersSettingOf } from '../node-settings.js';
 import { ClusterFaultInjector } from '../world/faults/cluster-fault-injector.js';
 import { FaultInjector } from '../world/faults/fault-injector.js';
 import type { SimFault } from '../world/faults/faults.js';

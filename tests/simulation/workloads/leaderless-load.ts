@@ -2,6 +2,7 @@
  * The leaderless workload and its final checks. After the faults end, replicas are equal, no acknowledged write is
  * lost, every node gives the same response, fallback replicas hold nothing, and nothing remains of deleted keys.
  */
+
 import { type ShardId, supports } from '../../../src/base/index.js';
 import type { CrdtObject } from '../../../src/node/leaderless/crdt/crdt-object.js';
 import { bucketOfName, keyOfName } from '../../../src/node/leaderless/replicas/object-key.js';
@@ -18,10 +19,12 @@ import { AdvertisedClockCheck } from '../checkers/advertised-clocks.js';
 import { LeaderlessClocks } from '../checkers/leaderless-clocks.js';
 import { describeWrite, LeaderlessLedger, type RecordedWrite } from '../checkers/leaderless-ledger.js';
 import { Violation } from '../checkers/raft-checks.js';
+import type { SimRunCounts } from '../run.js';
 import type { SimNode } from '../world/sim-node.js';
-import type { SimWorld } from '../world/world.js';
+import type { SimTrace, SimWorld } from '../world/world.js';
 import { leaderlessReplicasOf, leaderlessUnsettledReason, replicaNodesAmong } from './leaderless-buckets.js';
 import { type AcknowledgedWrite, LeaderlessClients, type LeaderlessLoadOptions } from './leaderless-clients.js';
+import type { Workload } from './workload.js';
 
 export type LeaderlessLoadDeps = {
   readonly world: SimWorld;
@@ -30,7 +33,7 @@ export type LeaderlessLoadDeps = {
   readonly members?: () => readonly SimNode[];
   readonly map: () => ClusterMap;
   readonly buckets: readonly MapBucket[];
-  readonly trace: (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
+  readonly trace: SimTrace;
 };
 
 const healthCheckIntervalMs = 25;
@@ -42,7 +45,7 @@ const dataTag = 0x64;
 const systemTag = 0x73;
 const dataHeaderBytes = 8;
 
-export class LeaderlessLoad {
+export class LeaderlessLoad implements Workload {
   readonly ledger: LeaderlessLedger;
   readonly clients: LeaderlessClients;
   private readonly advertisedClocks: AdvertisedClockCheck;
@@ -77,8 +80,8 @@ export class LeaderlessLoad {
     );
   }
 
-  get counts(): { readonly writes: number; readonly reads: number } {
-    return { writes: this.ledger.size, reads: this.clients.readCount };
+  get counts(): Pick<SimRunCounts, 'leaderless'> {
+    return { leaderless: { writes: this.ledger.size, reads: this.clients.readCount } };
   }
 
   start(): void {
@@ -90,6 +93,10 @@ export class LeaderlessLoad {
   }
 
   /** Call when the run ends, however it ends. */
+  stop(): void {
+    this.clients.stop();
+  }
+
   close(): void {
     this.ledger.close();
     this.advertisedClocks.close();
@@ -142,7 +149,7 @@ export class LeaderlessLoad {
   }
 
   /** Checks that no write is lost and that the replicas are equal. */
-  async checkFinalState(untilMs: number): Promise<void> {
+  async checkAtRest(untilMs: number): Promise<void> {
     const { world, buckets, nodes, members = nodes } = this.deps;
     let nextCheckMs = 0;
     let unsettledReason: string | undefined = '';

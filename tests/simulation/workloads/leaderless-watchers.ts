@@ -2,19 +2,21 @@
  * Watchers of leaderless buckets. Each maintains a local copy from any node's responses, using only the clocks of the
  * last response. Once the faults end and the replicas converge, each local copy must match them.
  */
+
 import { isRingraftError, type Random, randomBetween } from '../../../src/base/index.js';
 import type { WatchResponseEvent, WatchResult } from '../../../src/node/watch/index.js';
 import type { MapBucket } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { NodeWatchService, WatchServices } from '../world/watch-services.js';
-import type { SimWorld } from '../world/world.js';
+import type { SimTrace, SimWorld } from '../world/world.js';
 import { pageFormatOf } from './watch-load.js';
+import type { Workload } from './workload.js';
 
 export type LeaderlessWatchersDeps = {
   readonly world: SimWorld;
   readonly watchServices: WatchServices;
   readonly buckets: readonly MapBucket[];
-  readonly trace: (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
+  readonly trace: SimTrace;
 };
 
 const maxOverdueMs = 2500;
@@ -54,7 +56,7 @@ class LeaderlessWatcher {
   }
 }
 
-export class LeaderlessWatchers {
+export class LeaderlessWatchers implements Workload {
   private readonly random: Random;
   private readonly watchers: readonly LeaderlessWatcher[];
   private isStopped = false;
@@ -133,7 +135,7 @@ export class LeaderlessWatchers {
   }
 
   /** Call after the replicas have converged. */
-  async checkFinalState(): Promise<void> {
+  async checkAtRest(): Promise<void> {
     const { world, watchServices } = this.deps;
     this.isFinalCheck = true;
     const contentsByBucket = new Map<MapBucket, string>();

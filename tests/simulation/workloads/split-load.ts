@@ -1,13 +1,11 @@
-/** The additional workloads of runs with shard splits, and the admin commands that split. */
+/** The choice of additional workloads in runs with shard splits, and the admin commands that split. */
 import { type ClusterMap, defaultSplitPosition, type ManagerRequest } from '../../../src/protocol/wire/index.js';
 import { drawFaults, type FaultPlan, type SimFault, splitFaultKinds } from '../world/faults/faults.js';
-import type { SimCluster, SimClusterOptions } from '../world/sim-cluster.js';
-import type { SimNode } from '../world/sim-node.js';
-import { WatchServices } from '../world/watch-services.js';
+import type { SimClusterOptions } from '../world/sim-cluster.js';
 import type { SimWorld } from '../world/world.js';
-import { bankBucket, TransactionLoad } from './transaction-load.js';
+import { bankBucket } from './transaction-load.js';
 import { emailIndex } from './unique-members.js';
-import { WatchLoad, type WatchLoadDeps, watchedBucket } from './watch-load.js';
+import { watchedBucket } from './watch-load.js';
 
 const splitWorkloadKinds = ['nobody', 'watchers', 'transactions', 'leaderless'] as const;
 export type SplitWorkloadKind = (typeof splitWorkloadKinds)[number];
@@ -50,54 +48,10 @@ export function splitBucketsOf(workloadKind: SplitWorkloadKind | undefined): Non
   return workloadKind === 'transactions' ? [{ id: bankBucket.id, name: bankBucket.name }] : [];
 }
 
-export class SplitLoad {
-  readonly watches: WatchLoad | undefined;
-  readonly transactions: TransactionLoad | undefined;
-
-  /** `watchServices` is given if other watchers use it too, because a node can have only one watch service. */
-  constructor(
-    workloadKind: SplitWorkloadKind,
-    world: SimWorld,
-    cluster: SimCluster,
-    trace: WatchLoadDeps['trace'],
-    private readonly watchServices?: WatchServices,
-  ) {
-    const { network } = cluster;
-    if (workloadKind === 'transactions')
-      this.transactions = new TransactionLoad({ world, network, nodes: () => cluster.members });
-    if (workloadKind !== 'watchers') return;
-    this.watchServices ??= new WatchServices(world);
-    const watches = new WatchLoad({ world, network, watchServices: this.watchServices, map: () => cluster.map, trace });
-    this.watches = watches;
-    const { afterEvent } = world;
-    world.afterEvent = (processName) => {
-      afterEvent(processName);
-      const node = cluster.nodes.find(({ id }) => id === processName);
-      if (node !== undefined) watches.observe(node);
-    };
-  }
-
-  startOn(node: SimNode): void {
-    this.watchServices?.startOn(node);
-    this.transactions?.startOn(node);
-  }
-
-  start(): void {
-    this.watches?.start();
-    this.transactions?.start();
-  }
-
-  /** The next admin command that this workload needs, or undefined. */
-  nextCommand({ buckets }: ClusterMap): ManagerRequest | undefined {
-    if (this.transactions === undefined) return undefined;
-    const [index] = buckets.find(({ id }) => id === bankBucket.id)?.indexes ?? [];
-    const names = { name: bankBucket.name, index: emailIndex.name };
-    if (index === undefined) return { op: 'createIndex', ...names, on: emailIndex.on, unique: true };
-    return index.unique === 'kept' ? undefined : { op: 'setUnique', ...names, unique: 'kept' };
-  }
-
-  async checkFinalState(): Promise<void> {
-    await this.watches?.checkFinalState();
-    await this.transactions?.checkFinalState();
-  }
+/** The next admin command toward the unique index that the transactions need, or undefined once it exists. */
+export function nextIndexCommand({ buckets }: ClusterMap): ManagerRequest | undefined {
+  const [index] = buckets.find(({ id }) => id === bankBucket.id)?.indexes ?? [];
+  const names = { name: bankBucket.name, index: emailIndex.name };
+  if (index === undefined) return { op: 'createIndex', ...names, on: emailIndex.on, unique: true };
+  return index.unique === 'kept' ? undefined : { op: 'setUnique', ...names, unique: 'kept' };
 }

@@ -17,6 +17,7 @@ import { SimProcess } from '../world/sim-process.js';
 import type { SimWorld } from '../world/world.js';
 import { BackupLoad } from './backup-load.js';
 import { emailIndex, UniqueMembers } from './unique-members.js';
+import type { Workload } from './workload.js';
 
 export const bankBucket: MapBucket = normalizeBucket({
   id: 3 as MapBucket['id'],
@@ -36,7 +37,7 @@ const hangTimeoutMs = 10_000;
 const bankName = bankBucket.name;
 const textOf = (value: Buffer | undefined): string => value?.toString() ?? '';
 
-export class TransactionLoad {
+export class TransactionLoad implements Workload {
   private readonly random: Random;
   private readonly ledger: TransferLedger;
   /** Transfers that no client repeats. */
@@ -50,7 +51,7 @@ export class TransactionLoad {
   private readonly clientProcesses = new Set<SimProcess>();
   private client: RingraftClient | undefined;
   private duplicateCount = 0;
-  readonly counts = { ...zeroTransactionCounts };
+  readonly counts = { transactions: { ...zeroTransactionCounts } };
 
   constructor(private readonly deps: TransactionLoadDeps) {
     this.random = deps.world.fork();
@@ -161,8 +162,8 @@ export class TransactionLoad {
   stop(): void {
     this.isStopped = true;
     this.backups.stop();
-    this.counts.backups = this.backups.completedBackups;
-    this.counts.increments = this.backups.incrementalCopies;
+    this.counts.transactions.backups = this.backups.completedBackups;
+    this.counts.transactions.increments = this.backups.incrementalCopies;
   }
 
   get isIdle(): boolean {
@@ -222,11 +223,11 @@ export class TransactionLoad {
     const request = this.ledger.requestFor(transfer);
     try {
       const { succeeded } = await client.transact(bankName, request, { requestId: transfer.name });
-      this.counts[succeeded ? 'done' : 'refused']++;
+      this.counts.transactions[succeeded ? 'done' : 'refused']++;
       this.failIfProblem('as told', this.ledger.recordOutcome(transfer, succeeded ? 'done' : 'not done'));
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.counts.unknown++;
+      this.counts.transactions.unknown++;
       const isNotDone =
         error.code === 'BAD_REQUEST' || (this.unrepeatedTransfers.has(transfer) && error.happened === 'no');
       if (isNotDone) this.failIfProblem('as told', this.ledger.recordOutcome(transfer, 'not done'));
@@ -249,7 +250,7 @@ export class TransactionLoad {
     const { ledger } = this;
     const minPaidIn = ledger.confirmedDeposits;
     const entries = await client.getTogether(bankName, ledger.accounts);
-    this.counts.totals++;
+    this.counts.transactions.totals++;
     const amounts = entries.map((entry) => Number(textOf(entry?.value)));
     this.failIfProblem('total', ledger.validateTotal(amounts, minPaidIn));
   }
@@ -265,7 +266,7 @@ export class TransactionLoad {
   }
 
   /** Call after all faults and all clients have ended. */
-  async checkFinalState(): Promise<void> {
+  async check(): Promise<void> {
     const { world } = this.deps;
     let isChecked = false;
     this.checkJournals().then(

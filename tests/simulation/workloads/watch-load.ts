@@ -31,7 +31,8 @@ import type { Network } from '../world/network.js';
 import type { SimNode } from '../world/sim-node.js';
 import { SimProcess } from '../world/sim-process.js';
 import type { NodeWatchService, WatchServices } from '../world/watch-services.js';
-import type { SimWorld } from '../world/world.js';
+import type { SimTrace, SimWorld } from '../world/world.js';
+import type { Workload } from './workload.js';
 
 export const watchedBucket: MapBucket = normalizeBucket({ id: 2 as MapBucket['id'], name: 'watched' });
 
@@ -42,7 +43,7 @@ export type WatchLoadDeps = {
   readonly network: Network;
   readonly watchServices: WatchServices;
   readonly map: () => ClusterMap;
-  readonly trace: (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
+  readonly trace: SimTrace;
 };
 
 type AppliedChange = {
@@ -276,7 +277,7 @@ class CheckedWatcher {
   }
 }
 
-export class WatchLoad {
+export class WatchLoad implements Workload {
   readonly oracle = new ChangeOracle();
   private readonly random: Random;
   private readonly watchers: CheckedWatcher[] = [];
@@ -286,7 +287,7 @@ export class WatchLoad {
   private isWriting = true;
   private valueCount = 0;
   latestMs = 0;
-  readonly counts = { ...zeroWatchCounts };
+  readonly counts = { watches: { ...zeroWatchCounts } };
 
   constructor(private readonly deps: WatchLoadDeps) {
     this.random = deps.world.fork();
@@ -424,10 +425,10 @@ export class WatchLoad {
                 ...response,
                 events: events.map(({ key, revision }) => `${key} ${revision}`),
               });
-              this.counts.answers++;
-              this.counts.events += events.length;
-              if (response.isCaughtUp) this.counts.caughtUp++;
-              if (response.isReset) this.counts.resets++;
+              this.counts.watches.answers++;
+              this.counts.watches.events += events.length;
+              if (response.isCaughtUp) this.counts.watches.caughtUp++;
+              if (response.isReset) this.counts.watches.resets++;
               watcher.onResponse(events, response, requiredRevisions);
             }),
           (error: unknown) =>
@@ -445,7 +446,7 @@ export class WatchLoad {
   }
 
   /** Checks that every watcher gets everything after the faults end. */
-  async checkFinalState(): Promise<void> {
+  async check(): Promise<void> {
     const { world } = this.deps;
     this.stopWriting();
     await world.runUntil(world.nowMs + 2000);

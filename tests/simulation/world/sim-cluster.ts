@@ -438,6 +438,11 @@ export class SimCluster {
       })
       .join('');
   }
+
+  /** As `describe`, after the reason why the cluster is not at rest. */
+  describeWithReason(): string {
+    return `${this.unsettledReason() ?? 'the cluster is at rest'}${this.describe()}`;
+  }
 }
 
 const dataTag = 0x64;

@@ -49,7 +49,7 @@ import { delaySnapshots } from './retention.js';
 import { SimMachine } from './sim-disk.js';
 import { type ClockFault, SimProcess } from './sim-process.js';
 import { valueDirectory } from './value-disk.js';
-import type { SimWorld } from './world.js';
+import type { SimTrace, SimWorld } from './world.js';
 
 export type SimNodeSettings = {
   readonly raft: HostOptions['raft'];
@@ -71,7 +71,7 @@ export type SimNodeDeps = {
   readonly checks: RaftChecks;
   readonly map: ClusterMap;
   readonly settings: SimNodeSettings;
-  readonly trace: (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
+  readonly trace: SimTrace;
   /** When the feature level rises to 2. Each node learns of it a little later, and again after each restart. */
   readonly levelRisesAtMs?: number;
   /** Later maps, each with the time from which nodes learn of it. Every incarnation starts with the first map. */

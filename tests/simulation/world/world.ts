@@ -16,6 +16,12 @@ type WorldEvent = {
 
 export type ScheduledHandle = { cancel(): void };
 
+/** Records an event of a process. */
+export type SimTrace = (node: string, event: string, fields?: Readonly<Record<string, unknown>>) => void;
+
+export const formatTraceLine = ({ nowMs }: SimWorld, ...[node, event, fields = {}]: Parameters<SimTrace>): string =>
+  `${nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${event} ${JSON.stringify(fields)}`;
+
 export class SimWorld {
   nowMs = 0;
   eventCount = 0;
@@ -90,6 +96,18 @@ export class SimWorld {
 
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => this.schedule(ms, resolve));
+  }
+
+  /** Wraps a costly condition, so that it is evaluated at most once in each interval. */
+  throttle(intervalMs: number, condition: () => boolean): () => boolean {
+    let nextCheckMs = 0;
+    let isMet = false;
+    return () => {
+      if (this.nowMs < nextCheckMs) return isMet;
+      nextCheckMs = this.nowMs + intervalMs;
+      isMet = condition();
+      return isMet;
+    };
   }
 
   /** Ends the run at once with this failure. */

@@ -31,7 +31,7 @@ export class FinalChecks {
     private readonly sites: readonly SimSite[],
   ) {}
 
-  /** Waits until `whatIsLeft` returns undefined. */
+  /** Waits until `findProblem` returns undefined. */
   async until(findProblem: () => string | undefined, withinMs = hangTimeoutMs, check = 'liveness'): Promise<void> {
     const { world } = this.run;
     const endMs = world.nowMs + withinMs;

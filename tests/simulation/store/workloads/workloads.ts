@@ -3,7 +3,10 @@
  * pausing. Two more applications at the first site may run transactions over both buckets, and another batches its
  * calls. Each site may have a JetStream client, and the first site a second one that does not wait for its writes.
  */
+
 import { pause } from '../../../../src/base/index.js';
+import type { SimRunCounts } from '../../run.js';
+import type { Workload } from '../../workloads/workload.js';
 import type { FinalChecks } from '../checkers/final-checks.js';
 import { ClientProgram, ignoreClientError } from '../program.js';
 import type { StoreRun } from '../run.js';
@@ -29,7 +32,7 @@ const maxBehindMs = 20_000;
 const callsPerBurst = 40;
 const burstMs = 3;
 
-export class StoreWorkloads {
+export class StoreWorkloads implements Workload {
   readonly survivors: ClientProgram[] = [];
   readonly leases: LeaseLoad;
   readonly sets: SetLoad;
@@ -46,6 +49,7 @@ export class StoreWorkloads {
   constructor(
     private readonly run: StoreRun,
     private readonly sites: readonly SimSite[],
+    private readonly finalChecks: FinalChecks,
   ) {
     this.leases = new LeaseLoad(run);
     this.sets = new SetLoad(run);
@@ -66,10 +70,15 @@ export class StoreWorkloads {
     );
   }
 
-  get watchCounts(): StoreWatchLoad['counts'] {
+  get counts(): Partial<SimRunCounts> {
     const sum = (name: keyof StoreWatchLoad['counts']): number =>
       this.watches.reduce((total, { counts }) => total + counts[name], 0);
-    return { answers: sum('answers'), events: sum('events'), caughtUp: sum('caughtUp'), resets: sum('resets') };
+    return {
+      operations: { ...this.run.counts, proven: 0, aged: 0 },
+      checked: this.sites.reduce((total, { checkedCount }) => total + checkedCount, 0),
+      leaderless: this.sets.counts,
+      watches: { answers: sum('answers'), events: sum('events'), caughtUp: sum('caughtUp'), resets: sum('resets') },
+    };
   }
 
   start(): void {
@@ -195,8 +204,12 @@ export class StoreWorkloads {
     this.run.effects.recordClusterWide('burst');
   }
 
-  async checkFinalState(finalChecks: FinalChecks): Promise<void> {
-    const { run, survivors } = this;
+  stop(): void {
+    this.run.isLoadRunning = false;
+  }
+
+  async check(): Promise<void> {
+    const { run, survivors, finalChecks } = this;
     this.writeOrder?.checkFinalState();
     for (const load of this.overlapLoads) load.checkFinalState();
     this.writes.checkFinalState();
@@ -218,7 +231,7 @@ export class StoreWorkloads {
   }
 
   /** Stops the watchers and makes lock holders release. */
-  stop(): void {
+  release(): void {
     for (const load of [...this.watches, ...this.jetStreams]) load.stop();
     this.leases.stop();
   }

@@ -1,10 +1,30 @@
-/** The node settings for one run of a self-managed cluster. */
+/** The node settings that a seed draws. */
 import type { ClusterSettings } from '../../src/protocol/wire/index.js';
 import type { ValueLimits } from '../../src/storage/value-files/index.js';
-import { timingChoices } from './host-simulation.js';
 import { retentionLimits, snapshotDelayMsOf, trimLimits } from './world/retention.js';
 import type { SimNodeSettings } from './world/sim-node.js';
 import type { SimWorld } from './world/world.js';
+
+/** Clocks may drift by 10 % either way. Every lease is shorter than the vote hold by more than that. */
+const timingChoices = [
+  { electionTimeoutMs: 1000, heartbeatIntervalMs: 50, voteHoldMs: 150, leaseMs: 110 },
+  { electionTimeoutMs: 400, heartbeatIntervalMs: 90, voteHoldMs: 200, leaseMs: 150 },
+  { electionTimeoutMs: 600, heartbeatIntervalMs: 250, voteHoldMs: 600, leaseMs: 450 },
+] as const;
+
+/** The sizes, in bytes, from which a seed picks. */
+type SizeChoices = Readonly<Record<'retention' | 'trim' | 'segment', readonly number[]>>;
+
+const hostSizes: SizeChoices = {
+  retention: [0, 1000, 20_000],
+  trim: [2000, 20_000, 200_000],
+  segment: [16 * 1024, 64 * 1024],
+};
+const clusterSizes: SizeChoices = {
+  retention: [1000, 20_000],
+  trim: [20_000, 200_000],
+  segment: [64 * 1024, 256 * 1024],
+};
 
 /** So small that nearly all values go to value files, and garbage collection runs constantly. */
 const valueLimits: ValueLimits = {
@@ -22,9 +42,17 @@ const valueLimits: ValueLimits = {
 /** Most values count as small: they go to value files only while garbage collection is not due, and so change places. */
 export const smallValueLimits: ValueLimits = { ...valueLimits, minValueBytes: 512 };
 
-export function drawNodeSettings(world: SimWorld, hasValueFiles = false): SimNodeSettings {
+/** For bare hosts. */
+export const drawHostSettings = (world: SimWorld): SimNodeSettings => drawSettings(world, hostSizes);
+
+/** For the whole nodes of a self-managed cluster. */
+export const drawNodeSettings = (world: SimWorld, hasValueFiles = false): SimNodeSettings => ({
+  ...(hasValueFiles ? { valueLimits } : {}),
+  ...drawSettings(world, clusterSizes),
+});
+
+function drawSettings(world: SimWorld, sizes: SizeChoices): SimNodeSettings {
   return {
-    ...(hasValueFiles ? { valueLimits } : {}),
     raft: {
       ...world.pick(timingChoices),
       maxAppendBytes: world.pick([300, 4000, 40_000]),
@@ -37,12 +65,12 @@ export function drawNodeSettings(world: SimWorld, hasValueFiles = false): SimNod
       maxValueBytes: 8192,
       maxInflightOperations: 1000,
       maxPendingWriteBytes: 1_000_000,
-      ...retentionLimits(world.pick([1000, 20_000])),
-      ...trimLimits(world.pick([20_000, 200_000])),
+      ...retentionLimits(world.pick(sizes.retention)),
+      ...trimLimits(world.pick(sizes.trim)),
       diskStallMs: world.pick([300, 2000]),
     },
     snapshotDelayMs: snapshotDelayMsOf(world.seed),
-    segmentBytes: world.pick([64 * 1024, 256 * 1024]),
+    segmentBytes: world.pick(sizes.segment),
     cacheBytes: world.pick([2000, 100_000]),
   };
 }

@@ -9,8 +9,8 @@ import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect, text } from '../../src/client/sdk/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
+import { type LinkDirection, PartitionableLink } from '../../src/tools/test-supervisor/partitionable-link.js';
 import { type MeasuredCluster, NotYet } from './cluster/measured-cluster.js';
-import { NodeLinks } from './cluster/node-links.js';
 import {
   bucket,
   type MeasurementContext,
@@ -23,6 +23,10 @@ import { formatMs, summaryOf } from './runner/statistics.js';
 
 const kinds = ['kill', 'stop', 'mute', 'deaf'] as const;
 type Kind = (typeof kinds)[number];
+
+const cutDirections: Readonly<Record<'mute' | 'deaf', LinkDirection>> = { mute: 'fromNode', deaf: 'toNode' };
+
+const natsFlagsOf = ({ port }: PartitionableLink): string[] => ['--nats', `nats://127.0.0.1:${port}`];
 
 const titles: Readonly<Record<Kind, string>> = {
   kill: 'killed',
@@ -73,7 +77,7 @@ class SilenceRun {
 
   constructor(
     private readonly measuredCluster: MeasuredCluster,
-    private readonly links: NodeLinks,
+    private readonly links: ReadonlyMap<string, PartitionableLink>,
     private readonly client: RingraftClient,
   ) {}
 
@@ -105,11 +109,11 @@ class SilenceRun {
 
   async runFault(kind: Kind, node: string, moreWrites: number): Promise<void> {
     const measuredCluster = this.measuredCluster;
-    const links = this.links;
+    const link = this.links.get(node) as PartitionableLink;
     const pid = measuredCluster.pidOf(node);
     if (kind === 'kill') measuredCluster.kill(node);
     else if (kind === 'stop') process.kill(pid, 'SIGSTOP');
-    else links.setPartition(node, kind, true);
+    else link.setCut(cutDirections[kind], true);
     this.firstMs[kind].push(await this.write());
     for (let remainingWrites = moreWrites; remainingWrites > 0; remainingWrites--) {
       await sleep(100);
@@ -117,17 +121,22 @@ class SilenceRun {
     }
     if (kind === 'kill') {
       await measuredCluster.waitForExit(node);
-      await measuredCluster.start(node, ['--nats', links.urlOf(node)]).servingMs;
+      await measuredCluster.start(node, natsFlagsOf(link)).servingMs;
     } else if (kind === 'stop') process.kill(pid, 'SIGCONT');
-    else links.setPartition(node, kind, false);
+    else link.setCut(cutDirections[kind], false);
     await measuredCluster.waitUntilCaughtUp(this.client);
   }
 }
 
 async function measure({ options, measuredCluster, log }: MeasurementContext<Options>): Promise<MeasurementResult> {
   const { nats } = measuredCluster.cluster;
-  const links = await NodeLinks.open(measuredCluster.nodeIds, nats.port);
-  for (const node of measuredCluster.nodeIds) measuredCluster.start(node, ['--nats', links.urlOf(node)]);
+  const links = new Map<string, PartitionableLink>();
+  for (const node of measuredCluster.nodeIds) {
+    // These nodes open no leaf connection.
+    const link = await PartitionableLink.open({ port: nats.port, leafPort: nats.port });
+    links.set(node, link);
+    measuredCluster.start(node, natsFlagsOf(link));
+  }
   const client = await measuredCluster.waitUntil(
     'a node answers',
     () => measuredCluster.cluster.client(operationTimeoutMs),
@@ -166,7 +175,7 @@ async function measure({ options, measuredCluster, log }: MeasurementContext<Opt
   await watchTask;
   await store.close();
   await inboxSpy.close();
-  await links.close();
+  for (const link of links.values()) await link.close();
   const rows = kinds.map((kind) => {
     const [first, later] = [summaryOf(silenceRun.firstMs[kind]), summaryOf(silenceRun.laterMs[kind])];
     return [titles[kind], first.count, ...[first.p50, first.max, targetMs, later.p50, later.max].map(formatMs)];

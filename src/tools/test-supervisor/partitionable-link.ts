@@ -3,11 +3,13 @@ import { systemClock, systemRandom } from '../../base/index.js';
 import { LinkProxy, ShapedLink, unshaped } from '../faults/index.js';
 import { type Broker, loopback } from './broker.js';
 
+export type LinkDirection = 'fromNode' | 'toNode';
+
 export class PartitionableLink {
   private constructor(
     private readonly proxy: LinkProxy,
     private readonly leafProxy: LinkProxy,
-    private readonly directions: readonly ShapedLink[],
+    private readonly directions: Readonly<Record<LinkDirection, ShapedLink>>,
   ) {}
 
   static async open(broker: Pick<Broker, 'port' | 'leafPort'>): Promise<PartitionableLink> {
@@ -16,7 +18,8 @@ export class PartitionableLink {
       const options = { listenHost: loopback, listenPort: 0, target: { host: loopback, port } };
       return LinkProxy.listen(options, { forward, backward }, systemClock);
     };
-    return new PartitionableLink(await proxyTo(broker.port), await proxyTo(broker.leafPort), [forward, backward]);
+    const directions = { fromNode: forward, toNode: backward };
+    return new PartitionableLink(await proxyTo(broker.port), await proxyTo(broker.leafPort), directions);
   }
 
   get port(): number {
@@ -28,7 +31,7 @@ export class PartitionableLink {
   }
 
   get isPartitioned(): boolean {
-    return this.directions.some(({ shape }) => shape.cut);
+    return Object.values(this.directions).some(({ shape }) => shape.cut);
   }
 
   /** Withholds all bytes without closing a connection, so that neither side is told. */
@@ -44,9 +47,19 @@ export class PartitionableLink {
     this.setPartitioned(false);
   }
 
-  private setPartitioned(cut: boolean): void {
-    for (const direction of this.directions) direction.setShape({ ...unshaped, cut });
+  private setPartitioned(isCut: boolean): void {
+    this.setCut('fromNode', isCut);
+    this.setCut('toNode', isCut);
+  }
+
+  /** Withholds the bytes of one direction, or lets them pass again, including those that were withheld. */
+  setCut(direction: LinkDirection, isCut: boolean): void {
+    this.directions[direction].setShape({ ...unshaped, cut: isCut });
     this.proxy.reshape();
     this.leafProxy.reshape();
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([this.proxy.close(), this.leafProxy.close()]);
   }
 }

@@ -6,7 +6,7 @@ import { noReplica, replicaId, type ShardId, shardId, systemClock } from '../../
 import { EntryType, type RaftEntry } from '../../../../src/raft/index.js';
 import { openWal, type Wal } from '../../../../src/storage/wal/index.js';
 import { fc } from '../../../support/fast-check.js';
-import { SimpleDisk } from '../../../support/storage/simple-disk.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
 import { commitLog, snapshotAt } from '../../../support/storage/wal-calls.js';
 import { until } from '../../../support/until.js';
 
@@ -19,8 +19,11 @@ const entry = (index: number, term: number, text = `e${index}.${term}`): RaftEnt
   data: Buffer.from(text),
 });
 
-const open = (disk: SimpleDisk, segmentBytes = 65_536): ReturnType<typeof openWal> =>
+const open = (disk: MemoryDisk, segmentBytes = 65_536): ReturnType<typeof openWal> =>
   openWal(disk, { directory: 'log', segmentBytes, clock: systemClock });
+
+/** The disk at the next start. Code that is still running keeps the old disk, and cannot change this one. */
+const afterCrash = (disk: MemoryDisk): MemoryDisk => MemoryDisk.fromImage(disk.image());
 
 const shape = (entries: readonly RaftEntry[]): string =>
   entries.map(({ index, term, data }) => `${index}/${term}/${data}`).join();
@@ -29,19 +32,19 @@ const texts = (wal: Wal, id: ShardId = shard): string[] =>
   (wal.recovered.get(id)?.entries ?? []).map(({ data }) => data.toString());
 
 test('committed groups, hard states and entries are recovered', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(2), snapshotAt(0, 0));
   wal.appendHardState(shard, { currentTerm: 3, votedFor: replicaId(2), commitIndex: 1 });
   wal.appendEntries(shard, [entry(1, 1), entry(2, 3)]);
   await commitLog(wal);
-  const group = (await open(disk.afterCrash())).recovered.get(shard);
+  const group = (await open(afterCrash(disk))).recovered.get(shard);
   t.like(group, { replicaId: 2, damage: undefined, hardState: { currentTerm: 3, votedFor: 2, commitIndex: 1 } });
   t.deepEqual(group?.entries, [entry(1, 1), entry(2, 3)]);
 });
 
 test('while free space is low the log uses small segments, and borrows the space for each', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const lent: number[] = [];
   const lend = <T>(bytes: number, create: () => Promise<T>): Promise<T> => {
     lent.push(bytes);
@@ -56,11 +59,11 @@ test('while free space is low the log uses small segments, and borrows the space
     await commitLog(wal);
   }
   t.deepEqual(lent, [524_288, 524_288]);
-  t.deepEqual(texts(await open(disk.afterCrash())), written);
+  t.deepEqual(texts(await open(afterCrash(disk))), written);
 });
 
 test('an entry without data reads back (the checksum of nothing must not restart the checksum)', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(shard, [{ index: 1, term: 1, type: EntryType.NoOp, data: Buffer.alloc(0) }]);
@@ -73,7 +76,7 @@ test('an entry without data reads back (the checksum of nothing must not restart
 });
 
 test('a later append replaces the suffix it overlaps', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   wal.appendEntries(shard, [entry(1, 1), entry(2, 1), entry(3, 1)]);
@@ -83,12 +86,12 @@ test('a later append replaces the suffix it overlaps', async (t) => {
 });
 
 test('commits that arrive during a write share the next one', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   await commitLog(wal);
-  const before = disk.writes;
-  disk.hold();
+  const before = disk.counts.writes;
+  disk.hold('writes');
   wal.appendEntries(shard, [entry(1, 1)]);
   const first = commitLog(wal);
   const order: number[] = [];
@@ -96,10 +99,10 @@ test('commits that arrive during a write share the next one', async (t) => {
     wal.appendEntries(shard, [entry(at + 2, 1)]);
     return commitLog(wal).then(() => order.push(at));
   });
-  disk.resume();
+  disk.release();
   await first;
   await Promise.all(rest);
-  t.is(disk.writes - before, 2, 'the one under way and one for all that came meanwhile');
+  t.is(disk.counts.writes - before, 2, 'the one under way and one for all that came meanwhile');
   t.deepEqual(
     order,
     [...order].sort((a, b) => a - b),
@@ -107,9 +110,9 @@ test('commits that arrive during a write share the next one', async (t) => {
 });
 
 test('pitfall 9: nothing is reported durable before the write is', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk);
-  disk.hold();
+  disk.hold('writes');
   let reported = false;
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   wal.commit(() => {
@@ -121,18 +124,17 @@ test('pitfall 9: nothing is reported durable before the write is', async (t) => 
 });
 
 test('pitfall 34: a failed write poisons the log, and nothing is retried', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   await commitLog(wal);
-  disk.writeError = Object.assign(new Error('I/O error'), { code: 'EIO' });
+  disk.failWrite = 1;
   wal.appendEntries(shard, [entry(1, 1)]);
   await t.throwsAsync(commitLog(wal), { message: /write-ahead log failed/ });
-  disk.writeError = undefined;
-  const before = disk.writes;
+  const before = disk.counts.writes;
   wal.appendEntries(shard, [entry(1, 1)]);
   await t.throwsAsync(commitLog(wal));
-  t.is(disk.writes, before);
+  t.is(disk.counts.writes, before);
 });
 
 for (const [name, fields] of Object.entries({
@@ -140,11 +142,12 @@ for (const [name, fields] of Object.entries({
   EDQUOT: { errno: -constants.errno.EDQUOT },
 })) {
   test(`a full disk makes commits wait, loses nothing, and heals: ${name}`, async (t) => {
-    const disk = new SimpleDisk();
+    const disk = new MemoryDisk();
     const wal = await open(disk, 4096);
     wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
     await commitLog(wal);
-    disk.createError = Object.assign(new Error('no space'), fields);
+    const create = disk.create.bind(disk);
+    disk.create = () => Promise.reject(Object.assign(new Error('no space'), fields));
     const large = 'x'.repeat(3000);
     let index = 0;
     let waiting = 0;
@@ -156,7 +159,7 @@ for (const [name, fields] of Object.entries({
     await sleep(50);
     await until('the log reports the full disk', () => wal.isFull);
     t.true(waiting > 0);
-    disk.createError = undefined;
+    disk.create = create;
     await Promise.all(commits);
     t.false(wal.isFull);
     t.is(texts(await open(disk, 4096)).length, 4);
@@ -164,7 +167,7 @@ for (const [name, fields] of Object.entries({
 }
 
 test('releasing entries frees old segments; an idle group does not pin them once it is released', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk, 4096);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   wal.appendGroup(other, replicaId(1), snapshotAt(0, 0));
@@ -192,7 +195,7 @@ test('releasing entries frees old segments; an idle group does not pin them once
 
 /** A log of some batches; the bytes of its only segment, and what was durable after each batch. */
 async function sample(): Promise<{ bytes: Buffer; ends: number[]; states: string[][] }> {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk, 8192);
   const ends: number[] = [];
   const states: string[][] = [];
@@ -205,15 +208,12 @@ async function sample(): Promise<{ bytes: Buffer; ends: number[]; states: string
     ends.push(24 + wal.statistics.bytesWritten);
     states.push(Array.from({ length: index }, (_, at) => `e${at + 1}.1`));
   }
-  const [file] = disk.files.values();
-  return { bytes: Buffer.from(file?.durable ?? []), ends, states };
+  const [bytes = Buffer.alloc(0)] = disk.image().values();
+  return { bytes, ends, states };
 }
 
-const diskWith = (bytes: Buffer): SimpleDisk => {
-  const disk = new SimpleDisk();
-  disk.files.set('log/wal-0000000000000001.log', { durable: Buffer.from(bytes), current: Buffer.from(bytes) });
-  return disk;
-};
+const diskWith = (bytes: Buffer): MemoryDisk =>
+  MemoryDisk.fromImage(new Map([['log/wal-0000000000000001.log', bytes]]));
 
 test('every prefix of a log gives all that was acknowledged by then', async (t) => {
   const { bytes, ends, states } = await sample();
@@ -264,7 +264,7 @@ test('any sequence of appends, truncations, releases and crashes matches a plain
   );
   await fc.assert(
     fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 40 }), async (steps) => {
-      let disk = new SimpleDisk();
+      let disk = new MemoryDisk();
       let wal: Wal = await open(disk, 2048);
       wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
       let snapshot = snapshotAt(0, 0);
@@ -291,7 +291,7 @@ test('any sequence of appends, truncations, releases and crashes matches a plain
         }
         await commitLog(wal);
         if (one.kind !== 'reopen') continue;
-        disk = disk.afterCrash();
+        disk = afterCrash(disk);
         wal = await open(disk, 2048);
         const found = wal.recovered.get(shard);
         if (found?.damage !== undefined) throw new Error(found.damage);
@@ -305,7 +305,7 @@ test('any sequence of appends, truncations, releases and crashes matches a plain
 });
 
 test('a group that was removed is gone', async (t) => {
-  const disk = new SimpleDisk();
+  const disk = new MemoryDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
   wal.appendHardState(shard, { currentTerm: 1, votedFor: noReplica, commitIndex: 0 });

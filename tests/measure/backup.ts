@@ -13,7 +13,7 @@ import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type Build, presentBuild, releasedBuild, releases } from '../upgrade/releases.js';
 import { VersionedDataSet } from './load/data-set.js';
 import type { OptionValues } from './runner/options.js';
-import { requireCpuTime } from './runner/process-stats.js';
+import { requireCpuTime } from './runner/options.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,

@@ -8,7 +8,7 @@ import { availableMemoryVariable } from '../../src/protocol/config/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { releasedBuild, releases } from '../upgrade/releases.js';
 import type { OptionValues } from './runner/options.js';
-import { requireCpuTime } from './runner/process-stats.js';
+import { requireCpuTime } from './runner/options.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,

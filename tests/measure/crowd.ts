@@ -13,10 +13,10 @@ import type { KeyClient, RingraftClient } from '../../src/client/core/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { forEachChunk } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
-import { peakResidentBytes } from '../support/real-cluster/node-memory.js';
+import { cpuSeconds, peakResidentBytes } from '../support/real-cluster/process-stats.js';
 import type { CrowdBucket, CrowdConfig, CrowdOutcome } from './load/crowd-members.js';
 import type { OptionValues } from './runner/options.js';
-import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
+import { requireCpuTime } from './runner/options.js';
 import {
   bucket,
   type MeasurementContext,

@@ -3,17 +3,23 @@
  * that size ten times as large, then on the usual one again. Processor time and the rise of resident memory are compared with the
  * lesser of the two usual runs.
  */
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../src/base/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { isAtNewestLevel, type TestClusterOptions } from '../support/cluster.js';
+import {
+  peakResidentBytes,
+  resetPeakResident,
+  residentBytes,
+  threadCpuSeconds,
+} from '../support/real-cluster/process-stats.js';
 import type { MeasuredCluster } from './cluster/measured-cluster.js';
 import { baselineSizes, type GrowthDimension, GrowthFixture, type GrowthSizes } from './growth/fixture.js';
 import { type GrowthOperation, operations } from './growth/operations.js';
 import { type GrowthCost, growthOf, tolerance } from './growth/verdict.js';
-import { MeasureUsageError, type OptionValues } from './runner/options.js';
-import { requireCpuTime, threadCpuSeconds } from './runner/process-stats.js';
+import { MeasureUsageError, type OptionValues, requireCpuTime } from './runner/options.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,
@@ -51,8 +57,7 @@ authorization { users: [
 
 const clusterOptionsOf = ({ nodes, shards }: Options): TestClusterOptions => ({ nodes, shards, natsConfig, timeoutMs });
 
-const statusMebibytes = (pid: number, field: string): number =>
-  Number(new RegExp(`${field}:\\s*(\\d+)`).exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1024;
+const peakMebibytes = (pid: number): number => peakResidentBytes(pid) / 2 ** 20;
 
 /** `idleShare`: processor time that passes without any operation, as a share of the elapsed time. */
 async function measureCost(
@@ -61,18 +66,14 @@ async function measureCost(
   task: () => Promise<unknown>,
 ): Promise<GrowthCost> {
   const cpuUsedMs = (): number => 1000 * [process.pid, ...pids].reduce((sum, pid) => sum + threadCpuSeconds(pid), 0);
-  // This resets VmHWM to the present resident size: see proc(5).
-  for (const pid of pids) writeFileSync(`/proc/${pid}/clear_refs`, '5');
-  const residentBefore = pids.map((pid) => statusMebibytes(pid, 'VmRSS'));
+  for (const pid of pids) resetPeakResident(pid);
+  const residentBefore = pids.map((pid) => residentBytes(pid) / 2 ** 20);
   const [startedMs, beforeMs] = [performance.now(), cpuUsedMs()];
   await task();
   await sleep(trailingWorkMs);
   return {
     processorMs: Math.max(0, cpuUsedMs() - beforeMs - idleShare * (performance.now() - startedMs)),
-    addedMebibytes: Math.max(
-      0,
-      ...pids.map((pid, index) => statusMebibytes(pid, 'VmHWM') - (residentBefore[index] ?? 0)),
-    ),
+    addedMebibytes: Math.max(0, ...pids.map((pid, index) => peakMebibytes(pid) - (residentBefore[index] ?? 0))),
   };
 }
 
@@ -108,7 +109,7 @@ async function measureRestartCost(measuredCluster: MeasuredCluster): Promise<Gro
   await measuredCluster.waitUntilCaughtUp(
     await measuredCluster.waitUntil('a node answers', () => measuredCluster.cluster.client(), 50),
   );
-  return { processorMs: 1000 * threadCpuSeconds(pid), addedMebibytes: statusMebibytes(pid, 'VmHWM') };
+  return { processorMs: 1000 * threadCpuSeconds(pid), addedMebibytes: peakMebibytes(pid) };
 }
 
 async function measureCosts(

@@ -5,8 +5,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import type { NodeStatus } from '../../src/protocol/wire/index.js';
+import { cpuSeconds } from '../support/real-cluster/process-stats.js';
 import { type ClusterSurvey, NotYet, termsOf } from './cluster/measured-cluster.js';
-import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
+import { requireCpuTime } from './runner/options.js';
 import {
   bucket,
   type MeasurementContext,

@@ -11,7 +11,7 @@ import { createInterface } from 'node:readline';
 import { isDeepStrictEqual, promisify } from 'node:util';
 import { parse } from 'csv-parse/sync';
 import { kvctlPath, type TestCluster } from '../support/cluster.js';
-import { peakResidentBytes } from '../support/real-cluster/node-memory.js';
+import { peakResidentBytes } from '../support/real-cluster/process-stats.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,

@@ -9,12 +9,12 @@ import type { RingraftClient } from '../../src/client/core/index.js';
 import { forEachChunk } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import type { TestClusterOptions } from '../support/cluster.js';
-import { peakResidentBytes } from '../support/real-cluster/node-memory.js';
+import { peakResidentBytes } from '../support/real-cluster/process-stats.js';
 import type { MeasuredCluster } from './cluster/measured-cluster.js';
 import { sumCounter } from './cluster/placement.js';
 import { VersionedDataSet } from './load/data-set.js';
 import type { OptionValues } from './runner/options.js';
-import { requireCpuTime } from './runner/process-stats.js';
+import { requireCpuTime } from './runner/options.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,

@@ -10,9 +10,10 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { forEachChunk, numberedKey } from '../../src/tools/load-generator/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { threadCpuSeconds } from '../support/real-cluster/process-stats.js';
 import { type MeshServer, meshConfigs, messageCountsOf, withMesh } from './cluster/nats-mesh.js';
 import type { OptionValues } from './runner/options.js';
-import { requireCpuTime, threadCpuSeconds } from './runner/process-stats.js';
+import { requireCpuTime } from './runner/options.js';
 import {
   bucket,
   type MeasurementContext,

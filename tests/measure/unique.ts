@@ -7,8 +7,9 @@ import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { isAtNewestLevel } from '../support/cluster.js';
+import { cpuSeconds } from '../support/real-cluster/process-stats.js';
 import type { OptionValues } from './runner/options.js';
-import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
+import { requireCpuTime } from './runner/options.js';
 import {
   type MeasurementContext,
   type MeasurementProgram,

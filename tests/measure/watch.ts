@@ -6,8 +6,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
+import { cpuSeconds } from '../support/real-cluster/process-stats.js';
 import { startWatchers } from './load/long-poll-watchers.js';
-import { cpuSeconds, requireCpuTime } from './runner/process-stats.js';
+import { requireCpuTime } from './runner/options.js';
 import {
   bucket,
   type MeasurementContext,

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { isRingraftError, messageOf, packageRoot, RingraftError, systemClock } from '../../../src/base/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { colorsFor, exitCodes, json } from '../../../src/tools/terminal/index.js';
+import { hasProcFiles } from '../../support/real-cluster/process-stats.js';
 import { BarePeer } from './bare/peer.js';
 import { type ChartMetric, drawChart } from './charts.js';
 import {
@@ -27,7 +28,6 @@ import { type BenchmarkComparison, type ComparisonMeta, parseComparison, ResultC
 import { OrderedPeer } from './ringraft/ordered-peer.js';
 import { checkWorkloads, inspectOtherBuild, type OtherBuild } from './ringraft/other-build.js';
 import { RingraftPeer } from './ringraft/peer.js';
-import { hasCpuTime } from './server-processes.js';
 import { debianPackageOf, findServerPrograms, type ServerPrograms } from './server-programs.js';
 import { BenchmarkSession } from './session.js';
 
@@ -117,7 +117,7 @@ function availablePeers(flags: CompareFlags): {
 }
 
 async function measure(flags: CompareFlags, stopSignal: AbortSignal): Promise<BenchmarkComparison> {
-  if (!hasCpuTime()) throw new RingraftError('BAD_REQUEST', 'CPU time is read from /proc, which this system lacks');
+  if (!hasProcFiles()) throw new RingraftError('BAD_REQUEST', 'CPU time is read from /proc, which this system lacks');
   const otherLoad = currentLoadAverage();
   const { peers, skipped } = availablePeers(flags);
   const { directory: requestedDirectory, keep, workloads, repeats, seconds, shards } = flags;

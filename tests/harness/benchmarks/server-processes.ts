@@ -1,4 +1,5 @@
-/** Starts, monitors and stops a cluster's processes by pid. CPU time and memory are read from /proc (Linux). */
+/** Starts, monitors and stops a cluster's processes by pid. */
+
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,40 +12,28 @@ import {
   statOf,
   waitUntilStopped,
 } from '../../../src/tools/local-cluster/index.js';
+import { cpuSeconds, residentBytes } from '../../support/real-cluster/process-stats.js';
 
 /** The data is discarded, so there is no need to wait for a slow shutdown. */
 const stopTimeoutMs = 2000;
 
 export type ServerProcess = LocalProcess & { readonly name: string };
 
-export const hasCpuTime = (): boolean => existsSync('/proc/self/stat');
-
-let ticksPerSecond: number | undefined;
-
-/** The user and system time of all threads since the process started, or 0 once it has exited. */
-function cpuSeconds({ pid }: ServerProcess): number {
-  ticksPerSecond ??= Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }));
-  // utime and stime are fields 14 and 15, and `statOf` starts at field 3.
-  const fields = statOf(pid);
-  return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) / ticksPerSecond;
-}
-
-export const totalCpuSeconds = (servers: readonly ServerProcess[]): number =>
-  servers.reduce((sum, server) => sum + cpuSeconds(server), 0);
-
-/** Resident memory in megabytes (10^6). */
-export function residentMegabytes({ pid }: ServerProcess): number {
-  const kilobytes = /^VmRSS:\s*(\d+) kB$/m.exec(readOrEmpty(`/proc/${pid}/status`))?.[1];
-  return (Number(kilobytes ?? 0) * 1024) / 1e6;
-}
-
-function readOrEmpty(path: string): string {
+/** A server that has exited counts as 0. The session reports its exit. */
+function unlessExited(read: () => number): number {
   try {
-    return readFileSync(path, 'utf8');
+    return read();
   } catch {
-    return '';
+    return 0;
   }
 }
+
+/** The user and system time of all threads since the processes started. */
+export const totalCpuSeconds = (servers: readonly ServerProcess[]): number =>
+  servers.reduce((sum, { pid }) => sum + unlessExited(() => cpuSeconds(pid)), 0);
+
+/** Resident memory in megabytes (10^6). */
+export const residentMegabytes = ({ pid }: ServerProcess): number => unlessExited(() => residentBytes(pid)) / 1e6;
 
 export const isRunning = (server: ServerProcess): boolean => realSystem.processes.isRunning(server);
 

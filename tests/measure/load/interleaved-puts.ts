@@ -4,9 +4,10 @@ import { formatCount } from '../../../src/base/text/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { numberedKey } from '../../../src/tools/load-generator/index.js';
 import { TestCluster } from '../../support/cluster.js';
+import { cpuSeconds } from '../../support/real-cluster/process-stats.js';
 import { MeasuredCluster } from '../cluster/measured-cluster.js';
 import type { OptionValues } from '../runner/options.js';
-import { cpuSeconds, requireCpuTime } from '../runner/process-stats.js';
+import { requireCpuTime } from '../runner/options.js';
 import { bucket, type MeasurementContext, type MeasurementResult } from '../runner/program.js';
 import { roundTo, summaryOf } from '../runner/statistics.js';
 

@@ -1,6 +1,8 @@
 /** The command line of a measurement program: numbers, and how the result is shown. */
+
 import { type ParseArgsConfig, parseArgs } from 'node:util';
 import { messageOf } from '../../../src/base/index.js';
+import { hasProcFiles } from '../../support/real-cluster/process-stats.js';
 
 type NumberOption = {
   readonly default: number;
@@ -19,6 +21,10 @@ type ListOption = {
 
 /** The command line is invalid. */
 export class MeasureUsageError extends Error {}
+
+export function requireCpuTime(): void {
+  if (!hasProcFiles()) throw new MeasureUsageError('CPU time is read from /proc, which this system does not have');
+}
 
 export type OptionSpecs = Readonly<Record<string, NumberOption | ListOption>>;
 export type OptionValues<Specs extends OptionSpecs> = {

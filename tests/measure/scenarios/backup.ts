@@ -7,12 +7,11 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { TestClusterOptions } from '../../support/cluster.js';
-import { peakResidentBytes } from '../../support/real-cluster/node-memory.js';
+import { cpuSeconds, exitedChildrenCpuSeconds, peakResidentBytes } from '../../support/real-cluster/process-stats.js';
 import type { Build } from '../../upgrade/releases.js';
 import { type MeasuredCluster, NotYet } from '../cluster/measured-cluster.js';
 import type { VersionedDataSet } from '../load/data-set.js';
 import { measurePeakRate, SteadyLoad } from '../load/steady-load.js';
-import { cpuSeconds, exitedChildrenCpuSeconds } from '../runner/process-stats.js';
 import { type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
 import { formatSeconds } from '../runner/statistics.js';
 

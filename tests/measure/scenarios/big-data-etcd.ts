@@ -7,7 +7,7 @@ import { connectEtcd } from '../../harness/benchmarks/etcd/client.js';
 import { EtcdPeer } from '../../harness/benchmarks/etcd/peer.js';
 import { findServerPrograms } from '../../harness/benchmarks/server-programs.js';
 import type { Dataset } from '../../harness/benchmarks/workload.js';
-import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../runner/process-stats.js';
+import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../../support/real-cluster/process-stats.js';
 import type { MeasurementContext } from '../runner/program.js';
 import {
   type BigDataOptions,

@@ -2,11 +2,11 @@
 import { formatBytes, formatCount } from '../../../src/base/text/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { numberedKey } from '../../../src/tools/load-generator/index.js';
+import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../../support/real-cluster/process-stats.js';
 import { waitUntilPlaced } from '../cluster/placement.js';
 import { restartOne } from '../cluster/restart-timing.js';
 import { VersionedDataSet } from '../load/data-set.js';
 import { shardTagsOf } from '../load/keys.js';
-import { cpuSeconds, diskBytesWritten, peakResidentBytes } from '../runner/process-stats.js';
 import { bucket, type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
 import { formatSeconds, summaryOf } from '../runner/statistics.js';
 

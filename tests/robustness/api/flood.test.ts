@@ -4,7 +4,7 @@
  */
 import t from '#tap';
 import { type Bus, connectNats } from '../../../src/protocol/transport/index.js';
-import { residentBytes } from '../../support/real-cluster/node-memory.js';
+import { residentBytes } from '../../support/real-cluster/process-stats.js';
 import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 
 const requests = 10_000;

@@ -14,7 +14,7 @@ import { type LimitRow, limitRows } from '../../support/limits/page.js';
 import { type LimitCases, LimitProbe, type RealNodeCase } from '../../support/limits/probe.js';
 import { requestCases } from '../../support/limits/request-cases.js';
 import { scanCases } from '../../support/limits/scan-cases.js';
-import { peakResidentBytes } from '../../support/real-cluster/node-memory.js';
+import { peakResidentBytes } from '../../support/real-cluster/process-stats.js';
 
 const cases: LimitCases = { ...dataCases, ...requestCases, ...loadCases, ...scanCases, ...featureCases };
 const caseNames = Object.keys(cases);

@@ -2,6 +2,7 @@
  * Goal: `ringraft/testing` gives a store that is clean after every reset, has faults that take effect, and leaves nothing behind.
  * Method: one secured cluster of three nodes, and single nodes in processes that are killed.
  */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -13,20 +14,9 @@ import { statOf } from '../../../src/tools/local-cluster/index.js';
 import { startTestCluster, type TestClusterOptions } from '../../../src/tools/testing/index.js';
 import { runCommand } from '../../support/deployment/installed.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { processesWith } from '../../support/real-cluster/process-stats.js';
 import { inDirectory } from '../../support/temporary-directory.js';
 import { until } from '../../support/until.js';
-
-/** The processes whose command line names the directory. */
-const processesIn = (directory: string): readonly number[] =>
-  readdirSync('/proc')
-    .map(Number)
-    .filter((pid) => {
-      try {
-        return readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(directory);
-      } catch {
-        return false;
-      }
-    });
 
 const parentOf = (pid: number | undefined): number => Number(statOf(pid as number)[1]);
 
@@ -161,9 +151,9 @@ t.test('wrong arguments are refused by name', async (t) => {
 });
 
 t.test('stop leaves nothing, and later calls are refused', async (t) => {
-  t.equal(processesIn(cluster.directory).length, 4);
+  t.equal(processesWith(cluster.directory).length, 4);
   await cluster[Symbol.asyncDispose]();
-  t.same([processesIn(cluster.directory), existsSync(cluster.directory)], [[], false]);
+  t.same([processesWith(cluster.directory), existsSync(cluster.directory)], [[], false]);
   await t.rejects(shop.bucket('users').get('a'), { code: 'CLOSED' });
   await t.rejects(cluster.reset(), { code: 'CLOSED' });
 });
@@ -179,12 +169,12 @@ function startProgram(directory: string, source: string) {
 }
 
 const untilNothingIn = (directory: string): Promise<boolean> =>
-  until('nothing is left', () => processesIn(directory).length + readdirSync(directory).length === 0);
+  until('nothing is left', () => processesWith(directory).length + readdirSync(directory).length === 0);
 
 t.test('nothing is left when the process group of a test is killed, even during the start', (t) =>
   inDirectory('killed', async (directory) => {
     const program = startProgram(directory, starting);
-    await until('a node runs', () => processesIn(directory).length === 2);
+    await until('a node runs', () => processesWith(directory).length === 2);
     process.kill(-(program.pid as number), 'SIGKILL');
     t.ok(await untilNothingIn(directory));
   }),
@@ -194,8 +184,8 @@ t.test('nothing is left when the supervisor is killed', (t) =>
   inDirectory('killed', async (directory) => {
     const program = startProgram(directory, `${starting.replace(/;$/, '')}.catch(({ code }) => console.log(code));`);
     const printed = once(program.stdout, 'data');
-    await until('nats-server runs', () => processesIn(directory).length > 0);
-    process.kill(parentOf(processesIn(directory)[0]), 'SIGKILL');
+    await until('nats-server runs', () => processesWith(directory).length > 0);
+    process.kill(parentOf(processesWith(directory)[0]), 'SIGKILL');
     t.equal(String(await printed).trim(), 'CLOSED');
     t.ok(await untilNothingIn(directory));
   }),

@@ -2,12 +2,14 @@
  * Goal: the comparison benchmark gets real responses from every installed system, and cleans up.
  * Method: the program itself, for half a second per workload. The test checks only that the results are numbers.
  */
+
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
 import type { BenchmarkComparison } from '../../../harness/benchmarks/index.js';
 import { runProgram } from '../../../support/cluster.js';
+import { processesWith } from '../../../support/real-cluster/process-stats.js';
 
 const programPath = join(import.meta.dirname, '..', '..', '..', 'harness', 'benchmarks', 'main.js');
 const options = [
@@ -22,15 +24,6 @@ const options = [
   '--client-processes',
   '1',
 ];
-
-/** Processes with this word in their command line. */
-const processesWith = (word: string): readonly string[] =>
-  readdirSync('/proc')
-    .filter((name) => /^\d+$/.test(name) && Number(name) !== process.pid)
-    .filter((pid) => {
-      const path = `/proc/${pid}/cmdline`;
-      return existsSync(path) && readFileSync(path, 'utf8').includes(word);
-    });
 
 /** Three systems hold elections one after another, on a machine that may be busy. */
 

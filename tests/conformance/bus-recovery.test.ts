@@ -11,8 +11,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'nats';
 import { type Bus, type BusMessage, lanes } from '../../src/protocol/transport/index.js';
 import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
+import { freePort } from '../support/free-port.js';
 import { testDialling, testDiallingSerially } from '../support/nats/bus-kinds.js';
-import { freePort, startNatsServer } from '../support/nats/nats-server.js';
+import { startNatsServer } from '../support/nats/nats-server.js';
 import { until as untilSo } from '../support/until.js';
 
 const patient = { name: 'test', connectTimeoutMs: 60_000 };

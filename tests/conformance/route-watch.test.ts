@@ -5,7 +5,8 @@
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import { connectWire, routeWatcherOf, type WatchRoutes } from '../../src/protocol/transport/index.js';
-import { freePort, startNatsServer } from '../support/nats/nats-server.js';
+import { freePort } from '../support/free-port.js';
+import { startNatsServer } from '../support/nats/nats-server.js';
 import { SiteLink } from '../support/nats/site-link.js';
 import { until } from '../support/until.js';
 

@@ -9,8 +9,9 @@ import test, { type ExecutionContext } from '#ava';
 import { connect } from '../../src/index.js';
 import { borrowConnection } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
+import { freePort } from '../support/free-port.js';
 import { natsVersions, quickReconnects, testEach } from '../support/nats/bus-kinds.js';
-import { freePort, startNatsServer } from '../support/nats/nats-server.js';
+import { startNatsServer } from '../support/nats/nats-server.js';
 import { until } from '../support/until.js';
 
 const timeout = 60_000;

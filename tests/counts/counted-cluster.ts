@@ -2,11 +2,11 @@
  * Three nodes and one client as they are in production, from the client's calls to the log and the engine, in one process
  * over counted ports: bus, disk, engine and clock. Everything is configured as it is by default.
  */
+
 import assert from 'node:assert';
 import {
   type BucketId,
   type Clock,
-  type Logger,
   type NodeId,
   newestFeatureLevel,
   nodeId,
@@ -25,6 +25,7 @@ import { NodeMetadata } from '../../src/storage/state-machine/node-metadata.js';
 import { StateMachine } from '../../src/storage/state-machine/state-machine.js';
 import { openWal } from '../../src/storage/wal/index.js';
 import { defaultClusterSettings, defaultRaftTimings, withoutSystem } from '../support/builders/maps.js';
+import { silentLogger } from '../support/silent-logger.js';
 import { CountedNetwork } from './counted-bus.js';
 import { countedDisk, countedEngine, emptyStorageCounts, type StorageCounts } from './counted-storage.js';
 import { type ClockCounts, EventLoop } from './event-loop.js';
@@ -65,9 +66,6 @@ const limits = {
   packEveryBytes: 64 * 1024,
   diskStallMs: 2 * electionTimeoutMs,
 };
-const noop = (): void => {};
-const logger: Logger = { debug: noop, info: noop, warn: noop, error: noop };
-
 type WrapEngine = (tree: Engine, clock: Clock) => Engine;
 
 type CountedNode = {
@@ -167,7 +165,7 @@ async function startNode(
   const deps = {
     clock,
     random: seededRandom(at + 1),
-    logger,
+    logger: silentLogger,
     bus,
     wal,
     store,
@@ -191,7 +189,7 @@ async function startNode(
 async function serveApi(loop: EventLoop, { id, host, bus, clock: counts }: CountedNode): Promise<void> {
   const ports = {
     bus,
-    logger,
+    logger: silentLogger,
     clock: loop.clock(counts),
     random: seededRandom(10 + Number(id.slice(1))),
     stopping: new AbortController().signal,

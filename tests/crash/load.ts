@@ -116,7 +116,7 @@ export class CrashLoad {
     this.totals.acknowledged++;
   }
 
-  /** Whether a failed write may have happened. */
+  /** Counts a failed write, and returns whether it may have happened. */
   private recordFailure(error: unknown): 'no' | 'unknown' {
     if (!isRingraftError(error)) throw error;
     if (error.happened === 'unknown') this.totals.unknown++;

@@ -1,5 +1,5 @@
 /**
- * Goal and rules as in log-judge.ts. Method: a log with every kind of record on a real disk; cut at every byte of its last
+ * Goal and rules as in log-checker.ts. Method: a log with every kind of record on a real disk; cut at every byte of its last
  * batches and at every boundary of the others; every bit of every header flipped, and a sample of all bits.
  */
 import { parseArgs } from 'node:util';

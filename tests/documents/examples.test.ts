@@ -4,7 +4,7 @@
  *
  * - ```console: `$ command`, then what it prints, standard output and error together. Any number stands for any other, with its
  *   unit, any width for any other, and a line `...` for any lines. One shell runs a whole page. `npx kvctl` is `kvctl`,
- *   which mostly runs in this process (warm-kvctl.ts).
+ *   which mostly runs in this process (in-process-kvctl.ts).
  *   `timeout -s INT 5` interrupts its command later if that has not yet printed as many lines as the page shows.
  * - ```ts and ```js: a block that begins with `import` begins a program, those behind it go on with it. It is compiled strictly and runs
  *   where its last block stands. `console.log(x); // 42` says what is printed.

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { connect } from '../../src/client/connection/index.js';
 import { localConfig, readState, serversOf } from '../../src/tools/local-cluster/index.js';
-import { freePort } from '../support/nats/nats-server.js';
+import { freePort } from '../support/free-port.js';
 import { checkSettled } from '../support/real-cluster/settled.js';
 import { until } from '../support/until.js';
 import type { Example, NamedFile, PageCommand, PageProgram } from './blocks.js';

@@ -4,7 +4,6 @@
  * lesser of the two usual runs.
  */
 
-import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../src/base/index.js';
 import { connect } from '../../src/client/sdk/index.js';

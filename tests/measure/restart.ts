@@ -21,8 +21,8 @@ import {
   operationTimeoutMs,
   type ReportSection,
   runProgram,
+  withProgress,
 } from './runner/program.js';
-import { withProgress } from './runner/progress.js';
 import { formatSeconds, roundTo } from './runner/statistics.js';
 
 const targets = { servingMs: 5_000, allLedMs: 5_000, residentBytes: 250 * 1024 * 1024 } as const;

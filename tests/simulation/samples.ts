@@ -94,7 +94,7 @@ async function withRepeatHint(t: ExecutionContext, seed: number, testBody: TestB
   });
 }
 
-/** Seeds of `bound-load.ts`; five in a row have every eviction policy. */
+/** Seeds of `quota-load.ts`; five in a row have every eviction policy. */
 export function quotaSample(seeds: number): TestBody {
   const coverage: SeedCoverage<{ readonly installed: number; readonly refused: number }> = {
     'replicas that began from a snapshot': (results) =>

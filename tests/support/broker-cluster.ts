@@ -16,7 +16,8 @@ import {
   type ProbeResult,
   type ProxyServerConfig,
 } from '../../src/tools/faults/index.js';
-import { findNatsBinary, freePort } from './nats/nats-server.js';
+import { freePort } from './free-port.js';
+import { findNatsBinary } from './nats/nats-server.js';
 import { TestProcess } from './test-process.js';
 import { until } from './until.js';
 

@@ -310,3 +310,12 @@ export const isAtNewestLevel = (mapResponse: ClusterMapAnswer): boolean =>
   allShardsLed(mapResponse) && mapResponse.map.level === newestFeatureLevel;
 
 export const allShardsLed = ({ leaders }: ClusterMapAnswer): boolean => leaders.every((leader) => leader !== null);
+
+type Test = { teardown(end: () => Promise<void>): unknown };
+
+/** Starts a cluster that stops with the test. */
+export async function readyCluster(t: Test, options: TestClusterOptions = {}): Promise<TestCluster> {
+  const cluster = await TestCluster.start(options);
+  t.teardown(() => cluster.stop());
+  return cluster;
+}

@@ -7,7 +7,7 @@ const maxPauseMs = 100;
 
 /**
  * Calls `condition` until it returns something truthy, and returns that. An error that it throws counts as "not yet", and is the cause of the
- * failure if the wait never ends. `description` completes the sentence "waited in vain until ...".
+ * failure if the wait never ends. `description` completes the sentence "timed out waiting until ...".
  */
 export async function until<T>(
   description: string,
@@ -22,7 +22,7 @@ export async function until<T>(
     } catch (error) {
       cause = error;
     }
-    if (performance.now() > deadlineMs) throw new Error(`waited in vain until ${description}`, { cause });
+    if (performance.now() > deadlineMs) throw new Error(`timed out waiting until ${description}`, { cause });
     await sleep(pauseMs);
   }
 }

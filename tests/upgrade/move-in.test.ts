@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import t from '#tap';
-import { readyCluster } from '../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 import { untilLevel } from './feature-level.js';
 import { presentBuild, releasedBuild, releases } from './releases.js';

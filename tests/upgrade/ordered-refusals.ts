@@ -5,8 +5,9 @@
 import { connect } from 'nats';
 import type { Test } from 'tap';
 import type { TestCluster } from '../support/cluster.js';
+import { collect } from '../support/collect.js';
 import { operationTimeoutMs, Requester } from './doors.js';
-import { type BuildPrograms, connectPrograms, listOf } from './features/feature.js';
+import { type BuildPrograms, connectPrograms } from './features/feature.js';
 import type { Build } from './releases.js';
 
 const name = 'ordered';
@@ -62,10 +63,10 @@ async function checkDirectClient(t: Test, released: BuildPrograms, present: Buil
     history: () => client.history(name, 'kept'),
     getMany: () => throwIfFailed(client.getMany(name, ['kept'])),
     getTogether: () => client.getTogether(name, ['kept', 'new']),
-    scan: () => listOf(client.scan(name)),
-    'scan of a prefix': () => listOf(client.scan(name, { prefix: Buffer.from('k') })),
+    scan: () => collect(client.scan(name)),
+    'scan of a prefix': () => collect(client.scan(name, { prefix: Buffer.from('k') })),
     count: () => client.count(name),
-    find: () => listOf(client.find(name, { number: 7 })),
+    find: () => collect(client.find(name, { number: 7 })),
     findCount: () => client.findCount(name, { number: 7 }),
     put: () => client.put(name, 'new', '1'),
     putMany: () => throwIfFailed(client.putMany(name, [['new', '1']])),
@@ -90,7 +91,7 @@ async function checkDirectClient(t: Test, released: BuildPrograms, present: Buil
     await t.rejects(run(), { code: 'BAD_REQUEST', happened: 'no', message }, call);
   await t.rejects(released.kvctl('put', '-b', name, 'new', '1'), { message }, 'kvctl put');
 
-  const storedItems = await listOf(present.client.scan(name));
+  const storedItems = await collect(present.client.scan(name));
   t.strictSame(
     storedItems.map(({ key, value, revision }) => `${key} ${value} ${revision}`),
     ['kept 7 1'],

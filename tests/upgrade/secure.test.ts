@@ -15,10 +15,11 @@ import t, { type Test } from '#tap';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { runProgram } from '../support/cluster.js';
-import { freePort } from '../support/nats/nats-server.js';
+import { collect } from '../support/collect.js';
+import { freePort } from '../support/free-port.js';
 import { until } from '../support/until.js';
 import { operationTimeoutMs, Requester } from './doors.js';
-import { eventsUntilCaughtUp, listOf } from './features/feature.js';
+import { eventsUntilCaughtUp } from './features/feature.js';
 import { lockOptions } from './features/locks.js';
 import { libraryOf } from './programs.js';
 import { type Build, presentBuild, type Release, releasedBuild, releases } from './releases.js';
@@ -41,7 +42,7 @@ async function connectApplication(t: Test, build: Build, config: string): Promis
     await bucket.transaction().delete(a).put(c, '3').run();
     await held.release();
     const title = `the ${build.name} library works with the released login ${stage} the upgrade`;
-    t.strictSame(await listOf(bucket.keys({ prefix })), [b, c], title);
+    t.strictSame(await collect(bucket.keys({ prefix })), [b, c], title);
     t.match((await eventsUntilCaughtUp(bucket.watch({ key: c }))).events, [`put ${c} 3`], 'and watches');
   };
 }

@@ -1,7 +1,6 @@
 /** Starts, monitors and stops a cluster's processes by pid. */
 
-import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError } from '../../../src/base/index.js';
 import {
@@ -9,7 +8,6 @@ import {
   logTail,
   realSystem,
   startDetached,
-  statOf,
   waitUntilStopped,
 } from '../../../src/tools/local-cluster/index.js';
 import { cpuSeconds, residentBytes } from '../../support/real-cluster/process-stats.js';

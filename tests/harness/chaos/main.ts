@@ -2,14 +2,13 @@
  * `npm run chaos` starts a real cluster with clients beside every node, injects faults drawn from a seed, and checks
  * the history that the clients saw. It stops every process that it starts.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import {
   isRingraftError,
   messageOf,
-  packageRoot,
   pause,
   type Random,
   RingraftError,
@@ -20,6 +19,7 @@ import {
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { type FaultKind, type FaultSpec, healAll, type Injection } from '../../../src/tools/faults/index.js';
 import { colorsFor, exitCodes } from '../../../src/tools/terminal/index.js';
+import { brokenBuildEnvironment } from '../../chaos/broken-builds.js';
 import { writeBallast } from './ballast.js';
 import { ChaosCluster, chaosBucket, orderedBucket, watchedBucket, watchedBucketTtlMs } from './cluster.js';
 import { type LeaderlessBucketName, LeaderlessRun } from './leaderless/index.js';
@@ -29,10 +29,10 @@ import type { WorkloadName } from './operation.js';
 import { type ChaosFlags, chaosUsage, parseChaosFlags } from './options.js';
 import { HistoryRecorder } from './recorder.js';
 import { formatSummary } from './report.js';
-import type { ChaosResult } from './result.js';
 import { ChaosRun, defaultRates, type FaultWindow } from './run.js';
 import { ShardKeys } from './shard-keys.js';
 import { sidesOf } from './sides.js';
+import type { ChaosResult } from './verdict.js';
 import { failureLine, failureLineOf } from './verdict.js';
 
 const pollMs = 50;
@@ -93,7 +93,7 @@ class ChaosSession {
   async run(): Promise<SessionResult> {
     const { seed, nodes, broken } = this.flags;
     this.log(`seed ${seed}; ${nodes} nodes, each with a nats-server; ${this.directory}`);
-    if (broken !== undefined) breakBuild(broken);
+    if (broken !== undefined) Object.assign(process.env, brokenBuildEnvironment(broken));
     const cluster = await ChaosCluster.start({
       ...this.flags,
       directory: this.directory,
@@ -341,15 +341,6 @@ async function waitUntilAllRespond(
     if (silentNodes.length > 0) await pause(systemClock, pollMs);
   }
   return undefined;
-}
-
-/** Makes every kvd that starts from now on load the named defect. */
-function breakBuild(name: string): void {
-  const preloadUrl = pathToFileURL(join(packageRoot(), 'dist', 'tests', 'chaos', 'broken.js')).href;
-  process.env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} --import=${preloadUrl}`.trim();
-  process.env.KV_BROKEN = name;
-  // Runs the unbundled kvd, because the classes inside the bundle cannot be patched.
-  process.env.RINGRAFT_KVD = join(packageRoot(), 'dist', 'src', 'node', 'main.js');
 }
 
 async function main(): Promise<number> {

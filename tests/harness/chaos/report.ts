@@ -13,7 +13,7 @@ import { type SpeedMode, speedTargets, type WaitDurations, type WaitName, waitDe
 import { lockBucketTtlMs } from './locking/index.js';
 import type { ChaosViolation } from './operation.js';
 import { pluralize } from './operation-text.js';
-import type { ChaosResult } from './result.js';
+import type { ChaosResult } from './verdict.js';
 import { failureReasonsOf, formatAnsweredShare, missedTargets } from './verdict.js';
 import type { WatchStatistics } from './watching/index.js';
 import type { WorkloadReport } from './workload.js';

@@ -20,9 +20,9 @@ import type { ChaosOperation, ChaosViolation, WorkloadName } from './operation.j
 import { isAnswered, workloadNames } from './operation.js';
 import { HistoryRecorder } from './recorder.js';
 import { formatSummary, resultOf } from './report.js';
-import type { ChaosResult } from './result.js';
 import { RotatingWorkload } from './rotating-workload.js';
 import { ShardKeys } from './shard-keys.js';
+import type { ChaosResult } from './verdict.js';
 import { ViolationCollector } from './violation-collector.js';
 import { type WatchedBucket, WatchWorkload } from './watching/index.js';
 import type { ChaosWorkload, WorkloadContext } from './workload.js';

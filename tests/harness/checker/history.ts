@@ -11,7 +11,6 @@
  */
 import { assert, messageOf, RingraftError } from '../../../src/base/index.js';
 import type { TransactionRecord } from './transaction.js';
-import { validateTransaction } from './transaction-validation.js';
 
 /** A request on one key. `null` stands for an absent value. */
 export type OperationInput =
@@ -133,4 +132,46 @@ function validateOutput({ op }: Fields, { kind, value, found }: Fields): string 
     return `output.found of a ${op} that is ${kind} says nothing`;
   }
   return undefined;
+}
+
+const isComparison = (fields: unknown): boolean => {
+  if (!isObject(fields) || typeof fields.key !== 'string') return false;
+  const { is, isNot, isAtLeast, isAtMost } = fields;
+  return isValue(is) || isValue(isNot) || Number.isSafeInteger(isAtLeast) || Number.isSafeInteger(isAtMost);
+};
+
+const isOperation = (fields: unknown): boolean => {
+  if (!isObject(fields) || typeof fields.key !== 'string') return false;
+  const { op, value, by } = fields;
+  if (op === 'put') return typeof value === 'string';
+  return op === 'increment' ? Number.isSafeInteger(by) : op === 'get' || op === 'delete';
+};
+
+const isOutcome = (fields: unknown): boolean =>
+  isObject(fields) &&
+  (fields.value === undefined || isValue(fields.value)) &&
+  (fields.found === undefined || typeof fields.found === 'boolean');
+
+const isListOf = (isElement: (fields: unknown) => boolean, list: unknown): list is readonly Fields[] =>
+  Array.isArray(list) && list.every(isElement);
+
+function writesTwice(operations: readonly Fields[]): boolean {
+  const written = operations.filter(({ op }) => op !== 'get').map(({ key }) => key);
+  return new Set(written).size < written.length;
+}
+
+/** Returns what is wrong with the record of a transaction, or undefined if it is valid. */
+function validateTransaction(input: Fields, { kind, branch, outcomes }: Fields): string | undefined {
+  const { comparisons, thenDo, elseDo } = input;
+  if (!isListOf(isComparison, comparisons)) return 'input.comparisons is not a list of comparisons';
+  for (const [name, operations] of Object.entries({ thenDo, elseDo })) {
+    if (!isListOf(isOperation, operations)) return `input.${name} is not a list of operations`;
+    if (writesTwice(operations)) return `input.${name} writes a key twice`;
+  }
+  if (kind === 'unknown' || kind === 'refused') return undefined;
+  if (kind !== 'ok') return `output.kind is ${JSON.stringify(kind)}`;
+  if (branch !== 'then' && branch !== 'else') return `output.branch is ${JSON.stringify(branch)}`;
+  const { length } = (branch === 'then' ? thenDo : elseDo) as readonly Fields[];
+  const isComplete = isListOf(isOutcome, outcomes) && outcomes.length === length;
+  return isComplete ? undefined : `output.outcomes is not one outcome for each operation of the branch`;
 }

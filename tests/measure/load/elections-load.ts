@@ -10,8 +10,8 @@ import type { RingraftClient } from '../../../src/client/core/index.js';
 import { LatencyHistogram, LoadRun } from '../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { bucket, operationTimeoutMs } from '../runner/program.js';
-import { toFailure } from './failures.js';
 import { readBack } from './keys.js';
+import { toFailure } from './steady-load.js';
 
 const keysPerWorker = 256;
 const headerBytes = 16;

@@ -9,8 +9,8 @@ import type { RingraftClient } from '../../../src/client/core/index.js';
 import { LoadRun } from '../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { bucket } from '../runner/program.js';
-import { toFailure } from './failures.js';
 import { readBack } from './keys.js';
+import { toFailure } from './steady-load.js';
 
 export type FirstWrite = { readonly startedMs: number; readonly acknowledgedMs: number };
 

@@ -2,15 +2,16 @@
  * A steady foreground load at a fixed rate: alternating puts and gets on random keys of a data set. It is an open loop,
  * in which an operation starts when it is due. A closed loop would hide an outage (coordinated omission).
  */
+
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
-import { messageOf, systemClock, systemRandom } from '../../../src/base/index.js';
+import { isRingraftError, messageOf, systemClock, systemRandom } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
+import type { OperationFailure } from '../../../src/tools/load-generator/index.js';
 import { KeyChooser, LatencyHistogram, type LoadOperation, LoadRun } from '../../../src/tools/load-generator/index.js';
 import type { ViolationLog } from '../../crash/violations.js';
 import { operationTimeoutMs } from '../runner/program.js';
 import { formatMs, roundTo } from '../runner/statistics.js';
 import type { VersionedDataSet } from './data-set.js';
-import { toFailure } from './failures.js';
 
 /** With more operations in flight than this the cluster is overloaded, and due operations wait. */
 const maxInFlight = 20_000;
@@ -246,3 +247,7 @@ export async function measurePeakRate(
   await load.run();
   return Math.round(load.measurements.perSecond(systemClock.nowMs()));
 }
+
+/** In a measurement every error counts as a failed operation, because the load must continue whatever happens. */
+export const toFailure = (error: unknown): OperationFailure =>
+  isRingraftError(error) ? error : { code: 'UNEXPECTED', happened: 'unknown' };

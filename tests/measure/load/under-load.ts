@@ -3,8 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { formatCount } from '../../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { ClusterSurvey } from '../cluster/measured-cluster.js';
-import { type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
-import { withProgress } from '../runner/progress.js';
+import { type MeasurementContext, operationTimeoutMs, withProgress } from '../runner/program.js';
 import { VersionedDataSet } from './data-set.js';
 import { measurePeakRate, SteadyLoad } from './steady-load.js';
 

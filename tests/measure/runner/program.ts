@@ -2,9 +2,11 @@
  * The harness of the measurement programs: it provides a cluster, prints the result on standard output and progress on
  * standard error, sets the exit code, and cleans up.
  */
+
 import { arch, cpus, platform } from 'node:os';
 import { colorsFor } from '../../../src/tools/terminal/colors.js';
 import { json } from '../../../src/tools/terminal/json.js';
+import { startProgress } from '../../../src/tools/terminal/progress.js';
 import { table } from '../../../src/tools/terminal/table.js';
 import { ViolationLog } from '../../crash/violations.js';
 import { TestCluster, type TestClusterOptions } from '../../support/cluster.js';
@@ -159,4 +161,20 @@ export function runProgram<Specs extends OptionSpecs>(program: MeasurementProgra
     run: (stopSignal) => run(program, stopSignal),
     usageOf: (error) => (error instanceof MeasureUsageError ? error.message : undefined),
   });
+}
+
+/** Runs long work over keys, and shows its progress on standard error. Returns the elapsed seconds. */
+export async function withProgress(
+  label: string,
+  keys: number,
+  task: (onDone: (keys: number) => void) => Promise<void>,
+): Promise<number> {
+  const progress = startProgress({ err: process.stderr }, label, keys, 'keys');
+  const startedMs = performance.now();
+  try {
+    await task((count) => progress.advance(count));
+  } finally {
+    progress.stop();
+  }
+  return (performance.now() - startedMs) / 1000;
 }

@@ -13,7 +13,7 @@ import { connectEtcd } from '../../harness/benchmarks/etcd/client.js';
 import { EtcdPeer } from '../../harness/benchmarks/etcd/peer.js';
 import type { PeerClient } from '../../harness/benchmarks/peer.js';
 import { findServerPrograms } from '../../harness/benchmarks/server-programs.js';
-import { withProgress } from '../runner/progress.js';
+import { withProgress } from '../runner/program.js';
 
 const keysPerBatch = 100;
 const batchesInFlight = 16;

@@ -4,8 +4,8 @@
  */
 import t from '#tap';
 import { type Bus, connectNats } from '../../../src/protocol/transport/index.js';
+import { readyCluster } from '../../support/cluster.js';
 import { residentBytes } from '../../support/real-cluster/process-stats.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 
 const requests = 10_000;
 /** Only guards against a hang. */

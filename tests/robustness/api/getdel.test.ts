@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { type BusMessage, connectNats } from '../../../src/protocol/transport/index.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 
 const cluster = await readyCluster(t, { shards: 4, inProcess: ['n2', 'n3'] });
 const client = await cluster.client();

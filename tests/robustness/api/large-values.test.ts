@@ -7,11 +7,12 @@ import { join } from 'node:path';
 import { connect as connectNats, type NatsConnection } from 'nats';
 import t from '#tap';
 import { bytes, connect } from '../../../src/client/sdk/index.js';
-import { collect } from '../../support/checks/kv-checks.js';
-import { freePort, leafListen, startNatsServer } from '../../support/nats/nats-server.js';
+import { readyCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
+import { freePort } from '../../support/free-port.js';
+import { leafListen, startNatsServer } from '../../support/nats/nats-server.js';
 import { digestOf, largeBuckets, largeValue } from '../../support/real-cluster/large-values.js';
 import { untilMirror } from '../../support/real-cluster/mirror-status.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { refusalWithoutResend } from '../../support/real-cluster/resent-writes.js';
 import { until } from '../../support/until.js';
 

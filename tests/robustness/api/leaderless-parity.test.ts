@@ -18,8 +18,8 @@ import { mergeKinds } from '../../../src/protocol/wire/index.js';
 import { editChecks } from '../../support/checks/edit-checks.js';
 import { leaderlessChecks } from '../../support/checks/leaderless-checks.js';
 import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js';
+import { freePort } from '../../support/free-port.js';
 import { kvctl as runKvctl } from '../../support/kvctl.js';
-import { freePort } from '../../support/nats/nats-server.js';
 import { until } from '../../support/until.js';
 
 const root = mkdtempSync(join(tmpdir(), 'ringraft doors '));

@@ -5,7 +5,7 @@ import { systemClock } from '../../../src/base/index.js';
 import { connect } from '../../../src/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { putKey } from '../../../src/tools/console/key-writes.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { nodes: 1, shards: 2, inProcess: true });

@@ -1,5 +1,5 @@
 /**
- * Goal: every API of the product (a "door") either does what is requested or refuses it, and all APIs agree.
+ * Goal: every API of the product either does what is requested or refuses it, and all APIs agree.
  * Method: random calls with every option, and with misspelt, mistyped and foreign ones, go through each API of one
  * secured cluster. Each outcome and the state after it are compared with a reference model (tests/support/doors). The
  * product's methods and options are compared with the test's own tables, so that a new one fails this test until it is

@@ -10,8 +10,7 @@ import { levelFor, maxLevelVariable } from '../../../src/base/index.js';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { mapSubject } from '../../../src/protocol/wire/index.js';
 import { paddingBuckets } from '../../simulation/world/faults/large-map.js';
-import { allShardsLed, TestCluster } from '../../support/cluster.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { allShardsLed, readyCluster, TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const maxPayload = 65_536;

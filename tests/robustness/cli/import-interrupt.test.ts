@@ -3,8 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import t from '#tap';
-import { kvctlPath } from '../../support/cluster.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { kvctlPath, readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 t.test('Ctrl-C prints --from-line while the input stays open', async (t) => {

@@ -9,8 +9,7 @@ import { join } from 'node:path';
 import { PassThrough, type Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t from '#tap';
-import { kvctlPath, type TestCluster } from '../../support/cluster.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { kvctlPath, readyCluster, type TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const records = 18_000;

@@ -7,8 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { runningProcesses } from '../../../src/tools/cli/commands/locks/process-table.js';
-import { kvctlPath } from '../../support/cluster.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { kvctlPath, readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { nodes: 1, shards: 1, inProcess: true });

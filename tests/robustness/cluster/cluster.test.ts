@@ -10,8 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { ClusterView, ManagerRequest, NodeView, ShardStatus } from '../../../src/protocol/wire/index.js';
-import { kvdPath, runProgram, TestCluster } from '../../support/cluster.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { kvdPath, readyCluster, runProgram, TestCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const shards = 8;

@@ -3,8 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';
-import { kvdPath, runProgram, TestCluster } from '../../support/cluster.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { kvdPath, readyCluster, runProgram, TestCluster } from '../../support/cluster.js';
 
 t.test('a configuration with mistakes is refused with every mistake named', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-'));

@@ -11,9 +11,9 @@ import type { RingraftClient } from '../../../src/client/core/index.js';
 import { ClusterTarget, endMirror } from '../../../src/client/mirror/index.js';
 import { rulesOfBucket } from '../../../src/protocol/wire/index.js';
 import type { TestCluster } from '../../support/cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { SiteLink } from '../../support/nats/site-link.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const link = await SiteLink.open();

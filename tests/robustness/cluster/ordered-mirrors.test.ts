@@ -10,10 +10,10 @@ import { connect, headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { fetchBucket } from '../../../src/client/admin/index.js';
 import { updatesOnlyHeader, versionsHeader, type WatchedSequence } from '../../../src/protocol/wire/index.js';
+import { readyCluster } from '../../support/cluster.js';
 import { leafListen } from '../../support/nats/nats-server.js';
 import { SiteLink } from '../../support/nats/site-link.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 type Event = { readonly op: string; readonly key: string; readonly revision: number; readonly marker?: string };

@@ -9,8 +9,8 @@ import t from '#tap';
 import { connectRequests } from '../../../src/client/api/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { readState } from '../../../src/tools/local-cluster/state.js';
+import { readyCluster } from '../../support/cluster.js';
 import { kvctl as inProcess } from '../../support/kvctl.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const hourMs = 3_600_000;

@@ -18,8 +18,8 @@ import {
   startLocalCluster,
   startNode,
 } from '../../../src/tools/local-cluster/index.js';
+import { freePort } from '../../support/free-port.js';
 import { kvctl } from '../../support/kvctl.js';
-import { freePort } from '../../support/nats/nats-server.js';
 
 const root = mkdtempSync(join(tmpdir(), 'ringraft leaf '));
 t.teardown(() => rmSync(root, { recursive: true, force: true }));

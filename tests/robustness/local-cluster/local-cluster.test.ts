@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect } from 'nats';
 import t from '#tap';
-import { collect } from '../../support/checks/kv-checks.js';
 import { kvctlPath, runProgram } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { kvctl } from '../../support/kvctl.js';
 import { until } from '../../support/until.js';
 

@@ -4,9 +4,8 @@
  */
 import { cpSync, rmSync } from 'node:fs';
 import t from '#tap';
-import { isAtNewestLevel } from '../../support/cluster.js';
+import { isAtNewestLevel, readyCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 
 t.test('a client outlives the history of its cluster', async (t) => {
   const cluster = await readyCluster(t, { nodes: 1, shards: 2, inProcess: true });

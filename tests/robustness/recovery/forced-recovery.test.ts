@@ -6,7 +6,7 @@ import { rmSync } from 'node:fs';
 import t from '#tap';
 import { ringHash } from '../../../src/protocol/ring/index.js';
 import type { MapShard } from '../../../src/protocol/wire/index.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { nodes: 5, shards: 6, inProcess: true, timeoutMs: 30_000 });

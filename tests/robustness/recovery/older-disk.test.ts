@@ -4,8 +4,8 @@
  */
 import { cpSync, rmSync } from 'node:fs';
 import t from '#tap';
+import { readyCluster } from '../../support/cluster.js';
 import { missingKeys } from '../../support/real-cluster/missing-keys.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import {
   areRebuilt,
   loadKeys,

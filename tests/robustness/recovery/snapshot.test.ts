@@ -4,8 +4,7 @@
  */
 import t from '#tap';
 import { systemShardId } from '../../../src/base/index.js';
-import { allShardsLed } from '../../support/cluster.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { allShardsLed, readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 t.test('a node that missed more than the log keeps is brought back by a snapshot', async (t) => {

@@ -2,7 +2,7 @@
 import t from '#tap';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { connectNats, LeafLink } from '../../../src/protocol/transport/index.js';
-import { collect } from '../../support/checks/kv-checks.js';
+import { collect } from '../../support/collect.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 import { until } from '../../support/until.js';
 

@@ -15,7 +15,7 @@ import { endpoints } from '../../../src/node/api/endpoints.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { readState } from '../../../src/tools/local-cluster/state.js';
-import { collect } from '../../support/checks/kv-checks.js';
+import { collect } from '../../support/collect.js';
 import type { RunResult } from '../../support/kvctl.js';
 import { findNatsBinary } from '../../support/nats/nats-server.js';
 import { publishVerdict, subscribeVerdict } from '../../support/nats/permission-verdicts.js';

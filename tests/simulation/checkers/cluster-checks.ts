@@ -1,5 +1,5 @@
 /**
- * Invariants of a self-managed cluster, checked after every event in addition to those of `checks.ts`:
+ * Invariants of a self-managed cluster, checked after every event in addition to those of `raft-checks.ts`:
  *
  * 1. The cluster map has one history: the system shard takes one change per epoch, each change matches its description,
  *    and a cluster is bootstrapped once. Every node's map is from that history, and its epoch never decreases within an

@@ -1,7 +1,7 @@
 /**
  * Updates a cluster's checkers for a forced recovery. The committed entries in the survivors' logs are read from the
  * nodes, not from the recovery plan, and must stay committed: a recovery that loses one fails the checks of
- * `checks.ts`.
+ * `raft-checks.ts`.
  */
 import type { NodeId, ShardId } from '../../../src/base/index.js';
 import type { Host } from '../../../src/node/multiraft/index.js';

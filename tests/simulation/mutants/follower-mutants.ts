@@ -1,4 +1,4 @@
-/** Mutants of follower reads and term checks; see `mutants.ts`. Each returns a function that undoes it. */
+/** Mutants of follower reads and term checks; see `mutants.ts`. */
 
 import { FollowerReads } from '../../../src/node/multiraft/operations/reads/follower-reads.js';
 import { TermChecks } from '../../../src/node/multiraft/operations/reads/term-checks.js';
@@ -34,6 +34,7 @@ function locksIgnored(): void {
   FollowerReads.prototype['redirectIfLocked'] = () => false;
 }
 
+/** Each returns a function that undoes it. */
 export const followerMutants = {
   'follower-ignores-locks': () => undoable([FollowerReads], locksIgnored),
   'follower-read-before-commit': () => undoable([PairedReads, FollowerReads], readBeforeCommit),

@@ -1,5 +1,5 @@
 /**
- * Mutants of the check of which history a watch token belongs to. `lineage-stories.ts` has a scenario that exposes
+ * Mutants of the check of which history a watch token belongs to. `lineage-scenarios.ts` has a scenario that exposes
  * each.
  */
 

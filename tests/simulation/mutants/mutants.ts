@@ -27,6 +27,7 @@ import type { Replication } from '../../../src/raft/replication/replication.js';
 import { EntryType, type RaftEntry, type RaftMessage } from '../../../src/raft/types.js';
 import type { Engine, EngineBatch } from '../../../src/storage/engine/index.js';
 import { Prefetch } from '../../../src/storage/state-machine/commands/prefetch.js';
+import { allFieldKeys } from '../../../src/storage/state-machine/indexes/field-keys.js';
 import { SystemKind } from '../../../src/storage/state-machine/records/keys.js';
 import { PairVerifier } from '../../../src/storage/state-machine/records/pair-verifier.js';
 import { Session } from '../../../src/storage/state-machine/sessions/sessions.js';
@@ -39,7 +40,6 @@ import { orderMutants } from '../calls/order-mutants.js';
 import { storeMutants } from '../store/mutants.js';
 import { clusterMutants } from './cluster-mutants.js';
 import { followerMutants } from './follower-mutants.js';
-import { withDelayedIndexEntries } from './index-mutants.js';
 import { leaderlessMutants } from './leaderless-mutants.js';
 import { scriptedLeaderlessSplitMutants } from './leaderless-split-mutants.js';
 import { quorumMutants } from './quorum-mutants.js';
@@ -287,6 +287,28 @@ function reserveIgnored(): void {
   setGetter(DiskSpaceMonitor.prototype, 'isFull', () => false);
   setGetter(DiskSpaceMonitor.prototype, 'hasEngineSpace', () => true);
 }
+
+/** Writes the entries of secondary indexes in a batch of their own, after the data. */
+const withDelayedIndexEntries = (engine: Engine): Engine => ({
+  ...engine,
+  batch: (): EngineBatch => {
+    const dataBatch = engine.batch();
+    const indexBatch = engine.batch();
+    const batchOf = (key: Buffer): EngineBatch => (key[0] === allFieldKeys.gte[0] ? indexBatch : dataBatch);
+    return {
+      put: (key, value) => batchOf(key).put(key, value),
+      delete: (key) => batchOf(key).delete(key),
+      get size() {
+        return dataBatch.size + indexBatch.size;
+      },
+      write: (sync, callback) =>
+        dataBatch.write(false, (error) => {
+          if (error === undefined) indexBatch.write(sync, callback);
+          else callback(error);
+        }),
+    };
+  },
+});
 
 /** Secondary index entries are written in a separate batch, after their data. */
 const indexAfterData = (): void => {

@@ -4,16 +4,19 @@
  */
 
 import { KeptLease } from '../../../src/client/locks/index.js';
+import { RoutingTable } from '../../../src/client/routing/cluster-map/routing-table.js';
 import { Coordinator } from '../../../src/client/routing/transactions/coordinator.js';
 import { FencedBus } from '../../../src/node/cluster/fenced-bus.js';
 import { ClaimedDirectory } from '../../../src/node/daemon/data-directory/identity.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { LocalMap } from '../../../src/node/multiraft/index.js';
+import { HistoryCheck } from '../../../src/node/multiraft/map/history-check.js';
 import { ShardQuotaEnforcer } from '../../../src/node/multiraft/quotas/shard-quota-enforcer.js';
+import { LogRetention } from '../../../src/node/multiraft/snapshots/log-retention.js';
 import { ClusterHealth } from '../../../src/protocol/health/index.js';
+import type { ClusterMapAnswer } from '../../../src/protocol/wire/index.js';
 import { WildcardFilter } from '../../../src/protocol/wire/index.js';
-import { catchUpMutants } from '../mutants/catch-up-mutants.js';
-import { clientMutants } from '../mutants/client-mutants.js';
+import { setReadonly } from '../../support/patching.js';
 import { leaderlessSplitMutants } from '../mutants/leaderless-split-mutants.js';
 import { leaseMeetingMutants } from '../mutants/lease-mutants.js';
 import { lineageMutants } from '../mutants/lineage-mutants.js';
@@ -75,11 +78,32 @@ function readyWhileLagging(): void {
   ClusterHealth.prototype.lagOf = () => undefined;
 }
 
+/** A leader keeps only as much of the log behind a snapshot as fits in its memory. */
+function logTrimmedBehindSnapshot(): void {
+  const { begin } = LogRetention.prototype;
+  LogRetention.prototype.begin = function (this: LogRetention, ...args) {
+    const retention = begin.apply(this, args);
+    retention?.reader?.close();
+    if (retention !== undefined) setReadonly(retention, 'reader', undefined);
+    return retention;
+  };
+}
+
+/** Clients and nodes compare maps by their epochs alone. */
+function mapOfAnotherHistory(): void {
+  HistoryCheck.prototype.sharesHistory = () => true;
+  const { update } = RoutingTable.prototype;
+  RoutingTable.prototype.update = function (this: RoutingTable, { map, leaders }: ClusterMapAnswer, nowMs: number) {
+    if (map.epoch >= this.map.epoch)
+      update.call(this, { map: { ...map, branches: this.map.branches ?? [] }, leaders }, nowMs);
+  };
+}
+
 export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
-  ...catchUpMutants,
-  ...clientMutants,
+  'log-trimmed-behind-snapshot': logTrimmedBehindSnapshot,
+  'map-of-another-history': mapOfAnotherHistory,
   ...apiMutants,
   ...recoveryMutants,
   ...orderedMutants,

@@ -98,11 +98,11 @@ export class SimSite {
   lineageSinceMs = Number.POSITIVE_INFINITY;
   onChange: (bucket: BucketOracle, key: string, version: OracleVersion) => void = () => {};
   onMapChange: () => void = () => {};
-  /** Called whenever a node has started its services. */
   /** Whether a page of an ordered bucket's listing has only a few versions. */
   hasSmallPages = false;
   /** When a listing last had to go on without its pin. */
   pinLostAtMs = Number.NEGATIVE_INFINITY;
+  /** Called whenever a node has started its services. */
   onOrderedReads: (process: SimProcess, reads: OrderedReads) => void = () => {};
   private readonly disturbances = new Disturbances();
   private clusterFaults!: ClusterFaultInjector;

@@ -38,7 +38,7 @@ export class HotKeyLoad implements Workload {
   /** Issues the stamps that order events across all clients. */
   readonly nextStamp = (): number => this.lastStamp++;
 
-  /** Adds a client in a process of its own. Its options are drawn after its process has drawn its own numbers. */
+  /** Adds a client in a process of its own. Its options are drawn after the clock of that process. */
   addClient(name: string, drawOptions: () => ClientOptions): void {
     const { network, bucket, remoteClients } = this;
     const process = new SimProcess(name, network.world, { rate: 1, wallOffsetMs: 0 });

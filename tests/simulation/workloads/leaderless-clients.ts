@@ -1,6 +1,6 @@
 /**
  * The clients of leaderless buckets. They use a few hot keys and any running node, and pass causal contexts from one
- * node to another. Each read is checked against its context (`leaderless-judge.ts`). Each write is recorded for the
+ * node to another. Each read is checked against its context (`leaderless-reads.ts`). Each write is recorded for the
  * final checks.
  */
 import { type Random, randomBetween } from '../../../src/base/index.js';

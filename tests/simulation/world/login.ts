@@ -4,7 +4,7 @@ import { parseViolation } from '../../../src/protocol/transport/connections/conn
 import type { Bus } from '../../../src/protocol/transport/index.js';
 import { parseGrant } from '../../../src/tools/security/grants.js';
 import { applicationPermissions } from '../../../src/tools/security/permissions.js';
-import { matches } from '../../support/fakes/subjects.js';
+import { matches } from '../../support/fakes/local-bus.js';
 
 /** Makes the bus deny what the generated permissions for these grants deny, as nats-server does. */
 export function logIn(bus: Bus, clock: Clock, grants: readonly string[], onDenied?: (subject: string) => void): void {

@@ -19,7 +19,7 @@ import type {
   PublishOptions,
   SubscribeOptions,
 } from '../../../src/protocol/transport/index.js';
-import { matches } from '../../support/fakes/subjects.js';
+import { matches } from '../../support/fakes/local-bus.js';
 import type { SimProcess } from './sim-process.js';
 import type { SimWorld } from './world.js';
 

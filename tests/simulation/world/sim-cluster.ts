@@ -1,7 +1,4 @@
-/**
- * A simulated self-managed cluster: its founding and joining nodes, one admin client, and the definition of a settled
- * cluster.
- */
+/** A simulated self-managed cluster: its founding and joining nodes, and the definition of a settled cluster. */
 import { isDeepStrictEqual } from 'node:util';
 import {
   type NodeId,

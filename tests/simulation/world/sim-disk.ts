@@ -133,10 +133,10 @@ export class SimMachine {
     };
   }
 
-  /** The disk space as reported to the node. */
   /** Only the node's reserve is free, so it counts as full although its writes succeed. Healing faults does not end this. */
   hasOnlyReserve = false;
 
+  /** The disk space as reported to the node. */
   get space(): DiskSpace {
     const { isFull, remainingBytes } = this.faults;
     const freeBytesWhenFull = Number.isFinite(remainingBytes) ? remainingBytes : 0;

@@ -48,7 +48,7 @@ export class TrafficMonitor {
     return isDelivered;
   }
 
-  /** Drops every message for which the rule returns false, until the returned function is called. */
+  /** Drops every message for which `shouldDrop` returns true, until the returned function is called. */
   dropMatching(shouldDrop: (delivery: SimDelivery) => boolean): () => void {
     const keepRule = (delivery: SimDelivery): boolean => !shouldDrop(delivery);
     this.rules.add(keepRule);

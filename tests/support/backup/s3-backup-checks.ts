@@ -6,7 +6,7 @@ import { systemClock, systemRandom } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { ContinuousArchive } from '../../../src/tools/backup/index.js';
 import { openStorage, parseEncryptionKey, type Storage } from '../../../src/tools/backup-targets/index.js';
-import { readyCluster } from '../real-cluster/ready-cluster.js';
+import { readyCluster } from '../cluster.js';
 import { until } from '../until.js';
 import { s3Env } from './s3-server.js';
 

@@ -1,6 +1,6 @@
 /**
  * An in-memory store that behaves like the real one towards clients, with delays on a virtual clock: it is
- * linearizable, deduplicates by request id, and loses some responses. Each "lie" is an injected fault that occasionally
+ * linearizable, deduplicates by request id, and loses some responses. Each injected bug occasionally
  * breaks exactly one guarantee.
  */
 import {

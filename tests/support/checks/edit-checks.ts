@@ -1,4 +1,4 @@
-/** Shared checks of `edit` for every key client, against real nodes. Buckets and keys are as in `merging-checks.ts`. */
+/** Shared checks of `edit` for every key client, against real nodes. Buckets and keys are as in `leaderless-checks.ts`. */
 import assert from 'node:assert/strict';
 import type { Change } from '../../../src/client/core/index.js';
 import type { LeaderlessCheck } from './leaderless-checks.js';

@@ -2,9 +2,11 @@
  * Shared checks for every key client, whichever subjects it uses. Each check has its own keys below `root`, so that
  * several clients can run all of them on one cluster.
  */
+
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../../src/base/index.js';
 import type { BatchOperation, KeyClient, Settled } from '../../../src/client/core/index.js';
+import { collect } from '../collect.js';
 
 export type KeyClientCheck = (client: KeyClient, bucket: string, root: string) => Promise<void>;
 
@@ -26,14 +28,8 @@ function valuesOf<T>(settled: readonly Settled<T>[]): readonly T[] {
   return settled.map((outcome) => (outcome.ok ? outcome.result : assert.fail(outcome.error)));
 }
 
-async function listOf<T>(items: AsyncIterable<T>): Promise<readonly T[]> {
-  const all: T[] = [];
-  for await (const item of items) all.push(item);
-  return all;
-}
-
 const keysOf = async (items: AsyncIterable<{ readonly key: Buffer }>): Promise<readonly string[]> =>
-  (await listOf(items)).map(({ key }) => key.toString());
+  (await collect(items)).map(({ key }) => key.toString());
 
 const linearizableFields = { consistency: 'linearizable', maybeStale: false } as const;
 
@@ -134,8 +130,8 @@ export const keyClientChecks: Readonly<Record<string, KeyClientCheck>> = {
       () => client.run(bucket, { op: 'take', key } as unknown as BatchOperation),
       () => client.getMany(bucket, key as unknown as string[]),
       () => client.count(bucket, { limit: -1 }),
-      () => listOf(client.scan(bucket, { limit: 0.5 })),
-      () => listOf(client.scan(bucket, { maxStalenessMs: 5 } as object)),
+      () => collect(client.scan(bucket, { limit: 0.5 })),
+      () => collect(client.scan(bucket, { maxStalenessMs: 5 } as object)),
     ];
     for (const call of invalidCalls)
       assert.deepEqual(await refusalOf(call), expectedRefusal('BAD_REQUEST'), String(call));
@@ -215,7 +211,7 @@ export const keyClientChecks: Readonly<Record<string, KeyClientCheck>> = {
     const all = names.map((name) => `${root}${name}`);
     const prefix = Buffer.from(root);
     const levels: string[] = [];
-    const items = await listOf(client.scan(bucket, { prefix, onLevel: (level) => levels.push(level) }));
+    const items = await collect(client.scan(bucket, { prefix, onLevel: (level) => levels.push(level) }));
     assert.deepEqual(
       items.map(({ key, value }) => [key.toString(), value.toString()]),
       names.map((name) => [`${root}${name}`, `v${name}`]),
@@ -223,7 +219,7 @@ export const keyClientChecks: Readonly<Record<string, KeyClientCheck>> = {
     assert.deepEqual(levels, ['linearizable']);
     assert.deepEqual(Object.keys(items[0] ?? {}), ['key', 'value', 'revision']);
     assert.deepEqual(await keysOf(client.scan(bucket, { prefix, reverse: true })), all.toReversed());
-    const [keyOnlyItem] = await listOf(client.scan(bucket, { prefix, keysOnly: true, limit: 1 }));
+    const [keyOnlyItem] = await collect(client.scan(bucket, { prefix, keysOnly: true, limit: 1 }));
     assert.equal(keyOnlyItem?.value.length, 0);
     const gte = Buffer.from(`${root}0100`);
     const lt = Buffer.from(`${root}0103`);
@@ -246,7 +242,7 @@ export const keyClientChecks: Readonly<Record<string, KeyClientCheck>> = {
     await client.put(bucket, `${root}2`, 'x');
     const found = await client.get(bucket, `${root}1`);
     assert(found?.expiresAtMs !== undefined);
-    const items = await listOf(client.scan(bucket, { prefix: Buffer.from(root), withExpiry: true }));
+    const items = await collect(client.scan(bucket, { prefix: Buffer.from(root), withExpiry: true }));
     assert.deepEqual(
       items.map(({ expiresAtMs }) => expiresAtMs),
       [found.expiresAtMs, undefined],
@@ -265,7 +261,7 @@ export const anyKeyChecks: Readonly<Record<string, KeyClientCheck>> = {
     for (const [at, key] of keys.entries()) await client.put(bucket, key, String(at));
     for (const [at, key] of keys.entries()) assert.equal((await client.get(bucket, key))?.value.toString(), String(at));
     const sorted = keys.toSorted(Buffer.compare);
-    const items = await listOf(client.scan(bucket, { prefix: Buffer.from(root) }));
+    const items = await collect(client.scan(bucket, { prefix: Buffer.from(root) }));
     assert.deepEqual(
       items.map(({ key }) => key),
       sorted,
@@ -290,7 +286,7 @@ export const anyBucketChecks: Readonly<Record<string, KeyClientCheck>> = {
       assert.deepEqual(await refusalOf(client.getdel(bucket, `${root}k`)), missing);
       assert.deepEqual(await refusalOf(client.put(bucket, `${root}k`, 'x')), missing);
       assert.deepEqual(await refusalOf(client.getMany(bucket, ['', `${root}k`, `${root}l`])), missing);
-      assert.deepEqual(await refusalOf(listOf(client.scan(bucket, { prefix: Buffer.from(root) }))), missing);
+      assert.deepEqual(await refusalOf(collect(client.scan(bucket, { prefix: Buffer.from(root) }))), missing);
       assert.deepEqual(await refusalOf(client.count(bucket, { prefix: Buffer.from(root) })), missing);
     }
   },

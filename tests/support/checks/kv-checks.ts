@@ -2,8 +2,10 @@
  * Behaviour that programs written for `@nats-io/kv` rely on. Each check holds for that package over JetStream, and for
  * `ringraft/kv`.
  */
+
 import type { Test } from 'tap';
 import { type KV, KvWatchInclude } from '../../../src/client/nats-kv/index.js';
+import { collect } from '../collect.js';
 
 /** The part of the interface that both packages share. */
 export type AnyKv = Omit<KV, 'status' | 'delete' | 'purge' | 'purgeDeletes'> & {
@@ -13,12 +15,6 @@ export type AnyKv = Omit<KV, 'status' | 'delete' | 'purge' | 'purgeDeletes'> & {
 };
 
 const wrongSequenceCode = 10071;
-
-export async function collect<T>(items: Promise<AsyncIterable<T>>): Promise<T[]> {
-  const entries: T[] = [];
-  for await (const item of await items) entries.push(item);
-  return entries;
-}
 
 type KvCheck = (t: Test, kv: AnyKv) => Promise<unknown>;
 

@@ -1,12 +1,12 @@
 /** Adapters for the direct client (`connectClient`): its methods, and operations as data through `batch` and `run`. */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import type { RingraftClient, Settled } from '../../../src/index.js';
+import { collect } from '../collect.js';
 import {
   bytesOf,
   comparisonNames,
   type Door,
   failureOf,
-  listOf,
   type OptionEncoder,
   type OptionNames,
   outcomeOf,
@@ -112,7 +112,7 @@ async function query(client: UntypedApi, call: ModelCall, providedOptions: objec
   const where = findOps.includes(op) ? [whereOf(call)] : [];
   const result: unknown = client[op]?.(bucket, ...where, ...(op === 'findRank' ? [key] : []), options);
   if (op === 'scan' || op === 'find') {
-    return outcomeOf({ items: await listOf(result as AsyncIterable<unknown>), ...callbackFields });
+    return outcomeOf({ items: await collect(result as AsyncIterable<unknown>), ...callbackFields });
   }
   const number = await result;
   if (op === 'findRank') return number === undefined ? { found: false } : { rank: number };

@@ -150,12 +150,6 @@ export function failureOf(error: unknown): CallOutcome {
 export const sortByName = (buckets: unknown): unknown =>
   (buckets as { readonly name: string }[]).sort((one, other) => (one.name < other.name ? -1 : 1));
 
-export async function listOf<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const list: T[] = [];
-  for await (const item of items) list.push(item);
-  return list;
-}
-
 export const namesListedIn = ({ error }: CallOutcome): readonly string[] | undefined =>
   /(?:expected one of:|valid (?:fields|headers):|index condition must be one of) (.*?)(?:, not ".*)?$/
     .exec(String(error?.message))?.[1]

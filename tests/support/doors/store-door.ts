@@ -4,13 +4,13 @@
  */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import { type Codec, PartlyFailedError, type Store } from '../../../src/index.js';
+import { collect } from '../collect.js';
 import { clientKeyOps, isPastDeadline, methodOf, settledOutcome, type UntypedApi } from './client-doors.js';
 import {
   bytesOf,
   comparisonNames,
   type Door,
   failureOf,
-  listOf,
   type OptionNames,
   outcomeOf,
   sameNames,
@@ -184,9 +184,9 @@ class StoreAdapter {
       options,
     );
     if (op === 'keys')
-      return { items: (await listOf(result as AsyncIterable<string>)).map((itemKey) => ({ key: itemKey })) };
+      return { items: (await collect(result as AsyncIterable<string>)).map((itemKey) => ({ key: itemKey })) };
     if (op === 'scan' || op === 'find')
-      return outcomeOf({ items: await listOf(result as AsyncIterable<unknown>), next });
+      return outcomeOf({ items: await collect(result as AsyncIterable<unknown>), next });
     const number = await result;
     if (op !== 'findRank') return { count: number };
     return number === undefined ? { found: false } : { rank: number };
@@ -251,7 +251,6 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
   const door: Door = {
     name: `${role}'s store`,
     ops: isAdministrator ? [...dataOps, ...adminOps] : dataOps,
-    // NATS lets only administrators name several buckets in one transaction.
     names,
     unsupportedOptions: { count: ['limit'] },
     // The model has no labels. tests/system/jetstream/default-domain.test.ts checks them.

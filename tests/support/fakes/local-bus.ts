@@ -12,7 +12,15 @@ import type {
   PublishOptions,
   SubscribeOptions,
 } from '../../../src/protocol/transport/index.js';
-import { matches } from './subjects.js';
+
+/** Whether a subject matches a subscription, both split at their dots. `*` matches one token, `>` all that follow. */
+export const matches = (pattern: readonly string[], tokens: readonly string[]): boolean => {
+  for (const [at, part] of pattern.entries()) {
+    if (part === '>') return tokens.length > at;
+    if (at >= tokens.length || (part !== '*' && part !== tokens[at])) return false;
+  }
+  return pattern.length === tokens.length;
+};
 
 type Listener = {
   readonly pattern: readonly string[];

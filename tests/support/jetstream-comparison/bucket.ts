@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { JetStreamApiError, type JetStreamManager, type PushConsumer } from '@nats-io/jetstream';
 import type { KV, KvEntry, KvWatchEntry } from '@nats-io/kv';
-import { collect } from '../checks/kv-checks.js';
+import { collect } from '../collect.js';
 import { type DrawnKvCall, type DrawnWatchOptions, matches } from './calls.js';
 
 const wrongLastSequence = 10071;

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { PushConsumer } from '@nats-io/jetstream';
 import { type KV, Kvm } from '@nats-io/kv';
 import { randomBetween, seededRandom } from '../../../src/base/index.js';
-import { collect } from '../checks/kv-checks.js';
+import { collect } from '../collect.js';
 import { until } from '../until.js';
 import { ComparedBucket } from './bucket.js';
 import { CallSource, type DrawnKvCall, isWrite, type KvWriteCall } from './calls.js';

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { type JetStreamManager, jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import type { TestCluster } from '../cluster.js';
+import { readyCluster } from '../cluster.js';
 import { leafListen, startNatsServer } from '../nats/nats-server.js';
-import { readyCluster } from '../real-cluster/ready-cluster.js';
 import { until } from '../until.js';
 
 type Test = { teardown(end: () => Promise<void>): unknown };

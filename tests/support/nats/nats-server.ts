@@ -6,8 +6,6 @@ import { findNatsServer } from '../../../src/tools/local-cluster/nats-server.js'
 import { TestProcess } from '../test-process.js';
 import { until } from '../until.js';
 
-export { freePort } from '../free-port.js';
-
 export type NatsServer = {
   readonly url: string;
   readonly port: number;

@@ -4,8 +4,9 @@ import { Network } from '../../simulation/world/network.js';
 import { SimLeaf } from '../../simulation/world/sim-leaf.js';
 import { SimProcess } from '../../simulation/world/sim-process.js';
 import { SimWorld } from '../../simulation/world/world.js';
+import { freePort } from '../free-port.js';
 import { until } from '../until.js';
-import { freePort, leafListen, type NatsServer, startNatsServer } from './nats-server.js';
+import { leafListen, type NatsServer, startNatsServer } from './nats-server.js';
 
 export type TeardownContext = { teardown(work: () => unknown): void };
 

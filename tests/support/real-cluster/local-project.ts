@@ -3,7 +3,7 @@ import { readdirSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { killLocalCluster, portOfUrl, readState } from '../../../src/tools/local-cluster/index.js';
 import { kvctlPath, runProgram } from '../cluster.js';
-import { freePort } from '../nats/nats-server.js';
+import { freePort } from '../free-port.js';
 import { inDirectory } from '../temporary-directory.js';
 
 /** Throws if the command fails. */

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { connect, type NatsConnection, nkeyAuthenticator } from 'nats';
 import { loadConfig } from '../../../src/protocol/config/index.js';
 import { kvctlPath, runProgram } from '../cluster.js';
+import { freePort } from '../free-port.js';
 import { kvctl, type RunResult } from '../kvctl.js';
-import { freePort } from '../nats/nats-server.js';
 
 /** `kvctl init` puts the leafnode port 3200 above the client port. */
 export async function freePortWithLeaf(): Promise<number> {

@@ -9,9 +9,8 @@ import t from '#tap';
 import { connect } from '../../../src/client/sdk/index.js';
 import { findChainAt } from '../../../src/tools/backup/index.js';
 import { openStorage } from '../../../src/tools/backup-targets/index.js';
-import { kvctlPath, runProgram, type TestCluster } from '../../support/cluster.js';
+import { kvctlPath, readyCluster, runProgram, type TestCluster } from '../../support/cluster.js';
 import { accounts, openAccounts, withTransfers } from '../../support/real-cluster/bank-workload.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 4 });
 const directory = join(cluster.directory, 'backups');

@@ -3,7 +3,7 @@
  * Method: kvctl against real nodes.
  */
 import t from '#tap';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
 await cluster.output('bucket', 'create', 'jobs');

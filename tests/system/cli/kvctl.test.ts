@@ -9,8 +9,9 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t from '#tap';
 import { kvctlPath, runProgram, TestCluster } from '../../support/cluster.js';
+import { freePort } from '../../support/free-port.js';
 import { kvctl } from '../../support/kvctl.js';
-import { freePort, startNatsServer } from '../../support/nats/nats-server.js';
+import { startNatsServer } from '../../support/nats/nats-server.js';
 import { inDirectory } from '../../support/temporary-directory.js';
 import { until } from '../../support/until.js';
 

@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import t from '#tap';
 import type { PollResult } from '../../../src/tools/console/messages/cluster.js';
 import type { KeyPage, KeyRowChanges, TreePage } from '../../../src/tools/console/messages/keys.js';
+import { readyCluster } from '../../support/cluster.js';
 import { startKvctlServer } from '../../support/real-cluster/kvctl-server.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });

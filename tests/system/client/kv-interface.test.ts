@@ -12,8 +12,9 @@ import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
 import t from '#tap';
 import { Base64KeyCodec, Kvm, NoopKvCodecs } from '../../../src/client/nats-kv/index.js';
-import { type AnyKv, collect, kvChecks } from '../../support/checks/kv-checks.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { type AnyKv, kvChecks } from '../../support/checks/kv-checks.js';
+import { readyCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { warningWith } from '../../support/warnings.js';
 
 const streams = mkdtempSync(join(tmpdir(), 'ringraft-streams-'));

@@ -8,9 +8,9 @@ import { connect, headers } from '@nats-io/transport-node';
 import t from '#tap';
 import { type KV, type KvEntry, Kvm, type KvWatchOptions } from '../../../src/client/nats-kv/index.js';
 import { connect as connectStore } from '../../../src/client/sdk/index.js';
-import { collect } from '../../support/checks/kv-checks.js';
+import { readyCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { startJetStream } from '../../support/jetstream-comparison/servers.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const [real, cluster] = await Promise.all([

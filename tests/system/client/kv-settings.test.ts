@@ -10,8 +10,8 @@ import { connect } from '@nats-io/transport-node';
 import t from '#tap';
 import * as ours from '../../../src/client/nats-kv/index.js';
 import { Bucket, defaultBucketOpts, type KV, Kvm, type KvWatchOptions } from '../../../src/client/nats-kv/index.js';
-import { collect } from '../../support/checks/kv-checks.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { warningWith } from '../../support/warnings.js';
 
 const cluster = await readyCluster(t, {

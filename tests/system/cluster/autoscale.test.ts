@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { shellQuote } from '../../../src/base/text/index.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 t.test('a cluster below its minimum gets a node, to which its first node is drained', async (t) => {

@@ -5,8 +5,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import type { RingraftClient } from '../../../src/client/core/index.js';
+import { readyCluster } from '../../support/cluster.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const keys = 300;

@@ -3,8 +3,8 @@ import t from '#tap';
 import { fetchMap } from '../../../src/client/admin/index.js';
 import { replicaNodesOf } from '../../../src/node/cluster/placement/planning.js';
 import { allShards, isMoving } from '../../../src/protocol/wire/index.js';
+import { readyCluster } from '../../support/cluster.js';
 import { missingKeys } from '../../support/real-cluster/missing-keys.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const shards = 2;

@@ -8,9 +8,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { TestCluster } from '../../support/cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { SiteLink } from '../../support/nats/site-link.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const kinds = ['siblings', 'counter', 'set', 'newest', 'map', 'flag'] as const;

@@ -4,8 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
+import { readyCluster } from '../../support/cluster.js';
 import { missingKeys } from '../../support/real-cluster/missing-keys.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const writerPauseMs = 5;

@@ -6,7 +6,7 @@ import t from '#tap';
 import { text } from '../../../src/client/sdk/codecs.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import type { BucketQuotaUsage } from '../../../src/tools/health/index.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 3 });

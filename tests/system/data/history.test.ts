@@ -8,7 +8,7 @@ import { json } from '../../../src/client/sdk/codecs.js';
 import { connect } from '../../../src/client/sdk/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { historyOf, versionChecks } from '../../support/checks/version-checks.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });

@@ -9,12 +9,12 @@ import t from '#tap';
 import { maxPayloadConfig } from '../../../src/base/index.js';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { bytes, connect } from '../../../src/client/sdk/index.js';
-import { collect } from '../../support/checks/kv-checks.js';
 import type { TestCluster } from '../../support/cluster.js';
+import { readyCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { leafListen } from '../../support/nats/nats-server.js';
 import { digestOf, largeBuckets, largeValue, mebibyte } from '../../support/real-cluster/large-values.js';
 import { isFollowing, untilMirror } from '../../support/real-cluster/mirror-status.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const timeoutMs = 60_000;

@@ -1,6 +1,6 @@
 /**
  * Goal: an ordered bucket has one sequence of revisions at the native APIs, together with the store's other features.
- * Method: three real nodes. tests/robustness/api/parity.test.ts has the single operations, and jetstream-comparison.test.ts
+ * Method: three real nodes. tests/robustness/api/parity.test.ts has the single operations, and tests/system/jetstream/comparison.test.ts
  * the JetStream API.
  */
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import { orderedCallsOf } from '../../../src/client/routing/index.js';
 import { json, text } from '../../../src/client/sdk/codecs.js';
 import { type Bucket, type BucketSettings, connect, type Watch } from '../../../src/client/sdk/index.js';
 import { Mark } from '../../../src/protocol/wire/index.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { until } from '../../support/until.js';
 
 const writerPauseMs = 20;

@@ -4,8 +4,8 @@ import { runBucketCommand } from '../../../src/client/admin/index.js';
 import type { Settled } from '../../../src/client/core/index.js';
 import { orderedCallsOf, type ReplayedVersion } from '../../../src/client/routing/index.js';
 import { KeyChange, type MapBucket, Mark, type RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
+import { readyCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 
 const cluster = await readyCluster(t, { inProcess: true, nodes: 1, shards: 2 });
 const client = await cluster.client();

@@ -5,8 +5,8 @@
 import { connect as connectNats } from 'nats';
 import t from '#tap';
 import { connect } from '../../../src/client/sdk/index.js';
+import { readyCluster } from '../../support/cluster.js';
 import { accounts, openAccounts, withTransfers } from '../../support/real-cluster/bank-workload.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 
 type SnapshotPage = {
   readonly items: readonly { readonly value: string }[];

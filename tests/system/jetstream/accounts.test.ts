@@ -6,9 +6,9 @@ import { jetstream } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect } from '@nats-io/transport-node';
 import t from '#tap';
-import { collect } from '../../support/checks/kv-checks.js';
+import { readyCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { leafListen } from '../../support/nats/nats-server.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 
 // A write to `store.$KV.>` matches both service imports, so it arrives twice, under two subjects.
 const natsConfig = `

@@ -8,10 +8,10 @@ import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect, consumerOpts, type KV, type Msg } from 'nats';
 import t from '#tap';
-import { collect } from '../../support/checks/kv-checks.js';
+import { readyCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { leafListen } from '../../support/nats/nats-server.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const buckets = ['Rooms', 'versions', 'large', 'failover', '_gone', 'renamed'].map((name, at) => ({

@@ -7,9 +7,9 @@ import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
 import t from '#tap';
-import { collect } from '../../support/checks/kv-checks.js';
+import { readyCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { leafListen } from '../../support/nats/nats-server.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, {

@@ -9,11 +9,11 @@ import { orderedCallsOf } from '../../../src/client/routing/index.js';
 import { type JetStreamStream, openJetStreamStream } from '../../../src/protocol/transport/index.js';
 import { changeNames } from '../../../src/protocol/wire/index.js';
 import { type MoveInProgress, moveIn } from '../../../src/tools/move-in/index.js';
+import { readyCluster } from '../../support/cluster.js';
 import { FakeStream } from '../../support/fakes/fake-stream.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { hasNatsVersion } from '../../support/nats/nats-version.js';
 import { createKv, jetStreamConfig, startSource } from '../../support/real-cluster/move-in.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const client = await (await readyCluster(t, { inProcess: true, shards: 1 })).client();

@@ -11,6 +11,7 @@ import { orderedCallsOf } from '../../../src/client/routing/index.js';
 import { type JetStreamStream, openJetStreamStream } from '../../../src/protocol/transport/index.js';
 import { KeyChange } from '../../../src/protocol/wire/index.js';
 import { moveIn as runMoveIn } from '../../../src/tools/move-in/index.js';
+import { readyCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { SiteLink } from '../../support/nats/site-link.js';
@@ -23,7 +24,6 @@ import {
   startMoveIn,
   startSource,
 } from '../../support/real-cluster/move-in.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { SecureCluster } from '../../support/real-cluster/secure-cluster.js';
 import { until } from '../../support/until.js';
 

@@ -9,7 +9,7 @@ import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { type Consumer, connect, createInbox, type Msg, type NatsConnection } from 'nats';
 import t from '#tap';
-import { collect } from '../../support/checks/kv-checks.js';
+import { collect } from '../../support/collect.js';
 import { type ComparedServer, startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { until } from '../../support/until.js';
 

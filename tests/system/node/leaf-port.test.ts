@@ -6,9 +6,9 @@ import { jetstream } from '@nats-io/jetstream';
 import { Kvm } from '@nats-io/kv';
 import { connect } from '@nats-io/transport-node';
 import t from '#tap';
+import { readyCluster } from '../../support/cluster.js';
 import { leafListen, startNatsServer } from '../../support/nats/nats-server.js';
 import { hasNatsVersion } from '../../support/nats/nats-version.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 const isolation = hasNatsVersion('2.12.0') ? ', isolate_leafnode_interest: true' : '';

@@ -4,9 +4,8 @@
  */
 import t from '#tap';
 import { allocatorSettings } from '../../../src/tools/local-cluster/processes.js';
-import { isAtNewestLevel, TestCluster } from '../../support/cluster.js';
+import { isAtNewestLevel, readyCluster, TestCluster } from '../../support/cluster.js';
 import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../../support/real-cluster/process-fixture.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import { until } from '../../support/until.js';
 
 t.test('one machine bootstraps three replicas, and another joins with two processes', async (t) => {

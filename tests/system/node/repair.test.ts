@@ -5,8 +5,8 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
+import { readyCluster } from '../../support/cluster.js';
 import { missingKeys } from '../../support/real-cluster/missing-keys.js';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
 import {
   areRebuilt,
   keepWriting,

@@ -3,7 +3,7 @@
  */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import t from '#tap';
-import { readyCluster } from '../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../support/cluster.js';
 import { mebibyte, settings, valueFileFixture } from '../../support/real-cluster/value-file-fixture.js';
 import { until } from '../../support/until.js';
 

@@ -1,7 +1,8 @@
 /** A cache keeps its keys and still evicts; a full bucket without a policy still refuses writes. */
 import { type Store, text } from '../../../src/index.js';
+import { collect } from '../../support/collect.js';
 import { until } from '../../support/until.js';
-import { createBucket, type FeatureScenario, listOf, outcomeOf } from './feature.js';
+import { createBucket, type FeatureScenario, outcomeOf } from './feature.js';
 
 const maxBytes = 64 * 1024;
 const valueBytes = 400;
@@ -19,7 +20,7 @@ async function overfill(store: Store, prefix: string): Promise<readonly string[]
     await cacheOf(store).putMany(keys.map((key) => [key, pageOf(key)]));
   }
   return until('the cache is within its bound', async () => {
-    const keys = await listOf(cacheOf(store).keys());
+    const keys = await collect(cacheOf(store).keys());
     return keys.length * valueBytes <= maxBytes && keys;
   });
 }
@@ -37,7 +38,7 @@ export const caches: FeatureScenario = async (t, { released }) => {
   t.equal(outcome, 'BUCKET_FULL', 'the release bounds a bucket');
 
   return async (t, present) => {
-    const entries = await listOf(cacheOf(present.store).scan());
+    const entries = await collect(cacheOf(present.store).scan());
     // A split can evict some, since the halves of a shard are not equally full.
     t.ok(entries.length > keptKeys.length / 2, `the cache has ${entries.length} of its ${keptKeys.length} keys`);
     const wrongEntries = entries.filter(({ key, value }) => !keptKeys.includes(key) || value !== pageOf(key));
@@ -48,7 +49,7 @@ export const caches: FeatureScenario = async (t, { released }) => {
 
     const refusedPut = present.store.bucket('bounded').put('{one}/another', pageOf(''));
     t.equal(await outcomeOf(refusedPut), 'BUCKET_FULL', 'the bytes that the release wrote count');
-    await quotaBucket.deleteMany(await listOf(quotaBucket.keys()));
+    await quotaBucket.deleteMany(await collect(quotaBucket.keys()));
     t.equal(
       await outcomeOf(quotaBucket.put('{one}/another', pageOf(''))),
       'succeeded',

@@ -61,12 +61,6 @@ export type FeatureCheck = (t: Test, present: BuildPrograms) => Promise<void>;
 /** Has the release write the data of one feature, asserts that they are of that kind, and returns their check. */
 export type FeatureScenario = (t: Test, site: FeatureSite) => Promise<FeatureCheck>;
 
-export async function listOf<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const list: T[] = [];
-  for await (const item of items) list.push(item);
-  return list;
-}
-
 type Watch = AsyncIterable<WatchEvent<string>> & { readonly since: string | undefined };
 
 /** One line for each event, and the token after them. Reads on after `caughtUp` until there are `minEvents`. */

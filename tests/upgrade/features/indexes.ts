@@ -1,13 +1,14 @@
 /** Indexes still find old values and follow new writes, and a unique value is still refused for a second key. */
 import { json, type Store, type Where } from '../../../src/index.js';
-import { createBucket, type FeatureScenario, listOf, outcomeOf } from './feature.js';
+import { collect } from '../../support/collect.js';
+import { createBucket, type FeatureScenario, outcomeOf } from './feature.js';
 
 type Person = { readonly email: string; readonly age: number };
 
 export const indexedBucket = 'people';
 
 const bucketOf = (store: Store) => store.bucket(indexedBucket, { codec: json<Person>() });
-const find = async (store: Store, where: Where) => (await listOf(bucketOf(store).find(where))).map(({ key }) => key);
+const find = async (store: Store, where: Where) => (await collect(bucketOf(store).find(where))).map(({ key }) => key);
 
 /** The order by age is the reverse of the order by key, so a scan cannot stand in for the index. */
 const people = Array.from(

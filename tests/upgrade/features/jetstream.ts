@@ -1,7 +1,8 @@
 /** A bucket that a JetStream client created on the release keeps its settings, entries and markers for that client. */
 import { connect, type KvEntry, StorageType } from 'nats';
+import { collect } from '../../support/collect.js';
 import { operationTimeoutMs } from '../doors.js';
-import { type FeatureScenario, listOf } from './feature.js';
+import { type FeatureScenario } from './feature.js';
 
 export const jetstreamDomain = 'store';
 
@@ -21,7 +22,7 @@ export const jetstream: FeatureScenario = async (t, { cluster }) => {
   await kv.delete('study');
   await kv.purge('attic');
   const readHistory = async () => {
-    const entries = await listOf(await kv.history());
+    const entries = await collect(await kv.history());
     return { lines: entries.map(lineOf), times: entries.map(({ created }) => created) };
   };
   const historyBefore = await readHistory();
@@ -33,7 +34,7 @@ export const jetstream: FeatureScenario = async (t, { cluster }) => {
     await untilServed();
     t.has((await (await open()).status()).streamInfo, { config, created }, 'the bucket opens with the same settings');
     t.strictSame(await readHistory(), historyBefore, 'its history has every entry and time');
-    t.strictSame(await listOf(await kv.keys()), ['hall']);
+    t.strictSame(await collect(await kv.keys()), ['hall']);
     await t.rejects(kv.update('hall', 'dim', 1), { message: 'wrong last sequence: 2' });
     const watch = await kv.watch({ resumeFromRevision: 5 });
     await kv.update('hall', 'dim', 2);

@@ -3,7 +3,8 @@
  * apply. The keys hold what came with the same release: fields that one edit wrote, and a counter with a TTL.
  */
 import { text } from '../../../src/index.js';
-import { type BuildPrograms, createBucket, type FeatureScenario, listOf } from './feature.js';
+import { collect } from '../../support/collect.js';
+import { type BuildPrograms, createBucket, type FeatureScenario } from './feature.js';
 
 /** Enough for every half to get some. */
 const keys = Array.from({ length: 40 }, (_, at) => `key-${10 + at}`);
@@ -11,7 +12,7 @@ const keys = Array.from({ length: 40 }, (_, at) => `key-${10 + at}`);
 const bucketOf = ({ store }: BuildPrograms, name: string) => store.bucket(name, { codec: text });
 
 const contentsOf = async (programs: BuildPrograms) =>
-  (await listOf(bucketOf(programs, 'edited').scan())).map(({ key, value }) => [key, JSON.parse(value)]);
+  (await collect(bucketOf(programs, 'edited').scan())).map(({ key, value }) => [key, JSON.parse(value)]);
 
 export const leaderlessSplits: FeatureScenario = async (t, { cluster, released }) => {
   const writeQuorum = cluster.nodeIds.length;

@@ -1,7 +1,8 @@
 /** Leaderless buckets of every merge kind: their values survive, and later writes merge with them. */
 import { type Store, text } from '../../../src/index.js';
 import { mergeKinds } from '../../../src/protocol/wire/index.js';
-import { createBucket, type FeatureScenario, listOf } from './feature.js';
+import { collect } from '../../support/collect.js';
+import { createBucket, type FeatureScenario } from './feature.js';
 
 type MergeKind = (typeof mergeKinds)[number];
 
@@ -13,7 +14,7 @@ const bucketOf = (store: Store, kind: MergeKind) => store.bucket(`merge-${kind}`
 async function contentsOf(store: Store): Promise<Record<string, readonly string[]>> {
   const contents: Record<string, readonly string[]> = {};
   for (const kind of mergeKinds) {
-    for (const { key, value, siblings } of await listOf(bucketOf(store, kind).scan())) {
+    for (const { key, value, siblings } of await collect(bucketOf(store, kind).scan())) {
       contents[`${kind}/${key}`] = [...new Set(siblings ?? [value])].sort();
     }
   }

@@ -1,6 +1,8 @@
 /** Leases that the release granted are still held after the upgrade, can be renewed, and end with their keys. */
+
+import { collect } from '../../support/collect.js';
 import { until } from '../../support/until.js';
-import { createBucket, type FeatureScenario, listOf, outcomeOf } from './feature.js';
+import { createBucket, type FeatureScenario, outcomeOf } from './feature.js';
 
 const bucket = 'leased';
 const longLease = { name: '{long}/lease', key: '{long}/address', ttlMs: 3_600_000 };
@@ -23,7 +25,7 @@ export const leases: FeatureScenario = async (t, { released }) => {
   t.teardown(() => clearInterval(renewTimer));
 
   return async (t, present) => {
-    const keys = () => listOf(present.store.bucket(bucket).keys());
+    const keys = () => collect(present.store.bucket(bucket).keys());
     t.strictSame(await keys(), [longLease.key, shortLease.key], 'the keys on both leases are there');
     const renewal = present.client.renew(bucket, shortLease.name, { ifRevision: shortRevision });
     t.equal(await outcomeOf(renewal), 'succeeded', "today's client renews a lease of the release");

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { supports } from '../../../src/base/index.js';
 import { text } from '../../../src/index.js';
 import { TestCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { until } from '../../support/until.js';
 import { untilLevel } from '../feature-level.js';
 import {
@@ -14,14 +15,13 @@ import {
   createBucket,
   type FeatureScenario,
   ignoreRetryConflict,
-  listOf,
   outcomeOf,
 } from './feature.js';
 
 const bucketOf = ({ store }: BuildPrograms, name: string) => store.bucket(name, { codec: text });
 
 const contentsOf = async (site: BuildPrograms, name: string) =>
-  Object.fromEntries((await listOf(bucketOf(site, name).scan())).map(({ key, value }) => [key, value]));
+  Object.fromEntries((await collect(bucketOf(site, name).scan())).map(({ key, value }) => [key, value]));
 
 const untilHolds = (site: BuildPrograms, name: string, expected: Readonly<Record<string, string>>) =>
   until(`bucket ${name} holds ${JSON.stringify(expected)}`, async () =>

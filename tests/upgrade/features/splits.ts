@@ -1,7 +1,8 @@
 /** Shards that the release split keep their arcs and their keys, and can be split again. */
 import { text } from '../../../src/index.js';
+import { collect } from '../../support/collect.js';
 import { until } from '../../support/until.js';
-import { type BuildPrograms, createBucket, type FeatureScenario, listOf } from './feature.js';
+import { type BuildPrograms, createBucket, type FeatureScenario } from './feature.js';
 
 const keys = Array.from({ length: 300 }, (_, at) => `key-${100 + at}`);
 
@@ -39,7 +40,7 @@ export const splits: FeatureScenario = async (t, { released }) => {
     }
     await splitShard(released, grandchildShard);
     t.strictSame(await readKeys(released), keys, "today's nodes split such a shard again");
-    t.strictSame(await listOf(bucketOf(present).keys()), keys, 'and a scan has each key once');
+    t.strictSame(await collect(bucketOf(present).keys()), keys, 'and a scan has each key once');
     t.equal(await released.kvctl('shard', 'check'), 'the replicas of every shard hold the same\n');
   };
 };

@@ -3,8 +3,9 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Store } from '../../../src/index.js';
+import { collect } from '../../support/collect.js';
 import { until } from '../../support/until.js';
-import { createBucket, type FeatureScenario, listOf } from './feature.js';
+import { createBucket, type FeatureScenario } from './feature.js';
 
 export const largeBucket = 'large';
 
@@ -29,7 +30,7 @@ export const valueFiles: FeatureScenario = async (_t, { cluster, released }) => 
   );
 
   async function intactKeys(store: Store): Promise<readonly string[]> {
-    const entries = await listOf(store.bucket(largeBucket).scan());
+    const entries = await collect(store.bucket(largeBucket).scan());
     return entries.filter(({ key, value }) => values.get(key)?.equals(value)).map(({ key }) => key);
   }
 

@@ -29,7 +29,7 @@ const matchesOf = (text: string, pattern: RegExp): SurfaceNames =>
 
 function sourcesOf({ root }: Build, extension: string): SurfaceNames {
   const names = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' });
-  // The benchmarks speak the protocols of other systems.
+  // Released builds have the benchmarks below `src`, and those speak the protocols of other systems.
   const productFiles = names.filter((name) => name.endsWith(extension) && !/^(compare|harness.benchmarks)/.test(name));
   return productFiles.map((name) => read(root, 'src', name));
 }

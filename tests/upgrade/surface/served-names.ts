@@ -5,7 +5,7 @@
 import { supports } from '../../../src/base/index.js';
 import { featureLevelOf } from '../../../src/protocol/wire/index.js';
 import { allShardsLed, TestCluster } from '../../support/cluster.js';
-import { freePort } from '../../support/nats/nats-server.js';
+import { freePort } from '../../support/free-port.js';
 import { until } from '../../support/until.js';
 import { connectTo } from '../doors.js';
 import type { Build } from '../releases.js';

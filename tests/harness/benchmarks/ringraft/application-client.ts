@@ -1,7 +1,7 @@
 /** Ringraft as an application uses it: the TypeScript client with the application's login, over TLS. */
 import { connect } from '../../../../src/client/sdk/index.js';
 import type { PeerClient } from '../peer.js';
-import { bucketName } from './deployment.js';
+import { bucketName } from './client.js';
 import { singleKeyClient } from './single-keys.js';
 
 export async function connectApplication(servers: readonly string[], config: string): Promise<PeerClient> {

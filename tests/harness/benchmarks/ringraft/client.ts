@@ -4,7 +4,10 @@ import type { ChangesConnection, connect, connectForChanges } from '../../../../
 import type { RingraftClient, Settled } from '../../../../src/client/core/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
 import type { Dataset, ReadLevel } from '../workload.js';
-import { bucketName, clusterName } from './deployment.js';
+
+/** The names of the benchmark's cluster and bucket, shared by the peer and its client. */
+export const clusterName = 'compare';
+export const bucketName = 'compare';
 
 const timeoutMs = 30_000;
 /** The client sends requests directly to each shard's leader. */

@@ -32,7 +32,7 @@ import { type BenchmarkPeer, noLeafPeers, type PeerStartOptions, type PeerTarget
 import { environmentAsShipped, type ServerProcess } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
 import type { BenchmarkWorkload } from '../workload.js';
-import { bucketName, clusterName } from './deployment.js';
+import { bucketName, clusterName } from './client.js';
 import {
   argumentsFor,
   hasOrderedBuckets,

@@ -7,7 +7,7 @@ import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { BrokerRequester } from '../jetstream/broker-requester.js';
 import type { ConnectBus } from '../jetstream/client.js';
 import { type PeerClient, PeerError } from '../peer.js';
-import { bucketName } from './deployment.js';
+import { bucketName } from './client.js';
 import { singleKeyClient } from './single-keys.js';
 
 function throwIfServiceError(message: BusMessage): BusMessage {

@@ -1,7 +1,7 @@
 /**
  * The lock workload. Clients contend for the same few locks. Each is a separate program that sometimes pauses while it
  * holds one. They access the guarded resources with their fencing tokens. Everything is checked at the end
- * (`judges/locks.ts`).
+ * (`checkers/locks.ts`).
  */
 import { highest } from '../../../../src/base/index.js';
 import { checkLocks } from '../checkers/index.js';

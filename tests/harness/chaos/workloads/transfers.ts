@@ -1,6 +1,6 @@
 /**
  * Transactions between accounts on all shards, mixed with plain deposits. They are checked by their final state
- * (`judges/ledger.ts`).
+ * (`checkers/ledger.ts`).
  */
 import { isRingraftError, type Random, randomBetween } from '../../../../src/base/index.js';
 import type { Caller } from '../caller.js';

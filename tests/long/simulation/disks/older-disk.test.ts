@@ -1,7 +1,7 @@
 /**
  * Goal: a node that starts from an older copy of its disk is handled, whatever the cluster did since and whatever was
  * rolled back with the disk.
- * Method: simulated scenarios (`older-disk-stories.ts`).
+ * Method: simulated scenarios (`older-disk-scenarios.ts`).
  */
 import test from '#ava';
 import type { ShardId } from '../../../../src/base/index.js';

@@ -3,7 +3,7 @@
  * Method: simulated scenarios (`scenario.ts`).
  */
 import test from '#ava';
-import { untilCaughtUp } from '../../../simulation/scenarios/raft/catching-up.js';
+import { untilCaughtUp } from '../../../simulation/scenarios/raft/snapshot-scenario.js';
 import { scenario } from '../../../simulation/scenarios/scenario.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';
 

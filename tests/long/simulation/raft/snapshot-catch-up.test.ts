@@ -5,10 +5,10 @@
 import test from '#ava';
 import type { MapShard } from '../../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
-import { hasCaughtUp, untilCaughtUp } from '../../../simulation/scenarios/raft/catching-up.js';
 import {
   counterOf,
   failedTransferCount,
+  hasCaughtUp,
   holdInstallation,
   installedCount,
   logFileCount,
@@ -18,6 +18,7 @@ import {
   smallLogLimits,
   snapshotBytesPerSecond,
   snapshotScenarioOptions,
+  untilCaughtUp,
   untilReleased,
   writeUntil,
   writeUntilRetained,

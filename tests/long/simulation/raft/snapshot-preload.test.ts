@@ -6,7 +6,7 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { SnapshotPreload } from '../../../../src/storage/state-machine/snapshots/snapshot-preload.js';
-import { hasCaughtUp } from '../../../simulation/scenarios/raft/catching-up.js';
+import { hasCaughtUp } from '../../../simulation/scenarios/raft/snapshot-scenario.js';
 import { type Scenario, scenario } from '../../../simulation/scenarios/scenario.js';
 import { scenarioBucket } from '../../../simulation/scenarios/scenario-client.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';

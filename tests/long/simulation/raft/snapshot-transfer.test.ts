@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { stepHeaders, stepOf } from '../../../../src/node/multiraft/snapshots/snapshot-transfer.js';
-import { hasCaughtUp, untilCaughtUp } from '../../../simulation/scenarios/raft/catching-up.js';
+import { hasCaughtUp, untilCaughtUp } from '../../../simulation/scenarios/raft/snapshot-scenario.js';
 import { type Scenario, scenario } from '../../../simulation/scenarios/scenario.js';
 import type { SimDelivery } from '../../../simulation/world/network.js';
 import type { SimNode } from '../../../simulation/world/sim-node.js';

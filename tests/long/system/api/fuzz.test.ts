@@ -9,9 +9,9 @@ import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';
 import { requestHeaders } from '../../../../src/protocol/wire/index.js';
+import { readyCluster } from '../../../support/cluster.js';
 import { RawNats } from '../../../support/nats/raw-nats.js';
 import { residentBytes } from '../../../support/real-cluster/process-stats.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { until } from '../../../support/until.js';
 

@@ -17,7 +17,7 @@ import {
 } from '../../../../src/tools/backup/index.js';
 import { openStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../../support/cluster.js';
 
 const cluster = await readyCluster(t, { shards: 5 });
 const directory = join(cluster.directory, 'backups');

@@ -12,8 +12,8 @@ import { createBackup, findBackup, type Manifest, pruneBackups } from '../../../
 import { openStorage } from '../../../../src/tools/backup-targets/index.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
 import type { TestCluster } from '../../../support/cluster.js';
+import { readyCluster } from '../../../support/cluster.js';
 import { openAccounts, withTransfers } from '../../../support/real-cluster/bank-workload.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 
 const cluster = await readyCluster(t, { shards: 5 });
 const other = await readyCluster(t, { nodes: 1, shards: 3 });

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import t from '#tap';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../../support/cluster.js';
 
 const cluster = await readyCluster(t, { shards: 5 });
 

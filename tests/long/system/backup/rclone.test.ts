@@ -7,7 +7,7 @@ import t from '#tap';
 import { openStorage } from '../../../../src/tools/backup-targets/index.js';
 import { checkS3Backups } from '../../../support/backup/s3-backup-checks.js';
 import { s3Env } from '../../../support/backup/s3-server.js';
-import { freePort } from '../../../support/nats/nats-server.js';
+import { freePort } from '../../../support/free-port.js';
 import { until } from '../../../support/until.js';
 
 const rclone = process.env.RCLONE ?? 'rclone';

@@ -13,9 +13,8 @@ import { type ArchivedPoint, ContinuousArchive, pointsIn } from '../../../../src
 import { filePathOf, type Manifest } from '../../../../src/tools/backup/manifest.js';
 import { openStorage } from '../../../../src/tools/backup-targets/index.js';
 import { listBackups } from '../../../support/backup/list-backups.js';
-import { kvctlPath, type TestCluster } from '../../../support/cluster.js';
+import { kvctlPath, readyCluster, type TestCluster } from '../../../support/cluster.js';
 import { openAccounts, withTransfers } from '../../../support/real-cluster/bank-workload.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import { until } from '../../../support/until.js';
 
 const cluster = await readyCluster(t, { shards: 5 });

@@ -6,9 +6,10 @@
 import t from '#tap';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { TestCluster } from '../../../support/cluster.js';
+import { collect } from '../../../support/collect.js';
 import { operationTimeoutMs } from '../../../upgrade/doors.js';
 import { untilLevel } from '../../../upgrade/feature-level.js';
-import { type BuildPrograms, connectPrograms, createBucket, listOf } from '../../../upgrade/features/feature.js';
+import { type BuildPrograms, connectPrograms, createBucket } from '../../../upgrade/features/feature.js';
 import { presentBuild, releasedBuild, releases } from '../../../upgrade/releases.js';
 import { until, untilHealthy } from '../../../upgrade/replacement.js';
 
@@ -16,7 +17,7 @@ const keys = Array.from({ length: 60 }, (_, at) => `key-${10 + at}`);
 const isUpper = (key: string): boolean => ringHash(Buffer.from(key)) >= 2 ** 31;
 
 async function scanned({ client }: BuildPrograms, options = {}): Promise<readonly string[]> {
-  return (await listOf(client.scan('carts', options))).map(({ key, value }) => `${key} ${String(value).trimEnd()}`);
+  return (await collect(client.scan('carts', options))).map(({ key, value }) => `${key} ${String(value).trimEnd()}`);
 }
 
 /** The changes since the token, or a listing without one. Reads until the watch has caught up and has `count` events. */

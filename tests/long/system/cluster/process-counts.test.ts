@@ -1,8 +1,7 @@
 /** Goal: one kvd runs several nodes, their number changes between starts, and no key is lost. */
 import t from '#tap';
-import { kvdPath, runProgram } from '../../../support/cluster.js';
+import { kvdPath, readyCluster, runProgram } from '../../../support/cluster.js';
 import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../../../support/real-cluster/process-fixture.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import { until } from '../../../support/until.js';
 
 t.test('one node grows to three, and shrinks to one again', async (t) => {

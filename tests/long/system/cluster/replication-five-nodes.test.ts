@@ -8,7 +8,7 @@ import { fetchMap } from '../../../../src/client/admin/index.js';
 import type { Consistency } from '../../../../src/client/core/index.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { allShards, type ClusterMap, isMoving } from '../../../../src/protocol/wire/index.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../../support/cluster.js';
 import { until } from '../../../support/until.js';
 
 const workerPauseMs = 10;

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import t from '#tap';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../../support/cluster.js';
 import { mebibyte, settings, valueFileFixture } from '../../../support/real-cluster/value-file-fixture.js';
 import { until } from '../../../support/until.js';
 

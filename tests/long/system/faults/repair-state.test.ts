@@ -9,8 +9,8 @@ import t from '#tap';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { NodeStatus, ReplicaDifference } from '../../../../src/protocol/wire/index.js';
 import { leaderlessNamespace } from '../../../../src/storage/state-machine/index.js';
+import { readyCluster } from '../../../support/cluster.js';
 import { missingKeys } from '../../../support/real-cluster/missing-keys.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import {
   areRebuilt,
   isVoting,

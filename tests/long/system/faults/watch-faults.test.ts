@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import t from '#tap';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
 import { connect, text } from '../../../../src/client/sdk/index.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
+import { readyCluster } from '../../../support/cluster.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { until } from '../../../support/until.js';
 

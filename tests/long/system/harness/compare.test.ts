@@ -3,7 +3,7 @@
  * Method: the program itself, for half a second per workload. The test checks only that the results are numbers.
  */
 
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from '#tap';

@@ -11,9 +11,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t from '#tap';
+import { readyCluster } from '../../../support/cluster.js';
+import { freePort } from '../../../support/free-port.js';
 import { startJetStream, startRingraft } from '../../../support/jetstream-comparison/servers.js';
-import { freePort } from '../../../support/nats/nats-server.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 
 type Command = readonly [program: string, ...args: string[]];
 

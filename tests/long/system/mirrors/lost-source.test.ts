@@ -1,8 +1,8 @@
 /** Goal: a mirror whose source is gone reports that, and is promoted only by force. Method: two real clusters, one of which is stopped. */
 import { join } from 'node:path';
 import t from '#tap';
+import { readyCluster } from '../../../support/cluster.js';
 import { isFollowing, untilMirror } from '../../../support/real-cluster/mirror-status.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 
 t.test('a mirror whose source is gone reports what it has', async (t) => {
   const paris = await readyCluster(t, { nodes: 1 });

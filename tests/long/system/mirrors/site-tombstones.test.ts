@@ -7,8 +7,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from '#tap';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import type { TestCluster } from '../../../support/cluster.js';
+import { readyCluster } from '../../../support/cluster.js';
 import { SiteLink } from '../../../support/nats/site-link.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import { shortTimeoutBuild } from '../../../support/short-timeout-build.js';
 import { until } from '../../../support/until.js';
 

@@ -6,8 +6,8 @@
 import type { Page } from 'playwright-core';
 import t from '#tap';
 import { connect } from '../../../../src/index.js';
+import { readyCluster } from '../../../support/cluster.js';
 import { startKvctlServer } from '../../../support/real-cluster/kvctl-server.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import { executablePath, launchBrowser } from './console-browser.js';
 
 const hangTimeoutMs = 60_000;

@@ -3,8 +3,8 @@
  * Method: three nodes that are killed one by one, and a real Chromium. Skipped without Chromium on the PATH or at CHROME_BIN.
  */
 import t, { type Test } from '#tap';
+import { readyCluster } from '../../../support/cluster.js';
 import { startKvctlServer } from '../../../support/real-cluster/kvctl-server.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import { until } from '../../../support/until.js';
 import { executablePath, launchBrowser } from './console-browser.js';
 

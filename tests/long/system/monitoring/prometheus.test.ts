@@ -10,12 +10,11 @@ import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../../../src/base/index.js';
 import { SmallDisk } from '../../../../src/tools/faults/index.js';
-import { kvctlPath, type RunResult, runProgram } from '../../../support/cluster.js';
+import { kvctlPath, type RunResult, readyCluster, runProgram } from '../../../support/cluster.js';
 import { findProgram, Prometheus } from '../../../support/deployment/prometheus.js';
 import { type KvctlOptions, kvctl as runKvctl } from '../../../support/kvctl.js';
 import { SiteLink } from '../../../support/nats/site-link.js';
 import { startKvctlServer } from '../../../support/real-cluster/kvctl-server.js';
-import { readyCluster } from '../../../support/real-cluster/ready-cluster.js';
 import { corruptSilently } from '../../../support/storage/silent-corruption.js';
 import { until } from '../../../support/until.js';
 

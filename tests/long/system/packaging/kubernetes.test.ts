@@ -9,7 +9,8 @@ import t from '#tap';
 import { packageRoot } from '../../../../src/base/index.js';
 import { brokenImage, isReady, Kubelet, type Pod, podsPath } from '../../../support/deployment/kubelet.js';
 import { ControlPlane, missingPrograms, run, stopProcess } from '../../../support/deployment/kubernetes.js';
-import { freePort, startNatsServer } from '../../../support/nats/nats-server.js';
+import { freePort } from '../../../support/free-port.js';
+import { startNatsServer } from '../../../support/nats/nats-server.js';
 import { until } from '../../../support/until.js';
 
 const deployed = join(packageRoot(), 'scripts', 'deploy', 'kubernetes');

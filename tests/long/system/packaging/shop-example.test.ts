@@ -11,7 +11,7 @@ import { createInterface } from 'node:readline';
 import t, { type Test } from '#tap';
 import { packageRoot } from '../../../../src/base/index.js';
 import { install, npm, readJson, runCommand } from '../../../support/deployment/installed.js';
-import { freePort } from '../../../support/nats/nats-server.js';
+import { freePort } from '../../../support/free-port.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const example = join(packageRoot(), 'docs', 'examples', 'shop');

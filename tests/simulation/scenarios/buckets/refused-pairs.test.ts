@@ -9,8 +9,8 @@ import type { BucketAdminCommand, RequestedBucketSettings } from '../../../../sr
 import { clusterScenario } from '../cluster-scenario.js';
 
 /**
- * Tested, in this order, by `robustness/mirrors.test.ts` (three pairs), the tests of `ringraft/kv`,
- * `robustness/salvage.test.ts` and `unit/tools/backup/damage.test.ts`.
+ * Tested, in this order, by `robustness/cluster/mirrors.test.ts` (three pairs), the tests of `ringraft/kv`,
+ * `robustness/recovery/salvage.test.ts` and `unit/tools/backup/damage.test.ts`.
  */
 const testedElsewhere = [
   'leaderless bucket + third site',

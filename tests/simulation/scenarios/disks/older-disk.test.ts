@@ -1,7 +1,7 @@
 /**
  * Goal: a node that starts from an older copy of its disk reports that, is rebuilt from its peers, and loses no
  * acknowledged write.
- * Method: simulated scenarios (`older-disk-stories.ts`). tests/long/simulation/disks/older-disk.test.ts has the rarer cases.
+ * Method: simulated scenarios (`older-disk-scenarios.ts`). tests/long/simulation/disks/older-disk.test.ts has the rarer cases.
  */
 
 import type { ExecutionContext } from 'ava';

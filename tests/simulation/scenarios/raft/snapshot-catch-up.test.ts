@@ -8,7 +8,6 @@ import test from '#ava';
 import type { ShardId } from '../../../../src/base/index.js';
 import { setReadonly } from '../../../support/patching.js';
 import { scenario } from '../scenario.js';
-import { untilCaughtUp } from './catching-up.js';
 import {
   counterOf,
   failedTransferCount,
@@ -17,6 +16,7 @@ import {
   slowStaging,
   smallLogLimits,
   snapshotScenarioOptions,
+  untilCaughtUp,
   untilReleased,
   writeUntil,
   writeUntilRetained,

@@ -1,3 +1,7 @@
+/**
+ * Goal: a forced recovery continues each shard from the best surviving log or state.
+ * Method: simulated scenarios (`cluster-scenario.ts`) in which machines are lost for good.
+ */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
 import type { Host } from '../../../../src/node/multiraft/host.js';

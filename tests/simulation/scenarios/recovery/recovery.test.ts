@@ -1,3 +1,7 @@
+/**
+ * Goal: a forced recovery keeps what the survivors had, and never revives the lost history.
+ * Method: simulated scenarios (`cluster-scenario.ts`) in which machines are lost for good.
+ */
 import test from '#ava';
 import { isRingraftError, type NodeId, nodeId, orderedPrefix } from '../../../../src/base/index.js';
 import {

@@ -1,7 +1,7 @@
 /**
  * Goal: a watcher whose token is from a lost history is reset with the right reason, and one whose history is intact is
  * not.
- * Method: the scenarios of `lineage-stories.ts`, in a simulated self-managed cluster.
+ * Method: the scenarios of `lineage-scenarios.ts`, in a simulated self-managed cluster.
  */
 import test from '#ava';
 import { scenarioSeeds } from '../scenario-seeds.js';

@@ -2,7 +2,7 @@
  * Disaster recovery: machines are lost permanently, and the operator forces a recovery under the run's faults, with
  * interruptions and retries.
  *
- * 1. Every committed entry that a survivor had stays committed (`recovery-truth.ts`).
+ * 1. Every committed entry that a survivor had stays committed (`forced-recovery.ts`).
  * 2. No revision of the lost history is reused (`recorder.ts`).
  * 3. No lock is granted before the operator allows it (`lease-load.ts`).
  * 4. Lost nodes that return with their disks never serve.

@@ -6,20 +6,24 @@ import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { evictionPolicies, type RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
-import { type ActionKind, isMistake, type MistakeKind } from '../../world/faults/faults.js';
+import type { MistakeKind } from '../../world/faults/faults.js';
+import { type ActionKind, isMistake } from '../../world/faults/faults.js';
 import { paddingBuckets } from '../../world/faults/large-map.js';
 import type { SimProcess } from '../../world/sim-process.js';
 import { CheckedCall } from '../checkers/reads.js';
 import { type BackupWindow, checkRestored } from '../checkers/restored.js';
 import { clusterName } from '../node-services.js';
 import { ignoreClientError } from '../program.js';
-import { mainBuckets, type StoreRun, setBucket } from '../run.js';
-import { commandTimeoutMs, type SimSite } from '../site.js';
+import type { StoreRun } from '../run.js';
+import { mainBuckets, setBucket } from '../run.js';
+import type { SimSite } from '../site.js';
+import { commandTimeoutMs } from '../site.js';
 import { replayInto } from '../workloads/ordered-bucket-load.js';
+import { AllowedStops } from './allowed-stops.js';
 import { Disaster } from './disaster.js';
 import type { Mirroring } from './mirroring.js';
-import { type MistakeStep, mistakeStepOf } from './mistakes.js';
 import { OldMachines } from './old-machines.js';
+import { startDuplicate, swapDirectories } from './wrong-starts.js';
 
 /** The operator interrupts a command that takes longer. */
 const hangTimeoutMs = 12_000;
@@ -39,6 +43,17 @@ export function runAsOperator<T>(site: SimSite, work: (context: OperatorContext)
     clock.after(hangTimeoutMs, () => abortController.abort());
     return work({ client, clock, signal: abortController.signal });
   });
+}
+
+/** Is repeated until it returns true. */
+type MistakeStep = () => Promise<boolean>;
+
+/** A mistake is a series of steps between the other commands, because it must wait for its opportunity. */
+function mistakeStepOf(kind: MistakeKind, run: StoreRun, site: SimSite): MistakeStep {
+  if (kind === 'swap') return () => swapDirectories(run, site);
+  if (kind !== 'allowed-stop') return () => startDuplicate(run, site, kind);
+  const stops = new AllowedStops(run, site);
+  return () => stops.step();
 }
 
 export class Operator {

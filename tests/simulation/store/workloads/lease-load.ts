@@ -6,7 +6,7 @@
  * 2. Such a holder is notified within its TTL.
  * 3. Fencing tokens increase within a timeline, unless an ordered bucket is removed or created: its revisions are its own.
  *
- * `recorder.ts` checks that no key is removed while its lease is alive, and `at-rest.ts` that none outlives its lease.
+ * `recorder.ts` checks that no key is removed while its lease is alive, and `final-checks.ts` that none outlives its lease.
  */
 import { setMaxListeners } from 'node:events';
 import { pause } from '../../../../src/base/index.js';

@@ -48,10 +48,10 @@ export const clusterFaultKinds = [
 export const splitFaultKinds = ['split', 'grow'] as const;
 /** Drawn only on request. */
 export const optInFaultKinds = ['set-replication', 'lost-answers'] as const;
-/** The operator's mistakes in the whole-store simulation (`store/mistakes.ts`). */
+/** The operator's mistakes in the whole-store simulation (`store/operator`). */
 export const mistakeKinds = ['clone', 'duplicate-name', 'swap', 'allowed-stop'] as const;
 export type MistakeKind = (typeof mistakeKinds)[number];
-/** The operator's actions in the whole-store simulation (`store/operator.ts`). */
+/** The operator's actions in the whole-store simulation (`store/operator/operator.ts`). */
 const actionKinds = [
   'configure',
   'change-index',
@@ -83,7 +83,7 @@ export type SimFault = {
   readonly kind: FaultKind;
   readonly atMs: number;
   readonly forMs: number;
-  /** The affected nodes, by position. `injection.ts` defines how each kind uses them. */
+  /** The affected nodes, by position. `fault-injector.ts` defines how each kind uses them. */
   readonly nodes: readonly number[];
   /** Whether the fault targets a current leader among `nodes` instead of the first node. */
   readonly atLeader: boolean;

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { Base64KeyCodec, keyFilter } from '../../../../src/client/nats-kv/keys.js';
-import { matches } from '../../../support/fakes/subjects.js';
+import { matches } from '../../../support/fakes/local-bus.js';
 import { fc } from '../../../support/fast-check.js';
 
 const token = fc.constantFrom('a', 'b', 'ab');

@@ -16,7 +16,7 @@ import {
   keyOperations,
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
-import { matches } from '../../../support/fakes/subjects.js';
+import { matches } from '../../../support/fakes/local-bus.js';
 import { fc } from '../../../support/fast-check.js';
 
 const roots = { cluster: 'main', subjectPrefix: 'kv' };

@@ -29,7 +29,7 @@ import {
   isScopeSubject,
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
-import { matches } from '../../../support/fakes/subjects.js';
+import { matches } from '../../../support/fakes/local-bus.js';
 import { fc } from '../../../support/fast-check.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 

@@ -7,7 +7,7 @@ import test from '#ava';
 import { formatScope, parseScope, scopeContains, scopeOfKeys } from '../../../../src/protocol/wire/index.js';
 import { parseGrant } from '../../../../src/tools/security/grants.js';
 import { maxBucketsPerTransaction, transactionScopes } from '../../../../src/tools/security/transaction-grants.js';
-import { matches } from '../../../support/fakes/subjects.js';
+import { matches } from '../../../support/fakes/local-bus.js';
 import { fc } from '../../../support/fast-check.js';
 
 const wholeBuckets = (length: number) => Array.from({ length }, (_, at) => parseGrant(`b${at}`));

@@ -183,7 +183,7 @@ export class WriteLoad {
         if (!isDirect)
           write.replacedBuckets = reachable[index]
             ?.filter((era) => !site.eras.isCurrent(era))
-            .map(({ truth: oracle }) => oracle);
+            .map(({ oracle }) => oracle);
         write.successor = site.eras.currentOf(bucket)?.oracle;
       }
       this.recordAttempt(writes);

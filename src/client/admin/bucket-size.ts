@@ -5,10 +5,10 @@
 import { type Clock, hasCode, unavailableCodes } from '../../base/index.js';
 import {
   type RingraftClient,
-  remainingTimeHook,
+  timeLeft,
   type ScanItem,
   type ScanOptions,
-  withSizesHook,
+  withSizes,
 } from '../core/index.js';
 
 export type BucketSize = {
@@ -41,7 +41,7 @@ type ScanClient = Pick<RingraftClient, 'scan'>;
  * replica. Rejects with NOT_FOUND if the bucket does not exist.
  */
 export function measureBucket(client: ScanClient, bucket: string, limits: SizeLimits): Promise<BucketSize> {
-  return measureByScan(client, bucket, limits, { keysOnly: true, [withSizesHook]: true }, (item) => item.valueBytes);
+  return measureByScan(client, bucket, limits, { keysOnly: true, [withSizes]: true }, (item) => item.valueBytes);
 }
 
 /** Like `measureBucket`, for an application. The public subjects report no sizes, so this reads the values. */
@@ -68,7 +68,7 @@ async function measureByScan(
     available: true,
     timeoutMs,
     ...(maxKeys !== undefined && { limit: maxKeys + 1 }),
-    [remainingTimeHook]: () => deadlineMs - clock.nowMs(),
+    [timeLeft]: () => deadlineMs - clock.nowMs(),
   };
   let keys = 0;
   let bytes: number | null = 0;

@@ -95,14 +95,14 @@ export {
   toStoredBounds,
 } from './scans/scan-bounds.js';
 export {
-  bulkScanHook,
-  onProgressHook,
-  remainingTimeHook,
+  inBulk,
+  onPassed,
+  timeLeft,
   type ScanHooks,
   scanTimeoutError,
-  snapshotHook,
-  withLifetimesHook,
-  withSizesHook,
+  inSnapshot,
+  withLifetimes,
+  withSizes,
 } from './scans/scan-hooks.js';
 export { StoreLifetime } from './store-lifetime.js';
 export { attachTrace, type TraceSource } from './trace-source.js';

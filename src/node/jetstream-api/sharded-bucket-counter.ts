@@ -9,7 +9,7 @@
  * 4. After a count that was slow or found a shard without a leader, requests do not wait for the next one.
  */
 import { type Clock, isRingraftError, withDeadline } from '../../base/index.js';
-import { type RingraftClient, withSizesHook } from '../../client/core/index.js';
+import { type RingraftClient, withSizes } from '../../client/core/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 
 export type BucketTotals = { readonly keys: number; readonly bytes: number };
@@ -100,7 +100,7 @@ export class ShardedBucketCounter {
     const onLevel = (level: string): void => {
       isDegraded ||= level === 'one';
     };
-    const options = { keysOnly: true, consistency: 'linearizable', available: true, [withSizesHook]: true } as const;
+    const options = { keysOnly: true, consistency: 'linearizable', available: true, [withSizes]: true } as const;
     try {
       for await (const { key, valueBytes = 0 } of this.client.scan(name, { ...options, onLevel })) {
         totals.keys++;

@@ -12,7 +12,7 @@ import {
   type KeyClient,
   noticeTimeoutMs,
   type OpenSnapshots,
-  remainingTimeHook,
+  timeLeft,
   removeAbortListener,
   type ScanBounds,
   type ScanItem,
@@ -24,7 +24,7 @@ import {
   scanTimeoutError,
   startEagerly,
   toScanItem,
-  withLifetimesHook,
+  withLifetimes,
 } from '../../core/index.js';
 import { CancellableRead } from '../cancellation.js';
 import type { Exchange } from '../exchange/exchange.js';
@@ -158,7 +158,7 @@ class ScanPager {
 
   private async fetchPage(bounds: ScanBounds): Promise<ScanResponsePage> {
     const { reverse, options } = this;
-    if ((options[remainingTimeHook]?.() ?? 1) <= 0) throw scanTimeoutError();
+    if ((options[timeLeft]?.() ?? 1) <= 0) throw scanTimeoutError();
     const limit = Math.min(this.remainingItems, this.keysOnly ? maxPageKeys : maxPageItems);
     const page = await this.requestPage(bounds, limit, this.keysOnly).catch((error: unknown) => {
       if (!isRingraftError(error, 'TOO_LARGE') || this.keysOnly) throw error;
@@ -170,7 +170,7 @@ class ScanPager {
     this.bounds = resumeAfter === undefined ? undefined : boundsAfter(bounds, resumeAfter, reverse);
     // This page fell back to level `one`, so later pages do not wait for a leader either.
     if (level === 'one') this.consistency = 'one';
-    if (options.withExpiry === true && options.snapshot !== true && !options[withLifetimesHook] && pairs.length > 0) {
+    if (options.withExpiry === true && options.snapshot !== true && !options[withLifetimes] && pairs.length > 0) {
       await addExpiries((operations) => this.deps.client.batch(this.target.bucket, operations), pairs, options);
     }
     return page;
@@ -188,7 +188,7 @@ class ScanPager {
       limit,
       consistency,
       available: available ?? undefined,
-      lifetimes: options[withLifetimesHook] === true,
+      lifetimes: options[withLifetimes] === true,
       snapshot: options.snapshot === true ? (this.snapshotId ?? true) : undefined,
     };
     const requestTimeoutMs = this.hasStarted ? (options.stallTimeoutMs ?? timeoutMs) : timeoutMs;

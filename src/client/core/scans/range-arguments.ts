@@ -2,7 +2,7 @@
 import { checkedOptions, type KnownOptions } from '../../../base/index.js';
 import { type Abortable, abortSignal } from '../core-client.js';
 import { type CaptureMode, captureFields } from '../options/capture.js';
-import { remainingTimeHook, type ScanHooks } from './scan-hooks.js';
+import { timeLeft, type ScanHooks } from './scan-hooks.js';
 
 /** Throws BAD_REQUEST. */
 export function captureRange<Options extends object>(
@@ -34,7 +34,7 @@ export function startEagerly<Item>(create: () => AsyncGenerator<Item>): AsyncGen
 export const abortableScanOptions = (signal: AbortSignal | undefined): ScanHooks & Abortable =>
   signal === undefined
     ? {}
-    : { [abortSignal]: signal, [remainingTimeHook]: () => (signal.aborted ? 0 : Number.POSITIVE_INFINITY) };
+    : { [abortSignal]: signal, [timeLeft]: () => (signal.aborted ? 0 : Number.POSITIVE_INFINITY) };
 
 export const abortSignalOf = (options: object): AbortSignal | undefined => (options as Abortable)[abortSignal];
 

@@ -4,37 +4,37 @@
  */
 import { type NodeId, RingraftError } from '../../../base/index.js';
 
-export const remainingTimeHook = Symbol('time left');
-export const snapshotHook = Symbol('in snapshot');
-export const onProgressHook = Symbol('on passed');
-export const withSizesHook = Symbol('with sizes');
-export const bulkScanHook = Symbol('in bulk');
-export const withLifetimesHook = Symbol('with lifetimes');
+export const timeLeft = Symbol('time left');
+export const inSnapshot = Symbol('in snapshot');
+export const onPassed = Symbol('on passed');
+export const withSizes = Symbol('with sizes');
+export const inBulk = Symbol('in bulk');
+export const withLifetimes = Symbol('with lifetimes');
 
 export type ScanHooks = {
   /**
    * With `withExpiry`, makes the NATS API client report `lease` and `memberExpiries`, as the direct client does. A node of
    * release 0.2 refuses that.
    */
-  readonly [withLifetimesHook]?: boolean;
+  readonly [withLifetimes]?: boolean;
   /** Makes the items of a keys-only scan carry `valueBytes`, except those from a node of release 0.2. */
-  readonly [withSizesHook]?: boolean;
+  readonly [withSizes]?: boolean;
   /**
    * For a scan that reads many keys once: it reads from two nodes at a time, and its values do not enter their caches.
    * Direct client only.
    */
-  readonly [bulkScanHook]?: boolean;
+  readonly [inBulk]?: boolean;
   /** With `snapshot`, a snapshot that the caller has taken and will release. Direct client only. */
-  readonly [snapshotHook]?: { readonly id: string; readonly nodes: readonly NodeId[] };
+  readonly [inSnapshot]?: { readonly id: string; readonly nodes: readonly NodeId[] };
   /**
    * Returns the milliseconds until the caller's deadline. At 0 or less, no further page is requested. The timeouts
    * apply to each page, so without this hook a scan continues as long as pages arrive.
    */
-  readonly [remainingTimeHook]?: () => number;
+  readonly [timeLeft]?: () => number;
   /**
    * Called when the direct client has yielded all items up to this key or index position, which is not an item itself.
    */
-  readonly [onProgressHook]?: (position: Buffer) => void;
+  readonly [onPassed]?: (position: Buffer) => void;
 };
 
 export const scanTimeoutError = (): RingraftError =>

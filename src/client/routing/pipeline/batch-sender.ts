@@ -78,7 +78,7 @@ export class BatchSender {
       if (pending.state === OperationState.Settled) continue;
       onSend(pending);
       operations = withItem(operations, isLocal ? { ...pending.operation } : pending.operation);
-      if (pending.isLeaderless) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
+      if (pending.isMerging) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
       if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequences.ackedBelow(pending.shard));
       bytes += operationSize;
     }

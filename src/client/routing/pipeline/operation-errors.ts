@@ -64,7 +64,7 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
   const mayHaveHappened = pending.isWrite && (result.maybeHappened || pending.isUncertain);
   const happened = mayHaveHappened ? 'unknown' : 'no';
   // A leaderless bucket does not recognize a repeated write, so its refusal says nothing about earlier attempts.
-  if (code === 'CONFLICT' && pending.isLeaderless) {
+  if (code === 'CONFLICT' && pending.isMerging) {
     const { context } = toMerged(mergeInfoOf(result));
     return new RingraftError(code, result.message, { happened, fields: context === '' ? {} : { context } });
   }

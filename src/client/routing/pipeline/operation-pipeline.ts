@@ -137,8 +137,8 @@ export class OperationPipeline {
     return true;
   };
 
-  private strategyOf({ isLeaderless }: PendingOperation): RoutingStrategy {
-    return isLeaderless ? this.leaderlessRouting : this.leaderRouting;
+  private strategyOf({ isMerging }: PendingOperation): RoutingStrategy {
+    return isMerging ? this.leaderlessRouting : this.leaderRouting;
   }
 
   private sendSoon(pending: PendingOperation): void {

@@ -97,7 +97,7 @@ export class PendingOperation {
     readonly timeoutMs: number,
     readonly sink: OutcomeSink,
     /** Whether the bucket is leaderless. */
-    readonly isLeaderless: boolean,
+    readonly isMerging: boolean,
   ) {}
 
   /** Whether it changes data. */
@@ -108,7 +108,7 @@ export class PendingOperation {
 
   /** Whether shards deduplicate it. A fence is idempotent, and must not wait for a sequence. */
   get isRemembered(): boolean {
-    return !this.isLeaderless && (this.isWrite || isLoggedRead(this.operation.kind)) && !this.endsTransaction;
+    return !this.isMerging && (this.isWrite || isLoggedRead(this.operation.kind)) && !this.endsTransaction;
   }
 
   /** The Finish and Forget steps of a transaction, which return nothing and are idempotent. */
@@ -123,7 +123,7 @@ export class PendingOperation {
 
   /** Whether it may be sent again while an earlier attempt may have been executed, or may yet be. */
   get isRepeatable(): boolean {
-    if (!this.isLeaderless) return true;
+    if (!this.isMerging) return true;
     const { kind, value } = this.operation;
     return kind === OperationKind.Edit ? isEditRepeatable(value) : kind !== OperationKind.Increment;
   }

@@ -24,25 +24,25 @@ import type { CaptureMode, RingRange, RingraftClient, ScanItem, ScanOptions } fr
 import {
   abortSignalOf,
   addExpiries,
-  bulkScanHook,
+  inBulk,
   captureRange,
   checkSnapshotLevel,
   commonRingKey,
   isBucketGone,
-  onProgressHook,
-  remainingTimeHook,
+  onPassed,
+  timeLeft,
   replicaScanOptions,
   type ScanBounds,
   scanBounds,
   scanFilter,
   scanLimit,
   scanOptions,
-  snapshotHook,
+  inSnapshot,
   startEagerly,
   toScanItem,
   toStoredBounds,
   unsupportedConsistencyError,
-  withSizesHook,
+  withSizes,
 } from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import { type LevelWait, featureLevelError as lacksFeature } from '../cluster-map/feature-gates.js';
@@ -117,7 +117,7 @@ export class BucketScans {
       return toScanItem(pair);
     };
     const read = (source: MapBucket, effectiveOptions = options): AsyncGenerator<ScanItem> =>
-      effectiveOptions.snapshot === true && effectiveOptions[snapshotHook] === undefined
+      effectiveOptions.snapshot === true && effectiveOptions[inSnapshot] === undefined
         ? this.scanInNewSnapshot(source, effectiveOptions, (snapshotOptions) => read(source, snapshotOptions))
         : this.read(source, bounds, limit, effectiveOptions, convert);
     try {
@@ -138,14 +138,14 @@ export class BucketScans {
     const { clock, snapshots } = this.deps;
     const timeoutMs = options.timeoutMs ?? this.deps.timeoutMs;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const remainingMs = (): number => Math.min(deadlineMs - clock.nowMs(), options[remainingTimeHook]?.() ?? timeoutMs);
+    const remainingMs = (): number => Math.min(deadlineMs - clock.nowMs(), options[timeLeft]?.() ?? timeoutMs);
     const snapshot = await snapshots.takeIn(bucket, { leftMs: remainingMs, retryForMs: retryFraction * timeoutMs });
     const timeouts = {
       timeoutMs: Math.max(1, Math.ceil(remainingMs())),
       stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs,
     };
     yield* snapshots.open.read(
-      () => read({ ...options, ...timeouts, [snapshotHook]: snapshot }),
+      () => read({ ...options, ...timeouts, [inSnapshot]: snapshot }),
       snapshot.tell,
       abortSignalOf(options),
     );
@@ -198,11 +198,11 @@ export class BucketScans {
     const { id: bucketId, name, defaultLevel, mode, merging, ringTag } = bucket;
     const bounds = index === undefined ? toStoredBounds(bucket, requestedBounds) : requestedBounds;
     const query = index && { ...index, prefix: toStoredKey(bucket, index.prefix) };
-    const onProgress = options[onProgressHook];
+    const onProgress = options[onPassed];
     const { consistency } = options;
     if (consistency != null && isLevelUnsupported(bucket, options))
       throw unsupportedConsistencyError(bucket, consistency);
-    const snapshot = options[snapshotHook];
+    const snapshot = options[inSnapshot];
     // A leaderless bucket has no leader to ask, so it is always scanned at level `one`.
     const isLevelOne = snapshot === undefined && (merging !== undefined || (consistency ?? defaultLevel) === 'one');
     const isAvailable = snapshot === undefined && (options.available ?? mode === 'available');
@@ -238,11 +238,11 @@ export class BucketScans {
         reverse: options.reverse ?? false,
         withOver: options.withOver ?? false,
         withMemberExpiries: isLeaderless && options.withExpiry === true,
-        withSizes: options[withSizesHook] === true,
+        withSizes: options[withSizes] === true,
         pageItems: Math.min(limit, pageItems),
         pageBytes,
-        isBulk: options[bulkScanHook] === true && supports(featureLevelOf(routes.map), 'bulkScans'),
-        progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, remainingMs: options[remainingTimeHook] }),
+        isBulk: options[inBulk] === true && supports(featureLevelOf(routes.map), 'bulkScans'),
+        progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, remainingMs: options[timeLeft] }),
         inbox,
         backlog: this.deps.backlog,
         routes,

@@ -36,7 +36,7 @@ import {
   type ScanBounds,
   type ScanHooks,
   scanTimeoutError,
-  type snapshotHook,
+  type inSnapshot,
   sweepIntervalMs,
 } from '../../core/index.js';
 import type { NodeShards, RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
@@ -57,7 +57,7 @@ export type ScanContext = {
   /** If set, only this node is read from. */
   readonly node: NodeLink | undefined;
   /** If set, each source reads one node's part of this snapshot, and has no `routes`. */
-  readonly snapshot?: ScanHooks[typeof snapshotHook] | undefined;
+  readonly snapshot?: ScanHooks[typeof inSnapshot] | undefined;
   /** The index query; undefined for a scan in key order. */
   readonly query: IndexQuery | undefined;
   /** The text of a `WildcardFilter`. */

@@ -1,5 +1,5 @@
 /** The `find` endpoint: queries secondary indexes for a page of matches, their count, or the rank of a key. */
-import { type FindOptions, onProgressHook, remainingTimeHook } from '../../../client/core/index.js';
+import { type FindOptions, onPassed, timeLeft } from '../../../client/core/index.js';
 import { parseWhere, type Where } from '../../../protocol/indexes/index.js';
 import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
@@ -27,11 +27,11 @@ export function prepareFind(fields: RequestFieldReader, bucket: string, form: Wi
     const { timeoutMs } = options;
     if (isCount)
       return rangeReads.runCount(context, (turn) =>
-        count(context, target, { ...options, [remainingTimeHook]: turn.remainingMs }),
+        count(context, target, { ...options, [timeLeft]: turn.remainingMs }),
       );
     if (rankKey === undefined) return rangeReads.runPage(timeoutMs, (turn) => find(context, turn, target, options));
     return rangeReads.runCount(context, (turn) =>
-      rank(context, target, rankKey, { ...options, [remainingTimeHook]: turn.remainingMs }),
+      rank(context, target, rankKey, { ...options, [timeLeft]: turn.remainingMs }),
     );
   };
   return { weight: 1, run };
@@ -88,7 +88,7 @@ async function find(
   // A resume position reveals a key and its indexed value. With a prefix in the subject, the client may have no
   // permission to see those of keys outside it.
   const canRevealAnyPosition = form !== 'raw' || (options.prefix?.length ?? 0) === 0;
-  const hooks = canRevealAnyPosition ? page.hooks : { ...page.hooks, [onProgressHook]: () => {} };
+  const hooks = canRevealAnyPosition ? page.hooks : { ...page.hooks, [onPassed]: () => {} };
   const items = client.find(bucket, where, { ...options, ...hooks, onLevel: level.record, onMore });
   const isTruncated = await page.fill(items, Number.POSITIVE_INFINITY, ({ place: position }) => position as Buffer);
   return page.finish(isTruncated || hasMore, level.responseFields);

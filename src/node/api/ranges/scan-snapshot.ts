@@ -1,7 +1,7 @@
 /**
  * The snapshot of an API scan or count. Its id names the nodes that have it, so the next request may reach any node.
  */
-import { checkSnapshotLevel, ignoreFailure, type ScanOptions, snapshotHook } from '../../../client/core/index.js';
+import { checkSnapshotLevel, ignoreFailure, type ScanOptions, inSnapshot } from '../../../client/core/index.js';
 import { snapshotsOf } from '../../../client/routing/index.js';
 import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
@@ -44,7 +44,7 @@ export async function withSnapshot<T extends { readonly more: boolean }>(
     : snapshots.named(bucket, id));
   let result: T | undefined;
   try {
-    result = await read({ snapshot: true, [snapshotHook]: snapshot }, snapshot.id);
+    result = await read({ snapshot: true, [inSnapshot]: snapshot }, snapshot.id);
     return result;
   } finally {
     if (id === undefined && result?.more !== true) await snapshot.tell('release').catch(ignoreFailure);

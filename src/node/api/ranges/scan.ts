@@ -1,12 +1,12 @@
 /** The `scan` and `count` endpoints. A scan returns one page per request. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import {
-  onProgressHook,
-  remainingTimeHook,
+  onPassed,
+  timeLeft,
   resumedAfter,
   type ScanItem,
   type ScanOptions,
-  withSizesHook,
+  withSizes,
 } from '../../../client/core/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { bytesHeader, encodePublicResponse, fitsHeader, sizesHeader } from '../../../protocol/wire/index.js';
@@ -161,8 +161,8 @@ export class ScanPageBuilder {
   /** The options for the scan or find whose items are passed to `fill`. */
   get hooks(): ScanOptions {
     return {
-      [remainingTimeHook]: () => this.remainingMs,
-      [onProgressHook]: (position) => this.onPassedPosition(position),
+      [timeLeft]: () => this.remainingMs,
+      [onPassed]: (position) => this.onPassedPosition(position),
     };
   }
 
@@ -269,7 +269,7 @@ function pageResponse(
 /** Counts the keys, and their stored bytes. Those are NaN if a node of release 0.2 reports no sizes. */
 async function countWithSizes({ client }: RequestContext, bucket: string, options: ScanOptions) {
   const totals = { count: 0, bytes: 0 };
-  for await (const { key, valueBytes } of client.scan(bucket, { ...options, keysOnly: true, [withSizesHook]: true })) {
+  for await (const { key, valueBytes } of client.scan(bucket, { ...options, keysOnly: true, [withSizes]: true })) {
     totals.count++;
     totals.bytes += key.length + (valueBytes ?? Number.NaN);
   }
@@ -296,7 +296,7 @@ export function prepareCount(
         const countOptions = {
           ...options,
           ...snapshot,
-          [remainingTimeHook]: budget.remainingMs,
+          [timeLeft]: budget.remainingMs,
           onLevel: level.record,
         };
         const totals =

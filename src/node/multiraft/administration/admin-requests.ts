@@ -63,7 +63,7 @@ const requestChecks: OperationChecks & Readonly<Record<AdminRequest['op'], unkno
     shardId,
     replicaId: required('a replica id', isReplicaId),
     index: required('a log index', isPositive),
-    canReplace: required('true or false', isFlag),
+    mayGo: required('true or false', isFlag),
   },
   comparisons: { order: shardIds, leaderlessOrder: shardIds },
   leases: { bucket: required('a bucket id', isPositive) },

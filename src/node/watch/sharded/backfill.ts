@@ -8,7 +8,7 @@
  *    an event.
  */
 import { hasCode, isRingraftError, keyAfter, RingraftError, unavailableCodes } from '../../../base/index.js';
-import { onProgressHook, type ScanItem } from '../../../client/core/index.js';
+import { onPassed, type ScanItem } from '../../../client/core/index.js';
 import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
@@ -239,7 +239,7 @@ export class Backfill {
     const { prefix, isExact, filter } = selection;
     return this.cursor.deps.client.scan(bucket.name, {
       ...(isExact ? { gte: prefix, lt: keyAfter(prefix) } : { prefix }),
-      ...(filter && { filter: filter.patterns, [onProgressHook]: stopAt }),
+      ...(filter && { filter: filter.patterns, [onPassed]: stopAt }),
       ...(lastKey === undefined ? {} : { gte: keyAfter(lastKey) }),
       // Expired keys are included: a watcher with an older value must learn that the newer one has expired, by
       // whichever node's clock.

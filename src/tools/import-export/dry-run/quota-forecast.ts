@@ -1,7 +1,7 @@
 /** Predicts how an import would fill a bucket's quota. Each shard enforces its own share of the quota. */
 import { RingraftError } from '../../../base/index.js';
 import { formatBytes } from '../../../base/text/index.js';
-import { type KeyClient, type RingRange, withSizesHook } from '../../../client/core/index.js';
+import { type KeyClient, type RingRange, withSizes } from '../../../client/core/index.js';
 import { ringHash, ringSize } from '../../../protocol/ring/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 
@@ -26,7 +26,7 @@ export class QuotaForecast {
   async measure(client: Pick<KeyClient, 'scan'>, timeoutMs: number): Promise<void> {
     if (this.bucket.evict !== undefined) return;
     // Only an administrator, who also knows the shards, gets sizes without values.
-    const sizeOptions = this.shards === undefined ? {} : { keysOnly: true, [withSizesHook]: true };
+    const sizeOptions = this.shards === undefined ? {} : { keysOnly: true, [withSizes]: true };
     for await (const { key, value, valueBytes } of client.scan(this.bucket.name, { ...sizeOptions, timeoutMs })) {
       this.shareOf(key).usedBytes += key.length + (valueBytes ?? value.length);
     }

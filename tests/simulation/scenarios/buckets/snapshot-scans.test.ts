@@ -5,7 +5,7 @@
 
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../../../src/base/index.js';
-import { type ScanItem, type ScanOptions, snapshotHook } from '../../../../src/client/core/index.js';
+import { type ScanItem, type ScanOptions, inSnapshot } from '../../../../src/client/core/index.js';
 import { snapshotsOf } from '../../../../src/client/routing/index.js';
 import { maxPausedFraction, maxPauseMs } from '../../../../src/node/multiraft/backups/scan-pauses.js';
 import {
@@ -37,7 +37,7 @@ type Taken = Awaited<ReturnType<typeof take>>;
 function read(s: ClusterScenario, snapshot: Taken, options: ScanOptions = {}, bucket = 'default'): Promise<ScanItem[]> {
   const collect = async (): Promise<ScanItem[]> => {
     const items: ScanItem[] = [];
-    const all = { ...options, timeoutMs: 2000, snapshot: true, [snapshotHook]: snapshot };
+    const all = { ...options, timeoutMs: 2000, snapshot: true, [inSnapshot]: snapshot };
     for await (const item of s.client.raw.scan(bucket, all)) items.push(item);
     return items;
   };

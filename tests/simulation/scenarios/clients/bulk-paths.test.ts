@@ -5,7 +5,7 @@
 
 import test from '#ava';
 import { runBucketCommand } from '../../../../src/client/admin/index.js';
-import { bulkScanHook } from '../../../../src/client/core/index.js';
+import { inBulk } from '../../../../src/client/core/index.js';
 import { pagedWritesOf } from '../../../../src/client/routing/index.js';
 import type { PagedWrites } from '../../../../src/client/routing/writes/paged-writes.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
@@ -53,7 +53,7 @@ async function withoutPages<T>({ client }: ClusterScenario, work: () => Promise<
 async function contentOf({ client: { raw } }: ClusterScenario, name: string, isBulk: boolean) {
   const { history = 1, indexes = [], maxBytes, id } = await raw.bucketNamed(name);
   const items = [];
-  for await (const item of raw.scan(name, { withExpiry: true, [bulkScanHook]: isBulk }))
+  for await (const item of raw.scan(name, { withExpiry: true, [inBulk]: isBulk }))
     items.push({ ...item, versions: history > 1 ? (await raw.history(name, item.key))?.versions : undefined });
   const found = indexes.length === 0 ? undefined : await raw.findCount(name, { round: 2 });
   const statuses =

@@ -6,7 +6,7 @@
 import { getEventListeners } from 'node:events';
 import test from '#ava';
 import { pause, systemClock } from '../../../../src/base/index.js';
-import { remainingTimeHook } from '../../../../src/client/core/index.js';
+import { timeLeft } from '../../../../src/client/core/index.js';
 import { bytes } from '../../../../src/client/sdk/index.js';
 import { setReadonly } from '../../../support/patching.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
@@ -277,8 +277,8 @@ for (const [login, grants] of Object.entries(logins)) {
   if (grants === undefined) continue;
   check('a node stops a count whose caller has given up', async (t, s, { store }) => {
     let running = 0;
-    const findCount = async (_bucket: string, _where: object, options: { [remainingTimeHook]: () => number }) => {
-      for (running++; options[remainingTimeHook]() > 0; ) await pause(systemClock, 50);
+    const findCount = async (_bucket: string, _where: object, options: { [timeLeft]: () => number }) => {
+      for (running++; options[timeLeft]() > 0; ) await pause(systemClock, 50);
       return running--;
     };
     setReadonly(await startNodeServices(s, s.node('n1')), 'findCount', findCount);

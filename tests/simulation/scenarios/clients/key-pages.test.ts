@@ -3,7 +3,7 @@
 import test from '#ava';
 import { levelFor } from '../../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../../src/client/admin/index.js';
-import { bulkScanHook, type ScanItem } from '../../../../src/client/core/index.js';
+import { inBulk, type ScanItem } from '../../../../src/client/core/index.js';
 import type { RoutingClient } from '../../../../src/client/routing/client.js';
 import { defaultSplitPosition, KeyChange, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { type ImportedRecord, storeRecords } from '../../../../src/tools/import-export/index.js';
@@ -38,7 +38,7 @@ const allStored = { stored: count, failure: undefined, aside: [] };
 function itemsIn(s: ClusterScenario, bucket: string, isBulk = true): Promise<ScanItem[]> {
   const collect = async (): Promise<ScanItem[]> => {
     const items: ScanItem[] = [];
-    for await (const item of s.client.raw.scan(bucket, { withExpiry: true, [bulkScanHook]: isBulk })) items.push(item);
+    for await (const item of s.client.raw.scan(bucket, { withExpiry: true, [inBulk]: isBulk })) items.push(item);
     return items;
   };
   return s.wait(collect());

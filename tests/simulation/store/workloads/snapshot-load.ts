@@ -8,7 +8,7 @@
  * 3. TTLs are judged at that moment, however late a key is read.
  */
 import { pause } from '../../../../src/base/index.js';
-import { ignoreFailure, type ScanItem, snapshotHook } from '../../../../src/client/core/index.js';
+import { ignoreFailure, type ScanItem, inSnapshot } from '../../../../src/client/core/index.js';
 import { snapshotsOf } from '../../../../src/client/routing/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { wallStartMs } from '../../world/sim-process.js';
@@ -102,7 +102,7 @@ export class SnapshotLoad {
       for (let index = 1; index < rangeBounds.length; index++) {
         await pause(program.clock, program.between(0, 1000));
         const [gte, lt, reverse] = [rangeBounds[index - 1], rangeBounds[index], program.between(0, 1) === 0];
-        const options = { ...(gte && { gte }), ...(lt && { lt }), reverse, snapshot: true, [snapshotHook]: snapshot };
+        const options = { ...(gte && { gte }), ...(lt && { lt }), reverse, snapshot: true, [inSnapshot]: snapshot };
         await this.collect(program.keyClient.scan(bucket, options), reverse, observation);
       }
     } finally {

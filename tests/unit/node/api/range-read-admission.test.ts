@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
-import { type FindOptions, onProgressHook, scanTimeoutError } from '../../../../src/client/core/index.js';
+import { type FindOptions, onPassed, scanTimeoutError } from '../../../../src/client/core/index.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 type Page = { items: { key: string }[]; more: boolean; resumeAfter?: string };
@@ -129,7 +129,7 @@ test('a find with a key prefix in the subject reveals no position of another key
   const place = Buffer.from('the indexed value and key of another user');
   const find = (_bucket: string, _where: unknown, options: FindOptions): AsyncIterable<never> => {
     const next = async (): Promise<never> => {
-      options[onProgressHook]?.(place);
+      options[onPassed]?.(place);
       await pause(clock, 5000);
       throw scanTimeoutError();
     };

@@ -1,7 +1,7 @@
 /** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
 import { RingraftError } from '../../../../base/index.js';
 import { pluralize } from '../../../../base/text/index.js';
-import { bulkScanHook, type ScanItem, type ScanOptions, withLifetimesHook } from '../../../../client/core/index.js';
+import { inBulk, type ScanItem, type ScanOptions, withLifetimes } from '../../../../client/core/index.js';
 import {
   type ExportFormat,
   type ExportOptions,
@@ -100,8 +100,8 @@ async function currentKeys(context: Context, prefix: ScanOptions): Promise<Expor
     timeoutMs,
     stallTimeoutMs,
     withExpiry: true,
-    [withLifetimesHook]: true,
-    [bulkScanHook]: true,
+    [withLifetimes]: true,
+    [inBulk]: true,
     ...prefix,
     onLevel: (level: string) => levels.add(level),
   };

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../../../src/base/index.js';
-import { onProgressHook, type ScanItem, type ScanOptions } from '../../../../../src/client/core/index.js';
+import { onPassed, type ScanItem, type ScanOptions } from '../../../../../src/client/core/index.js';
 import { ringHash } from '../../../../../src/protocol/ring/index.js';
 import { type ClientFixture, rejectionOf, startFixture } from '../../../../support/fakes/client-fixture.js';
 import { fc } from '../../../../support/fast-check.js';
@@ -335,7 +335,7 @@ for (const reverse of [false, true]) {
     const told: string[] = [];
     const given: string[] = [];
     const read = async (): Promise<void> => {
-      const options = { reverse, [onProgressHook]: (place: Buffer) => told.push(place.toString()) };
+      const options = { reverse, [onPassed]: (place: Buffer) => told.push(place.toString()) };
       for await (const { key } of client.scan('default', options)) {
         t.false(told.includes(key.toString()), key.toString());
         told.push(key.toString());

@@ -42,7 +42,7 @@ const roots = {
  */
 const options = {
   OperationBatch: { latin1: ['clientId'], omissible: ['notAfterMs', 'mapBranches'] },
-  Operation: { sparse: ['lease', 'trace', 'keepsTtl', 'stamp', 'callSequence', 'writer', 'predecessor'] },
+  Operation: { sparse: ['lease', 'trace', 'stamp', 'callSequence', 'writer', 'predecessor'] },
   OperationResult: { sparse: ['reason'] },
   ResultBatch: { omissible: ['wallMs'] },
   CommandBatch: {
@@ -51,11 +51,11 @@ const options = {
     properties: ['timeStampMs', 'featureLevel', 'sessions', 'commands'],
   },
   SessionReference: { latin1: ['clientId'] },
-  Command: { sparse: ['lease', 'fullBuckets', 'keepsTtl', 'stamp', 'callSequence', 'writer', 'predecessor'] },
+  Command: { sparse: ['lease', 'fullBuckets', 'stamp', 'callSequence', 'writer', 'predecessor'] },
   TransactionStep: { omissible: true, sparse: ['thenDigest', 'elseDigest'], shared: true },
   TransactionAnswer: { omissible: true, sparse: ['digest'], shared: true },
   TransactionComparison: { omissible: ['isNeeded'] },
-  TransactionOperation: { omissible: ['isUnique', 'checkedIndexes'], sparse: ['keepsTtl'] },
+  TransactionOperation: { omissible: ['isUnique', 'checkedIndexes'] },
   Envelope: { shared: true, ignored: ['checksum'], converted: ['messages'] },
   RaftMessage: { shared: true, isReused: true },
   LogEntry: { uncopied: ['data'], properties: ['term', 'index', 'type', 'data'] },
@@ -74,7 +74,11 @@ const scalars = {
   latin1: { wireType: 2, type: 'string', blank: "''", read: 'latin1', write: 'latin1' },
 };
 
+/** Each `bool` of Operation is a write flag (src/protocol/wire/write-flags.ts), which is sparse in every message. */
+const isWriteFlag = ({ root, name }) => root.lookupType('Operation').fields[name]?.type === 'bool';
+
 const has = (field, option) => {
+  if (option === 'sparse' && isWriteFlag(field)) return true;
   const fields = options[field.parent.name]?.[option];
   return fields === true || fields?.includes(field.name) === true;
 };

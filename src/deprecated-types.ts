@@ -28,17 +28,15 @@ export type { ManyKeys, ManyMethods } from './client/core/many-methods.js';
 export type { Method } from './client/core/methods.js';
 export type { TakenOptions } from './client/core/options/accepted-options.js';
 export type { ScanLevel } from './client/core/options/option-descriptions.js';
+export type { AnswerBody, Described, DescriptionOf, OperationDescription, Taken } from './client/core/released-types.js';
 export type { OpenSnapshots, Tell } from './client/core/scans/open-snapshots.js';
 export type { ScanHooks } from './client/core/scans/scan-hooks.js';
 export type { FieldsOfPart } from './client/core/transactions/fields.js';
 export type { Operations, Unconditional } from './client/core/transactions/types.js';
 export type {
-  Described,
-  DescriptionOf,
   OperationOptions,
   RingRange,
   ServedOf,
-  Taken,
   WithoutRevision,
 } from './client/core/types.js';
 export type { RequiredKey } from './client/locks/kept-lease.js';
@@ -61,7 +59,7 @@ export type { Snapshot, Snapshots, SnapshotsParts, SnapshotTimes } from './clien
 export type { PrimaryClient } from './client/routing/transactions/primary-client.js';
 export type { Labels, OfCaches, OfLeaderless, OfOrdered, Passed } from './client/sdk/administration.js';
 export type { ReplicatingOptions } from './client/sdk/options.js';
-export type { AnswerBody, OperationDescription, OperationName, ResultKind } from './protocol/operations/catalogue.js';
+export type { OperationName, ResultKind } from './protocol/operations/catalogue.js';
 export type { Inbox } from './protocol/transport/inbox.js';
 export type { LocalChannel, ResultListener } from './protocol/transport/local-channel.js';
 export type {

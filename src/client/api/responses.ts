@@ -11,7 +11,7 @@ import {
   errorCodes,
   RingraftError,
 } from '../../base/index.js';
-import type { OperationDescription } from '../../protocol/operations/index.js';
+import type { CatalogueEntry } from '../../protocol/operations/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import {
   blankResult,
@@ -199,14 +199,14 @@ const numberHeader = (headers: BusHeaders, name: keyof typeof responseHeaders): 
   asNumber(headers[responseHeaders[name]]);
 
 /** Parses a response that has one field as its body and the other fields in headers. */
-export function parseKeyFormResponse(message: BusMessage, { answerBody }: OperationDescription): PublicKeyResponse {
+export function parseKeyFormResponse(message: BusMessage, { responseBody }: CatalogueEntry): PublicKeyResponse {
   const error = parseError(message);
   if (error !== undefined) return { error };
   const { headers = {}, payload } = message;
   const foundHeader = headers[responseHeaders.found];
   return {
-    value: answerBody === 'value' ? payload : null,
-    number: answerBody === 'number' ? Number(payload.toString('latin1')) : null,
+    value: responseBody === 'value' ? payload : null,
+    number: responseBody === 'number' ? Number(payload.toString('latin1')) : null,
     revision: numberHeader(headers, 'revision'),
     found: foundHeader === undefined ? null : foundHeader === 'true',
     bytes: numberHeader(headers, 'bytes'),
@@ -215,9 +215,9 @@ export function parseKeyFormResponse(message: BusMessage, { answerBody }: Operat
     stalenessMs: numberHeader(headers, 'stalenessMs'),
     expiresAtMs: numberHeader(headers, 'expiresAtMs'),
     ...(headers[leaderlessHeaders.context] === undefined ? {} : parseLeaderlessHeaders(headers)),
-    ...(answerBody === 'members' ? { members: parseMembers(payload) } : {}),
-    ...(answerBody === 'keys' ? parseLease(message) : {}),
-    ...(answerBody === 'versions'
+    ...(responseBody === 'members' ? { members: parseMembers(payload) } : {}),
+    ...(responseBody === 'keys' ? parseLease(message) : {}),
+    ...(responseBody === 'versions'
       ? { versions: parseVersions(payload), more: headers[responseHeaders.more] === 'true' }
       : {}),
   };

@@ -59,6 +59,8 @@ export {
 } from './options/accepted-options.js';
 export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.js';
 export { filterOptionKinds } from './options/option-descriptions.js';
+export { type OptionKindsOf, sdkOptionKinds, sdkWriteFlagKinds } from './options/request-option-kinds.js';
+export type { ResultOf } from './released-types.js';
 export { isBucketGone, levelOf, mergeInfoOf, toMerged, toPutResult, toScanItem } from './results.js';
 export {
   attemptsPerBackoffStep,
@@ -110,7 +112,6 @@ export * from './transactions/fields.js';
 export {
   type BucketResolver,
   conditionsOf,
-  keepsTtl,
   type ResolvedTransaction,
   receiptPosition,
   receiptProbe,

@@ -7,9 +7,7 @@ import {
   checkedBulkOptions,
   checkedPair,
   checkList,
-  deleteOptions,
   noOptions,
-  readOptions,
 } from './options/accepted-options.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
@@ -60,7 +58,8 @@ export abstract class ManyMethods extends KeyMethods {
     keys: readonly Key[],
     options: ReadOptions = noOptions,
   ): Promise<Settled<GetResult | undefined>[]> {
-    const callOptions = checkedBulkOptions(keys, options, readOptions.either);
+    // A revision belongs to one key, so the options are those of a read without one.
+    const callOptions = checkedBulkOptions(keys, options, methods.exists.options.either);
     return this.askMany(methods.get, bucket, withoutValues(keys), callOptions);
   }
 
@@ -85,7 +84,7 @@ export abstract class ManyMethods extends KeyMethods {
     keys: readonly Key[],
     options: WriteOptions = noOptions,
   ): Promise<Settled<DeleteResult>[]> {
-    const callOptions = checkedBulkOptions(keys, options, deleteOptions.either);
+    const callOptions = checkedBulkOptions(keys, options, methods.delete.options.either);
     return this.askMany(methods.delete, bucket, withoutValues(keys), callOptions);
   }
 

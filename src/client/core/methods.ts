@@ -3,13 +3,14 @@
  * conversion.
  */
 import {
-  type OperationDescription,
+  type ArgumentKind,
+  type CatalogueEntry,
   type OperationName,
   operationNames,
   operations,
   type ResultKind,
 } from '../../protocol/operations/index.js';
-import type { OperationKind, OperationResult } from '../../protocol/wire/index.js';
+import type { MergeKind, OperationKind, OperationResult } from '../../protocol/wire/index.js';
 import { optionsOf, type TakenOptions } from './options/accepted-options.js';
 import {
   toAppendResult,
@@ -25,18 +26,18 @@ import {
   toOldValueResult,
   toPutResult,
 } from './results.js';
-import type { MethodName, ResultOf } from './types.js';
+import type { MethodName, MethodResult } from './types.js';
 
 export type Method<T> = {
   /** If several operations share one method and differ only in options, this is the name of the first. */
   readonly name: OperationName;
   readonly kind: OperationKind;
   readonly isRead: boolean;
-  readonly takes: OperationDescription['takes'];
+  readonly takes: ArgumentKind | undefined;
   readonly options: TakenOptions;
   readonly tellsOldValue: boolean;
   /** The CRDT types that support the operation. */
-  readonly merges: OperationDescription['merges'];
+  readonly merges: readonly MergeKind[] | undefined;
   readonly isOfLeaderless: boolean;
   readonly isOfLease: boolean;
   readonly convert: (result: OperationResult) => T;
@@ -58,19 +59,19 @@ const conversions = {
 } as const satisfies Record<ResultKind, unknown>;
 
 function methodOf(name: OperationName): Method<unknown> {
-  const description: OperationDescription = operations[name];
-  const { kind, access, takes, tells, merges, isOfLeaderless, isOfLease } = description;
+  const { kind, access, argument, result, merges, isLeaderlessOnly, isLeaseOperation }: CatalogueEntry =
+    operations[name];
   return {
     name,
     kind,
     isRead: access === 'read',
-    takes,
-    options: optionsOf(description),
-    tellsOldValue: tells === 'oldValue',
+    takes: argument,
+    options: optionsOf(name),
+    tellsOldValue: result === 'oldValue',
     merges,
-    isOfLeaderless: isOfLeaderless === true,
-    isOfLease: isOfLease === true,
-    convert: conversions[tells],
+    isOfLeaderless: isLeaderlessOnly === true,
+    isOfLease: isLeaseOperation === true,
+    convert: conversions[result],
   };
 }
 
@@ -79,4 +80,4 @@ const isFirstOfMethod = (name: OperationName): boolean =>
 
 export const methods = Object.fromEntries(
   operationNames.filter(isFirstOfMethod).map((name) => [operations[name].method, methodOf(name)]),
-) as { readonly [Name in MethodName]: Method<ResultOf<Name>> };
+) as { readonly [Name in MethodName]: Method<MethodResult<Name>> };

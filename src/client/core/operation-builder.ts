@@ -1,4 +1,5 @@
 /** Validates a caller's arguments and builds the wire operation. */
+
 import { createHash } from 'node:crypto';
 import {
   asBuffer,
@@ -9,6 +10,7 @@ import {
   toStoredKey,
   utf8Bytes,
 } from '../../base/index.js';
+import { applyWriteFlags } from '../../protocol/operations/index.js';
 import {
   ConditionKind,
   decodeLease,
@@ -24,6 +26,7 @@ import {
   type TakenKey,
 } from '../../protocol/wire/index.js';
 import { bytesInMessage, fitsMessage, maxOperationBytes } from './operation-size.js';
+import { noOptions } from './options/accepted-options.js';
 import { levelOf } from './results.js';
 import { checkOneCondition } from './transactions/fields.js';
 import type { Key, ReadOptions, WriteOptions } from './types.js';
@@ -111,7 +114,7 @@ export function writeOperation(
     callSequence: 0,
   };
   setCondition(operation, options);
-  if (options.keepTtl === true) operation.keepsTtl = true;
+  if (options !== noOptions) applyWriteFlags(options, operation);
   if (options.lease !== undefined || options.leaseRevision !== undefined) operation.lease = encodeLeaseOption(options);
   if (options.requestId !== undefined) Object.assign(operation, sessionOfRequestId(options.requestId));
   return operation;

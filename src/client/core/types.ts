@@ -1,24 +1,15 @@
 /** The options and results of the TypeScript client. */
 import type { ExactOptionsOf, MemberExpiries } from '../../base/index.js';
-import type { OperationName, operations } from '../../protocol/operations/index.js';
+import type { OperationName, OperationNameIn, operations } from '../../protocol/operations/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { bucketLevels } from '../../protocol/wire/index.js';
 import type {
   callOptionKinds,
   connectOptionKinds,
   findOptionKinds,
-  keepTtlOptionKinds,
-  leaderlessOptionKinds,
-  leaderlessWriteOptionKinds,
-  leaseOptionKinds,
-  oldValueOptionKinds,
-  purgeOptionKinds,
-  readOptionKinds,
   scanOptionKinds,
-  timeoutOptionKinds,
-  versionOptionKinds,
-  writeOptionKinds,
 } from './options/option-descriptions.js';
+import type { OptionKindsOf, RequestOptionKinds } from './options/request-option-kinds.js';
 import type { ScanHooks } from './scans/scan-hooks.js';
 
 export type { IndexConditions, Scalar as IndexedValue, Where } from '../../protocol/indexes/index.js';
@@ -28,26 +19,16 @@ export const consistencies = bucketLevels;
 export type Consistency = (typeof consistencies)[number];
 
 /** Options for leaderless buckets only. */
-export type LeaderlessOptions = ExactOptionsOf<typeof leaderlessOptionKinds>;
+export type LeaderlessOptions = ExactOptionsOf<Pick<RequestOptionKinds, 'field' | 'strict'>>;
 
 /** Options of a read. Unknown or mistyped options are refused with BAD_REQUEST, and undefined counts as absent. */
-export type ReadOptions = ExactOptionsOf<
-  typeof leaderlessOptionKinds & typeof readOptionKinds & typeof timeoutOptionKinds & typeof versionOptionKinds
->;
+export type ReadOptions = ExactOptionsOf<OptionKindsOf<OperationNameIn<'reads'>>>;
 
 /**
  * Options of a write. At most one of `ifAbsent`, `ifRevision` and `ifValue` may be given. The condition is evaluated
  * when the write is applied, identically on every replica.
  */
-export type WriteOptions = ExactOptionsOf<
-  typeof leaderlessOptionKinds &
-    typeof leaderlessWriteOptionKinds &
-    typeof writeOptionKinds &
-    typeof oldValueOptionKinds &
-    typeof purgeOptionKinds &
-    typeof leaseOptionKinds &
-    typeof keepTtlOptionKinds
->;
+export type WriteOptions = ExactOptionsOf<OptionKindsOf<OperationNameIn<'writes'>>>;
 
 /** The metadata in every result from a leaderless bucket. */
 export type Merged = {
@@ -150,12 +131,11 @@ export type LeaseResult = {
   readonly keyCount: number;
 };
 
-export type Described = (typeof operations)[OperationName];
 /** The method names of the single-key operations. */
-export type MethodName = Described['method'];
-export type DescriptionOf<Name extends MethodName> = Extract<Described, { readonly method: Name }>;
+export type MethodName = (typeof operations)[OperationName]['method'];
+type CatalogueEntryOf<Name extends MethodName> = Extract<(typeof operations)[OperationName], { readonly method: Name }>;
 
-/** The result types, by the `tells` field of an operation's description. */
+/** The result types, by the kind of result that an operation returns. */
 export type Results = {
   readonly value: GetResult | undefined;
   readonly facts: KeyFacts | undefined;
@@ -171,15 +151,15 @@ export type Results = {
   readonly lease: LeaseResult | undefined;
 };
 /** The result type of a method. */
-export type ResultOf<Name extends MethodName> = Results[DescriptionOf<Name>['tells']];
+export type MethodResult<Name extends MethodName> = Results[CatalogueEntryOf<Name>['result']];
 
-export type Taken<Description> = Description extends { readonly takes: 'value' }
+type ArgumentFields<Description> = Description extends { readonly argument: 'value' }
   ? { readonly value: Key }
-  : Description extends { readonly takes: 'amount' }
+  : Description extends { readonly argument: 'amount' }
     ? { readonly by?: number }
-    : Description extends { readonly takes: 'member' }
+    : Description extends { readonly argument: 'member' }
       ? { readonly member: Key }
-      : Description extends { readonly takes: 'changes' }
+      : Description extends { readonly argument: 'changes' }
         ? { readonly changes: readonly Change[] }
         : unknown;
 export type OperationOptions<Description> = Description extends { readonly access: 'read' }
@@ -191,8 +171,8 @@ export type BatchOperation = {
   readonly [Name in MethodName]: {
     readonly op: Name;
     readonly key: Key;
-    readonly options?: OperationOptions<DescriptionOf<Name>>;
-  } & Taken<DescriptionOf<Name>>;
+    readonly options?: OperationOptions<CatalogueEntryOf<Name>>;
+  } & ArgumentFields<CatalogueEntryOf<Name>>;
 }[MethodName];
 
 export type ServedOf<Description> = Description extends { readonly access: 'read' }
@@ -200,7 +180,9 @@ export type ServedOf<Description> = Description extends { readonly access: 'read
   : unknown;
 
 export type BatchResult = {
-  readonly [Name in MethodName]: { readonly op: Name; readonly result: ResultOf<Name> } & ServedOf<DescriptionOf<Name>>;
+  readonly [Name in MethodName]: { readonly op: Name; readonly result: MethodResult<Name> } & ServedOf<
+    CatalogueEntryOf<Name>
+  >;
 }[MethodName];
 
 /** The outcome of one operation in a batch: its result or a `RingraftError`. Outcomes are in request order. */

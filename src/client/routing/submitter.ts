@@ -1,7 +1,7 @@
 /** Prepares operations for the pipeline, and runs those that are steps of a longer call. */
 import { ringHash } from '../../protocol/ring/index.js';
 import type { BusRuntime } from '../../protocol/transport/index.js';
-import { type Operation, OperationKind } from '../../protocol/wire/index.js';
+import { hasWriteFlags, type Operation, OperationKind } from '../../protocol/wire/index.js';
 import { attachTrace, checkSize, checkTimeout, type TraceSource } from '../core/index.js';
 import { cancelledError } from './call-scope.js';
 import { prepareForLevel } from './cluster-map/feature-gates.js';
@@ -31,7 +31,7 @@ export class Submitter {
     const { bus, oldValues, routes } = this.deps;
     checkSize(operation, bus.maxPayloadBytes, isLeaderless);
     if (operation.maxOldValueBytes > 0) oldValues.prepare(operation);
-    if (operation.kind >= OperationKind.Purge || operation.lease !== undefined || operation.keepsTtl === true) {
+    if (operation.kind >= OperationKind.Purge || operation.lease !== undefined || hasWriteFlags(operation)) {
       prepareForLevel(operation, routes.map);
     }
     const { deadlineMs, timeoutMs } = timing;

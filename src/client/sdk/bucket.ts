@@ -166,7 +166,7 @@ export class Bucket<Read, Write = Read, Key = string> {
 
   /** Writes a value. It does not keep the key's earlier TTL, unless `keepTtl` is set. */
   put(key: Key, value: Write, options?: PutOptions<Write>): Promise<PutResult> {
-    return this.write(options, acceptedOptions.store, (clientOptions) => this.storeValue(key, value, clientOptions));
+    return this.write(options, acceptedOptions.put, (clientOptions) => this.storeValue(key, value, clientOptions));
   }
 
   /**
@@ -205,7 +205,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       lookUp: async (readOptions) => keyClient.lookUp(this.name, keyBytes, readOptionsOf(readOptions)),
       decode: (item) => this.entryOf(key, item),
       put: async (value, writeOptions) =>
-        this.write(writeOptions, acceptedOptions.store, (clientOptions) =>
+        this.write(writeOptions, acceptedOptions.put, (clientOptions) =>
           keyClient.put(this.name, keyBytes, valueCodec.encode(value), clientOptions),
         ),
       createIdempotentUpdate: (requestId) =>
@@ -238,14 +238,14 @@ export class Bucket<Read, Write = Read, Key = string> {
 
   /** Adds to an integer stored as decimal text. A missing key counts as 0. */
   async incr(key: Key, by = 1, options?: ModifyOptions<Write>): Promise<IncrementResult> {
-    return this.write(options, acceptedOptions.put, (clientOptions) =>
+    return this.write(options, acceptedOptions.modify, (clientOptions) =>
       this.deps.keyClient.incr(this.name, this.keyBytes(key), by, clientOptions),
     );
   }
 
   /** Appends raw bytes to a value, bypassing the bucket's codec. */
   async append(key: Key, suffix: string | Uint8Array, options?: ModifyOptions<Write>): Promise<AppendResult> {
-    return this.write(options, acceptedOptions.put, (clientOptions) =>
+    return this.write(options, acceptedOptions.modify, (clientOptions) =>
       this.deps.keyClient.append(this.name, this.keyBytes(key), suffix, clientOptions),
     );
   }
@@ -323,7 +323,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   async putMany(pairs: Iterable<readonly [Key, Write]>, options?: PutOptions<Write>): Promise<PutResult[]> {
     const { keyClient, valueCodec } = this.deps;
     const { requestId, signal } = options ?? {};
-    const outcomes = await this.write(options, acceptedOptions.store, (clientOptions) => {
+    const outcomes = await this.write(options, acceptedOptions.put, (clientOptions) => {
       const encodedItems = encodeAll(pairs, 'pairs', (pair) => {
         const [key, value] = checkedPair(pair);
         const encoded = valueCodec.encode(value);

@@ -2,6 +2,7 @@
  * The writes of an `update` with a request id. A plain put would record its first conflict under the id, so each attempt
  * is a transaction with a receipt: a failed comparison records nothing, and at most one attempt of all calls commits.
  */
+
 import { createHash } from 'node:crypto';
 import {
   ConflictError,
@@ -23,6 +24,7 @@ import type { Changed } from './entries.js';
 import { commitOptimistically } from './optimistic-commits.js';
 import { type CallOptions, limitsOf, millisecondsOf, type PutOptions } from './options.js';
 import type { Coding } from './transaction.js';
+import { writeFlagFieldsOf } from './transaction-options.js';
 
 /** A larger value is represented by its hash, because it would not fit into one message with its copy. */
 const maxReceiptValueBytes = 16 * 1024;
@@ -58,14 +60,14 @@ export class IdempotentUpdate<Read, Write, Key> {
 
   /** Returns the result of the attempt that committed, which may be an earlier one. Rejects with CONFLICT as a put does. */
   async write(value: Write, options: PutOptions<Write>): Promise<Changed<Write, Key>> {
-    const { ttl, keepTtl, ifRevision = 0 } = options;
+    const { ttl, ifRevision = 0 } = options;
     const key = this.keyBytes;
     const bytes = this.coding.valueBytes(value);
     const ownReceipt = receiptOf(bytes);
     const ttlMs = ttl === undefined ? undefined : millisecondsOf(ttl);
     const request = {
       if: [{ key, revision: ifRevision }],
-      do: [{ op: 'put', key, value: bytes, ttlMs, keepTtl }],
+      do: [{ op: 'put', key, value: bytes, ttlMs, ...writeFlagFieldsOf(options) }],
       receipt: { key, value: ownReceipt },
     } as const;
     const result = await this.send(request, options);

@@ -2,6 +2,7 @@
  * The options of the SDK's calls: their descriptions, the types derived from them, and their translation for the
  * underlying clients.
  */
+
 import {
   callbackOption,
   checkedOptions,
@@ -16,17 +17,20 @@ import {
   RingraftError,
   tryParseDuration,
 } from '../../base/index.js';
+import type { OperationName } from '../../protocol/operations/index.js';
 import {
   abortableScanOptions,
   abortSignal,
-  consistencies,
   type FindOptions,
   filterOptionKinds,
   type Key,
   noOptions,
+  type OptionKindsOf,
   type ReadOptions,
   resumedAfter,
   type ScanOptions,
+  sdkOptionKinds,
+  sdkWriteFlagKinds,
   toBytes,
   type WriteOptions,
 } from '../core/index.js';
@@ -56,63 +60,48 @@ export const callOptionKinds = {
   signal,
 };
 
-/** Options for leaderless buckets only. */
-const leaderlessOptionKinds = {
-  /** The field to read or write, if the value is a map. */
-  field: textOrBytes,
-  /** Strict quorum: fail if fewer of the key's own replicas take part than requested. Default: the bucket's setting. */
-  strict: flag,
-};
+/** The options of the underlying clients that the SDK describes itself, under another name or type, or does not offer. */
+const replacedOptions = [
+  'timeoutMs',
+  'maxStalenessMs',
+  'ttlMs',
+  'lease',
+  'leaseRevision',
+  'ifAbsent',
+  'ifRevision',
+  'ifValue',
+  'maxOldValueBytes',
+] as const;
 
-const getOptionKinds = {
-  ...callOptionKinds,
-  ...leaderlessOptionKinds,
-  /** The consistency level of the read. Default: the bucket's level. */
-  consistency: oneOf(consistencies),
-  /**
-   * The number of replicas that must respond. Default: a majority at level `quorum`, and the bucket's setting if it is
-   * leaderless.
-   */
-  readQuorum: number,
+type SharedOptionKinds<Name extends OperationName> = Omit<OptionKindsOf<Name>, (typeof replacedOptions)[number]>;
+
+/**
+ * The options of a call: `ownKinds`, and those that its operation has in the table of request options. The type is an
+ * intersection, because a spread would lose the table's comments in the package's declarations.
+ */
+function kindsOf<Name extends OperationName, OwnKinds>(
+  name: Name,
+  ownKinds: OwnKinds,
+): typeof callOptionKinds & OwnKinds & SharedOptionKinds<Name> {
+  const sharedKinds = Object.entries(sdkOptionKinds(name)).filter(
+    ([option]) => !replacedOptions.some((replaced) => replaced === option),
+  );
+  return { ...callOptionKinds, ...ownKinds, ...(Object.fromEntries(sharedKinds) as SharedOptionKinds<Name>) };
+}
+
+const stalenessOptionKinds = {
   /** Level `one`: the maximum age of the value. */
   maxStaleness: duration,
-  /** Without a leader, fall back to the strongest level that can be served. Default: the bucket's mode. */
-  available: flag,
 };
 
-const versionOptionKinds = {
-  ...getOptionKinds,
-  /**
-   * For `get`: reads the version with this revision, or rejects with NOT_FOUND if it is not retained. For `history`:
-   * the newest revision to return.
-   */
-  revision: number,
-};
-
-const changeOptionKinds = {
-  ...callOptionKinds,
-  ...leaderlessOptionKinds,
-  /** Makes the write idempotent: it takes effect once however often, and by whichever client, it is sent with this id. */
-  requestId: text,
-  /** Leaderless buckets: the causal context of an earlier response. The write replaces exactly the values that it covers. */
-  context: text,
-  /** Leaderless buckets: the number of nodes that must have the write before it is acknowledged. */
-  writeQuorum: number,
-};
+const getOptionKinds = kindsOf('exists', stalenessOptionKinds);
+const versionOptionKinds = kindsOf('get', stalenessOptionKinds);
 
 export const conditionOptionKinds = { ifAbsent: flag, ifRevision: number, ifValue: bucketValue };
 
 export const ttlOptionKinds = {
   /** The key's TTL, counted from now. Default: the bucket's TTL, if it has one. */
   ttl: duration,
-};
-
-export const keepTtlOptionKinds = {
-  /**
-   * An existing key keeps its expiry time, or its lack of one. `ttl` and the bucket's TTL then apply only if the write
-   * creates the key. Not for leaderless buckets.
-   */
-  keepTtl: flag,
 };
 
 const attachOptionKinds = {
@@ -123,16 +112,11 @@ const attachOptionKinds = {
   lease,
 };
 
-const purgeOptionKinds = {
-  /** Also removes all versions of the key, even if the key is already deleted. */
-  purge: flag,
-};
+const leaderlessOptionKinds: Pick<typeof getOptionKinds, 'field' | 'strict'> = { field: textOrBytes, strict: flag };
 
-const updateOptionKinds = {
+const ownUpdateOptionKinds = {
   ...callOptionKinds,
-  ...leaderlessOptionKinds,
   ...ttlOptionKinds,
-  ...keepTtlOptionKinds,
   /**
    * Makes the update idempotent: one call with this id changes the key, and a repeated call returns that call's result.
    * Not for leaderless buckets.
@@ -141,6 +125,8 @@ const updateOptionKinds = {
   /** The value to start from if the key does not exist. Without it, a missing key fails with NOT_FOUND. */
   initial: bucketValue,
 };
+
+const updateOptionKinds = Object.assign({}, ownUpdateOptionKinds, leaderlessOptionKinds, sdkWriteFlagKinds('put'));
 
 const selectionOptionKinds = {
   ...callOptionKinds,
@@ -205,12 +191,17 @@ const lockOptionKinds = {
   signal,
 };
 
-const createOptionKinds = { ...changeOptionKinds, ...ttlOptionKinds, ...attachOptionKinds };
-const mergeOptionKinds = { ...changeOptionKinds, ...ttlOptionKinds };
-const removeOptionKinds = { ...changeOptionKinds, ...conditionOptionKinds };
-const modifyOptionKinds = { ...removeOptionKinds, ...ttlOptionKinds, ...keepTtlOptionKinds };
-const putOptionKinds = { ...modifyOptionKinds, ...attachOptionKinds };
-const deleteOptionKinds = { ...removeOptionKinds, ...purgeOptionKinds };
+const createOptionKinds = kindsOf('putIfAbsent', { ...ttlOptionKinds, ...attachOptionKinds });
+const putOptionKinds = kindsOf('put', { ...conditionOptionKinds, ...ttlOptionKinds, ...attachOptionKinds });
+const deleteOptionKinds = kindsOf('del', conditionOptionKinds);
+/** For `incr` and `append`. */
+const modifyOptionKinds = kindsOf('incr', { ...conditionOptionKinds, ...ttlOptionKinds });
+/** For `getdel` and `touch`. */
+const removeOptionKinds = kindsOf('getdel', conditionOptionKinds);
+/** For `add`, `edit` and `enable`. */
+const mergeOptionKinds = kindsOf('add', ttlOptionKinds);
+/** For `remove` and `disable`. */
+const changeOptionKinds = kindsOf('remove', {});
 
 const onDecodeError = callbackOption<(error: RingraftError) => unknown>();
 
@@ -248,7 +239,7 @@ export type CallOptions = OptionsOf<typeof callOptionKinds>;
 export type LeaderlessCallOptions = OptionsOf<typeof leaderlessOptionKinds>;
 export type GetOptions = OptionsOf<typeof getOptionKinds>;
 export type VersionOptions = OptionsOf<typeof versionOptionKinds>;
-export type PurgeOptions = OptionsOf<typeof purgeOptionKinds>;
+export type PurgeOptions = OptionsOf<Pick<typeof deleteOptionKinds, 'purge'>>;
 export type ChangeOptions = OptionsOf<typeof changeOptionKinds>;
 export type TtlOptions = OptionsOf<typeof ttlOptionKinds>;
 export type HangingOptions = OptionsOf<typeof attachOptionKinds>;
@@ -274,8 +265,8 @@ export type LockOptions = OptionsOf<typeof lockOptionKinds>;
 export const acceptedOptions = {
   get: knownOptions(getOptionKinds),
   versions: knownOptions(versionOptionKinds),
-  put: knownOptions(modifyOptionKinds),
-  store: knownOptions(putOptionKinds),
+  modify: knownOptions(modifyOptionKinds),
+  put: knownOptions(putOptionKinds),
   create: knownOptions(createOptionKinds),
   lease: knownOptions(leaseOptionKinds),
   lock: knownOptions(lockOptionKinds),

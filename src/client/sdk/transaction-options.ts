@@ -1,4 +1,5 @@
 /** The options of transactions and of their operations: their descriptions, and the types derived from them. */
+
 import {
   checkedOptions,
   deadlineOptions,
@@ -9,20 +10,16 @@ import {
   optionKinds,
   optionsIgnoredBy,
 } from '../../base/index.js';
+import { type OptionValues, writeFlagOptions } from '../../protocol/operations/index.js';
 import {
   checkOneCondition,
   comparisonOperators,
   ignoredComparisonFields,
   readLevelOptions,
+  sdkWriteFlagKinds,
   singleKeyOptions,
 } from '../core/index.js';
-import {
-  callOptionKinds,
-  conditionOptionKinds,
-  keepTtlOptionKinds,
-  millisecondsOf,
-  ttlOptionKinds,
-} from './options.js';
+import { callOptionKinds, conditionOptionKinds, millisecondsOf, ttlOptionKinds } from './options.js';
 
 const { number, text, bucketValue, unused } = optionKinds;
 
@@ -41,7 +38,9 @@ const requirementKinds = {
   is: oneOf(comparisonOperators),
 };
 
-const writeOptionKinds = { ...conditionOptionKinds, ...ttlOptionKinds, ...keepTtlOptionKinds };
+/** The client refuses a flag that the operation does not take. */
+const writeFlagKinds = sdkWriteFlagKinds('put');
+const writeOptionKinds = Object.assign({}, conditionOptionKinds, ttlOptionKinds, writeFlagKinds);
 
 export type TransactionCallOptions = OptionsOf<typeof runOptionKinds>;
 
@@ -72,10 +71,18 @@ export const acceptedTransactionOptions = {
   }),
 } satisfies Record<string, KnownOptions>;
 
+type WriteFlagFields = { readonly [Name in keyof typeof writeFlagKinds]?: true | undefined };
+
+/** The write flags that are set among the options. */
+export function writeFlagFieldsOf(options: OptionValues): WriteFlagFields {
+  const fields: Record<string, true> = {};
+  for (const { name } of writeFlagOptions) if (options[name] === true) fields[name] = true;
+  return fields;
+}
+
 /** The fields of an operation in a client's request. */
-export type WriteFields = {
+export type WriteFields = WriteFlagFields & {
   readonly ttlMs?: number | undefined;
-  readonly keepTtl?: true | undefined;
   readonly ifAbsent?: true | undefined;
   readonly ifRevision?: number | undefined;
   readonly ifValue?: Buffer | undefined;
@@ -89,10 +96,10 @@ export function writeFieldsOf<Value>(
 ): WriteFields {
   const validOptions = checkedOptions(options, accepted);
   checkOneCondition(validOptions);
-  const { ttl, keepTtl, ifAbsent, ifRevision, ifValue } = validOptions;
+  const { ttl, ifAbsent, ifRevision, ifValue } = validOptions;
   return {
     ...(ttl !== undefined && accepted === acceptedTransactionOptions.write && { ttlMs: millisecondsOf(ttl) }),
-    ...(keepTtl === true && { keepTtl }),
+    ...writeFlagFieldsOf(validOptions),
     ...(ifAbsent === true && { ifAbsent }),
     ...(ifRevision !== undefined && { ifRevision }),
     ...(ifValue !== undefined && { ifValue: encode(ifValue as Value) }),

@@ -52,7 +52,10 @@ function prepareKeyRequest(
   const run = async ({ client, clock, maxPayloadBytes, keepsCallOrder }: RequestContext): Promise<EncodedResponse> => {
     const key = parsed.key as Buffer;
     const freeBytes = maxPayloadBytes - responseOverheadBytes - maxEscapedBytes * key.length;
-    const result = await client.run(bucket, operation.tellsOldValue ? limitOldValue(freeBytes, form, parsed) : parsed);
+    const result = await client.run(
+      bucket,
+      operation.returnsOldValue ? limitOldValue(freeBytes, form, parsed) : parsed,
+    );
     const responseFields = trimVersionsToFit(operation.toResponseFields(result, clock.wallMs()), form, freeBytes);
     const response = keyResponse(form, { key, ...responseFields }, operation.answerBody);
     if (name !== 'exists' || form !== 'raw') return response;

@@ -2,9 +2,11 @@
  * `get`, `put` and `del` with the header `Ringraft-Markers`: in an ordered bucket they treat a marker as a version of its
  * key, as JetStream does.
  */
+
 import { emptyBytes, RingraftError } from '../../base/index.js';
 import { type ReadOptions, type RingraftClient, type WriteOptions, withBucket } from '../../client/core/index.js';
 import { orderedCallsOf } from '../../client/routing/index.js';
+import { fieldOfOption } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   changeNames,
@@ -45,7 +47,6 @@ const allowedOptions: Readonly<Record<string, readonly string[]>> = {
   put: [...writeOptionNames, 'ttlMs'],
   del: [...writeOptionNames, 'purge'],
 };
-const fieldNames: Readonly<Record<string, string>> = { ifRevision: 'expectedRevision', ifValue: 'expectedValue' };
 
 /** Undefined for a request without the header. Throws BAD_REQUEST. */
 export function parseMarkerOptions(
@@ -72,9 +73,7 @@ export function parseMarkerOptions(
   const conflictingOption = Object.keys(options).find((option) => !permittedOptions.includes(option));
   if (conflictingOption !== undefined) {
     const header = dropBelowText === undefined ? markersHeader : dropHeader;
-    throw badRequest(
-      `${fields.nameOf(fieldNames[conflictingOption] ?? conflictingOption)} cannot be combined with header ${header}`,
-    );
+    throw badRequest(`${fields.nameOf(fieldOfOption(conflictingOption))} cannot be combined with header ${header}`);
   }
   return {
     isTransient,

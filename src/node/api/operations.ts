@@ -12,23 +12,17 @@ import type {
   WriteOptions,
 } from '../../client/core/index.js';
 import {
-  type OperationDescription,
+  type CatalogueEntry,
   type OperationName,
   operationNames,
   operations,
+  type RequestOption,
+  requestOptionsOf,
 } from '../../protocol/operations/index.js';
 import { missingKeyMessage, missingLeaseMessage } from '../../protocol/wire/index.js';
 import { parseChanges } from './requests/edit-changes.js';
 import { badRequest, type RequestFieldReader, requiredBytes } from './requests/fields.js';
-import {
-  isConditional,
-  leaseOptions,
-  omitUndefined,
-  parseConditions,
-  readOptions,
-  timeoutOf,
-  writeOptions,
-} from './requests/options.js';
+import { isConditional, omitUndefined, parseOptions, timeoutOf } from './requests/options.js';
 import type { RawShape } from './requests/raw-request.js';
 import type { ResponseFields } from './responses/response.js';
 
@@ -42,74 +36,58 @@ export type KeyOperationHandler = {
    * The write returns the old value, which cannot be fetched again. So it must not happen if that value would not fit
    * into the response.
    */
-  readonly tellsOldValue: boolean;
+  readonly returnsOldValue: boolean;
   /** Reads all fields of the operation. Throws BAD_REQUEST. */
   readonly parse: (fields: RequestFieldReader) => BatchOperation;
   /** Throws NOT_FOUND if the operation reports a missing key as an error. */
   readonly toResponseFields: (batchResult: BatchResult, wallMs: number) => ResponseFields;
 };
 
-function parseWriteOptions(description: OperationDescription, fields: RequestFieldReader): WriteOptions {
-  const options = parseConditionalOptions(description, fields);
-  return description.mayHang === true && fields.hasUnreadFields() ? { ...options, ...leaseOptions(fields) } : options;
-}
+type OptionsParser = (fields: RequestFieldReader) => ReadOptions | WriteOptions;
 
-function parseConditionalOptions(description: OperationDescription, fields: RequestFieldReader): WriteOptions {
-  const { condition, hasNoTimeToLive, mayPurge } = description;
-  if (condition === 'absent') return { ...writeOptions(fields), ifAbsent: true };
-  const purge = mayPurge === true ? fields.boolean('purge') : undefined;
-  const keepTtl = description.mayKeepTtl === true ? fields.boolean('keepTtl') : undefined;
-  const requestedConditions = parseConditions(fields);
-  if (condition === 'needed' && !isConditional(requestedConditions)) {
-    const names = ['expectedRevision', 'ifAbsent', 'expectedValue'].map((name) => fields.nameOf(name));
-    throw badRequest(`cas requires a condition: one of ${names.join(', ')} (revision 0: the key must be absent)`);
-  }
-  const options = {
-    ...requestedConditions,
-    ...omitUndefined<WriteOptions>({ purge, keepTtl }),
-    ...writeOptions(fields),
+/** Few requests have such an option, so the parser looks for it only if unread fields remain. */
+const isRare = ({ operations: scope, isLeaderlessOnly }: RequestOption): boolean =>
+  typeof scope !== 'string' || isLeaderlessOnly === true;
+
+function optionsParserOf(name: OperationName): OptionsParser {
+  const { condition, isLeaseOperation }: CatalogueEntry = operations[name];
+  const rows = requestOptionsOf(name);
+  const commonRows = rows.filter((row) => !isRare(row));
+  const rareRows = rows.filter(isRare);
+  const refusedRows = rows.filter(({ refusedBy }) => refusedBy?.includes(name));
+  return (fields) => {
+    if (condition === undefined && fields.hasOnlyTimeout?.()) {
+      const timeoutMs = timeoutOf(fields);
+      return timeoutMs === undefined ? {} : { timeoutMs };
+    }
+    const options = parseOptions(fields, commonRows, condition === 'absent' ? { ifAbsent: true } : {});
+    if (condition === 'needed' && !isConditional(options)) {
+      const names = ['expectedRevision', 'ifAbsent', 'expectedValue'].map((field) => fields.nameOf(field));
+      throw badRequest(`cas requires a condition: one of ${names.join(', ')} (revision 0: the key must be absent)`);
+    }
+    if (fields.hasUnreadFields()) parseOptions(fields, rareRows, options);
+    for (const row of refusedRows) {
+      if (options[row.name] === undefined) continue;
+      const target = isLeaseOperation === true ? 'an existing lease' : 'a delete';
+      throw badRequest(`${fields.nameOf(row.field as string)} cannot be set for ${target}`);
+    }
+    return options;
   };
-  if (hasNoTimeToLive === true && options.ttlMs !== undefined) {
-    const target = description.isOfLease === true ? 'an existing lease' : 'a delete';
-    throw badRequest(`${fields.nameOf('ttlMs')} cannot be set for ${target}`);
-  }
-  return options;
-}
-
-/** The revision is read first, because `readOptions` looks for the rare options only if unread fields remain. */
-function parseReadOptions({ readsVersions }: OperationDescription, fields: RequestFieldReader): ReadOptions {
-  if (readsVersions !== true) return readOptions(fields);
-  const revision = fields.integer('atRevision', 1);
-  return revision === undefined ? readOptions(fields) : { revision, ...readOptions(fields) };
-}
-
-function parseOptions(description: OperationDescription, fields: RequestFieldReader): ReadOptions | WriteOptions {
-  if (description.condition === undefined && fields.hasOnlyTimeout?.()) {
-    const timeoutMs = timeoutOf(fields);
-    return timeoutMs === undefined ? {} : { timeoutMs };
-  }
-  return description.access === 'read' ? parseReadOptions(description, fields) : parseWriteOptions(description, fields);
 }
 
 /** The result is a `BatchOperation`, whose fields the description determines. Hot path, so it is built without spreads. */
-function parse(description: OperationDescription, fields: RequestFieldReader): object {
-  const { method: op, takes } = description;
+function parse({ method: op, argument }: CatalogueEntry, optionsOf: OptionsParser, fields: RequestFieldReader): object {
   const key = requiredBytes(fields, 'key');
-  if (takes === undefined) return { op, key, options: parseOptions(description, fields) };
-  switch (takes) {
+  if (argument === undefined) return { op, key, options: optionsOf(fields) };
+  switch (argument) {
     case 'value':
-      return { op, key, value: requiredBytes(fields, takes), options: parseOptions(description, fields) };
+      return { op, key, value: requiredBytes(fields, argument), options: optionsOf(fields) };
     case 'member':
-      return { op, key, member: requiredBytes(fields, takes), options: parseOptions(description, fields) };
+      return { op, key, member: requiredBytes(fields, argument), options: optionsOf(fields) };
     case 'changes':
-      return { op, key, changes: parseChanges(fields), options: parseOptions(description, fields) };
+      return { op, key, changes: parseChanges(fields), options: optionsOf(fields) };
     case 'amount':
-      return {
-        op,
-        key,
-        by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1,
-        options: parseOptions(description, fields),
-      };
+      return { op, key, by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1, options: optionsOf(fields) };
   }
 }
 
@@ -139,22 +117,24 @@ function metadataFieldsOf(keyInfo: KeyFacts): ResponseFields {
 
 /** The response for a missing key. It includes the consistency level, because an absence can be as stale as a value. */
 function missingKeyResponse(
-  { tellsOfMissingKeys, isOfLease }: OperationDescription,
+  { allowsMissingKey, isLeaseOperation }: CatalogueEntry,
   batchResult: BatchResult,
 ): ResponseFields {
   const served = 'served' in batchResult ? servedFieldsOf(batchResult.served) : {};
-  if (tellsOfMissingKeys === true) return { found: false, ...served };
-  const message = isOfLease === true ? missingLeaseMessage : missingKeyMessage;
-  throw new RingraftError('NOT_FOUND', message, { fields: { served, missing: isOfLease === true ? 'lease' : 'key' } });
+  if (allowsMissingKey === true) return { found: false, ...served };
+  const message = isLeaseOperation === true ? missingLeaseMessage : missingKeyMessage;
+  throw new RingraftError('NOT_FOUND', message, {
+    fields: { served, missing: isLeaseOperation === true ? 'lease' : 'key' },
+  });
 }
 
 const remainingTtlMs = ({ expiresAtMs }: KeyFacts, wallMs: number): number =>
   expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - wallMs);
 
-function toResponseFields(description: OperationDescription, batchResult: BatchResult, wallMs: number): ResponseFields {
+function toResponseFields(description: CatalogueEntry, batchResult: BatchResult, wallMs: number): ResponseFields {
   const { result } = batchResult;
   if (result === undefined) return missingKeyResponse(description, batchResult);
-  switch (description.tells) {
+  switch (description.result) {
     case 'value': {
       const found = result as NonNullable<Results['value']>;
       const { value, revision, consistency, maybeStale: stale } = found;
@@ -168,7 +148,7 @@ function toResponseFields(description: OperationDescription, batchResult: BatchR
       return result as NonNullable<Results['oldValue']>;
     case 'facts': {
       const found = result as NonNullable<Results['facts']>;
-      const isTtlQuery = description.answerBody === 'ttlMs';
+      const isTtlQuery = description.responseBody === 'ttlMs';
       return {
         ...(isTtlQuery ? { ttlMs: remainingTtlMs(found, wallMs) } : { found: true }),
         ...metadataFieldsOf(found),
@@ -212,15 +192,18 @@ function toResponseFields(description: OperationDescription, batchResult: BatchR
 
 const bodyFieldByArgument = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
 
-const keyOperationOf = (name: OperationName, description: OperationDescription): KeyOperationHandler => ({
-  name,
-  isRead: description.access === 'read',
-  body: description.takes === undefined ? undefined : bodyFieldByArgument[description.takes],
-  answerBody: description.answerBody,
-  tellsOldValue: description.tells === 'oldValue',
-  parse: (fields) => parse(description, fields) as BatchOperation,
-  toResponseFields: (batchResult, wallMs) => toResponseFields(description, batchResult, wallMs),
-});
+function keyOperationOf(name: OperationName, description: CatalogueEntry): KeyOperationHandler {
+  const optionsOf = optionsParserOf(name);
+  return {
+    name,
+    isRead: description.access === 'read',
+    body: description.argument === undefined ? undefined : bodyFieldByArgument[description.argument],
+    answerBody: description.responseBody,
+    returnsOldValue: description.result === 'oldValue',
+    parse: (fields) => parse(description, optionsOf, fields) as BatchOperation,
+    toResponseFields: (batchResult, wallMs) => toResponseFields(description, batchResult, wallMs),
+  };
+}
 
 export const keyOperations: ReadonlyMap<OperationName, KeyOperationHandler> = new Map(
   operationNames.map((name) => [name, keyOperationOf(name, operations[name])]),

@@ -1,2 +1,3 @@
 export * from './catalogue.js';
+export * from './request-options.js';
 export { withOperationTables } from './tables.js';

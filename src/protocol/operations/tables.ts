@@ -1,11 +1,19 @@
 /**
  * Generates the table rows for single-key operations in docs/api.md. `scripts/build-operation-tables.mjs` writes them.
  */
-import { type AnswerBody, type OperationDescription, operations, type ResultKind } from './catalogue.js';
 
-const operationEntries = Object.entries<OperationDescription>(operations);
+import {
+  type CatalogueEntry,
+  type OperationName,
+  operations,
+  type ResponseBody,
+  type ResultKind,
+} from './catalogue.js';
+import { requestOptionsOf } from './request-options.js';
 
-const responseBodyDocs: Readonly<Record<AnswerBody, string>> = {
+const operationEntries = Object.entries<CatalogueEntry>(operations);
+
+const responseBodyDocs: Readonly<Record<ResponseBody, string>> = {
   value: 'the value',
   found: '`true` or `false`',
   ttlMs: 'the remaining TTL in milliseconds; `-1`: no TTL',
@@ -17,7 +25,7 @@ const responseBodyDocs: Readonly<Record<AnswerBody, string>> = {
 
 const subjectRequestRow = ([
   name,
-  { about: summary, taken: requestBodyText = 'empty', answerBody: responseBody },
+  { summary, argumentSummary: requestBodyText = 'empty', responseBody },
 ]: (typeof operationEntries)[number]): string => {
   const responseBodyText = responseBody === undefined ? 'empty' : responseBodyDocs[responseBody];
   return `| \`kv.${name}.<bucket>.<key>\` | ${summary} | ${requestBodyText} | ${responseBodyText} |`;
@@ -39,48 +47,35 @@ const resultFieldDocs: Readonly<Record<ResultKind, string>> = {
 };
 
 /** The request fields of a lease operation, besides the lease name. */
-function leaseFields({ access, hasNoTimeToLive }: OperationDescription): readonly string[] {
+function leaseFields(access: CatalogueEntry['access'], takesTtl: boolean): readonly string[] {
   if (access === 'read') return ['`timeoutMs`'];
-  return hasNoTimeToLive === true ? ['`expectedRevision`', '`timeoutMs`'] : ['`ttlMs`', '`requestId`', '`timeoutMs`'];
+  return takesTtl ? ['`ttlMs`', '`requestId`', '`timeoutMs`'] : ['`expectedRevision`', '`timeoutMs`'];
 }
 
-function requestFieldsText(description: OperationDescription): string {
-  const {
-    access,
-    takes: argumentKind,
-    condition,
-    hasNoTimeToLive,
-    readsVersions,
-    mayPurge,
-    isOfLease: isLeaseOperation,
-    mayHang: canAttachLease,
-  } = description;
+function requestFieldsText(name: OperationName): string {
+  const { access, argument, condition, isLeaseOperation }: CatalogueEntry = operations[name];
+  const options = requestOptionsOf(name);
+  const refusedFields = options.filter(({ refusedBy }) => refusedBy?.includes(name)).map(({ field }) => `\`${field}\``);
   const fields = ['`key`'];
-  if (readsVersions === true) fields.push('`atRevision`');
-  if (mayPurge === true) fields.push('`purge`');
-  if (argumentKind !== undefined && argumentKind !== 'amount') fields.push(`\`${argumentKind}\``);
-  if (canAttachLease === true) fields.push('`lease`', '`leaseRevision`');
-  if (argumentKind === 'amount') fields.push('`by` (default 1)');
-  if (description.mayKeepTtl === true) fields.push('`keepTtl`');
-  if (isLeaseOperation === true) return `${[...fields, ...leaseFields(description)].join(', ')}`;
+  if (argument !== undefined) fields.push(argument === 'amount' ? '`by` (default 1)' : `\`${argument}\``);
+  for (const { operations: scope, field } of options)
+    if (typeof scope !== 'string' && field !== undefined) fields.push(`\`${field}\``);
+  if (isLeaseOperation === true) return [...fields, ...leaseFields(access, refusedFields.length === 0)].join(', ');
   if (access === 'read') return `${fields.join(', ')}; *read options*`;
   if (condition === 'needed') fields.push('*one of the conditions*');
-  const options = hasNoTimeToLive === true ? '*write options* except `ttlMs`' : '*write options*';
-  return `${fields.join(', ')}; ${options}${condition === undefined ? ', *one of the conditions*' : ''}`;
+  const exceptions = refusedFields.length === 0 ? '' : ` except ${refusedFields.join(', ')}`;
+  const conditions = condition === undefined ? ', *one of the conditions*' : '';
+  return `${fields.join(', ')}; *write options*${exceptions}${conditions}`;
 }
 
-function responseFieldsText({
-  tells: resultKind,
-  answerBody: responseBody,
-  tellsOfMissingKeys: allowsMissingKey,
-}: OperationDescription): string {
+function responseFieldsText({ result: resultKind, responseBody, allowsMissingKey }: CatalogueEntry): string {
   if (responseBody === 'ttlMs') return `\`ttlMs\` (-1: no TTL), ${resultFieldDocs[resultKind]}`;
   const hasFoundField = resultKind === 'facts' && allowsMissingKey === true;
   return hasFoundField ? `\`found\`; if it is true, ${resultFieldDocs[resultKind]}` : resultFieldDocs[resultKind];
 }
 
 const fieldsRow = ([name, description]: (typeof operationEntries)[number]): string =>
-  `| ${name} | ${requestFieldsText(description)} | ${responseFieldsText(description)} |`;
+  `| ${name} | ${requestFieldsText(name as OperationName)} | ${responseFieldsText(description)} |`;
 
 const isOperationRow = (row: string, rowPrefixOf: (name: string) => string): boolean =>
   operationEntries.some(([name]) => row.startsWith(rowPrefixOf(name)));

@@ -64,3 +64,4 @@ export * from './status/traffic.js';
 export * from './subjects.js';
 export * from './transactions.js';
 export * from './wildcard-filter.js';
+export * from './write-flags.js';

@@ -3,6 +3,7 @@
  * each type has one shape, with all required fields always present.
  */
 import { type BucketId, emptyBytes } from '../../base/index.js';
+import type { WriteFlags } from './write-flags.js';
 
 /**
  * The kinds of command in the log. Their numbers are on the wire and on disk: never change them. The less obvious ones:
@@ -121,7 +122,7 @@ export type ConsistencyLevel = (typeof ConsistencyLevel)[keyof typeof Consistenc
 export const maxReturnedValueBytes = (maxPayloadBytes: number): number => maxPayloadBytes - 1024;
 
 /** One mutation in the Raft log. */
-export type LogCommand = {
+export type LogCommand = WriteFlags & {
   kind: CommandKind;
   bucketId: BucketId;
   key: Buffer;
@@ -155,8 +156,6 @@ export type LogCommand = {
   fullBuckets?: Buffer;
   /** The place of a JetStream write in its receiver's order (`encodeStamp`). */
   stamp?: Buffer;
-  /** An existing key keeps its expiry time, and `expiresAtMs` applies only to a new key. Absent instead of false. */
-  keepsTtl?: boolean;
   /** As in `Operation`. */
   callSequence?: number;
   /** As in `Operation`. Absent: `writerIdOfClient` of the command's session. */
@@ -178,7 +177,7 @@ export type CommandBatch = {
   failoverNumber?: number;
 };
 
-export type Operation = {
+export type Operation = WriteFlags & {
   requestId: number;
   kind: OperationKind;
   bucketId: BucketId;
@@ -209,8 +208,6 @@ export type Operation = {
   trace?: Buffer;
   /** As in `LogCommand`. */
   stamp?: Buffer;
-  /** As in `LogCommand`. */
-  keepsTtl?: boolean;
   /** The call's number among those of its writer, below 2^48. Absent or 0: the operation has no order. */
   callSequence?: number;
   /** The id of the client that made the call, below 2^48. Absent or 0: `writerIdOfClient` of the batch's `clientId`. */

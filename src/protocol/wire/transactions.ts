@@ -3,10 +3,12 @@
  * and decision records that shards store. `home` is a key in the primary shard, which decides the transaction. Decoders
  * throw BAD_REQUEST for malformed input. Decoded bytes are views of the input.
  */
+
 import { type BucketId, mapKey } from '../../base/index.js';
 import { messages } from '../proto/index.js';
 import { decode, encode, typedCodec } from './codecs/message-codec.js';
 import type { OperationKind } from './operations.js';
+import type { WriteFlags } from './write-flags.js';
 
 /** The numbers are on the wire and on disk: never change them. */
 export const StepKind = { Transact: 1, Prepare: 2, Decide: 3, Finish: 4, Abort: 5, Forget: 6 } as const;
@@ -67,9 +69,7 @@ export type TransactionOperation = KeyName & {
    * 0.2.
    */
   readonly checkedIndexes?: Buffer;
-  /** As in `Command`. */
-  readonly keepsTtl?: boolean;
-};
+} & Readonly<WriteFlags>;
 
 /** The result of one operation of a transaction. */
 export type OperationOutcome = {

@@ -3,15 +3,15 @@
  * `commands/node/drain.ts` is `kvctl node drain`. The other commands are in folders by topic: `commands/local/up.ts`
  * is `kvctl up`. Commands are loaded lazily, because loading all of them takes as long as running a typical one.
  */
-import { type OperationDescription, operationNames, operations } from '../../protocol/operations/index.js';
+import { type CatalogueEntry, operationNames, operations } from '../../protocol/operations/index.js';
 import type { CliCommand, CommandGroup } from './frame/command.js';
 import type { HelpGroup } from './frame/help.js';
 
 type CommandLoader = () => Promise<CliCommand | CommandGroup>;
 
-type CatalogueEntry = readonly [name: string, load: CommandLoader];
+type CommandEntry = readonly [name: string, load: CommandLoader];
 
-const keyCommands: readonly CatalogueEntry[] = [
+const keyCommands: readonly CommandEntry[] = [
   ['get', async () => (await import('./commands/keys/get.js')).get],
   ['put', async () => (await import('./commands/keys/put.js')).put],
   ['del', async () => (await import('./commands/keys/del.js')).del],
@@ -27,7 +27,7 @@ const keyCommands: readonly CatalogueEntry[] = [
   ['txn', async () => (await import('./commands/transactions/txn.js')).txn],
 ];
 
-const multiKeyCommands: readonly CatalogueEntry[] = [
+const multiKeyCommands: readonly CommandEntry[] = [
   ['keys', async () => (await import('./commands/listing/keys.js')).keys],
   ['scan', async () => (await import('./commands/listing/scan.js')).scan],
   ['count', async () => (await import('./commands/listing/count.js')).count],
@@ -38,26 +38,26 @@ const multiKeyCommands: readonly CatalogueEntry[] = [
   ['move-in', async () => (await import('./commands/import-export/move-in.js')).moveInCommand],
 ];
 
-const leaseCommands: readonly CatalogueEntry[] = [
+const leaseCommands: readonly CommandEntry[] = [
   ['lock', async () => (await import('./commands/locks/lock.js')).lock],
   ['elect', async () => (await import('./commands/locks/elect.js')).elect],
   ['lease', async () => (await import('./commands/lease.js')).lease],
 ];
 
-const bucketCommands: readonly CatalogueEntry[] = [
+const bucketCommands: readonly CommandEntry[] = [
   ['bucket', async () => (await import('./commands/bucket.js')).bucket],
   ['mirror', async () => (await import('./commands/mirror.js')).mirror],
   ['backup', async () => (await import('./commands/backup.js')).backup],
 ];
 
-const localClusterCommands: readonly CatalogueEntry[] = [
+const localClusterCommands: readonly CommandEntry[] = [
   ['up', async () => (await import('./commands/local/up.js')).up],
   ['down', async () => (await import('./commands/local/down.js')).down],
   ['demo', async () => (await import('./commands/local/demo.js')).demo],
   ['fault', async () => (await import('./commands/fault.js')).fault],
 ];
 
-const monitoringCommands: readonly CatalogueEntry[] = [
+const monitoringCommands: readonly CommandEntry[] = [
   ['status', async () => (await import('./commands/monitoring/status.js')).status],
   ['ui', async () => (await import('./commands/monitoring/ui.js')).ui],
   ['hot', async () => (await import('./commands/monitoring/hot.js')).hot],
@@ -67,7 +67,7 @@ const monitoringCommands: readonly CatalogueEntry[] = [
   ['bench', async () => (await import('./commands/monitoring/bench.js')).bench],
 ];
 
-const adminCommands: readonly CatalogueEntry[] = [
+const adminCommands: readonly CommandEntry[] = [
   ['init', async () => (await import('./commands/setup/init.js')).init],
   ['cluster', async () => (await import('./commands/cluster.js')).cluster],
   ['node', async () => (await import('./commands/node.js')).node],
@@ -92,16 +92,18 @@ export const commandAliases: ReadonlyMap<string, string> = new Map([
  * are conditional operations, which are options of other commands.
  */
 export const generatedCommandNames = operationNames.filter((name) => {
-  const { condition, isOfLease }: OperationDescription = operations[name];
-  return condition === undefined && isOfLease !== true && !keyCommands.some(([commandName]) => commandName === name);
+  const { condition, isLeaseOperation }: CatalogueEntry = operations[name];
+  return (
+    condition === undefined && isLeaseOperation !== true && !keyCommands.some(([commandName]) => commandName === name)
+  );
 });
 
-const generatedEntries = (isLeaderless: boolean): readonly CatalogueEntry[] =>
+const generatedEntries = (isLeaderless: boolean): readonly CommandEntry[] =>
   generatedCommandNames
-    .filter((name) => ((operations[name] as OperationDescription).isOfLeaderless === true) === isLeaderless)
+    .filter((name) => ((operations[name] as CatalogueEntry).isLeaderlessOnly === true) === isLeaderless)
     .map((name) => [name, async () => (await import('./commands/keys/generated-command.js')).generateCommand(name)]);
 
-const groups: readonly (readonly [title: string, entries: readonly CatalogueEntry[]])[] = [
+const groups: readonly (readonly [title: string, entries: readonly CommandEntry[]])[] = [
   ['Keys', [...keyCommands, ...generatedEntries(false)]],
   ['Many keys', multiKeyCommands],
   ['Sets, maps and flags in leaderless buckets', generatedEntries(true)],

@@ -7,8 +7,7 @@ import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/index.js';
 import * as kvLibrary from '../../../src/client/nats-kv/index.js';
 import * as library from '../../../src/index.js';
-import { operationNames } from '../../../src/protocol/operations/index.js';
-import { requestHeaders } from '../../../src/protocol/wire/index.js';
+import { headersByField, operationNames } from '../../../src/protocol/operations/index.js';
 import { kvctl } from '../kvctl.js';
 import { methodOf } from './client-doors.js';
 import type { Door } from './door.js';
@@ -145,7 +144,7 @@ async function compareService({ doors: { raw, json }, logins }: DoorCluster): Pr
         'Kv-Rank',
         'Kv-Lifetimes',
       ],
-      actual: Object.values(requestHeaders),
+      actual: [...headersByField.values()],
       isOneWay: true,
     },
     compareMessage('KvRequest', [...keyOps, 'txn.put'], 'op key value member changes'),

@@ -1,7 +1,16 @@
 /** Encodes a single-key operation for both request forms: protobuf body, or subject and headers. */
 import { isUtf8 } from 'node:buffer';
 import { asBuffer, emptyBytes } from '../../../base/index.js';
-import { type OperationDescription, type OperationName, operations } from '../../../protocol/operations/index.js';
+import {
+  type ArgumentKind,
+  type CatalogueEntry,
+  isOptionSet,
+  type OperationName,
+  operationNames,
+  operations,
+  type RequestOption,
+  requestOptionsOf,
+} from '../../../protocol/operations/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import {
   ConditionKind,
@@ -23,10 +32,27 @@ export type SingleKeyRequest = {
   readonly options: ReadOptions & WriteOptions;
 };
 
-const argumentKindOf = (name: OperationName): OperationDescription['takes'] =>
-  (operations[name] as OperationDescription).takes;
+const argumentKindOf = (name: OperationName): ArgumentKind | undefined => (operations[name] as CatalogueEntry).argument;
 
 const bytesOfKey = (key: Key): Buffer => (typeof key === 'string' ? Buffer.from(key) : asBuffer(key));
+
+/** An option that is sent as it was given. A condition is sent in its normal form, and each attempt has its own timeout. */
+const isForwarded = ({ name, field, isCondition }: RequestOption): boolean =>
+  field !== undefined && !isCondition && name !== 'timeoutMs';
+
+/** By operation and option name. The other options that a call accepts are those that it ignores. */
+const forwardedOptions = Object.fromEntries(
+  operationNames.map((name) => [
+    name,
+    new Map(
+      requestOptionsOf(name)
+        .filter(isForwarded)
+        .map((row) => [row.name as string, row]),
+    ),
+  ]),
+) as Readonly<Record<OperationName, Map<string, RequestOption>>>;
+
+const isBinary = ({ type }: RequestOption): boolean => type === 'name' || type === 'bytes';
 
 /** Builds the protobuf message of the body form. */
 export function toPublicRequest(
@@ -37,29 +63,17 @@ export function toPublicRequest(
   const { key, value } = operation;
   const argumentKind = argumentKindOf(name);
   const request: PublicKeyRequest = { key, timeoutMs };
-  if (options.field !== undefined) request.field = bytesOfKey(options.field);
-  if (options.strict !== undefined) request.strict = options.strict;
-  if (argumentKind === 'member') request.member = value;
-  if (isRead) {
-    // null means absent, here and in the encoder.
-    request.consistency = options.consistency ?? null;
-    request.readQuorum = options.readQuorum ?? null;
-    request.maxStalenessMs = options.maxStalenessMs ?? null;
-    request.available = options.available ?? null;
-    request.atRevision = options.revision ?? null;
-    return request;
+  for (const optionName in options) {
+    const row = forwardedOptions[name].get(optionName);
+    if (row === undefined || !isOptionSet(row, options[row.name])) continue;
+    const given = options[row.name];
+    (request as Record<string, unknown>)[row.field as string] = isBinary(row) ? bytesOfKey(given as Key) : given;
   }
+  if (argumentKind === 'member') request.member = value;
+  if (isRead) return request;
   if (argumentKind === 'value') request.value = value;
   else if (argumentKind === 'changes') request.changes = toPublicChanges(value);
   else if (argumentKind === 'amount') request.by = Number(value.toString('latin1'));
-  if (options.context !== undefined) request.context = options.context;
-  if (options.writeQuorum !== undefined) request.writeQuorum = options.writeQuorum;
-  if (operation.ttlMs > 0) request.ttlMs = operation.ttlMs;
-  if (options.keepTtl === true) request.keepTtl = true;
-  if (options.requestId !== undefined) request.requestId = options.requestId;
-  if (options.purge === true) request.purge = true;
-  if (options.lease !== undefined) request.lease = bytesOfKey(options.lease);
-  if (options.leaseRevision !== undefined) request.leaseRevision = options.leaseRevision;
   switch (operation.condition) {
     case ConditionKind.Absent:
       request.ifAbsent = true;
@@ -110,35 +124,21 @@ export function validateKeyForm({ operation, options }: SingleKeyRequest, subjec
   return validateKeyForSubject(operation.key, subject);
 }
 
-export function headersOf({ operation, options }: SingleKeyRequest, isRead: boolean, timeoutMs: number): BusHeaders {
+export function headersOf(
+  { name, operation, options }: SingleKeyRequest,
+  isRead: boolean,
+  timeoutMs: number,
+): BusHeaders {
   const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
-  const setHeader = (name: keyof typeof requestHeaders, value: string | number | boolean | null | undefined): void => {
-    if (value !== undefined && value !== null) headers[requestHeaders[name]] = String(value);
-  };
-  if (options.field !== undefined) {
-    headers[`${requestHeaders.field}-B64`] = bytesOfKey(options.field).toString('base64');
+  for (const optionName in options) {
+    const row = forwardedOptions[name].get(optionName);
+    if (row === undefined || !isOptionSet(row, options[row.name])) continue;
+    if (isBinary(row)) headers[`${row.header}-B64`] = bytesOfKey(options[row.name] as Key).toString('base64');
+    else headers[row.header as string] = String(options[row.name]);
   }
-  setHeader('strict', options.strict);
-  if (isRead) {
-    setHeader('consistency', options.consistency);
-    setHeader('readQuorum', options.readQuorum);
-    setHeader('maxStalenessMs', options.maxStalenessMs);
-    setHeader('available', options.available);
-    setHeader('atRevision', options.revision);
-    return headers;
-  }
-  if (operation.ttlMs > 0) setHeader('ttlMs', operation.ttlMs);
-  if (options.keepTtl === true) setHeader('keepTtl', true);
-  setHeader('requestId', options.requestId);
-  if (options.purge === true) setHeader('purge', true);
-  if (options.lease !== undefined) {
-    headers[`${requestHeaders.lease}-B64`] = bytesOfKey(options.lease).toString('base64');
-  }
-  setHeader('leaseRevision', options.leaseRevision);
-  setHeader('context', options.context);
-  setHeader('writeQuorum', options.writeQuorum);
   // Revision 0 means that the key must not exist.
-  if (operation.condition !== ConditionKind.None) setHeader('expectedRevision', operation.expectedRevision);
+  if (!isRead && operation.condition !== ConditionKind.None)
+    headers[requestHeaders.expectedRevision] = String(operation.expectedRevision);
   return headers;
 }
 

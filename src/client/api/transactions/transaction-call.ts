@@ -2,8 +2,10 @@
  * The request for a transaction. Its subject limits the keys that it may use: those of one bucket, those with the
  * prefix after the bucket, those of several buckets (`TransactionSubjects`), or any keys if the subject has no bucket.
  */
+
 import { randomUUID } from 'node:crypto';
 import { asBuffer, emptyBytes, isRingraftError } from '../../../base/index.js';
+import { type OptionValues, writeFlagOptions } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   encodePublicRequest,
@@ -52,7 +54,8 @@ function toPublicRequest(work: TransactionWork, bucket: string | null): PublicKe
   if (work.op === 'incr') request.by = work.by ?? 1;
   const ttlMs = ttlMsOf(work);
   if (ttlMs !== undefined) request.ttlMs = ttlMs;
-  if ('keepTtl' in work && work.keepTtl === true) request.keepTtl = true;
+  for (const { name, field } of writeFlagOptions)
+    if ((work as OptionValues)[name] === true) Object.assign(request, { [field]: true });
   if (work.ifAbsent === true) request.ifAbsent = true;
   if (work.ifRevision !== undefined) request.expectedRevision = work.ifRevision;
   if (work.ifValue !== undefined) request.expectedValue = toBytes(work.ifValue, 'value');

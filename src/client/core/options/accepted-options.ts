@@ -2,6 +2,7 @@
  * Which options each operation accepts, and their types. Any other option is refused, unless ignoring it weakens no
  * guarantee. That exception lets a program share one options object among operations.
  */
+
 import {
   checkArgument,
   checkedOptions,
@@ -19,27 +20,24 @@ import {
   unknownNameMessage,
   validateOptions,
 } from '../../../base/index.js';
-import { type OperationDescription, operations } from '../../../protocol/operations/index.js';
+import {
+  type CatalogueEntry,
+  type OperationName,
+  operationNames,
+  operations,
+  type RequestOption,
+  requestOptions,
+  requestOptionsOf,
+} from '../../../protocol/operations/index.js';
 import { natsOptionNames } from '../../../protocol/transport/index.js';
-import { OperationKind } from '../../../protocol/wire/index.js';
 import type { BatchOperation, ReadOptions, WriteOptions } from '../types.js';
 import {
   callOptionKinds,
-  conditionOptionKinds,
   connectOptionKinds,
   findOptionKinds,
-  keepTtlOptionKinds,
-  leaderlessOptionKinds,
-  leaderlessWriteOptionKinds,
-  leaseOptionKinds,
-  oldValueOptionKinds,
-  purgeOptionKinds,
-  readOptionKinds,
   scanOptionKinds,
-  timeoutOptionKinds,
-  versionOptionKinds,
-  writeOptionKinds,
 } from './option-descriptions.js';
+import { clientOptionKinds, describeOptions } from './request-option-kinds.js';
 
 /** The shared default for calls without options. Comparing with it skips validation. */
 export const noOptions: ReadOptions & WriteOptions = Object.freeze({});
@@ -48,34 +46,18 @@ const { number, text, object, anything, unused } = optionKinds;
 
 const notApplicableTo = (target: string): OptionKind => refusedOption(`does not apply to ${target}`);
 
-/** Writes are always linearizable, so they ignore the read options. */
-const writeKinds: Kinds = { ...writeOptionKinds, ...describeAllAs(Object.keys(readOptionKinds), unused) };
+const timeoutOptionKinds = { timeoutMs: clientOptionKinds.timeoutMs };
 
-const leaderlessKinds = { ...leaderlessOptionKinds, ...leaderlessWriteOptionKinds };
-const refusedWithLeader: Kinds = describeAllAs(
-  Object.keys(leaderlessKinds),
-  refusedOption('is for leaderless buckets: this one has leaders'),
-);
-/** The options that need a total order of writes. */
-const refusedInLeaderless: Kinds = {
-  ...describeAllAs(
-    Object.keys(conditionOptionKinds),
-    refusedOption('is no condition of a leaderless bucket: give the context of a read'),
-  ),
-  requestId: refusedOption('is not for a leaderless bucket: it does not remember what writes came to'),
-};
+/** The options of all reads or of all writes, in a bucket with leaders. */
+const generalOptions = (scope: 'reads' | 'writes'): readonly RequestOption[] =>
+  requestOptions.filter(({ operations: rowScope, isLeaderlessOnly }) => rowScope === scope && !isLeaderlessOnly);
 
-/** Reads ignore `requestId`, because they are safe to repeat anyway. */
-const writeOnlyKinds = (refusal: OptionKind): Kinds => ({
-  ...describeAllAs([...Object.keys(conditionOptionKinds), 'ttlMs'], refusal),
-  requestId: unused,
-});
+/** For a call that is always linearizable, which satisfies each read option. */
+const ignoredReadKinds = describeOptions(generalOptions('reads'), () => unused);
 
-const readKinds: Kinds = {
-  ...readOptionKinds,
-  ...timeoutOptionKinds,
-  ...writeOnlyKinds(refusedOption('means nothing to a read')),
-};
+/** The write options in a call that only reads. */
+const writeOnlyKinds = (refusal: OptionKind): Kinds =>
+  describeOptions(generalOptions('writes'), ({ isIgnoredByReads }) => (isIgnoredByReads ? unused : refusal));
 
 const scanKinds: Kinds = {
   ...scanOptionKinds,
@@ -92,98 +74,77 @@ export type TakenOptions = {
   readonly either: KnownOptions;
 };
 
-const acceptedWriteOptions = (extraKinds: Kinds = {}): TakenOptions => ({
-  withLeader: knownOptions({ ...writeKinds, ...extraKinds, ...refusedWithLeader }),
-  leaderless: knownOptions({ ...writeKinds, ...extraKinds, ...leaderlessKinds, ...refusedInLeaderless }),
-  either: knownOptions({ ...writeKinds, ...extraKinds, ...leaderlessKinds }),
-});
-
-const noVersionsRefusal = refusedOption('is not for a leaderless bucket: it keeps no older versions');
-
-/** Reads ignore `context` and `writeQuorum`, which weakens no guarantee. */
-const leaderlessReadKinds: Kinds = { ...leaderlessKinds, context: unused, writeQuorum: unused };
-
-const acceptedReadOptions = (extraKinds: Kinds = {}): TakenOptions => ({
-  withLeader: knownOptions({ ...readKinds, ...extraKinds, ...refusedWithLeader }),
-  leaderless: knownOptions({
-    ...readKinds,
-    ...describeAllAs(Object.keys(extraKinds), noVersionsRefusal),
-    ...leaderlessReadKinds,
-    maxStalenessMs: refusedOption('is not for a leaderless bucket: no node knows what it lacks'),
-  }),
-  either: knownOptions({ ...readKinds, ...extraKinds, ...leaderlessReadKinds }),
-});
-
-export const readOptions = acceptedReadOptions();
-const versionOptions = acceptedReadOptions(versionOptionKinds);
-const writeOptions = acceptedWriteOptions();
-
-const keepTtlRefusal: Kinds = {
-  keepTtl: refusedOption('is not for a leaderless bucket: its replicas may disagree on the expiry time'),
-};
-
-const putOptions: TakenOptions = {
-  ...acceptedWriteOptions({ ...leaseOptionKinds, ...keepTtlOptionKinds }),
-  leaderless: acceptedWriteOptions({
-    ...describeAllAs(
-      Object.keys(leaseOptionKinds),
-      refusedOption('is not for a leaderless bucket: leases need a leader'),
-    ),
-    ...keepTtlRefusal,
-  }).leaderless,
-};
-
-const modifyOptions: TakenOptions = {
-  ...acceptedWriteOptions(keepTtlOptionKinds),
-  leaderless: acceptedWriteOptions(keepTtlRefusal).leaderless,
-};
+/** How an operation treats an option in a kind of bucket; undefined if it does not know the option. */
+function kindOfOption(
+  row: RequestOption,
+  name: OperationName,
+  isInScope: boolean,
+  bucketType: keyof TakenOptions,
+): OptionKind | undefined {
+  if (row.isLeaderlessOnly && bucketType === 'withLeader' && (isInScope || typeof row.operations === 'string'))
+    return refusedOption('is for leaderless buckets: this one has leaders');
+  if (!isInScope) {
+    if (typeof row.operations !== 'string') return undefined;
+    // Writes are always linearizable, so they ignore the read options.
+    return row.operations === 'reads' || row.isIgnoredByReads ? unused : refusedOption('means nothing to a read');
+  }
+  if (row.refusedBy?.includes(name)) return refusedOption('means nothing to a deletion');
+  if (bucketType === 'leaderless' && row.leaderlessRefusal !== undefined) return refusedOption(row.leaderlessRefusal);
+  return clientOptionKinds[row.name];
+}
 
 /** A lease has no value, so most options do not apply to it. */
-const acceptedLeaseOptions = (extraKinds: Kinds): TakenOptions => {
+function leaseOptionsOf(name: OperationName): TakenOptions {
+  const { ttlMs, requestId, ifRevision } = clientOptionKinds;
   const knownOptionSet = knownOptions({
-    ...describeAllAs(Object.keys(conditionOptionKinds), notApplicableTo('a lease')),
-    ...describeAllAs(Object.keys(readOptionKinds), unused),
-    ttlMs: notApplicableTo('an existing lease'),
-    requestId: unused,
+    ...writeOnlyKinds(notApplicableTo('a lease')),
+    ...ignoredReadKinds,
     ...timeoutOptionKinds,
-    ...extraKinds,
+    ...(name === 'grant' ? { ttlMs, requestId } : { ifRevision, ttlMs: notApplicableTo('an existing lease') }),
+    ...describeOptions(requestOptionsOf(name).filter((row) => typeof row.operations !== 'string')),
   });
   return { withLeader: knownOptionSet, leaderless: knownOptionSet, either: knownOptionSet };
-};
-const grantOptions = acceptedLeaseOptions({ ttlMs: writeOptionKinds.ttlMs, requestId: writeOptionKinds.requestId });
-const leaseOptions = acceptedLeaseOptions({ ifRevision: conditionOptionKinds.ifRevision });
+}
 
-const deleteTtlRefusal: Kinds = { ttlMs: refusedOption('means nothing to a deletion') };
-export const deleteOptions: TakenOptions = {
-  ...acceptedWriteOptions({ ...deleteTtlRefusal, ...purgeOptionKinds }),
-  leaderless: acceptedWriteOptions({ ...deleteTtlRefusal, purge: noVersionsRefusal }).leaderless,
-};
+function deriveOptions(name: OperationName): TakenOptions {
+  const { isLeaseOperation }: CatalogueEntry = operations[name];
+  if (isLeaseOperation === true) return leaseOptionsOf(name);
+  const rowsInScope = requestOptionsOf(name);
+  const optionsIn = (bucketType: keyof TakenOptions): KnownOptions => {
+    const kinds = new Map<string, OptionKind>();
+    for (const row of requestOptions) {
+      const kind = kindOfOption(row, name, rowsInScope.includes(row), bucketType);
+      if (kind !== undefined) kinds.set(row.name, kind);
+    }
+    return { noun: 'option', kinds };
+  };
+  return { withLeader: optionsIn('withLeader'), leaderless: optionsIn('leaderless'), either: optionsIn('either') };
+}
 
-/** The wording of these refusals is protocol: clients compare a node's message with it, in `parseRefusedOption`. */
-const kindsByBucketType = [putOptions, deleteOptions, versionOptions].flatMap(
-  ({ withLeader, leaderless: leaderlessOptions }) => [withLeader.kinds, leaderlessOptions.kinds],
-);
+const optionsByMethod = new Map<string, TakenOptions>();
+
+/** The options that the operation's method accepts. Operations that share a method have those of the first. */
+export function optionsOf(name: OperationName): TakenOptions {
+  const { method } = operations[name];
+  const firstName = operationNames.find((otherName) => operations[otherName].method === method) ?? name;
+  const options = optionsByMethod.get(method) ?? deriveOptions(firstName);
+  optionsByMethod.set(method, options);
+  return options;
+}
 
 /**
  * Extracts from a node's error message the option that was refused for the bucket's kind. Nodes up to release 0.3
- * send no field for it.
+ * send no field for it, so the wording of these refusals is protocol.
  */
 export function parseRefusedOption(message: string): string | undefined {
   const [name = ''] = message.split(' ', 1);
   const refusal = message.slice(name.length + 1);
-  return kindsByBucketType.some((kinds) => kinds.get(name)?.refusal === refusal) ? name : undefined;
-}
-
-/** The options that the described operation accepts. */
-export function optionsOf(description: OperationDescription): TakenOptions {
-  const { access, hasNoTimeToLive, readsVersions, mayPurge, mayHang, isOfLease, kind, tells } = description;
-  if (isOfLease === true) return kind === OperationKind.GrantLease ? grantOptions : leaseOptions;
-  if (mayHang === true) return putOptions;
-  if (description.mayKeepTtl === true) return modifyOptions;
-  if (access === 'read') return readsVersions === true ? versionOptions : readOptions;
-  if (mayPurge === true) return deleteOptions;
-  if (tells !== 'oldValue') return hasNoTimeToLive === true ? acceptedWriteOptions(deleteTtlRefusal) : writeOptions;
-  return acceptedWriteOptions({ ...(hasNoTimeToLive === true ? deleteTtlRefusal : {}), ...oldValueOptionKinds });
+  const isRefusedBy = (operation: OperationName): boolean => {
+    const { withLeader, leaderless } = optionsOf(operation);
+    return [withLeader, leaderless].some(({ kinds }) => kinds.get(name)?.refusal === refusal);
+  };
+  const keyOperations = operationNames.filter((operation) => !('isLeaseOperation' in operations[operation]));
+  return keyOperations.some(isRefusedBy) ? name : undefined;
 }
 
 export const scanOptions = knownOptions(scanKinds);
@@ -197,7 +158,8 @@ export const replicaScanOptions = knownOptions({
 /** Keys that are read together are always read linearizably. */
 export const getTogetherOptions = knownOptions({
   ...timeoutOptionKinds,
-  ...describeAllAs([...Object.keys(readOptionKinds), 'requestId'], unused),
+  ...ignoredReadKinds,
+  requestId: unused,
 });
 export const transactionOptions = knownOptions({ requestId: text, ...timeoutOptionKinds });
 
@@ -268,14 +230,16 @@ const ignoredReadFields = describeAllAs(Object.values(argumentFieldNames), unuse
 /**
  * Refuses an option that is placed next to `options` instead of inside it, which would otherwise be silently ignored.
  */
-function batchFieldsOf(description: OperationDescription): KnownOptions {
-  const { takes, access } = description;
-  const { kinds } = optionsOf(description).either;
+function batchFieldsOf(operation: OperationName): KnownOptions {
+  const { argument, access }: CatalogueEntry = operations[operation];
+  const { kinds } = optionsOf(operation).either;
   const misplacedNames = [...kinds.keys()].filter((name) => kinds.get(name)?.isUnused !== true);
   const fields = {
     ...describeAllAs(misplacedNames, refusedOption('must be in the options of the operation')),
     ...(access === 'read' ? ignoredReadFields : {}),
-    ...(takes === undefined ? {} : { [argumentFieldNames[takes]]: takes === 'amount' ? orNull(number) : anything }),
+    ...(argument === undefined
+      ? {}
+      : { [argumentFieldNames[argument]]: argument === 'amount' ? orNull(number) : anything }),
     op: anything,
     key: anything,
     options: anything,
@@ -284,10 +248,7 @@ function batchFieldsOf(description: OperationDescription): KnownOptions {
 }
 
 const batchFieldsByMethod: ReadonlyMap<string, KnownOptions> = new Map(
-  Object.values<OperationDescription>(operations).map((description) => [
-    description.method,
-    batchFieldsOf(description),
-  ]),
+  operationNames.map((name) => [operations[name].method, batchFieldsOf(name)]),
 );
 
 /** Validates the fields of a batch operation, but not its options. Returns the error, if any. */

@@ -1,111 +1,24 @@
 /**
- * The options of the direct client and of the SDK. Both their types (`types.ts`) and their validation
- * (`accepted-options.ts`) are derived from these descriptions.
+ * The options of scans, index queries and connections in the direct client. Both their types (`types.ts`) and their
+ * validation (`accepted-options.ts`) are derived from these descriptions.
  */
+
 import {
   type Clock,
   callbackOption,
   type NodeId,
   type OptionKind,
   objectOption,
-  oneOf,
   optionKind,
   optionKinds,
   orNull,
   type Random,
 } from '../../../base/index.js';
 import type { LocalChannel } from '../../../protocol/transport/index.js';
-import { bucketLevels } from '../../../protocol/wire/index.js';
 import type { TraceSource } from '../trace-source.js';
+import { clientOptionKinds } from './request-option-kinds.js';
 
-const { flag, number, text, milliseconds, bytes, textOrBytes, positiveCount } = optionKinds;
-
-export const timeoutOptionKinds = {
-  /** Timeout of the call, including all retries. Default: the client's timeout. */
-  timeoutMs: orNull(milliseconds),
-};
-
-/** Options for leaderless buckets only. */
-export const leaderlessOptionKinds = {
-  /** The field to read or write, if the value is a map. */
-  field: textOrBytes,
-  /** Strict quorum: fail if fewer of the key's own replicas take part than requested. Default: the bucket's setting. */
-  strict: flag,
-};
-
-export const leaderlessWriteOptionKinds = {
-  /** Leaderless buckets: the causal context of an earlier response. The write replaces exactly the values that it covers. */
-  context: text,
-  /**
-   * Leaderless buckets: the number of nodes that must have the write before it is acknowledged. Default: the bucket's
-   * setting.
-   */
-  writeQuorum: number,
-};
-
-export const readOptionKinds = {
-  /** The consistency level of the read. Default: the bucket's level. */
-  consistency: orNull(oneOf(bucketLevels)),
-  /**
-   * The number of replicas that must respond, at level `quorum` or in a leaderless bucket. At level `quorum` the
-   * default is a majority, and with fewer the result may be stale.
-   */
-  readQuorum: number,
-  /** Level `one`: the maximum age of the data. A replica that cannot guarantee it refuses the read. */
-  maxStalenessMs: milliseconds,
-  /** Without a leader, fall back to `quorum` and then to `one`. Default: the bucket's mode. */
-  available: orNull(flag),
-};
-
-export const versionOptionKinds = {
-  /**
-   * For `get`: reads the version with this revision, or rejects with NOT_FOUND if it is not retained. For `history`:
-   * the newest revision to return.
-   */
-  revision: number,
-};
-
-export const conditionOptionKinds = { ifAbsent: orNull(flag), ifRevision: number, ifValue: bytes };
-
-export const writeOptionKinds = {
-  ...conditionOptionKinds,
-  ttlMs: milliseconds,
-  /**
-   * Makes the write idempotent: it takes effect once, however often and by whichever client it is sent with this id.
-   * The shard remembers an id for at least an hour after its last use. Without an id, the retries within one call are
-   * deduplicated, but a second call is a second write. In a multi-key call the id applies to each key separately.
-   */
-  requestId: text,
-  ...timeoutOptionKinds,
-};
-
-export const keepTtlOptionKinds = {
-  /**
-   * For `put`, `incr` and `append`: an existing key keeps its expiry time, or its lack of one. `ttlMs` and the bucket's
-   * TTL then apply only to a new key. Needs feature level 15.
-   */
-  keepTtl: orNull(flag),
-};
-
-export const oldValueOptionKinds = {
-  /**
-   * For a write that returns the old value: if the old value is larger, the write fails with TOO_LARGE and changes
-   * nothing. Default: what fits into a message.
-   */
-  maxOldValueBytes: number,
-};
-
-export const purgeOptionKinds = {
-  /** For `delete`: also removes all versions of the key, even if the key is already deleted. */
-  purge: orNull(flag),
-};
-
-export const leaseOptionKinds = {
-  /** For `put`: the name of the lease to attach the key to. If the lease has ended, the write fails with LEASE_OVER. */
-  lease: textOrBytes,
-  /** The revision of the lease's grant, which distinguishes it from a later lease of the same name. */
-  leaseRevision: number,
-};
+const { flag, number, text, bytes, positiveCount } = optionKinds;
 
 export type ScanLevel = 'linearizable' | 'one';
 
@@ -133,17 +46,17 @@ export const scanOptionKinds = {
    * `one` reads from any replica and may be stale. Default: each page is linearizable. Levels in between are served as
    * linearizable.
    */
-  consistency: readOptionKinds.consistency as OptionKind<ScanLevel>,
+  consistency: clientOptionKinds.consistency as OptionKind<ScanLevel>,
   /** Without a leader, continue at level `one`. Default: the bucket's mode. */
-  available: readOptionKinds.available,
+  available: clientOptionKinds.available,
   /** Called with the level at the start, and again if the scan falls back to `one`. Items after that may be stale. */
   onLevel: callbackOption<(level: ScanLevel) => void>(),
   /** Reads all pages as of one moment between the call and the first item. Fails with SNAPSHOT_LOST if it cannot. */
   snapshot: orNull(flag),
   /** Timeout for the first page. */
-  timeoutMs: timeoutOptionKinds.timeoutMs,
+  timeoutMs: clientOptionKinds.timeoutMs,
   /** Timeout from one page to the next. Default: `timeoutMs`. */
-  stallTimeoutMs: timeoutOptionKinds.timeoutMs,
+  stallTimeoutMs: clientOptionKinds.timeoutMs,
   /** Reports each item's expiry time. Older nodes do not include it in a page, which costs one extra read per key. */
   withExpiry: orNull(flag),
   /**
@@ -164,7 +77,7 @@ export const findOptionKinds = {
 
 export const callOptionKinds = {
   /** The default timeout of an operation, including all retries. */
-  timeoutMs: timeoutOptionKinds.timeoutMs,
+  timeoutMs: clientOptionKinds.timeoutMs,
   /** The maximum number of operations in flight. Further operations wait in the client. */
   maxInFlight: orNull(positiveCount),
   /** Called for each operation: the `traceparent` of the caller's trace, if there is one. */

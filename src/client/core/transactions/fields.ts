@@ -1,4 +1,5 @@
 /** The fields of a transaction request. Both clients check a request against these descriptions, and its types come from them. */
+
 import {
   checkedOptions,
   deadlineOptions,
@@ -18,6 +19,8 @@ import {
   RingraftError,
   refusedOption,
 } from '../../../base/index.js';
+import type { OperationName } from '../../../protocol/operations/index.js';
+import { clientWriteFlagKinds, type WriteFlagKindsOf } from '../options/request-option-kinds.js';
 
 /** The maximum number of comparisons, and of operations in each branch. */
 export const maxTransactionSteps = 128;
@@ -56,15 +59,24 @@ export const comparisonFields = {
  */
 const conditionFields = { ifAbsent: orNull(flag), ifRevision: revision, ifValue: textOrBytes };
 const writeFields = { ...keyFields, ...conditionFields, ttlMs: integerKind('a positive integer (milliseconds)', 1) };
-const modifyFields = { ...writeFields, keepTtl: orNull(flag) };
+
+/** The fields of a write, its flags, and `argumentFields`. The intersection keeps the comments of the flags. */
+const modifyFields = <Name extends OperationName, Argument>(
+  name: Name,
+  argumentFields: Argument,
+): typeof writeFields & WriteFlagKindsOf<Name> & Argument => ({
+  ...writeFields,
+  ...clientWriteFlagKinds(name),
+  ...argumentFields,
+});
 
 /** The fields of each operation besides `op`. */
 export const operationFields = {
   get: keyFields,
-  put: { ...modifyFields, value: textOrBytes },
+  put: modifyFields('put', { value: textOrBytes }),
   delete: { ...keyFields, ...conditionFields },
-  incr: { ...modifyFields, by: orNull(amount) },
-  append: { ...modifyFields, value: textOrBytes },
+  incr: modifyFields('incr', { by: orNull(amount) }),
+  append: modifyFields('append', { value: textOrBytes }),
   touch: writeFields,
 };
 

@@ -3,6 +3,7 @@
  */
 
 import { emptyBytes, RingraftError, toStoredKey, userKeyOf } from '../../../base/index.js';
+import { applyWriteFlags } from '../../../protocol/operations/index.js';
 import {
   ComparedPart,
   ComparisonOperator,
@@ -107,8 +108,6 @@ function valueBytesOf(operation: TransactionWork): Buffer {
   return operation.op === 'incr' ? Buffer.from(String(operation.by ?? 1)) : emptyBytes;
 }
 
-export const keepsTtl = (operation: TransactionWork): boolean => 'keepTtl' in operation && operation.keepTtl === true;
-
 /** A `get` or `delete` ignores the field. */
 export const ttlMsOf = (operation: TransactionWork): number | undefined =>
   operation.op !== 'get' && operation.op !== 'delete' && 'ttlMs' in operation ? operation.ttlMs : undefined;
@@ -119,7 +118,7 @@ function operationOf(
   resolveBucket: BucketResolver,
 ): TransactionOperation {
   const { bucketId, key } = keyNameOf(resolveBucket(operation.bucket), operation.key);
-  return {
+  return applyWriteFlags<TransactionOperation>(operation, {
     kind: kinds[operation.op],
     bucketId,
     key,
@@ -128,8 +127,7 @@ function operationOf(
     place: position,
     maxValueBytes: 0,
     maxVersions: 0,
-    ...(keepsTtl(operation) && { keepsTtl: true }),
-  };
+  });
 }
 
 const isWrite = ({ kind }: TransactionOperation): boolean => kind !== OperationKind.Get;

@@ -18,6 +18,8 @@ export type TransactionWork =
   | ({ readonly op: 'get' | 'delete' } & FieldsOfPart<Operations['get'], 'key'> & Unconditional)
   | ({ readonly op: 'delete' } & FieldsOfPart<Operations['delete'], 'key'>)
   | ({ readonly op: 'put' | 'append' } & FieldsOfPart<Operations['put' | 'append'], 'key' | 'value'>)
+  | ({ readonly op: 'put' } & FieldsOfPart<Operations['put'], 'key' | 'value'>)
+  | ({ readonly op: 'append' } & FieldsOfPart<Operations['append'], 'key' | 'value'>)
   | ({ readonly op: 'incr' } & FieldsOfPart<Operations['incr'], 'key'>)
   | ({ readonly op: 'touch' } & FieldsOfPart<Operations['touch'], 'key'>);
 

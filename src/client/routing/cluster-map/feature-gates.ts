@@ -1,9 +1,11 @@
 /**
  * Feature gates of the direct client for a rolling upgrade. While the feature level is too low for history, no bucket
- * keeps versions, so a purge becomes a delete and a history read is refused. Leases, edits and `keepTtl` are also
- * refused below their levels.
+ * keeps versions, so a purge becomes a delete and a history read is refused. Leases, edits and write flags are
+ * also refused below their levels.
  */
+
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../../base/index.js';
+import { isOptionSet, requestOptions, writeFlagOptions } from '../../../protocol/operations/index.js';
 import {
   type ClusterMap,
   featureLevelOf,
@@ -26,25 +28,34 @@ export type LevelParts = { readonly clock: Clock; readonly maps: MapSource; read
 
 export type GivenOptions = (ReadOptions & WriteOptions) | null;
 
-const needsHistory = (kind: OperationKind, options: GivenOptions): boolean =>
-  kind === OperationKind.History || options?.revision !== undefined || options?.purge === true;
+const gatedOptions = requestOptions.filter(({ feature }) => feature !== undefined);
 
-const needsLeases = (kind: OperationKind, options: GivenOptions): boolean =>
-  kind >= OperationKind.GrantLease || options?.lease !== undefined;
+/** The feature with the higher level. A cluster that supports it supports both. */
+const laterFeature = (one: Feature | undefined, other: Feature | undefined): Feature | undefined =>
+  other === undefined || (one !== undefined && supports(levelFor(one), other)) ? one : other;
 
-/** The feature that the operation needs, if any. */
-function neededFeature({ kind, tellsOldValue }: Method<unknown>, options: GivenOptions): Feature | undefined {
+function featureOfMethod({ kind, tellsOldValue }: Method<unknown>): Feature | undefined {
   if (kind === OperationKind.Edit) return 'edits';
-  if (options?.keepTtl === true) return 'keptTtls';
-  if (needsLeases(kind, options)) return 'leases';
-  if (needsHistory(kind, options)) return 'history';
+  if (kind >= OperationKind.GrantLease) return 'leases';
+  if (kind === OperationKind.History) return 'history';
   return tellsOldValue ? 'oldValues' : undefined;
+}
+
+/** A cluster that supports this feature can serve every call. */
+const latestFeature = gatedOptions.map(({ feature }) => feature).reduce(laterFeature, 'edits') as Feature;
+
+/** The latest feature that the operation needs, if any. */
+function neededFeature(method: Method<unknown>, options: GivenOptions): Feature | undefined {
+  let feature = featureOfMethod(method);
+  for (const row of gatedOptions)
+    if (isOptionSet(row, options?.[row.name])) feature = laterFeature(feature, row.feature);
+  return feature;
 }
 
 /** The feature that the operation needs and this map lacks, if any. A newer map may have it. */
 export function missingFeature(map: ClusterMap, method: Method<unknown>, options: GivenOptions): Feature | undefined {
   const level = featureLevelOf(map);
-  if (supports(level, 'edits')) return undefined;
+  if (supports(level, latestFeature)) return undefined;
   const feature = neededFeature(method, options);
   return feature === undefined || supports(level, feature) ? undefined : feature;
 }
@@ -103,8 +114,9 @@ export function prepareForLevel(operation: Operation, map: ClusterMap): void {
   if (operation.kind === OperationKind.Edit && !supports(level, 'edits')) {
     throw featureLevelError('to change several members or fields in one write', 'edits', level);
   }
-  if (operation.keepsTtl === true && !supports(level, 'keptTtls'))
-    throw featureLevelError('for keepTtl', 'keptTtls', level);
+  for (const { name, wireField, feature } of writeFlagOptions)
+    if (operation[wireField] === true && !supports(level, feature))
+      throw featureLevelError(`for ${name}`, feature, level);
   if (supports(level, 'leases')) return;
   if (operation.kind >= OperationKind.GrantLease || operation.lease !== undefined)
     throw featureLevelError('for leases', 'leases', level);

@@ -1,5 +1,7 @@
 /** Implements `transact`: resolves the request's buckets, runs the coordinator and builds the result. */
+
 import { type Feature, RingraftError, type Runtime, supports } from '../../../base/index.js';
+import { type OptionValues, type RequestOptionName, writeFlagOptions } from '../../../protocol/operations/index.js';
 import {
   featureLevelOf,
   formatScope,
@@ -18,7 +20,6 @@ import {
   contentionBackoff,
   digestsOf,
   isBucketGone,
-  keepsTtl,
   readOperation,
   referencedKeys,
   resolveTransaction,
@@ -55,6 +56,9 @@ type TransactionRunContext = Pick<RefusableTransaction, 'scope' | 'digests' | 'e
 
 const scopeWaitMs = 500;
 
+const usesFlag = (request: TransactionCall['request'], name: RequestOptionName): boolean =>
+  [...(request.do ?? []), ...(request.else ?? [])].some((operation: OptionValues) => operation[name] === true);
+
 export class TransactionRunner {
   constructor(private readonly deps: TransactionRunnerDeps) {}
 
@@ -68,8 +72,9 @@ export class TransactionRunner {
     const deadline = new CallDeadline(this.deps.clock, call.timeoutMs, call.deadlineMs - call.timeoutMs);
     const timeoutMs = deadline.remainingMs();
     if (!this.supports('transactions')) await this.requireFeature('for transactions', 'transactions', timeoutMs);
-    if (!this.supports('keptTtls') && (request.do?.some(keepsTtl) || request.else?.some(keepsTtl))) {
-      await this.requireFeature('for keepTtl', 'keptTtls', timeoutMs);
+    for (const { name, feature } of writeFlagOptions) {
+      if (!this.supports(feature) && usesFlag(request, name))
+        await this.requireFeature(`for ${name}`, feature, timeoutMs);
     }
     if (allowedScope !== undefined && allowedScope.length > 1 && !this.supports('scopedTransactions')) {
       // After a long wait the application would have resent its request, and could not tell that nothing has happened.

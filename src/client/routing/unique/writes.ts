@@ -17,6 +17,7 @@ import {
   blankResult,
   ComparedPart,
   ConditionKind,
+  copyWriteFlags,
   errorCodeOf,
   keyIdOf,
   type Operation,
@@ -281,7 +282,7 @@ function transactionOf(operation: Operation, clock: Clock, scope: CallScope | un
   const write: TransactionOperation = { kind, bucketId, key, value, ttlMs, place: 0, maxValueBytes: 0, maxVersions: 0 };
   const comparisons = conditionOf(operation);
   const read = { ...write, kind: OperationKind.Get, value: emptyBytes, ttlMs: 0, place: readPosition };
-  const thenDo = [operation.keepsTtl === true ? { ...write, keepsTtl: true } : write];
+  const thenDo = [copyWriteFlags(operation, write)];
   return {
     comparisons,
     thenDo,

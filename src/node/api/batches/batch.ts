@@ -39,7 +39,7 @@ const firstRoundGets = 64;
 type BatchItemOutcome = ResponseFields | RingraftError;
 
 const returnsOldValue = (item: BatchItem | RingraftError): boolean =>
-  !isRingraftError(item) && item.operation.tellsOldValue;
+  !isRingraftError(item) && item.operation.returnsOldValue;
 
 const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 'history';
 

@@ -36,7 +36,7 @@ const weightOf = (operations: number): number =>
   Math.max(Math.min(operations, maxSingleCalls), batchWeight(operations));
 
 const rejectOldValueWrite = (item: BatchItems[number]): BatchItems[number] =>
-  isItem(item) && item.operation.tellsOldValue
+  isItem(item) && item.operation.returnsOldValue
     ? badRequest(`a streamed batch cannot return the value of ${item.operation.name}; send it separately`)
     : item;
 

@@ -1,5 +1,7 @@
 /** Parses the options of reads and writes from a request in any form. */
+
 import { type Consistency, consistencies, type ReadOptions, type WriteOptions } from '../../../client/core/index.js';
+import type { RequestOption } from '../../../protocol/operations/index.js';
 import { badRequest, quoted, type RequestFieldReader } from './fields.js';
 
 /**
@@ -20,8 +22,8 @@ export function timeoutOf(fields: RequestFieldReader): number | undefined {
   return timeoutMs === undefined ? undefined : Math.min(timeoutMs, maxTimeoutMs);
 }
 
-function consistencyOf(fields: RequestFieldReader): Consistency | undefined {
-  const text = fields.string('consistency');
+function consistencyOf(fields: RequestFieldReader, field: string): Consistency | undefined {
+  const text = fields.string(field);
   if (text === undefined) return undefined;
   const level = consistencies.find((consistency) => consistency === text);
   if (level === undefined)
@@ -29,47 +31,43 @@ function consistencyOf(fields: RequestFieldReader): Consistency | undefined {
   return level;
 }
 
-/** These options are rare, so they are read last, and only if unread fields remain. */
-const leaderlessOptions = (fields: RequestFieldReader): ReadOptions =>
-  omitUndefined<ReadOptions>({ field: fields.bytes('field'), strict: fields.boolean('strict') });
-
-const leaderlessWriteOptions = (fields: RequestFieldReader): WriteOptions => ({
-  ...leaderlessOptions(fields),
-  ...omitUndefined<WriteOptions>({ context: fields.string('context'), writeQuorum: fields.integer('writeQuorum', 1) }),
-});
-
-export function readOptions(fields: RequestFieldReader): ReadOptions {
-  const options = omitUndefined<ReadOptions>({
-    consistency: consistencyOf(fields),
-    readQuorum: fields.integer('readQuorum', 1),
-    maxStalenessMs: fields.integer('maxStalenessMs', 1),
-    available: fields.boolean('available'),
-    timeoutMs: timeoutOf(fields),
-  });
-  return fields.hasUnreadFields() ? { ...options, ...leaderlessOptions(fields) } : options;
+function parseOption(fields: RequestFieldReader, { name, type, field }: RequestOption): unknown {
+  if (field === undefined) return undefined;
+  switch (type) {
+    case 'flag':
+    case 'writeFlag':
+    case 'boolean':
+      return fields.boolean(field);
+    case 'count':
+      return fields.integer(field, 1);
+    case 'revision':
+      return fields.integer(field, 0);
+    case 'duration':
+      return name === 'timeoutMs' ? timeoutOf(fields) : fields.integer(field, 1);
+    case 'text':
+      return fields.string(field);
+    case 'name':
+    case 'bytes':
+      return fields.bytes(field);
+    case 'consistency':
+      return consistencyOf(fields, field);
+  }
 }
 
-/** The options of a write other than its conditions, which must be read first. */
-export function writeOptions(fields: RequestFieldReader): WriteOptions {
-  const options = omitUndefined<WriteOptions>({
-    ttlMs: fields.integer('ttlMs', 1),
-    requestId: fields.string('requestId'),
-    timeoutMs: timeoutOf(fields),
-  });
-  return fields.hasUnreadFields() ? { ...options, ...leaderlessWriteOptions(fields) } : options;
-}
-
-/** These options are rare, so they are read last, and only if unread fields remain. */
-export const leaseOptions = (fields: RequestFieldReader): WriteOptions =>
-  omitUndefined<WriteOptions>({ lease: fields.bytes('lease'), leaseRevision: fields.integer('leaseRevision', 1) });
-
-/** At most one condition is allowed, which the direct client checks. */
-export function parseConditions(fields: RequestFieldReader): WriteOptions {
-  return omitUndefined<WriteOptions>({
-    ifRevision: fields.integer('expectedRevision', 0),
-    ifAbsent: fields.boolean('ifAbsent'),
-    ifValue: fields.bytes('expectedValue'),
-  });
+/**
+ * Adds those of the options that the request has to `parsed`, and returns it. The direct client checks how they combine,
+ * such as that there is at most one condition.
+ */
+export function parseOptions(
+  fields: RequestFieldReader,
+  options: readonly RequestOption[],
+  parsed: Record<string, unknown> = {},
+): ReadOptions & WriteOptions {
+  for (const option of options) {
+    const value = parseOption(fields, option);
+    if (value !== undefined) parsed[option.name] = value;
+  }
+  return parsed;
 }
 
 export const isConditional = ({ ifRevision, ifAbsent, ifValue }: WriteOptions): boolean =>

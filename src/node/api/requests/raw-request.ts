@@ -2,14 +2,11 @@
  * Reads the fields of a request in the raw form: the key from the subject, one field from the body, and the rest from
  * headers.
  */
+import { headersByField } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import { requestHeaders } from '../../../protocol/wire/index.js';
 import { badRequest, checkedInteger, fromBase64, parsedJson, quoted, type RequestFieldReader } from './fields.js';
 import { JsonBody } from './json-body.js';
 import { keyInSubject, prefixInSubject } from './subject-key.js';
-
-const headerOf = (name: string): string | undefined =>
-  Object.hasOwn(requestHeaders, name) ? requestHeaders[name as keyof typeof requestHeaders] : undefined;
 
 /**
  * The replacement character, which the NATS client substitutes for invalid UTF-8. The original bytes are lost, so
@@ -42,7 +39,7 @@ export class RawRequest implements RequestFieldReader {
   }
 
   nameOf(name: string): string {
-    return `header ${headerOf(name) ?? name}`;
+    return `header ${headersByField.get(name) ?? name}`;
   }
 
   private readHeader(header: string): string | undefined {
@@ -56,7 +53,7 @@ export class RawRequest implements RequestFieldReader {
   }
 
   private headerForField(name: string): string | undefined {
-    const header = headerOf(name);
+    const header = headersByField.get(name);
     return header === undefined ? undefined : this.readHeader(header);
   }
 
@@ -88,7 +85,7 @@ export class RawRequest implements RequestFieldReader {
       this.isBodyRead = true;
       return this.message.payload;
     }
-    const header = headerOf(name);
+    const header = headersByField.get(name);
     if (header === undefined) return undefined;
     const text = this.readHeader(header);
     const base64 = this.readHeader(`${header}-B64`);

@@ -5,12 +5,14 @@
  * allows the keys of one bucket, those with a prefix, those of several buckets (transaction-scope.ts), or all keys if it
  * names no bucket.
  */
+
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import {
   type CallOrder,
   callOrder,
   forwardedOption,
   maxPipelinedTransactions,
+  operationFields,
   type TransactionComparison,
   type TransactionOptions,
   type TransactionReceipt,
@@ -19,6 +21,7 @@ import {
   transactionOpNames,
 } from '../../../client/core/index.js';
 import { inOrder } from '../../../client/routing/index.js';
+import { requestOptions } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   checkScopeSize,
@@ -32,7 +35,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, quoted, type RequestFieldReader, requiredBytes } from '../requests/fields.js';
-import { omitUndefined, parseConditions, timeoutOf } from '../requests/options.js';
+import { omitUndefined, parseOptions, timeoutOf } from '../requests/options.js';
 import type { EncodedResponse, WireForm } from '../responses/response.js';
 import { maxJsonBytesOf, transactionBatchResponse, transactionResponse } from './transaction-response.js';
 
@@ -97,6 +100,10 @@ function parseComparison(fields: RequestFieldReader, allowedPrefixes: AllowedPre
   return omitUndefined<TransactionComparison>(comparison);
 }
 
+const optionsByOperation = new Map(
+  Object.entries(operationFields).map(([op, fields]) => [op, requestOptions.filter(({ name }) => name in fields)]),
+);
+
 function parseOperation(fields: RequestFieldReader, allowedPrefixes: AllowedPrefixes): TransactionWork {
   const name = fields.string('op');
   const op = transactionOpNames.get(name ?? '');
@@ -110,9 +117,7 @@ function parseOperation(fields: RequestFieldReader, allowedPrefixes: AllowedPref
     ...parseStepKey(fields, allowedPrefixes),
     ...(takesValue ? { value: requiredBytes(fields, 'value') } : {}),
     ...(op === 'incr' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {}),
-    ...(op === 'get' || op === 'delete' ? {} : omitUndefined({ ttlMs: fields.integer('ttlMs', 1) })),
-    ...(takesValue || op === 'incr' ? omitUndefined({ keepTtl: fields.boolean('keepTtl') }) : {}),
-    ...(op === 'get' ? {} : parseConditions(fields)),
+    ...parseOptions(fields, optionsByOperation.get(op) ?? []),
   };
   fields.finish();
   return work as TransactionWork;

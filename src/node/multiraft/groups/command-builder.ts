@@ -11,6 +11,7 @@ import { assert, mapKey, withItem } from '../../../base/index.js';
 import {
   type CommandBatch,
   CommandKind,
+  copyWriteFlags,
   encodeCommandBatch,
   type LogCommand,
   OperationKind,
@@ -169,7 +170,7 @@ export class CommandBuilder {
     };
     if (lease !== undefined) command.lease = lease;
     if (stamp !== undefined) command.stamp = stamp;
-    if (operation.keepsTtl === true) command.keepsTtl = true;
+    copyWriteFlags(operation, command);
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
     if (kind === CommandKind.Get && !hasOwnClientId) command.maxValueBytes = maxValueBytes;
     if (callSequence) addCallOrder(command, pendingOp, callSequence);

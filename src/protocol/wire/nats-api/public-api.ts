@@ -7,17 +7,15 @@ export const contentTypeHeader = 'Content-Type';
 
 /**
  * The header of each field, for requests with the key in the subject. Bytes may also be sent in base64, with `-B64`
- * appended to the name.
+ * appended to the name. A header that only single-key operations have, and that `ringraft/kv` does not send, is in its
+ * row of src/protocol/operations/request-options.ts instead.
  */
 export const requestHeaders = {
   expectedRevision: 'Kv-Expected-Revision',
   ttlMs: 'Kv-Ttl',
-  keepTtl: 'Kv-Keep-Ttl',
   requestId: 'Kv-Request-Id',
   by: 'Kv-By',
   consistency: 'Kv-Consistency',
-  readQuorum: 'Kv-Read-Quorum',
-  maxStalenessMs: 'Kv-Max-Staleness',
   available: 'Kv-Available',
   limit: 'Kv-Limit',
   after: 'Kv-After',
@@ -31,10 +29,6 @@ export const requestHeaders = {
   renew: 'Kv-Renew',
   release: 'Kv-Release',
   timeoutMs: 'Kv-Timeout',
-  field: 'Kv-Field',
-  context: 'Kv-Context',
-  writeQuorum: 'Kv-Write-Quorum',
-  strict: 'Kv-Strict',
   since: 'Kv-Since',
   exact: 'Kv-Exact',
   fresh: 'Kv-Fresh',
@@ -43,8 +37,6 @@ export const requestHeaders = {
   lifetimes: 'Kv-Lifetimes',
   atRevision: 'Kv-At-Revision',
   purge: 'Kv-Purge',
-  lease: 'Kv-Lease',
-  leaseRevision: 'Kv-Lease-Revision',
   count: 'Kv-Count',
   rank: 'Kv-Rank',
 } as const;

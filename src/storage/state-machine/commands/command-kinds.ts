@@ -1,7 +1,13 @@
 /** The table of commands: what each kind does, and what applying it requires. */
 
 import { assert } from '../../../base/index.js';
-import { CommandKind, ConditionKind, type LogCommand, replayedValueOf } from '../../../protocol/wire/index.js';
+import {
+  CommandKind,
+  ConditionKind,
+  hasWriteFlags,
+  type LogCommand,
+  replayedValueOf,
+} from '../../../protocol/wire/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -145,7 +151,7 @@ export function needsOldValue(command: LogCommand): boolean {
     command.maxOldValueBytes > 0 ||
     command.maxVersions > 1 ||
     command.fullBuckets !== undefined ||
-    command.keepsTtl === true ||
+    hasWriteFlags(command) ||
     (layoutOf(command.key).needsOldRecord && !definition.namesLease)
   );
 }

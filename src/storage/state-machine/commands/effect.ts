@@ -1,5 +1,5 @@
 /** The interface of a command's effect on the state. Each kind of command has its own file, and a row in `command-kinds.ts`. */
-import { codeNumber, type LogCommand } from '../../../protocol/wire/index.js';
+import { codeNumber, type LogCommand, type WriteFlags } from '../../../protocol/wire/index.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -32,7 +32,7 @@ export type KeyWrite = Pick<
   | 'maxValueBytes'
   | 'maxVersions'
   | 'versionsTtlMs'
-  | 'keepsTtl'
+  | keyof WriteFlags
   | 'lease'
 >;
 

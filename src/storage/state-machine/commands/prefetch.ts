@@ -11,6 +11,7 @@ import {
   type CommandBatch,
   CommandKind,
   ComparedPart,
+  hasWriteFlags,
   type KeyName,
   type KeyPlan,
   keyIdOf,
@@ -19,6 +20,7 @@ import {
   StepKind,
   type TransactionOperation,
   type TransactionStep,
+  type WriteFlags,
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
@@ -105,19 +107,13 @@ export function needsPrefetch(shard: ShardState, prepared: readonly PreparedEntr
 /** Whether an operation of a transaction needs the key's old value. A put needs it only where a single put would. */
 export const dependsOnOldValue = (
   shard: NeedsOldValue,
-  {
-    kind,
-    bucketId,
-    key,
-    maxVersions,
-    keepsTtl,
-  }: Pick<TransactionOperation, 'kind' | 'bucketId' | 'key' | 'maxVersions' | 'keepsTtl'>,
+  operation: Pick<TransactionOperation, 'kind' | 'bucketId' | 'key' | 'maxVersions' | keyof WriteFlags>,
 ): boolean =>
-  kind !== OperationKind.Put ||
-  maxVersions > 1 ||
-  keepsTtl === true ||
-  layoutOf(key).needsOldRecord ||
-  shard.needsOldValue(bucketId);
+  operation.kind !== OperationKind.Put ||
+  operation.maxVersions > 1 ||
+  hasWriteFlags(operation) ||
+  layoutOf(operation.key).needsOldRecord ||
+  shard.needsOldValue(operation.bucketId);
 
 /** Whether the planned change of a locked key needs its old value. */
 export const planDependsOnOldValue = (

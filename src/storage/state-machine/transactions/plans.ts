@@ -6,6 +6,7 @@ import { emptyBytes } from '../../../base/index.js';
 import {
   CommandKind,
   codeNumber,
+  copyWriteFlags,
   internalCommand,
   isFullFor,
   type KeyName,
@@ -81,9 +82,10 @@ const readOutcome = (operationIndex: number, current: StoredValue | undefined): 
 
 /** Converts an operation to the fields of the equivalent single write. */
 function toKeyWrite(shard: ShardState, operation: TransactionOperation): KeyWrite {
-  const { bucketId, key, value, ttlMs, maxVersions, maxValueBytes, keepsTtl = false } = operation;
+  const { bucketId, key, value, ttlMs, maxVersions, maxValueBytes } = operation;
   const expiresAtMs = ttlMs > 0 ? shard.timeMs - shard.logTimeAheadMs + ttlMs : 0;
-  return { bucketId, key, value, expiresAtMs, maxVersions, maxValueBytes, versionsTtlMs: 0, keepsTtl };
+  const write: KeyWrite = { bucketId, key, value, expiresAtMs, maxVersions, maxValueBytes, versionsTtlMs: 0 };
+  return copyWriteFlags(operation, write);
 }
 
 /** The expiry time of a value in log time, or infinity if it has none. */

@@ -3,12 +3,13 @@
  * internal subjects is dropped or refused, memory stays bounded, and the cluster keeps serving.
  * Method: a real cluster, and a fuzzer with a printed seed. TEST_SEED=n repeats a run.
  */
+
 import t from '#tap';
 import { errorCodes, type Random, seededRandom } from '../../../../src/base/index.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
+import { headersByField } from '../../../../src/protocol/operations/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { connectNats } from '../../../../src/protocol/transport/index.js';
-import { requestHeaders } from '../../../../src/protocol/wire/index.js';
 import { readyCluster } from '../../../support/cluster.js';
 import { RawNats } from '../../../support/nats/raw-nats.js';
 import { residentBytes } from '../../../support/real-cluster/process-stats.js';
@@ -68,7 +69,7 @@ class Generator {
   }
 
   object(depth = 0): Record<string, unknown> {
-    const names = [...Object.keys(requestHeaders), 'op', 'ops', 'key', 'value', 'keyB64', 'ifAbsent', 'prefix'];
+    const names = [...headersByField.keys(), 'op', 'ops', 'key', 'value', 'keyB64', 'ifAbsent', 'prefix'];
     const more = ['shardId', 'node', 'term', 'members', 'v', 'type', 'sender', 'news', 'sequence', 'kind', 'epoch'];
     const fields = Array.from({ length: this.below(7) }, () => {
       const name = this.below(8) === 0 ? this.text() : this.one([...names, ...more]);
@@ -122,7 +123,7 @@ class Generator {
 
   headers(): Buffer | undefined {
     if (this.below(3) === 0) return undefined;
-    const names = [...Object.values(requestHeaders), 'Content-Type', 'Content-Type', 'kv-ttl', 'Kv Bad', '', 'X'];
+    const names = [...headersByField.values(), 'Content-Type', 'Content-Type', 'kv-ttl', 'Kv Bad', '', 'X'];
     const values = [
       'application/protobuf',
       'application/json',

@@ -6,7 +6,7 @@
 import test from '#ava';
 import { isRingraftError, newestFeatureLevel } from '../../../../src/base/index.js';
 import { type BatchOperation, consistencies, type RingraftClient } from '../../../../src/client/core/index.js';
-import { type OperationDescription, operations } from '../../../../src/protocol/operations/index.js';
+import { type CatalogueEntry, operations } from '../../../../src/protocol/operations/index.js';
 import { scenario } from '../scenario.js';
 import { scenarioBucket as bucket } from '../scenario-client.js';
 
@@ -26,8 +26,8 @@ async function outcomeOf(asked: Promise<unknown>): Promise<string> {
 }
 
 /** The operation as data, with a sample argument if it takes one. */
-function operationOf({ method, takes, access }: OperationDescription, key: string, options: object): BatchOperation {
-  const taken = takes === 'value' ? { value: 'new' } : takes === 'amount' ? { by: 5 } : {};
+function operationOf({ method, argument, access }: CatalogueEntry, key: string, options: object): BatchOperation {
+  const taken = argument === 'value' ? { value: 'new' } : argument === 'amount' ? { by: 5 } : {};
   const asked = { op: method, key, ...taken, options: access === 'read' ? {} : options };
   return asked as unknown as BatchOperation;
 }
@@ -36,7 +36,7 @@ function operationOf({ method, takes, access }: OperationDescription, key: strin
 async function askAll(client: RingraftClient, name: string): Promise<readonly string[]> {
   const outcomes: string[] = [];
   let keys = 0;
-  for (const [operation, description] of Object.entries<OperationDescription>(operations)) {
+  for (const [operation, description] of Object.entries<CatalogueEntry>(operations)) {
     for (const before of [undefined, '7', 'text']) {
       for (const options of [{}, { ifAbsent: true }, { ifRevision: 1 }, { ifValue: Buffer.from('7') }]) {
         const key = `${name}-${keys++}`;

@@ -11,16 +11,10 @@ import { defaultLimits } from '../../../../src/node/api/admission/admission.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { maxScanLimit } from '../../../../src/node/api/ranges/scan.js';
 import { statusOf } from '../../../../src/node/api/responses/status-codes.js';
-import { withOperationTables } from '../../../../src/protocol/operations/index.js';
+import { headersByField, withOperationTables } from '../../../../src/protocol/operations/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import { maxHeaderBytes } from '../../../../src/protocol/transport/index.js';
-import {
-  codeNumber,
-  errorHeaders,
-  maxPublicBatch,
-  requestHeaders,
-  responseHeaders,
-} from '../../../../src/protocol/wire/index.js';
+import { codeNumber, errorHeaders, maxPublicBatch, responseHeaders } from '../../../../src/protocol/wire/index.js';
 import { exitCodeOf } from '../../../../src/tools/terminal/exit-codes.js';
 
 const read = (...path: string[]): string => readFileSync(join(process.cwd(), ...path), 'utf8');
@@ -127,7 +121,7 @@ test('docs/internals/protocol.md places keys where the ring does', async (t) => 
 });
 
 test('docs/api.md names every header', (t) => {
-  for (const name of [requestHeaders, responseHeaders, errorHeaders].flatMap(Object.values))
+  for (const name of [...headersByField.values(), ...[responseHeaders, errorHeaders].flatMap(Object.values)])
     t.true(api.includes(name), name);
 });
 

@@ -4,11 +4,12 @@
  * headers to every endpoint in every form. A throw that is not an operating error would be an unhandled rejection, and
  * fail the run.
  */
+
 import test from '#ava';
 import { errorCodes } from '../../../../src/base/index.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
+import { headersByField } from '../../../../src/protocol/operations/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
-import { requestHeaders } from '../../../../src/protocol/wire/index.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { fc } from '../../../support/fast-check.js';
 import { sampled } from '../../../support/sampled.js';
@@ -21,7 +22,7 @@ type Sent = {
 
 const names = endpoints.map(({ name }) => name);
 const fieldNames = [
-  ...Object.keys(requestHeaders),
+  ...headersByField.keys(),
   'op',
   'ops',
   'key',
@@ -63,7 +64,7 @@ const body = fc.oneof(json, protobuf, bytes, truncated, oversized, fc.constant(B
 const headerText = fc.string({ unit: 'binary', maxLength: 60 });
 const headers = fc.dictionary(
   fc.oneof(
-    { weight: 5, arbitrary: fc.constantFrom(...Object.values(requestHeaders), 'Kv-After-B64', 'Content-Type') },
+    { weight: 5, arbitrary: fc.constantFrom(...headersByField.values(), 'Kv-After-B64', 'Content-Type') },
     headerText,
   ),
   fc.oneof(

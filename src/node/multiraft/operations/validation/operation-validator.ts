@@ -14,9 +14,11 @@ import {
   supports,
   systemBucketId,
 } from '../../../../base/index.js';
+import { operations, writeFlagOptions } from '../../../../protocol/operations/index.js';
 import {
   ConditionKind,
   ConsistencyLevel,
+  hasWriteFlags,
   isLeaseKind,
   isLoggedRead,
   isReadKind,
@@ -29,6 +31,7 @@ import {
   OperationKind,
   type OperationResult,
   replayedValueOf,
+  type WriteFlags,
 } from '../../../../protocol/wire/index.js';
 import { parseInteger, type StateMachine } from '../../../../storage/state-machine/index.js';
 import type { Wal } from '../../../../storage/wal/index.js';
@@ -61,7 +64,19 @@ export const appliesDefaultTtl = (kind: OperationKind): boolean =>
   kind === OperationKind.Append ||
   kind === OperationKind.PutPage;
 
-export const keepTtlMessage = 'only a put, an increment or an append can keep a TTL';
+/** Returns why an operation of this kind cannot have one of the write's flags, if it cannot. */
+export const validateWriteFlags = (write: WriteFlags, kind: OperationKind): string | undefined =>
+  writeFlagOptions.find(
+    (row) => write[row.wireField] === true && !row.operations.some((name) => operations[name].kind === kind),
+  )?.wrongKindMessage;
+
+/** Returns which of the write's flags needs a higher feature level, if one does. */
+const unsupportedFlagMessage = (write: WriteFlags, level: number): string | undefined => {
+  const flag = writeFlagOptions.find(
+    ({ wireField, feature }) => write[wireField] === true && !supports(level, feature),
+  );
+  return flag && featureLevelMessage(flag.action, levelFor(flag.feature));
+};
 
 export const isTransactionOperation = ({ kind }: Operation): boolean =>
   kind === OperationKind.Transaction || kind === OperationKind.Decision;
@@ -95,7 +110,9 @@ function validateStructure(operation: Operation): string | undefined {
     return 'a write that returns the old value requires its own client id, under which its response is recorded';
   }
   if (!(operation.ttlMs <= maxTtlMs)) return 'a TTL must be at most ten years';
-  if (operation.keepsTtl === true && !appliesDefaultTtl(kind)) return keepTtlMessage;
+  // `validatePage` refuses the flags of a bulk write with a message of its own.
+  const flagError = hasWriteFlags(operation) && kind !== OperationKind.PutPage && validateWriteFlags(operation, kind);
+  if (flagError) return flagError;
   if (needsLeases(operation)) return validateLeaseOperation(operation);
   return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
 }
@@ -260,9 +277,8 @@ export class OperationValidator {
     if (operation.kind === OperationKind.Edit && !supports(localMap.featureLevel, 'edits')) {
       return featureLevelMessage('an edit', levelFor('edits'));
     }
-    if (operation.keepsTtl === true && !supports(localMap.featureLevel, 'keptTtls')) {
-      return featureLevelMessage('keeping a TTL', levelFor('keptTtls'));
-    }
+    const flagMessage = hasWriteFlags(operation) && unsupportedFlagMessage(operation, localMap.featureLevel);
+    if (flagMessage) return flagMessage;
     if (isTransactionOperation(operation) && !supports(localMap.featureLevel, 'transactions')) {
       return featureLevelMessage('a transaction', levelFor('transactions'));
     }

@@ -1,8 +1,11 @@
 /** Validates key pages (`key-pages.ts`). A client writes the records of a refused page one by one. */
+
 import { isOrderedKey } from '../../../../base/index.js';
+import { writeFlagOptions } from '../../../../protocol/operations/index.js';
 import {
   acceptsKeyPages,
   ConditionKind,
+  hasWriteFlags,
   KeyPageCursor,
   type MapBucket,
   maxKeyPageBytes,
@@ -20,10 +23,9 @@ type PageCheckDeps = ValueLimitDeps & { readonly options: { readonly limits: { r
 export const isPageKind = (kind: OperationKind): boolean =>
   kind === OperationKind.PutPage || kind === OperationKind.RestorePage;
 
-const hasOptions = ({ condition, expectedValue, clientId, keepsTtl, kind, ttlMs }: Operation): boolean =>
+const hasOptions = ({ condition, expectedValue, clientId, kind, ttlMs }: Operation): boolean =>
   condition !== ConditionKind.None ||
   expectedValue.length + clientId.length > 0 ||
-  keepsTtl === true ||
   (kind === OperationKind.RestorePage && ttlMs > 0);
 
 /** Returns why the page is invalid, whatever its bucket's settings. */
@@ -32,8 +34,10 @@ export function validatePage(operation: Operation, bucket: MapBucket, deps: Page
   const isRestore = kind === OperationKind.RestorePage;
   if (!acceptsKeyPages(bucket, true))
     return `bucket ${bucket.name} does not support bulk writes; write the keys one by one`;
-  if (hasOptions(operation))
-    return 'a bulk write cannot have a condition, a request id or keepTtl, and a bulk restore cannot have a TTL';
+  if (hasOptions(operation) || hasWriteFlags(operation)) {
+    const flagNames = writeFlagOptions.map(({ name }) => name).join(' or ');
+    return `a bulk write cannot have a condition, a request id or ${flagNames}, and a bulk restore cannot have a TTL`;
+  }
   if (page.length > maxKeyPageBytes) return `a bulk write can have at most ${maxKeyPageBytes} bytes`;
   if (revisionFloor >= maxRevisionFloor) return 'a revision must be below 2^47';
   const cursor = new KeyPageCursor(page, isRestore);

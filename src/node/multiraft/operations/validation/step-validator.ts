@@ -18,6 +18,7 @@ import {
   enforcesUniqueness,
   gatesBucketId,
   hasIndexId,
+  hasWriteFlags,
   isCopyOperation,
   type KeyName,
   keysOfStep,
@@ -41,7 +42,7 @@ import {
 import type { HostLimits } from '../../groups/options.js';
 import type { LocalMap } from '../../map/local-map.js';
 import { errorResult } from '../results.js';
-import { appliesDefaultTtl, keepTtlMessage, readOnlyMirrorMessage, validateSize } from './operation-validator.js';
+import { appliesDefaultTtl, readOnlyMirrorMessage, validateSize, validateWriteFlags } from './operation-validator.js';
 import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
 import { appendLimitOf, type ValueLimitDeps, validateRestoredSize } from './value-limit.js';
 
@@ -57,12 +58,14 @@ const needsResponse = (kind: StepKind): boolean => kind !== StepKind.Finish && k
 const hasOperations = (kind: StepKind): boolean =>
   kind === StepKind.Transact || kind === StepKind.Prepare || kind === StepKind.Decide;
 
-function validateStepOperation({ kind, value, ttlMs, keepsTtl }: TransactionOperation): string | undefined {
+function validateStepOperation(operation: TransactionOperation): string | undefined {
+  const { kind, value, ttlMs } = operation;
   if (isWriteInTransaction(kind) === undefined && !isCopyOperation({ kind }))
     return `a transaction does not support operations of kind ${kind}`;
   if (kind === OperationKind.Increment && Number.isNaN(parseInteger(value)))
     return 'the increment must be an integer between -2^53 and 2^53';
-  if (keepsTtl === true && !appliesDefaultTtl(kind)) return keepTtlMessage;
+  const flagError = hasWriteFlags(operation) && validateWriteFlags(operation, kind);
+  if (flagError) return flagError;
   return ttlMs <= maxTtlMs ? undefined : 'a TTL must be at most ten years';
 }
 

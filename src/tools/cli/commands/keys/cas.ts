@@ -1,26 +1,28 @@
 /** kvctl cas: compare-and-swap on the value, the revision or the absence of a key. */
+
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
-import { keepTtlOption, ttlOption, withRequestId, writeOptions } from '../../options/key-options.js';
+import { withRequestFlags, writeOptions } from '../../options/request-flags.js';
 import { reportWritten } from './key-writes.js';
 
 export const cas: CliCommand = withWriteAdvice({
   command: 'cas <key> <value> [new]',
   describe: 'Compare and swap the value of a key: write only if the value or revision is as expected',
   builder: (parser) =>
-    withRequestId(parser)
+    withRequestFlags(parser, 'cas', {
+      conditions: ['ifRevision', 'ifAbsent'],
+      without: ['lease'],
+      needsLeader: true,
+      help: { ifRevision: 'Expect this revision instead of a value' },
+    })
       .positional('key', { type: 'string', describe: 'The key' })
       .positional('value', {
         type: 'string',
         describe: 'The expected value (with --revision or --absent: the new value)',
       })
       .positional('new', { type: 'string', describe: 'The new value' })
-      .option('revision', { type: 'string', requiresArg: true, describe: 'Expect this revision instead of a value' })
-      .option('absent', { type: 'boolean', describe: 'Write only if the key does not exist' })
-      .option('ttl', ttlOption)
-      .option('keep-ttl', keepTtlOption)
       .conflicts('revision', 'absent')
       .example('$0 cas state idle busy', 'change idle to busy; exit code 4 if the value is not idle')
       .example('$0 cas state busy --revision 7', 'write only if the revision is 7')

@@ -1,4 +1,5 @@
 /** kvctl del: deletes keys, by name or by prefix. */
+
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, pluralize, shellQuote } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
@@ -6,13 +7,9 @@ import { warnIfBucket } from '../../connection/bucket-hints.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { keyFields, reportMissing, withRequestId, writeOptions } from '../../options/key-options.js';
-import {
-  leaderlessOptionNames,
-  warnIfQuorumMissed,
-  withLeaderlessWriteOptions,
-  writeResultFields,
-} from '../../options/leaderless-options.js';
+import { keyFields, reportMissing } from '../../options/key-options.js';
+import { warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
+import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../options/request-flags.js';
 import {
   allowVariadic,
   refuseSingleKeyOptions,
@@ -91,18 +88,13 @@ export const del: CliCommand = withWriteAdvice({
   command: ['del [keys..]', 'rm', 'delete'],
   describe: 'Delete keys: by name, or all keys with a prefix',
   builder: (parser) =>
-    withLeaderlessWriteOptions(withRequestId(allowVariadic(parser)))
+    withRequestFlags(allowVariadic(parser), 'del', { conditions: ['ifRevision'] })
       .positional('keys', { ...variadicPositional, describe: 'The keys' })
-      .option('revision', { type: 'string', requiresArg: true, describe: 'Only if the key still has this revision' })
       .option('prefix', {
         alias: 'p',
         type: 'string',
         requiresArg: true,
         describe: 'Delete all keys with this prefix',
-      })
-      .option('purge', {
-        type: 'boolean',
-        describe: 'Also delete the history of the key, even if the key is already deleted',
       })
       .option('dry-run', { type: 'boolean', describe: 'With --prefix: only print the number of matching keys' })
       .option('yes', { alias: 'y', type: 'boolean', describe: 'With --prefix: do not ask for confirmation' })
@@ -111,7 +103,7 @@ export const del: CliCommand = withWriteAdvice({
       .example('$0 del --prefix user/17/', 'show the count and ask for confirmation')
       .example('$0 del -b settings theme --purge', 'delete the key and its history'),
   // An environment variable set for other commands must not make this one delete more keys, or turn it into a dry run.
-  commandLineOnly: ['prefix', 'dry-run', 'purge', ...leaderlessOptionNames],
+  commandLineOnly: ['prefix', 'dry-run', 'purge', ...leaderlessFlagNames],
   async run(context, args) {
     const names = stringListArg(args, 'keys');
     const prefix = optionalStringArg(args, 'prefix');

@@ -1,18 +1,20 @@
 /** kvctl exists: checks whether a key exists. */
+
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { keyFields, metadataFields, readOptions, warnIfStale, withReadOptions } from '../../options/key-options.js';
-import { leaderlessOptionNames } from '../../options/leaderless-options.js';
+import { keyFields, metadataFields, warnIfStale } from '../../options/key-options.js';
+import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
 
 export const exists: CliCommand = withReadAdvice({
   command: 'exists <key>',
   describe: 'Check whether a key exists',
   builder: (parser) =>
-    withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
+    withRequestFlags(parser, 'exists')
+      .positional('key', { type: 'string', describe: 'The key' })
       .example('$0 exists paris', 'print true, or false with exit code 3')
       .example('$0 exists paris -o json', 'include the revision'),
-  commandLineOnly: leaderlessOptionNames,
+  commandLineOnly: leaderlessFlagNames,
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
     const client = await context.connectKeys();

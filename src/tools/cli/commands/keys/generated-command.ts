@@ -2,6 +2,7 @@
  * Generates the command for a single-key operation from the operation's description, which specifies its arguments and
  * result.
  */
+
 import type {
   BatchOperation,
   BatchResult,
@@ -9,29 +10,14 @@ import type {
   DoneResult,
   MembersResult,
 } from '../../../../client/core/index.js';
-import { type OperationDescription, type OperationName, operations } from '../../../../protocol/operations/index.js';
+import { type CatalogueEntry, type OperationName, operations } from '../../../../protocol/operations/index.js';
 import { exitCodes, json, readAll, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, optionalStringArg, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import type { Argv } from '../../frame/yargs.js';
-import {
-  consistencyFields,
-  keyFields,
-  readOptions,
-  reportMissing,
-  ttlOption,
-  warnIfStale,
-  withReadOptions,
-  withRequestId,
-  writeOptions,
-} from '../../options/key-options.js';
-import {
-  encodeValues,
-  leaderlessOptionNames,
-  warnIfQuorumMissed,
-  withLeaderlessWriteOptions,
-  writeResultFields,
-} from '../../options/leaderless-options.js';
+import { consistencyFields, keyFields, reportMissing, warnIfStale } from '../../options/key-options.js';
+import { encodeValues, warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
+import { leaderlessFlagNames, readOptions, withRequestFlags, writeOptions } from '../../options/request-flags.js';
 import { allowVariadic, variadicPositional } from '../../options/several-keys.js';
 import { writeValue } from '../../output/value-output.js';
 import { parseEditChanges } from './edit-changes.js';
@@ -60,28 +46,17 @@ const examples: Partial<Record<OperationName, readonly (readonly [command: strin
   disable: [['disable -b features dark-mode', 'turn the flag off']],
 };
 
-function withWriteOptions(parser: Argv, { hasNoTimeToLive, condition, isOfLeaderless }: OperationDescription): Argv {
-  const withIdentity = isOfLeaderless === true ? withLeaderlessWriteOptions(parser) : withRequestId(parser);
-  const withTtl = hasNoTimeToLive === true ? withIdentity : withIdentity.option('ttl', ttlOption);
-  if (condition === 'absent' || isOfLeaderless === true) return withTtl;
-  return withTtl.option('revision', {
-    type: 'string',
-    requiresArg: true,
-    describe: 'Only if the key still has this revision',
-  });
-}
-
-async function readOperands(context: Context, args: Arguments, { takes }: OperationDescription): Promise<object> {
-  if (takes === 'value') return { value: await readValue(context, args) };
-  if (takes === 'member') return { member: context.parseValue(stringArg(args, 'member')) };
-  if (takes === 'changes') {
+async function readOperands(context: Context, args: Arguments, { argument }: CatalogueEntry): Promise<object> {
+  if (argument === 'value') return { value: await readValue(context, args) };
+  if (argument === 'member') return { member: context.parseValue(stringArg(args, 'member')) };
+  if (argument === 'changes') {
     const changesText = optionalStringArg(args, 'changes');
     return {
       changes: parseEditChanges(changesText === undefined ? await readAll(context.io.in) : Buffer.from(changesText)),
     };
   }
   const amount = optionalStringArg(args, 'value');
-  return takes === 'amount' && amount !== undefined ? { by: Number(amount) } : {};
+  return argument === 'amount' && amount !== undefined ? { by: Number(amount) } : {};
 }
 
 type OperationResult = NonNullable<BatchResult['result']>;
@@ -109,7 +84,7 @@ async function printResult(
   context: Context,
   key: Buffer,
   result: OperationResult,
-  resultKind: OperationDescription['tells'],
+  resultKind: CatalogueEntry['result'],
 ): Promise<number> {
   const { out } = context.io;
   const isJson = context.args.output === 'json';
@@ -130,14 +105,14 @@ async function printResult(
 
 const operandUsage = { value: ' [value]', amount: ' [value]', member: ' <member>', changes: ' [changes]' } as const;
 
-function withOperands(parser: Argv, { takes, access }: OperationDescription): Argv {
-  if (takes === 'changes') {
+function withOperands(parser: Argv, { argument, access }: CatalogueEntry): Argv {
+  if (argument === 'changes') {
     return parser.positional('changes', {
       type: 'string',
       describe: 'The changes as a JSON array [default: standard input]',
     });
   }
-  if (takes !== 'member') return parser;
+  if (argument !== 'member') return parser;
   if (access === 'read') return parser.positional('member', { type: 'string', describe: 'The set member' });
   return allowVariadic(parser).positional('members', { ...variadicPositional, describe: 'One or more set members' });
 }
@@ -146,7 +121,7 @@ function withOperands(parser: Argv, { takes, access }: OperationDescription): Ar
 async function operationOf(
   context: Context,
   args: Arguments,
-  description: OperationDescription,
+  description: CatalogueEntry,
 ): Promise<{ readonly op: string; readonly [readOperands: string]: unknown }> {
   const members = stringListArg(args, 'members').map((member) => context.parseValue(member));
   if (members.length === 0) return { op: description.method, ...(await readOperands(context, args, description)) };
@@ -155,23 +130,23 @@ async function operationOf(
 }
 
 export function generateCommand(name: OperationName): CliCommand {
-  const description: OperationDescription = operations[name];
-  const { about, access, takes } = description;
+  const description: CatalogueEntry = operations[name];
+  const { summary, access, argument } = description;
   const isRead = access === 'read';
-  const operands = takes === 'member' && !isRead ? ' <members..>' : ((takes && operandUsage[takes]) ?? '');
+  const operands = argument === 'member' && !isRead ? ' <members..>' : ((argument && operandUsage[argument]) ?? '');
   return {
     command: `${name} <key>${operands}`,
-    describe: about,
+    describe: summary,
     builder(parser) {
       const withKey = parser.positional('key', { type: 'string', describe: 'The key' });
       const withPositionals = withOperands(withKey, description);
-      const withOptions = isRead ? withReadOptions(withPositionals) : withWriteOptions(withPositionals, description);
+      const withOptions = withRequestFlags(withPositionals, name, { conditions: ['ifRevision'] });
       return (examples[name] ?? []).reduce(
         (help, [command, description]) => help.example(`$0 ${command}`, description),
         withOptions,
       );
     },
-    commandLineOnly: leaderlessOptionNames,
+    commandLineOnly: leaderlessFlagNames,
     async run(context, args) {
       const key = context.parseKey(stringArg(args, 'key'));
       const options = isRead ? readOptions(context, args) : writeOptions(context, args);
@@ -179,7 +154,7 @@ export function generateCommand(name: OperationName): CliCommand {
       const client = await context.connectKeys();
       const { result } = await client.run(context.args.bucket, operation);
       if (result === undefined) return reportMissing(context, stringArg(args, 'key'));
-      return printResult(context, key, result, description.tells);
+      return printResult(context, key, result, description.result);
     },
   };
 }

@@ -1,30 +1,24 @@
 /** kvctl get: prints the value of a key. */
+
 import { exitCodes } from '../../../terminal/index.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import {
-  metadataFields,
-  readOptions,
-  reportMissing,
-  revisionOption,
-  warnIfStale,
-  withReadOptions,
-} from '../../options/key-options.js';
-import { leaderlessOptionNames } from '../../options/leaderless-options.js';
+import { metadataFields, reportMissing, warnIfStale } from '../../options/key-options.js';
+import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
 import { writeSiblings, writeValue } from '../../output/value-output.js';
 
 export const get: CliCommand = withReadAdvice({
   command: 'get <key>',
   describe: 'Get the value of a key',
   builder: (parser) =>
-    withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
-      .option('revision', { ...revisionOption, describe: 'Read the value written at this revision' })
+    withRequestFlags(parser, 'get')
+      .positional('key', { type: 'string', describe: 'The key' })
       .example('$0 get paris', 'print the raw value')
       .example('$0 get -b cities FR/11/Paris -o json', 'include the revision and the consistency level')
       .example('$0 get cart -o json', 'leaderless: print all siblings and their causal context')
       .example('$0 get paris --consistency one --max-staleness 2s', 'read from any replica that is at most 2s behind')
       .example('$0 get -b settings theme --revision 7', 'read an older version that `kvctl history` lists'),
-  commandLineOnly: [...leaderlessOptionNames, 'revision'],
+  commandLineOnly: [...leaderlessFlagNames, 'revision'],
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
     const client = await context.connectKeys();

@@ -6,17 +6,8 @@ import { colorsFor, exitCodes, json, table, write } from '../../../terminal/inde
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import {
-  consistencyFields,
-  keyFields,
-  readOptions,
-  reportMissing,
-  revisionOption,
-  valueFields,
-  warnIfStale,
-  withReadOptions,
-} from '../../options/key-options.js';
-import { leaderlessOptionNames } from '../../options/leaderless-options.js';
+import { consistencyFields, keyFields, reportMissing, valueFields, warnIfStale } from '../../options/key-options.js';
+import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
 import { formatValueCell } from '../../output/table-cells.js';
 
 const columns = [{ name: 'REVISION', right: true }, { name: 'WRITTEN' }, { name: 'OP' }, { name: 'VALUE' }];
@@ -40,12 +31,12 @@ export const history: CliCommand = withReadAdvice({
   command: 'history <key>',
   describe: 'List the retained versions of a key; oldest first',
   builder: (parser) =>
-    withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
-      .option('revision', { ...revisionOption, describe: 'Only versions up to this revision' })
+    withRequestFlags(parser, 'history', { help: { revision: 'Only versions up to this revision' } })
+      .positional('key', { type: 'string', describe: 'The key' })
       .example('$0 history -b settings theme', 'includes deletions; the bucket sets how many versions are kept')
       .example('$0 history -b settings theme -o json', 'print the values in full')
       .example('$0 get -b settings theme --revision 7', 'read one version'),
-  commandLineOnly: [...leaderlessOptionNames, 'revision'],
+  commandLineOnly: [...leaderlessFlagNames, 'revision'],
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
     const client = await context.connectKeys();

@@ -1,16 +1,13 @@
 /** kvctl incr: atomically increments an integer value. */
+
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { keepTtlOption, keyFields, ttlOption, withRequestId, writeOptions } from '../../options/key-options.js';
-import {
-  leaderlessOptionNames,
-  warnIfQuorumMissed,
-  withLeaderlessWriteOptions,
-  writeResultFields,
-} from '../../options/leaderless-options.js';
+import { keyFields } from '../../options/key-options.js';
+import { warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
+import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../options/request-flags.js';
 import { formatValueCell } from '../../output/table-cells.js';
 
 function parseIncrement(text: string | undefined): number {
@@ -46,15 +43,13 @@ export const incr: CliCommand = withWriteAdvice({
   command: 'incr <key> [by]',
   describe: 'Increment an integer value and print the result',
   builder: (parser) =>
-    withLeaderlessWriteOptions(withRequestId(parser))
+    withRequestFlags(parser, 'incr')
       .positional('key', { type: 'string', describe: 'The key; a missing key starts at 0' })
       .positional('by', { type: 'string', describe: 'The increment, which may be negative [default: 1]' })
-      .option('ttl', ttlOption)
-      .option('keep-ttl', keepTtlOption)
       .example('$0 incr visits', 'increment by 1')
       .example('$0 incr stock -- -5', 'decrement by 5')
       .example('$0 incr visits --request-id order-17', 'idempotent: a retry does not count twice'),
-  commandLineOnly: leaderlessOptionNames,
+  commandLineOnly: leaderlessFlagNames,
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
     const increment = parseIncrement(optionalStringArg(args, 'by'));

@@ -1,30 +1,25 @@
 /** kvctl mget: prints the values of several keys. */
+
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { colorsFor, escapeToOneLine, exitCodeOf, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type CliCommand, stringListArg } from '../../frame/command.js';
 import { parserRules } from '../../frame/yargs.js';
-import {
-  keyFields,
-  metadataFields,
-  readOptions,
-  valueFields,
-  warnIfStale,
-  withReadOptions,
-} from '../../options/key-options.js';
-import { leaderlessOptionNames, siblingFields } from '../../options/leaderless-options.js';
+import { keyFields, metadataFields, valueFields, warnIfStale } from '../../options/key-options.js';
+import { siblingFields } from '../../options/leaderless-options.js';
+import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
 import { formatKeyCell, formatRevisionCell, formatValueCell } from '../../output/table-cells.js';
 
 export const mget: CliCommand = {
   command: 'mget <keys..>',
   describe: 'Get the values of several keys',
   builder: (parser) =>
-    withReadOptions(parser)
+    withRequestFlags(parser, 'get', { without: ['revision'] })
       // Without this, yargs keeps only the last positional argument.
       .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
       .positional('keys', { type: 'string', array: true, describe: 'The keys' })
       .example('$0 mget paris rome oslo', 'print the keys that exist; exit code 3 if any is missing')
       .example('$0 mget paris rome -o json', 'include the revision or error of each key'),
-  commandLineOnly: leaderlessOptionNames,
+  commandLineOnly: leaderlessFlagNames,
   async run(context, args) {
     const names = stringListArg(args, 'keys');
     const keys = names.map((name) => context.parseKey(name));

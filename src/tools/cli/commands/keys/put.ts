@@ -1,4 +1,5 @@
 /** kvctl put: stores one or more key-value pairs. */
+
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, shellQuote } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
@@ -6,12 +7,8 @@ import { warnIfBucket } from '../../connection/bucket-hints.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { keepTtlOption, ttlOption, withRequestId, writeOptions } from '../../options/key-options.js';
-import {
-  leaderlessOptionNames,
-  withLeaderlessWriteOptions,
-  writeResultFields,
-} from '../../options/leaderless-options.js';
+import { writeResultFields } from '../../options/leaderless-options.js';
+import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../options/request-flags.js';
 import {
   allowVariadic,
   refuseSingleKeyOptions,
@@ -67,25 +64,18 @@ export const put: CliCommand = withWriteAdvice({
   command: ['put <key> [value] [more..]', 'set'],
   describe: 'Set the value of one or more keys (reads standard input if no value is given)',
   builder: (parser) =>
-    withLeaderlessWriteOptions(withRequestId(allowVariadic(parser)))
+    withRequestFlags(allowVariadic(parser), 'put')
       .positional('key', { type: 'string', describe: 'The key' })
       .positional('value', { type: 'string', describe: 'The value' })
       .positional('more', { ...variadicPositional, describe: 'More key-value pairs' })
       .option('from-file', { type: 'string', requiresArg: true, describe: 'Read the value from this file' })
-      .option('ttl', ttlOption)
-      .option('keep-ttl', keepTtlOption)
-      .option('lease', {
-        type: 'string',
-        requiresArg: true,
-        describe: 'Attach the key to this lease; it is deleted when the lease ends',
-      })
       .example('$0 put greeting hello', 'set one key')
       .example('$0 put a 1 b 2 c 3', 'set several keys in one request (not atomic)')
       .example('$0 set session abc EX 60 NX', 'as in Redis; only `set` accepts EX, PX, EXAT, PXAT, KEEPTTL and NX')
       .example('$0 put n -- -5', 'a value that starts with a dash')
       .example('tar c . | $0 put backup', 'read the value from standard input')
       .example('$0 put cart pears --context="$seen"', 'leaderless: replace only the siblings that were read'),
-  commandLineOnly: leaderlessOptionNames,
+  commandLineOnly: leaderlessFlagNames,
   async run(context, args) {
     const extraOperands = stringListArg(args, 'more');
     const redisOptions = args._ === 'set' ? parseRedisSetOptions(context, extraOperands) : undefined;

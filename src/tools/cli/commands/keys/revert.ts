@@ -1,11 +1,13 @@
 /** kvctl revert: writes an older version of a key again. */
+
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, parseCount, shellQuote } from '../../../../base/text/index.js';
 import type { HistoryResult } from '../../../../client/core/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { keepTtlOption, reportMissing, ttlOption, writeOptions } from '../../options/key-options.js';
+import { reportMissing } from '../../options/key-options.js';
+import { withRequestFlags, writeOptions } from '../../options/request-flags.js';
 import { reportWritten } from './key-writes.js';
 
 /** Explains why the history has no value with this revision. */
@@ -25,11 +27,9 @@ export const revert: CliCommand = withWriteAdvice({
   command: 'revert <key> <revision>',
   describe: 'Restore an older value of a key: writes it as a new version, also if the key was deleted',
   builder: (parser) =>
-    parser
+    withRequestFlags(parser, 'put', { without: ['requestId', 'lease'], needsLeader: true })
       .positional('key', { type: 'string', describe: 'The key' })
       .positional('revision', { type: 'string', describe: 'The revision to restore, as `kvctl history` lists it' })
-      .option('ttl', ttlOption)
-      .option('keep-ttl', keepTtlOption)
       .example('$0 revert -b settings theme 7', 'exit code 3 and no change if that revision is no longer kept'),
   async run(context, args) {
     const { bucket } = context.args;

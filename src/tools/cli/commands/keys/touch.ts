@@ -1,29 +1,24 @@
 /** kvctl touch: sets or removes the TTL of a key. */
+
 import { RingraftError } from '../../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
-import { keyFields, reportMissing, withRequestId, writeOptions } from '../../options/key-options.js';
-import {
-  leaderlessOptionNames,
-  warnIfQuorumMissed,
-  withLeaderlessWriteOptions,
-  writeResultFields,
-  writeResultText,
-} from '../../options/leaderless-options.js';
+import { keyFields, reportMissing } from '../../options/key-options.js';
+import { warnIfQuorumMissed, writeResultFields, writeResultText } from '../../options/leaderless-options.js';
+import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../options/request-flags.js';
 
 export const touch: CliCommand = withWriteAdvice({
   command: 'touch <key>',
   describe: 'Set or remove the TTL of a key',
   builder: (parser) =>
-    withLeaderlessWriteOptions(withRequestId(parser))
+    withRequestFlags(parser, 'touch', { help: { ttlMs: 'New TTL, counted from now (10s, 5m, 1h)' } })
       .positional('key', { type: 'string', describe: 'The key' })
-      .option('ttl', { type: 'string', requiresArg: true, describe: 'New TTL, counted from now (10s, 5m, 1h)' })
       .option('forever', { type: 'boolean', describe: 'Remove the TTL' })
       .conflicts('ttl', 'forever')
       .example('$0 touch lock --ttl 30s', 'like EXPIRE in Redis; exit code 3 if the key does not exist')
       .example('$0 touch session --forever', 'like PERSIST in Redis'),
-  commandLineOnly: leaderlessOptionNames,
+  commandLineOnly: leaderlessFlagNames,
   async run(context, args) {
     if (optionalStringArg(args, 'ttl') === undefined && !flagArg(args, 'forever')) {
       throw new RingraftError('BAD_REQUEST', 'touch requires --ttl DURATION or --forever');

@@ -7,15 +7,8 @@ import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import {
-  keyFields,
-  metadataFields,
-  readOptions,
-  reportMissing,
-  warnIfStale,
-  withReadOptions,
-} from '../../options/key-options.js';
-import { leaderlessOptionNames } from '../../options/leaderless-options.js';
+import { keyFields, metadataFields, reportMissing, warnIfStale } from '../../options/key-options.js';
+import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
 
 const units = [
   ['d', 86_400_000],
@@ -64,10 +57,11 @@ export const ttl: CliCommand = withReadAdvice({
   command: 'ttl <key>',
   describe: 'Get the remaining TTL of a key',
   builder: (parser) =>
-    withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
+    withRequestFlags(parser, 'ttl')
+      .positional('key', { type: 'string', describe: 'The key' })
       .example('$0 ttl lock', 'print a duration, the lease of the key, or "for ever"')
       .example('$0 ttl lock -o raw', 'print milliseconds, or -1 if there is no TTL (also for a leased key)'),
-  commandLineOnly: leaderlessOptionNames,
+  commandLineOnly: leaderlessFlagNames,
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
     const client = await context.connectKeys();

@@ -2,6 +2,7 @@
  * Parses a JSON transaction for `kvctl txn`, with the field names of a `kv.txn` request. Throws BAD_REQUEST naming the
  * invalid field.
  */
+
 import {
   checkedOptions,
   describeValue,
@@ -26,6 +27,7 @@ import {
   type TransactionRequest,
   transactionOpNames,
 } from '../../../../client/core/index.js';
+import { fieldOfOption } from '../../../../protocol/operations/index.js';
 
 type JsonObject = Readonly<Record<string, unknown>>;
 type WarningSink = (message: string) => void;
@@ -38,26 +40,31 @@ export const isUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text)
 
 const unicodeTextKind = optionKind<string>('Unicode text', (value) => typeof value === 'string' && isUnicode(value));
 
-const jsonNames: Readonly<Record<string, string>> = { ifRevision: 'expectedRevision', ifValue: 'expectedValue' };
-
 /**
  * The fields of a comparison or operation. `description` uses the client's names. `knownFields` uses the JSON names,
  * where bytes are text or base64.
  */
-type TransactionItemSchema = { readonly description: OptionDescription; readonly knownFields: KnownOptions };
+type TransactionItemSchema = {
+  readonly description: OptionDescription;
+  readonly knownFields: KnownOptions;
+  readonly jsonNameOf: (field: string) => string;
+};
 
-function itemSchemaOf(description: OptionDescription): TransactionItemSchema {
+function itemSchemaOf(description: OptionDescription, jsonNameOf: (field: string) => string): TransactionItemSchema {
   const fields = Object.entries(description).flatMap(([field, kind]) => {
-    const name = jsonNames[field] ?? field;
+    const name = jsonNameOf(field);
     return kind === optionKinds.textOrBytes
       ? [name, `${name}B64`].map((fieldName) => [fieldName, unicodeTextKind])
       : [[name, kind]];
   });
-  return { description, knownFields: knownOptions(Object.fromEntries(fields), 'field') };
+  return { description, jsonNameOf, knownFields: knownOptions(Object.fromEntries(fields), 'field') };
 }
 
-const comparisonSchema = itemSchemaOf(comparisonFields);
-const operationSchemas = new Map(Object.entries(operationFields).map(([op, fields]) => [op, itemSchemaOf(fields)]));
+/** The `revision` of a comparison is not the request option of that name. */
+const comparisonSchema = itemSchemaOf(comparisonFields, (field) => field);
+const operationSchemas = new Map(
+  Object.entries(operationFields).map(([op, fields]) => [op, itemSchemaOf(fields, fieldOfOption)]),
+);
 const transactionSchema = knownOptions(
   {
     ...Object.fromEntries(['if', 'then', 'else'].map((name) => [name, orNull(requestFields.if)])),
@@ -82,7 +89,7 @@ function parseBytesField(fields: JsonObject, name: string): Buffer | undefined {
  */
 function parseItem(
   rawFields: JsonObject,
-  { description, knownFields }: TransactionItemSchema,
+  { description, knownFields, jsonNameOf }: TransactionItemSchema,
   ignorableFields: readonly string[],
   warn: WarningSink,
 ): JsonObject {
@@ -97,7 +104,7 @@ function parseItem(
   const fields = Object.fromEntries(Object.entries(rawFields).filter(isUsed));
   checkedOptions(fields, knownFields);
   const entries = Object.entries(description).map(([field, kind]) => {
-    const name = jsonNames[field] ?? field;
+    const name = jsonNameOf(field);
     return [field, kind === optionKinds.textOrBytes ? parseBytesField(fields, name) : fields[name]] as const;
   });
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));

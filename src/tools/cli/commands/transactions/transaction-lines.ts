@@ -2,6 +2,7 @@
  * Parses one line of a text transaction: a comparison or an operation. Throws BAD_REQUEST for an invalid or ambiguous
  * line.
  */
+
 import { RingraftError, unknownNameMessage } from '../../../../base/index.js';
 import { parseDuration } from '../../../../base/text/index.js';
 import {
@@ -11,6 +12,7 @@ import {
   type TransactionWork,
   transactionOpNames,
 } from '../../../../client/core/index.js';
+import { writeFlagOptions, writeFlagsOf } from '../../../../protocol/operations/index.js';
 import { isUnicode } from './transaction-json.js';
 
 export type TokenDecoder = {
@@ -140,13 +142,14 @@ export function parseComparison(line: string, decoder: TokenDecoder): Transactio
 
 const conditionFlags = ['--absent', '--revision'];
 const flagsWithValue = ['--ttl', '--revision', '--bucket'];
-const switches = ['--absent', '--forever', '--keep-ttl'];
+const flagOf = ({ flag }: (typeof writeFlagOptions)[number]): string => `--${flag.name}`;
+const switches = ['--absent', '--forever', ...writeFlagOptions.map(flagOf)];
 const flagsByOperation: Readonly<Record<TransactionWork['op'], readonly string[]>> = {
   get: [],
   delete: conditionFlags,
-  put: ['--ttl', '--keep-ttl', ...conditionFlags],
-  incr: ['--ttl', '--keep-ttl', ...conditionFlags],
-  append: ['--ttl', '--keep-ttl', ...conditionFlags],
+  put: ['--ttl', ...writeFlagsOf('put').map(flagOf), ...conditionFlags],
+  incr: ['--ttl', ...writeFlagsOf('incr').map(flagOf), ...conditionFlags],
+  append: ['--ttl', ...writeFlagsOf('append').map(flagOf), ...conditionFlags],
   touch: ['--ttl', '--forever', ...conditionFlags],
 };
 
@@ -193,7 +196,7 @@ function parseFlagOptions(flags: ReadonlyMap<string, string>, name: string, op: 
   return {
     ...(bucket !== undefined && { bucket }),
     ...(ttl !== undefined && { ttlMs: parseDuration(ttl) }),
-    ...(flags.has('--keep-ttl') && { keepTtl: true }),
+    ...Object.fromEntries(writeFlagOptions.filter((row) => flags.has(flagOf(row))).map((row) => [row.name, true])),
     ...(revision !== undefined && { ifRevision: parseRevision(revision) }),
     ...(flags.has('--absent') && { ifAbsent: true }),
   };

@@ -1,11 +1,13 @@
 /** kvctl txn: runs an atomic if/then/else transaction. */
+
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../../base/index.js';
 import { type TransactionOutcome, type TransactionResult, transactionOpNames } from '../../../../client/core/index.js';
 import { colorsFor, exitCodes, json, readAll, table, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { keyFields, valueFields, withRequestId } from '../../options/key-options.js';
+import { keyFields, valueFields } from '../../options/key-options.js';
+import { withOptionFlag } from '../../options/request-flags.js';
 import { formatKeyCell, formatValueCell } from '../../output/table-cells.js';
 import { parseJsonTransaction } from './transaction-json.js';
 import { decodeInput, parseTextTransaction } from './transaction-text.js';
@@ -57,7 +59,7 @@ export const txn: CliCommand = {
   command: 'txn [file]',
   describe: 'Run an atomic if/then/else transaction',
   builder: (parser) =>
-    withRequestId(parser)
+    withOptionFlag(parser, 'requestId')
       .positional('file', {
         type: 'string',
         describe: 'File with the transaction, as text or JSON [default: standard input]',

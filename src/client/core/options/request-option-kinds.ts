@@ -1,0 +1,59 @@
+/**
+ * The type and the run-time check of each option of a single-key operation, derived from the table of request options.
+ *
+ * The types select from `RequestOptionKinds` with `Pick`, and are combined by intersection. An object spread would lose
+ * the comments of the rows in the package's declarations.
+ */
+import { type OptionKind, oneOf, optionKinds, orNull } from '../../../base/index.js';
+import {
+  type OperationName,
+  type OptionNameOf,
+  type RequestOption,
+  type RequestOptionType,
+  requestOptions,
+  requestOptionsOf,
+  type requestOptionTable,
+  writeFlagsOf,
+} from '../../../protocol/operations/index.js';
+import { bucketLevels } from '../../../protocol/wire/index.js';
+
+const { flag, number, milliseconds, text, textOrBytes, bytes } = optionKinds;
+
+/** The operation builder checks the ranges of numbers. */
+const kindsByType = {
+  flag,
+  writeFlag: flag,
+  boolean: flag,
+  count: number,
+  revision: number,
+  duration: milliseconds,
+  text,
+  name: textOrBytes,
+  bytes,
+  consistency: oneOf(bucketLevels),
+} satisfies Record<RequestOptionType, OptionKind>;
+
+export type RequestOptionKinds = {
+  [Name in keyof typeof requestOptionTable]: (typeof kindsByType)[(typeof requestOptionTable)[Name]['type']];
+};
+
+export type OptionKindsOf<Name extends OperationName> = Pick<RequestOptionKinds, OptionNameOf<Name>>;
+export type WriteFlagKindsOf<Name extends OperationName> = Pick<RequestOptionKinds, OptionNameOf<Name, 'writeFlag'>>;
+
+/** The SDK accepts no null. */
+const sdkKindOf = ({ type }: RequestOption): OptionKind => kindsByType[type];
+const clientKindOf = (row: RequestOption): OptionKind => (row.acceptsNull ? orNull(sdkKindOf(row)) : sdkKindOf(row));
+
+export const describeOptions = (rows: readonly RequestOption[], kindOf = clientKindOf): Record<string, OptionKind> =>
+  Object.fromEntries(rows.map((row) => [row.name, kindOf(row)]));
+
+export const clientOptionKinds = describeOptions(requestOptions) as RequestOptionKinds;
+
+export const clientWriteFlagKinds = <Name extends OperationName>(name: Name) =>
+  describeOptions(writeFlagsOf(name)) as WriteFlagKindsOf<Name>;
+
+export const sdkWriteFlagKinds = <Name extends OperationName>(name: Name) =>
+  describeOptions(writeFlagsOf(name), sdkKindOf) as WriteFlagKindsOf<Name>;
+
+export const sdkOptionKinds = <Name extends OperationName>(name: Name) =>
+  describeOptions(requestOptionsOf(name), sdkKindOf) as OptionKindsOf<Name>;

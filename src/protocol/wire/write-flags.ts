@@ -1,0 +1,21 @@
+/**
+ * The flags of a write that the state machine evaluates. An `Operation`, a `LogCommand` and a `TransactionOperation`
+ * carry the same ones, as `bool` fields in kv.proto. Each has a row in src/protocol/operations/request-options.ts.
+ * The effect of a write with a flag always gets the key's old value.
+ *
+ * The functions run for every write, so they name each flag instead of looping over that table.
+ */
+
+/** A flag is absent instead of false, so that the many writes without it do not pay for it. */
+export type WriteFlags = {
+  /** An existing key keeps its expiry time, and the write's TTL applies only to a new key. */
+  keepsTtl?: boolean;
+};
+
+export const hasWriteFlags = (write: WriteFlags): boolean => write.keepsTtl === true;
+
+/** Returns `target`. */
+export function copyWriteFlags<Target extends object>(source: WriteFlags, target: Target & WriteFlags): Target {
+  if (source.keepsTtl === true) target.keepsTtl = true;
+  return target;
+}

@@ -1,0 +1,33 @@
+/**
+ * Goal: each row of the table of request options is complete. What the table cannot derive, the .proto files and the
+ * functions of write-flags.ts, agrees with it, so that no layer drops an option silently.
+ */
+import test from '#ava';
+import { writeOperation } from '../../../../src/client/core/index.js';
+import { headersByField, requestOptions, writeFlagOptions } from '../../../../src/protocol/operations/index.js';
+import { messages } from '../../../../src/protocol/proto/index.js';
+import { copyWriteFlags, hasWriteFlags, OperationKind } from '../../../../src/protocol/wire/index.js';
+
+test('every option of the NATS API has a field in service.proto, and a header unless it is a condition', (t) => {
+  for (const { name, field, header, isCondition } of requestOptions) {
+    if (field === undefined) continue;
+    t.true(field in messages.KvRequest.prototype, name);
+    t.true(header !== undefined || isCondition === true, name);
+  }
+  t.is(new Set(headersByField.values()).size, headersByField.size, 'no two fields share a header');
+});
+
+test('every write flag is set in the operation, detected and copied', (t) => {
+  t.false(hasWriteFlags(writeOperation(OperationKind.Put, 1 as never, 'k', 'v', {})));
+  for (const { name, wireField } of writeFlagOptions) {
+    const operation = writeOperation(OperationKind.Put, 1 as never, 'k', 'v', { [name]: true });
+    t.true(hasWriteFlags(operation), name);
+    t.deepEqual(copyWriteFlags(operation, {}), { [wireField]: true }, name);
+  }
+});
+
+test('every write flag is a field of each message of kv.proto that carries a write', (t) => {
+  for (const { name, wireField } of writeFlagOptions)
+    for (const message of ['Operation', 'Command', 'TransactionOperation'] as const)
+      t.true(wireField in messages[message].prototype, `${name} in ${message}`);
+});

@@ -121,17 +121,6 @@ export const helpGroups: readonly HelpGroup[] = groups.map(([title, entries]) =>
 
 const catalogue: ReadonlyMap<string, CommandLoader> = new Map(groups.flatMap(([, entries]) => entries));
 
-const dataCommands = [...keyCommands, ...multiKeyCommands, ...leaseCommands]
-  .map(([name]) => name)
-  .concat(generatedCommandNames, 'bucket');
-
-/** Whether the arguments of this command and its subcommands are users' data, which may look like a request for help. */
-export const isDataCommand = (name: string): boolean => dataCommands.includes(name);
-
-const readCommands = ['get', 'mget', 'exists', 'ttl', 'history', 'members', 'keys', 'scan', 'count', 'watch'];
-
-export const isReadCommand = (name: string): boolean => readCommands.includes(name);
-
 export const isCommand = (commandName: string): boolean =>
   catalogue.has(commandName) || commandAliases.has(commandName);
 

@@ -3,7 +3,7 @@
  * with invalid arguments.
  */
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
-import { helpGroups, isCommand, isDataCommand, isReadCommand, loadCommands } from './catalogue.js';
+import { helpGroups, isCommand, loadCommands } from './catalogue.js';
 import { type CliCommand, type CommandGroup, commandNameOf, shortDescription, stringListArg } from './frame/command.js';
 import { commandIndexOf } from './frame/command-index.js';
 import { type CommandNode, commandNodeOf, matchCommand } from './frame/command-tree.js';
@@ -85,10 +85,9 @@ async function parseCommandLine(rawArgv: readonly string[]): Promise<ParsedComma
     isCompleting && commandIndex === argv.length - 1 ? undefined : argv[commandIndex],
   );
   const { path, end } = commandPathAt(argv, commandIndex, commands);
-  const name = path[0]?.names[0] ?? '';
-  const takesData = isDataCommand(name) && path.at(-1)?.usage !== '';
-  // `del help` may ask for help, so only a command that changes nothing reads it as a key.
-  const firstOperandIndex = isReadCommand(name) ? end : end + 1;
+  const topCommand = commands.find((command) => commandNodeOf(command).names[0] === path[0]?.names[0]);
+  const takesData = topCommand?.takesData === true && path.at(-1)?.usage !== '';
+  const firstOperandIndex = topCommand?.readsHelpAsData === true ? end : end + 1;
   const { visible: maskedArgv, operands } = isCompleting
     ? { visible: argv, operands: [] }
     : maskOperands(argv, takesData ? firstOperandIndex : argv.length);

@@ -10,5 +10,6 @@ import { rm } from './bucket/rm.js';
 export const bucket: CommandGroup = {
   name: 'bucket',
   describe: 'Create, list, configure and delete buckets',
+  takesData: true,
   commands: [ls, info, create, config, index, rm],
 };

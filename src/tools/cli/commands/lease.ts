@@ -9,5 +9,6 @@ import { show } from './lease/show.js';
 export const lease: CommandGroup = {
   name: 'lease',
   describe: 'Grant, renew, inspect and revoke leases',
+  takesData: true,
   commands: [ls, show, grant, renew, revoke],
 };

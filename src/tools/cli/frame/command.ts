@@ -4,7 +4,15 @@ import type { Argv } from './yargs.js';
 
 export type Arguments = Readonly<Record<string, unknown>>;
 
-export type CliCommand = {
+/** How the command line of a top-level command, with its subcommands, is read. */
+type OperandRules = {
+  /** The arguments are users' data, which may look like a request for help. */
+  readonly takesData?: true;
+  /** Even the first argument is data if it is `help`. Only for a command that changes nothing: `del help` may ask for help. */
+  readonly readsHelpAsData?: true;
+};
+
+export type CliCommand = OperandRules & {
   readonly command: string | readonly string[];
   readonly describe: string;
   readonly builder?: (parser: Argv) => Argv;
@@ -17,7 +25,7 @@ export type CliCommand = {
 };
 
 /** A group of subcommands whose name is not a command itself, such as `cluster` in `kvctl cluster status`. */
-export type CommandGroup = {
+export type CommandGroup = OperandRules & {
   readonly name: string;
   readonly describe: string;
   readonly commands: readonly CliCommand[];

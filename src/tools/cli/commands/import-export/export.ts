@@ -170,6 +170,7 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
 export const exportCommand: CliCommand = {
   command: 'export [file] [PREFIX]',
   describe: 'Export the keys of a bucket to a file; includes TTLs, and writes to standard output by default',
+  takesData: true,
   builder: (parser) =>
     withPrefix(
       parser.positional('file', {

@@ -452,6 +452,7 @@ async function runDryRun(
 export const importCommand: CliCommand = {
   command: 'import [file]',
   describe: 'Import keys from a file or JetStream bucket (reads standard input by default)',
+  takesData: true,
   builder: withImportOptions,
   run: runImport,
 };

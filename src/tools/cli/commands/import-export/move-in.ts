@@ -100,6 +100,7 @@ async function runMoveIn(
 export const moveInCommand: CliCommand = {
   command: 'move-in <name>',
   describe: 'Copy a JetStream bucket with its history and revisions; then compare both',
+  takesData: true,
   builder: (parser) =>
     withBucketName(parser)
       .option('follow', { type: 'boolean', describe: 'Keep copying new writes until Ctrl-C, and only then compare' })

@@ -10,6 +10,7 @@ import { readValue } from './key-writes.js';
 export const append: CliCommand = withWriteAdvice({
   command: 'append <key> [value]',
   describe: 'Append to the value of a key (reads standard input if no value is given)',
+  takesData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'append')
       .positional('key', { type: 'string', describe: 'The key; a missing key is created' })

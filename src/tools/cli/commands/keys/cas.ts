@@ -10,6 +10,7 @@ import { reportWritten } from './key-writes.js';
 export const cas: CliCommand = withWriteAdvice({
   command: 'cas <key> <value> [new]',
   describe: 'Compare and swap the value of a key: write only if the value or revision is as expected',
+  takesData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'cas', {
       conditions: ['ifRevision', 'ifAbsent'],

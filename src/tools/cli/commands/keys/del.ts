@@ -87,6 +87,7 @@ async function deleteByPrefix(context: Context, args: Arguments, prefix: string)
 export const del: CliCommand = withWriteAdvice({
   command: ['del [keys..]', 'rm', 'delete'],
   describe: 'Delete keys: by name, or all keys with a prefix',
+  takesData: true,
   builder: (parser) =>
     withRequestFlags(allowVariadic(parser), 'del', { conditions: ['ifRevision'] })
       .positional('keys', { ...variadicPositional, describe: 'The keys' })

@@ -9,6 +9,8 @@ import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../option
 export const exists: CliCommand = withReadAdvice({
   command: 'exists <key>',
   describe: 'Check whether a key exists',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'exists')
       .positional('key', { type: 'string', describe: 'The key' })

@@ -137,6 +137,8 @@ export function generateCommand(name: OperationName): CliCommand {
   return {
     command: `${name} <key>${operands}`,
     describe: summary,
+    takesData: true,
+    ...(isRead && argument === undefined && { readsHelpAsData: true }),
     builder(parser) {
       const withKey = parser.positional('key', { type: 'string', describe: 'The key' });
       const withPositionals = withOperands(withKey, description);

@@ -10,6 +10,8 @@ import { writeSiblings, writeValue } from '../../output/value-output.js';
 export const get: CliCommand = withReadAdvice({
   command: 'get <key>',
   describe: 'Get the value of a key',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'get')
       .positional('key', { type: 'string', describe: 'The key' })

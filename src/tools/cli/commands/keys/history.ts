@@ -30,6 +30,8 @@ const lineOf = (context: Context, { revision, op, value, purged }: KeptVersion):
 export const history: CliCommand = withReadAdvice({
   command: 'history <key>',
   describe: 'List the retained versions of a key; oldest first',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'history', { help: { revision: 'Only versions up to this revision' } })
       .positional('key', { type: 'string', describe: 'The key' })

@@ -42,6 +42,7 @@ async function withCurrentValue(context: Context, key: Buffer, refusal: unknown)
 export const incr: CliCommand = withWriteAdvice({
   command: 'incr <key> [by]',
   describe: 'Increment an integer value and print the result',
+  takesData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'incr')
       .positional('key', { type: 'string', describe: 'The key; a missing key starts at 0' })

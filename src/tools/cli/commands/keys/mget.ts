@@ -12,6 +12,8 @@ import { formatKeyCell, formatRevisionCell, formatValueCell } from '../../output
 export const mget: CliCommand = {
   command: 'mget <keys..>',
   describe: 'Get the values of several keys',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'get', { without: ['revision'] })
       // Without this, yargs keeps only the last positional argument.

@@ -63,6 +63,7 @@ async function putSeveral(context: Context, args: Arguments, operands: readonly 
 export const put: CliCommand = withWriteAdvice({
   command: ['put <key> [value] [more..]', 'set'],
   describe: 'Set the value of one or more keys (reads standard input if no value is given)',
+  takesData: true,
   builder: (parser) =>
     withRequestFlags(allowVariadic(parser), 'put')
       .positional('key', { type: 'string', describe: 'The key' })

@@ -26,6 +26,7 @@ function notRevertibleError({ versions }: HistoryResult, revision: number, bucke
 export const revert: CliCommand = withWriteAdvice({
   command: 'revert <key> <revision>',
   describe: 'Restore an older value of a key: writes it as a new version, also if the key was deleted',
+  takesData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'put', { without: ['requestId', 'lease'], needsLeader: true })
       .positional('key', { type: 'string', describe: 'The key' })

@@ -11,6 +11,7 @@ import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../optio
 export const touch: CliCommand = withWriteAdvice({
   command: 'touch <key>',
   describe: 'Set or remove the TTL of a key',
+  takesData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'touch', { help: { ttlMs: 'New TTL, counted from now (10s, 5m, 1h)' } })
       .positional('key', { type: 'string', describe: 'The key' })

@@ -1,6 +1,6 @@
 /** kvctl ttl: prints the remaining TTL of a key. */
 
-import { isRingraftError } from '../../../../base/index.js';
+import { durationUnits, isRingraftError } from '../../../../base/index.js';
 import { formatAge } from '../../../../base/text/index.js';
 import { type KeyClient, withLifetimes } from '../../../../client/core/index.js';
 import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
@@ -10,12 +10,7 @@ import type { Context } from '../../frame/context.js';
 import { keyFields, metadataFields, reportMissing, warnIfStale } from '../../options/key-options.js';
 import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
 
-const units = [
-  ['d', 86_400_000],
-  ['h', 3_600_000],
-  ['m', 60_000],
-  ['s', 1000],
-] as const;
+const units = ['d', 'h', 'm', 's'].map((unit) => [unit, durationUnits[unit] as number] as const);
 
 /** Rounds to two units, so that a TTL of two hours is not shown as one hour a moment after it was set. */
 function formatRemaining(ms: number): string {
@@ -56,6 +51,8 @@ async function describeKeyWithoutTtl(context: Context, client: KeyClient, key: B
 export const ttl: CliCommand = withReadAdvice({
   command: 'ttl <key>',
   describe: 'Get the remaining TTL of a key',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withRequestFlags(parser, 'ttl')
       .positional('key', { type: 'string', describe: 'The key' })

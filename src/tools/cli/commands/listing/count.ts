@@ -12,6 +12,8 @@ import { snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js
 export const count: CliCommand = withReadAdvice({
   command: 'count [PREFIX]',
   describe: 'Count keys: all keys of a bucket, or those with a prefix',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withRangeOptions(withFilter(withPrefix(parser)))
       .option('available', availableOption)

@@ -58,6 +58,7 @@ function optionsOf(context: Context, args: Arguments): FindOptions {
 export const find: CliCommand = withReadAdvice({
   command: 'find <conditions..>',
   describe: 'Query a secondary index',
+  takesData: true,
   builder: (parser) =>
     parser
       // Without this, yargs keeps only the last positional argument.

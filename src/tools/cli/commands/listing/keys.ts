@@ -7,6 +7,8 @@ import { listKeys, withListingOptions } from './list-keys.js';
 export const keys: CliCommand = withReadAdvice({
   command: 'keys [PREFIX]',
   describe: 'List keys without their values',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withListingOptions(parser)
       .example('$0 keys user/', 'list the keys with the prefix user/')

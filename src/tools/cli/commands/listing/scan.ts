@@ -7,6 +7,8 @@ import { listKeys, withListingOptions } from './list-keys.js';
 export const scan: CliCommand = withReadAdvice({
   command: ['scan [PREFIX]', 'ls'],
   describe: 'List keys and values in key order',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withListingOptions(parser)
       .option('keys-only', { alias: 'k', type: 'boolean', describe: 'Print only the keys' })

@@ -12,6 +12,7 @@ import { holdUntilInterrupted, lockDeps, parseLockOptions, releaseQuietly, withL
 export const elect: CliCommand = {
   command: 'elect <name> [value]',
   describe: 'Campaign in a leader election, or show the leader; with a value, lead until Ctrl-C',
+  takesData: true,
   builder: (parser) =>
     withLockOptions(parser)
       .positional('name', { type: 'string', describe: 'Election name' })

@@ -15,6 +15,7 @@ import {
 export const lock: CliCommand = {
   command: 'lock <name> [words..]',
   describe: 'Run a command while holding a lock; waiters acquire it in arrival order',
+  takesData: true,
   builder: (parser) =>
     withLockOptions(allowVariadic(parser))
       .positional('name', { type: 'string', describe: 'Lock name' })

@@ -58,6 +58,7 @@ async function readInput(context: Context, file: string | undefined): Promise<Bu
 export const txn: CliCommand = {
   command: 'txn [file]',
   describe: 'Run an atomic if/then/else transaction',
+  takesData: true,
   builder: (parser) =>
     withOptionFlag(parser, 'requestId')
       .positional('file', {

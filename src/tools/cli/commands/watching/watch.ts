@@ -131,6 +131,8 @@ async function run(context: Context, args: Arguments): Promise<number> {
 export const watch: CliCommand = {
   command: 'watch [PREFIX]',
   describe: 'Watch keys for changes: prints the current keys first, and runs until Ctrl-C',
+  takesData: true,
+  readsHelpAsData: true,
   builder: (parser) =>
     withFilter(withPrefix(parser))
       .option('key', { type: 'string', requiresArg: true, describe: 'Watch only this key' })

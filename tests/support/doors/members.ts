@@ -13,7 +13,9 @@ export function membersOf(folder: string, name: string): readonly string[] {
   const declaration = new RegExp(`^(?:export )?(?:abstract )?class ${name}\\b(.*)\\n([\\s\\S]*?)^}`, 'm');
   const [, heading = '', body] =
     directories
-      .flatMap((directory) => readdirSync(directory).map((file) => join(directory, file)))
+      .flatMap((directory) =>
+        readdirSync(directory, { recursive: true, encoding: 'utf8' }).map((file) => join(directory, file)),
+      )
       .filter((file) => file.endsWith('.ts'))
       .map((file) => declaration.exec(readFileSync(file, 'utf8')))
       .find((match) => match !== null) ?? [];

@@ -62,11 +62,11 @@ function compareClasses({ direct, admin }: DoorCluster['doors']): SurfaceCompari
     ['client/nats-kv', 'Kvm', [], 'open create list'],
     [
       'client/nats-kv',
-      'Bucket',
+      'KvBucket',
       [],
       'create update put get delete purge remove purgeBucket purgeDeletes keys history watch status close destroy bucket',
     ],
-    ['client/nats-kv', 'Iteration', [], 'stop getProcessed getPending getReceived asyncIterator'],
+    ['client/nats-kv', 'LazyQueuedIterator', [], 'stop getProcessed getPending getReceived asyncIterator'],
   ];
   return rows.map(([folder, name, modelledNames, otherMembers]) => ({
     what: `members of ${name} in src/${folder}`,

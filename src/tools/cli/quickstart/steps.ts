@@ -94,7 +94,7 @@ export type CasOutcome = { readonly revision: number; readonly conflictRevision:
 export async function compareAndSwap({ client }: TourStage, bucket: string, record: DataRecord): Promise<CasOutcome> {
   const original = await client.get(bucket, record.key);
   if (original === undefined) throw new CheckFailed(`${record.key} is missing`);
-  const changedValue = JSON.stringify({ ...JSON.parse(record.value), changedValue: true });
+  const changedValue = JSON.stringify({ ...JSON.parse(record.value), changed: true });
   const { revision } = await client.put(bucket, record.key, changedValue, { ifRevision: original.revision });
   check(revision > original.revision, 'a write did not increase the revision');
   let conflictRevision: number | undefined;

@@ -28,7 +28,13 @@ export type { ManyKeys, ManyMethods } from './client/core/many-methods.js';
 export type { Method } from './client/core/methods.js';
 export type { TakenOptions } from './client/core/options/accepted-options.js';
 export type { ScanLevel } from './client/core/options/option-descriptions.js';
-export type { AnswerBody, Described, DescriptionOf, OperationDescription, Taken } from './client/core/released-types.js';
+export type {
+  AnswerBody,
+  Described,
+  DescriptionOf,
+  OperationDescription,
+  Taken,
+} from './client/core/released-types.js';
 export type { OpenSnapshots, Tell } from './client/core/scans/open-snapshots.js';
 export type { ScanHooks } from './client/core/scans/scan-hooks.js';
 export type { FieldsOfPart } from './client/core/transactions/fields.js';

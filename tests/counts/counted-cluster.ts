@@ -158,7 +158,6 @@ async function startNode(
     pending: pendingLimits,
   });
   // This happens once in a node's life, and is no cost of the workload that happens to trigger it.
-  // biome-ignore lint/complexity/useLiteralKeys: both members are private.
   store['changeRing']['allocateFullSize']();
   const nodeMetadata = new NodeMetadata(engine, clock);
   const bus = network.connect('node');

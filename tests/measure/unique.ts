@@ -37,8 +37,8 @@ const statNames = ['nodes', 'client', 'nats', 'entries', 'syncs', 'reads', 'look
 /** Processor time is in microseconds. */
 type WriteStats = Record<(typeof statNames)[number], number>;
 
-const buildStats = (valueOf: (name: keyof WriteStats) => number): WriteStats =>
-  Object.fromEntries(statNames.map((name) => [name, valueOf(name)])) as WriteStats;
+const buildStats = (statOf: (name: keyof WriteStats) => number): WriteStats =>
+  Object.fromEntries(statNames.map((name) => [name, statOf(name)])) as WriteStats;
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, value) => total + value, 0);
 

@@ -35,8 +35,8 @@ const maxExtraSeeds = 40;
 /** The second seed, and one in this many after it, is run twice to prove that a seed is always the same run. */
 const repeatEvery = 25;
 
-export const sum = <Result>(results: readonly Result[], valueOf: (result: Result) => number): number =>
-  results.reduce((total, result) => total + valueOf(result), 0);
+export const sum = <Result>(results: readonly Result[], amountOf: (result: Result) => number): number =>
+  results.reduce((total, result) => total + amountOf(result), 0);
 
 /** How many of these kinds of fault no run has injected. */
 export const missingKindCount = (results: readonly SeedResult[], kinds: readonly string[]): number =>

@@ -3,13 +3,7 @@
  * transferred, and the nodes read no large one. Like every scan, it is not a snapshot.
  */
 import { type Clock, hasCode, unavailableCodes } from '../../base/index.js';
-import {
-  type RingraftClient,
-  timeLeft,
-  type ScanItem,
-  type ScanOptions,
-  withSizes,
-} from '../core/index.js';
+import { type RingraftClient, type ScanItem, type ScanOptions, timeLeft, withSizes } from '../core/index.js';
 
 export type BucketSize = {
   /** The number of keys that a scan lists. Deleted and expired keys do not count. */

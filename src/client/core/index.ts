@@ -98,11 +98,11 @@ export {
 } from './scans/scan-bounds.js';
 export {
   inBulk,
+  inSnapshot,
   onPassed,
-  timeLeft,
   type ScanHooks,
   scanTimeoutError,
-  inSnapshot,
+  timeLeft,
   withLifetimes,
   withSizes,
 } from './scans/scan-hooks.js';

@@ -3,12 +3,7 @@ import { mapKey, optionKinds, RingraftError, refuseOptions } from '../../base/in
 import { KeyMethods } from './key-methods.js';
 import { type Method, methods } from './methods.js';
 import { toBytes } from './operation-builder.js';
-import {
-  checkedBulkOptions,
-  checkedPair,
-  checkList,
-  noOptions,
-} from './options/accepted-options.js';
+import { checkedBulkOptions, checkedPair, checkList, noOptions } from './options/accepted-options.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
   BatchOperation,

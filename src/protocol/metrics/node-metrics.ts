@@ -226,9 +226,9 @@ function collectShardMetrics(shards: readonly ShardStatus[], { gauge }: MetricSi
     'Shards led by this node that have an unresponsive replica',
     ({ silentReplicas = 0 }) => silentReplicas > 0,
   );
-  const gaugePerShard = (name: string, help: string, valueOf: (shard: ShardStatus) => number | null): void => {
+  const gaugePerShard = (name: string, help: string, gaugeOf: (shard: ShardStatus) => number | null): void => {
     for (const shard of shards) {
-      const gaugeValue = valueOf(shard);
+      const gaugeValue = gaugeOf(shard);
       if (gaugeValue !== null) gauge(`shard_${name}`, help, gaugeValue, { shard: String(shard.shardId) });
     }
   };

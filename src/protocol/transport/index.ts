@@ -3,6 +3,7 @@ export { formatHeaders } from './connections/nats-headers.js';
 export { CredentialCheck, tlsServersOf } from './credentials/credential-check.js';
 export { CredentialWatch } from './credentials/credential-watch.js';
 export { LoginReloader } from './credentials/login-reloader.js';
+export type { Secret } from './credentials/secret-values.js';
 export { ackedStreamName, Inbox, isNoResponders, missingPartsMessage, streamCaptureMessage } from './inbox.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream/jetstream-bucket.js';
 export { isMarkerMessage, lifetimeMsOf, ownTtlMsOf, type StreamTtl } from './jetstream/jetstream-messages.js';
@@ -29,4 +30,3 @@ export { type NatsOptions, natsLoginOptions, natsOptionNames } from './nats-opti
 export { gather, request } from './request-reply.js';
 export { overlapsSubject } from './subject-patterns.js';
 export { connectWire, movableLanesOf, routeWatcherOf } from './wire-client/wire-bus.js';
-export type { Secret } from './credentials/secret-values.js';

@@ -100,7 +100,8 @@ export class StoreSimulation implements Simulation {
 
   /** Starts the checks that run continuously. */
   private startContinuousChecks(): void {
-    const { world, sites } = this;
+    const { sites } = this;
+    const world = this.world;
     const check = (): void => {
       for (const { eras, cluster } of sites) eras.settle(cluster);
       this.load.leases.checkHolders();
@@ -176,7 +177,8 @@ export class StoreSimulation implements Simulation {
   }
 
   get counts(): Partial<SimRunCounts> {
-    const { sites, state: run } = this;
+    const { sites } = this;
+    const run = this.state;
     const injected = new Map<string, number>([...this.operator.completedActions, ...run.mistakeCounts]);
     for (const injector of sites.flatMap(({ injectors }) => injectors))
       for (const [kind, count] of injector.injectedCounts) injected.set(kind, (injected.get(kind) ?? 0) + count);

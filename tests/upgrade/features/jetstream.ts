@@ -2,7 +2,7 @@
 import { connect, type KvEntry, StorageType } from 'nats';
 import { collect } from '../../support/collect.js';
 import { operationTimeoutMs } from '../doors.js';
-import { type FeatureScenario } from './feature.js';
+import type { FeatureScenario } from './feature.js';
 
 export const jetstreamDomain = 'store';
 

@@ -12,7 +12,6 @@ import {
   type KeyClient,
   noticeTimeoutMs,
   type OpenSnapshots,
-  timeLeft,
   removeAbortListener,
   type ScanBounds,
   type ScanItem,
@@ -23,6 +22,7 @@ import {
   scanOptions,
   scanTimeoutError,
   startEagerly,
+  timeLeft,
   toScanItem,
   withLifetimes,
 } from '../../core/index.js';

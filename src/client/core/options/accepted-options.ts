@@ -31,12 +31,7 @@ import {
 } from '../../../protocol/operations/index.js';
 import { natsOptionNames } from '../../../protocol/transport/index.js';
 import type { BatchOperation, ReadOptions, WriteOptions } from '../types.js';
-import {
-  callOptionKinds,
-  connectOptionKinds,
-  findOptionKinds,
-  scanOptionKinds,
-} from './option-descriptions.js';
+import { callOptionKinds, connectOptionKinds, findOptionKinds, scanOptionKinds } from './option-descriptions.js';
 import { clientOptionKinds, describeOptions } from './request-option-kinds.js';
 
 /** The shared default for calls without options. Comparing with it skips validation. */

@@ -2,7 +2,7 @@
 import { checkedOptions, type KnownOptions } from '../../../base/index.js';
 import { type Abortable, abortSignal } from '../core-client.js';
 import { type CaptureMode, captureFields } from '../options/capture.js';
-import { timeLeft, type ScanHooks } from './scan-hooks.js';
+import { type ScanHooks, timeLeft } from './scan-hooks.js';
 
 /** Throws BAD_REQUEST. */
 export function captureRange<Options extends object>(

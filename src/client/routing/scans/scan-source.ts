@@ -31,12 +31,12 @@ import {
 import {
   avoidDownNodeMs,
   boundsAfter,
+  type inSnapshot,
   maxHops,
   refusalBackoff,
   type ScanBounds,
   type ScanHooks,
   scanTimeoutError,
-  type inSnapshot,
   sweepIntervalMs,
 } from '../../core/index.js';
 import type { NodeShards, RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';

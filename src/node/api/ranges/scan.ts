@@ -2,10 +2,10 @@
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import {
   onPassed,
-  timeLeft,
   resumedAfter,
   type ScanItem,
   type ScanOptions,
+  timeLeft,
   withSizes,
 } from '../../../client/core/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';

@@ -1,5 +1,5 @@
 /** A request to a leaderless bucket as its coordinator sees it, and the builders of its responses. */
-import { type BucketId, type ErrorCode } from '../../../base/index.js';
+import type { BucketId, ErrorCode } from '../../../base/index.js';
 import {
   blankResult,
   ConsistencyLevel,

@@ -161,7 +161,9 @@ export class DotKeyMap {
   keepRecent(chunk: DotChunk): void {
     const lastChunk = this.retainedChunks.at(-1);
     if (lastChunk !== undefined && lastChunk.size + chunk.size <= maxJoinedDots) {
-      chunk.forEach((actor, counter, key) => lastChunk.add(actor, counter, key));
+      chunk.forEach((actor, counter, key) => {
+        lastChunk.add(actor, counter, key);
+      });
     } else this.retainedChunks.push(chunk);
     this.recentDotCount += chunk.size;
     while (this.recentDotCount > this.maxRecentDots && this.retainedChunks.length > 1) {

@@ -26,11 +26,11 @@ import {
 import type { BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMap, type SentSnapshot, snapshotSubject } from '../../../protocol/wire/index.js';
 import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
-import {
-  type LeaderlessStore,
-  type SnapshotFiles,
-  type SnapshotPreload,
-  type StateMachine,
+import type {
+  LeaderlessStore,
+  SnapshotFiles,
+  SnapshotPreload,
+  StateMachine,
 } from '../../../storage/state-machine/index.js';
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { RaftGroup } from '../groups/group.js';

@@ -29,13 +29,13 @@ const dataViews = new Map([
 
 function CurrentView({ view, query, polls }: PageAddress & { readonly polls: PollState }) {
   const { cluster } = polls;
-  const DataView = dataViews.get(view);
-  if (cluster === undefined || DataView === undefined) return <ClusterView {...polls} />;
+  const SelectedView = dataViews.get(view);
+  if (cluster === undefined || SelectedView === undefined) return <ClusterView {...polls} />;
   const { buckets } = cluster;
   return (
     <>
       <HealthBanner polls={polls} isBrief />
-      <DataView buckets={buckets} query={query} />
+      <SelectedView buckets={buckets} query={query} />
     </>
   );
 }

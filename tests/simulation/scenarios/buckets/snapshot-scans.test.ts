@@ -5,7 +5,7 @@
 
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../../../src/base/index.js';
-import { type ScanItem, type ScanOptions, inSnapshot } from '../../../../src/client/core/index.js';
+import { inSnapshot, type ScanItem, type ScanOptions } from '../../../../src/client/core/index.js';
 import { snapshotsOf } from '../../../../src/client/routing/index.js';
 import { maxPausedFraction, maxPauseMs } from '../../../../src/node/multiraft/backups/scan-pauses.js';
 import {

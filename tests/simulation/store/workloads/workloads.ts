@@ -209,7 +209,8 @@ export class StoreWorkloads implements Workload {
   }
 
   async check(): Promise<void> {
-    const { run, survivors, finalChecks } = this;
+    const { run, survivors } = this;
+    const finalChecks = this.finalChecks;
     this.writeOrder?.checkFinalState();
     for (const load of this.overlapLoads) load.checkFinalState();
     this.writes.checkFinalState();

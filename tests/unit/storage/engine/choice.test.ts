@@ -15,7 +15,10 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 const engineModule = pathToFileURL(join(packageRoot(), 'dist', 'src', 'storage', 'engine', 'index.js')).href;
 
 /** Returns the result of `chooseEngine`, or its error message, in a process without RocksDB. */
-function chosenWithoutRocksdb(asked: EngineType | undefined, path: string): { type?: string; rocksdbLoadError?: string } | string {
+function chosenWithoutRocksdb(
+  asked: EngineType | undefined,
+  path: string,
+): { type?: string; rocksdbLoadError?: string } | string {
   const program = `import { chooseEngine } from ${JSON.stringify(engineModule)};
     const said = await chooseEngine(${JSON.stringify(asked)}, [${JSON.stringify(path)}]).catch(({ message }) => message);
     console.log(JSON.stringify(said));`;
@@ -43,7 +46,10 @@ test('without a configured engine a state keeps the one that wrote it, and a new
 test('if RocksDB does not load, a new state gets the other engine and the reason is reported', (t) =>
   inDirectory('choice', async (directory) => {
     t.like(chosenWithoutRocksdb(undefined, join(directory, 'new')), { type: 'classic-level' });
-    t.regex(JSON.stringify(chosenWithoutRocksdb(undefined, join(directory, 'new'))), /"rocksdbLoadError":"No native build/);
+    t.regex(
+      JSON.stringify(chosenWithoutRocksdb(undefined, join(directory, 'new'))),
+      /"rocksdbLoadError":"No native build/,
+    );
   }));
 
 test('a RocksDB build that the system cannot load is reported as the reason', (t) =>

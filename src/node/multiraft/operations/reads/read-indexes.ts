@@ -13,7 +13,7 @@
  *    such a lock resolved.
  */
 
-import { type NodeId, type ShardId } from '../../../../base/index.js';
+import type { NodeId, ShardId } from '../../../../base/index.js';
 import type { BusMessage, BusRuntime, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,

@@ -147,8 +147,7 @@ export class LocalReplicaReads {
     if (raft.appliedIndex < atLeastIndex || (isHiddenByLock && atLeastIndex > 0)) {
       // The session's `atLeastIndex` may come from the other child of a split, and this shard may never reach it. The
       // leader has all the data anyway.
-      if (raft.isLeader && this.deps.store.positionOf(shardId).storedArc !== undefined)
-        return 'needs confirmation';
+      if (raft.isLeader && this.deps.store.positionOf(shardId).storedArc !== undefined) return 'needs confirmation';
       // `atLeastIndex` may also come from a history that was rolled back. The leader confirms its leadership and
       // answers.
       if (raft.isLeader && atLeastIndex > raft.lastIndex) return 'needs confirmation';

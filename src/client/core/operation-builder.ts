@@ -195,7 +195,7 @@ export function checkedTtlMs(ttlMs: number | undefined): number {
   return ttlMs;
 }
 
-/** `OldValues.prepare` later lowers the limit to what fits into a message. */
+/** `OldValueWrites.prepare` later lowers the limit to what fits into a message. */
 function checkedOldValueBytes(bytes = Number.MAX_SAFE_INTEGER): number {
   if (Number.isSafeInteger(bytes) && bytes > 0) return bytes;
   throw new RingraftError('BAD_REQUEST', `maxOldValueBytes must be a positive integer, not ${bytes}`);

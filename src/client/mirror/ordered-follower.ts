@@ -132,7 +132,7 @@ export class OrderedFollower {
     this.writer = randomId(deps.random).toString('hex');
   }
 
-  /** Runs until the signal is aborted. Rejects like `Follower.run`, and with `MirrorRenewingError`. */
+  /** Runs until the signal is aborted. Rejects like `MirrorFollower.run`, and with `MirrorRenewingError`. */
   async run(signal: AbortSignal): Promise<void> {
     this.signal = signal;
     const since = await this.takeOver();

@@ -47,7 +47,7 @@ const stepsPerUnusedSubject = 2;
 const inUseSteps = 240;
 
 export class QueueSubscriptions {
-  /** See `Presence.subjects`. */
+  /** See `ConnectionPresence.subjects`. */
   checksum = 0;
   private readonly entries = new Set<QueueSubscriptionEntry>();
   private plan: SubscriptionPlan = { role: 'member', usesLeaf: false, buckets: [] };

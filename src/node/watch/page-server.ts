@@ -65,7 +65,7 @@ export class PageServer {
     readAdmission.close(page && this.send(page, message, events.count > 0, waiters));
   }
 
-  /** Returns the results of `ResponseSink.answer`. */
+  /** Returns the results of `ResponseSink.respond`. */
   private send(
     page: WatchSourcePage,
     message: unknown,

@@ -143,7 +143,7 @@ export class ReadAdmission {
 
   /**
    * Releases the request's admission slots once the response has been sent. `pendingSends` holds the results of
-   * `ResponseSink.answer`.
+   * `ResponseSink.respond`.
    */
   close(pendingSends: readonly unknown[] = []): void {
     if (this.isClosed) return;

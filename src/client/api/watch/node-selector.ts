@@ -44,7 +44,7 @@ export class WatchNodeSelector {
 
   constructor(private readonly deps: RetryDeps) {}
 
-  /** Rejects like `LongPolls.ask`. */
+  /** Rejects like `LongPolls.request`. */
   async requestPage(createCall: CallFactory, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
     try {
       const page = await (this.failedSearches > 0

@@ -58,7 +58,7 @@ export function conflictError(revision: number, message = ''): ConflictError {
   return new ConflictError(message || `the condition does not hold: ${keyStateText}`, revision);
 }
 
-/** The error for a final response. Call it after `Attempts.end` has removed the answered attempt. */
+/** The error for a final response. Call it after `OperationAttempts.end` has removed the answered attempt. */
 export function errorOfResult(pending: PendingOperation, result: OperationResult): RingraftError {
   const code = errorCodeOf(result.code);
   const mayHaveHappened = pending.isWrite && (result.maybeHappened || pending.isUncertain);

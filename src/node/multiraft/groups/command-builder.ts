@@ -115,7 +115,7 @@ export class CommandBuilder {
   private drafts: EntryDraft[] = [];
   /** The size of the key's batch at the end of the last entry. A command without a predecessor starts one. */
   private readonly tailBatch = { count: 0, bytes: 0, oldValueBytes: 0 };
-  /** See `OldValues.bytesFor`. */
+  /** See `OldValueBudget.estimateBytes`. */
   oldValueBytesOf: ((command: LogCommand) => number) | undefined;
 
   constructor(private readonly maxEntryBytes: number) {}

@@ -46,7 +46,10 @@ type Row = {
   readonly header?: string;
   /** The flag of kvctl. Absent: kvctl has none, or a global one. */
   readonly flag?: { readonly name: string; readonly alias?: string; readonly help: string };
-  /** The feature that the cluster must support before a client uses the option. */
+  /**
+   * The feature that the option needs. A client waits briefly for it. Only a write flag is then refused without further
+   * code: any other option needs a refusal in `prepareForLevel` and in the node's `retryLaterReason`.
+   */
   readonly feature?: Feature;
   /** The direct client takes null as absent. */
   readonly acceptsNull?: true;

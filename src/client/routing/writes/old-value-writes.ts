@@ -12,7 +12,7 @@ import { featureLevelOf, maxReturnedValueBytes, type Operation, OperationKind } 
 import { featureLevelError } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 
-export type OldValuesDeps = {
+export type OldValueWritesDeps = {
   readonly routes: RoutingTable;
   readonly maxPayloadBytes: () => number;
   /** Returns a new unique id: 8 bytes as a latin1 string. */
@@ -20,7 +20,7 @@ export type OldValuesDeps = {
 };
 
 export class OldValueWrites {
-  constructor(private readonly deps: OldValuesDeps) {}
+  constructor(private readonly deps: OldValueWritesDeps) {}
 
   /** Throws CONFIG if the cluster's feature level does not support such writes. */
   prepare(operation: Operation): void {

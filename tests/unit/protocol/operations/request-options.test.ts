@@ -4,6 +4,7 @@
  */
 import test from '#ava';
 import { writeOperation } from '../../../../src/client/core/index.js';
+import { isAllowedInTransaction } from '../../../../src/protocol/wire/nats-api/order-header.js';
 import { headersByField, requestOptions, writeFlagOptions } from '../../../../src/protocol/operations/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { copyWriteFlags, hasWriteFlags, OperationKind } from '../../../../src/protocol/wire/index.js';
@@ -30,4 +31,27 @@ test('every write flag is a field of each message of kv.proto that carries a wri
   for (const { name, wireField } of writeFlagOptions)
     for (const message of ['Operation', 'Command', 'TransactionOperation'] as const)
       t.true(wireField in messages[message].prototype, `${name} in ${message}`);
+});
+
+const optionsOf = (operation: string): readonly string[] =>
+  requestOptions
+    .filter(({ field }) => field !== undefined)
+    .filter(({ operations }) => typeof operations !== 'string' && operations.some((name) => name === operation))
+    .map(({ name }) => name);
+
+test('operations whose SDK methods share one description of options take the same options', (t) => {
+  const groups = ['incr append', 'getdel touch', 'add edit enable', 'remove disable'];
+  for (const [first = '', ...others] of groups.map((group) => group.split(' ')))
+    for (const other of others) t.deepEqual(optionsOf(other), optionsOf(first), `${other}: see sdk/options.ts`);
+});
+
+test('a login that may only send transactions cannot use an option that transactions lack', (t) => {
+  // `leaseRevision` has no effect without `lease`.
+  const harmless = ['leaseRevision'];
+  const operations = ['get', 'exists', 'put', 'del', 'incr', 'append', 'touch'];
+  for (const { name, type } of requestOptions) {
+    if (type === 'writeFlag' || harmless.includes(name)) continue;
+    for (const operation of operations.filter((candidate) => optionsOf(candidate).includes(name)))
+      t.false(isAllowedInTransaction(operation, { [name]: true }), `${name} of ${operation}`);
+  }
 });

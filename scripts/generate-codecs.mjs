@@ -69,7 +69,7 @@ const scalars = {
   enum: { wireType: 0, type: 'number', blank: '0', read: 'int32', write: 'number' },
   bool: { wireType: 0, type: 'boolean', blank: 'false', read: 'flag', write: 'flag' },
   double: { wireType: 1, type: 'number', blank: '0', read: 'double', write: 'double' },
-  bytes: { wireType: 2, type: 'Buffer', blank: 'emptyBytes', read: 'view', write: 'bytes' },
+  bytes: { wireType: 2, type: 'Buffer', blank: 'emptyBytes', read: 'bytesView', write: 'bytes' },
   string: { wireType: 2, type: 'string', blank: "''", read: 'text', write: 'text' },
   latin1: { wireType: 2, type: 'string', blank: "''", read: 'latin1', write: 'latin1' },
 };
@@ -99,7 +99,7 @@ const unsupported = (field) => new Error(`the generated codecs do not support th
 /** The size functions count one byte for the tag. */
 const addSize = ({ id }, bytes) => `size += ${id > 15 ? '1 + ' : ''}${bytes};`;
 
-const readNested = (statement) => `{ const outer = reader.enter(); ${statement}; reader.leave(outer); }`;
+const readNested = (statement) => `{ const outer = reader.enterMessage(); ${statement}; reader.leaveMessage(outer); }`;
 
 function scalarCode(field) {
   const { name } = field;
@@ -160,7 +160,7 @@ function listCode(field, isRoot) {
   const append = (item) => `const item = ${item}; ${push}`;
   if (field.type === 'bytes') {
     const write = `output.lengthField(${tag}, item.length); output.append(item);`;
-    return list('Buffer', 'item.length', write, `{ ${append('reader.view()')}; }`);
+    return list('Buffer', 'item.length', write, `{ ${append('reader.bytesView()')}; }`);
   }
   if (!(field.resolvedType instanceof protobuf.Type)) throw unsupported(field);
   const inner = field.resolvedType.name;

@@ -31,7 +31,7 @@ export function copyOfBytes(bytes: Uint8Array): Buffer {
 }
 
 /** Returns a string with one character per byte, for use as a `Map` key. It is not for display. */
-export const mapKey = (bytes: Buffer): string => bytes.toString('latin1');
+export const bytesToMapKey = (bytes: Buffer): string => bytes.toString('latin1');
 
 /** The smallest key greater than this one. */
 export const keyAfter = (key: Buffer): Buffer => Buffer.concat([key, Buffer.of(0)]);

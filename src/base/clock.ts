@@ -23,14 +23,14 @@ export const maxTimerMs = 2 ** 31 - 1;
 /** Chains timers for a delay above `maxTimerMs`. A delay of Infinity never fires. */
 function afterLongDelay(delayMs: number, action: () => void): Timer {
   const dueMs = performance.now() + delayMs;
-  let handle: NodeJS.Timeout;
+  let timeoutHandle: NodeJS.Timeout;
   const scheduleNext = (): void => {
     const remainingMs = dueMs - performance.now();
-    handle =
+    timeoutHandle =
       remainingMs > maxTimerMs ? setTimeout(scheduleNext, maxTimerMs) : setTimeout(action, Math.max(0, remainingMs));
   };
   scheduleNext();
-  return { cancel: () => clearTimeout(handle) };
+  return { cancel: () => clearTimeout(timeoutHandle) };
 }
 
 export const systemClock: Clock = {
@@ -38,8 +38,8 @@ export const systemClock: Clock = {
   wallMs: () => Date.now(),
   after(delayMs, action) {
     if (delayMs > maxTimerMs) return afterLongDelay(delayMs, action);
-    const handle = setTimeout(action, delayMs);
-    return { cancel: () => clearTimeout(handle) };
+    const timeoutHandle = setTimeout(action, delayMs);
+    return { cancel: () => clearTimeout(timeoutHandle) };
   },
   defer(action) {
     setImmediate(action);

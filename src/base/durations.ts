@@ -1,7 +1,7 @@
 /** Parses and formats human-readable durations. */
 
 /** Milliseconds per unit. */
-export const durationUnits: Readonly<Record<string, number>> = {
+export const msPerDurationUnit: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1000,
   m: 60_000,
@@ -11,7 +11,7 @@ export const durationUnits: Readonly<Record<string, number>> = {
 };
 
 /** The accepted spellings of each unit. */
-const unitNames: readonly (readonly [unit: string, names: RegExp])[] = [
+const unitSpellings: readonly (readonly [unit: string, names: RegExp])[] = [
   ['ms', /^(ms|msecs?|millis|milliseconds?)$/],
   ['s', /^(s|secs?|seconds?)$/],
   ['m', /^(m|mins?|minutes?)$/],
@@ -33,9 +33,9 @@ export function tryParseDuration(text: string): number | undefined {
     const [, amount, unitName = ''] = durationPartPattern.exec(text) ?? [];
     // A single letter is case-sensitive, because M could mean months.
     const normalizedUnit = unitName.length === 1 ? unitName : unitName.toLowerCase();
-    const unit = unitNames.find(([, spellingPattern]) => spellingPattern.test(normalizedUnit))?.[0];
+    const unit = unitSpellings.find(([, spellingPattern]) => spellingPattern.test(normalizedUnit))?.[0];
     if (unit === undefined) return undefined;
-    totalMs += Number(amount) * (durationUnits[unit] as number);
+    totalMs += Number(amount) * (msPerDurationUnit[unit] as number);
   }
   return text === '' ? undefined : totalMs;
 }
@@ -72,6 +72,6 @@ export function parseMessageTtl(text: string): number | undefined {
 /** Formats exactly, in the largest unit that divides the duration: `1m`, `90s`, `1500ms`. */
 export function formatDuration(ms: number): string {
   const unit =
-    ['d', 'h', 'm', 's'].find((unitName) => ms > 0 && ms % (durationUnits[unitName] as number) === 0) ?? 'ms';
-  return `${ms / (durationUnits[unit] as number)}${unit}`;
+    ['d', 'h', 'm', 's'].find((unitName) => ms > 0 && ms % (msPerDurationUnit[unitName] as number) === 0) ?? 'ms';
+  return `${ms / (msPerDurationUnit[unit] as number)}${unit}`;
 }

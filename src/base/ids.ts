@@ -30,19 +30,19 @@ export const nodeId = (text: string): NodeId => {
   return text;
 };
 
-const integerId = (value: number, max: number, idKind: string): number => {
+const checkedIntegerId = (value: number, max: number, idKind: string): number => {
   if (!Number.isInteger(value) || value < 0 || value > max) throw new RangeError(`invalid ${idKind}: ${value}`);
   return value;
 };
 
-export const shardId = (value: number): ShardId => integerId(value, 0xffff, 'shard id') as ShardId;
+export const shardId = (value: number): ShardId => checkedIntegerId(value, 0xffff, 'shard id') as ShardId;
 /** The shard that stores the cluster map. Data shards are numbered from 1. */
 export const systemShardId = 0 as ShardId;
 /** The bucket of the system shard. User buckets are numbered from 1. */
 export const systemBucketId = 0 as BucketId;
-export const replicaId = (value: number): ReplicaId => integerId(value, 0xffff_ffff, 'replica id') as ReplicaId;
+export const replicaId = (value: number): ReplicaId => checkedIntegerId(value, 0xffff_ffff, 'replica id') as ReplicaId;
 /** Replicas created at bootstrap have small ids. Random ids start here, so the two never collide. */
 const minRandomReplicaId = 0x1_0000;
 export const randomReplicaId = (random: { nextU32(): number }): ReplicaId =>
   (minRandomReplicaId + (random.nextU32() % (0xffff_ffff - minRandomReplicaId))) as ReplicaId;
-export const bucketId = (value: number): BucketId => integerId(value, 0xffff, 'bucket id') as BucketId;
+export const bucketId = (value: number): BucketId => checkedIntegerId(value, 0xffff, 'bucket id') as BucketId;

@@ -17,7 +17,7 @@ export type CompactTimestamp = number;
 
 const ticksPerMs = 16;
 const firstBoundTicks = 4;
-const firstBoundBits = 2;
+const firstBoundTicksLog2 = 2;
 const boundCount = 17;
 
 export const latencyBoundsMs: readonly number[] = Array.from(
@@ -40,7 +40,7 @@ export class FixedLatencyHistogram {
   record(start: CompactTimestamp, now: CompactTimestamp): void {
     const elapsedTicks = ticksBetween(start, now);
     this.sumTicks += elapsedTicks;
-    const uncappedIndex = elapsedTicks <= firstBoundTicks ? 0 : 32 - Math.clz32(elapsedTicks - 1) - firstBoundBits;
+    const uncappedIndex = elapsedTicks <= firstBoundTicks ? 0 : 32 - Math.clz32(elapsedTicks - 1) - firstBoundTicksLog2;
     const index = Math.min(uncappedIndex, boundCount);
     this.counts[index] = (this.counts[index] as number) + 1;
   }

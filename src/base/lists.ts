@@ -25,13 +25,13 @@ export function append<Item>(list: Item[], items: Iterable<Item>): void {
  * Like `push`, but replaces an empty list, so the caller must keep the result. For the hot path, where most lists get
  * one item: V8 reserves 17 slots on the first `push`.
  */
-export function withItem<Item>(list: Item[], item: Item): Item[] {
+export function pushOrCreate<Item>(list: Item[], item: Item): Item[] {
   if (list.length === 0) return [item];
   list.push(item);
   return list;
 }
 
-/** Returns the list without its first items. As with `withItem`, that may be a new list, so the caller must keep it. */
+/** Returns the list without its first items. As with `pushOrCreate`, that may be a new list, so the caller must keep it. */
 export function withoutFirst<Item>(list: Item[], count: number): Item[] {
   if (count >= list.length) return [];
   list.splice(0, count);

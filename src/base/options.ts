@@ -184,16 +184,16 @@ export function checkedOptions<Options extends object>(options: Options, spec: K
 }
 
 /** Ignoring these changes how long a call may take, but not its result. */
-export const deadlineOptions = ['timeout', 'timeoutMs', 'signal'];
+export const deadlineOptionNames = ['timeout', 'timeoutMs', 'signal'];
 
 /**
  * For a method that takes no options: throws BAD_REQUEST if one of its surplus arguments is an object with an option that is
  * not `ignoredNames`. Other surplus arguments are accepted, such as those that `Array.map` passes to its callback.
  */
-export function refuseOptions(
+export function refuseExtraOptions(
   method: string,
   extraArguments: readonly unknown[],
-  ignoredNames = deadlineOptions,
+  ignoredNames = deadlineOptionNames,
 ): void {
   for (const argument of extraArguments.filter(isRecord)) {
     const spec = knownOptions(optionsIgnoredBy(method.replace(/,$/, ''), ignoredNames));
@@ -214,7 +214,8 @@ export function checkArgument(name: string, value: unknown, kind: OptionKind): v
 const isPlainObject = (value: object): boolean => Object.getPrototypeOf(value) === Object.prototype;
 
 /** The name of a value's built-in class: `Object` also for instances of a program's own classes. */
-const tagOf = (value: object): string => Object.prototype.toString.call(value).slice('[object '.length, -1);
+const builtInClassNameOf = (value: object): string =>
+  Object.prototype.toString.call(value).slice('[object '.length, -1);
 
 /**
  * Whether the value is an object whose properties are its content. A `Map`, a `Date` or a promise is not, and would
@@ -222,7 +223,7 @@ const tagOf = (value: object): string => Object.prototype.toString.call(value).s
  */
 export function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   if (typeof value !== 'object' || value === null) return false;
-  return isPlainObject(value) || ['Object', 'Module'].includes(tagOf(value));
+  return isPlainObject(value) || ['Object', 'Module'].includes(builtInClassNameOf(value));
 }
 
 function flattenOptions(options: Readonly<Record<string, unknown>>): object {
@@ -259,6 +260,7 @@ export function describeValue(value: unknown): string {
   if (typeof value === 'string') return `the text ${JSON.stringify(value.slice(0, maxQuotedTextLength))}`;
   if (Array.isArray(value)) return 'a list';
   if (ArrayBuffer.isView(value)) return 'bytes';
-  if (typeof value === 'object' && value !== null) return isRecord(value) ? 'an object' : `a ${tagOf(value)}`;
+  if (typeof value === 'object' && value !== null)
+    return isRecord(value) ? 'an object' : `a ${builtInClassNameOf(value)}`;
   return typeof value === 'function' ? 'a function' : String(value);
 }

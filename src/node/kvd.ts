@@ -20,7 +20,7 @@ import {
   stopOnSignals,
   youngBufferCollector,
 } from './daemon/index.js';
-import { logFailure, memoryPlanOf, runNode, servePages } from './run-node.js';
+import { logFailure, memoryPlanOf, runNode, serveHttpEndpoints } from './run-node.js';
 
 async function run(): Promise<void> {
   const flags = parseDaemonFlags(process.argv.slice(2), process.env);
@@ -35,19 +35,20 @@ async function run(): Promise<void> {
   const onHangUp = listenForHangUps();
   const config = loadNodeConfig(flags, process.env);
   const parent = ParentLink.ofThisProcess();
-  const members = parent === undefined ? await planNodeProcesses(flags, config) : ([parent.member] as const);
-  const [member] = members;
-  const memoryBudget = memoryPlanOf(config, member);
+  const members = parent === undefined ? await planNodeProcesses(flags, config) : ([parent.processSpec] as const);
+  const [nodeSpec] = members;
+  const memoryBudget = memoryPlanOf(config, nodeSpec);
   keepHeapSmall(memoryBudget.heap);
   const format = flags.logFormat ?? (process.stdout.isTTY ? 'pretty' : 'json');
-  const logger = buildLogger({ level: config.log.level, format, node: member.nodeId });
+  const logger = buildLogger({ level: config.log.level, format, node: nodeSpec.nodeId });
   const stopping = stopOnSignals(logger, parent);
   if (members.length > 1) {
-    const startHttpServer = async (pages: PageHandlers): Promise<void> => void (await servePages(flags, pages, logger));
+    const startHttpServer = async (pages: PageHandlers): Promise<void> =>
+      void (await serveHttpEndpoints(flags, pages, logger));
     const exitCode = runMultiProcess(members, { logger, cluster: config.cluster, stopping, startHttpServer, onHangUp });
     process.exit(await exitCode.catch((error: unknown) => logFailure(error, logger, stopping)));
   }
-  const name = `ringraft ${config.cluster} ${member.nodeId} login test`;
+  const name = `ringraft ${config.cluster} ${nodeSpec.nodeId} login test`;
   const loginReloader = new LoginReloader({ logger, name, readConfig: () => rereadConfig(flags, process.env) }, config);
   onHangUp(() => void loginReloader.reload());
   const healthSource: NodeHealthSource = { isStopping: () => stopping.aborted };
@@ -55,7 +56,7 @@ async function run(): Promise<void> {
   await runNode({
     flags,
     config: loginReloader.config,
-    member,
+    nodeSpec,
     memoryBudget,
     logger,
     stopping,

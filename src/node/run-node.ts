@@ -13,7 +13,7 @@ import { chooseEngine, isEngineDamage, openEngine } from '../storage/engine/inde
 import { nodeDisk, openWal } from '../storage/wal/index.js';
 import {
   type ClaimedDirectory,
-  checkMaxLevel,
+  checkMaxFeatureLevel,
   claimDataDirectory,
   type DaemonFlags,
   diskReserveBytes,
@@ -51,7 +51,7 @@ import { type NodeLaunchContext, type NodeProcessContext, type OpenedFiles, type
 export type NodeOptions = {
   readonly flags: DaemonFlags;
   readonly config: ClusterConfig;
-  readonly member: NodeProcessSpec;
+  readonly nodeSpec: NodeProcessSpec;
   readonly logger: Logger;
   /** Aborting it stops the node gracefully. */
   readonly stopping: AbortSignal;
@@ -80,19 +80,20 @@ type FailureHandlers = {
 
 /** Settles when the node has stopped and released its files, sockets and timers. Rejects if the node has failed. */
 export async function runNode(options: NodeOptions): Promise<void> {
-  const { flags, config, member, logger, parent, onPayload, onConnection } = options;
+  const { flags, config, nodeSpec, logger, parent, onPayload, onConnection } = options;
   const failureController = new AbortController();
   const stopping = AbortSignal.any([options.stopping, failureController.signal]);
   const failureHandlers = createFailureHandlers(options, failureController);
-  const { healthSource = { isStopping: () => stopping.aborted }, memoryBudget = memoryPlanOf(config, member) } =
+  const { healthSource = { isStopping: () => stopping.aborted }, memoryBudget = memoryPlanOf(config, nodeSpec) } =
     options;
   const clock = scopedClock(systemClock);
   const stopSteps: StopSteps = [() => clock.close()];
   try {
     if (memoryBudget.warning !== undefined) logger.warn({}, memoryBudget.warning);
-    const endpoint = parent === undefined ? await servePages(flags, nodePages(healthSource), logger) : undefined;
+    const endpoint =
+      parent === undefined ? await serveHttpEndpoints(flags, nodePages(healthSource), logger) : undefined;
     stopSteps.push(() => endpoint?.close());
-    const launchContext = { ...member, flags, config, memoryBudget, logger, healthSource, parent, onConnection };
+    const launchContext = { ...nodeSpec, flags, config, memoryBudget, logger, healthSource, parent, onConnection };
     const processContext = await prepareProcess(launchContext, clock, stopping, onPayload);
     stopSteps.push(() => processContext?.diskSpace.stop());
     if (processContext !== undefined)
@@ -112,7 +113,7 @@ export const memoryPlanOf = (config: ClusterConfig, { memoryBytes }: NodeProcess
   memoryPlan(config, memoryBytes, machineMemory(config, process.env));
 
 /** Resolves with undefined without `--http`. */
-export async function servePages({ http }: DaemonFlags, pages: PageHandlers, logger: Logger) {
+export async function serveHttpEndpoints({ http }: DaemonFlags, pages: PageHandlers, logger: Logger) {
   if (http === undefined) return undefined;
   const endpoint = await openHttpEndpoint(http, pages);
   logger.info({ url: endpoint.url }, 'serving metrics and health checks over HTTP');
@@ -171,7 +172,7 @@ async function prepareProcess(
   const claim = (): Promise<ClaimedDirectory> => claimDataDirectory(directory, { cluster: config.cluster, nodeId });
   const directoryLevel = await retryWhileDiskIsFull(claim, { clock, logger, directory, stopping });
   if (directoryLevel === undefined) return undefined;
-  checkMaxLevel(flags.maxLevel, directoryLevel.current);
+  checkMaxFeatureLevel(flags.maxLevel, directoryLevel.current);
   const memoryBudget = withinDiskReserve(
     launchContext.memoryBudget,
     await diskReserveBytes(directory, config.disk.reserveBytes),

@@ -19,14 +19,14 @@ import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js
 import { operationNameOf } from '../protocol/operations/index.js';
 import {
   type Bus,
-  CredentialWatch,
+  CredentialExpiryMonitor,
   LeafLink,
-  LeafPortWatch,
   movableLanesOf,
+  OpenLeafPortMonitor,
   routeWatcherOf,
 } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
-import type { WaitingEngine } from '../storage/engine/index.js';
+import type { DiskSpaceWaitingEngine } from '../storage/engine/index.js';
 import {
   LeaderlessStore,
   leaderlessNamespace,
@@ -61,7 +61,7 @@ import {
   type ParentLink,
   packageVersion,
   readClusterId,
-  Sibling,
+  SiblingMembership,
   startTracing,
   type Tracing,
 } from './daemon/index.js';
@@ -99,7 +99,7 @@ export type OpenedFiles = OpenedState & { readonly wal: Awaited<ReturnType<typeo
 
 /** What one incarnation of the node starts from. */
 export type IncarnationResources = OpenedFiles & {
-  readonly engine: WaitingEngine;
+  readonly engine: DiskSpaceWaitingEngine;
   readonly renewState: (reason: string) => void;
   readonly restartNode: () => void;
   /** Called with a fatal error, after which no response may be sent. */
@@ -109,7 +109,7 @@ export type IncarnationResources = OpenedFiles & {
 type ServeContext = NodeProcessContext & { readonly version: string; readonly stopping: AbortSignal };
 type NodeStorage = Awaited<ReturnType<typeof openStorage>>;
 type ConnectedContext = ServeContext & { readonly bus: Bus; readonly nameClaim: NameClaim };
-type StartState = Awaited<ReturnType<typeof resolveStartupMap>>;
+type StartupMapResult = Awaited<ReturnType<typeof resolveStartupMap>>;
 
 /** The steps that stop what has been started. They run from last to first. */
 export type StopSteps = (() => void | Promise<void>)[];
@@ -129,9 +129,9 @@ export async function serve(
   const bus = await connectToNats(context);
   if (bus === undefined) return;
   stopSteps.push(() => bus.close());
-  const credentialWatch = new CredentialWatch({ clock, logger, bus }, config);
+  const credentialWatch = new CredentialExpiryMonitor({ clock, logger, bus }, config);
   stopSteps.push(() => credentialWatch.stop());
-  const leafPortWatch = new LeafPortWatch({ clock, logger, bus }, config);
+  const leafPortWatch = new OpenLeafPortMonitor({ clock, logger, bus }, config);
   stopSteps.push(() => leafPortWatch.stop());
   checkMaxPayload(bus);
   const location = { host: hostname(), pid: process.pid, directory: resolve(directory) };
@@ -150,9 +150,11 @@ export async function serve(
   const sibling = siblingOf(context, storage, () => clusterBus);
   const reconcileMembership = (): void => void sibling?.reconcileMembership(() => parent?.reportLeft());
   const origin =
-    sibling === undefined ? ownOrigin(processContext) : await sibling.resolveOrigin(() => ownOrigin(processContext));
+    sibling === undefined
+      ? originFromFlags(processContext)
+      : await sibling.resolveOrigin(() => originFromFlags(processContext));
   if (origin === undefined) return reconcileMembership();
-  const startState = await enterCluster(connectedContext, resources, storage, origin);
+  const startState = await obtainStartupMap(connectedContext, resources, storage, origin);
   if (startState === undefined) return;
 
   const tracer = await startTracing({ clock, logger, nodeId, cluster: config.cluster, version });
@@ -164,8 +166,8 @@ export async function serve(
   stopSteps.push(() => services?.client.close());
   const lanes = movableLanesOf(bus);
   const map = () => node.host.localMap.current;
-  const laneMeeting = lanes && new LaneColocator({ bus: node.bus, lanes, clock, logger, nodeId, map });
-  stopSteps.push(() => laneMeeting?.stop());
+  const laneColocator = lanes && new LaneColocator({ bus: node.bus, lanes, clock, logger, nodeId, map });
+  stopSteps.push(() => laneColocator?.stop());
   stopSteps.push(() => node.stop());
   const { host } = node;
   const memoryStatusSource = manageMemory(processContext, resources, storage, host);
@@ -254,7 +256,7 @@ async function openStorage(
     ...memoryBudget.store,
     files,
     onFailure: onFatal,
-    freeBytes: async () => diskSpace.compactionBytes,
+    freeBytes: async () => diskSpace.compactionSpaceBytes,
   });
   const leaderlessStore = await LeaderlessStore.open(leaderlessNamespace(engine), {
     clock,
@@ -313,27 +315,31 @@ function checkMaxPayload(bus: Bus): void {
 }
 
 /** Returns undefined unless this node is an additional process of a multi-process kvd. */
-function siblingOf(context: ServeContext, { nodeMetadata }: NodeStorage, bus: () => Bus): Sibling | undefined {
+function siblingOf(
+  context: ServeContext,
+  { nodeMetadata }: NodeStorage,
+  bus: () => Bus,
+): SiblingMembership | undefined {
   const { first, flags, config, directoryLevel, clock, logger, stopping } = context;
   const clusterId = async () => directoryLevel.clusterId ?? readClusterId(firstNodeDirectory(flags, config));
   const connect = () => connectNodeClient(bus(), { cluster: config.cluster, clock });
   return first === undefined
     ? undefined
-    : new Sibling({ clock, logger, stopping, connect, clusterId, nodeMetadata }, context);
+    : new SiblingMembership({ clock, logger, stopping, connect, clusterId, nodeMetadata }, context);
 }
 
-const ownOrigin = ({ flags, config }: NodeProcessContext): NodeOrigin =>
+const originFromFlags = ({ flags, config }: NodeProcessContext): NodeOrigin =>
   flags.join === undefined
     ? { type: 'found', map: foundingMap({ ...config, management: { leaders: 'auto', ...config.management } }) }
     : { type: 'join', ...flags.join };
 
 /** Obtains the cluster map to start from. Resolves with undefined if stopped first. */
-function enterCluster(
+function obtainStartupMap(
   context: ConnectedContext,
   { wal }: IncarnationResources,
   { nodeMetadata }: NodeStorage,
   origin: NodeOrigin,
-): Promise<StartState | undefined> {
+): Promise<StartupMapResult | undefined> {
   const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping: stopSignal } = context;
   const { hasData } = summarizeLog(wal);
   const deps = { bus, clock, logger, nodeMetadata, directoryLevel, hasData, stopSignal, nameClaim: context.nameClaim };
@@ -363,7 +369,7 @@ function startNode(
   { engine, wal, isDamaged, lostStateReason, renewState, restartNode }: IncarnationResources,
   { files, store, leaderlessStore, nodeMetadata, onFatal }: NodeStorage,
   origin: NodeOrigin,
-  startState: StartState,
+  startState: StartupMapResult,
 ): Promise<ClusterNode> {
   const { flags, config, nodeId, directory, directoryLevel, diskSpace, memoryGuard, bus, clock, logger, tracer } =
     context;

@@ -20,10 +20,10 @@ import type { Host } from './multiraft/index.js';
 import { NodeReception, type Reception } from './reception/index.js';
 import {
   combineTokens,
-  hasSeen,
-  highestRevision,
+  highestTokenRevision,
   rewindToken,
   type SiteDots,
+  tokenCoversDots,
   Watches,
   type WatchesDeps,
   withoutLineage,
@@ -85,8 +85,8 @@ export async function startServices(
   const reception = createReception(context, leaf);
   const { service, jetStream } = startApis(context, watches, reception, leaf);
   reception.start();
-  host.onBuckets = () => {
-    watches.onMap();
+  host.onBucketsChanged = () => {
+    watches.onMapChange();
     jetStream?.onMap();
   };
   const mirrors = startMirrors(context, watches);
@@ -179,7 +179,7 @@ function startApis(context: ServicesContext, watches: Watches, reception: Recept
   });
   const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;
   const { responder } = service;
-  host.counterSources.push(service.rangeReads, responder.refusals, responder);
+  host.counterSources.push(service.rangeReadAdmission, responder.refusalCounts, responder);
   const { maxBytes } = admission?.limits ?? defaultLimits;
   host.statusSources.push({
     get status() {
@@ -218,12 +218,13 @@ function startMirrors(context: ServicesContext, { ordered }: Watches): MirrorSup
     connect: connectRemote,
     map: () => host.localMap.current,
     leadsAt: (position) => host.shardLocations.leaderOf(host.shardLocations.shardAt(position)) === nodeId,
-    tokens: { combineTokens, highestRevision, withoutLineage, rewindToken },
+    tokenOperations: { combineTokens, highestRevision: highestTokenRevision, withoutLineage, rewindToken },
     ordered,
     sites: {
-      collectDots: async (signal) => host.sites?.waitUntilStable(signal),
-      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.shardLocations.shards, events as SiteDots),
-      dropTombstones: (bucketId, beforeMs) => host.sites?.dropTombstones(bucketId, beforeMs),
+      collectDots: async (signal) => host.siteTombstones?.waitUntilStable(signal),
+      hasSeen: (token, bucket, events) =>
+        tokenCoversDots(token, bucket, host.shardLocations.shards, events as SiteDots),
+      dropTombstones: (bucketId, beforeMs) => host.siteTombstones?.dropTombstones(bucketId, beforeMs),
     },
   });
   host.mirrors = mirrors;

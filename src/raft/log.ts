@@ -3,7 +3,7 @@
  *
  * Invariants, asserted after each change that could break them:
  * 1. snapshot.index <= applied <= committed <= last index, and `committed` and `applied` never decrease. While a
- *    snapshot is being installed (`installingIndex`), `applied` and `persisted` may be below its index.
+ *    snapshot is being installed (`installingSnapshotIndex`), `applied` and `persisted` may be below its index.
  * 2. persisted <= handedOut <= last index.
  * 3. No entry at or below `committed` is ever replaced.
  * 4. `configurations` holds the snapshot's configuration and then every configuration entry of the log, ascending by
@@ -11,7 +11,7 @@
  * 5. The oldest entries may be packed (`PackedEntries`), and all of those are applied and durable. `entries` holds the
  *    rest.
  */
-import { assert, withItem, withoutFirst } from '../base/index.js';
+import { assert, pushOrCreate, withoutFirst } from '../base/index.js';
 import { decodeConfiguration } from './configuration.js';
 import { PackedEntries } from './packed-entries.js';
 import {
@@ -36,7 +36,7 @@ const noEntries: readonly RaftEntry[] = [];
 type IndexedConfiguration = { readonly index: number; readonly configuration: Configuration };
 
 export class RaftLog {
-  readonly packed = new PackedEntries();
+  readonly packedEntries = new PackedEntries();
   private entries: RaftEntry[];
   /** The total data size of all entries in the log, packed or not. */
   private totalDataBytes: number;
@@ -49,11 +49,11 @@ export class RaftLog {
   /** The last index that is durable on this node, as an entry or in a snapshot. */
   persisted: number;
   /** The last index handed to the host for writing. */
-  handedToWrite: number;
+  handedToWriteIndex: number;
   /** The last index handed to the host for applying. */
-  handedToApply: number;
+  handedToApplyIndex: number;
   /** The index of the snapshot that the host is installing and that is not durable yet, or 0 if there is none. */
-  installingIndex = 0;
+  installingSnapshotIndex = 0;
   /** The writes in flight, in the order they were handed out. */
   private pendingWrites: PendingWrite[] = [];
 
@@ -66,9 +66,9 @@ export class RaftLog {
     for (const entry of this.entries) this.trackConfiguration(entry);
     this.committed = Math.max(initial.hardState.commitIndex, initial.snapshot.index);
     this.applied = initial.appliedIndex;
-    this.handedToApply = initial.appliedIndex;
+    this.handedToApplyIndex = initial.appliedIndex;
     this.persisted = this.lastIndex;
-    this.handedToWrite = this.lastIndex;
+    this.handedToWriteIndex = this.lastIndex;
     assert(this.applied >= this.snapshot.index, 'the applied index must not be below the snapshot index');
     assert(this.applied <= this.committed, 'only committed entries are applied');
     assert(this.committed <= this.lastIndex, 'a committed entry is in the log');
@@ -77,12 +77,15 @@ export class RaftLog {
   /** Checks invariants 1, 2, 4 and 5 in constant time. */
   private assertInvariants(): void {
     const { applied, committed, persisted, lastIndex } = this;
-    assert(applied <= this.handedToApply && this.handedToApply <= committed, 'only committed entries are applied');
-    assert(committed <= lastIndex, 'a committed entry is in the log');
-    assert(persisted <= this.handedToWrite, 'only entries that were handed out can be durable');
-    assert(this.handedToWrite <= lastIndex, 'an entry that was handed out is in the log');
     assert(
-      this.installingIndex > 0 || this.lastPackedIndex <= Math.min(applied, persisted),
+      applied <= this.handedToApplyIndex && this.handedToApplyIndex <= committed,
+      'only committed entries are applied',
+    );
+    assert(committed <= lastIndex, 'a committed entry is in the log');
+    assert(persisted <= this.handedToWriteIndex, 'only entries that were handed out can be durable');
+    assert(this.handedToWriteIndex <= lastIndex, 'an entry that was handed out is in the log');
+    assert(
+      this.installingSnapshotIndex > 0 || this.lastPackedIndex <= Math.min(applied, persisted),
       'packed and discarded entries are applied and durable',
     );
     assert(this.configurations[0]?.index === this.snapshot.index, "the oldest configuration is the snapshot's");
@@ -100,7 +103,7 @@ export class RaftLog {
 
   /** The last index that is packed or compacted. */
   private get lastPackedIndex(): number {
-    return this.snapshot.index + this.packed.count;
+    return this.snapshot.index + this.packedEntries.count;
   }
 
   get lastTerm(): number {
@@ -111,7 +114,7 @@ export class RaftLog {
   term(index: number): number | undefined {
     const { lastPackedIndex } = this;
     if (index > lastPackedIndex) return this.entries[index - lastPackedIndex - 1]?.term;
-    if (index > this.snapshot.index) return this.packed.term(index - this.firstIndex);
+    if (index > this.snapshot.index) return this.packedEntries.term(index - this.firstIndex);
     return index === this.snapshot.index ? this.snapshot.term : undefined;
   }
 
@@ -160,7 +163,7 @@ export class RaftLog {
     if (from > lastPackedIndex) return this.entries.slice(from - lastPackedIndex - 1, end - lastPackedIndex - 1);
     const entries: RaftEntry[] = [];
     for (let index = from; index < Math.min(end, lastPackedIndex + 1); index++) {
-      entries.push(this.packed.entry(index - firstIndex, index));
+      entries.push(this.packedEntries.entry(index - firstIndex, index));
     }
     return end > lastPackedIndex + 1 ? [...entries, ...this.entries.slice(0, end - lastPackedIndex - 1)] : entries;
   }
@@ -178,7 +181,7 @@ export class RaftLog {
     this.totalDataBytes -= this.dataBytes(index, this.lastIndex);
     this.entries.length = index - this.lastPackedIndex - 1;
     this.persisted = Math.min(this.persisted, index - 1);
-    this.handedToWrite = Math.min(this.handedToWrite, index - 1);
+    this.handedToWriteIndex = Math.min(this.handedToWriteIndex, index - 1);
     for (const write of this.pendingWrites) write.intactIndex = Math.min(write.intactIndex, index - 1);
     while (this.newestConfiguration.index >= index) this.configurations.pop();
     this.configuration = this.newestConfiguration.configuration;
@@ -217,15 +220,15 @@ export class RaftLog {
     this.persisted = Math.min(this.persisted, this.committed);
     for (const write of this.pendingWrites) write.intactIndex = 0;
     this.snapshot = snapshot;
-    this.packed.clear();
+    this.packedEntries.clear();
     this.entries = [];
     this.totalDataBytes = 0;
     this.configurations = [{ index: snapshot.index, configuration: snapshot.configuration }];
     this.configuration = snapshot.configuration;
     this.committed = snapshot.index;
-    this.handedToWrite = snapshot.index;
-    this.handedToApply = snapshot.index;
-    this.installingIndex = snapshot.index;
+    this.handedToWriteIndex = snapshot.index;
+    this.handedToApplyIndex = snapshot.index;
+    this.installingSnapshotIndex = snapshot.index;
     this.assertInvariants();
   }
 
@@ -234,16 +237,16 @@ export class RaftLog {
     assert(index <= this.committed, 'only a snapshot that was handed out is installed');
     this.persisted = Math.max(this.persisted, index);
     this.applied = Math.max(this.applied, index);
-    if (index >= this.installingIndex) this.installingIndex = 0;
+    if (index >= this.installingSnapshotIndex) this.installingSnapshotIndex = 0;
     this.assertInvariants();
   }
 
   /** Hands out the entries that the host has to persist. */
-  takeUnwritten(): readonly RaftEntry[] {
-    if (this.handedToWrite >= this.lastIndex) return noEntries;
-    const entries = this.slice(this.handedToWrite + 1, this.lastIndex, Number.POSITIVE_INFINITY);
-    this.handedToWrite = this.lastIndex;
-    this.pendingWrites = withItem(this.pendingWrites, {
+  takeEntriesToPersist(): readonly RaftEntry[] {
+    if (this.handedToWriteIndex >= this.lastIndex) return noEntries;
+    const entries = this.slice(this.handedToWriteIndex + 1, this.lastIndex, Number.POSITIVE_INFINITY);
+    this.handedToWriteIndex = this.lastIndex;
+    this.pendingWrites = pushOrCreate(this.pendingWrites, {
       lastIndex: this.lastIndex,
       lastTerm: this.lastTerm,
       intactIndex: this.lastIndex,
@@ -275,11 +278,11 @@ export class RaftLog {
   }
 
   /** Hands out the entries that can be applied: those that are committed and locally durable. */
-  takeApplicable(): readonly RaftEntry[] {
+  takeEntriesToApply(): readonly RaftEntry[] {
     const lastApplicable = this.applicableIndex;
-    if (this.handedToApply >= lastApplicable) return noEntries;
-    const entries = this.slice(this.handedToApply + 1, lastApplicable, Number.POSITIVE_INFINITY);
-    this.handedToApply = lastApplicable;
+    if (this.handedToApplyIndex >= lastApplicable) return noEntries;
+    const entries = this.slice(this.handedToApplyIndex + 1, lastApplicable, Number.POSITIVE_INFINITY);
+    this.handedToApplyIndex = lastApplicable;
     this.assertInvariants();
     return entries;
   }
@@ -289,7 +292,7 @@ export class RaftLog {
   }
 
   appliedTo(index: number): void {
-    assert(index <= this.handedToApply, 'only entries that were handed out can be applied');
+    assert(index <= this.handedToApplyIndex, 'only entries that were handed out can be applied');
     this.applied = Math.max(this.applied, index);
   }
 
@@ -302,18 +305,18 @@ export class RaftLog {
 
   private dataBytesAt(index: number): number {
     const { lastPackedIndex } = this;
-    if (index <= lastPackedIndex) return this.packed.dataBytesOf(index - this.firstIndex);
+    if (index <= lastPackedIndex) return this.packedEntries.dataBytesOf(index - this.firstIndex);
     return (this.entries[index - lastPackedIndex - 1] as RaftEntry).data.length;
   }
 
   /**
-   * Moves the entries up to `index` into `packed`. They remain in the log, but reading them makes a copy, so this is
+   * Moves the entries up to `index` into `packedEntries`. They remain in the log, but reading them makes a copy, so this is
    * for entries that are unlikely to be needed.
    */
   pack(index: number): void {
     assert(index <= this.applied && index <= this.persisted, 'only applied and durable entries can be packed');
     const count = index - this.lastPackedIndex;
-    for (let position = 0; position < count; position++) this.packed.push(this.entries[position] as RaftEntry);
+    for (let position = 0; position < count; position++) this.packedEntries.push(this.entries[position] as RaftEntry);
     if (count > 0) this.entries = this.entries.slice(count);
     this.assertInvariants();
   }
@@ -324,9 +327,9 @@ export class RaftLog {
     assert(index <= this.applied && index <= this.persisted, 'only applied and durable entries can be discarded');
     const snapshot = this.snapshotAt(index);
     this.totalDataBytes -= this.dataBytes(this.firstIndex, index);
-    const packedCount = Math.min(index - this.snapshot.index, this.packed.count);
+    const packedCount = Math.min(index - this.snapshot.index, this.packedEntries.count);
     if (index > this.lastPackedIndex) this.entries = this.entries.slice(index - this.lastPackedIndex);
-    this.packed.dropFirst(packedCount);
+    this.packedEntries.dropFirst(packedCount);
     this.configurations = [
       { index, configuration: snapshot.configuration },
       ...this.configurations.filter((configurationEntry) => configurationEntry.index > index),

@@ -1,5 +1,5 @@
 /** Outgoing messages in creation order, held until the host takes them in a `Ready`. */
-import { withItem } from '../base/index.js';
+import { pushOrCreate } from '../base/index.js';
 import type { RaftMessage } from './types.js';
 
 const noMessages: readonly RaftMessage[] = [];
@@ -8,10 +8,10 @@ export class Outbox {
   /** Messages that may be sent at any time. */
   private immediateMessages: RaftMessage[] = [];
   /** Messages that may be sent only once the state they report is durable. */
-  private deferredMessages: RaftMessage[] = [];
+  private afterPersistMessages: RaftMessage[] = [];
 
   get isEmpty(): boolean {
-    return this.immediateMessages.length === 0 && this.deferredMessages.length === 0;
+    return this.immediateMessages.length === 0 && this.afterPersistMessages.length === 0;
   }
 
   send(message: RaftMessage): void {
@@ -24,17 +24,17 @@ export class Outbox {
   }
 
   sendAfterPersist(message: RaftMessage): void {
-    this.deferredMessages = withItem(this.deferredMessages, message);
+    this.afterPersistMessages = pushOrCreate(this.afterPersistMessages, message);
   }
 
   /** The latest message that waits for the disk. */
-  get newestAfterPersist(): RaftMessage | undefined {
-    return this.deferredMessages[this.deferredMessages.length - 1];
+  get lastMessageAfterPersist(): RaftMessage | undefined {
+    return this.afterPersistMessages[this.afterPersistMessages.length - 1];
   }
 
   /** Requires that `message` subsumes the message it replaces. */
   replaceNewestAfterPersist(message: RaftMessage): void {
-    this.deferredMessages[this.deferredMessages.length - 1] = message;
+    this.afterPersistMessages[this.afterPersistMessages.length - 1] = message;
   }
 
   /** The host owns the returned array. The queue is usually empty, and then nothing is allocated. */
@@ -46,9 +46,9 @@ export class Outbox {
   }
 
   takeMessagesAfterPersist(): readonly RaftMessage[] {
-    if (this.deferredMessages.length === 0) return noMessages;
-    const messages = this.deferredMessages;
-    this.deferredMessages = [];
+    if (this.afterPersistMessages.length === 0) return noMessages;
+    const messages = this.afterPersistMessages;
+    this.afterPersistMessages = [];
     return messages;
   }
 }

@@ -13,12 +13,12 @@ import { assert } from '../base/index.js';
 import type { EntryType, RaftEntry } from './types.js';
 
 const headerBytes = 13;
-const minSlots = 16;
+const minOffsetSlots = 16;
 
 export class PackedEntries {
   private bytes: Buffer = Buffer.alloc(0);
   /** The start offset of each record. This is also a ring, and its length is a power of two. */
-  private offsets = new Uint32Array(minSlots);
+  private offsets = new Uint32Array(minOffsetSlots);
   /** The slot of the oldest record in `offsets`. */
   private firstSlot = 0;
   /** The end offset of the newest record. */
@@ -36,7 +36,7 @@ export class PackedEntries {
   }
 
   /** The allocated size in bytes. */
-  get capacity(): number {
+  get capacityBytes(): number {
     return this.bytes.length;
   }
 

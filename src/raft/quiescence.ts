@@ -27,10 +27,10 @@ export class Quiescence {
    * whole log and responded recently.
    */
   get canQuiesce(): boolean {
-    const { clock, configuration, followers, heartbeats, log, options, reads, transfer } = this.replica;
+    const { clock, configuration, followers, heartbeats, log, options, readIndexQueue, leaderTransfer } = this.replica;
     const { quiesceAfterMs } = options;
     if (quiesceAfterMs === undefined || clock.nowMs - this.lastActivityMs < quiesceAfterMs) return false;
-    if (transfer.isInProgress || reads.isWaiting || isJoint(configuration)) return false;
+    if (leaderTransfer.isInProgress || readIndexQueue.hasUnconfirmedReads || isJoint(configuration)) return false;
     if (log.committed < log.lastIndex || log.applied < log.lastIndex) return false;
     for (const progress of followers.all.values()) {
       if (progress.state !== 'replicate' || progress.matchIndex < log.lastIndex) return false;

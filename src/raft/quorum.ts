@@ -4,15 +4,15 @@ import type { Configuration } from './types.js';
 
 export type VoteResult = 'won' | 'lost' | 'pending';
 
-const majority = (count: number): number => Math.floor(count / 2) + 1;
+const majoritySize = (count: number): number => Math.floor(count / 2) + 1;
 
 /**
  * Returns the highest value that a majority of `voters` has reached. An empty half imposes no limit and gives Infinity.
  */
-function majorityReached(voters: readonly ReplicaId[], progressOf: (id: ReplicaId) => number): number {
+function highestReachedByMajority(voters: readonly ReplicaId[], progressOf: (id: ReplicaId) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
   // Voters are few and this runs for every acknowledgement: counting beats sorting, and allocates nothing.
-  const majorityCount = majority(voters.length);
+  const majorityCount = majoritySize(voters.length);
   let highestReached = Number.NEGATIVE_INFINITY;
   for (const id of voters) {
     const value = progressOf(id);
@@ -25,10 +25,13 @@ function majorityReached(voters: readonly ReplicaId[], progressOf: (id: ReplicaI
 }
 
 /** The greatest number that a quorum of the configuration has reached: a commit index, a round, a time. */
-export const quorumReached = (configuration: Configuration, progressOf: (id: ReplicaId) => number): number =>
-  Math.min(majorityReached(configuration.voters, progressOf), majorityReached(configuration.outgoing, progressOf));
+export const highestReachedByQuorum = (configuration: Configuration, progressOf: (id: ReplicaId) => number): number =>
+  Math.min(
+    highestReachedByMajority(configuration.voters, progressOf),
+    highestReachedByMajority(configuration.outgoing, progressOf),
+  );
 
-function majorityVotes(voters: readonly ReplicaId[], votes: ReadonlyMap<ReplicaId, boolean>): VoteResult {
+function majorityVoteResult(voters: readonly ReplicaId[], votes: ReadonlyMap<ReplicaId, boolean>): VoteResult {
   if (voters.length === 0) return 'won';
   let grantedVotes = 0;
   let missingVotes = 0;
@@ -37,13 +40,13 @@ function majorityVotes(voters: readonly ReplicaId[], votes: ReadonlyMap<ReplicaI
     if (vote === undefined) missingVotes++;
     else if (vote) grantedVotes++;
   }
-  if (grantedVotes >= majority(voters.length)) return 'won';
-  return grantedVotes + missingVotes >= majority(voters.length) ? 'pending' : 'lost';
+  if (grantedVotes >= majoritySize(voters.length)) return 'won';
+  return grantedVotes + missingVotes >= majoritySize(voters.length) ? 'pending' : 'lost';
 }
 
-export function quorumVotes(configuration: Configuration, votes: ReadonlyMap<ReplicaId, boolean>): VoteResult {
-  const incomingResult = majorityVotes(configuration.voters, votes);
-  const outgoingResult = majorityVotes(configuration.outgoing, votes);
+export function quorumVoteResult(configuration: Configuration, votes: ReadonlyMap<ReplicaId, boolean>): VoteResult {
+  const incomingResult = majorityVoteResult(configuration.voters, votes);
+  const outgoingResult = majorityVoteResult(configuration.outgoing, votes);
   if (incomingResult === 'lost' || outgoingResult === 'lost') return 'lost';
   return incomingResult === 'pending' || outgoingResult === 'pending' ? 'pending' : 'won';
 }

@@ -118,15 +118,15 @@ export class Raft {
   tick(nowMs: number): void {
     const { replica } = this;
     replica.advanceClock(nowMs);
-    replica.electionTimer.startYieldPeriod();
+    replica.electionTimer.startCampaignDelay();
     if (this.isLeader) this.tickAsLeader();
     else if (replica.clock.nowMs >= replica.electionTimer.dueMs) replica.election.campaign('preVote');
   }
 
   private tickAsLeader(): void {
-    const { clock, heartbeats, quorumCheck, transfer } = this.replica;
-    if (clock.nowMs >= transfer.dueMs) transfer.end();
-    if (clock.nowMs >= quorumCheck.dueMs) quorumCheck.check();
+    const { clock, heartbeats, quorumCheck, leaderTransfer } = this.replica;
+    if (clock.nowMs >= leaderTransfer.dueMs) leaderTransfer.end();
+    if (clock.nowMs >= quorumCheck.dueMs) quorumCheck.stepDownUnlessQuorumActive();
     // The quorum check may have made this replica step down.
     if (this.isLeader && clock.nowMs >= heartbeats.dueMs) heartbeats.onBeatDue();
   }
@@ -139,7 +139,7 @@ export class Raft {
     replica.advanceClock(nowMs);
     // Replica ids are never reused, so a message for another id was meant for an earlier replica
     // (docs/internals/pitfalls.md 23).
-    if (message.to !== replica.id || !replica.audit.admits(message)) return;
+    if (message.to !== replica.id || !replica.rollbackAudit.admits(message)) return;
     // Every message wakes a quiescent group except a heartbeat response, since the heartbeat that quiesces the group is
     // answered too.
     if (message.type !== 'HeartbeatResponse') replica.quiescence.wake(leaderContactMs);
@@ -147,13 +147,13 @@ export class Raft {
   }
 
   /** The proof that a member's disk was rolled back, if a message has brought one. */
-  get contradiction(): Contradiction | undefined {
-    return this.replica.audit.contradiction;
+  get rollbackContradiction(): Contradiction | undefined {
+    return this.replica.rollbackAudit.contradiction;
   }
 
   /** Resumes after a contradiction, in a later term. */
   resumeInLaterTerm(): void {
-    this.replica.audit.resumeInLaterTerm();
+    this.replica.rollbackAudit.resumeInLaterTerm();
   }
 
   /** Appends a command to the leader's log. It is committed only when it comes back in `committedEntries`. */
@@ -173,7 +173,7 @@ export class Raft {
   readIndex(context: unknown): 'queued' | 'notLeader' {
     if (!this.isLeader) return 'notLeader';
     this.replica.quiescence.recordActivity();
-    this.replica.reads.add(context);
+    this.replica.readIndexQueue.add(context);
     return 'queued';
   }
 
@@ -207,9 +207,9 @@ export class Raft {
   }
 
   /** Removes and returns every pending read. Called when the host abandons the replica. */
-  takeReads(): readonly unknown[] {
+  takePendingReads(): readonly unknown[] {
     this.replica.lease.revoke();
-    return this.replica.reads.takeAll();
+    return this.replica.readIndexQueue.takeAll();
   }
 
   /** Whether this leader may serve reads at `leaseReadIndex` without contacting a quorum (thesis §6.4.1). */
@@ -218,8 +218,8 @@ export class Raft {
   }
 
   /** Like `isLeaseValid`, for an actual read. It also keeps the lease renewed for later reads. */
-  checkLeaseForRead(nowMs: number): boolean {
-    return this.replica.lease.checkForRead(nowMs);
+  tryUseLeaseForRead(nowMs: number): boolean {
+    return this.replica.lease.tryUseForRead(nowMs);
   }
 
   get leaseReadIndex(): number {
@@ -235,19 +235,19 @@ export class Raft {
    * The maximum staleness of the applied data in milliseconds, which is 0 on a leader with a valid lease. Returns
    * undefined if it is unknown: no leader is reachable, the group is quiescent, or this replica lags.
    */
-  dataAgeMs(nowMs: number): number | undefined {
-    const { clock, freshness, lease, log } = this.replica;
-    if (!this.isLeader) return freshness.ageMs(log.applied, clock.fromHostTime(nowMs));
+  maxStalenessMs(nowMs: number): number | undefined {
+    const { clock, stalenessTracker, lease, log } = this.replica;
+    if (!this.isLeader) return stalenessTracker.maxStalenessMs(log.applied, clock.fromHostTime(nowMs));
     // Reporting 0 depends on the lease just as a lease read does.
-    return lease.checkForRead(nowMs) && log.applied >= log.committed ? 0 : undefined;
+    return lease.tryUseForRead(nowMs) && log.applied >= log.committed ? 0 : undefined;
   }
 
   /** A snapshot was accepted but is not installed yet, so the applied state ends before the log begins. */
-  get isRestoring(): boolean {
+  get isInstallingSnapshot(): boolean {
     return this.replica.log.applied + 1 < this.replica.log.firstIndex;
   }
 
-  /** The entries that are not applied yet, committed or not. Must not be called while `isRestoring`. */
+  /** The entries that are not applied yet, committed or not. Must not be called while `isInstallingSnapshot`. */
   get unappliedEntries(): readonly RaftEntry[] {
     const { applied, lastIndex } = this.replica.log;
     return applied < lastIndex ? this.entries(applied + 1, lastIndex) : [];
@@ -270,7 +270,7 @@ export class Raft {
   transferLeadership(to: ReplicaId, nowMs: number): LeaderTransferResult {
     this.replica.advanceClock(nowMs);
     if (this.isLeader) this.replica.quiescence.recordActivity();
-    return this.replica.transfer.start(to);
+    return this.replica.leaderTransfer.start(to);
   }
 
   /** Reports that the leader's node is unreachable. An election follows as soon as its lease has certainly expired. */
@@ -312,36 +312,36 @@ export class Raft {
   }
 
   /** Reports whether a snapshot's data may have been delivered. If so, a probe finds out whether it was installed. */
-  reportSnapshot(replicaId: ReplicaId, succeeded: boolean): void {
+  reportSnapshotEnded(replicaId: ReplicaId, succeeded: boolean): void {
     this.replica.replication.onSnapshotEnded(replicaId, succeeded);
   }
 
   private get canBeginReads(): boolean {
-    return this.replica.reads.hasNewReads && this.replica.proposals.hasCommittedInTerm;
+    return this.replica.readIndexQueue.hasNewReads && this.replica.proposals.hasCommittedInTerm;
   }
 
   hasReady(): boolean {
-    const { heartbeats, log, outbox, reads, replication, roleState } = this.replica;
+    const { heartbeats, log, outbox, readIndexQueue, replication, roleState } = this.replica;
     return (
       !outbox.isEmpty ||
       replication.areAppendsRequested ||
       heartbeats.isRoundRequested ||
-      log.handedToWrite < log.lastIndex ||
-      log.handedToApply < log.applicableIndex ||
+      log.handedToWriteIndex < log.lastIndex ||
+      log.handedToApplyIndex < log.applicableIndex ||
       replication.pendingSnapshot !== undefined ||
-      reads.hasResults ||
-      roleState.hasUnwrittenState ||
+      readIndexQueue.hasResults ||
+      roleState.hasUnwrittenHardState ||
       this.canBeginReads
     );
   }
 
   /** Takes all pending work. */
   ready(): Ready {
-    const { log, outbox, reads, replication, roleState } = this.replica;
+    const { log, outbox, readIndexQueue, replication, roleState } = this.replica;
     this.sendRequestedMessages();
-    const hardState = roleState.hasUnwrittenState ? roleState.takeHardState(log.committed) : undefined;
-    const entries = log.takeUnwritten();
-    const committedEntries = log.takeApplicable();
+    const hardState = roleState.hasUnwrittenHardState ? roleState.takeHardState(log.committed) : undefined;
+    const entries = log.takeEntriesToPersist();
+    const committedEntries = log.takeEntriesToApply();
     const snapshot = replication.takePendingSnapshot();
     return {
       hardState,
@@ -352,8 +352,8 @@ export class Raft {
       messages: outbox.takeMessages(),
       messagesAfterPersist: outbox.takeMessagesAfterPersist(),
       committedEntries,
-      readStates: reads.takeConfirmed(),
-      droppedReads: reads.takeDropped(),
+      readStates: readIndexQueue.takeConfirmed(),
+      droppedReads: readIndexQueue.takeDropped(),
     };
   }
 
@@ -370,9 +370,9 @@ export class Raft {
   }
 
   private beginReads(): void {
-    const { heartbeats, isSoleVoter, log, proposals, reads } = this.replica;
+    const { heartbeats, isSoleVoter, log, proposals, readIndexQueue } = this.replica;
     proposals.assertCommittedInTerm();
-    reads.beginRound(heartbeats.round + 1, log.committed);
+    readIndexQueue.beginRound(heartbeats.round + 1, log.committed);
     heartbeats.broadcast();
     if (isSoleVoter) heartbeats.confirmRounds();
   }
@@ -413,7 +413,7 @@ export class Raft {
   }
 
   /** The metadata of a snapshot at an applied index that is still in the log. */
-  takeSnapshotMetadata(index: number): SnapshotMetadata {
+  snapshotMetadataAt(index: number): SnapshotMetadata {
     return this.replica.log.snapshotAt(index);
   }
 
@@ -481,7 +481,7 @@ export class Raft {
 
   /** On a follower: the number of committed entries that it has not applied, or 0 if it keeps up. */
   get overdueEntries(): number {
-    return this.isLeader ? 0 : this.replica.heartbeats.catchUp.overdueEntries(this.replica.log.applied);
+    return this.isLeader ? 0 : this.replica.heartbeats.catchUpTracker.overdueEntries(this.replica.log.applied);
   }
 
   get status(): RaftStatus {
@@ -490,7 +490,7 @@ export class Raft {
 }
 
 /** A replica's status report, for operators and for leader balancing. */
-const statusOf = ({ id, roleState, log, transfer, followers }: RaftReplica): RaftStatus => ({
+const statusOf = ({ id, roleState, log, leaderTransfer, followers }: RaftReplica): RaftStatus => ({
   replicaId: id,
   role: roleState.role,
   leader: roleState.leader,
@@ -502,7 +502,7 @@ const statusOf = ({ id, roleState, log, transfer, followers }: RaftReplica): Raf
   lastIndex: log.lastIndex,
   persistedIndex: log.persisted,
   configuration: log.configuration,
-  transferringTo: transfer.target,
+  transferringTo: leaderTransfer.target,
   progress: [...followers.all].map(([replicaId, progress]) => ({
     replicaId,
     matchIndex: progress.matchIndex,

@@ -29,8 +29,8 @@ export type RaftReplicaView = {
   readonly roleState: Readonly<RoleState>;
   readonly log: Readonly<RaftLog>;
   readonly outbox: Readonly<Outbox>;
-  readonly freshness: Readonly<StalenessTracker>;
-  readonly reads: Readonly<ReadIndexQueue>;
+  readonly stalenessTracker: Readonly<StalenessTracker>;
+  readonly readIndexQueue: Readonly<ReadIndexQueue>;
 
   readonly electionTimer: {
     readonly withholdsVotes: boolean;
@@ -40,7 +40,7 @@ export type RaftReplicaView = {
     stop(): void;
     resume(leaderContactMs: number): void;
   };
-  readonly audit: { readonly contradiction: Contradiction | undefined };
+  readonly rollbackAudit: { readonly contradiction: Contradiction | undefined };
   readonly pairedReads: { onHeartbeatResponse(from: ReplicaId, round: number): void };
   readonly replication: { requestAppends(): void };
   readonly quiescence: {
@@ -55,7 +55,7 @@ export type RaftReplicaView = {
     readonly roundAckedBy: (id: ReplicaId) => number;
     get(id: ReplicaId): Readonly<FollowerProgress> | undefined;
     syncWithConfiguration(): void;
-    takeActivity(): ReadonlyMap<ReplicaId, boolean>;
+    takeActivityAndReset(): ReadonlyMap<ReplicaId, boolean>;
     assumeActive(): void;
   };
   readonly proposals: { readonly hasCommittedInTerm: boolean; assertCommittedInTerm(): void; maybeCommit(): void };
@@ -67,10 +67,10 @@ export type RaftReplicaView = {
     confirmEntry(index: number): void;
     confirmRound(round: number): void;
     revoke(): void;
-    forbid(): void;
+    forbidForTerm(): void;
   };
   readonly quorumCheck: { begin(): void; stop(): void };
-  readonly transfer: {
+  readonly leaderTransfer: {
     readonly isInProgress: boolean;
     onAccepted(from: ReplicaId, matchIndex: number): void;
     sendTimeoutNow(to: ReplicaId): void;

@@ -37,8 +37,8 @@ export class RaftReplica implements RaftReplicaView {
   readonly election: Readonly<Election> = new Election(this);
 
   readonly replication: Readonly<Replication> = new Replication(this);
-  readonly audit: Readonly<RollbackAudit> = new RollbackAudit(this);
-  readonly freshness: Readonly<StalenessTracker> = new StalenessTracker();
+  readonly rollbackAudit: Readonly<RollbackAudit> = new RollbackAudit(this);
+  readonly stalenessTracker: Readonly<StalenessTracker> = new StalenessTracker();
   readonly quiescence: Readonly<Quiescence>;
   readonly pairedReads: Readonly<PairedReads> = new PairedReads(this);
 
@@ -46,10 +46,10 @@ export class RaftReplica implements RaftReplicaView {
   readonly followers: Readonly<Followers> = new Followers(this);
   readonly proposals: Readonly<Proposals> = new Proposals(this);
   readonly heartbeats: Readonly<Heartbeats> = new Heartbeats(this);
-  readonly reads: Readonly<ReadIndexQueue> = new ReadIndexQueue();
+  readonly readIndexQueue: Readonly<ReadIndexQueue> = new ReadIndexQueue();
   readonly lease: Readonly<LeaderLease> = new LeaderLease(this);
   readonly quorumCheck: Readonly<QuorumCheck> = new QuorumCheck(this);
-  readonly transfer: Readonly<LeaderTransfer> = new LeaderTransfer(this);
+  readonly leaderTransfer: Readonly<LeaderTransfer> = new LeaderTransfer(this);
 
   constructor(
     readonly options: RaftOptions,
@@ -87,13 +87,13 @@ export class RaftReplica implements RaftReplicaView {
   advanceClock(hostNowMs: number): void {
     if (!this.clock.advance(hostNowMs)) return;
     this.lease.revoke();
-    this.freshness.reset(this.roleState.currentTerm);
+    this.stalenessTracker.reset(this.roleState.currentTerm);
   }
 
   /** The earliest of the timers, on the host's clock. */
   get nextDeadlineMs(): number {
-    const { clock, electionTimer, heartbeats, quorumCheck, transfer } = this;
-    return clock.toHostTime(Math.min(electionTimer.dueMs, heartbeats.dueMs, quorumCheck.dueMs, transfer.dueMs));
+    const { clock, electionTimer, heartbeats, quorumCheck, leaderTransfer } = this;
+    return clock.toHostTime(Math.min(electionTimer.dueMs, heartbeats.dueMs, quorumCheck.dueMs, leaderTransfer.dueMs));
   }
 
   /** Called for a message from the leader of the current term. */
@@ -115,12 +115,12 @@ export class RaftReplica implements RaftReplicaView {
   }
 
   private endLeadership(committedNothing: boolean): void {
-    this.reads.dropAll();
+    this.readIndexQueue.dropAll();
     this.lease.reset();
     this.followers.clear();
     this.heartbeats.stop();
     this.quorumCheck.stop();
-    this.transfer.end();
+    this.leaderTransfer.end();
     this.replication.stop();
     this.electionTimer.onLeadershipEnded(committedNothing);
   }
@@ -129,7 +129,7 @@ export class RaftReplica implements RaftReplicaView {
     this.roleState.becomeLeader();
     this.quiescence.end();
     this.electionTimer.onElectionWon();
-    this.reads.dropAll();
+    this.readIndexQueue.dropAll();
     this.lease.reset();
     this.followers.onBecomeLeader();
     this.heartbeats.start();

@@ -84,7 +84,7 @@ export class RoleState {
   }
 
   /** Whether the term or vote changed since they were last handed to the host. */
-  get hasUnwrittenState(): boolean {
+  get hasUnwrittenHardState(): boolean {
     return this.handedOutTerm !== this.currentTerm || this.handedOutVote !== this.votedFor;
   }
 

@@ -21,9 +21,9 @@ export class RollbackAudit {
   admits(message: RaftMessage): boolean {
     if (this.contradiction !== undefined) return false;
     if (message.term < this.replica.roleState.currentTerm) return true;
-    if (message.type === 'HeartbeatRequest') this.checkHeartbeat(message);
-    else if (message.type === 'AppendRequest') this.checkAppend(message);
-    else if (message.type === 'SnapshotRequest') this.checkLeader(message);
+    if (message.type === 'HeartbeatRequest') this.auditHeartbeat(message);
+    else if (message.type === 'AppendRequest') this.auditAppend(message);
+    else if (message.type === 'SnapshotRequest') this.detectSecondLeader(message);
     return this.contradiction === undefined;
   }
 
@@ -36,7 +36,7 @@ export class RollbackAudit {
     this.replica.becomeFollower(term + 1, noReplica);
   }
 
-  private checkLeader({ from, term }: RaftMessage): void {
+  private detectSecondLeader({ from, term }: RaftMessage): void {
     const { currentTerm, leaderOfTerm } = this.replica.roleState;
     if (term !== currentTerm || leaderOfTerm === noReplica || leaderOfTerm === from) return;
     this.recordContradiction('twoLeaders', term, `two leaders in term ${term}: ${leaderOfTerm} and ${from}`);
@@ -46,10 +46,10 @@ export class RollbackAudit {
    * A heartbeat's commit index never exceeds what this replica acknowledged in that term, and the entries and the term
    * were durable before the acknowledgement.
    */
-  private checkHeartbeat(message: HeartbeatRequest): void {
+  private auditHeartbeat(message: HeartbeatRequest): void {
     const { log, roleState } = this.replica;
     const { commitIndex, term } = message;
-    this.checkLeader(message);
+    this.detectSecondLeader(message);
     if (commitIndex > log.lastIndex) {
       this.recordContradiction(
         'forgotten',
@@ -67,10 +67,10 @@ export class RollbackAudit {
     this.acknowledgedTerm = term;
   }
 
-  private checkAppend(message: AppendRequest): void {
+  private auditAppend(message: AppendRequest): void {
     const { log } = this.replica;
     const { prevIndex, prevTerm, entries, term } = message;
-    this.checkLeader(message);
+    this.detectSecondLeader(message);
     const isAcknowledged = term === this.acknowledgedTerm && prevIndex <= this.acknowledgedIndex;
     if (prevIndex > log.committed) {
       if (!isAcknowledged || log.term(prevIndex) === prevTerm) return;

@@ -18,7 +18,7 @@ import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
 import { isConnection } from '../../src/protocol/transport/connections/nats-dial.js';
 import {
-  CredentialCheck,
+  CredentialExpiryCheck,
   connectNats,
   LeafLink,
   type NatsOptions,
@@ -109,7 +109,7 @@ testDialling(
     t.deepEqual(received, ['here']);
 
     const clock = { ...systemClock, after: (_: number, action: () => void) => systemClock.after(60_000, action) };
-    const { expiries } = await new CredentialCheck(login, clock).run(tlsServersOf(login));
+    const { expiries } = await new CredentialExpiryCheck(login, clock).run(tlsServersOf(login));
     t.deepEqual(expiries.map(({ kind }) => kind).sort(), ['ca', 'server']);
 
     t.regex(await outcomeAt(dial, `tls://127.0.0.1:${port}`, login.tls), /^cannot trust NATS at .*altnames/);

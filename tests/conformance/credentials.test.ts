@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { type Clock, systemClock } from '../../src/base/index.js';
 import { isConnection } from '../../src/protocol/transport/connections/nats-dial.js';
-import { CredentialCheck, CredentialWatch, tlsServersOf } from '../../src/protocol/transport/index.js';
+import { CredentialExpiryCheck, CredentialExpiryMonitor, tlsServersOf } from '../../src/protocol/transport/index.js';
 import { ServerPool } from '../../src/protocol/transport/lanes/server-pool.js';
 import { type Credentials, isExpiring } from '../../src/protocol/wire/index.js';
 import type { CertificateWithKey } from '../../src/tools/security/certificates.js';
@@ -70,7 +70,7 @@ testDiallingSerially(
     const logged: string[] = [];
     const logger = { ...silentLogger, warn: (_: object, message: string) => void logged.push(message) };
     const remotes = { malformed: { servers: ['tls://[::', 'tls://127.0.0.1:99999'] } };
-    const watch = new CredentialWatch({ clock: hastyClock, logger, bus }, { nats, remotes });
+    const watch = new CredentialExpiryMonitor({ clock: hastyClock, logger, bus }, { nats, remotes });
     t.teardown(() => watch.stop());
     t.deepEqual(datesIn(await until('the first check', () => watch.status.credentials ?? false)), [
       ['server', serverEnd],
@@ -106,7 +106,7 @@ test('a server that is down keeps its dates for an hour, and a server without TL
   t.teardown(() => server.stop());
   const login = { servers: [server.url], tls: { caFile: file('ca.pem', authority.certificatePem) } };
   let nowMs = 0;
-  const check = new CredentialCheck(login, { ...hastyClock, nowMs: () => nowMs });
+  const check = new CredentialExpiryCheck(login, { ...hastyClock, nowMs: () => nowMs });
   const dates = [
     ['server', endMs],
     ['ca', caEnd],

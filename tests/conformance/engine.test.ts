@@ -18,7 +18,7 @@ import { inDirectory } from '../support/temporary-directory.js';
 
 type Fixture = { readonly name: string; make(directory: string): Engine };
 
-const allApart = { ...defaultValueLimits, minValueBytes: 4, minCompressibleBytes: 4, minFileBytes: 2000 };
+const allApart = { ...defaultValueLimits, minSeparatedBytes: 4, minCompressibleBytes: 4, minFileBytes: 2000 };
 /** The value-file records are stored in the same tree. */
 const withoutRecords = (engine: Engine): Engine =>
   Object.assign(new NamespacedEngine(engine, 0x64), { open: () => engine.open(), close: () => engine.close() });

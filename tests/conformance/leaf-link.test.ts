@@ -7,7 +7,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
-import { type Bus, type BusMessage, connectNats, LeafLink, LeafPortWatch } from '../../src/protocol/transport/index.js';
+import {
+  type Bus,
+  type BusMessage,
+  connectNats,
+  LeafLink,
+  OpenLeafPortMonitor,
+} from '../../src/protocol/transport/index.js';
 import { reprobeDelayMs } from '../../src/protocol/transport/leaf/leaf-port-watch.js';
 import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { inboxPrefixOf, nodePermissions } from '../../src/tools/security/permissions.js';
@@ -200,7 +206,10 @@ async function startWatch(t: Ending, setup: Setup, isOpen: boolean) {
   };
   const logger = { ...silentLogger, warn: (_: object, text: string) => void warnings.push(text) };
   const { bus, nats, servers: jetstreamLeafServers } = started;
-  const watch = new LeafPortWatch({ bus, logger, clock: { ...systemClock, after } }, { nats, jetstreamLeafServers });
+  const watch = new OpenLeafPortMonitor(
+    { bus, logger, clock: { ...systemClock, after } },
+    { nats, jetstreamLeafServers },
+  );
   t.teardown(() => watch.stop());
   const again = async (): Promise<void> => {
     next?.();

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { type Clock, systemClock } from '../../src/base/index.js';
-import { CredentialWatch, connectNats, LeafLink, LoginReloader } from '../../src/protocol/transport/index.js';
+import { CredentialExpiryMonitor, connectNats, LeafLink, LoginReloader } from '../../src/protocol/transport/index.js';
 import { authorityUntil, certificateUntil, timeInDays } from '../support/nats/credentials.js';
 import { leafListen, startNatsServer } from '../support/nats/nats-server.js';
 import { silentLogger } from '../support/silent-logger.js';
@@ -75,7 +75,7 @@ test('a reloaded certificate replaces the expiry date, and a missing one is repo
   });
   const { config, reload } = reloaderOf(configWith('old'));
   const clock: Clock = { ...systemClock, after: (_, action) => systemClock.after(20, action) };
-  const watch = new CredentialWatch({ clock, logger: silentLogger, bus: {} }, config);
+  const watch = new CredentialExpiryMonitor({ clock, logger: silentLogger, bus: {} }, config);
   t.teardown(() => watch.stop());
   const firstExpiryMs = () => watch.status.credentials?.expiries[0]?.expiresAtMs;
   await until('the old date', () => firstExpiryMs() === ends.old);

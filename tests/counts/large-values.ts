@@ -4,7 +4,7 @@
  */
 import { seededRandom } from '../../src/base/index.js';
 import { valueRules } from '../../src/storage/state-machine/index.js';
-import { decompressOnly, defaultValueLimits, SeparatingEngine } from '../../src/storage/value-files/index.js';
+import { decompressOnly, defaultValueLimits, ValueSeparatingEngine } from '../../src/storage/value-files/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import { forEachChunk, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { silentLogger } from '../support/silent-logger.js';
@@ -49,7 +49,7 @@ function memoryDisk(): Disk {
 export async function largeValueCosts(): Promise<Record<string, CostMetrics>> {
   const { client, loop } = await CountedCluster.start(
     (tree, clock) =>
-      new SeparatingEngine({
+      new ValueSeparatingEngine({
         tree,
         clock,
         disk: memoryDisk(),

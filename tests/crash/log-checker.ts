@@ -26,12 +26,12 @@ export function recoverFrom(image: LogImage): ReturnType<typeof openWal> {
 /** How the log differs from the state; undefined when it does not. */
 export function describeDifference(wal: Wal, state: LogState): string | undefined {
   if (wal.damage !== undefined) return `the log reports ${wal.damage}`;
-  for (const [shardId, group] of wal.recovered) {
+  for (const [shardId, group] of wal.recoveredGroups) {
     if (group.damage !== undefined) return `shard ${shardId} reports ${group.damage}`;
     if (!isSameGroupState(stateOf(group), state.get(shardId)))
       return `shard ${shardId} is ${describeGroup(stateOf(group))}`;
   }
-  for (const shardId of state.keys()) if (!wal.recovered.has(shardId)) return `shard ${shardId} is missing`;
+  for (const shardId of state.keys()) if (!wal.recoveredGroups.has(shardId)) return `shard ${shardId} is missing`;
   return undefined;
 }
 
@@ -109,9 +109,9 @@ export async function checkBitFlip(
     violation: `bit ${bit & 7} of byte ${byteOffset} of ${name}: ${description}`,
   });
   let [reportedGroups, groupsWithLoss, truncatedGroups, appliedGroups] = [wal.damage === undefined ? 0 : 1, 0, 0, 0];
-  for (const shardId of new Set([...commitState.state.keys(), ...wal.recovered.keys()])) {
+  for (const shardId of new Set([...commitState.state.keys(), ...wal.recoveredGroups.keys()])) {
     const expectedState = commitState.state.get(shardId);
-    const group = wal.recovered.get(shardId);
+    const group = wal.recoveredGroups.get(shardId);
     const recoveredState = group === undefined ? undefined : stateOf(group);
     const isSame = isSameGroupState(recoveredState, expectedState);
     const isReported = group === undefined ? wal.damage !== undefined : group.damage !== undefined;

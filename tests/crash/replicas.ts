@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import { type Engine, type EngineRange, openEngine } from '../../src/storage/engine/index.js';
-import { dataRange, indexRange } from '../../src/storage/state-machine/records/keys.js';
+import { dataRange, orderedIndexRange } from '../../src/storage/state-machine/records/keys.js';
 import { nextPairs } from '../support/storage/engine-calls.js';
 import type { ViolationLog } from './violations.js';
 
@@ -39,7 +39,7 @@ function* comparedRanges({
     for (const shard of shards) {
       yield { label: `shard ${shard.id}, bucket ${name}`, range: dataRange(id, shard.arcStart, shard.arcEnd) };
     }
-    yield { label: `index of bucket ${name}`, range: indexRange(id, Buffer.alloc(0), undefined) };
+    yield { label: `index of bucket ${name}`, range: orderedIndexRange(id, Buffer.alloc(0), undefined) };
   }
 }
 

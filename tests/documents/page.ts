@@ -3,7 +3,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { connect } from '../../src/client/connection/index.js';
-import { localConfig, readState, serversOf } from '../../src/tools/local-cluster/index.js';
+import { localAdminConfig, readState, serverUrlsOf } from '../../src/tools/local-cluster/index.js';
 import { freePort } from '../support/free-port.js';
 import { checkSettled } from '../support/real-cluster/settled.js';
 import { until } from '../support/until.js';
@@ -110,8 +110,8 @@ export class PageRun {
     if (state === undefined) throw new Error('no cluster of this page runs');
     const { cluster } = state;
     const client = await connect({
-      config: localConfig(state),
-      servers: serversOf(state),
+      config: localAdminConfig(state),
+      servers: serverUrlsOf(state),
       cluster,
       timeoutMs,
     });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { connect } from '../../src/client/connection/index.js';
 import { type PartitionDemo, runPartitionDemo } from '../../src/tools/cli/quickstart/partition.js';
-import { isRunning, type LocalState, readState, serversOf } from '../../src/tools/local-cluster/index.js';
+import { isRunning, type LocalState, readState, serverUrlsOf } from '../../src/tools/local-cluster/index.js';
 import { inDirectory } from '../support/temporary-directory.js';
 
 type Ground = {
@@ -31,7 +31,7 @@ const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): P
     const cut: PartitionDemo = {
       io: { out, err, in: stdin, env, signal: stop.signal },
       connect: (state, timeoutMs) =>
-        connect({ config: undefined, servers: serversOf(state), cluster: state.cluster, timeoutMs }),
+        connect({ config: undefined, servers: serverUrlsOf(state), cluster: state.cluster, timeoutMs }),
       configPath,
       stateDirectory,
       printLine: (text) => said.push(text),

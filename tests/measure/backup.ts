@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../src/protocol/config/index.js';
-import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import { type Build, presentBuild, releasedBuild, releases } from '../upgrade/releases.js';
 import { VersionedDataSet } from './load/data-set.js';
 import type { OptionValues } from './runner/options.js';
@@ -41,7 +41,7 @@ const randomFillerBytes = 16 * 1024 * 1024;
 const linesPerWrite = 1000;
 
 /** With 512 MiB available, the caches have the sizes of release 0.2. */
-const environment = { ...allocatorSettings, [availableMemoryVariable]: '512MiB' };
+const environment = { ...allocatorEnv, [availableMemoryVariable]: '512MiB' };
 const clusterOptionsOf = () => ({ shards: 16, environment });
 
 const dataSetOf = ({ keys, 'value-bytes': bytes, random, binary }: Options): VersionedDataSet =>

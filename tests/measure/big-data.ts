@@ -5,7 +5,7 @@
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../src/protocol/config/index.js';
-import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import { releasedBuild, releases } from '../upgrade/releases.js';
 import type { OptionValues } from './runner/options.js';
 import { requireCpuTime } from './runner/options.js';
@@ -34,7 +34,7 @@ const mebibyte = 1024 * 1024;
 
 const clusterOptionsOf = ({ shards, available, memory }: Options) => ({
   shards,
-  environment: { ...allocatorSettings, [availableMemoryVariable]: `${available}MiB` },
+  environment: { ...allocatorEnv, [availableMemoryVariable]: `${available}MiB` },
   settings: memory === 0 ? {} : { memory: `${memory}MiB` },
 });
 

@@ -12,7 +12,7 @@ import { connectRequests } from '../../src/client/api/index.js';
 import type { KeyClient, RingraftClient } from '../../src/client/core/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { forEachChunk } from '../../src/tools/load-generator/index.js';
-import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import { cpuSeconds, peakResidentBytes } from '../support/real-cluster/process-stats.js';
 import type { CrowdBucket, CrowdConfig, CrowdOutcome } from './load/crowd-members.js';
 import type { OptionValues } from './runner/options.js';
@@ -185,7 +185,7 @@ const program: MeasurementProgram<typeof optionSpecs> = {
   summary:
     'a node with --memory under 200 clients that scan, count and find: its memory, and the effect on other clients',
   optionSpecs,
-  clusterOptionsOf: () => ({ nodes: 1, shards: 8, environment: allocatorSettings }),
+  clusterOptionsOf: () => ({ nodes: 1, shards: 8, environment: allocatorEnv }),
   measure,
 };
 

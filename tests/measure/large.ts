@@ -58,8 +58,8 @@ async function measureSmallReads(readers: readonly SmallReader[], seconds: numbe
       new LoadRun({
         clock: systemClock,
         intensity: { type: 'closed', concurrency: smallConcurrency },
-        operate: () => readAndPause(reader),
-        failureOf: () => undefined,
+        runOperation: () => readAndPause(reader),
+        classifyError: () => undefined,
         warmupSeconds: 0,
         seconds,
         responseTimeoutMs: 2 * operationTimeoutMs,

@@ -62,7 +62,7 @@ async function measureOnce(
   const random = seededRandom(2);
   const value = randomValue(options['value-bytes'], random);
   const chooser = new KeyChooser(options.keys, 'uniform', random);
-  const operate = async (): Promise<number> => {
+  const runOperation = async (): Promise<number> => {
     const key = keyOf(chooser.next());
     if (operation === 'put') await client.put(name, key, value);
     else if ((await client.get(name, key)) === undefined) violations.add(`${name} has lost ${key}`);
@@ -72,7 +72,7 @@ async function measureOnce(
   const run = new LoadRun({
     clock: systemClock,
     intensity,
-    operate,
+    runOperation,
     warmupSeconds: 1,
     seconds: options.seconds,
     responseTimeoutMs: operationTimeoutMs,

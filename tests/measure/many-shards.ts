@@ -2,7 +2,7 @@
  * Goal: measure what many shards cost under load. Method: one cluster for each number of shards, measured in turns with
  * the same number of puts in flight.
  */
-import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './cluster/measured-cluster.js';
 import {
   type InterleavedCluster,
@@ -25,7 +25,7 @@ const optionSpecs = {
 };
 type Options = OptionValues<typeof optionSpecs>;
 
-const clusterOptionsWith = (shards = 1) => ({ nodes: 3, shards, environment: allocatorSettings });
+const clusterOptionsWith = (shards = 1) => ({ nodes: 3, shards, environment: allocatorEnv });
 
 async function start(measuredCluster: MeasuredCluster): Promise<InterleavedCluster> {
   for (const id of measuredCluster.nodeIds) measuredCluster.start(id);

@@ -7,7 +7,7 @@ import { isRingraftError } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { forEachChunk } from '../../src/tools/load-generator/index.js';
-import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import type { TestClusterOptions } from '../support/cluster.js';
 import { peakResidentBytes } from '../support/real-cluster/process-stats.js';
 import type { MeasuredCluster } from './cluster/measured-cluster.js';
@@ -37,7 +37,7 @@ type Options = OptionValues<typeof optionSpecs>;
 
 const clusterOptionsOf = ({ allocator }: Options): TestClusterOptions => ({
   shards: 16,
-  environment: allocator === 0 ? {} : allocatorSettings,
+  environment: allocator === 0 ? {} : allocatorEnv,
 });
 
 async function runLoad(

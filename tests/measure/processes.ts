@@ -6,7 +6,7 @@
 
 import { formatCount, pluralize } from '../../src/base/text/index.js';
 import type { ClusterView } from '../../src/protocol/wire/index.js';
-import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './cluster/measured-cluster.js';
 import { waitUntilPlaced } from './cluster/placement.js';
 import {
@@ -38,7 +38,7 @@ const computedCores = [4, 8, 16];
 const clusterOptionsOf = ({ machines, shards }: Options) => ({
   nodes: machines,
   shards,
-  environment: allocatorSettings,
+  environment: allocatorEnv,
 });
 
 async function startCluster(

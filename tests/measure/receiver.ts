@@ -8,9 +8,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { highest, messageOf } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { leadingNodeOf } from '../../src/protocol/wire/index.js';
-import { leafPortAt } from '../../src/tools/local-cluster/broker-cluster.js';
+import { leafPortConfig } from '../../src/tools/local-cluster/broker-cluster.js';
 import { freePorts } from '../../src/tools/local-cluster/index.js';
-import { shardIn } from '../../src/tools/test-supervisor/inspector.js';
+import { resolveShardChoice } from '../../src/tools/test-supervisor/inspector.js';
 import { checkSettled } from '../support/real-cluster/settled.js';
 import { releasedBuild, releases } from '../upgrade/releases.js';
 import { NotYet } from './cluster/measured-cluster.js';
@@ -128,7 +128,7 @@ class EventRunner {
     const { measuredCluster, log } = this.context;
     const sinceMs = this.events.at(-1)?.endedMs ?? 0;
     const { map } = await this.client.map();
-    const node = shardIn(map, { bucket: orderedBucket, key: 'k' }).replicas[0]?.nodeId as string;
+    const node = resolveShardChoice(map, { bucket: orderedBucket, key: 'k' }).replicas[0]?.nodeId as string;
     await sleep(leadInMs);
     const atMs = performance.now();
     await trigger(node);
@@ -166,7 +166,7 @@ const rowsOf = (build: BuildName, allEvents: readonly ClusterEvent[], probe: Req
 async function measureBuild(context: MeasurementContext<Options>, build: BuildName) {
   const { options, violations } = context;
   const kvd = build === '0.3' ? { kvd: (await releasedBuild(releases[2])).kvd } : {};
-  const leafPorts = (await freePorts(3)).map((port) => leafPortAt(port));
+  const leafPorts = (await freePorts(3)).map((port) => leafPortConfig(port));
   const configs = (await meshConfigs(3)).map((config, index) => ({
     ...config,
     text: `${config.text}\n${leafPorts[index]?.text}`,

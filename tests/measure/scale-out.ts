@@ -9,7 +9,7 @@ import { connect } from 'nats';
 import { connectClient } from '../../src/client/direct/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { forEachChunk, numberedKey } from '../../src/tools/load-generator/index.js';
-import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import { threadCpuSeconds } from '../support/real-cluster/process-stats.js';
 import { type MeshServer, meshConfigs, messageCountsOf, withMesh } from './cluster/nats-mesh.js';
 import type { OptionValues } from './runner/options.js';
@@ -211,7 +211,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
     const cluster = {
       nodes,
       shards: options.shards,
-      environment: allocatorSettings,
+      environment: allocatorEnv,
       natsConfig: configs[0]?.text ?? '',
     };
     const measuredCluster = await context.nextCluster(cluster);

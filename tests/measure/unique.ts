@@ -5,7 +5,7 @@
 import { messageOf } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { connect } from '../../src/client/sdk/index.js';
-import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
 import { isAtNewestLevel } from '../support/cluster.js';
 import { cpuSeconds } from '../support/real-cluster/process-stats.js';
 import type { OptionValues } from './runner/options.js';
@@ -185,7 +185,7 @@ const program: MeasurementProgram<typeof optionSpecs> = {
   name: 'unique',
   summary: 'writes with a new unique value compared with plain writes: CPU time and counts per write',
   optionSpecs,
-  clusterOptionsOf: ({ shards }) => ({ shards, environment: allocatorSettings, timeoutMs: operationTimeoutMs }),
+  clusterOptionsOf: ({ shards }) => ({ shards, environment: allocatorEnv, timeoutMs: operationTimeoutMs }),
   measure,
 };
 runProgram(program);

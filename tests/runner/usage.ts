@@ -1,5 +1,5 @@
 /** Measures the time that a test file takes in a process that it shares with others. */
-import { statOf } from '../../src/tools/local-cluster/process-info.js';
+import { procStatFields } from '../../src/tools/local-cluster/process-info.js';
 
 export type TimeUsage = { durationMs: number; cpuMs: number };
 
@@ -7,7 +7,7 @@ const tickMs = 10;
 
 /** The CPU time of the child processes that have ended: `cutime` and `cstime` in proc(5). Only Linux reports it. */
 function childCpuMs(): number {
-  const [userTicks = 0, systemTicks = 0] = statOf(process.pid).slice(13, 15).map(Number);
+  const [userTicks = 0, systemTicks = 0] = procStatFields(process.pid).slice(13, 15).map(Number);
   return (userTicks + systemTicks) * tickMs;
 }
 

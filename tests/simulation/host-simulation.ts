@@ -281,7 +281,7 @@ export class HostSimulation implements Simulation {
     let hasStarted = false;
     node.process?.run(() => {
       hasStarted = typeof group.raft.proposeConfiguration(target) !== 'string';
-      if (hasStarted) node.host?.wake(group);
+      if (hasStarted) node.host?.markGroupForTurn(group);
     });
     return hasStarted;
   }

@@ -28,19 +28,19 @@ const clusterSizes: SizeChoices = {
 
 /** So small that nearly all values go to value files, and garbage collection runs constantly. */
 const valueLimits: ValueLimits = {
-  minValueBytes: 14,
-  minSmallValueBytes: 14,
+  minSeparatedBytes: 14,
+  largeTreeMinSeparatedBytes: 14,
   largeTreeBytes: 0,
   minCompressibleBytes: 14,
   minFileBytes: 600,
   maxFileBytes: 4000,
-  slackBytes: 600,
+  minTotalBytesForGc: 600,
   sliceBytes: 400,
   minSurveyPauseMs: 300,
 };
 
 /** Most values count as small: they go to value files only while garbage collection is not due, and so change places. */
-export const smallValueLimits: ValueLimits = { ...valueLimits, minValueBytes: 512 };
+export const smallValueLimits: ValueLimits = { ...valueLimits, minSeparatedBytes: 512 };
 
 /** For bare hosts. */
 export const drawHostSettings = (world: SimWorld): SimNodeSettings => drawSettings(world, hostSizes);

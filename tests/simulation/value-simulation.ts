@@ -10,7 +10,7 @@ import { crc32 } from 'node:zlib';
 import { isDiskFullError, messageOf, pause } from '../../src/base/index.js';
 import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
 import { decodePointer } from '../../src/storage/value-files/format.js';
-import { type Compression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
+import { type Compression, type ValueLimits, ValueSeparatingEngine } from '../../src/storage/value-files/index.js';
 import { getManyFromTree } from '../../src/storage/value-files/tree-reads.js';
 import { silentLogger } from '../support/silent-logger.js';
 import { memoryEngine } from '../support/storage/memory-engine.js';
@@ -45,7 +45,7 @@ export type ValueRun = {
 class ValueSimulation {
   readonly counts = { ...zeroValueCounts };
   private process: SimProcess | undefined;
-  private engine: SeparatingEngine | undefined;
+  private engine: ValueSeparatingEngine | undefined;
   private readonly tree = memoryEngine((action) => this.process?.schedule(0.02 + this.world.fraction(), action));
   readonly disk: ValueDisk;
   private readonly limits: ValueLimits;
@@ -68,13 +68,13 @@ class ValueSimulation {
     this.disk = new ValueDisk(world, (delayMs, action) => this.process?.schedule(delayMs, action));
     const fileBytes = world.pick([1000, 4000]);
     this.limits = {
-      minValueBytes: 200,
-      minSmallValueBytes: 100,
+      minSeparatedBytes: 200,
+      largeTreeMinSeparatedBytes: 100,
       largeTreeBytes: 0,
       minCompressibleBytes: 200,
       minFileBytes: fileBytes,
       maxFileBytes: 2 * fileBytes,
-      slackBytes: fileBytes,
+      minTotalBytesForGc: fileBytes,
       sliceBytes: world.pick([300, 2000]),
       minSurveyPauseMs: world.pick([5, 100]),
     };
@@ -122,7 +122,7 @@ class ValueSimulation {
       hasSpaceFor: () => true,
       isLowOnSpace: () => disk.isFull,
     };
-    const engine = new SeparatingEngine({
+    const engine = new ValueSeparatingEngine({
       tree,
       disk,
       limits,
@@ -302,7 +302,7 @@ class ValueSimulation {
     const liveBytes = pointers.reduce((sum, { bytes }) => sum + bytes + overheadBytes, 0);
     // Ignore what each torn write left at the end of a file, which is at most one batch.
     const tornBytes = disk.counts.torn * 6000;
-    if (disk.bytes > 1.5 * liveBytes + this.limits.slackBytes + tornBytes)
+    if (disk.bytes > 1.5 * liveBytes + this.limits.minTotalBytesForGc + tornBytes)
       throw new Violation('space', `${disk.bytes} bytes of files for ${liveBytes} that are live`);
   }
 }

@@ -6,13 +6,13 @@ import { fileURLToPath } from 'node:url';
 import {
   brokerConfig,
   brokerOf,
-  commandPrefix,
   connectFaultControl,
   type FaultControl,
   type FaultPlan,
   type FaultServerConfig,
   type NetnsPlan,
   type NetnsServerConfig,
+  netnsExecPrefix,
   type ProbeResult,
   type ProxyServerConfig,
 } from '../../src/tools/faults/index.js';
@@ -105,7 +105,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
     const cluster = await BrokerCluster.startFaultServer(directory, config, ports);
     nodes.forEach((node, at) => {
       const laterRoutes = netns.hosts.slice(at + 1).map(({ address }) => `${address}:${routePort}`);
-      cluster.startBroker(at, routePort, laterRoutes, commandPrefix(netns, node));
+      cluster.startBroker(at, routePort, laterRoutes, netnsExecPrefix(netns, node));
     });
     return cluster;
   }

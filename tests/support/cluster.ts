@@ -13,7 +13,7 @@ import { connectClient } from '../../src/client/direct/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
-import { smallNodeSettings } from '../../src/tools/local-cluster/processes.js';
+import { smallNodeEnv } from '../../src/tools/local-cluster/processes.js';
 import { compilerFlags } from '../runner/node-flags.js';
 import { type KvctlOptions, kvctl, type RunResult } from './kvctl.js';
 import { type NatsServer, startNatsServer } from './nats/nats-server.js';
@@ -166,7 +166,7 @@ export class TestCluster {
   }
 
   private startProcess(id: string, args: readonly string[], output: number | 'pipe' = 'pipe'): NodeProcess {
-    const env = { ...smallNodeSettings, ...process.env, ...this.options.environment };
+    const env = { ...smallNodeEnv, ...process.env, ...this.options.environment };
     this.checkNoCrash();
     const { inProcess = [] } = this.options;
     const kvd = this.kvd ?? env.RINGRAFT_KVD;

@@ -10,7 +10,7 @@ import {
   connect,
   connectForChanges,
   findClusterNames,
-  findServingClusters,
+  findServingClusterIds,
   openJetStream,
   readChanges,
   readJetStream,
@@ -53,7 +53,7 @@ const thisBuild: KvctlProgram = (args, io) =>
     readJetStream,
     openJetStream,
     findClusterNames,
-    findServingClusters,
+    findServingClusters: findServingClusterIds,
   });
 
 export async function kvctl(

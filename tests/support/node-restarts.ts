@@ -7,13 +7,13 @@ async function runUntilServing(extraArgs: readonly string[]): Promise<void> {
   const flags = parseDaemonFlags([...process.argv.slice(2), ...extraArgs], {});
   if (typeof flags === 'string') throw new Error(`--${flags} runs no node`);
   const config = loadNodeConfig(flags, {});
-  const [member] = await planNodeProcesses(flags, config);
+  const [nodeSpec] = await planNodeProcesses(flags, config);
   const stopping = new AbortController();
   const log = (_: unknown, message: string): void => {
     if (message === 'serving') stopping.abort();
   };
   const logger = { debug: log, info: log, warn: log, error: log };
-  const outcome = await runNode({ flags, config, member, logger, stopping: stopping.signal }).then(
+  const outcome = await runNode({ flags, config, nodeSpec, logger, stopping: stopping.signal }).then(
     () => 'stopped',
     (error: unknown) => (isRingraftError(error) ? error.code : String(error)),
   );

@@ -10,10 +10,10 @@ import { join, resolve } from 'node:path';
 import test from '#ava';
 import { parseSize } from '../../src/base/text/index.js';
 import { daemonUsage, parseDaemonFlags } from '../../src/node/daemon/index.js';
-import { joinConfig, loadConfig } from '../../src/protocol/config/index.js';
+import { buildJoiningNodeConfig, loadConfig } from '../../src/protocol/config/index.js';
 import { loadCommands } from '../../src/tools/cli/catalogue.js';
 import { commandNameOf } from '../../src/tools/cli/frame/command.js';
-import { allocatorSettings } from '../../src/tools/local-cluster/index.js';
+import { allocatorEnv } from '../../src/tools/local-cluster/index.js';
 
 const deployFile = (...path: readonly string[]): string => readFileSync(join('scripts', 'deploy', ...path), 'utf8');
 const unit = deployFile('systemd', 'kvd@.service');
@@ -54,8 +54,8 @@ for (const [where, variables] of [
   ['the image', variablesOf(recipe, /^ENV /)],
 ] as const) {
   test(`${where} gives kvd valid settings, and the C library the same settings as kvctl up`, (t) => {
-    t.is(joinConfig(undefined, newcomer, { env: variables }).dataDirectory, dataDirectory);
-    t.like(variables, allocatorSettings);
+    t.is(buildJoiningNodeConfig(undefined, newcomer, { env: variables }).dataDirectory, dataDirectory);
+    t.like(variables, allocatorEnv);
   });
 }
 
@@ -94,7 +94,7 @@ test('the manifests have a valid configuration, whose nodes are the first pods, 
   const sendRequest = (pod: string) => parseDaemonFlags(flagsOfPod(pod), { KVD_NODE: pod, KVD_CONFIG: path });
   for (const at of [0, 1, 2]) t.like(sendRequest(`${name}-${at}`), { join: undefined });
   for (const at of [3, 10]) t.like(sendRequest(`${name}-${at}`), { join: { cluster } });
-  for (const { nats, jetstreamLeafServers } of [loadConfig(path), joinConfig(path, newcomer)]) {
+  for (const { nats, jetstreamLeafServers } of [loadConfig(path), buildJoiningNodeConfig(path, newcomer)]) {
     t.deepEqual(
       jetstreamLeafServers,
       nats.servers.map((url) => url.replace(':4222', ':7422')),

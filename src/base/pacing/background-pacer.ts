@@ -9,10 +9,10 @@
 import { type Clock, pause } from '../clock.js';
 
 /** The work keeps the event loop for this long before it yields. */
-const sliceMs = 1;
+const workSliceMs = 1;
 
-/** Returns the pause after a slice. `operations` counts the foreground operations since the previous pause began. */
-type PausePolicy = (workedMs: number, operations: number) => number;
+/** Returns the pause after a slice. `foregroundOperations` counts the foreground operations since the previous pause began. */
+type PausePolicy = (workedMs: number, foregroundOperations: number) => number;
 
 /** About as long as a write takes, so that an operation that meets the work finishes without meeting it again. */
 const pauseMsPerOperation = 4;
@@ -20,10 +20,10 @@ const pauseMsPerOperation = 4;
 const maxPauseMs = 60;
 
 /** Full speed on an idle node. Every foreground operation adds to the pause, until the work is down to `minShare`. */
-const downToShare =
+const pausePolicyWithMinShare =
   (minShare: number): PausePolicy =>
-  (workedMs, operations) =>
-    Math.min(operations * pauseMsPerOperation, workedMs / minShare - workedMs, maxPauseMs);
+  (workedMs, foregroundOperations) =>
+    Math.min(foregroundOperations * pauseMsPerOperation, workedMs / minShare - workedMs, maxPauseMs);
 
 /** The cap on an idle node, where a long slice has probably waited for the disk. */
 const maxIdleMaintenancePauseMs = 20;
@@ -33,16 +33,16 @@ const maxIdleMaintenancePauseMs = 20;
  */
 const maxBusyMaintenancePauseMs = 500;
 
-const priorities = {
+const pausePolicyByPriority = {
   /** Sending, receiving or installing a snapshot, and a removal that other work waits for. */
-  snapshot: downToShare(0.2),
+  snapshot: pausePolicyWithMinShare(0.2),
   /** Reading a checkpoint for a backup. */
-  backup: downToShare(0.1),
+  backup: pausePolicyWithMinShare(0.1),
   /** Deleting a replica that has left the node. Deleting a key costs as much as sending it. */
-  removal: downToShare(0.05),
+  removal: pausePolicyWithMinShare(0.05),
   /** Work that leaves even an idle node mostly free: a quarter of the time, and a tenth beside foreground operations. */
-  maintenance: (workedMs, operations) =>
-    operations === 0
+  maintenance: (workedMs, foregroundOperations) =>
+    foregroundOperations === 0
       ? Math.min(3 * workedMs, maxIdleMaintenancePauseMs)
       : Math.min(9 * workedMs, maxBusyMaintenancePauseMs),
 } satisfies Record<string, PausePolicy>;
@@ -64,7 +64,7 @@ export class BackgroundPacer implements Pacer {
   /** Without `foregroundCount`, the job gets the share of an idle node under any load. */
   constructor(
     private readonly clock: Clock,
-    private readonly priority: keyof typeof priorities = 'maintenance',
+    private readonly priority: keyof typeof pausePolicyByPriority = 'maintenance',
     private readonly foregroundCount: ForegroundCounter = () => 0,
   ) {
     this.lastForegroundCount = foregroundCount();
@@ -86,13 +86,15 @@ export class BackgroundPacer implements Pacer {
 
   async pace(): Promise<void> {
     const workedMs = this.clock.nowMs() - this.resumedAtMs - this.waitedMs;
-    if (workedMs < sliceMs) return;
+    if (workedMs < workSliceMs) return;
     // Operations that arrive during a pause count towards the next one, so the pauses grow under a steady load.
     const foregroundCount = this.foregroundCount();
-    const operations = this.isContended ? Number.POSITIVE_INFINITY : foregroundCount - this.lastForegroundCount;
+    const foregroundOperations = this.isContended
+      ? Number.POSITIVE_INFINITY
+      : foregroundCount - this.lastForegroundCount;
     this.lastForegroundCount = foregroundCount;
     this.isContended = false;
-    const pauseMs = priorities[this.priority](workedMs, operations) - this.waitedMs;
+    const pauseMs = pausePolicyByPriority[this.priority](workedMs, foregroundOperations) - this.waitedMs;
     if (pauseMs > 0) await pause(this.clock, pauseMs);
     else await new Promise<void>((resolve) => this.clock.defer(resolve));
     this.resumedAtMs = this.clock.nowMs();
@@ -103,7 +105,7 @@ export class BackgroundPacer implements Pacer {
 /** Lets concurrent jobs take turns at their slices, so that together they use no more time than one. */
 export class TurnQueue {
   /** Resolves when the last turn that was requested has ended. */
-  private lastTurn: Promise<void> = Promise.resolve();
+  private lastTurnEnded: Promise<void> = Promise.resolve();
 
   /** `pace` pauses after a slice of any job, before the next turn begins. */
   constructor(private readonly pace: () => Promise<void>) {}
@@ -113,7 +115,7 @@ export class TurnQueue {
     const pace = async (): Promise<void> => {
       if (endTurn !== undefined) await this.pace();
       endTurn?.();
-      endTurn = await this.takeTurn();
+      endTurn = await this.waitForTurn();
     };
     try {
       await job({ pace });
@@ -123,9 +125,11 @@ export class TurnQueue {
   }
 
   /** Resolves to the function that ends the turn. */
-  private takeTurn(): Promise<() => void> {
+  private waitForTurn(): Promise<() => void> {
     return new Promise((resolveStarted) => {
-      this.lastTurn = this.lastTurn.then(() => new Promise<void>((resolveEnded) => resolveStarted(resolveEnded)));
+      this.lastTurnEnded = this.lastTurnEnded.then(
+        () => new Promise<void>((resolveEnded) => resolveStarted(resolveEnded)),
+      );
     });
   }
 }

@@ -4,11 +4,11 @@
  */
 
 /** A response counts for between one and two of these intervals. */
-const intervalMs = 400;
+const sampleWindowMs = 400;
 /** A faster response has not waited in a queue. */
-const minDelayMs = 100;
+const minQueuedResponseMs = 100;
 
-type DelayMaxima = { readonly interval: number; currentMs: number; readonly previousMs: number };
+type DelayMaxima = { readonly windowNumber: number; currentMs: number; readonly previousMs: number };
 
 /** `kind` separates requests of different cost, so that a slow scan does not delay the resending of a get. */
 export class QueueDelayEstimator {
@@ -16,7 +16,7 @@ export class QueueDelayEstimator {
 
   /** `elapsedMs` must not include the wait for a copy that was lost. */
   recordResponse(kind: number, elapsedMs: number, nowMs: number): void {
-    if (elapsedMs < minDelayMs) return;
+    if (elapsedMs < minQueuedResponseMs) return;
     const maxima = this.maximaAt(kind, nowMs);
     maxima.currentMs = Math.max(maxima.currentMs, elapsedMs);
   }
@@ -28,13 +28,13 @@ export class QueueDelayEstimator {
   }
 
   private maximaAt(kind: number, nowMs: number): DelayMaxima {
-    const interval = Math.floor(nowMs / intervalMs);
+    const windowNumber = Math.floor(nowMs / sampleWindowMs);
     const existingMaxima = this.maximaByKind.get(kind);
-    if (existingMaxima?.interval === interval) return existingMaxima;
+    if (existingMaxima?.windowNumber === windowNumber) return existingMaxima;
     const maxima = {
-      interval,
+      windowNumber,
       currentMs: 0,
-      previousMs: existingMaxima?.interval === interval - 1 ? existingMaxima.currentMs : 0,
+      previousMs: existingMaxima?.windowNumber === windowNumber - 1 ? existingMaxima.currentMs : 0,
     };
     this.maximaByKind.set(kind, maxima);
     return maxima;

@@ -6,7 +6,7 @@ import { type Clock, pause } from '../clock.js';
 import { isRingraftError, messageOf, type RingraftError } from '../errors.js';
 import { type Logger, waitLogLevel } from '../logger.js';
 
-const defaultPauseMs = 100;
+const defaultRetryPauseMs = 100;
 
 export type RetryOptions = {
   readonly clock: Clock;
@@ -27,14 +27,14 @@ export type RetryOptions = {
  */
 export async function retryUntilAvailable<T>(
   attempt: () => Promise<T>,
-  { clock, logger, dependencyName, isPermanent, isExpected, stopSignal, pauseMs = defaultPauseMs }: RetryOptions,
+  { clock, logger, dependencyName, isPermanent, isExpected, stopSignal, pauseMs = defaultRetryPauseMs }: RetryOptions,
 ): Promise<T | undefined> {
   const whenStopped = new Promise<undefined>((resolve) => {
     if (stopSignal.aborted) resolve(undefined);
     stopSignal.addEventListener('abort', () => resolve(undefined), { once: true });
   });
   const startedMs = clock.nowMs();
-  let lastLogged = '';
+  let lastLoggedReason = '';
   while (!stopSignal.aborted) {
     try {
       return await Promise.race([attempt(), whenStopped]);
@@ -42,9 +42,9 @@ export async function retryUntilAvailable<T>(
       if (!isRingraftError(error) || isPermanent(error)) throw error;
       const reason = messageOf(error);
       const level = isExpected?.(error) ? waitLogLevel(clock.nowMs() - startedMs) : 'warn';
-      if (`${level} ${reason}` !== lastLogged)
+      if (`${level} ${reason}` !== lastLoggedReason)
         logger[level]({ code: error.code }, `waiting for ${dependencyName}: ${reason}`);
-      lastLogged = `${level} ${reason}`;
+      lastLoggedReason = `${level} ${reason}`;
       await Promise.race([pause(clock, pauseMs), whenStopped]);
     }
   }

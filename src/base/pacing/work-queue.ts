@@ -69,9 +69,9 @@ type WaitingJob = { readonly job: QueuedJob; readonly enqueuedAtMs: number };
 
 const sweepIntervalMs = 50;
 /** The share of time that all jobs together may run while slots pause in favour of point operations. */
-const workShare = 1 / 4;
+const maxWorkTimeShare = 1 / 4;
 /** Point operations count as arriving for this long after the last one. */
-const demandWindowMs = 1000;
+const foregroundLoadWindowMs = 1000;
 /** Caps a slot's pause, since a job that ran long has probably waited for the disk rather than used the processor. */
 const maxPauseMs = 20;
 
@@ -79,8 +79,8 @@ export class WorkQueue {
   private waiting: WaitingJob[] = [];
   /** The number of slots that are running a job or pausing. */
   private busySlots = 0;
-  private isStarting = false;
-  private sweepTimer: Timer | undefined;
+  private isStartingJobs = false;
+  private expirySweepTimer: Timer | undefined;
   private lastForegroundCount = 0;
   private lastForegroundMs = Number.NEGATIVE_INFINITY;
   private refused = 0;
@@ -116,7 +116,7 @@ export class WorkQueue {
     }
     this.waiting.push({ job, enqueuedAtMs: this.clock.nowMs() });
     this.startWaitingJobs();
-    this.scheduleSweep();
+    this.scheduleExpirySweep();
   }
 
   /** `add` for asynchronous functions: the turn ends when `work` settles. Rejects with BUSY or TIMEOUT if it never ran. */
@@ -142,20 +142,20 @@ export class WorkQueue {
 
   /** A loop, not recursion: a job may end its turn before `run` returns. */
   private startWaitingJobs(): void {
-    if (this.isStarting) return;
-    this.isStarting = true;
+    if (this.isStartingJobs) return;
+    this.isStartingJobs = true;
     try {
       while (this.busySlots < this.limits.maxRunning && this.waiting.length > 0) {
         const { job } = this.waiting.shift() as WaitingJob;
-        if (this.isAbandoned(job)) this.drop(job);
+        if (this.isAbandoned(job)) this.dropAbandonedJob(job);
         else job.run(this.openTurn(job));
       }
     } finally {
-      this.isStarting = false;
+      this.isStartingJobs = false;
     }
     if (this.waiting.length > 0) return;
-    this.sweepTimer?.cancel();
-    this.sweepTimer = undefined;
+    this.expirySweepTimer?.cancel();
+    this.expirySweepTimer = undefined;
   }
 
   private openTurn(job: QueuedJob): WorkTurn {
@@ -187,7 +187,7 @@ export class WorkQueue {
       this.busySlots--;
       this.startWaitingJobs();
     };
-    const pauseMs = Math.min(maxPauseMs, elapsedMs * (this.limits.maxRunning / workShare - 1));
+    const pauseMs = Math.min(maxPauseMs, elapsedMs * (this.limits.maxRunning / maxWorkTimeShare - 1));
     if (this.hasForegroundLoad() && this.waiting.length > 0 && pauseMs > 0) this.clock.after(pauseMs, freeSlot);
     else freeSlot();
   }
@@ -196,13 +196,13 @@ export class WorkQueue {
     const [foregroundCount, nowMs] = [this.foregroundCount(), this.clock.nowMs()];
     if (foregroundCount !== this.lastForegroundCount) this.lastForegroundMs = nowMs;
     this.lastForegroundCount = foregroundCount;
-    return nowMs - this.lastForegroundMs < demandWindowMs;
+    return nowMs - this.lastForegroundMs < foregroundLoadWindowMs;
   }
 
-  private scheduleSweep(): void {
-    if (this.sweepTimer !== undefined || this.waiting.length === 0) return;
-    this.sweepTimer = this.clock.after(sweepIntervalMs, () => {
-      this.sweepTimer = undefined;
+  private scheduleExpirySweep(): void {
+    if (this.expirySweepTimer !== undefined || this.waiting.length === 0) return;
+    this.expirySweepTimer = this.clock.after(sweepIntervalMs, () => {
+      this.expirySweepTimer = undefined;
       const cutoffMs = this.clock.nowMs() - this.limits.maxWaitMs;
       const expiredJobs: QueuedJob[] = [];
       this.waiting = this.waiting.filter(({ job, enqueuedAtMs }) => {
@@ -211,10 +211,10 @@ export class WorkQueue {
         return !isExpired;
       });
       for (const job of expiredJobs) {
-        if (this.isAbandoned(job)) this.drop(job);
+        if (this.isAbandoned(job)) this.dropAbandonedJob(job);
         else this.refuse(job);
       }
-      this.scheduleSweep();
+      this.scheduleExpirySweep();
     });
   }
 
@@ -223,7 +223,7 @@ export class WorkQueue {
     job.refuse(new RingraftError('BUSY', `too many ${this.name} are waiting on this node. Retry later`));
   }
 
-  private drop(job: QueuedJob): void {
+  private dropAbandonedJob(job: QueuedJob): void {
     this.dropped++;
     job.refuse(
       new RingraftError(

@@ -1,8 +1,16 @@
 export { decodeText, type Encoding, encodings } from './encodings.js';
 export { formatList, formatShortList } from './lists.js';
 export { parseNodeId, parseWeight, parseZone } from './nodes.js';
-export { formatAge, formatCount, formatPercent, parseCount, parseDuration, parseId, pluralize } from './quantities.js';
+export {
+  formatAge,
+  formatCount,
+  formatPercent,
+  parseCount,
+  parseDuration,
+  parseNumericId,
+  pluralize,
+} from './quantities.js';
 export { shellQuote } from './shell.js';
-export { formatBytes, formatSize, parseByteRate, parseSize } from './sizes.js';
+export { formatBytes, formatExactSize, parseByteRate, parseSize } from './sizes.js';
 export { parseSwitch, tryParseSwitch } from './switches.js';
-export { formatTime, parseLatestTime } from './times.js';
+export { formatTime, parseUpperBoundTime } from './times.js';

@@ -22,7 +22,7 @@ export function parseCount(text: string, label: string, min = 0): number {
 }
 
 /** A number that names something, such as a shard or a port. It takes no commas: `1,100` may be meant as a list. */
-export const parseId = (text: string, label: string, min = 0): number => parseInteger(text, text, label, min);
+export const parseNumericId = (text: string, label: string, min = 0): number => parseInteger(text, text, label, min);
 
 function parseInteger(digits: string, text: string, label: string, min: number): number {
   const value = Number(digits);

@@ -42,7 +42,7 @@ const units = [...unitPrefixes]
   .reverse();
 
 /** Formats exactly, in the largest unit that divides the size. `parseSize` is the inverse. */
-export function formatSize(bytes: number): string {
+export function formatExactSize(bytes: number): string {
   const unit = units.find((candidate) => bytes > 0 && bytes % candidate.bytes === 0);
   return unit === undefined ? `${bytes}B` : `${bytes / unit.bytes}${unit.name}`;
 }

@@ -43,7 +43,7 @@ const dayAndHourPattern = /^20\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])([01]\d|2[
 const backupIdPattern = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\dZ)$/;
 
 /** Converts a clock reading to milliseconds as if it were UTC. Returns undefined if there is no such day or time. */
-function clockMsOf(day: string, time: string, fraction: string): number | undefined {
+function clockReadingAsUtcMs(day: string, time: string, fraction: string): number | undefined {
   const dayStartMs = Date.parse(`${day}T00:00:00Z`);
   // `Date.parse` accepts days up to 31 in every month.
   if (Number.isNaN(dayStartMs) || !new Date(dayStartMs).toISOString().startsWith(day)) return undefined;
@@ -74,11 +74,11 @@ export function parseTime(text: string, label: string): number {
   if (epochMs !== undefined) return Number(epochMs);
   if (epochSeconds !== undefined) return 1000 * Number(epochSeconds);
 
-  const [, day, separator = '', minute, second = '00', fraction = '', zone = ''] =
+  const [, day, separator = '', hourAndMinute, second = '00', fraction = '', zone = ''] =
     dateTimePattern.exec(trimmedText) ?? [];
   if (day === undefined)
     throw invalidTimeError(/^\d{4}-\d\d-\d\d$/.test(trimmedText) ? ': the time of day is missing' : '');
-  const clockReadingMs = clockMsOf(day, `${minute}:${second}`, fraction);
+  const clockReadingMs = clockReadingAsUtcMs(day, `${hourAndMinute}:${second}`, fraction);
   if (clockReadingMs === undefined) throw invalidTimeError(': there is no such day or time of day');
   const offsetMs = offsetMsOf(zone);
   if (offsetMs !== undefined) return clockReadingMs - offsetMs;
@@ -96,7 +96,7 @@ export function parseTime(text: string, label: string): number {
  * Parses a time that is an inclusive upper bound. kvctl prints times without milliseconds, so a time in kvctl's format
  * stands for the end of that second. Otherwise the time printed for a backup would lie just before that backup.
  */
-export function parseLatestTime(text: string, label: string): number {
+export function parseUpperBoundTime(text: string, label: string): number {
   const timeMs = parseTime(text, label);
   const trimmedText = text.trim();
   return trimmedText === formatTime(timeMs) || backupIdPattern.test(trimmedText) ? timeMs + 999 : timeMs;

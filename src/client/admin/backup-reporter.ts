@@ -11,7 +11,7 @@ import type { RingraftClient } from '../core/index.js';
 
 const timeoutMs = 5000;
 /** The minimum interval between two reports of recovery points. */
-const minReportIntervalMs = 5000;
+const minRestorePointIntervalMs = 5000;
 
 export type BackupReporterDeps = {
   readonly client: Pick<RingraftClient, 'manage' | 'map'>;
@@ -33,9 +33,9 @@ const isUnsupported = (error: unknown): boolean =>
 
 export class BackupReporter {
   private pendingBackup: PendingBackupReport | undefined;
-  private pendingPoint: PendingBackupReport | undefined;
+  private pendingRestorePoint: PendingBackupReport | undefined;
   private inFlightSend: Promise<void> | undefined;
-  private lastSentMs = Number.NEGATIVE_INFINITY;
+  private lastRestorePointSentMs = Number.NEGATIVE_INFINITY;
   private isFailing = false;
 
   constructor(private readonly deps: BackupReporterDeps) {}
@@ -47,8 +47,8 @@ export class BackupReporter {
   }
 
   onRestorePoint(takenAtMs: number): void {
-    this.pendingPoint = { kind: 'archive', takenAtMs };
-    if (this.deps.clock.nowMs() - this.lastSentMs >= minReportIntervalMs) void this.send();
+    this.pendingRestorePoint = { kind: 'archive', takenAtMs };
+    if (this.deps.clock.nowMs() - this.lastRestorePointSentMs >= minRestorePointIntervalMs) void this.send();
   }
 
   /** Sends the waiting reports, unless the last report failed. */
@@ -65,15 +65,15 @@ export class BackupReporter {
   }
 
   private async sendPending(): Promise<void> {
-    const { pendingBackup, pendingPoint } = this;
+    const { pendingBackup, pendingRestorePoint } = this;
     try {
       if (pendingBackup !== undefined) await this.report(pendingBackup);
       if (this.pendingBackup === pendingBackup) this.pendingBackup = undefined;
-      if (pendingPoint !== undefined) {
-        this.lastSentMs = this.deps.clock.nowMs();
-        if (await this.doPointsCoverAllBuckets()) await this.report(pendingPoint);
+      if (pendingRestorePoint !== undefined) {
+        this.lastRestorePointSentMs = this.deps.clock.nowMs();
+        if (await this.doPointsCoverAllBuckets()) await this.report(pendingRestorePoint);
       }
-      if (this.pendingPoint === pendingPoint) this.pendingPoint = undefined;
+      if (this.pendingRestorePoint === pendingRestorePoint) this.pendingRestorePoint = undefined;
       this.isFailing = false;
     } catch (error) {
       if (!this.isFailing && !isUnsupported(error)) this.deps.onFailure(messageOf(error));

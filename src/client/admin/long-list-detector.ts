@@ -3,16 +3,16 @@
  * are spread over the whole index, so they are counted by a hash of the key, in fixed memory. Only keys with a high
  * count are read.
  */
-import { mapKey } from '../../base/index.js';
-import { maxElements, parseIndexSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
+import { bytesToMapKey } from '../../base/index.js';
+import { maxIndexedElements, parseIndexSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
 import type { RingraftClient } from '../core/index.js';
 
 const counterCount = 2 ** 22;
 /**
- * A key is read once this many of its index entries are counted. It is below `maxElements`, because different elements
+ * A key is read once this many of its index entries are counted. It is below `maxIndexedElements`, because different elements
  * may share one entry.
  */
-const suspectEntryCount = maxElements / 2;
+const suspectEntryCount = maxIndexedElements / 2;
 
 /** FNV-1a. The ring hash is unsuitable because it is the same for all keys with one tag. */
 function hashOf(key: Buffer): number {
@@ -22,19 +22,19 @@ function hashOf(key: Buffer): number {
 }
 
 export class LongListDetector {
-  private readonly counters = new Uint8ClampedArray(counterCount);
+  private readonly entryCountsByKeyHash = new Uint8ClampedArray(counterCount);
   private readonly suspectKeys = new Set<string>();
 
   /** Counts one index entry of this key. */
   countEntry(key: Buffer): void {
     const index = hashOf(key) % counterCount;
-    const entryCount = (this.counters[index] as number) + 1;
-    this.counters[index] = entryCount;
-    if (entryCount >= suspectEntryCount) this.suspectKeys.add(mapKey(key));
+    const entryCount = (this.entryCountsByKeyHash[index] as number) + 1;
+    this.entryCountsByKeyHash[index] = entryCount;
+    if (entryCount >= suspectEntryCount) this.suspectKeys.add(bytesToMapKey(key));
   }
 
   /** Reads the keys with a high count, and returns at most `maxKeys` whose lists are too long for the index. */
-  async find(
+  async findLongListKeys(
     client: Pick<RingraftClient, 'bucketNamed' | 'get'>,
     bucket: string,
     index: string,

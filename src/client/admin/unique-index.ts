@@ -1,6 +1,6 @@
 /** Creates a unique index: builds it, makes all shards enforce it, and then verifies that no two keys share a value. */
 import { isRingraftError, lowest, RingraftError, withUnknownOutcome } from '../../base/index.js';
-import { countsForUniqueness, maxElements, userKeyOfIndexKey } from '../../protocol/indexes/index.js';
+import { countsForUniqueness, maxIndexedElements, userKeyOfIndexKey } from '../../protocol/indexes/index.js';
 import type { BucketIndex, ClusterMap, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import { runBucketCommand } from './buckets.js';
@@ -21,11 +21,11 @@ export type UniqueIndexOptions = PollContext & {
 };
 
 /** The default number of duplicate values to list. */
-const defaultMaxListed = 10;
+const defaultMaxListedDuplicates = 10;
 /** The timeout of a status request. A healthy node responds sooner. */
 const statusTimeoutMs = 2000;
 
-type AcceptedCommand = { readonly bucket: MapBucket; readonly epoch: number };
+type BucketAtEpoch = { readonly bucket: MapBucket; readonly epoch: number };
 
 type IndexState = NonNullable<NodeStatus['indexes']>[number] | undefined;
 
@@ -66,7 +66,7 @@ export function describeDuplicates({ count, named, longLists }: DuplicateIndexVa
   const omittedSuffix = count > named.length ? `; and ${count - named.length} more` : '';
   const sharedValuesText =
     count === 1 ? '1 value is shared by several keys' : `${count} values are shared by several keys`;
-  const longListsText = `these keys have more than ${maxElements} distinct elements, too many to check for duplicates`;
+  const longListsText = `these keys have more than ${maxIndexedElements} distinct elements, too many to check for duplicates`;
   return [
     ...(count === 0 ? [] : [`${sharedValuesText}: ${groups}${omittedSuffix}`]),
     ...(longLists === undefined ? [] : [`${longListsText}: ${longLists.join(', ')}`]),
@@ -77,7 +77,7 @@ export async function findDuplicateValues(
   client: IndexClient,
   { name, index }: Omit<UniqueIndexCommand, 'on'>,
   {
-    maxListed = defaultMaxListed,
+    maxListed = defaultMaxListedDuplicates,
     onEntryScanned,
   }: { readonly maxListed?: number; readonly onEntryScanned?: () => void },
 ): Promise<DuplicateIndexValues> {
@@ -102,7 +102,7 @@ export async function findDuplicateValues(
     }
     previous = { entry, key };
   }
-  const longLists = await longListDetector.find(client, name, index, maxListed);
+  const longLists = await longListDetector.findLongListKeys(client, name, index, maxListed);
   return { count, named, ...(longLists.length > 0 && { longLists }) };
 }
 
@@ -114,7 +114,7 @@ export async function createUniqueIndex(
   client: IndexClient,
   command: UniqueIndexCommand,
   options: UniqueIndexOptions,
-): Promise<AcceptedCommand | undefined> {
+): Promise<BucketAtEpoch | undefined> {
   const { name, index } = command;
   const created = await runBucketCommand(client, { op: 'createIndex', ...command, unique: true }, options.timeoutMs);
   const { id, unique } = (created.bucket.indexes ?? []).find((candidate) => candidate.name === index) as BucketIndex;
@@ -132,11 +132,11 @@ async function makeUnique(
   client: IndexClient,
   command: UniqueIndexCommand,
   id: number,
-  { timeoutMs, pollIntervalMs, onProgress = () => {}, ...waiter }: UniqueIndexOptions,
-): Promise<AcceptedCommand | undefined> {
+  { timeoutMs, pollIntervalMs, onProgress = () => {}, ...pollContext }: UniqueIndexOptions,
+): Promise<BucketAtEpoch | undefined> {
   const { name, index } = command;
   const waitForPhase = (phase: string, progressOf: (indexState: IndexState) => number): Promise<boolean> =>
-    waitUntil(waiter, {
+    waitUntil(pollContext, {
       describeUnmet: () => `still ${phase}`,
       timeoutMs: undefined,
       ...(pollIntervalMs !== undefined && { pollIntervalMs }),

@@ -32,7 +32,7 @@ export class CancellableRead<T> implements ApiCall<T> {
   private readonly cancelId: string;
   private subject = '';
   /** The attempts that were neither answered nor denied. */
-  private openAttempts = 0;
+  private openAttemptCount = 0;
   private isEnded = false;
 
   constructor(
@@ -49,17 +49,17 @@ export class CancellableRead<T> implements ApiCall<T> {
     if (this.isEnded) throw new RingraftError('CLOSED', 'the call has ended');
     const message = this.call.buildMessage(timeoutMs);
     this.subject = message.subject;
-    this.openAttempts++;
+    this.openAttemptCount++;
     return { ...message, headers: { ...message.headers, [cancelIdHeader]: this.cancelId } };
   }
 
   parseResponse(...response: Parameters<ApiCall<T>['parseResponse']>): T {
-    this.openAttempts--;
+    this.openAttemptCount--;
     return this.call.parseResponse(...response);
   }
 
   tryOtherForm(): boolean {
-    this.openAttempts--;
+    this.openAttemptCount--;
     return this.call.tryOtherForm();
   }
 
@@ -67,6 +67,7 @@ export class CancellableRead<T> implements ApiCall<T> {
   readonly end = (): void => {
     if (this.isEnded) return;
     this.isEnded = true;
-    if (this.openAttempts > 0) sendCancellation(this.bus, cancelSubjectOf(this.prefix, this.subject), this.cancelId);
+    if (this.openAttemptCount > 0)
+      sendCancellation(this.bus, cancelSubjectOf(this.prefix, this.subject), this.cancelId);
   };
 }

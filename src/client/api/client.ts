@@ -4,7 +4,7 @@
  */
 import { checkedOptions, messageOf, RingraftError } from '../../base/index.js';
 import type { Where } from '../../protocol/indexes/index.js';
-import { maxPublicBatch } from '../../protocol/wire/index.js';
+import { maxPublicBatchOperations } from '../../protocol/wire/index.js';
 import {
   type BatchOperation,
   type BatchResult,
@@ -34,7 +34,7 @@ export type RequestsDeps = ApiTransportDeps & { readonly timeoutMs: number; read
 /** Three full batches keep a node busy. */
 const maxBulkBatches = 3;
 /** A full batch counts as this many calls of `maxInFlight`. */
-const slotsPerBatch = 100;
+const inFlightSlotsPerBatch = 100;
 
 export class RequestsClient extends CoreClient implements KeyClient {
   protected readonly calls: CallScheduler;
@@ -46,7 +46,8 @@ export class RequestsClient extends CoreClient implements KeyClient {
     const { clock, random, timeoutMs, traceparent, maxInFlight } = deps;
     super({ timeoutMs, traceparent, capture: 'all' });
     this.transport = new ApiTransport(deps);
-    const maxBulkInFlight = maxPublicBatch * Math.min(maxBulkBatches, Math.ceil(maxInFlight / slotsPerBatch));
+    const maxBulkInFlight =
+      maxPublicBatchOperations * Math.min(maxBulkBatches, Math.ceil(maxInFlight / inFlightSlotsPerBatch));
     this.calls = createOrderedScheduler(this.transport, clock, random, { maxInFlight, maxBulkInFlight });
     this.snapshots = new OpenSnapshots(clock);
   }
@@ -80,10 +81,10 @@ export class RequestsClient extends CoreClient implements KeyClient {
   }
 
   scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
-    return scanPages({ ...this.rangeDeps(bucket), client: this }, options);
+    return scanPages({ ...this.rangeReadDeps(bucket), client: this }, options);
   }
 
-  private rangeDeps(bucket: string): FindQueryDeps {
+  private rangeReadDeps(bucket: string): FindQueryDeps {
     const { bus, timeoutMs } = this.deps;
     const { exchange } = this.transport;
     return {
@@ -92,20 +93,20 @@ export class RequestsClient extends CoreClient implements KeyClient {
       snapshots: this.snapshots,
       timeoutMs,
       checkOpen: () => this.checkOpen(),
-      targetOf: () => this.transport.targetOf(bucket),
+      getBucketTarget: () => this.transport.targetOf(bucket),
     };
   }
 
   find(bucket: string, where: Where, options: FindOptions = {}): AsyncGenerator<FoundItem> {
-    return findPages(this.rangeDeps(bucket), where, options);
+    return findPages(this.rangeReadDeps(bucket), where, options);
   }
 
   async findCount(bucket: string, where: Where, options: FindOptions = {}): Promise<number> {
-    return (await findCountOrRank(this.rangeDeps(bucket), where, options, { count: true })) ?? 0;
+    return (await findCountOrRank(this.rangeReadDeps(bucket), where, options, { count: true })) ?? 0;
   }
 
   async findRank(bucket: string, where: Where, key: Key, options: FindOptions = {}): Promise<number | undefined> {
-    return findCountOrRank(this.rangeDeps(bucket), where, options, { rank: captureBytes(key, 'key') });
+    return findCountOrRank(this.rangeReadDeps(bucket), where, options, { rank: captureBytes(key, 'key') });
   }
 
   close(): Promise<void> {
@@ -116,7 +117,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
   private async shutDown(): Promise<void> {
     const { bus, ownsBus } = this.deps;
     this.beginClose();
-    const writes = this.calls.finishWrites(this.transport.isGatheringBulk);
+    const writes = this.calls.waitForUnsentWrites(this.transport.isGatheringBulk);
     if (writes !== undefined) await writes;
     this.snapshots.releaseAll();
     this.calls.close();

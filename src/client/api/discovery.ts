@@ -15,7 +15,7 @@ const otherNodesWaitMs = 50;
 const attemptTimeoutMs = 1000;
 const retryDelayMs = 100;
 /** "No responders" is final only the second time, because a NATS server learns of remote subscriptions with a delay. */
-const maxNoResponders = 2;
+const maxNoResponderAttempts = 2;
 
 /**
  * Rejects with UNREACHABLE if no node responds (early if there are no responders), and with CONFIG if there are several
@@ -58,7 +58,7 @@ export async function findClusters(
       .filter((response) => response !== null)
       .filter(({ cluster }) => cluster === (clusterName ?? cluster));
     if (discoveredClusters.length > 0) return discoveredClusters;
-    if (noRespondersCount >= maxNoResponders || clock.nowMs() + retryDelayMs >= deadlineMs)
+    if (noRespondersCount >= maxNoResponderAttempts || clock.nowMs() + retryDelayMs >= deadlineMs)
       throw noNodesError(clusterName);
     await pause(clock, retryDelayMs);
   }

@@ -4,7 +4,7 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import { contentTypeHeader, type PublicResponseName } from '../../protocol/wire/index.js';
 import type { OutgoingMessage } from './exchange/api-call.js';
 import type { RequestForms } from './request-forms.js';
-import { decodeResponse, errorOf, parseError } from './responses.js';
+import { decodeResponse, parseError, toRingraftError } from './responses.js';
 
 export const protobufHeaders = { [contentTypeHeader]: 'application/protobuf' } as const;
 
@@ -21,7 +21,7 @@ export function checkedResponse<Name extends PublicResponseName>(
 ): ReturnType<typeof decodeResponse<Name>> | undefined {
   const body = isProtobuf(message) ? decodeResponse(name, message, subject, false) : undefined;
   const error = body === undefined ? parseError(message) : body.error;
-  if (error) throw errorOf(error, bucket);
+  if (error) throw toRingraftError(error, bucket);
   return body;
 }
 

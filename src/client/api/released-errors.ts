@@ -17,7 +17,7 @@ function parseMissingKind(message: string): string | undefined {
   return message.startsWith(missingVersionMessage) ? 'version' : undefined;
 }
 
-export function reasonOf(error: PublicError): ErrorReasonFields {
+export function errorReasonFieldsOf(error: PublicError): ErrorReasonFields {
   const { code, message, missing, option, index } = error;
   if ((missing ?? option ?? index) != null || !message) return error;
   if (code === 'NOT_FOUND') return { missing: parseMissingKind(message) };

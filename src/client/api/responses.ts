@@ -31,7 +31,7 @@ import {
   responseHeaders,
 } from '../../protocol/wire/index.js';
 import { consistencies, levelOf } from '../core/index.js';
-import { reasonOf } from './released-errors.js';
+import { errorReasonFieldsOf } from './released-errors.js';
 
 /** The error for a malformed response, which leaves the outcome of a write unknown. */
 export const invalidResponseError = (subject: string, reason: string, isWrite: boolean): RingraftError =>
@@ -55,12 +55,12 @@ export function decodeResponse<Name extends PublicResponseName>(
 
 const isErrorCode = (code: unknown): code is ErrorCode => errorCodes.includes(code as ErrorCode);
 
-export function errorOf(error: PublicError, bucket: string): RingraftError {
+export function toRingraftError(error: PublicError, bucket: string): RingraftError {
   const { code, message, happened, revision, context, scope } = error;
   const errorMessage = message || `the node responded with ${code}`;
   if (code === 'CONFLICT' && context == null && happened !== 'unknown')
     return new ConflictError(errorMessage, revision ?? 0);
-  const { missing, option, index } = reasonOf(error);
+  const { missing, option, index } = errorReasonFieldsOf(error);
   const fields = {
     ...(index != null && { index }),
     ...(option != null && { option }),
@@ -84,8 +84,9 @@ export function resultOf(response: PublicKeyResponse, bucket: string): Operation
   const result = blankResult();
   copyLeaderlessInfo(result, error ?? response);
   if (error) {
-    const isKeyMissing = error.consistency != null || ['key', 'lease'].includes(reasonOf(error).missing ?? '');
-    if (error.code !== 'NOT_FOUND' || !isKeyMissing) throw errorOf(error, bucket);
+    const isKeyMissing =
+      error.consistency != null || ['key', 'lease'].includes(errorReasonFieldsOf(error).missing ?? '');
+    if (error.code !== 'NOT_FOUND' || !isKeyMissing) throw toRingraftError(error, bucket);
     copyConsistencyInfo(result, error);
     return result;
   }

@@ -2,7 +2,7 @@
 import { type BucketId, RingraftError } from '../../base/index.js';
 import type { OperationResult } from '../../protocol/wire/index.js';
 import {
-  checkReadNumbers,
+  checkQuorumAndStaleness,
   checkSize,
   type KeyCall,
   readOperation,
@@ -13,9 +13,9 @@ import {
 import { checkBucketName } from './bucket-name.js';
 import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
 import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
-import { Downlink, ReadWindow } from './exchange/request-windows.js';
+import { DownlinkMeasurements, ReadWindow } from './exchange/request-windows.js';
 import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
-import { type BucketTarget, KeyApiCall } from './keys/key-call.js';
+import { type ApiBucketTarget, KeyApiCall } from './keys/key-call.js';
 import type { SingleKeyRequest } from './keys/key-request.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
@@ -24,18 +24,18 @@ import { sendTransactions } from './transactions/transaction-batcher.js';
 export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
 
 /** Callers may pass any number of bucket names. */
-const maxBuckets = 1000;
+const maxCachedBatchers = 1000;
 /** A placeholder: the node resolves the bucket name. */
 const placeholderBucketId = 0 as BucketId;
 
 /** Refuses a fraction, which protobuf would silently turn into another number. The node checks the upper bound. */
-const isQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 && nodes < 2 ** 32;
+const isValidQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 && nodes < 2 ** 32;
 
 /** Throws BAD_REQUEST or TOO_LARGE. */
 function keyRequestOf({ method, key, value, options }: KeyCall, maxPayloadBytes: number): SingleKeyRequest {
   const { name, kind, isRead, tellsOldValue } = method;
-  if (isRead) checkReadNumbers(options);
-  else if (!isQuorum(options.writeQuorum)) {
+  if (isRead) checkQuorumAndStaleness(options);
+  else if (!isValidQuorum(options.writeQuorum)) {
     throw new RingraftError('BAD_REQUEST', `writeQuorum must be a positive integer, not ${options.writeQuorum}`);
   } else if (tellsOldValue && (options.maxOldValueBytes ?? maxPayloadBytes) < maxPayloadBytes) {
     throw new RingraftError(
@@ -51,7 +51,7 @@ function keyRequestOf({ method, key, value, options }: KeyCall, maxPayloadBytes:
   return { name, operation, options };
 }
 
-const measuringCallbacks = (call: KeyCall, window: ReadWindow): OutcomeCallbacks<OperationResult> => ({
+const sizeRecordingCallbacks = (call: KeyCall, window: ReadWindow): OutcomeCallbacks<OperationResult> => ({
   succeed(result) {
     window.onResult(result.value.length + result.merged.length);
     call.succeed(result);
@@ -65,7 +65,7 @@ export class ApiTransport implements Transport {
   private readonly prefix: string;
   private readonly forms = new RequestForms();
   private readonly batchers = new Map<string, AutoBatcher>();
-  private readonly downlink = new Downlink();
+  private readonly downlink = new DownlinkMeasurements();
   private readonly readWindows = new WeakMap<object, ReadWindow>();
 
   constructor(deps: ApiTransportDeps) {
@@ -97,7 +97,7 @@ export class ApiTransport implements Transport {
   }
 
   async flush(): Promise<void> {
-    await this.exchange.untilUnparked();
+    await this.exchange.waitUntilNoWriteIsHeld();
     // Batches leave at the end of the turn.
     await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
     await this.deps.bus.flush('client');
@@ -113,7 +113,7 @@ export class ApiTransport implements Transport {
   }
 
   /** Throws NOT_FOUND for an invalid bucket name. */
-  targetOf(bucket: string): BucketTarget {
+  targetOf(bucket: string): ApiBucketTarget {
     return this.batcherOf(bucket).target;
   }
 
@@ -122,7 +122,11 @@ export class ApiTransport implements Transport {
     try {
       const batcher = this.batcherOf(call.bucket);
       const apiCall = new KeyApiCall(batcher.target, keyRequestOf(call, this.deps.bus.maxPayloadBytes));
-      const pending = this.exchange.open(apiCall, call, window === undefined ? call : measuringCallbacks(call, window));
+      const pending = this.exchange.open(
+        apiCall,
+        call,
+        window === undefined ? call : sizeRecordingCallbacks(call, window),
+      );
       pending.batcher = batcher;
       pending.window = window;
       return pending as PendingKeyRequest;
@@ -133,12 +137,18 @@ export class ApiTransport implements Transport {
   }
 
   private batcherOf(bucket: string): AutoBatcher {
-    const { batchers, prefix, forms } = this;
+    const { batchers, prefix, forms: requestForms } = this;
     let batcher = batchers.get(bucket);
     if (batcher !== undefined) return batcher;
     checkBucketName(bucket);
-    if (batchers.size >= maxBuckets) batchers.clear();
-    const target = { prefix, bucket, forms, isLeaderless: false, keyBatchesDueMs: Number.NEGATIVE_INFINITY };
+    if (batchers.size >= maxCachedBatchers) batchers.clear();
+    const target = {
+      prefix,
+      bucket,
+      requestForms,
+      isLeaderless: false,
+      keyBatchesRefusedUntilMs: Number.NEGATIVE_INFINITY,
+    };
     batcher = new AutoBatcher(this.deps, target);
     batchers.set(bucket, batcher);
     return batcher;

@@ -4,7 +4,7 @@ import type { ClusterConfig } from '../../protocol/config/index.js';
 import { initHash } from '../../protocol/ring/index.js';
 import {
   type Bus,
-  CredentialCheck,
+  CredentialExpiryCheck,
   connectNats,
   gather,
   type JetStreamEntry,
@@ -49,7 +49,7 @@ const natsOptions = ({ config, servers, timeoutMs }: Omit<ConnectRequest, 'clust
 /** Checks when the certificates and the login that this connection depends on expire. */
 export function checkCredentials({ config, servers }: Pick<ConnectRequest, 'config' | 'servers'>, clock: Clock) {
   const login = { ...config?.nats, servers };
-  return new CredentialCheck(login, clock).run(tlsServersOf(login));
+  return new CredentialExpiryCheck(login, clock).run(tlsServersOf(login));
 }
 
 /** Reads every key of a JetStream key-value bucket. */
@@ -76,7 +76,7 @@ export async function connect(request: ConnectRequest): Promise<RingraftClient> 
   }
 }
 
-export async function findServingClusters(request: ConnectRequest, waitMs: number): Promise<readonly string[]> {
+export async function findServingClusterIds(request: ConnectRequest, waitMs: number): Promise<readonly string[]> {
   const bus = await connectNats(natsOptions(request), ['client']);
   return discoverClusterIds(bus, systemClock, request.cluster, waitMs).finally(() => bus.close());
 }
@@ -96,7 +96,7 @@ export type ReadChangesOptions = {
 };
 
 /** The pages of one watch, in order. */
-export type ChangePageReader = Pick<ChangeReader, 'next' | 'confirm' | 'since' | 'close'>;
+export type ChangePageReader = Pick<ChangeReader, 'next' | 'requestCatchUpCheck' | 'since' | 'close'>;
 
 export type ChangesConnection = {
   openReader(watchTarget: WatchedKeyRange, since: string | undefined): ChangePageReader;

@@ -14,7 +14,7 @@ export {
   connect,
   connectForChanges,
   findClusterNames,
-  findServingClusters,
+  findServingClusterIds,
   openJetStream,
   type ReadChangesOptions,
   readChanges,

@@ -3,7 +3,7 @@ import type { OperationResult } from '../../protocol/wire/index.js';
 import { encodeChanges } from './edits.js';
 import { methods } from './methods.js';
 import { encodeAmount } from './operation-builder.js';
-import { toServed } from './results.js';
+import { toReadMetadata } from './results.js';
 import type { BatchOperation, BatchResult, Key } from './types.js';
 
 /**
@@ -26,6 +26,6 @@ export function wireValueOf(operation: BatchOperation): Key {
 export function toBatchResult(op: BatchOperation['op'], result: OperationResult): BatchResult {
   const { isRead, convert } = methods[op];
   return (
-    isRead ? { op, result: convert(result), served: toServed(result) } : { op, result: convert(result) }
+    isRead ? { op, result: convert(result), served: toReadMetadata(result) } : { op, result: convert(result) }
   ) as BatchResult;
 }

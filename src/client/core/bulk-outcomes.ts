@@ -1,6 +1,6 @@
 /** Collects the outcomes of a multi-key call, in the order of its operations. */
 import { isRingraftError } from '../../base/index.js';
-import type { Settle } from './key-call.js';
+import type { OutcomeCallback } from './key-call.js';
 import { isBucketGone } from './results.js';
 import type { Settled } from './types.js';
 
@@ -15,10 +15,10 @@ export class BulkOutcomes<T> {
   private finish: () => void = () => {};
 
   constructor(
-    private remaining: number,
+    private unsettledCount: number,
     findBulkError: BulkErrorFinder = findMissingBucketError,
   ) {
-    this.outcomes = new Array<Settled<T>>(remaining);
+    this.outcomes = new Array<Settled<T>>(unsettledCount);
     this.promise = new Promise((resolve, reject) => {
       this.finish = () => {
         const bulkError = findBulkError(this.outcomes);
@@ -26,15 +26,15 @@ export class BulkOutcomes<T> {
         else reject(bulkError);
       };
     });
-    if (remaining === 0) this.finish();
+    if (unsettledCount === 0) this.finish();
   }
 
-  readonly onResult: Settle<T> = (result, index) => this.settle(index, { ok: true, result });
-  readonly onError: Settle<Error> = (error, index) => this.settle(index, { ok: false, error });
+  readonly onResult: OutcomeCallback<T> = (result, index) => this.settle(index, { ok: true, result });
+  readonly onError: OutcomeCallback<Error> = (error, index) => this.settle(index, { ok: false, error });
 
   private settle(index: number, outcome: Settled<T>): void {
     this.outcomes[index] = outcome;
-    if (--this.remaining === 0) this.finish();
+    if (--this.unsettledCount === 0) this.finish();
   }
 }
 

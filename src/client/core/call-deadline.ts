@@ -4,7 +4,7 @@ import { type Clock, isRingraftError, isTransientCode, RingraftError } from '../
 /** How the error of a request names the time that it had. */
 const timeInMessagePattern = /\b(within|gave up after|not connected to NATS for) [\d.]+ ms\b/;
 /** A node gives up shortly before the deadline, so that its error still reaches the client. */
-const exhaustedFraction = 0.75;
+const timeoutUsedUpFraction = 0.75;
 
 /** Throws BAD_REQUEST unless there is time for a request. */
 export function checkTimeout(timeoutMs: number): void {
@@ -27,8 +27,8 @@ export class CallDeadline {
   readonly remainingMs = (): number => Math.max(1, Math.round(this.deadlineMs - this.clock.nowMs()));
 
   /** Throws the error of a request. If the call's time is used up, it names the call's timeout instead of the request's share. */
-  readonly rethrow = (error: unknown): never => {
-    const isExhausted = this.clock.nowMs() - this.startedMs >= exhaustedFraction * this.timeoutMs;
+  readonly rethrowWithCallTimeout = (error: unknown): never => {
+    const isExhausted = this.clock.nowMs() - this.startedMs >= timeoutUsedUpFraction * this.timeoutMs;
     if (!isExhausted || !isRingraftError(error) || !isTransientCode(error.code)) throw error;
     const message = error.message.replace(timeInMessagePattern, `$1 ${Math.round(this.timeoutMs)} ms`);
     throw message === error.message ? error : new RingraftError(error.code, message, error);

@@ -6,9 +6,9 @@ import { type BulkErrorFinder, BulkOutcomes } from './bulk-outcomes.js';
 import { checkTimeout } from './call-deadline.js';
 import { BulkBacklog, BulkBacklogs, maxSubmittedInBulk } from './calls/bulk-backlog.js';
 import { type Call, writesAnyKey } from './calls/call.js';
-import { transactionName } from './calls/repeated-writes.js';
+import { transactionIdempotencyKey } from './calls/repeated-writes.js';
 import { CallScheduler } from './calls/scheduler.js';
-import { KeyCall, type Settle, unorderedOption } from './key-call.js';
+import { KeyCall, type OutcomeCallback, unorderedOption } from './key-call.js';
 import { batchMethods } from './key-methods.js';
 import { type ManyKeys, ManyMethods } from './many-methods.js';
 import type { Method } from './methods.js';
@@ -39,7 +39,7 @@ export const callOrder = Symbol('callOrder');
 export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'>>;
 
 /** Takes a client's calls. */
-export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'closeWaiting'> &
+export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'failWaitingCalls'> &
   Partial<Pick<CallScheduler, 'repeatedWrites'>>;
 
 export type CallLimits = { readonly maxInFlight: number; readonly maxBulkInFlight: number; readonly writer?: number };
@@ -68,7 +68,7 @@ export const createImmediateSink = (transport: Transport, clock: Clock): CallSin
     dispatchTo(transport, call, clock);
   },
   close() {},
-  closeWaiting() {},
+  failWaitingCalls() {},
 });
 
 export type CoreSettings = {
@@ -80,19 +80,26 @@ export type CoreSettings = {
 
 type Options = ReadOptions & WriteOptions & Abortable;
 
-function checkNames({ field, lease, requestId }: Partial<Record<'field' | 'lease' | 'requestId', unknown>>): void {
+function checkWellFormedNames({
+  field,
+  lease,
+  requestId,
+}: Partial<Record<'field' | 'lease' | 'requestId', unknown>>): void {
   if (typeof field === 'string') checkWellFormed(field, 'field');
   if (typeof lease === 'string') checkWellFormed(lease, 'lease');
   if (typeof requestId === 'string') checkWellFormed(requestId, 'request id');
 }
 
 const ignore = (): void => {};
-const resolvers: { resolve: Settle<never>; reject: (error: unknown) => void } = { resolve: ignore, reject: ignore };
+const capturedResolvers: { resolve: OutcomeCallback<never>; reject: (error: unknown) => void } = {
+  resolve: ignore,
+  reject: ignore,
+};
 
 /** A promise executor that all calls share, which spares each of them a closure. */
-function captureResolvers(resolve: typeof resolvers.resolve, reject: typeof resolvers.reject): void {
-  resolvers.resolve = resolve;
-  resolvers.reject = reject;
+function captureResolvers(resolve: typeof capturedResolvers.resolve, reject: typeof capturedResolvers.reject): void {
+  capturedResolvers.resolve = resolve;
+  capturedResolvers.reject = reject;
 }
 
 const isLeaseCall = (call: Call): boolean => call instanceof KeyCall && call.method.isOfLease;
@@ -102,9 +109,9 @@ const closedError = (): RingraftError => new RingraftError('CLOSED', 'the client
 export abstract class CoreClient extends ManyMethods {
   /** @internal */
   protected abstract readonly calls: CallSink;
-  private readonly backlogs = new BulkBacklogs(
+  private readonly bulkBacklogs = new BulkBacklogs(
     (call) => this.calls.submit(call),
-    (call, error) => this.refuse(call, error),
+    (call, error) => this.failUnsubmitted(call, error),
   );
   private isClosing = false;
 
@@ -116,14 +123,14 @@ export abstract class CoreClient extends ManyMethods {
   /** @internal The error to report for a function that commits by transactions under this request id. */
   static errorForRepeatedRequest(client: object, requestId: string | undefined, error: unknown): unknown {
     if (requestId === undefined || !(client instanceof CoreClient)) return error;
-    return client.calls.repeatedWrites?.errorOf(transactionName(requestId), error) ?? error;
+    return client.calls.repeatedWrites?.withUncertainOutcome(transactionIdempotencyKey(requestId), error) ?? error;
   }
 
   /** @internal From now on only earlier writes start, and calls on leases, which a store needs to clean up before `close`. */
   beginClose(): void {
     this.isClosing = true;
-    for (const backlog of this.backlogs.active) backlog.fail(closedError());
-    this.calls.closeWaiting((call) => !writesAnyKey(call) && !isLeaseCall(call));
+    for (const backlog of this.bulkBacklogs.activeBacklogs) backlog.fail(closedError());
+    this.calls.failWaitingCalls((call) => !writesAnyKey(call) && !isLeaseCall(call));
   }
 
   /** @internal Throws CLOSED after `beginClose`. */
@@ -139,11 +146,14 @@ export abstract class CoreClient extends ManyMethods {
     options: ReadOptions & WriteOptions,
   ): Promise<T> {
     const promise = new Promise<T>(captureResolvers);
-    const { resolve, reject } = resolvers;
+    const { resolve, reject } = capturedResolvers;
     captureResolvers(ignore, ignore);
     try {
       const callOptions = this.prepareOptions(method, options);
-      this.submit(this.createCall(method, bucket, key, value, callOptions, resolve as Settle<T>, reject), callOptions);
+      this.submit(
+        this.createCall(method, bucket, key, value, callOptions, resolve as OutcomeCallback<T>, reject),
+        callOptions,
+      );
     } catch (error) {
       reject(error);
     }
@@ -191,7 +201,7 @@ export abstract class CoreClient extends ManyMethods {
   ): Promise<TransactionResult> {
     return new Promise((resolve, reject) => {
       const callOptions: TransactionOptions & Abortable = { ...checkedOptions(options, transactionOptions) };
-      checkNames(callOptions);
+      checkWellFormedNames(callOptions);
       checkTransaction(request, callOptions.requestId);
       const capturedRequest = this.settings.capture === 'nothing' ? request : captureTransaction(request);
       const call = new TransactionCall(
@@ -237,7 +247,7 @@ export abstract class CoreClient extends ManyMethods {
   ): Promise<Settled<T>[]> {
     const outcomes = new BulkOutcomes<T>(count, this.settings.findBulkError);
     const isLarge = count > maxSubmittedInBulk && !this.isClosing;
-    const backlog = isLarge ? new BulkBacklog(this.backlogs, outcomes, count) : undefined;
+    const backlog = isLarge ? new BulkBacklog(this.bulkBacklogs, outcomes, count) : undefined;
     for (let index = 0; index < count; index++) {
       let call: KeyCall;
       try {
@@ -257,7 +267,7 @@ export abstract class CoreClient extends ManyMethods {
   private prepareOptions(method: Method<unknown>, options: Options): Options {
     if (options === noOptions) return options;
     const checked = checkedOptions(options, method.options.either);
-    checkNames(checked);
+    checkWellFormedNames(checked);
     return this.settings.capture === 'nothing' ? checked : captureFields(checked);
   }
 
@@ -267,8 +277,8 @@ export abstract class CoreClient extends ManyMethods {
     key: Key,
     value: Key,
     options: Options,
-    onResult: Settle<T>,
-    onError: Settle<Error>,
+    onResult: OutcomeCallback<T>,
+    onError: OutcomeCallback<Error>,
     capture = this.settings.capture,
   ): KeyCall {
     const bytesOf = capture === 'all' ? captureBytes : toBytes;
@@ -283,8 +293,8 @@ export abstract class CoreClient extends ManyMethods {
     return timeoutMs;
   }
 
-  private refuse(call: Call, error: Error): void {
-    call.fail(this.calls.repeatedWrites?.errorOf(call.requestName, error) ?? error);
+  private failUnsubmitted(call: Call, error: Error): void {
+    call.fail(this.calls.repeatedWrites?.withUncertainOutcome(call.idempotencyKey, error) ?? error);
   }
 
   private submit(call: Call, options: Abortable & { readonly [callOrder]?: CallOrder }, backlog?: BulkBacklog): void {
@@ -296,9 +306,9 @@ export abstract class CoreClient extends ManyMethods {
     }
     call.signal = options[abortSignal];
     call.traceparent = this.settings.traceparent?.();
-    if (this.isClosing && !isLeaseCall(call)) this.refuse(call, closedError());
+    if (this.isClosing && !isLeaseCall(call)) this.failUnsubmitted(call, closedError());
     else if (backlog !== undefined) backlog.add(call as KeyCall);
-    else if (this.backlogs.active.size > 0) this.backlogs.submit(call);
+    else if (this.bulkBacklogs.activeBacklogs.size > 0) this.bulkBacklogs.submit(call);
     else this.calls.submit(call);
   }
 }

@@ -7,13 +7,13 @@ export { CallDeadline, checkTimeout } from './call-deadline.js';
 export { abortedError } from './calls/aborts.js';
 export { Call, type CallTurn, type Cancellable, type KeyAccess } from './calls/call.js';
 export { Fifo } from './calls/fifo.js';
-export { LinkEstimate, minWindowBytes } from './calls/link-estimate.js';
-export type { CurrentGet, Overlap } from './calls/overlapping-gets.js';
+export { LinkWindowEstimator, minWindowBytes } from './calls/link-estimate.js';
+export type { CurrentGet, GetOverlapState } from './calls/overlapping-gets.js';
 export { CallScheduler } from './calls/scheduler.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
 export { ClosableClock } from './closable-clock.js';
-export { LiveList, type LiveListItem } from './collections/live-list.js';
-export { LiveRequests } from './collections/live-requests.js';
+export { InFlightList, type InFlightListItem } from './collections/live-list.js';
+export { InFlightRequestList } from './collections/live-requests.js';
 export { RequestIdTable } from './collections/request-id-table.js';
 export { TimedSemaphore } from './collections/timed-semaphore.js';
 export {
@@ -33,13 +33,13 @@ export { type Method, methods } from './methods.js';
 export {
   applyBucketPrefix,
   checkedRevision,
-  checkReadNumbers,
+  checkQuorumAndStaleness,
   checkSize,
   keyBytes,
+  mergeFromSiteOperation,
   readOperation,
   restoreOperation,
   sessionOfRequestId,
-  takeOverOperation,
   toBytes,
   writeOperation,
 } from './operation-builder.js';
@@ -61,28 +61,28 @@ export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.j
 export { filterOptionKinds } from './options/option-descriptions.js';
 export { type OptionKindsOf, sdkOptionKinds, sdkWriteFlagKinds } from './options/request-option-kinds.js';
 export type { ResultOf } from './released-types.js';
-export { isBucketGone, levelOf, mergeInfoOf, toMerged, toPutResult, toScanItem } from './results.js';
+export { isBucketGone, levelOf, mergeInfoOf, toLeaderlessMetadata, toPutResult, toScanItem } from './results.js';
 export {
   attemptsPerBackoffStep,
-  attemptTimeout,
+  attemptTimeoutBackoff,
   attemptTimeoutMsFor,
   avoidDownNodeMs,
   contentionBackoff,
   defaultTimeoutMs,
-  maxHops,
+  maxImmediateRetries,
   maxResendSpanMs,
-  probeAfterMs,
+  probeAfterSilenceMs,
   reachableForMs,
   refusalBackoff,
   sweepIntervalMs,
   waitingSweepIntervalMs,
 } from './retry-policy.js';
-export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './scans/open-snapshots.js';
+export { checkSnapshotLevel, ignoreFailure, OpenSnapshots, renewOrReleaseTimeoutMs } from './scans/open-snapshots.js';
 export { addExpiries } from './scans/page-expiries.js';
 export {
   abortableScanOptions,
   abortSignalOf,
-  captureRange,
+  copyCheckedRangeOptions,
   inheritAbortSignal,
   startEagerly,
 } from './scans/range-arguments.js';

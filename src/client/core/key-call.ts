@@ -1,12 +1,12 @@
 /** A single-key call with checked options and captured arguments. */
-import { mapKey } from '../../base/index.js';
+import { bytesToMapKey } from '../../base/index.js';
 import { ConsistencyLevel, OperationKind, type OperationResult } from '../../protocol/wire/index.js';
 import { Call, type KeyAccess } from './calls/call.js';
-import type { CurrentGet, Overlap } from './calls/overlapping-gets.js';
+import type { CurrentGet, GetOverlapState } from './calls/overlapping-gets.js';
 import type { Method } from './methods.js';
 import type { ReadOptions, WriteOptions } from './types.js';
 
-const overheadBytes = 64;
+const callOverheadBytes = 64;
 
 /**
  * The internal option of the calls that keep a lease alive, and of the reads of a `getTogether`. They do not wait for
@@ -15,7 +15,7 @@ const overheadBytes = 64;
 export const unorderedOption = Symbol('unordered');
 
 /** Receives the result or the error. `index` is the call's position in its bulk group. */
-export type Settle<Value> = (value: Value, index: number) => void;
+export type OutcomeCallback<Value> = (value: Value, index: number) => void;
 
 const isWeakRead = ({ servedLevel, merged }: OperationResult): boolean =>
   merged.length > 0 || servedLevel === ConsistencyLevel.One || servedLevel === ConsistencyLevel.Quorum;
@@ -25,7 +25,7 @@ const isLinearizable = (result: OperationResult): boolean =>
 
 export class KeyCall extends Call {
   index = 0;
-  overlap: Overlap<OperationResult> | undefined = undefined;
+  overlap: GetOverlapState<OperationResult> | undefined = undefined;
 
   constructor(
     readonly method: Method<unknown>,
@@ -36,8 +36,8 @@ export class KeyCall extends Call {
     /** Checked against `method.options.either`. */
     readonly options: ReadOptions & WriteOptions,
     timeoutMs: number,
-    private readonly onResult: Settle<never>,
-    private readonly onError: Settle<Error>,
+    private readonly onResult: OutcomeCallback<never>,
+    private readonly onError: OutcomeCallback<Error>,
   ) {
     super(timeoutMs);
   }
@@ -51,12 +51,14 @@ export class KeyCall extends Call {
   }
 
   get bytes(): number {
-    return this.key.length + this.value.length + (this.options.ifValue?.byteLength ?? 0) + overheadBytes;
+    return this.key.length + this.value.length + (this.options.ifValue?.byteLength ?? 0) + callOverheadBytes;
   }
 
-  override get requestName(): string | undefined {
+  override get idempotencyKey(): string | undefined {
     const { requestId } = this.options;
-    return requestId === undefined ? undefined : `${this.bucket} ${this.key.length} ${mapKey(this.key)}${requestId}`;
+    return requestId === undefined
+      ? undefined
+      : `${this.bucket} ${this.key.length} ${bytesToMapKey(this.key)}${requestId}`;
   }
 
   override get isUrgent(): boolean {
@@ -84,7 +86,7 @@ export class KeyCall extends Call {
   succeed(result: OperationResult): void {
     const { overlap } = this;
     if (overlap === undefined || this.isSettled || !isLinearizable(result)) this.deliver(result);
-    else if (!overlap.gets.onResult(this, result, result.found ? result.revision : 0)) this.owner?.resend(this);
+    else if (!overlap.gets.tryDeliverResult(this, result, result.found ? result.revision : 0)) this.owner?.resend(this);
   }
 
   copyOf(result: OperationResult): OperationResult {
@@ -123,7 +125,7 @@ class UnorderedRead extends KeyCall {
     if (this.isSettled) return;
     this.settle(undefined);
     if (!isWeakRead(result)) return;
-    this.read.attempt?.cancel();
+    this.read.transportHandle?.cancel();
     this.read.succeed({ ...result, maybeStale: true });
   }
 }

@@ -1,5 +1,5 @@
 /** The multi-key methods. Each key is a separate operation with its own outcome, and outcomes are in request order. */
-import { mapKey, optionKinds, RingraftError, refuseOptions } from '../../base/index.js';
+import { bytesToMapKey, optionKinds, RingraftError, refuseExtraOptions } from '../../base/index.js';
 import { KeyMethods } from './key-methods.js';
 import { type Method, methods } from './methods.js';
 import { toBytes } from './operation-builder.js';
@@ -64,7 +64,7 @@ export abstract class ManyMethods extends KeyMethods {
     options: WriteOptions = noOptions,
   ): Promise<Settled<PutResult>[]> {
     const callOptions = checkedBulkOptions(pairs, options, methods.put.options.either);
-    if (callOptions.requestId !== undefined) refuseRepeatedKeys(pairs);
+    if (callOptions.requestId !== undefined) refuseConflictingPairs(pairs);
     const pairAt = (index: number): readonly [Key, Key] => pairs[index] as readonly [Key, Key];
     const keys = {
       count: pairs.length,
@@ -89,22 +89,22 @@ export abstract class ManyMethods extends KeyMethods {
     ...extraArgs: []
   ): Promise<Settled<BatchResult>[]> {
     checkList(operations, 'operations');
-    refuseOptions('batch, whose operations have options of their own,', extraArgs);
+    refuseExtraOptions('batch, whose operations have options of their own,', extraArgs);
     return this.askBatch(bucket, operations);
   }
 }
 
 /** Under one request id, a second write of a key would get the response of the first and be lost. */
-function refuseRepeatedKeys(pairs: readonly (readonly [key: Key, value: Key])[]): void {
+function refuseConflictingPairs(pairs: readonly (readonly [key: Key, value: Key])[]): void {
   const isBytes = optionKinds.textOrBytes.accepts;
   const values = new Map<string, Buffer>();
   for (const pair of pairs.filter((entry) => Array.isArray(entry) && entry.every(isBytes) && entry.length === 2)) {
     const [key, value] = [toBytes(pair[0], 'key'), toBytes(pair[1], 'value')];
-    if (values.get(mapKey(key))?.equals(value) === false) {
+    if (values.get(bytesToMapKey(key))?.equals(value) === false) {
       const message = `the key ${JSON.stringify(key.toString())} is given twice with different values; with a request id, each key can be written only once`;
       throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'requestId' } });
     }
-    values.set(mapKey(key), value);
+    values.set(bytesToMapKey(key), value);
   }
 }
 

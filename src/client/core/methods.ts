@@ -15,12 +15,12 @@ import { optionsOf, type TakenOptions } from './options/accepted-options.js';
 import {
   toAppendResult,
   toContainsResult,
-  toDoneResult,
   toFoundResult,
   toGetResult,
   toHistoryResult,
   toIncrementResult,
-  toKeyFacts,
+  toKeyMetadata,
+  toLeaderlessWriteResult,
   toLeaseResult,
   toMembersResult,
   toOldValueResult,
@@ -45,7 +45,7 @@ export type Method<T> = {
 
 const conversions = {
   value: toGetResult,
-  facts: toKeyFacts,
+  facts: toKeyMetadata,
   revision: toPutResult,
   found: toFoundResult,
   number: toIncrementResult,
@@ -54,7 +54,7 @@ const conversions = {
   members: toMembersResult,
   membership: toContainsResult,
   versions: toHistoryResult,
-  done: toDoneResult,
+  done: toLeaderlessWriteResult,
   lease: toLeaseResult,
 } as const satisfies Record<ResultKind, unknown>;
 

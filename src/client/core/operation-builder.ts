@@ -18,10 +18,10 @@ import {
   encodeRestoredKey,
   type MapBucket,
   maxLargeValueBytes,
+  maxPayloadNeededForValue,
   needsPayloadMessage,
   type Operation,
   OperationKind,
-  payloadForValue,
   type RestoredKey,
   type TakenKey,
 } from '../../protocol/wire/index.js';
@@ -140,7 +140,7 @@ export function restoreOperation(bucketId: BucketId, restoredKey: RestoredKey): 
 }
 
 /** Builds the operation that merges another site's state of a key into a leaderless bucket. */
-export const takeOverOperation = (bucketId: BucketId, { key, value }: TakenKey): Operation =>
+export const mergeFromSiteOperation = (bucketId: BucketId, { key, value }: TakenKey): Operation =>
   writeOperation(OperationKind.TakeOver, bucketId, key, value, {});
 
 function encodeLeaseOption({ lease, leaseRevision }: WriteOptions): Buffer {
@@ -207,7 +207,7 @@ export function checkSize(operation: Operation, maxPayloadBytes: number, isLeade
   const maxBytes = maxOperationBytes(maxPayloadBytes);
   const { key, value, expectedValue } = operation;
   const totalBytes = key.length + value.length + expectedValue.length;
-  const neededPayloadBytes = Math.max(bytesInMessage(operation), payloadForValue(value.length, isLeaderless));
+  const neededPayloadBytes = Math.max(bytesInMessage(operation), maxPayloadNeededForValue(value.length, isLeaderless));
   const isBeyondLimit = operation.kind === OperationKind.Put && value.length > maxLargeValueBytes;
   const remedy = isBeyondLimit
     ? `, and no max_payload allows a value of more than ${maxLargeValueBytes} bytes`
@@ -217,7 +217,7 @@ export function checkSize(operation: Operation, maxPayloadBytes: number, isLeade
 }
 
 /** Throws BAD_REQUEST if `readQuorum` or `maxStalenessMs` is not a positive integer, at any level. */
-export function checkReadNumbers({ readQuorum, maxStalenessMs }: ReadOptions): void {
+export function checkQuorumAndStaleness({ readQuorum, maxStalenessMs }: ReadOptions): void {
   if (readQuorum !== undefined && (!Number.isSafeInteger(readQuorum) || readQuorum < 1)) {
     throw new RingraftError('BAD_REQUEST', `the read quorum must be a positive integer, not ${readQuorum}`);
   }

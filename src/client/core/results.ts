@@ -64,7 +64,7 @@ const consistencyOf = (level: ConsistencyLevel): Consistency => {
 };
 
 /** Users see a context as text. */
-export const toMerged = ({ context, copies, isQuorumMissed }: MergeMetadata): Merged => ({
+export const toLeaderlessMetadata = ({ context, copies, isQuorumMissed }: MergeMetadata): Merged => ({
   context: context.toString('base64url'),
   copies,
   quorum: isQuorumMissed ? 'missed' : 'met',
@@ -83,28 +83,29 @@ export function mergeInfoOf({ merged }: OperationResult): MergeMetadata {
 const withMergeInfo = <BaseResult extends object>(
   base: BaseResult,
   result: OperationResult,
-): BaseResult & Partial<Merged> => (result.merged.length === 0 ? base : { ...base, ...toMerged(mergeInfoOf(result)) });
+): BaseResult & Partial<Merged> =>
+  result.merged.length === 0 ? base : { ...base, ...toLeaderlessMetadata(mergeInfoOf(result)) };
 
-const toPlainServed = ({ servedLevel, maybeStale, ageMs }: OperationResult): Served => ({
+const toPlainReadMetadata = ({ servedLevel, maybeStale, ageMs }: OperationResult): Served => ({
   consistency: consistencyOf(servedLevel),
   maybeStale,
   ...(maybeStale && ageMs > 0 ? { stalenessMs: ageMs } : {}),
 });
 
-const toMergedServed = (result: OperationResult, metadata: MergeMetadata): Served & Merged => ({
-  ...toPlainServed(result),
-  ...toMerged(metadata),
+const toLeaderlessReadMetadata = (result: OperationResult, metadata: MergeMetadata): Served & Merged => ({
+  ...toPlainReadMetadata(result),
+  ...toLeaderlessMetadata(metadata),
   overlap: metadata.isOverlapping,
 });
 
-export const toServed = (result: OperationResult): Served =>
-  result.merged.length === 0 ? toPlainServed(result) : toMergedServed(result, mergeInfoOf(result));
+export const toReadMetadata = (result: OperationResult): Served =>
+  result.merged.length === 0 ? toPlainReadMetadata(result) : toLeaderlessReadMetadata(result, mergeInfoOf(result));
 
-export const toKeyFacts = (result: OperationResult): KeyFacts | undefined =>
+export const toKeyMetadata = (result: OperationResult): KeyFacts | undefined =>
   result.found
     ? {
         revision: result.revision,
-        ...toServed(result),
+        ...toReadMetadata(result),
         ...(result.expiresAtMs > 0 ? { expiresAtMs: result.expiresAtMs } : {}),
       }
     : undefined;
@@ -115,7 +116,7 @@ const isPlainResult = ({ merged, maybeStale }: OperationResult): boolean => merg
 export const toLookUpResult = (result: OperationResult): LookUpResult =>
   isPlainResult(result)
     ? { consistency: consistencyOf(result.servedLevel), maybeStale: false, item: toGetResult(result) }
-    : { ...toServed(result), item: toGetResult(result) };
+    : { ...toReadMetadata(result), item: toGetResult(result) };
 
 /**
  * The members of a set also arrive as several values, but they are not siblings. A set's value is the list of its
@@ -132,7 +133,7 @@ export const toGetResult = (result: OperationResult): GetResult | undefined => {
     const { value, revision, servedLevel } = result;
     return { value, revision, consistency: consistencyOf(servedLevel), maybeStale: false };
   }
-  const metadata = toKeyFacts(result);
+  const metadata = toKeyMetadata(result);
   if (metadata === undefined) {
     if (result.message === '') return undefined;
     throw new RingraftError('NOT_FOUND', result.message, { fields: { isOfVersion: true, missing: 'version' } });
@@ -152,19 +153,19 @@ export const toHistoryResult = (result: OperationResult): HistoryResult | undefi
     ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
     ...(changeNames[kind] === 'del' && mark !== undefined ? { purged: true as const } : {}),
   }));
-  return { versions: converted.reverse(), revision: result.revision, more, ...toServed(result) };
+  return { versions: converted.reverse(), revision: result.revision, more, ...toReadMetadata(result) };
 };
 
 export const toMembersResult = (result: OperationResult): MembersResult => {
   const metadata = mergeInfoOf(result);
   // A single value arrives in `value`, not in `values`.
   const members = metadata.values.length === 0 && result.found ? [result.value] : metadata.values;
-  return { members, ...toMergedServed(result, metadata) };
+  return { members, ...toLeaderlessReadMetadata(result, metadata) };
 };
 
 export const toContainsResult = (result: OperationResult): ContainsResult => ({
   found: result.found,
-  ...toMergedServed(result, mergeInfoOf(result)),
+  ...toLeaderlessReadMetadata(result, mergeInfoOf(result)),
 });
 
 export const toIncrementResult = (result: OperationResult): IncrementResult =>
@@ -186,7 +187,8 @@ export const toLeaseResult = ({ found, revision, value }: OperationResult): Leas
   return { revision, grantedMs, ...metadata };
 };
 
-export const toDoneResult = (result: OperationResult): DoneResult => toMerged(mergeInfoOf(result));
+export const toLeaderlessWriteResult = (result: OperationResult): DoneResult =>
+  toLeaderlessMetadata(mergeInfoOf(result));
 
 /** Whether the error says that the bucket no longer exists. */
 export const isBucketGone = (error: unknown): error is RingraftError =>

@@ -10,11 +10,11 @@ export const waitingSweepIntervalMs = 50;
 /** How long a node is avoided after "no responders", if there is another choice. */
 export const avoidDownNodeMs = 500;
 /** A node with outstanding attempts is probed after this much silence, and again at this interval. */
-export const probeAfterMs = 40;
+export const probeAfterSilenceMs = 40;
 /** A node counts as reachable for this long after a response from it. */
 export const reachableForMs = 2000;
 /** The maximum of immediate retries in a row, so that nodes that redirect to each other cause a backoff. */
-export const maxHops = 3;
+export const maxImmediateRetries = 3;
 
 /** Leaderless buckets: the number of attempts after which the attempt timeout doubles. */
 export const attemptsPerBackoffStep = 4;
@@ -30,22 +30,22 @@ export const refusalBackoff: Backoff = new Backoff(20, 100);
 /** The pause after a transaction has lost to another one. */
 export const contentionBackoff: Backoff = new Backoff(4, 200);
 /** The timeout of an attempt, by the number of earlier attempts that have timed out. */
-export const attemptTimeout: Backoff = new Backoff(400, 3200);
+export const attemptTimeoutBackoff: Backoff = new Backoff(400, 3200);
 
 /** An attempt is not lost before this multiple of its node's mean response time. */
 const responseTimeMultiple = 2;
-const maxSlowTimeoutMs = 3200;
+const maxSlowNodeTimeoutMs = 3200;
 /** Even when it is doubled, the timeout leaves half of the operation's time for another attempt. */
 const maxTimeoutFraction = 1 / 4;
 
 /**
- * `attemptTimeout`, extended for a slow node, because a resent write goes through the log again and slows an overloaded
+ * `attemptTimeoutBackoff`, extended for a slow node, because a resent write goes through the log again and slows an overloaded
  * node further. `meanResponseMs` is the node's mean response time, and `timeoutMs` the operation's timeout.
  */
 export const attemptTimeoutMsFor = (timedOutAttempts: number, meanResponseMs: number, timeoutMs: number): number =>
   Math.max(
-    attemptTimeout.delayMs(timedOutAttempts),
-    Math.min(responseTimeMultiple * meanResponseMs, maxTimeoutFraction * timeoutMs, maxSlowTimeoutMs),
+    attemptTimeoutBackoff.delayMs(timedOutAttempts),
+    Math.min(responseTimeMultiple * meanResponseMs, maxTimeoutFraction * timeoutMs, maxSlowNodeTimeoutMs),
   );
 
 export const defaultTimeoutMs = 5000;

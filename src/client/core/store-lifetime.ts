@@ -16,12 +16,12 @@ export class StoreLifetime extends ClosableClock {
   private readonly cleanUps = new Set<Promise<unknown>>();
 
   /** Calls the listener when closing begins, or at once if it has begun. */
-  addListener(listener: (error: RingraftError) => void): void {
+  addCloseListener(listener: (error: RingraftError) => void): void {
     if (this.isClosed) listener(closedError());
     else this.listeners.add(listener);
   }
 
-  removeListener(listener: (error: RingraftError) => void): void {
+  removeCloseListener(listener: (error: RingraftError) => void): void {
     this.listeners.delete(listener);
   }
 

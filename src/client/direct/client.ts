@@ -23,7 +23,7 @@ export class Client extends RoutingClient {
 
   override close(): Promise<void> {
     this.beginClose();
-    this.closePromise ??= this.calls.finishWrites()?.then(() => super.close()) ?? super.close();
+    this.closePromise ??= this.calls.waitForUnsentWrites()?.then(() => super.close()) ?? super.close();
     return this.closePromise;
   }
 }

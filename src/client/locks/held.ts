@@ -1,5 +1,5 @@
 /** Distributed locks, semaphores and leader elections. Each is held through a lease and a place in a queue (`LockQueue`). */
-import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../../base/index.js';
+import { checkArgument, isRingraftError, optionKind, RingraftError, refuseExtraOptions } from '../../base/index.js';
 import { copyIfBytes, type Key } from '../core/index.js';
 import type { LockDeps } from './deps.js';
 import { KeptLease } from './kept-lease.js';
@@ -59,7 +59,7 @@ export class Elected<Value = Key> extends Held {
 
   /** Replaces the leader's value. Rejects with LEASE_OVER if this client no longer leads. */
   async proclaim(value: Value, ...extraArgs: []): Promise<void> {
-    refuseOptions('proclaim', extraArgs);
+    refuseExtraOptions('proclaim', extraArgs);
     const { keyClient, bucket } = this.deps;
     // This client's key in the election queue may have been removed while its lease lives on, and the value's key may
     // belong to the next leader by now.
@@ -94,7 +94,7 @@ type Acquisition = { readonly lease: KeptLease; readonly fencing: number };
  * The last step of an acquisition. If the lease is lost meanwhile, the client joins the queue again and repeats all
  * steps.
  */
-type AcquisitionFinisher = (queueEntry: LockWaiter) => Promise<void>;
+type AcquisitionFinisher = (lockWaiter: LockWaiter) => Promise<void>;
 
 /**
  * Joins the lock's queue once, and waits to become a holder. Returns undefined if the client lost its place in the
@@ -108,11 +108,11 @@ async function tryAcquire(
   finishAcquisition?: AcquisitionFinisher,
 ): Promise<Acquisition | undefined> {
   const id = newWaiterId(deps);
-  const lease = await KeptLease.grantOwn(deps, queue.ticketPrefix + id, ttlMs, id, wait);
+  const lease = await KeptLease.grantUniqueWithRetry(deps, queue.ticketPrefix + id, ttlMs, id, wait);
   try {
-    const queueEntry = new LockWaiter(deps, queue, id, lease, wait, AbortSignal.any([wait.signal, lease.signal]));
-    const fencing = await queueEntry.acquire();
-    await finishAcquisition?.(queueEntry);
+    const lockWaiter = new LockWaiter(deps, queue, id, lease, wait, AbortSignal.any([wait.signal, lease.signal]));
+    const fencing = await lockWaiter.acquire();
+    await finishAcquisition?.(lockWaiter);
     if (lease.isHeld) return { lease, fencing };
     throw lease.signal.reason;
   } catch (error) {
@@ -139,7 +139,7 @@ async function acquire(
 ): Promise<Acquisition> {
   const queue = lockQueueOf(taggedName(name), kind, limit);
   const wait = new LockWait(deps.clock, name, options.waitMs, options.signal);
-  deps.lifetime?.addListener(wait.abort);
+  deps.lifetime?.addCloseListener(wait.abort);
   try {
     for (;;) {
       const attemptResult = tryAcquire(deps, queue, options.ttlMs, wait, finishAcquisition);
@@ -148,7 +148,7 @@ async function acquire(
       if (acquisition !== undefined) return acquisition;
     }
   } finally {
-    deps.lifetime?.removeListener(wait.abort);
+    deps.lifetime?.removeCloseListener(wait.abort);
     wait.end();
   }
 }
@@ -176,7 +176,7 @@ export async function elect<Value>(
   options: HoldOptions,
 ): Promise<Elected<Value>> {
   const encoded = copyIfBytes(encode(value));
-  const proclaim: AcquisitionFinisher = (queueEntry) => queueEntry.publish(leaderKey(name), encoded);
+  const proclaim: AcquisitionFinisher = (lockWaiter) => lockWaiter.publish(leaderKey(name), encoded);
   const { lease, fencing } = await acquire(deps, 'election', name, 1, options, proclaim);
   return new Elected(deps, encode, name, fencing, lease);
 }

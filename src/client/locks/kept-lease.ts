@@ -20,9 +20,9 @@ import { type LeaseDeps, linearizable } from './deps.js';
 import type { LockWait } from './lock-wait.js';
 
 /** The fraction of the TTL between two renewals. */
-const renewalFraction = 1 / 3;
+const renewalTtlFraction = 1 / 3;
 /** The fraction of the TTL before a failed renewal is retried. */
-const retryFraction = 1 / 20;
+const retryTtlFraction = 1 / 20;
 /** The delay before each watch of `checkOnChange`, so that a briefly held lock costs no watch. */
 const watchDelayMs = 250;
 
@@ -30,7 +30,7 @@ const watchDelayMs = 250;
 export type RequiredKey = { readonly key: string; readonly revision?: number };
 
 /** Rejects with LEASE_OVER if one of the keys is gone. */
-export async function checkKeys(
+export async function throwIfKeysMissing(
   { keyClient, bucket }: LeaseDeps,
   requiredKeys: readonly RequiredKey[],
   options: Abortable & { readonly timeoutMs?: number },
@@ -64,7 +64,7 @@ export class KeptLease {
   private expiryTimer: Timer | undefined;
   private isReleased = false;
   /** Aborted when the background work ends. */
-  private readonly backgroundWork = new AbortController();
+  private readonly backgroundAbortController = new AbortController();
   private requiredKeys: readonly RequiredKey[] = [];
 
   private constructor(
@@ -76,7 +76,7 @@ export class KeptLease {
     sentMs: number,
   ) {
     this.restartTimers(sentMs);
-    deps.lifetime?.addListener(this.onClose);
+    deps.lifetime?.addCloseListener(this.onClose);
   }
 
   /** The lease is not revoked, because its holder may need the rest of the TTL to stop its work. */
@@ -112,7 +112,7 @@ export class KeptLease {
    * Grants a lease with a unique name, and retries until that succeeds. After an outage the lease may be lost from the start.
    * @internal
    */
-  static async grantOwn(
+  static async grantUniqueWithRetry(
     deps: LeaseDeps,
     name: string,
     ttlMs: number,
@@ -164,12 +164,12 @@ export class KeptLease {
 
   /** For locks. Checks the required keys whenever `waitForChange` resolves, and so notices a removal before the next renewal. */
   checkOnChange(waitForChange: (signal: AbortSignal) => Promise<void>): void {
-    const { signal } = this.backgroundWork;
+    const { signal } = this.backgroundAbortController;
     const watch = async (): Promise<void> => {
       while (!signal.aborted) {
         await pauseUnlessAborted(this.deps.clock, watchDelayMs, signal);
         await waitForChange(signal);
-        await this.checkRequiredKeys({ [abortSignal]: signal }).catch((error: unknown) => this.onFailure(error));
+        await this.checkRequiredKeys({ [abortSignal]: signal }).catch((error: unknown) => this.markLostIfFinal(error));
       }
     };
     // If the watch fails, the next renewal still detects a removed key.
@@ -177,7 +177,7 @@ export class KeptLease {
   }
 
   private get isRunning(): boolean {
-    return !this.backgroundWork.signal.aborted && this.isHeld;
+    return !this.backgroundAbortController.signal.aborted && this.isHeld;
   }
 
   private restartTimers(sentMs: number): void {
@@ -186,7 +186,7 @@ export class KeptLease {
     this.expiresAtMs = sentMs + this.ttlMs;
     this.expiryTimer?.cancel();
     this.expiryTimer = clock.after(Math.max(0, this.expiresAtMs - nowMs), () => void this.isHeld);
-    this.scheduleRenewal(Math.max(0, sentMs + this.ttlMs * renewalFraction - nowMs));
+    this.scheduleRenewal(Math.max(0, sentMs + this.ttlMs * renewalTtlFraction - nowMs));
   }
 
   private scheduleRenewal(delayMs: number): void {
@@ -197,24 +197,24 @@ export class KeptLease {
     if (!this.isRunning) return;
     const { clock, keyClient, bucket } = this.deps;
     const sentMs = clock.nowMs();
-    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewalFraction, this.expiresAtMs - sentMs)));
-    const options = { timeoutMs, [unorderedOption]: true, [abortSignal]: this.backgroundWork.signal };
+    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewalTtlFraction, this.expiresAtMs - sentMs)));
+    const options = { timeoutMs, [unorderedOption]: true, [abortSignal]: this.backgroundAbortController.signal };
     try {
       const renewal = keyClient.renew(bucket, this.name, { ifRevision: this.revision, ...options });
       await Promise.all([renewal, this.checkRequiredKeys(options)]);
       if (this.isRunning) this.restartTimers(sentMs);
     } catch (error) {
-      this.onFailure(error);
-      if (this.isRunning) this.scheduleRenewal(this.ttlMs * retryFraction);
+      this.markLostIfFinal(error);
+      if (this.isRunning) this.scheduleRenewal(this.ttlMs * retryTtlFraction);
     }
   }
 
   private checkRequiredKeys(options: Abortable): Promise<void> {
-    return checkKeys(this.deps, this.requiredKeys, options);
+    return throwIfKeysMissing(this.deps, this.requiredKeys, options);
   }
 
   /** Gives the lease up if the error is final. NOT_FOUND means that the bucket was removed. */
-  private onFailure(error: unknown): void {
+  private markLostIfFinal(error: unknown): void {
     if (!this.isRunning || !isRingraftError(error) || !['LEASE_OVER', 'NOT_FOUND', 'CLOSED'].includes(error.code))
       return;
     this.markLost(error);
@@ -230,8 +230,8 @@ export class KeptLease {
 
   /** Stops the background work permanently. A renewal in flight does not restart the timers. */
   private stop(): void {
-    this.deps.lifetime?.removeListener(this.onClose);
-    this.backgroundWork.abort();
+    this.deps.lifetime?.removeCloseListener(this.onClose);
+    this.backgroundAbortController.abort();
     this.renewalTimer?.cancel();
     this.expiryTimer?.cancel();
   }

@@ -19,7 +19,7 @@
 import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
 import { abortableScanOptions, type Key, type ScanItem, type ScanOptions } from '../core/index.js';
 import { type LockDeps, linearizable } from './deps.js';
-import { checkKeys, type KeptLease, type RequiredKey } from './kept-lease.js';
+import { type KeptLease, type RequiredKey, throwIfKeysMissing } from './kept-lease.js';
 import { singleWatchedKey, type WatchedLockKeys, waitForChange } from './key-changes.js';
 import type { LockWait } from './lock-wait.js';
 
@@ -44,7 +44,7 @@ export const lockQueueOf = (taggedName: string, kind: LockKind, limit: number): 
  * The first character of the ID of a client that has an index entry. It sorts after the hexadecimal IDs of release 0.2.
  */
 const indexedIdPrefix = 'q';
-const numberDigits = 16;
+const rankDigits = 16;
 const waitingValue = '{}';
 /** The value that a client writes to its keys once it holds a semaphore. The write wakes the next waiter. */
 const holdingValue = (ticket: number): string => JSON.stringify({ holding: ticket });
@@ -71,9 +71,9 @@ export function contenderFromTicket({ ticketPrefix }: LockQueue, item: ScanItem)
 }
 
 function contenderFromIndex(queue: LockQueue, item: ScanItem): Contender {
-  const indexKey = item.key.subarray(Buffer.byteLength(queue.indexPrefix)).toString();
-  const rank = Number(indexKey.slice(0, numberDigits));
-  return { ...contenderFromTicket(queue, item), id: indexKey.slice(numberDigits + 1), rank };
+  const queueIndexKey = item.key.subarray(Buffer.byteLength(queue.indexPrefix)).toString();
+  const rank = Number(queueIndexKey.slice(0, rankDigits));
+  return { ...contenderFromTicket(queue, item), id: queueIndexKey.slice(rankDigits + 1), rank };
 }
 
 const positionLostError = (): RingraftError =>
@@ -82,7 +82,7 @@ const positionLostError = (): RingraftError =>
 export class LockWaiter {
   private ticket = 0;
   /** The key of this client's index entry. */
-  private indexKey: string;
+  private queueIndexKey: string;
   private indexKeyRevision = 0;
   private writeCount = 0;
   /** The options that withdraw a call when `signal` is aborted. */
@@ -93,11 +93,11 @@ export class LockWaiter {
     private readonly queue: LockQueue,
     private readonly id: string,
     private readonly lease: KeptLease,
-    private readonly wait: LockWait,
+    private readonly lockWait: LockWait,
     /** Aborted when the wait is over or the lease is lost. */
     private readonly signal: AbortSignal,
   ) {
-    this.indexKey = this.indexKeyFor(lease.revision);
+    this.queueIndexKey = this.indexKeyFor(lease.revision);
     this.abortOptions = abortableScanOptions(signal);
   }
 
@@ -105,21 +105,21 @@ export class LockWaiter {
    * Resolves with the ticket once this client holds the lock. Rejects with LEASE_OVER if it lost its place in the queue.
    */
   async acquire(): Promise<number> {
-    this.indexKeyRevision = await this.put(this.indexKey, waitingValue);
+    this.indexKeyRevision = await this.put(this.queueIndexKey, waitingValue);
     if (this.indexKeyRevision < this.lease.revision) await this.moveIndexEntry(this.indexKeyRevision);
     this.ticket = await this.put(this.lease.name, waitingValue);
-    if (!(await this.isFree())) {
-      if (this.wait.isPastDeadline) this.wait.onBlocked();
+    if (!(await this.holdsLockWithoutWaiting())) {
+      if (this.lockWait.isPastDeadline) this.lockWait.onBlocked();
       await this.moveIndexEntry(this.ticket);
       await this.waitUntilFirst();
       await this.confirmLease();
     }
     const revision = this.queue.limit > 1 ? await this.announceHolding() : this.ticket;
-    await this.requireKeys([{ key: this.lease.name, revision }, { key: this.indexKey }]);
+    await this.requireKeys([{ key: this.lease.name, revision }, { key: this.queueIndexKey }]);
     this.lease.checkOnChange((signal) =>
       waitForChange(this.deps, [singleWatchedKey(this.lease.name, revision)], signal),
     );
-    this.lease.signal.addEventListener('abort', () => void this.leaveIfRemoved(revision).catch(() => {}));
+    this.lease.signal.addEventListener('abort', () => void this.cleanUpIfTicketRemoved(revision).catch(() => {}));
     return this.ticket;
   }
 
@@ -128,12 +128,12 @@ export class LockWaiter {
    * read the index, so the index entry must go too. If the lock is lost in any other way, the keys stay until the
    * holder releases them or the lease expires, which gives the holder time to stop its work.
    */
-  private async leaveIfRemoved(revision: number): Promise<void> {
+  private async cleanUpIfTicketRemoved(revision: number): Promise<void> {
     const { keyClient, bucket, lifetime } = this.deps;
     if (lifetime?.isClosed === true) return;
     const keyInfo = await keyClient.exists(bucket, this.lease.name, linearizable);
     if (keyInfo?.revision === revision) return;
-    await keyClient.delete(bucket, this.indexKey, { purge: true });
+    await keyClient.delete(bucket, this.queueIndexKey, { purge: true });
     if (this.queue.limit > 1) await keyClient.delete(bucket, this.queue.holderPrefix + this.id, { purge: true });
   }
 
@@ -149,7 +149,7 @@ export class LockWaiter {
   /** Checks that the keys exist, now and with every renewal. */
   private requireKeys(keys: readonly RequiredKey[]): Promise<void> {
     this.lease.require(keys);
-    return this.retry(() => checkKeys(this.deps, keys, this.abortOptions));
+    return this.retry(() => throwIfKeysMissing(this.deps, keys, this.abortOptions));
   }
 
   /** Writes a key that is attached to the lease, exactly once. Resolves with its revision. */
@@ -172,11 +172,11 @@ export class LockWaiter {
   }
 
   private retry<T>(call: () => Promise<T>): Promise<T> {
-    return this.wait.retry(call, this.signal);
+    return this.lockWait.retry(call, this.signal);
   }
 
   private indexKeyFor(rank: number): string {
-    return `${this.queue.indexPrefix}${String(rank).padStart(numberDigits, '0')}-${this.id}`;
+    return `${this.queue.indexPrefix}${String(rank).padStart(rankDigits, '0')}-${this.id}`;
   }
 
   private scan(prefix: string, options: ScanOptions): Promise<readonly ScanItem[]> {
@@ -194,22 +194,22 @@ export class LockWaiter {
    * wait reads one short page. A try-lock needs an exact result, or two try-locks could refuse each other, so it reads
    * more until it has one.
    */
-  private async isFree(): Promise<boolean> {
+  private async holdsLockWithoutWaiting(): Promise<boolean> {
     const { queue, ticket } = this;
     for (let limit = queue.limit + 1; ; limit *= 4) {
       const ticketItems = await this.scan(queue.ticketPrefix, { limit });
       const predecessors = ticketItems.filter((item) => contenderFromTicket(queue, item).rank < ticket);
       if (predecessors.length >= queue.limit) return false;
       if (ticketItems.length < limit) return true;
-      if (!this.wait.isPastDeadline) return false;
+      if (!this.lockWait.isPastDeadline) return false;
     }
   }
 
   private async moveIndexEntry(rank: number): Promise<void> {
     const { keyClient, bucket } = this.deps;
-    const provisionalKey = this.indexKey;
-    this.indexKey = this.indexKeyFor(rank);
-    this.indexKeyRevision = await this.put(this.indexKey, waitingValue);
+    const provisionalKey = this.queueIndexKey;
+    this.queueIndexKey = this.indexKeyFor(rank);
+    this.indexKeyRevision = await this.put(this.queueIndexKey, waitingValue);
     // A bucket with history would keep the versions of a key that is only deleted.
     await this.retry(() => keyClient.delete(bucket, provisionalKey, { purge: true, ...this.abortOptions }));
   }
@@ -225,7 +225,7 @@ export class LockWaiter {
         (left, right) => left.rank - right.rank,
       );
       if (predecessors.length >= limit) {
-        this.wait.onBlocked();
+        this.lockWait.onBlocked();
         await waitForChange(this.deps, this.keysToWatch(predecessors.slice(-limit)), this.signal);
       } else if ((await this.recountPredecessors(predecessors)) < limit) return;
     }
@@ -252,7 +252,7 @@ export class LockWaiter {
   /** The nearest `limit` index entries before this client's own. */
   private async scanIndexedPredecessors(): Promise<readonly Contender[]> {
     const { queue } = this;
-    const lt = keyAfter(Buffer.from(this.indexKey));
+    const lt = keyAfter(Buffer.from(this.queueIndexKey));
     const items = await this.scan(queue.indexPrefix, { lt, reverse: true, limit: queue.limit + 1 });
     const [self, ...predecessors] = items.map((item) => contenderFromIndex(queue, item));
     if (self?.id !== this.id) throw positionLostError();
@@ -280,13 +280,13 @@ export class LockWaiter {
 
   /** Marks this client as a holder of the semaphore. Resolves with the new revision of its ticket key. */
   private async announceHolding(): Promise<number> {
-    const { lease, queue, id, indexKey, ticket } = this;
+    const { lease, queue, id, queueIndexKey, ticket } = this;
     const value = holdingValue(ticket);
     await this.put(queue.holderPrefix + id, value);
     // Without the conditions, these writes would bring back keys that were removed by force.
     const [revision] = await Promise.all([
       this.put(lease.name, value, ticket),
-      this.put(indexKey, value, this.indexKeyRevision),
+      this.put(queueIndexKey, value, this.indexKeyRevision),
     ]);
     return revision;
   }

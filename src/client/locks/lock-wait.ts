@@ -73,13 +73,13 @@ export class LockWait {
    */
   onBlocked(lastFailure?: unknown): void {
     this.lastFailure = lastFailure;
-    if (this.isPastDeadline) this.timeOut();
+    if (this.isPastDeadline) this.abortWithTimeout();
     this.signal.throwIfAborted();
     if (this.waitMs === undefined) return;
-    this.timer ??= this.clock.after(Math.max(0, this.deadlineMs - this.clock.nowMs()), () => this.timeOut());
+    this.timer ??= this.clock.after(Math.max(0, this.deadlineMs - this.clock.nowMs()), () => this.abortWithTimeout());
   }
 
-  private timeOut(): void {
+  private abortWithTimeout(): void {
     const cause = this.lastFailure;
     const error =
       cause === undefined

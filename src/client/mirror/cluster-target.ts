@@ -29,7 +29,7 @@ import {
 import { decodeProgress, encodeProgress, type MirrorProgress, type MirrorShardLayout, noProgress } from './progress.js';
 import { progressKeysOf } from './progress-keys.js';
 
-export type ClusterTargetDeps = {
+export type LocalMirrorTargetDeps = {
   readonly clock: Clock;
   readonly client: Pick<RingraftClient, 'get' | 'transact' | 'scan' | 'restoreMany' | 'bucketNamed' | 'map'>;
   readonly map: ClusterMap;
@@ -51,21 +51,21 @@ const layoutOf = (map: ClusterMap): MirrorShardLayout => ({ generation: generati
 const isNewer = (layout: MirrorShardLayout, baseline: MirrorShardLayout): boolean =>
   layout.generation === baseline.generation ? layout.shards > baseline.shards : layout.generation > baseline.generation;
 
-export class ClusterTarget implements MirrorTarget {
+export class LocalMirrorTarget implements MirrorTarget {
   private readonly arcStarts: readonly number[];
   private readonly progressKeys: readonly string[];
-  private readonly predecessors: ReadonlyMap<string, string>;
+  private readonly parentProgressKeys: ReadonlyMap<string, string>;
   private readonly layout: MirrorShardLayout;
   /** Resolves once every progress key that a split has brought into use has a record. */
-  private inheritancePromise: Promise<unknown> | undefined;
+  private progressInheritance: Promise<unknown> | undefined;
 
-  constructor(private readonly deps: ClusterTargetDeps) {
+  constructor(private readonly deps: LocalMirrorTargetDeps) {
     const { map, bucket } = deps;
-    const { arcStarts, keys, predecessors } = progressKeysOf(map, bucket);
+    const { arcStarts, keys, predecessors: parentProgressKeys } = progressKeysOf(map, bucket);
     this.arcStarts = arcStarts;
     this.progressKeys = keys;
     // Below this level, every split is older than the mirror.
-    this.predecessors = supports(featureLevelOf(map), 'mirrorSplits') ? predecessors : new Map();
+    this.parentProgressKeys = supports(featureLevelOf(map), 'mirrorSplits') ? parentProgressKeys : new Map();
     this.layout = layoutOf(map);
   }
 
@@ -83,8 +83,8 @@ export class ClusterTarget implements MirrorTarget {
   }
 
   async progressOf(shard: number): Promise<StoredProgress> {
-    this.inheritancePromise ??= this.inheritAll();
-    await this.inheritancePromise;
+    this.progressInheritance ??= this.inheritProgressAfterSplits();
+    await this.progressInheritance;
     return this.readProgress(this.progressKeys[shard] as string);
   }
 
@@ -95,10 +95,10 @@ export class ClusterTarget implements MirrorTarget {
     return { progress, revision: record?.revision ?? 0 };
   }
 
-  private inheritAll(): Promise<unknown> {
+  private inheritProgressAfterSplits(): Promise<unknown> {
     const inheritanceByKey = new Map<string, Promise<void>>();
     const inherit = async (key: string): Promise<void> => {
-      const predecessor = this.predecessors.get(key);
+      const predecessor = this.parentProgressKeys.get(key);
       if (predecessor === undefined || (await this.readProgress(key)).revision > 0) return;
       await inheritOnce(predecessor);
       await this.copyProgress(predecessor, key);
@@ -115,14 +115,14 @@ export class ClusterTarget implements MirrorTarget {
     for (;;) {
       const { progress = noProgress, revision } = await this.readProgress(sourceKey);
       const isMarked = progress.layout !== undefined && !isNewer(this.layout, progress.layout);
-      if (!isMarked && (await this.writeAt(sourceKey, revision, progress, [])) === undefined) continue;
-      await this.writeAt(targetKey, 0, progress, []);
+      if (!isMarked && (await this.writeIfProgressRevision(sourceKey, revision, progress, [])) === undefined) continue;
+      await this.writeIfProgressRevision(targetKey, 0, progress, []);
       return;
     }
   }
 
   private encode(progress: MirrorProgress): Buffer {
-    return encodeProgress(this.predecessors.size === 0 ? progress : { ...progress, layout: this.layout });
+    return encodeProgress(this.parentProgressKeys.size === 0 ? progress : { ...progress, layout: this.layout });
   }
 
   private async checkLayoutCurrent(): Promise<void> {
@@ -136,7 +136,7 @@ export class ClusterTarget implements MirrorTarget {
     changes: readonly MirroredChange[],
   ): Promise<number | undefined> {
     try {
-      return await this.writeAt(this.progressKeys[shard] as string, revision, progress, changes);
+      return await this.writeIfProgressRevision(this.progressKeys[shard] as string, revision, progress, changes);
     } catch (error) {
       // This is how a shard refuses changes that come without a progress key.
       if (isRingraftError(error, 'BAD_REQUEST')) await this.checkLayoutCurrent();
@@ -144,7 +144,7 @@ export class ClusterTarget implements MirrorTarget {
     }
   }
 
-  private async writeAt(
+  private async writeIfProgressRevision(
     key: string,
     revision: number,
     progress: MirrorProgress,

@@ -25,8 +25,8 @@ import {
 } from '../../protocol/wire/index.js';
 import { fetchBuckets, fetchMap, type PollContext, runBucketCommand, waitUntil } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { checkJoin, recordJoin } from './join-records.js';
-import { confirmIntervalMs } from './remote-bucket.js';
+import { recordJoin, refuseSecondJoin } from './join-records.js';
+import { catchUpCheckIntervalMs } from './remote-bucket.js';
 import { describeCycle, describeThirdSite, isLeaderlessSource, kindMismatchMessage, linkTo } from './topology.js';
 
 export type MirrorRequest = {
@@ -47,7 +47,7 @@ const inspectTimeoutMs = 5000;
 const conflictError = (message: string): RingraftError => new RingraftError('CONFLICT', message, { happened: 'no' });
 
 /** Refuses credentials in `from`, because the cluster map stores it and every client can read the map. */
-function checkNoSecret(from: string): void {
+function checkNoCredentialsInUrl(from: string): void {
   const hasSecret = from.split(',').some((address) => {
     const { password, token, user } = parseNatsAddress(address);
     return password !== undefined || token !== undefined || user !== undefined;
@@ -118,7 +118,7 @@ async function checkNoThirdSite(
   };
   const waitOptions = {
     describeUnmet: () => '',
-    timeoutMs: 2 * confirmIntervalMs,
+    timeoutMs: 2 * catchUpCheckIntervalMs,
     happened: 'no',
     onTransientError: () => {},
   } as const;
@@ -172,7 +172,7 @@ async function checkSource(
 }
 
 /** Whether the new mirror is ordered. Throws BAD_REQUEST if it cannot be of the same kind as its source. */
-function resolveOrdered(
+function isNewMirrorOrdered(
   { mirror, merge, ordered }: MirrorRequest,
   source: SourceDescription | undefined,
   existingBucket: MapBucket | undefined,
@@ -201,7 +201,7 @@ export async function createMirror(
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
   const { client, timeoutMs } = deps;
   const { name, mirror, merge } = request;
-  checkNoSecret(mirror.from);
+  checkNoCredentialsInUrl(mirror.from);
   warnIfWebSocket(mirror.from);
   const { buckets } = await fetchBuckets(client, timeoutMs);
   const existingBucket = buckets.find((bucket) => bucket.name === name);
@@ -210,10 +210,15 @@ export async function createMirror(
     const reason = 'its mirror must be leaderless too; pass its merge type with --merge';
     throw new RingraftError('BAD_REQUEST', `bucket ${mirror.bucket} of ${mirror.from} is leaderless: ${reason}`);
   }
-  const ordered = resolveOrdered(request, source, existingBucket, featureLevelOf(await fetchMap(client, timeoutMs)));
+  const ordered = isNewMirrorOrdered(
+    request,
+    source,
+    existingBucket,
+    featureLevelOf(await fetchMap(client, timeoutMs)),
+  );
   await ensureMetadataBucket(deps);
   const isJoin = existingBucket?.merging !== undefined;
-  if (isJoin) await checkJoin(client, existingBucket, mirror, buckets);
+  if (isJoin) await refuseSecondJoin(client, existingBucket, mirror, buckets);
   // Both sites write a leaderless bucket from the start, so its TTL cannot wait for a promotion.
   const ttlMs = source && isLeaderlessSource(source) ? source.rules?.ttlMs : undefined;
   const leaderlessSettings = merge && ({ mode: 'leaderless', merge, ...(ttlMs && { ttlMs }) } as const);

@@ -13,7 +13,7 @@
  * 5. Nothing from another history of the source is written until an operator asks for it. The progress always has a
  *    token of the history that the mirror holds.
  */
-import { highest, isRingraftError, mapKey, type Random, randomId } from '../../base/index.js';
+import { bytesToMapKey, highest, isRingraftError, type Random, randomId } from '../../base/index.js';
 import type { BucketRules, ResetReason } from '../../protocol/wire/index.js';
 import type { MirrorProgress } from './progress.js';
 
@@ -83,7 +83,7 @@ export type MirrorFollowerDeps = {
   /**
    * Combines two tokens into one that yields every change after `since`, but no version older than those up to `told`.
    */
-  readonly combineTokens: (since: string, partialToken: string) => string;
+  readonly combineTokens: (since: string, partlyWrittenToken: string) => string;
   /**
    * The source's highest revision according to a token. The changes do not show it, because the keys with the highest
    * revisions, such as lock keys, may have been deleted.
@@ -159,7 +159,7 @@ export class MirrorFollower {
   private signal: AbortSignal | undefined;
   private writeCount = 0;
   private revisions: number[] = [];
-  private floors: (number | undefined)[] = [];
+  private copyStartRevisionByShard: (number | undefined)[] = [];
   private isCopying = false;
   private page = 0;
   private since: string | undefined;
@@ -181,7 +181,7 @@ export class MirrorFollower {
    */
   async run(signal: AbortSignal): Promise<void> {
     this.signal = signal;
-    for (let token = await this.takeOver(); !signal.aborted; token = undefined) {
+    for (let token = await this.fenceAndLoadResumeToken(); !signal.aborted; token = undefined) {
       const since = token;
       await this.withSource(since, signal, (source) => this.follow(source, since === undefined, signal));
     }
@@ -213,8 +213,8 @@ export class MirrorFollower {
       // check and the copy.
       const anchor = this.anchor;
       if (isFirstPage && anchor !== undefined)
-        await this.checkHistory(await this.withSource(anchor, signal, readUntilValidated));
-      await this.checkHistory(page);
+        await this.stopIfDiverged(await this.withSource(anchor, signal, readUntilValidated));
+      await this.stopIfDiverged(page);
       if (isFirstPage || page.isReset) await this.beginCopy(page);
       await this.applyPage(page);
       if (page.reportsLeases !== true || this.omitsLeased) continue;
@@ -224,7 +224,7 @@ export class MirrorFollower {
   }
 
   /** Whether the mirror must keep its data rather than follow this page. */
-  mustStop({ resetReason }: MirroredPage): boolean {
+  isSourceDiverged({ resetReason }: MirroredPage): boolean {
     return resetReason === 'diverged';
   }
 
@@ -236,20 +236,20 @@ export class MirrorFollower {
     return change.isLeased === true ? { ...change, value: undefined } : change;
   }
 
-  private async checkHistory(page: MirroredPage): Promise<void> {
-    if (!this.mustStop(page)) return;
+  private async stopIfDiverged(page: MirroredPage): Promise<void> {
+    if (!this.isSourceDiverged(page)) return;
     this.isDiverged = true;
     await this.write(0, [], undefined);
     throw new MirrorDivergedError();
   }
 
   /** Fences off any other follower. Returns the token to resume from, or undefined if a full copy must start. */
-  private async takeOver(): Promise<string | undefined> {
+  private async fenceAndLoadResumeToken(): Promise<string | undefined> {
     const { target, combineTokens } = this.deps;
     const shardIndexes = Array.from({ length: target.shards }, (_, shard) => shard);
     const storedProgress = await Promise.all(shardIndexes.map((shard) => target.progressOf(shard)));
     this.revisions = storedProgress.map(({ revision }) => revision);
-    this.floors = storedProgress.map(({ progress }) => progress?.floor);
+    this.copyStartRevisionByShard = storedProgress.map(({ progress }) => progress?.floor);
     const progressRecords = storedProgress.flatMap(({ progress }) => progress ?? []);
     if (progressRecords.some(({ isEnded }) => isEnded)) throw new MirrorEndedError();
     if (progressRecords.some(({ isDiverged }) => isDiverged)) throw new MirrorDivergedError();
@@ -259,10 +259,10 @@ export class MirrorFollower {
     );
     const isResync = progressRecords.some(({ isResyncAsked }) => isResyncAsked);
     const resumePoint = isResync ? emptyProgress : (newestProgress ?? emptyProgress);
-    const { since, told: partialToken } = resumePoint.withLineage ?? resumePoint;
+    const { since, told: partlyWrittenToken } = resumePoint.withLineage ?? resumePoint;
     this.page = (newestProgress?.page ?? 0) + (isResync ? 1 : 0);
     this.since = since;
-    this.anchor = since === undefined ? (resumePoint.anchor ?? partialToken) : undefined;
+    this.anchor = since === undefined ? (resumePoint.anchor ?? partlyWrittenToken) : undefined;
     this.omitsLeased = newestProgress?.omitsLeased === true;
     this.isCopying = since === undefined || progressRecords.some(({ isCopying }) => isCopying);
     this.sourceRevision = highest(
@@ -270,11 +270,13 @@ export class MirrorFollower {
       0,
     );
     if (since !== undefined) this.trackSourceRevision(since);
-    await Promise.all(shardIndexes.map((shard) => this.write(shard, [], partialToken)));
+    await Promise.all(shardIndexes.map((shard) => this.write(shard, [], partlyWrittenToken)));
     // A shard that was split off has the floor of the other half, which may have been taken after the split. Nothing was
     // copied into this half since then, and all that will be gets a revision above the current one.
-    this.floors = this.floors.map((floor, shard) => floor && Math.min(floor, this.revisions[shard] as number));
-    return since === undefined || partialToken === undefined ? since : combineTokens(since, partialToken);
+    this.copyStartRevisionByShard = this.copyStartRevisionByShard.map(
+      (floor, shard) => floor && Math.min(floor, this.revisions[shard] as number),
+    );
+    return since === undefined || partlyWrittenToken === undefined ? since : combineTokens(since, partlyWrittenToken);
   }
 
   /**
@@ -289,10 +291,10 @@ export class MirrorFollower {
     this.page++;
     const beginShardCopy = async (_: unknown, shard: number): Promise<void> => {
       await this.write(shard, [], undefined);
-      this.floors[shard] = this.revisions[shard];
+      this.copyStartRevisionByShard[shard] = this.revisions[shard];
       await this.write(shard, [], undefined);
     };
-    await Promise.all(this.floors.map(beginShardCopy));
+    await Promise.all(this.copyStartRevisionByShard.map(beginShardCopy));
   }
 
   private async applyPage(page: MirroredPage): Promise<void> {
@@ -300,14 +302,16 @@ export class MirrorFollower {
     if (page.rules !== undefined) await onRules?.(page.rules);
     this.trackSourceRevision(page.since);
     // A transaction can write a key only once, so keep only its newest change.
-    const newestByKey = new Map(page.changes.map((change) => [mapKey(change.key), this.toMirroredChange(change)]));
+    const newestByKey = new Map(
+      page.changes.map((change) => [bytesToMapKey(change.key), this.toMirroredChange(change)]),
+    );
     const changesByShard = this.groupByShard(newestByKey.values());
     if (changesByShard.size > 0) this.page++;
-    await Promise.all([...changesByShard].map(([shard, changes]) => this.writeAll(shard, changes, page.since)));
+    await Promise.all([...changesByShard].map(([shard, changes]) => this.writeInBatches(shard, changes, page.since)));
     this.since = page.since;
     this.anchor = undefined;
     this.changes += newestByKey.size;
-    if (page.isCaughtUp && this.isCopying) await this.endCopy();
+    if (page.isCaughtUp && this.isCopying) await this.deleteStaleKeysAndEndCopy();
     if (page.isCaughtUp && page.asOfMs !== undefined) await this.onCaughtUp(page.asOfMs, changesByShard.size > 0);
     onPage({ wholeMs: this.caughtUpMs, isCopying: this.isCopying, changes: this.changes });
   }
@@ -341,14 +345,18 @@ export class MirrorFollower {
   }
 
   /** Deletes the keys from before the copy that the source did not send again. */
-  private async endCopy(): Promise<void> {
+  private async deleteStaleKeysAndEndCopy(): Promise<void> {
     const { target } = this.deps;
     for await (const keys of target.keys()) {
-      const staleKeys = keys.filter(({ key, revision }) => revision <= (this.floors[target.shardOf(key)] as number));
+      const staleKeys = keys.filter(
+        ({ key, revision }) => revision <= (this.copyStartRevisionByShard[target.shardOf(key)] as number),
+      );
       const deletionsByShard = this.groupByShard(
         staleKeys.map(({ key }) => ({ key, value: undefined, expiresAtMs: 0 })),
       );
-      await Promise.all([...deletionsByShard].map(([shard, changes]) => this.writeAll(shard, changes, undefined)));
+      await Promise.all(
+        [...deletionsByShard].map(([shard, changes]) => this.writeInBatches(shard, changes, undefined)),
+      );
     }
     this.isCopying = false;
     this.page++;
@@ -356,24 +364,24 @@ export class MirrorFollower {
   }
 
   /** Writes the changes in their order, in as many transactions as needed. */
-  private async writeAll(
+  private async writeInBatches(
     shard: number,
     changes: readonly MirroredChange[],
-    partialToken: string | undefined,
+    partlyWrittenToken: string | undefined,
   ): Promise<void> {
     let batch: MirroredChange[] = [];
     let batchBytes = 0;
     for (const change of changes) {
       const changeBytes = change.key.length + (change.value?.length ?? 0);
       if (batch.length === maxChangesPerWrite || (batch.length > 0 && batchBytes + changeBytes > maxBytesPerWrite)) {
-        await this.write(shard, batch, partialToken);
+        await this.write(shard, batch, partlyWrittenToken);
         batch = [];
         batchBytes = 0;
       }
       batch.push(change);
       batchBytes += changeBytes;
     }
-    await this.write(shard, batch, partialToken);
+    await this.write(shard, batch, partlyWrittenToken);
   }
 
   private async write(shard: number, changes: readonly MirroredChange[], told: string | undefined): Promise<void> {
@@ -387,7 +395,7 @@ export class MirrorFollower {
       ...tokens,
       anchor,
       isCopying,
-      floor: this.floors[shard],
+      floor: this.copyStartRevisionByShard[shard],
       omitsLeased,
       sourceRevision,
       ...((tokens.since !== since || tokens.told !== told) && { withLineage: { since, told } }),
@@ -397,7 +405,7 @@ export class MirrorFollower {
     for (;;) {
       try {
         const revision = await target.write(shard, expectedRevision, progress, changes);
-        if (revision === undefined) await this.checkOwnWrite(shard, writer);
+        if (revision === undefined) await this.adoptOwnWriteOrThrow(shard, writer);
         else this.revisions[shard] = revision;
         return;
       } catch (error) {
@@ -411,7 +419,7 @@ export class MirrorFollower {
   /**
    * The progress has another revision than expected. Checks whether an earlier attempt of the same write caused that.
    */
-  private async checkOwnWrite(shard: number, writer: string): Promise<void> {
+  private async adoptOwnWriteOrThrow(shard: number, writer: string): Promise<void> {
     const { progress, revision } = await this.deps.target.progressOf(shard);
     if (progress?.writer !== writer)
       throw new MirrorSupersededError(`another node has taken over shard ${shard} of the mirror`);

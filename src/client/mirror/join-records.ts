@@ -21,7 +21,7 @@ export async function recordJoin(client: RingraftClient, { id }: MapBucket, mirr
  * before. `liveBuckets` is all local buckets. A site can have several addresses, so the record of a removed bucket counts
  * whichever address it names.
  */
-export async function checkJoin(
+export async function refuseSecondJoin(
   client: RingraftClient,
   { id, name, merging }: MapBucket,
   mirror: Mirroring,

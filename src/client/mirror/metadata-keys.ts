@@ -16,7 +16,7 @@ export const statusKeyOf = (bucket: BucketRef): string => `${mirrorKeyPrefixOf(b
 export const resumeTokenKeyOf = (bucket: BucketRef): string => `${mirrorKeyPrefixOf(bucket)}/place`;
 
 /** For a leaderless bucket: the key that records how much of it the other site has (`OtherSiteProgress`). */
-export const otherSiteKeyOf = (bucket: BucketRef): string => `${mirrorKeyPrefixOf(bucket)}/other`;
+export const otherSiteProgressKeyOf = (bucket: BucketRef): string => `${mirrorKeyPrefixOf(bucket)}/other`;
 
 /** Returns undefined if no node has started to follow. */
 export async function fetchMirrorStatus(

@@ -28,7 +28,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { WatchedKeyRange } from '../api/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { ClusterTarget } from './cluster-target.js';
+import { LocalMirrorTarget } from './cluster-target.js';
 import {
   hasDiverged,
   MirrorDivergedError,
@@ -42,14 +42,14 @@ import {
   fetchMirrorStatus,
   isMirror,
   type MirroredBucket,
-  otherSiteKeyOf,
+  otherSiteProgressKeyOf,
   resumeTokenKeyOf,
   statusKeyOf,
 } from './metadata-keys.js';
-import { MirrorRenewingError, OrderedFollower } from './ordered-follower.js';
-import { decodeOtherSite, encodeSettledToken, type OtherSiteProgress } from './other-site-tracker.js';
+import { MirrorBeingReplacedError, OrderedFollower } from './ordered-follower.js';
+import { decodeOtherSiteProgress, encodeSettledToken, type OtherSiteProgress } from './other-site-tracker.js';
 import { RemoteBucket, type RemoteCluster } from './remote-bucket.js';
-import { inheritRules, renewMirror } from './renewal.js';
+import { inheritRules, replaceWithEmptyMirror } from './renewal.js';
 import { RuleAdopter } from './rules.js';
 import { type MergeablePage, SiteFollower } from './site-follower.js';
 import { SiteTombstoneCollector } from './site-tombstone-collector.js';
@@ -70,12 +70,14 @@ export type MirrorSupervisorDeps = Runtime & {
   /** Connects to a source cluster. `onFailing` is called when it has not responded several times in a row. */
   readonly connect: (from: string, onFailing: (error: Error) => void) => Promise<RemoteCluster>;
   /** The operations on watch tokens that a follower needs. */
-  readonly tokens: Pick<Required<MirrorFollowerDeps>, 'combineTokens' | 'highestRevision'> & {
+  readonly tokenOperations: Pick<Required<MirrorFollowerDeps>, 'combineTokens' | 'highestRevision'> & {
     readonly withoutLineage: (token: string) => string;
     readonly rewindToken: (token: string, revision: number) => string;
   };
   /** Reads the ordered buckets of this cluster. */
-  readonly ordered: { outline(bucket: MapBucket & { readonly ringTag: number }, after: number): Promise<VersionPage> };
+  readonly ordered: {
+    readWithoutValues(bucket: MapBucket & { readonly ringTag: number }, after: number): Promise<VersionPage>;
+  };
   /** Tombstone collection for leaderless buckets that two sites write. See `SiteTombstoneCollectorDeps`. */
   readonly sites: {
     collectDots(signal: AbortSignal): Promise<OpaqueSiteDots | undefined>;
@@ -99,13 +101,13 @@ type SettledTokenGetter = () => string | undefined;
 /** One connection to a source. The signal is aborted when it ends. */
 type SourceConnection = {
   readonly remote: RemoteCluster;
-  readonly monitor: SourceMonitor;
+  readonly sourceMonitor: SourceMonitor;
   readonly reporter: StatusReporter;
   readonly signal: AbortSignal;
 };
 
 /** Whether two sites write the bucket, or once did. Its tombstones then need `SiteTombstoneCollector`. */
-const isShared = ({ merging }: MapBucket): boolean => merging?.sharedSince !== undefined;
+const isWrittenByTwoSites = ({ merging }: MapBucket): boolean => merging?.sharedSince !== undefined;
 
 const allKeysOf = ({ bucket }: Mirroring): WatchedKeyRange => ({
   bucket,
@@ -122,7 +124,7 @@ export class MirrorSupervisor {
     BucketId,
     { readonly abortController: AbortController; readonly done: Promise<void>; readonly taskId: string }
   >();
-  private readonly reporters = new Set<StatusReporter>();
+  private readonly statusReporters = new Set<StatusReporter>();
   private readonly stopController = new AbortController();
   private timer: { cancel(): void } | undefined;
 
@@ -132,7 +134,7 @@ export class MirrorSupervisor {
 
   /** The mirrors whose sources this node follows. */
   get status(): readonly FollowedMirror[] {
-    return Array.from(this.reporters, ({ summary }) => summary);
+    return Array.from(this.statusReporters, ({ summary }) => summary);
   }
 
   /**
@@ -153,7 +155,7 @@ export class MirrorSupervisor {
     const { clock, map, leadsAt } = this.deps;
     const ledBuckets = new Map(
       map()
-        .buckets.filter((bucket) => !bucket.isRemoved && (isMirror(bucket) || isShared(bucket)))
+        .buckets.filter((bucket) => !bucket.isRemoved && (isMirror(bucket) || isWrittenByTwoSites(bucket)))
         .map((bucket) => [bucket.id, bucket]),
     );
     for (const [id, bucket] of ledBuckets)
@@ -172,7 +174,7 @@ export class MirrorSupervisor {
   };
 
   private async runBucketTasks(bucket: MapBucket, signal: AbortSignal): Promise<void> {
-    const collector = isShared(bucket) ? this.tombstoneCollectorOf(bucket) : undefined;
+    const collector = isWrittenByTwoSites(bucket) ? this.tombstoneCollectorOf(bucket) : undefined;
     const isMirrored = isMirror(bucket);
     await Promise.all([
       collector?.run(signal),
@@ -181,18 +183,18 @@ export class MirrorSupervisor {
   }
 
   private tombstoneCollectorOf(bucket: MapBucket): SiteTombstoneCollector<OpaqueSiteDots> {
-    const { clock, client, sites } = this.deps;
+    const { clock, client, sites: siteTombstones } = this.deps;
     const fetchOtherSite = async (): Promise<OtherSiteProgress | undefined> => {
-      const record = await client.get(mirrorsBucket, otherSiteKeyOf(bucket));
-      return record && decodeOtherSite(record.value);
+      const record = await client.get(mirrorsBucket, otherSiteProgressKeyOf(bucket));
+      return record && decodeOtherSiteProgress(record.value);
     };
     return new SiteTombstoneCollector({
       clock,
       loadToken: () => this.fetchMergedToken(bucket),
       fetchOtherSite: isMirror(bucket) ? fetchOtherSite : undefined,
-      collectDots: (signal) => sites.collectDots(signal),
-      hasSeen: (token, dots) => sites.hasSeen(token, bucket, dots),
-      dropTombstones: (beforeMs) => sites.dropTombstones(bucket.id, beforeMs),
+      collectDots: (signal) => siteTombstones.collectDots(signal),
+      hasSeen: (token, dots) => siteTombstones.hasSeen(token, bucket, dots),
+      dropTombstones: (beforeMs) => siteTombstones.dropTombstones(bucket.id, beforeMs),
     });
   }
 
@@ -206,10 +208,10 @@ export class MirrorSupervisor {
     const { clock, logger } = this.deps;
     logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'mirroring a bucket of another cluster');
     const reporter = new StatusReporter({ ...this.deps, clock: this.deps.clusterClock }, bucket);
-    this.reporters.add(reporter);
+    this.statusReporters.add(reporter);
     while (!signal.aborted) {
       try {
-        await this.followOnce(bucket, reporter, settledToken, signal);
+        await this.connectAndFollow(bucket, reporter, settledToken, signal);
       } catch (error) {
         if (signal.aborted) break;
         if (!(error instanceof MirrorSupersededError) || error instanceof MirrorEndedError)
@@ -218,7 +220,7 @@ export class MirrorSupervisor {
       }
     }
     reporter.stop();
-    this.reporters.delete(reporter);
+    this.statusReporters.delete(reporter);
   }
 
   private reportError(bucket: MirroredBucket, reporter: StatusReporter, error: unknown): Promise<void> {
@@ -234,12 +236,12 @@ export class MirrorSupervisor {
     return isDiverged ? reporter.reportProblem(problem, true) : reporter.reportProblem(problem);
   }
 
-  private targetOf(bucket: MapBucket): ClusterTarget {
+  private targetOf(bucket: MapBucket): LocalMirrorTarget {
     const { clusterClock, client, map } = this.deps;
-    return new ClusterTarget({ clock: clusterClock, client, bucket, map: map() });
+    return new LocalMirrorTarget({ clock: clusterClock, client, bucket, map: map() });
   }
 
-  private async followOnce(
+  private async connectAndFollow(
     bucket: MirroredBucket,
     reporter: StatusReporter,
     settledToken: SettledTokenGetter,
@@ -250,7 +252,7 @@ export class MirrorSupervisor {
     // Check this before connecting, so that the operator sees a divergence even while the source is unreachable.
     if (bucket.merging === undefined && (await hasDiverged(this.targetOf(bucket)))) throw new MirrorDivergedError();
     reporter.endDivergence();
-    if (bucket.ordered === true) await this.continueRenewal(bucket);
+    if (bucket.ordered === true) await this.resumeBucketReplacement(bucket);
     const remote = await this.deps.connect(bucket.mirror.from, (error) => void reporter.reportProblem(error.message));
     const abortController = new AbortController();
     const { signal } = abortController;
@@ -258,7 +260,7 @@ export class MirrorSupervisor {
     stopSignal.addEventListener('abort', abort);
     try {
       stopSignal.throwIfAborted();
-      const monitor = new SourceMonitor({
+      const sourceMonitor = new SourceMonitor({
         clock,
         client,
         remote,
@@ -266,13 +268,17 @@ export class MirrorSupervisor {
         signal,
         cluster: () => map().lineage?.cluster,
       });
-      await monitor.refresh();
-      const connection = { remote, monitor, reporter, signal };
+      await sourceMonitor.refresh();
+      const connection = { remote, sourceMonitor, reporter, signal };
       const { merging } = bucket;
       const { ringTag } = bucket;
       if (ringTag !== undefined) await this.followOrdered({ ...bucket, ringTag }, connection);
       else if (merging === undefined) await this.followSharded(bucket, connection);
-      else await Promise.race([this.followSite({ ...bucket, merging }, connection, settledToken), monitor.run()]);
+      else
+        await Promise.race([
+          this.followLeaderless({ ...bucket, merging }, connection, settledToken),
+          sourceMonitor.run(),
+        ]);
     } finally {
       stopSignal.removeEventListener('abort', abort);
       abort();
@@ -284,7 +290,7 @@ export class MirrorSupervisor {
    * Follows a leaderless bucket, which may be written locally too. Pages are merged and a missing key deletes nothing,
    * so every reset is safe to follow.
    */
-  private async followSite(
+  private async followLeaderless(
     bucket: MirroredBucket & { readonly merging: Merging },
     { remote, reporter, signal }: SourceConnection,
     settledToken: SettledTokenGetter,
@@ -316,7 +322,7 @@ export class MirrorSupervisor {
         return { next: () => reader.next().then(toClusterTime), close: () => reader.close() };
       },
       backOff: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
-      onPage: ({ wholeMs, isCopying, changes }) => reporter.update({ wholeMs, isCopying, changes }),
+      onPage: ({ wholeMs, isCopying, changes }) => reporter.recordProgress({ wholeMs, isCopying, changes }),
       onTooLarge: (key) =>
         logger.warn(
           { bucket: name, key: key.toString() },
@@ -330,39 +336,39 @@ export class MirrorSupervisor {
     watchedKeys: WatchedKeyRange,
     since: string | undefined,
     from: string,
-    { remote, monitor, reporter }: SourceConnection,
+    { remote, sourceMonitor, reporter }: SourceConnection,
   ): RemoteBucket {
     const onSilence = (silentMs: number): void =>
       void reporter.reportProblem(`${from} has not responded for ${formatDuration(silentMs)}`);
     return new RemoteBucket({
       clock: this.deps.clusterClock,
       reader: remote.openReader(watchedKeys, since),
-      monitor,
+      monitor: sourceMonitor,
       onSilence,
     });
   }
 
   /** Needs no connection to the source, because a renewal that has begun blocks a promotion. */
-  private async continueRenewal(bucket: MirroredBucket): Promise<void> {
+  private async resumeBucketReplacement(bucket: MirroredBucket): Promise<void> {
     const { progress } = await this.targetOf(bucket).progressOf(0);
     if (progress?.isEnded) return;
     if (progress?.ordered === undefined) await inheritRules(this.deps.client, bucket);
     if (progress?.ordered?.isRenewing !== true) return;
-    await renewMirror(this.deps.client, bucket);
-    throw new MirrorRenewingError();
+    await replaceWithEmptyMirror(this.deps.client, bucket);
+    throw new MirrorBeingReplacedError();
   }
 
   private async followOrdered(
     bucket: MirroredBucket & { readonly ringTag: number },
     connection: SourceConnection,
   ): Promise<void> {
-    const { clusterClock: clock, random, client, logger, tokens, ordered } = this.deps;
-    const { remote, monitor, reporter, signal } = connection;
+    const { clusterClock: clock, random, client, logger, tokenOperations, ordered } = this.deps;
+    const { remote, sourceMonitor, reporter, signal } = connection;
     const { mirror } = bucket;
     const rules = new RuleAdopter({ client, logger, bucket });
     const follower = new OrderedFollower({
       random,
-      rewindToken: tokens.rewindToken,
+      rewindToken: tokenOperations.rewindToken,
       target: this.targetOf(bucket),
       open: (since) => this.open({ ...allKeysOf(mirror), versions: 'all' }, since, mirror.from, connection),
       sourceOutline: async (after) => {
@@ -375,35 +381,36 @@ export class MirrorSupervisor {
           close();
         });
       },
-      localOutline: (after) => ordered.outline(bucket, after),
-      notOrderedError: () => monitor.kindMismatchError(),
+      localOutline: (after) => ordered.readWithoutValues(bucket, after),
+      notOrderedError: () => sourceMonitor.kindMismatchError(),
       backOff: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
       onRules: async (reportedRules, isEmpty) => {
         await rules.onSourceRules(reportedRules);
         // The markers of a first copy may be old, so their TTL is looked up at once.
-        if (isEmpty) await rules.latestAttempt;
+        if (isEmpty) await rules.latestAdoptionAttempt;
       },
-      onPage: (state) => reporter.update(state),
+      onPage: (state) => reporter.recordProgress(state),
     });
     await follower.run(signal);
   }
 
   private async followSharded(bucket: MirroredBucket, connection: SourceConnection): Promise<void> {
-    const { clusterClock: clock, random, client, logger, tokens, map } = this.deps;
+    const { clusterClock: clock, random, client, logger, tokenOperations, map } = this.deps;
     const { reporter, signal } = connection;
     const rules = new RuleAdopter({ client, logger, bucket });
     const follower: MirrorFollower = new MirrorFollower({
       random,
-      combineTokens: tokens.combineTokens,
-      highestRevision: tokens.highestRevision,
-      toCompatibleToken: (token) => (supports(featureLevelOf(map()), 'lineage') ? token : tokens.withoutLineage(token)),
+      combineTokens: tokenOperations.combineTokens,
+      highestRevision: tokenOperations.highestRevision,
+      toCompatibleToken: (token) =>
+        supports(featureLevelOf(map()), 'lineage') ? token : tokenOperations.withoutLineage(token),
       target: this.targetOf(bucket),
       // Only an ordered source honours `versions`, and so gives itself away before anything is copied.
       open: (since) =>
         this.open({ ...allKeysOf(bucket.mirror), versions: 'newest' }, since, bucket.mirror.from, connection),
       backOff: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
       onRules: (reportedRules) => rules.onSourceRules(reportedRules),
-      onPage: ({ wholeMs, isCopying, changes }) => reporter.update({ wholeMs, isCopying, changes }),
+      onPage: ({ wholeMs, isCopying, changes }) => reporter.recordProgress({ wholeMs, isCopying, changes }),
     });
     await follower.run(signal);
   }

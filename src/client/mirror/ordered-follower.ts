@@ -21,7 +21,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { ChangePage, WatchedChange } from '../api/index.js';
 import type { CopyStep, ReplayedVersion } from '../routing/index.js';
-import type { ClusterTarget } from './cluster-target.js';
+import type { LocalMirrorTarget } from './cluster-target.js';
 import {
   idleCheckpointMs,
   MirrorDivergedError,
@@ -38,7 +38,7 @@ export type OrderedMirrorSource = Pick<RemoteBucket, 'read' | 'confirm' | 'close
 
 export type OrderedFollowerDeps = {
   readonly random: Random;
-  readonly target: Pick<ClusterTarget, 'progressOf' | 'write' | 'copyVersions'>;
+  readonly target: Pick<LocalMirrorTarget, 'progressOf' | 'write' | 'copyVersions'>;
   /** Starts to read the versions after `since`. Without a token, it starts with all that the source retains. */
   readonly open: (since: string | undefined) => OrderedMirrorSource;
   /** One page of the versions after a revision, without their values: at the source, and in the mirror. */
@@ -57,7 +57,7 @@ export type OrderedFollowerDeps = {
 };
 
 /** The follower has recorded that the bucket is to be replaced by an empty one (`renewal.ts`). */
-export class MirrorRenewingError extends MirrorSupersededError {}
+export class MirrorBeingReplacedError extends MirrorSupersededError {}
 
 type OrderedMirrorProgress = MirrorProgress & { readonly ordered: OrderedProgress };
 
@@ -132,10 +132,10 @@ export class OrderedFollower {
     this.writer = randomId(deps.random).toString('hex');
   }
 
-  /** Runs until the signal is aborted. Rejects like `MirrorFollower.run`, and with `MirrorRenewingError`. */
+  /** Runs until the signal is aborted. Rejects like `MirrorFollower.run`, and with `MirrorBeingReplacedError`. */
   async run(signal: AbortSignal): Promise<void> {
     this.signal = signal;
-    const since = await this.takeOver();
+    const since = await this.fenceAndLoadResumeToken();
     signal.throwIfAborted();
     const source = this.deps.open(since);
     const close = (): void => source.close();
@@ -149,11 +149,11 @@ export class OrderedFollower {
   }
 
   /** Fences off any other follower. Returns the token to resume from. */
-  private async takeOver(): Promise<string | undefined> {
+  private async fenceAndLoadResumeToken(): Promise<string | undefined> {
     const { progress, revision } = await this.deps.target.progressOf(0);
     if (progress?.isEnded) throw new MirrorEndedError();
     if (progress?.isDiverged) throw new MirrorDivergedError();
-    if (progress?.ordered?.isRenewing) throw new MirrorRenewingError();
+    if (progress?.ordered?.isRenewing) throw new MirrorBeingReplacedError();
     this.revision = revision;
     if (progress?.ordered !== undefined) this.progress = { ...progress, ordered: progress.ordered };
     await this.write(this.progress);
@@ -172,10 +172,10 @@ export class OrderedFollower {
       if (isLeaderUnreachable === true) return;
       throw notOrderedError();
     }
-    if (isReset || this.progress.isResyncAsked) await this.renew();
+    if (isReset || this.progress.isResyncAsked) await this.requestBucketReplacement();
     if (rules !== undefined) await onRules(rules, this.progress.ordered.copiedUpTo === 0);
     await this.copyPage(page, sequence);
-    if (page.isCaughtUp) await this.compare(page, source);
+    if (page.isCaughtUp) await this.advanceComparison(page, source);
     if (page.isCaughtUp && page.asOfMs !== undefined) await this.onCaughtUp(page.asOfMs);
     onPage({
       wholeMs: this.caughtUpMs,
@@ -186,9 +186,9 @@ export class OrderedFollower {
   }
 
   /** Called only after a page has shown that the source is there to be copied. */
-  private async renew(): Promise<never> {
+  private async requestBucketReplacement(): Promise<never> {
     await this.write({ ...this.progress, ordered: { ...this.progress.ordered, isRenewing: true } });
-    throw new MirrorRenewingError();
+    throw new MirrorBeingReplacedError();
   }
 
   private async copyPage(page: DescribedPage, sequence: WatchedSequence): Promise<void> {
@@ -233,10 +233,10 @@ export class OrderedFollower {
   }
 
   /** Takes the next step of a comparison, between the pages of changes. Requires that the mirror has caught up. */
-  private async compare({ confirms, asOfMs }: DescribedPage, source: OrderedMirrorSource): Promise<void> {
+  private async advanceComparison({ confirms, asOfMs }: DescribedPage, source: OrderedMirrorSource): Promise<void> {
     if (this.pendingOutline !== undefined) {
       if (confirms < this.pendingOutline.confirmation) return;
-      await this.dropUnlisted(this.pendingOutline);
+      await this.dropVersionsGoneAtSource(this.pendingOutline);
       this.pendingOutline = undefined;
     }
     const { ordered } = this.progress;
@@ -256,7 +256,7 @@ export class OrderedFollower {
     this.pendingOutline = { revisions, upTo: sequence.upTo, isLast: isCaughtUp, confirmation };
   }
 
-  private async dropUnlisted({ revisions, upTo, isLast }: SourceOutlinePage): Promise<void> {
+  private async dropVersionsGoneAtSource({ revisions, upTo, isLast }: SourceOutlinePage): Promise<void> {
     const endRevision = Math.min(upTo, this.progress.ordered.copiedUpTo);
     for (let after = this.progress.ordered.comparedUpTo as number; after < endRevision; ) {
       const localPage = await this.deps.localOutline(after);
@@ -310,8 +310,8 @@ export class OrderedFollower {
       try {
         const outcome = await attemptWrite();
         // A forced recovery of this cluster has moved the bucket's sequence past the source's.
-        if (outcome === 'outdated') return await this.renew();
-        this.revision = outcome === 'superseded' ? await this.checkOwnWrite(progress.writer) : outcome;
+        if (outcome === 'outdated') return await this.requestBucketReplacement();
+        this.revision = outcome === 'superseded' ? await this.revisionOfOwnWriteOrThrow(progress.writer) : outcome;
         this.progress = progress;
         return;
       } catch (error) {
@@ -323,7 +323,7 @@ export class OrderedFollower {
   }
 
   /** The progress has another revision than expected. Returns that if an earlier attempt of the same write caused it. */
-  private async checkOwnWrite(writer: string): Promise<number> {
+  private async revisionOfOwnWriteOrThrow(writer: string): Promise<number> {
     const { progress, revision } = await this.deps.target.progressOf(0);
     if (progress?.writer !== writer) throw new MirrorSupersededError('another node has taken over the mirror');
     return revision;

@@ -6,7 +6,7 @@
 import type { Clock } from '../../base/index.js';
 import { isObject, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { otherSiteKeyOf } from './metadata-keys.js';
+import { otherSiteProgressKeyOf } from './metadata-keys.js';
 
 export type OtherSiteProgress = {
   /** The wall-clock time up to which the other site has all local changes. */
@@ -17,8 +17,8 @@ export type OtherSiteProgress = {
 
 type SentPage = { readonly since: string; readonly isCaughtUp: boolean };
 
-const maxTokens = 32;
-const recordIntervalMs = 2000;
+const maxTrackedTokens = 32;
+const minProgressWriteIntervalMs = 2000;
 /**
  * If the clocks of two sites differ by more than this, the other site's `settled` token is ignored, so no tombstones
  * are collected.
@@ -35,39 +35,39 @@ function decodeSettledToken(encodedToken: string | undefined, wallMs: number): s
 
 export class OtherSiteTracker {
   /** For each bucket, the recent caught-up tokens with the wall-clock time at which each was issued. */
-  private readonly tokens = new Map<number, Map<string, number>>();
+  private readonly issuedTokensByBucket = new Map<number, Map<string, number>>();
   private readonly lastRecordedMs = new Map<number, number>();
 
   constructor(private readonly deps: { readonly clock: Clock; readonly client: Pick<RingraftClient, 'put'> }) {}
 
   onPageSent({ id }: MapBucket, { since, isCaughtUp }: SentPage): void {
     if (!isCaughtUp) return;
-    const issuedAtByToken = this.tokens.get(id) ?? new Map<string, number>();
-    this.tokens.set(id, issuedAtByToken);
+    const issuedAtByToken = this.issuedTokensByBucket.get(id) ?? new Map<string, number>();
+    this.issuedTokensByBucket.set(id, issuedAtByToken);
     issuedAtByToken.delete(since);
     issuedAtByToken.set(since, this.deps.clock.wallMs());
     const [oldestToken] = issuedAtByToken.keys();
-    if (issuedAtByToken.size > maxTokens && oldestToken !== undefined) issuedAtByToken.delete(oldestToken);
+    if (issuedAtByToken.size > maxTrackedTokens && oldestToken !== undefined) issuedAtByToken.delete(oldestToken);
   }
 
-  onRequest(bucket: MapBucket, since: string | undefined, encodedToken: string | undefined): void {
+  recordProgressFromRequest(bucket: MapBucket, since: string | undefined, encodedToken: string | undefined): void {
     const { clock, client } = this.deps;
-    const wholeMs = this.tokens.get(bucket.id)?.get(since ?? '');
+    const wholeMs = this.issuedTokensByBucket.get(bucket.id)?.get(since ?? '');
     const nowMs = clock.nowMs();
     if (
       wholeMs === undefined ||
-      nowMs - (this.lastRecordedMs.get(bucket.id) ?? Number.NEGATIVE_INFINITY) < recordIntervalMs
+      nowMs - (this.lastRecordedMs.get(bucket.id) ?? Number.NEGATIVE_INFINITY) < minProgressWriteIntervalMs
     )
       return;
     this.lastRecordedMs.set(bucket.id, nowMs);
     const settled = decodeSettledToken(encodedToken, clock.wallMs());
     const progress: OtherSiteProgress = { wholeMs, settled };
     // If this fails, a later request writes it again.
-    client.put(mirrorsBucket, otherSiteKeyOf(bucket), JSON.stringify(progress)).catch(() => {});
+    client.put(mirrorsBucket, otherSiteProgressKeyOf(bucket), JSON.stringify(progress)).catch(() => {});
   }
 }
 
-export function decodeOtherSite(bytes: Buffer): OtherSiteProgress | undefined {
+export function decodeOtherSiteProgress(bytes: Buffer): OtherSiteProgress | undefined {
   const parsed: unknown = JSON.parse(bytes.toString());
   if (!isObject(parsed) || typeof parsed.wholeMs !== 'number') return undefined;
   return { wholeMs: parsed.wholeMs, settled: typeof parsed.settled === 'string' ? parsed.settled : undefined };

@@ -2,8 +2,8 @@
 import { type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import { fetchBuckets } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { fetchMirrorStatus, isMirror, type MirroredBucket, otherSiteKeyOf } from './metadata-keys.js';
-import { decodeOtherSite, type OtherSiteProgress } from './other-site-tracker.js';
+import { fetchMirrorStatus, isMirror, type MirroredBucket, otherSiteProgressKeyOf } from './metadata-keys.js';
+import { decodeOtherSiteProgress, type OtherSiteProgress } from './other-site-tracker.js';
 import type { MirrorStatus } from './status.js';
 
 export type MirrorOverview = {
@@ -23,20 +23,20 @@ export async function fetchMirrors(client: RingraftClient, timeoutMs: number): P
     mirrors.map(async (bucket) => {
       const [status, otherSite] = await Promise.all([
         fetchMirrorStatus(client, bucket, timeoutMs),
-        bucket.merging === undefined ? undefined : fetchOtherSite(client, bucket, timeoutMs),
+        bucket.merging === undefined ? undefined : fetchOtherSiteProgress(client, bucket, timeoutMs),
       ]);
       return { bucket, status, otherSite };
     }),
   );
 }
 
-async function fetchOtherSite(
+async function fetchOtherSiteProgress(
   client: RingraftClient,
   bucket: MapBucket,
   timeoutMs: number,
 ): Promise<OtherSiteProgress | undefined> {
-  const record = await client.get(mirrorsBucket, otherSiteKeyOf(bucket), { timeoutMs });
-  return record && decodeOtherSite(record.value);
+  const record = await client.get(mirrorsBucket, otherSiteProgressKeyOf(bucket), { timeoutMs });
+  return record && decodeOtherSiteProgress(record.value);
 }
 
 /** Summarizes a mirror's status in one word. */

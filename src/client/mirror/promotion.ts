@@ -16,14 +16,14 @@ import {
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
 import { describeDuplicates, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
-import { type ClusterTarget, ShardLayoutChangedError } from './cluster-target.js';
+import { type LocalMirrorTarget, ShardLayoutChangedError } from './cluster-target.js';
 import type { MirrorCommandDeps } from './creation.js';
-import { withCurrentTarget } from './current-target.js';
+import { retryOnShardSplit } from './current-target.js';
 import { hasDiverged, type MirrorTarget } from './follower.js';
 import { findLockKeys } from './lock-keys.js';
 import { divergedMessage, fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { type MirrorProgress, noProgress } from './progress.js';
-import { adoptRules, fetchRules } from './rules.js';
+import { adoptRules, fetchStoredMirrorRules } from './rules.js';
 import type { MirrorStatus } from './status.js';
 import { enforceUnique, findDuplicates, type IndexDuplicates, waitForUniqueIndexes } from './unique-indexes.js';
 
@@ -59,7 +59,7 @@ export type PromotionOptions = {
  * before the promotion, so it proves nothing.
  */
 const requiredConfirmations = 2;
-const minSilenceMs = 10_000;
+const minNoProgressTimeoutMs = 10_000;
 /**
  * Headroom for revisions that the source assigned without the mirror seeing them: twelve hours of 100,000 writes a
  * second to one shard.
@@ -83,12 +83,12 @@ async function untilCaughtUp(
   bucket: MirroredBucket,
 ): Promise<{ readonly isWhole: boolean; readonly status: MirrorStatus | undefined }> {
   const { client, clock, timeoutMs } = deps;
-  const maxSilenceMs = Math.max(timeoutMs, minSilenceMs);
+  const noProgressTimeoutMs = Math.max(timeoutMs, minNoProgressTimeoutMs);
   let status = await fetchMirrorStatus(client, bucket, timeoutMs);
   let firstStatus = status;
   let isWhole = false;
   let lastProgressMs = clock.nowMs();
-  const check = async (): Promise<boolean> => {
+  const pollIsCaughtUpOrDiverged = async (): Promise<boolean> => {
     const previousStatus = status;
     status = (await fetchMirrorStatus(client, bucket, timeoutMs)) ?? status;
     if (status === undefined) return false;
@@ -101,7 +101,11 @@ async function untilCaughtUp(
       status.confirmed >= firstStatus.confirmed + requiredConfirmations;
     return isWhole || status.isDiverged === true;
   };
-  for (let remainingMs = maxSilenceMs; remainingMs > 0; remainingMs = lastProgressMs + maxSilenceMs - clock.nowMs()) {
+  for (
+    let remainingMs = noProgressTimeoutMs;
+    remainingMs > 0;
+    remainingMs = lastProgressMs + noProgressTimeoutMs - clock.nowMs()
+  ) {
     try {
       if (
         await waitUntil(deps, {
@@ -109,7 +113,7 @@ async function untilCaughtUp(
           timeoutMs: remainingMs,
           happened: 'no',
           onTransientError: () => {},
-          poll: check,
+          poll: pollIsCaughtUpOrDiverged,
         })
       )
         break;
@@ -141,9 +145,10 @@ async function checkCaughtUp(
   { isForced, formatTime }: PromotionOptions,
 ): Promise<Completeness> {
   const hasProgress = bucket.merging === undefined;
-  const isDiverged = async (): Promise<boolean> => hasProgress && withCurrentTarget(deps, bucket, hasDiverged);
+  const isDiverged = async (): Promise<boolean> => hasProgress && retryOnShardSplit(deps, bucket, hasDiverged);
   // An earlier promotion passed this point and was interrupted, so no more changes can arrive.
-  const isEnded = hasProgress && (await withCurrentTarget(deps, bucket, readProgress)).some(({ isEnded }) => isEnded);
+  const isEnded =
+    hasProgress && (await retryOnShardSplit(deps, bucket, readAllShardProgress)).some(({ isEnded }) => isEnded);
   const { isWhole, status } =
     isEnded || (await isDiverged())
       ? { isWhole: false, status: await fetchMirrorStatus(deps.client, bucket, deps.timeoutMs) }
@@ -159,10 +164,10 @@ async function checkCaughtUp(
 const shardIndexesOf = ({ shards }: MirrorTarget): readonly number[] =>
   Array.from({ length: shards }, (_, shard) => shard);
 
-export const readProgress = (target: MirrorTarget): Promise<readonly MirrorProgress[]> =>
+export const readAllShardProgress = (target: MirrorTarget): Promise<readonly MirrorProgress[]> =>
   Promise.all(shardIndexesOf(target).map(async (shard) => (await target.progressOf(shard)).progress ?? noProgress));
 
-class RenewalInProgressError extends RingraftError {
+class ReplacementInProgressError extends RingraftError {
   constructor() {
     super('CONFLICT', 'the mirror is being emptied for a resync; promote it when the resync has finished', {
       happened: 'no',
@@ -171,11 +176,11 @@ class RenewalInProgressError extends RingraftError {
 }
 
 /** Marks the shard as ended, and deletes `keys` in the same transaction. */
-async function endShard(target: MirrorTarget, shard: number, keys: readonly Buffer[] = []): Promise<void> {
+async function markShardEnded(target: MirrorTarget, shard: number, keys: readonly Buffer[] = []): Promise<void> {
   const deletions = keys.map((key) => ({ key, value: undefined, expiresAtMs: 0 }));
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(shard);
-    if (progress.ordered?.isRenewing) throw new RenewalInProgressError();
+    if (progress.ordered?.isRenewing) throw new ReplacementInProgressError();
     if (progress.isEnded && keys.length === 0) return;
     const endedProgress = { ...progress, writer: '', isEnded: true } as const;
     if ((await target.write(shard, revision, endedProgress, deletions)) !== undefined) return;
@@ -183,8 +188,8 @@ async function endShard(target: MirrorTarget, shard: number, keys: readonly Buff
 }
 
 /** Afterwards no follower can write to the mirror, even changes that it has already received. */
-export async function endMirror(target: MirrorTarget): Promise<void> {
-  await Promise.all(shardIndexesOf(target).map((shard) => endShard(target, shard)));
+export async function markAllShardsEnded(target: MirrorTarget): Promise<void> {
+  await Promise.all(shardIndexesOf(target).map((shard) => markShardEnded(target, shard)));
 }
 
 async function deleteLockKeys(target: MirrorTarget): Promise<void> {
@@ -192,19 +197,23 @@ async function deleteLockKeys(target: MirrorTarget): Promise<void> {
   for (const shard of shardIndexesOf(target)) {
     const shardKeys = keys.filter((key) => target.shardOf(key) === shard);
     for (let index = 0; index < shardKeys.length; index += maxDeletionsPerWrite) {
-      await endShard(target, shard, shardKeys.slice(index, index + maxDeletionsPerWrite));
+      await markShardEnded(target, shard, shardKeys.slice(index, index + maxDeletionsPerWrite));
     }
   }
 }
 
 /** Frees the source's locks, and makes fencing tokens continue above the source's. Returns warnings. */
-async function freeLocks(deps: MirrorCommandDeps, target: ClusterTarget, level: number): Promise<readonly string[]> {
-  const progress = await readProgress(target);
+async function freeLocksAndRaiseRevisions(
+  deps: MirrorCommandDeps,
+  target: LocalMirrorTarget,
+  level: number,
+): Promise<readonly string[]> {
+  const progress = await readAllShardProgress(target);
   const warnings: string[] = [];
   const revisions = progress.map(({ sourceRevision = 0 }) => sourceRevision);
   const floor = highest(revisions, 0) + revisionHeadroom;
   if (supports(level, 'backups') && floor < maxRevisionFloor) await target.raiseRevisions(floor);
-  else warnings.push(smallerFencesWarning);
+  else warnings.push(smallerFencingTokensWarning);
   // A half that was split off just before has not been raised. One that is split off from now on inherits the revisions.
   if (target.isOutdatedBy(await fetchMap(deps.client, deps.timeoutMs))) throw new ShardLayoutChangedError();
   if (progress.every(({ omitsLeased, isCopying }) => omitsLeased && !isCopying)) return warnings;
@@ -214,10 +223,10 @@ async function freeLocks(deps: MirrorCommandDeps, target: ClusterTarget, level: 
 }
 
 /**
- * Like `freeLocks`, for an ordered bucket, which from now on assigns its own revisions. It continues the sequence without a
+ * Like `freeLocksAndRaiseRevisions`, for an ordered bucket, which from now on assigns its own revisions. It continues the sequence without a
  * gap if it has everything. Otherwise clients may hold revisions of the source that must not be assigned again.
  */
-async function takeOverSequence(target: ClusterTarget, isWhole: boolean): Promise<readonly string[]> {
+async function takeOverSequence(target: LocalMirrorTarget, isWhole: boolean): Promise<readonly string[]> {
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(0);
     const floor = (progress.sourceRevision ?? 0) + (isWhole ? 0 : revisionHeadroom);
@@ -226,18 +235,18 @@ async function takeOverSequence(target: ClusterTarget, isWhole: boolean): Promis
     const { hasSuperseded, isComparisonDue, comparedUpTo } = progress.ordered ?? {};
     if (hasSuperseded) await deleteLockKeys(target);
     return [
-      ...(upTo < floor ? [smallerFencesWarning] : []),
-      ...(hasSuperseded ? [supersededWarning] : []),
-      ...(isComparisonDue || comparedUpTo !== undefined ? [uncomparedWarning] : []),
+      ...(upTo < floor ? [smallerFencingTokensWarning] : []),
+      ...(hasSuperseded ? [supersededValuesWarning] : []),
+      ...(isComparisonDue || comparedUpTo !== undefined ? [purgedVersionsRemainWarning] : []),
     ];
   }
 }
 
-const smallerFencesWarning =
+const smallerFencingTokensWarning =
   'fencing tokens may be smaller here than they were at the source: stop the old lock holders, and reset the highest token that your resources remember';
-const supersededWarning =
+const supersededValuesWarning =
   'some keys may have an older value from the history of the source, without its TTL or lease: the keys of locks were deleted, and other such keys stay until they are deleted. Delete those that should have expired';
-const uncomparedWarning =
+const purgedVersionsRemainWarning =
   'versions that the source has purged may still be here: purge those keys again if they must be gone';
 const unflaggedLeasesWarning =
   'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted. Delete those yourself';
@@ -280,7 +289,7 @@ async function prepareRules(
   level: number,
   isForced: boolean,
 ): Promise<PreparedRules> {
-  const { source: rules, adopted } = await fetchRules(deps.client, bucket);
+  const { source: rules, adopted } = await fetchStoredMirrorRules(deps.client, bucket);
   const refusals = rules === undefined ? [] : [...(await adoptRules(deps.client, bucket, rules, adopted))];
   const applicableRules = rules && supportedRules(rules, level, refusals);
   const { indexes: _indexes, history: _history, ...settings } = applicableRules ?? { indexes: [] };
@@ -328,14 +337,16 @@ export async function promoteMirror(
     options.isForced,
   );
   try {
-    const { lockWarnings, copyWarnings } = await withCurrentTarget(deps, bucket, async (target) => {
-      await endMirror(target);
+    const { lockWarnings, copyWarnings } = await retryOnShardSplit(deps, bucket, async (target) => {
+      await markAllShardsEnded(target);
       const lockWarnings = await (bucket.ordered === true
         ? takeOverSequence(target, completeness.isWhole)
-        : freeLocks(deps, target, featureLevelOf(map)));
+        : freeLocksAndRaiseRevisions(deps, target, featureLevelOf(map)));
       return {
         lockWarnings,
-        copyWarnings: (await readProgress(target)).some(({ isCopying }) => isCopying) ? [incompleteCopyWarning] : [],
+        copyWarnings: (await readAllShardProgress(target)).some(({ isCopying }) => isCopying)
+          ? [incompleteCopyWarning]
+          : [],
       };
     });
     const duplicates: IndexDuplicates[] = [];
@@ -352,7 +363,7 @@ export async function promoteMirror(
       warnings: [...copyWarnings, ...warnings, ...lockWarnings],
     };
   } catch (error) {
-    if (error instanceof RenewalInProgressError) throw error;
+    if (error instanceof ReplacementInProgressError) throw error;
     throw withUnknownOutcome(error, `bucket ${bucket.name} has stopped mirroring, so run kvctl mirror promote again`);
   }
 }

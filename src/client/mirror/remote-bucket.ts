@@ -5,7 +5,7 @@ import type { ChangeReader, ReadPage, WatchedKeyRange } from '../api/index.js';
 import type { MirroredPage, MirrorSource } from './follower.js';
 import type { SiteFollowerDeps } from './site-follower.js';
 
-type ChangeStream = Pick<ChangeReader, 'next' | 'confirm' | 'close'>;
+type ChangeStream = Pick<ChangeReader, 'next' | 'requestCatchUpCheck' | 'close'>;
 
 /** A connection to the other cluster. */
 export type RemoteCluster = {
@@ -22,7 +22,7 @@ export type RemoteCluster = {
 };
 
 /** How often the source is asked whether the mirror has everything. */
-export const confirmIntervalMs = 2000;
+export const catchUpCheckIntervalMs = 2000;
 const maxSilenceMs = 8000;
 
 export type RemoteBucketDeps = {
@@ -41,7 +41,7 @@ export type RemoteBucketDeps = {
 
 export type DescribedPage = ReadPage & Pick<MirroredPage, 'rules' | 'asOfMs'>;
 
-type Confirmation = {
+type CatchUpConfirmation = {
   readonly number: number;
   /** The wall-clock time of the request. */
   readonly requestedAtMs: number;
@@ -53,7 +53,7 @@ type Confirmation = {
 };
 
 export class RemoteBucket implements MirrorSource {
-  private confirmation: Confirmation | undefined;
+  private confirmation: CatchUpConfirmation | undefined;
   /**
    * When the check in flight began. A check first requests the source's description, and then a confirmation that the
    * mirror is caught up.
@@ -68,10 +68,10 @@ export class RemoteBucket implements MirrorSource {
     this.firstDescription = deps.monitor.latestDescription;
     this.checkStartedMs = deps.clock.nowMs();
     this.requestConfirmation(deps.monitor.latestDescription);
-    this.timer = deps.clock.after(confirmIntervalMs, this.tick);
+    this.timer = deps.clock.after(catchUpCheckIntervalMs, this.checkSourcePeriodically);
   }
 
-  private readonly tick = (): void => {
+  private readonly checkSourcePeriodically = (): void => {
     const { clock, monitor, onSilence } = this.deps;
     const nowMs = clock.nowMs();
     // One at a time: requests to a silent source would pile up.
@@ -82,12 +82,12 @@ export class RemoteBucket implements MirrorSource {
         (error: unknown) => this.fail(error),
       );
     } else if (nowMs - this.checkStartedMs > maxSilenceMs) onSilence(nowMs - this.checkStartedMs);
-    this.timer = clock.after(confirmIntervalMs, this.tick);
+    this.timer = clock.after(catchUpCheckIntervalMs, this.checkSourcePeriodically);
   };
 
   private requestConfirmation(description: SourceDescription | undefined): void {
     const { clock, reader } = this.deps;
-    this.confirmation = { requestedAtMs: clock.wallMs(), number: reader.confirm(), description };
+    this.confirmation = { requestedAtMs: clock.wallMs(), number: reader.requestCatchUpCheck(), description };
   }
 
   private fail(error: unknown): void {
@@ -97,7 +97,7 @@ export class RemoteBucket implements MirrorSource {
 
   /** See `ChangeReader.confirm`. */
   confirm(): number {
-    return this.deps.reader.confirm();
+    return this.deps.reader.requestCatchUpCheck();
   }
 
   /** The next page, with its changes as the source has sent them. */
@@ -134,7 +134,7 @@ export class RemoteBucket implements MirrorSource {
     };
   }
 
-  private takeConfirmation(confirms: number): Confirmation | undefined {
+  private takeConfirmation(confirms: number): CatchUpConfirmation | undefined {
     const confirmation = this.confirmation;
     if (confirmation === undefined || confirmation.number > confirms) return undefined;
     this.confirmation = undefined;

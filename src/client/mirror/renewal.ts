@@ -17,16 +17,16 @@ import {
 } from '../../protocol/wire/index.js';
 import { fetchBuckets, runBucketCommand } from '../admin/index.js';
 import type { RingraftClient } from '../core/index.js';
-import { commandTimeoutMs, fetchRules } from './rules.js';
+import { commandTimeoutMs, fetchStoredMirrorRules } from './rules.js';
 
 /** The record has the settings that came from the former source, and the indexes that did not. */
 const handoverKeyOf = (bucket: Pick<MapBucket, 'id' | 'name'>): string => `${mirrorKeyPrefixOf(bucket)}/handover`;
 
 /** Requires that the progress has `isRenewing`. Safe to repeat. */
-export async function renewMirror(client: RingraftClient, { id }: MapBucket): Promise<void> {
+export async function replaceWithEmptyMirror(client: RingraftClient, { id }: MapBucket): Promise<void> {
   const bucket = (await fetchBuckets(client, commandTimeoutMs)).buckets.find((candidate) => candidate.id === id);
   if (bucket === undefined) return;
-  const { source, adopted } = await fetchRules(client, bucket);
+  const { source, adopted } = await fetchStoredMirrorRules(client, bucket);
   const sourceRules = source ?? adopted;
   const indexes = (bucket.indexes ?? [])
     .filter(({ name }) => sourceRules?.indexes.some((rule) => rule.name === name) !== true)

@@ -6,11 +6,11 @@ import { highest, isRingraftError, RingraftError } from '../../base/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
 import { fetchMap, waitUntil } from '../admin/index.js';
 import type { MirrorCommandDeps } from './creation.js';
-import { withCurrentTarget } from './current-target.js';
+import { retryOnShardSplit } from './current-target.js';
 import type { MirrorTarget } from './follower.js';
 import { fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { noProgress } from './progress.js';
-import { readProgress } from './promotion.js';
+import { readAllShardProgress } from './promotion.js';
 
 async function clearDivergence(target: MirrorTarget, shard: number): Promise<void> {
   for (;;) {
@@ -27,7 +27,7 @@ async function clearDivergence(target: MirrorTarget, shard: number): Promise<voi
 export async function requestResync(target: MirrorTarget): Promise<void> {
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(0);
-    const shardProgress = await readProgress(target);
+    const shardProgress = await readAllShardProgress(target);
     if (shardProgress.some(({ isEnded }) => isEnded)) {
       throw new RingraftError(
         'CONFLICT',
@@ -54,7 +54,7 @@ export async function requestResync(target: MirrorTarget): Promise<void> {
 }
 
 /** Throws BAD_REQUEST for a leaderless bucket. */
-export function checkResync({ name, merging }: MirroredBucket): void {
+export function refuseLeaderlessResync({ name, merging }: MirroredBucket): void {
   if (merging === undefined) return;
   const reason =
     'it merges with the other site and cannot diverge. Check kvctl mirror status. Removing the bucket and creating the mirror again refills it, but loses the writes that have not reached the other site.';
@@ -64,18 +64,21 @@ export function checkResync({ name, merging }: MirroredBucket): void {
 /** Resolves before the copy is complete. */
 export async function resyncMirror(deps: MirrorCommandDeps, bucket: MirroredBucket): Promise<void> {
   const { client, timeoutMs } = deps;
-  checkResync(bucket);
-  await withCurrentTarget(deps, bucket, requestResync);
+  refuseLeaderlessResync(bucket);
+  await retryOnShardSplit(deps, bucket, requestResync);
   // The request holds even if this wait times out. The wait only keeps the next `mirror status` from showing the old
   // divergence.
-  const isRenewed = async (): Promise<boolean> =>
+  const isBucketReplaced = async (): Promise<boolean> =>
     bucket.ordered === true &&
     findLiveBucket((await fetchMap(client, timeoutMs)).buckets, bucket.name)?.id !== bucket.id;
-  const check = async (): Promise<boolean> =>
-    (await fetchMirrorStatus(client, bucket, timeoutMs))?.isDiverged !== true || isRenewed();
-  await waitUntil(deps, { describeUnmet: () => '', timeoutMs, poll: check, onTransientError: () => {} }).catch(
-    (error: unknown) => {
-      if (!isRingraftError(error, 'TIMEOUT')) throw error;
-    },
-  );
+  const isDivergenceCleared = async (): Promise<boolean> =>
+    (await fetchMirrorStatus(client, bucket, timeoutMs))?.isDiverged !== true || isBucketReplaced();
+  await waitUntil(deps, {
+    describeUnmet: () => '',
+    timeoutMs,
+    poll: isDivergenceCleared,
+    onTransientError: () => {},
+  }).catch((error: unknown) => {
+    if (!isRingraftError(error, 'TIMEOUT')) throw error;
+  });
 }

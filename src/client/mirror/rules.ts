@@ -31,7 +31,7 @@ import type { RingraftClient } from '../core/index.js';
 export const commandTimeoutMs = 10_000;
 const defaultSettings = { history: 1, ttlMs: 0, markerTtlMs: 0 } as const;
 
-export async function fetchRules(client: RingraftClient, bucket: MapBucket): Promise<StoredMirrorRules> {
+export async function fetchStoredMirrorRules(client: RingraftClient, bucket: MapBucket): Promise<StoredMirrorRules> {
   return decodeStoredRules(parseJsonRecord(await client.get(mirrorsBucket, rulesKeyOf(bucket))));
 }
 
@@ -140,14 +140,14 @@ export class RuleAdopter {
   private adoption: { readonly rules: BucketRules; isRunning: boolean } | undefined;
 
   /** Resolves when the latest attempt to adopt rules has ended. */
-  latestAttempt: Promise<void> = Promise.resolve();
+  latestAdoptionAttempt: Promise<void> = Promise.resolve();
 
   constructor(private readonly deps: RuleAdopterDeps) {}
 
   /** Resolves once the rules are recorded. */
   async onSourceRules(source: BucketRules): Promise<void> {
     const { client, bucket } = this.deps;
-    this.recordedRules ??= await fetchRules(client, bucket);
+    this.recordedRules ??= await fetchStoredMirrorRules(client, bucket);
     const adoption = this.adoption;
     const previousRules = isEqual(source, this.recordedRules.source)
       ? this.recordedRules.adopted
@@ -164,7 +164,7 @@ export class RuleAdopter {
       this.recordedRules = nextRecord;
     }
     if (adoption?.isRunning !== true && !isEqual(adoption?.rules, source))
-      this.latestAttempt = this.adopt(source, nextRecord.adopted);
+      this.latestAdoptionAttempt = this.adopt(source, nextRecord.adopted);
   }
 
   private async adopt(rules: BucketRules, adopted: BucketRules | undefined): Promise<void> {

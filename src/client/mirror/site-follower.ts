@@ -6,7 +6,7 @@
  * 1. A token is stored only after all changes before it are merged. A follower that resumes from it receives some
  *    changes again, and merging is idempotent. So the token need not be written atomically with the data, and two
  *    concurrent followers do no harm.
- * 2. Nothing is merged that was read more than `sitePageTimeoutMs` ago. Both sites drop a tombstone once every node has
+ * 2. Nothing is merged that was read more than `maxMergeablePageAgeMs` ago. Both sites drop a tombstone once every node has
  *    had it, and an old value that arrived after that would be resurrected.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
@@ -41,7 +41,7 @@ export type SiteFollowerDeps = {
   readonly onTooLarge: (key: Buffer) => void;
 };
 
-export const sitePageTimeoutMs = 60_000;
+export const maxMergeablePageAgeMs = 60_000;
 /** The minimum interval at which the token is stored while the follower is not caught up. */
 const checkpointIntervalMs = 1000;
 
@@ -101,7 +101,10 @@ export class SiteFollower {
   private async mergePage({ changes }: MergeablePage, signal: AbortSignal): Promise<void> {
     const { clock, mergeKeys, backOff, onTooLarge } = this.deps;
     // Use both clocks, because one of them may stop while the machine is suspended.
-    const [deadlineMs, wallDeadlineMs] = [clock.nowMs() + sitePageTimeoutMs, clock.wallMs() + sitePageTimeoutMs];
+    const [deadlineMs, wallDeadlineMs] = [
+      clock.nowMs() + maxMergeablePageAgeMs,
+      clock.wallMs() + maxMergeablePageAgeMs,
+    ];
     let remainingKeys = changes.flatMap(({ key, value }) => {
       if (value === undefined) onTooLarge(key);
       return value === undefined ? [] : [{ key, value }];

@@ -10,7 +10,7 @@
  */
 import { type Clock, pauseUnlessAborted } from '../../base/index.js';
 import type { OtherSiteProgress } from './other-site-tracker.js';
-import { sitePageTimeoutMs } from './site-follower.js';
+import { maxMergeablePageAgeMs } from './site-follower.js';
 
 /** The dots that existed at `atMs`. `confirmedMs` is when the other site was found to have them all. */
 type DotsAtTime<T> = { readonly dots: T; readonly atMs: number; confirmedMs: number | undefined };
@@ -57,7 +57,7 @@ export class SiteTombstoneCollector<T> {
       if (token === undefined || !hasSeen(token, pendingDots.dots)) return;
     }
     pendingDots.confirmedMs ??= clock.nowMs();
-    if (fetchOtherSite !== undefined && clock.nowMs() - pendingDots.confirmedMs < 2 * sitePageTimeoutMs) return;
+    if (fetchOtherSite !== undefined && clock.nowMs() - pendingDots.confirmedMs < 2 * maxMergeablePageAgeMs) return;
     dropTombstones(pendingDots.atMs);
     this.pendingDots = undefined;
   }

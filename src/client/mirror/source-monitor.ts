@@ -15,7 +15,7 @@ import {
 import { linkKeyOf, mirrorsBucket, type SourceDescription } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
 import type { MirroredBucket } from './metadata-keys.js';
-import { confirmIntervalMs, type RemoteCluster } from './remote-bucket.js';
+import { catchUpCheckIntervalMs, type RemoteCluster } from './remote-bucket.js';
 import { describeCycle, describeThirdSite, kindMismatchMessage, linkTo } from './topology.js';
 
 export type SourceMonitorDeps = {
@@ -28,7 +28,7 @@ export type SourceMonitorDeps = {
   readonly signal: AbortSignal;
 };
 
-const maxLinkTries = 3;
+const maxSourceLinkChecks = 3;
 
 export class SourceMonitor {
   /** The latest description; undefined if the source has sent none on this connection. */
@@ -42,7 +42,7 @@ export class SourceMonitor {
    */
   async refresh(): Promise<SourceDescription | undefined> {
     try {
-      return await this.describe();
+      return await this.fetchAndValidateSource();
     } catch (error) {
       if (hasCode(error, failoverCodes)) return undefined;
       throw error;
@@ -53,7 +53,7 @@ export class SourceMonitor {
   async run(): Promise<void> {
     const { clock, signal } = this.deps;
     for (;;) {
-      await pauseUnlessAborted(clock, confirmIntervalMs, signal);
+      await pauseUnlessAborted(clock, catchUpCheckIntervalMs, signal);
       if (signal.aborted) return;
       await this.refresh();
     }
@@ -66,10 +66,10 @@ export class SourceMonitor {
    */
   async checkReset(): Promise<void> {
     const { clock, signal } = this.deps;
-    for (let tries = 0; tries < maxLinkTries; tries++) {
-      const follows = (await this.describe())?.follows;
+    for (let tries = 0; tries < maxSourceLinkChecks; tries++) {
+      const follows = (await this.fetchAndValidateSource())?.follows;
       if (follows === undefined || follows.link !== undefined) return;
-      await pauseUnlessAborted(clock, confirmIntervalMs, signal);
+      await pauseUnlessAborted(clock, catchUpCheckIntervalMs, signal);
     }
   }
 
@@ -80,7 +80,7 @@ export class SourceMonitor {
     return new RingraftError('CONFLICT', `${kindMismatchMessage(mirror, ordered !== true)}: ${remedy}`);
   }
 
-  private async describe(): Promise<SourceDescription | undefined> {
+  private async fetchAndValidateSource(): Promise<SourceDescription | undefined> {
     const { clock, client, remote, bucket, signal } = this.deps;
     const source = await remote.describe(bucket.mirror.bucket, signal);
     if (source === undefined) return undefined;

@@ -43,7 +43,7 @@ export class StatusReporter {
     if (this.report.wholeMs === 0) this.report = { ...this.report, wholeMs };
   }
 
-  update(report: StatusReport): void {
+  recordProgress(report: StatusReport): void {
     // A follower that has just started does not know the time that the previous one reached.
     const wholeMs = report.wholeMs || this.report.wholeMs;
     if (wholeMs !== this.report.wholeMs) this.confirmed++;
@@ -74,7 +74,7 @@ export class StatusReporter {
    * starts.
    */
   endDivergence(): void {
-    if (this.report.isDiverged) this.update({ wholeMs: 0, isCopying: true, changes: this.report.changes });
+    if (this.report.isDiverged) this.recordProgress({ wholeMs: 0, isCopying: true, changes: this.report.changes });
   }
 
   /** A failed write is ignored, because the next one replaces it. */

@@ -34,7 +34,7 @@ async function waitForIndexState(
   isDesiredState: (state: IndexState) => boolean,
 ): Promise<void> {
   const { client, timeoutMs } = deps;
-  const check = async (): Promise<boolean> => {
+  const isStateReached = async (): Promise<boolean> => {
     const { shards, buckets } = await fetchMap(client, timeoutMs);
     if (!buckets.some(({ indexes }) => indexes?.some((index) => index.id === id))) {
       throw new RingraftError(
@@ -59,7 +59,7 @@ async function waitForIndexState(
     timeoutMs: undefined,
     happened: 'no',
     onTransientError: () => {},
-    poll: check,
+    poll: isStateReached,
   } as const;
   if (!(await waitUntil(deps, waitOptions)))
     throw new RingraftError('CLOSED', `interrupted while waiting for index ${name}`);

@@ -15,7 +15,7 @@ export class BucketBinding {
     readonly name: string,
   ) {}
 
-  get needsCheck(): boolean {
+  get needsKindRefresh(): boolean {
     if (this.kind === undefined) return true;
     return !this.kind.keepsCallOrder && this.requester.clock.nowMs() >= this.lastCheckMs + recheckIntervalMs;
   }
@@ -24,13 +24,13 @@ export class BucketBinding {
    * Checks that the bucket exists and has revisions, which an unconditional write would not detect. Calls on different keys
    * share no check: NATS may deny one key, or its shard may be down.
    */
-  async check(key: string, timeoutMs: number | undefined): Promise<BucketKind> {
+  async fetchBucketKind(key: string, timeoutMs: number | undefined): Promise<BucketKind> {
     this.lastCheckMs = this.requester.clock.nowMs();
-    this.kind = await this.requester.checkBucket(this.name, key, timeoutMs);
+    this.kind = await this.requester.fetchBucketKind(this.name, key, timeoutMs);
     return this.kind;
   }
 
-  onError(error: unknown): void {
+  forgetKindIfBucketGone(error: unknown): void {
     if (isStoreError(error, 'NOT_FOUND') && !isMissingKey(error)) this.kind = undefined;
   }
 }

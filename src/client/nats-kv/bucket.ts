@@ -7,19 +7,19 @@ import {
   maxTtlMs,
   requestHeaders,
   responseHeaders,
-  type WatchedVersions,
+  type WatchedVersionMode,
 } from '../../protocol/wire/index.js';
 import { BucketBinding } from './bucket-binding.js';
 import { emptyValue, type KvChange, operationOf } from './changes.js';
 import type { KvClusterClient } from './cluster-client.js';
 import { decodeError, encodeKey, encodeValue, type KvCodecs, type Payload } from './codecs.js';
-import { decodedEntry, lazyErrorEntry, type StoredKvEntry } from './entries.js';
+import { decodedEntry, entryWithLazyDecodeErrors, type StoredKvEntry } from './entries.js';
 import { badRequestError, isDenied, isMissingKey } from './errors.js';
 import { fetchVersions } from './history.js';
 import { keyFilter, NoopKvCodecs, validateKey } from './keys.js';
 import { KvCall, type KvKeyRequest } from './kv-call.js';
 import { KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf, validateOptions } from './options.js';
-import { orderedHistory, removedKeys, withValues } from './ordered-listing.js';
+import { fetchOversizedValues, orderedHistory, removedKeys } from './ordered-listing.js';
 import { LazyQueuedIterator } from './queued-iterator.js';
 import { removeAll } from './removal.js';
 import { type ApiRequest, type KvResponse, type Requester, sampleKeyOf, textOf } from './requester.js';
@@ -36,7 +36,7 @@ type BucketScopedRequest = Omit<ApiRequest, 'bucket'>;
 
 export type KvBucketDeps = {
   readonly requester: Requester;
-  readonly cluster: KvClusterClient;
+  readonly clusterClient: KvClusterClient;
   readonly name: string;
   readonly codec: KvCodecs;
   readonly timeoutMs: number | undefined;
@@ -66,10 +66,10 @@ function parseMarkerTtlMs(ttl: string | undefined): number | undefined {
 const nonZeroOrUndefined = (value: number | undefined): number | undefined => Number(value ?? 0) || undefined;
 
 export class KvBucket implements BucketMethods {
-  private readonly binding: BucketBinding;
+  private readonly bucketBinding: BucketBinding;
 
   constructor(private readonly deps: KvBucketDeps) {
-    this.binding = new BucketBinding(deps.requester, deps.name);
+    this.bucketBinding = new BucketBinding(deps.requester, deps.name);
   }
 
   get bucket(): string {
@@ -77,7 +77,7 @@ export class KvBucket implements BucketMethods {
   }
 
   private get isOrdered(): boolean | undefined {
-    return this.binding.kind?.isOrdered;
+    return this.bucketBinding.kind?.isOrdered;
   }
 
   /** Encodes and validates a key. */
@@ -89,13 +89,14 @@ export class KvBucket implements BucketMethods {
 
   /** Sends a request that has no order. */
   private async request(bucketRequest: BucketScopedRequest): Promise<KvResponse> {
-    const { binding } = this;
+    const { bucketBinding } = this;
     const timeoutMs = bucketRequest.timeoutMs ?? this.deps.timeoutMs;
-    if (binding.kind === undefined) await binding.check(sampleKeyOf(bucketRequest.key), timeoutMs);
+    if (bucketBinding.kind === undefined)
+      await bucketBinding.fetchBucketKind(sampleKeyOf(bucketRequest.key), timeoutMs);
     try {
-      return await binding.requester.request({ ...bucketRequest, bucket: binding.name, timeoutMs });
+      return await bucketBinding.requester.request({ ...bucketRequest, bucket: bucketBinding.name, timeoutMs });
     } catch (error) {
-      binding.onError(error);
+      bucketBinding.forgetKindIfBucketGone(error);
       throw error;
     }
   }
@@ -106,20 +107,22 @@ export class KvBucket implements BucketMethods {
   ): Promise<KvResponse | null> {
     const { operation, key, options, markers, payload = emptyBytes, timeoutMs = this.deps.timeoutMs } = callOptions;
     const request = { operation, key, options, markers, payload, timeoutMs };
-    return new Promise((resolve, reject) => submit(new KvCall(this.binding, request, resolve, reject)));
+    return new Promise((resolve, reject) => submit(new KvCall(this.bucketBinding, request, resolve, reject)));
   }
 
   /** Asks again, because a bucket of the other kind may have taken the name. */
-  private async isOrderedNow({ prefix, isOneKey }: KeyFilter): Promise<boolean> {
-    return (await this.binding.check(sampleKeyOf(isOneKey ? prefix : `${prefix}>`), this.deps.timeoutMs)).isOrdered;
+  private async fetchIsOrdered({ prefix, isOneKey }: KeyFilter): Promise<boolean> {
+    return (
+      await this.bucketBinding.fetchBucketKind(sampleKeyOf(isOneKey ? prefix : `${prefix}>`), this.deps.timeoutMs)
+    ).isOrdered;
   }
 
-  /** Like `isOrderedNow`, without a request for a bucket that was not ordered. */
+  /** Like `fetchIsOrdered`, without a request for a bucket that was not ordered. */
   private async isStillOrdered(filter: KeyFilter): Promise<boolean> {
-    return this.isOrdered !== false && this.isOrderedNow(filter);
+    return this.isOrdered !== false && this.fetchIsOrdered(filter);
   }
 
-  private watchRequests(filter: KeyFilter, versions: WatchedVersions | undefined): WatchRequests {
+  private watchRequests(filter: KeyFilter, versions: WatchedVersionMode | undefined): WatchRequests {
     return new WatchRequests(
       (bucketRequest) => this.request(bucketRequest),
       filter,
@@ -234,7 +237,7 @@ export class KvBucket implements BucketMethods {
   async purgeDeletes(olderMillis?: number): Promise<PurgeResponse> {
     validateOptions({ olderMillis }, knownKvOptions.purgeDeletes);
     const filter = this.toKeyFilter(undefined);
-    const isOrdered = await this.isOrderedNow(filter).catch((error: unknown) => {
+    const isOrdered = await this.fetchIsOrdered(filter).catch((error: unknown) => {
       // This user is limited to some keys of the bucket.
       if (!isDenied(error) || this.isOrdered === true) throw error;
     });
@@ -309,7 +312,7 @@ export class KvBucket implements BucketMethods {
       const readStored = (rawKey: string, revision?: number): Promise<StoredKvEntry | null> =>
         this.readStored(rawKey, revision);
       return new LazyQueuedIterator(async function* (signal) {
-        for await (const storedEntry of withValues(orderedHistory(requests, filter, signal), readStored))
+        for await (const storedEntry of fetchOversizedValues(orderedHistory(requests, filter, signal), readStored))
           yield toEntry(storedEntry);
       });
     }
@@ -346,7 +349,7 @@ export class KvBucket implements BucketMethods {
   private entryFactory(isWithoutValues = false): (storedEntry: StoredKvEntry) => KvWatchEntry {
     const { name, codec } = this.deps;
     return (storedEntry) =>
-      lazyErrorEntry(
+      entryWithLazyDecodeErrors(
         name,
         codec,
         isWithoutValues ? { ...storedEntry, bytes: emptyValue, length: storedEntry.bytes.length } : storedEntry,
@@ -358,7 +361,7 @@ export class KvBucket implements BucketMethods {
     const { include, ignoreDeletes, initializedFn = () => {} } = options;
     const startRevision = nonZeroOrUndefined(options.resumeFromRevision);
     const filter = this.toKeyFilter(options.key);
-    const isOrdered = await (startRevision === undefined ? this.isStillOrdered(filter) : this.isOrderedNow(filter));
+    const isOrdered = await (startRevision === undefined ? this.isStillOrdered(filter) : this.fetchIsOrdered(filter));
     if (startRevision !== undefined && !isOrdered) {
       throw badRequestError(
         `bucket ${this.deps.name} is not ordered, so a watch cannot start at a revision; omit resumeFromRevision`,
@@ -402,15 +405,15 @@ export class KvBucket implements BucketMethods {
   }
 
   status(): Promise<FullStatus> {
-    return this.deps.cluster.statusOf(this.deps.name);
+    return this.deps.clusterClient.statusOf(this.deps.name);
   }
 
   /** A bucket holds nothing that needs closing. */
   async close(): Promise<void> {}
 
   async destroy(): Promise<boolean> {
-    const { cluster, name } = this.deps;
-    await cluster.runCommand({ op: 'removeBucket', name }, `kvctl bucket rm ${name}`);
+    const { clusterClient, name } = this.deps;
+    await clusterClient.runCommand({ op: 'removeBucket', name }, `kvctl bucket rm ${name}`);
     return true;
   }
 }

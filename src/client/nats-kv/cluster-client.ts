@@ -49,7 +49,7 @@ export class KvClusterClient {
     return timeoutMs === undefined ? this : new KvClusterClient(this.requester, this.name, timeoutMs);
   }
 
-  private async resolveName(): Promise<string> {
+  private async resolveClusterName(): Promise<string> {
     if (this.name !== undefined) return this.name;
     const { connection, prefix } = this.requester;
     const { data } = await connection.request('$SRV.INFO.ringraft', '', {
@@ -110,14 +110,14 @@ export class KvClusterClient {
 
   private async fetchMap(kvctlCommand = 'kvctl bucket ls'): Promise<ClusterMap> {
     const { map } = await this.requestJson<{ readonly map: ClusterMap }>(
-      mapSubject(await this.resolveName()),
+      mapSubject(await this.resolveClusterName()),
       undefined,
       kvctlCommand,
     );
     return map;
   }
 
-  async replication(kvctlCommand: string): Promise<number> {
+  async fetchReplicationFactor(kvctlCommand: string): Promise<number> {
     return (await this.fetchMap(kvctlCommand)).replication;
   }
 
@@ -175,6 +175,6 @@ export class KvClusterClient {
   }
 
   async runCommand(request: KvBucketCommand, kvctlCommand: string): Promise<void> {
-    await this.requestJson<ManagerAnswer>(managerSubject(await this.resolveName()), request, kvctlCommand);
+    await this.requestJson<ManagerAnswer>(managerSubject(await this.resolveClusterName()), request, kvctlCommand);
   }
 }

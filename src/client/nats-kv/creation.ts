@@ -15,7 +15,7 @@ import { type KvBucketSettings, settingsOf } from './status.js';
 export type BucketOptions = OptionsOfCall['bucket'];
 
 const unsupportedOptions = ['mirror', 'sources', 'republish', 'placement', 'placementCluster'] as const;
-const echoedSettings = ['storage', 'compression', 'replicas'] as const;
+const settingsWithoutEffect = ['storage', 'compression', 'replicas'] as const;
 
 export const namesOtherStream = (bucket: string, { streamName }: BucketOptions): boolean =>
   (streamName ?? `KV_${bucket}`) !== `KV_${bucket}`;
@@ -125,7 +125,7 @@ function createCommandOf(name: string, requested: Partial<KvBucketSettings>, rep
  * Earlier releases created a bucket without these settings. So if the cluster cannot store them, because of their size or
  * its feature level, they are given up group by group.
  */
-const optionalSettingGroups = [echoedSettings, ['description', 'metadata'], ['markerTTL']] as const;
+const optionalSettingGroups = [settingsWithoutEffect, ['description', 'metadata'], ['markerTTL']] as const;
 
 /** Rejects with CONFLICT as its cause if the bucket exists. */
 export async function createBucket(cluster: KvClusterClient, name: string, options: BucketOptions): Promise<void> {
@@ -135,8 +135,8 @@ export async function createBucket(cluster: KvClusterClient, name: string, optio
   const kvctlCommand = `kvctl bucket create ${name}`;
   const requested = requestedSettings(options);
   const { replicas = 1, markerTTL = 0, storage, compression } = requested;
-  const mayEcho = requested.replicas !== undefined || storage === 'memory' || compression === true;
-  const replication = mayEcho ? await cluster.replication(kvctlCommand) : 1;
+  const needsReplicationFactor = requested.replicas !== undefined || storage === 'memory' || compression === true;
+  const replication = needsReplicationFactor ? await cluster.fetchReplicationFactor(kvctlCommand) : 1;
   const groups = optionalSettingGroups.filter((group) => group[0] !== 'markerTTL' || requested.ordered === undefined);
   const warnings: string[] = [];
   for (let command = createCommandOf(name, requested, replication); ; ) {

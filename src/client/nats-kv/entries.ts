@@ -75,7 +75,7 @@ export const decodedEntry = (bucket: string, codec: KvCodecs, stored: StoredKvEn
  * An entry of a watch or a history. As in `@nats-io/kv`, a codec's error is thrown only when the property is read, so
  * iteration continues.
  */
-export function lazyErrorEntry(bucket: string, codec: KvCodecs, stored: StoredKvEntry): KvWatchEntry {
+export function entryWithLazyDecodeErrors(bucket: string, codec: KvCodecs, stored: StoredKvEntry): KvWatchEntry {
   const entry = new Entry(bucket, { key: stored.rawKey, value: stored.bytes }, stored);
   const decode = (property: 'key' | 'value', decodeProperty: () => unknown): void => {
     try {

@@ -11,10 +11,10 @@
  */
 import { emptyBytes, highest, lowest, RingraftError, type Timer, takeWhile } from '../../base/index.js';
 import {
+  callOrderHeader,
   encodeRawBatch,
   formatCallOrder,
   markerHeaders,
-  orderHeader,
   type RawWrite,
   type RawWriteResult,
   rawBatchHeader,
@@ -55,7 +55,7 @@ export class KeyCallRunner {
   private readonly bucket: BucketBinding;
   private readonly requester: Requester;
   private readonly key: string;
-  private kind: BucketKind | undefined;
+  private bucketKind: BucketKind | undefined;
   /** What a get would return at this point of the turn, if that is known. */
   private knownGetResult: KvResponse | null | undefined;
   /** Learned in each turn, because a new unique index ends it. */
@@ -77,9 +77,11 @@ export class KeyCallRunner {
   async run(): Promise<void> {
     const { bucket, key } = this;
     // A single call needs no timer, because each of its requests ends at its deadline.
-    if (this.calls.length > 1) this.watchDeadlines();
+    if (this.calls.length > 1) this.scheduleDeadlineCheck();
     try {
-      this.kind = bucket.needsCheck ? await bucket.check(key, this.nodeTimeoutMs(this.calls)) : bucket.kind;
+      this.bucketKind = bucket.needsKindRefresh
+        ? await bucket.fetchBucketKind(key, this.nodeTimeoutMs(this.calls))
+        : bucket.kind;
       while (this.expireCalls()) await this.sendNext();
     } catch (error) {
       for (const call of this.calls) call.failWith(error);
@@ -87,22 +89,22 @@ export class KeyCallRunner {
     this.timer?.cancel();
   }
 
-  private watchDeadlines(): void {
+  private scheduleDeadlineCheck(): void {
     const { clock } = this.requester;
     const remainingMs = lowest(this.calls.map(({ deadlineMs }) => deadlineMs)) - clock.nowMs();
     this.timer = clock.after(Math.max(minExpiryIntervalMs, remainingMs), () => {
-      if (this.expireCalls()) this.watchDeadlines();
+      if (this.expireCalls()) this.scheduleDeadlineCheck();
     });
   }
 
   /** Fails the calls whose time is up. Returns whether any call remains. */
   private expireCalls(): boolean {
     const nowMs = this.requester.clock.nowMs();
-    this.calls = this.calls.filter((call) => this.isLive(call, nowMs));
+    this.calls = this.calls.filter((call) => this.isLiveOrTimeOut(call, nowMs));
     return this.calls.length > 0;
   }
 
-  private isLive(call: KvCall, nowMs = this.requester.clock.nowMs()): boolean {
+  private isLiveOrTimeOut(call: KvCall, nowMs = this.requester.clock.nowMs()): boolean {
     if (!call.isSettled && nowMs >= call.deadlineMs) {
       const { happened, timeoutMs } = call;
       call.fail(new RingraftError('TIMEOUT', `no response within ${Math.round(timeoutMs)} ms`, { happened }));
@@ -120,25 +122,25 @@ export class KeyCallRunner {
     const { calls } = this;
     const firstCall = calls[0] as KvCall;
     const isShortQueue = calls.length <= maxSerialCalls;
-    if (this.knownGetResult !== undefined && this.isDerivable(firstCall))
+    if (this.knownGetResult !== undefined && this.isDerivableGet(firstCall))
       return void firstCall.succeed(copyOf(this.knownGetResult));
-    if (!this.kind?.keepsCallOrder && !isShortQueue) {
+    if (!this.bucketKind?.keepsCallOrder && !isShortQueue) {
       // One round trip for each call would be too slow. The last write waits for the others, and so prevails.
       const lastWriteIndex = calls.findLastIndex(({ isWrite }) => isWrite);
       if (lastWriteIndex > 0) return this.sendConcurrently(calls.slice(0, lastWriteIndex));
     }
-    if (!firstCall.isWrite && !this.isDerivable(firstCall)) {
+    if (!firstCall.isWrite && !this.isDerivableGet(firstCall)) {
       return this.sendConcurrently(takeWhile(calls, ({ isWrite }) => !isWrite));
     }
     const mayBatch =
-      firstCall.isWrite && this.kind?.keepsCallOrder && !(isShortQueue && this.requester.resender.expectsLoss);
+      firstCall.isWrite && this.bucketKind?.keepsCallOrder && !(isShortQueue && this.requester.resender.expectsLoss);
     const batch = mayBatch ? this.nextBatch() : [];
     return batch.length > 1 ? this.sendBatch(batch) : this.sendOne(firstCall);
   }
 
   /** A get in an ordered bucket also reports the time of the write. */
-  private isDerivable(call: KvCall): boolean {
-    const isWriteTimeMissing = this.kind?.isOrdered && !this.hasWriteTimes;
+  private isDerivableGet(call: KvCall): boolean {
+    const isWriteTimeMissing = this.bucketKind?.isOrdered && !this.hasWriteTimes;
     return !call.isWrite && !isWriteTimeMissing && !hasOption(call, requestHeaders.atRevision);
   }
 
@@ -150,7 +152,7 @@ export class KeyCallRunner {
     let canMixOperations = this.canMixOperations;
     let isMixed = false;
     return takeWhile(this.calls, (call) => {
-      if (!call.isWrite) return isCurrentKnown && this.isDerivable(call);
+      if (!call.isWrite) return isCurrentKnown && this.isDerivableGet(call);
       isCurrentKnown &&= !hasOption(call, requestHeaders.expectedRevision);
       canMixOperations &&= !hasOption(call, requestHeaders.purge);
       isMixed ||= call.request.operation !== operation;
@@ -159,8 +161,8 @@ export class KeyCallRunner {
     });
   }
 
-  private fetchHeaders(calls: readonly KvCall[]): Promise<NatsHeaders> {
-    return this.requester.fetchHeaders({
+  private fetchEmptyHeaders(calls: readonly KvCall[]): Promise<NatsHeaders> {
+    return this.requester.fetchEmptyHeaders({
       bucket: this.bucket.name,
       key: this.key,
       timeoutMs: this.nodeTimeoutMs(calls),
@@ -168,7 +170,7 @@ export class KeyCallRunner {
   }
 
   /** Marks the call as sent, and returns its headers. */
-  private markSent(call: KvCall): KvCall['request']['options'] {
+  private markSentAndBuildHeaders(call: KvCall): KvCall['request']['options'] {
     const { options, markers, timeoutMs } = call.request;
     const remainingMs = this.nodeTimeoutMs([call]);
     if (call.isWrite) {
@@ -177,9 +179,9 @@ export class KeyCallRunner {
     }
     return {
       ...options,
-      [markerHeaders.markers]: this.kind?.isOrdered ? markers : undefined,
-      [markerHeaders.ownTtlMs]: this.kind?.isOrdered ? options[markerHeaders.ownTtlMs] : undefined,
-      [orderHeader]: call.isWrite && this.kind?.keepsCallOrder ? formatCallOrder([call]) : undefined,
+      [markerHeaders.markers]: this.bucketKind?.isOrdered ? markers : undefined,
+      [markerHeaders.ownTtlMs]: this.bucketKind?.isOrdered ? options[markerHeaders.ownTtlMs] : undefined,
+      [callOrderHeader]: call.isWrite && this.bucketKind?.keepsCallOrder ? formatCallOrder([call]) : undefined,
       [requestHeaders.timeoutMs]:
         timeoutMs === undefined && remainingMs > defaultTimeoutMs - negligibleWaitMs ? undefined : remainingMs,
     };
@@ -187,8 +189,8 @@ export class KeyCallRunner {
 
   /** `lastCall` is the last call of the write's request. Without fences, a write that is given up could undo later ones. */
   private blockingWrite(write: KvCall, lastCall = write): BlockingWrite | undefined {
-    if (!write.isWrite || !this.kind?.keepsCallOrder) return undefined;
-    return { isBlocking: () => this.isBlocking(lastCall), probe: () => this.probe(write) };
+    if (!write.isWrite || !this.bucketKind?.keepsCallOrder) return undefined;
+    return { isBlocking: () => this.isBlocking(lastCall), probe: () => this.sendNoOpWrite(write) };
   }
 
   private isBlocking(lastCall: KvCall): boolean {
@@ -197,7 +199,7 @@ export class KeyCallRunner {
   }
 
   /** Sends a write whose condition cannot hold. A read would also pass while a shard holds back all writes. */
-  private async probe({ request: { operation, key } }: KvCall): Promise<void> {
+  private async sendNoOpWrite({ request: { operation, key } }: KvCall): Promise<void> {
     const options = { [requestHeaders.expectedRevision]: unreachableRevision };
     try {
       await this.requester.request({ operation, bucket: this.bucket.name, key, options, timeoutMs: probeTimeoutMs });
@@ -208,16 +210,16 @@ export class KeyCallRunner {
 
   private async sendConcurrently(calls: readonly KvCall[]): Promise<void> {
     await Promise.all(calls.map((call) => this.sendOne(call)));
-    if (calls.length > 1 || !this.isDerivable(calls[0] as KvCall)) this.knownGetResult = undefined;
+    if (calls.length > 1 || !this.isDerivableGet(calls[0] as KvCall)) this.knownGetResult = undefined;
   }
 
   private async sendOne(call: KvCall): Promise<void> {
     const { requester, key } = this;
     const { operation, payload } = call.request;
     try {
-      const headers = requester.newHeaders() ?? (await this.fetchHeaders([call]));
-      if (!this.isLive(call)) return;
-      const [options, write] = [this.markSent(call), this.blockingWrite(call)];
+      const headers = requester.newHeaders() ?? (await this.fetchEmptyHeaders([call]));
+      if (!this.isLiveOrTimeOut(call)) return;
+      const [options, write] = [this.markSentAndBuildHeaders(call), this.blockingWrite(call)];
       const request = { operation, bucket: this.bucket.name, key, payload, headers, options, write };
       this.succeed(call, await requester.request(request, this.nodeTimeoutMs([call])));
     } catch (error) {
@@ -228,14 +230,14 @@ export class KeyCallRunner {
 
   private async sendBatch(calls: readonly KvCall[]): Promise<void> {
     const { requester, key } = this;
-    const headers = requester.newHeaders() ?? (await this.fetchHeaders(this.calls));
-    const writes = calls.filter((call) => call.isWrite && this.isLive(call));
+    const headers = requester.newHeaders() ?? (await this.fetchEmptyHeaders(this.calls));
+    const writes = calls.filter((call) => call.isWrite && this.isLiveOrTimeOut(call));
     if (writes.length === 0) return;
     const rawWrites = writes.map((call): RawWrite => {
       const { operation, payload } = call.request;
       return {
         op: operation as RawWrite['op'],
-        headers: Object.fromEntries(headerEntries(this.markSent(call))),
+        headers: Object.fromEntries(headerEntries(this.markSentAndBuildHeaders(call))),
         payload,
       };
     });
@@ -282,7 +284,7 @@ export class KeyCallRunner {
 
   private succeed(call: KvCall, response: KvResponse | null): void {
     this.hasWriteTimes ||= response?.headers.has(writeTimesHeader) === true;
-    if (this.calls.length > 1 && this.isDerivable(call)) this.knownGetResult = copyOf(response);
+    if (this.calls.length > 1 && this.isDerivableGet(call)) this.knownGetResult = copyOf(response);
     else if (call.isWrite && this.knownGetResult !== undefined)
       this.knownGetResult = this.deriveGetAfter(call, response as KvResponse);
     if (call.needsFence) this.needsFence = false;
@@ -292,7 +294,7 @@ export class KeyCallRunner {
   /** What a get would return directly after the write, if its response tells. */
   private deriveGetAfter(write: KvCall, response: KvResponse): KvResponse | null | undefined {
     const { operation, payload } = write.request;
-    if (!this.kind?.isOrdered) return operation === 'put' ? { ...response, data: payload } : null;
+    if (!this.bucketKind?.isOrdered) return operation === 'put' ? { ...response, data: payload } : null;
     if (!response.headers.has(markerHeaders.writtenAtMs)) return undefined;
     const headers = new Map(response.headers).set(markerHeaders.op, operation);
     if (hasOption(write, requestHeaders.purge)) headers.set(markerHeaders.marker, 'purge');

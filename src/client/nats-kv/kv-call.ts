@@ -1,7 +1,7 @@
 /** A get, put or delete of one key, with its captured arguments. */
 import { type Happened, isRingraftError, messageOf, RingraftError } from '../../base/index.js';
 import { requestHeaders, responseHeaders } from '../../protocol/wire/index.js';
-import { Call, type CurrentGet, type KeyAccess, type Overlap } from '../core/index.js';
+import { Call, type CurrentGet, type GetOverlapState, type KeyAccess } from '../core/index.js';
 import type { BucketBinding } from './bucket-binding.js';
 import { JetStreamApiError } from './errors.js';
 import { type ApiRequest, defaultTimeoutMs, type KvResponse, timeoutFactor } from './requester.js';
@@ -27,7 +27,7 @@ function isWeakRead(response: KvResponse | null): boolean {
 }
 
 export class KvCall extends Call {
-  overlap: Overlap<KvResponse | null> | undefined = undefined;
+  overlap: GetOverlapState<KvResponse | null> | undefined = undefined;
   readonly copyOf = copyOf;
   private readonly keyAccess: KeyAccess;
   /** What to report if the call ends without a node's response. */
@@ -78,7 +78,8 @@ export class KvCall extends Call {
   /** Does nothing if the call is settled. A get outside a batch may stay unsettled, so that its turn sends it again. */
   succeed(response: KvResponse | null): void {
     if (this.overlap === undefined || this.isSettled || isWeakRead(response)) this.deliver(response);
-    else this.overlap.gets.onResult(this, response, Number(response?.headers.get(responseHeaders.revision) ?? 0));
+    else
+      this.overlap.gets.tryDeliverResult(this, response, Number(response?.headers.get(responseHeaders.revision) ?? 0));
   }
 
   deliver(response: KvResponse | null): void {
@@ -90,7 +91,7 @@ export class KvCall extends Call {
   /** Rejects with a `JetStreamApiError`, or with an error of the NATS client, which the program gets unchanged. */
   failWith(error: unknown): void {
     if (this.isSettled) return;
-    this.bucket.onError(error);
+    this.bucket.forgetKindIfBucketGone(error);
     this.failure = error;
     if (error instanceof JetStreamApiError && isRingraftError(error.cause)) this.happened = error.cause.happened;
     this.fail(new RingraftError('UNREACHABLE', messageOf(error), { happened: this.happened }));

@@ -76,7 +76,7 @@ export class Kvm {
     const timeoutMs = timeoutMsOf(options);
     return new OpenedBucket({
       requester: this.requester,
-      cluster: this.cluster.withTimeout(timeoutMs),
+      clusterClient: this.cluster.withTimeout(timeoutMs),
       name,
       codec,
       timeoutMs,
@@ -86,7 +86,7 @@ export class Kvm {
   /** Throws if the program relies on an order that the existing bucket lacks. */
   private async bucketExists(name: string, options: BucketOptions): Promise<boolean> {
     try {
-      const { isOrdered } = await this.requester.checkBucket(name, 'a', timeoutMsOf(options));
+      const { isOrdered } = await this.requester.fetchBucketKind(name, 'a', timeoutMsOf(options));
       if (options.ordered && !isOrdered)
         throw badRequestError(
           `bucket ${name} already exists and is not ordered; omit the option ordered, or use another name`,

@@ -17,25 +17,25 @@ function filterTextOf({ patterns, prefix, isOneKey }: KeyFilter): string | undef
   }
 }
 
-export class NodeFilter {
-  private text: string | undefined;
+export class ServerSideKeyFilter {
+  private filterText: string | undefined;
   /** Once a request has succeeded the choice is final, because a resume token is valid for one selection of keys. */
   private isFinal = false;
 
   constructor(filter: KeyFilter) {
-    this.text = filterTextOf(filter);
+    this.filterText = filterTextOf(filter);
   }
 
   /** Calls `send` with the value of the filter header, and once more without one if the node refuses it. */
   async sendWithFilter<T>(send: (filter: string | undefined) => Promise<T>): Promise<T> {
     try {
-      const response = await send(this.text);
+      const response = await send(this.filterText);
       this.isFinal = true;
       return response;
     } catch (error) {
       const isRefused = isStoreError(error, 'BAD_REQUEST') || isStoreError(error, 'CONFIG');
-      if (!isRefused || this.isFinal || this.text === undefined) throw error;
-      this.text = undefined;
+      if (!isRefused || this.isFinal || this.filterText === undefined) throw error;
+      this.filterText = undefined;
       return this.sendWithFilter(send);
     }
   }

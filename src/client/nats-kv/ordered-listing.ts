@@ -60,7 +60,7 @@ export async function* orderedHistory(
  * Adds the values that were too large for their pages. A write may have displaced such a version since. If the listing has
  * no later one of that key, its newest version comes at the end.
  */
-export async function* withValues(
+export async function* fetchOversizedValues(
   history: AsyncIterable<ReceivedChange>,
   read: (rawKey: string, revision?: number) => Promise<StoredKvEntry | null>,
 ): AsyncGenerator<StoredKvEntry> {

@@ -114,7 +114,7 @@ export class Requester {
     // Dropping versions takes no request id, and a second copy would find none to count.
     const needsRequestId =
       isWrite && key !== undefined && options[markerHeaders.dropBelow] === undefined && !options[rawBatchHeader];
-    const requestId = needsRequestId ? this.resender.requestId() : undefined;
+    const requestId = needsRequestId ? this.resender.newRequestIdIfLossExpected() : undefined;
     const headerValues =
       key === undefined
         ? {}
@@ -123,7 +123,7 @@ export class Requester {
     const headers =
       headerPairs.length === 0
         ? undefined
-        : (request.headers ?? this.newHeaders() ?? (await this.fetchHeaders(request)));
+        : (request.headers ?? this.newHeaders() ?? (await this.fetchEmptyHeaders(request)));
     for (const [name, value] of headerPairs) headers?.set(name, value);
     const subject = [this.prefix, operation, bucket, ...(key === undefined ? [] : [key])].join('.');
     const timeout = (waitMs ?? defaultTimeoutMs) * timeoutFactor + graceMs;
@@ -159,7 +159,7 @@ export class Requester {
   }
 
   /** Rejects if the bucket does not exist or is leaderless, and so has no revisions. */
-  async checkBucket(bucket: string, key: string, timeoutMs: number | undefined): Promise<BucketKind> {
+  async fetchBucketKind(bucket: string, key: string, timeoutMs: number | undefined): Promise<BucketKind> {
     const { headers } = await this.request({ operation: 'exists', bucket, key }, timeoutMs);
     if (!headers.has(leaderlessHeaders.context))
       return { isOrdered: headers.has(orderedHeader), keepsCallOrder: headers.has(keepsOrderHeader) };
@@ -191,7 +191,7 @@ export class Requester {
     return spareHeader && clearHeaders(spareHeader);
   }
 
-  async fetchHeaders({
+  async fetchEmptyHeaders({
     bucket,
     key,
     timeoutMs,

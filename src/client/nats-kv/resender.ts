@@ -18,7 +18,7 @@ const maxSends = 20;
  * For this long after a request went unanswered, writes get a request id. nats-server drops a silent route after six
  * minutes by default.
  */
-const suspicionPeriodMs = 400_000;
+const expectLossPeriodMs = 400_000;
 /** Beyond this many unanswered requests, silence is more likely a node's queue than a loss, and copies would lengthen it. */
 const maxUnqueuedRequests = 256;
 /** The time allowed for each further request ahead. */
@@ -43,9 +43,9 @@ const lostWriteError = (): Error =>
   });
 
 export class Resender {
-  private suspectUntilMs = Number.NEGATIVE_INFINITY;
-  private pendingRequests = 0;
-  private readonly queueDelay = new QueueDelayEstimator();
+  private expectLossUntilMs = Number.NEGATIVE_INFINITY;
+  private pendingRequestCount = 0;
+  private readonly queueDelayEstimator = new QueueDelayEstimator();
 
   /** `flush` makes a round trip to the NATS server, behind all that is on the link in either direction. */
   constructor(
@@ -56,11 +56,11 @@ export class Resender {
 
   /** Whether a request went unanswered recently. */
   get expectsLoss(): boolean {
-    return this.clock.nowMs() < this.suspectUntilMs;
+    return this.clock.nowMs() < this.expectLossUntilMs;
   }
 
   /** A new request id, or undefined if no request was lost recently. */
-  requestId(): string | undefined {
+  newRequestIdIfLossExpected(): string | undefined {
     if (!this.expectsLoss) return undefined;
     return Buffer.concat([randomId(this.random), randomId(this.random)]).toString('hex');
   }
@@ -80,13 +80,17 @@ export class Resender {
     const { clock } = this;
     const sentMs = clock.nowMs();
     const deadlineMs = sentMs + timeoutMs;
-    const queuedMs = queuedRequestMs * Math.max(0, this.pendingRequests++ - maxUnqueuedRequests);
+    const queuedMs = queuedRequestMs * Math.max(0, this.pendingRequestCount++ - maxUnqueuedRequests);
     let timer: Timer | undefined;
     let hasEnded = false;
     const response = new Promise<T>((resolve, reject) => {
       const onSilence = (sendCount: number): void => {
         if (
-          this.queueDelay.shouldPostponeResend(timeoutFactor, sentMs + timeoutFactor * resendAfterMs, clock.nowMs())
+          this.queueDelayEstimator.shouldPostponeResend(
+            timeoutFactor,
+            sentMs + timeoutFactor * resendAfterMs,
+            clock.nowMs(),
+          )
         ) {
           timer = clock.after(resendIntervalMs, () => onSilence(sendCount));
           return;
@@ -102,7 +106,7 @@ export class Resender {
       };
       const resend = (sendCount: number): void => {
         const remainingMs = Math.floor(deadlineMs - clock.nowMs());
-        if (timeoutFactor === 1) this.suspectUntilMs = clock.nowMs() + suspicionPeriodMs;
+        if (timeoutFactor === 1) this.expectLossUntilMs = clock.nowMs() + expectLossPeriodMs;
         if (!isRepeatable && write !== undefined) giveUpIfLost(write);
         if (!isRepeatable || sendCount >= maxSends || remainingMs < 1) return;
         send(remainingMs).then(resolve, () => {});
@@ -121,14 +125,14 @@ export class Resender {
       };
       send(timeoutMs).then((firstResponse) => {
         const nowMs = clock.nowMs();
-        this.queueDelay.recordResponse(timeoutFactor, nowMs - sentMs, nowMs);
+        this.queueDelayEstimator.recordResponse(timeoutFactor, nowMs - sentMs, nowMs);
         resolve(firstResponse);
       }, reject);
       timer = clock.after(timeoutFactor * (resendAfterMs + queuedMs), () => onSilence(1));
     });
     return response.finally(() => {
       hasEnded = true;
-      this.pendingRequests--;
+      this.pendingRequestCount--;
       timer?.cancel();
     });
   }

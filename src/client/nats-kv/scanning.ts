@@ -3,7 +3,7 @@
 import { resultUnlessAborted } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
 import { requestHeaders } from '../../protocol/wire/index.js';
-import { NodeFilter } from './node-filter.js';
+import { ServerSideKeyFilter } from './node-filter.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** A larger page would count as many requests in a node's admission control. */
@@ -23,7 +23,7 @@ export async function* scanKeys(
   signal: AbortSignal,
 ): AsyncGenerator<string> {
   const { prefix, isOneKey, matches } = filter;
-  const nodeFilter = new NodeFilter(filter);
+  const nodeFilter = new ServerSideKeyFilter(filter);
   const key = isOneKey ? prefix : `${prefix}>`;
   let page: KeyScanPage | undefined;
   do {

@@ -23,7 +23,7 @@ function finishWritesFirst(connection: NatsConnection, scheduler: CallScheduler)
     if (typeof method !== 'function') continue;
     function wrappedMethod(this: unknown, ...args: unknown[]): unknown {
       const callOriginal = (): unknown => Reflect.apply(method as () => unknown, this, args);
-      return scheduler.finishWrites()?.then(callOriginal) ?? callOriginal();
+      return scheduler.waitForUnsentWrites()?.then(callOriginal) ?? callOriginal();
     }
     Reflect.defineProperty(connection, name, { value: wrappedMethod, writable: true, configurable: true });
   }

@@ -4,7 +4,7 @@
  * silent.
  */
 
-import type { KeyFilter, WatchedSequence, WatchedVersions } from '../../protocol/wire/index.js';
+import type { KeyFilter, WatchedSequence, WatchedVersionMode } from '../../protocol/wire/index.js';
 import {
   lineageHeader,
   maxHeaderTokenLength,
@@ -14,14 +14,14 @@ import {
 } from '../../protocol/wire/index.js';
 import type { KvChange } from './changes.js';
 import { isDenied } from './errors.js';
-import { NodeFilter } from './node-filter.js';
+import { ServerSideKeyFilter } from './node-filter.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** The timeout of a request that may have to read keys. */
 const readTimeoutMs = 5000;
 /** The timeout of a long poll, and how much later its response may arrive. */
 const pollTimeoutMs = 2000;
-const graceMs = 200;
+const lateResponseGraceMs = 200;
 /**
  * The maximum number of requests in a row that are addressed to one node. Addressing is costly, because NATS delivers
  * such a request to every node.
@@ -45,20 +45,20 @@ type NodeResponse = { readonly node: string | undefined; readonly page: KvWatchP
 export class WatchRequests {
   /** The nodes that get the next request; undefined stands for any node. */
   private nodes: readonly (string | undefined)[] = [undefined];
-  private addressedRequests = 0;
+  private addressedRequestCount = 0;
   private canAddressNodes = true;
   private isCaughtUp = false;
   private hasFailed = false;
-  private readonly nodeFilter: NodeFilter;
+  private readonly nodeFilter: ServerSideKeyFilter;
 
   /** `findLiveNode` resolves with the name of a node that responds now, if there is one. `versions` is for an ordered bucket. */
   constructor(
     private readonly sendRequest: SendRequest,
     private readonly filter: KeyFilter,
     private readonly findLiveNode: () => Promise<string | undefined>,
-    private readonly versions?: WatchedVersions,
+    private readonly versions?: WatchedVersionMode,
   ) {
-    this.nodeFilter = new NodeFilter(filter);
+    this.nodeFilter = new ServerSideKeyFilter(filter);
   }
 
   /** `isUpdatesOnly` skips the existing keys when there is no token. A node of release 0.2 sends them anyway. */
@@ -76,9 +76,9 @@ export class WatchRequests {
     );
     this.hasFailed = false;
     this.isCaughtUp = page.caughtUp;
-    this.addressedRequests = this.nodes.length === 1 && node !== undefined ? this.addressedRequests + 1 : 0;
+    this.addressedRequestCount = this.nodes.length === 1 && node !== undefined ? this.addressedRequestCount + 1 : 0;
     if (page.noLeader === true) this.nodes = this.withAnyNode(this.canAddressNodes ? (page.otherNodes ?? []) : []);
-    else this.nodes = [this.addressedRequests < maxAddressedRequests ? node : undefined];
+    else this.nodes = [this.addressedRequestCount < maxAddressedRequests ? node : undefined];
     return page;
   }
 
@@ -110,7 +110,7 @@ export class WatchRequests {
           };
     const operation = node === undefined ? 'watch' : 'watch-at';
     try {
-      const { data } = await this.sendRequest({ operation, timeoutMs, graceMs, node, ...request });
+      const { data } = await this.sendRequest({ operation, timeoutMs, graceMs: lateResponseGraceMs, node, ...request });
       return { node, page: JSON.parse(textOf(data)) as KvWatchPage };
     } catch (error) {
       if (node !== undefined && isDenied(error)) this.canAddressNodes = false;

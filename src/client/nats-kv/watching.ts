@@ -24,17 +24,17 @@ const maxKnownKeys = 100_000;
 const closedErrorPattern = /^(CONNECTION_CLOSED|CONNECTION_DRAINING|ClosedConnectionError|DrainingConnectionError)$/;
 
 /** Whether the program has closed its connection. The two NATS client packages report it differently. */
-function isClosed(error: unknown): boolean {
+function isConnectionClosedError(error: unknown): boolean {
   const { code, name, cause } = error as { readonly code?: unknown; readonly name?: unknown; readonly cause?: unknown };
   return (
     closedErrorPattern.test(String(code)) ||
     closedErrorPattern.test(String(name)) ||
-    (cause instanceof Error && isClosed(cause))
+    (cause instanceof Error && isConnectionClosedError(cause))
   );
 }
 
 /** Whether a retry would fail the same way. All other errors are transient, because nodes and servers come back. */
-const isFinal = (error: unknown): boolean =>
+const isPermanentError = (error: unknown): boolean =>
   isDenied(error) || (error instanceof JetStreamApiError && error.status < 500);
 
 const partialResetWarning =
@@ -67,7 +67,7 @@ class DeliveredKeySet {
   }
 
   /** Yields a deletion for each key that was not reported again. Call it once the watch has caught up. */
-  *takeDeletions(): Generator<KvKeyedChange> {
+  *takeMissedDeletions(): Generator<KvKeyedChange> {
     for (const [key, revision] of this.unconfirmedKeys ?? []) yield { op: 'del', key, revision };
     this.unconfirmedKeys = undefined;
   }
@@ -82,8 +82,8 @@ async function nextPage(requests: WatchRequests, since: string, signal: AbortSig
     try {
       return await resultUnlessAborted(requests.pageAfter(since, false, signal), signal);
     } catch (error) {
-      if (isClosed(error)) return undefined;
-      if (isFinal(error)) throw error;
+      if (isConnectionClosedError(error)) return undefined;
+      if (isPermanentError(error)) throw error;
       if (failures > 0) await pauseUnlessAborted(systemClock, retryDelayMs, signal);
     }
   }
@@ -119,7 +119,11 @@ export async function fetchPageWithRetry(
       return await requests.pageAfter(since, isUpdatesOnly, signal);
     } catch (error) {
       signal.throwIfAborted();
-      if (isClosed(error) || isFinal(error) || failures >= (isStoreError(error, 'BUSY') ? maxBusyRetries : 1))
+      if (
+        isConnectionClosedError(error) ||
+        isPermanentError(error) ||
+        failures >= (isStoreError(error, 'BUSY') ? maxBusyRetries : 1)
+      )
         throw error;
       if (failures > 0) await pauseUnlessAborted(systemClock, retryDelayMs, signal);
     }
@@ -178,7 +182,7 @@ export async function* watchChanges(
     const changes = matching.filter((change) =>
       sequence === undefined || isCaughtUp ? change.marker !== 'hidden' : isRetained(change, sequence),
     );
-    const pageChanges = caughtUp ? [...changes, ...deliveredKeys.takeDeletions()] : changes;
+    const pageChanges = caughtUp ? [...changes, ...deliveredKeys.takeMissedDeletions()] : changes;
     for (const [index, change] of pageChanges.entries()) {
       const remainingCount = pageChanges.length - 1 - index + (caughtUp ? 0 : 1);
       yield { ...toReceivedChange(change), isUpdate: isCaughtUp, delta: isCaughtUp ? 0 : remainingCount };

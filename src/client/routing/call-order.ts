@@ -20,7 +20,7 @@ export class CallOrdering {
   }
 
   /** For an operation that goes through the log. Does nothing unless the call is covered. */
-  stamp(operation: Operation, call: CallOrder): void {
+  addCallOrder(operation: Operation, call: CallOrder): void {
     if (!this.isEnforcedFor(call)) return;
     operation.callSequence = call.sequence;
     if (call.writer !== this.ownWriter) operation.writer = call.writer;
@@ -34,7 +34,7 @@ export class CallOrdering {
     if (!this.isEnforcedFor(call)) return;
     const fence = async ({ bucketId, key }: KeyName): Promise<void> => {
       const operation = writeOperation(OperationKind.FenceKey, bucketId, key, emptyBytes, noOptions);
-      this.stamp(operation, call);
+      this.addCallOrder(operation, call);
       await this.submit(operation, timeoutMs, scope);
     };
     await Promise.all(keys.map(fence));

@@ -16,12 +16,12 @@ export class CallScope implements Cancellable {
     if (this.isCancelled) throw cancelledError('no');
   }
 
-  /** `cancel` is called if the scope is cancelled before `remove`. */
-  add(cancel: () => void): void {
+  /** `cancel` is called if the scope is cancelled before `removeCancelCallback`. */
+  addCancelCallback(cancel: () => void): void {
     this.cancelCallbacks.add(cancel);
   }
 
-  remove(cancel: () => void): void {
+  removeCancelCallback(cancel: () => void): void {
     this.cancelCallbacks.delete(cancel);
   }
 

@@ -21,7 +21,7 @@ import type {
 } from '../core/index.js';
 import { checkedTimeoutMs, defaultTimeoutMs } from '../core/index.js';
 import { AdministeredClient, type Administration } from './administration/administration.js';
-import { type BucketNames, mapFreshMs } from './cluster-map/bucket-names.js';
+import { type BucketNames, minMapRefetchAgeMs } from './cluster-map/bucket-names.js';
 import { findLookupError, hadNoEffect } from './cluster-map/map-waits.js';
 import type { OrderedCalls } from './ordered-buckets/ordered-calls.js';
 import type { StampedCalls } from './ordered-buckets/stamped-calls.js';
@@ -38,7 +38,7 @@ import { TransactionCalls } from './transactions/transaction-calls.js';
 import { TransactionRunner } from './transactions/transaction-runner.js';
 import {
   buildBulkWrites,
-  buildKeyPath,
+  buildKeyCallComponents,
   buildScans,
   buildSenders,
   createTransport,
@@ -49,9 +49,9 @@ import {
 import type { PagedWrites } from './writes/paged-writes.js';
 
 /** Minimum interval between refreshes of a map that still works although nodes have a newer one. */
-const mapStaleMs = 1000;
+const outdatedMapRefreshMs = 1000;
 
-const isInvalid = (outcome: Settled<unknown>): boolean =>
+const isBadRequestOutcome = (outcome: Settled<unknown>): boolean =>
   hadNoEffect(outcome) && isRingraftError(outcome.error, 'BAD_REQUEST');
 
 export abstract class RoutingClient extends AdministeredClient implements RingraftClient {
@@ -82,7 +82,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   readonly paged: PagedWrites;
   /** @internal See `stampedCallsOf`. */
   readonly stamped: StampedCalls;
-  private transactionSteps: TransactionComponents;
+  private transactionComponents: TransactionComponents;
   /** Used by the node in this process to resolve transaction locks. */
   readonly homeDoor: PrimaryClient;
   private readonly shutdown: Shutdown;
@@ -97,13 +97,13 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     const context = this.wiringContextFor(options);
     const { checkOpen, uniqueWrites } = context;
     const senders = buildSenders(context);
-    const { buckets, levels, newIdentity } = senders;
+    const { buckets, levels: featureLevelWait, newIdentity } = senders;
     this.buckets = buckets;
     this.writer = senders.writer;
     this.pipeline = senders.pipeline;
     this.administration = senders.administration;
     this.replicaReads = senders.replicaReads;
-    const keyPath = buildKeyPath(context, senders);
+    const keyPath = buildKeyCallComponents(context, senders);
     const { submitToLeader, callOrdering } = keyPath;
     ({
       paged: this.paged,
@@ -111,11 +111,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       restoreMany: this.restoreMany,
       takeOverMany: this.takeOverMany,
     } = buildBulkWrites(context, keyPath, (call) => this.calls.submit(call)));
-    const submit = levels.onceKnown('transactions', submitToLeader);
+    const submit = featureLevelWait.onceKnown('transactions', submitToLeader);
     this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
     this.shutdown = new Shutdown({
       clock,
-      pendingReleases: () => this.transactionSteps.coordinator.pendingReleases,
+      pendingReleases: () => this.transactionComponents.coordinator.pendingLockReleases,
       cancel: () => {
         this.calls.close();
         transactionCalls.close();
@@ -130,18 +130,18 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     });
     this.snapshots = snapshots;
     this.scans = scans;
-    const stepDeps = { ...deps, levels, scans, submitToLeader, newIdentity, checkOpen };
-    this.transactionSteps = createTransactionComponents(stepDeps);
+    const stepDeps = { ...deps, levels: featureLevelWait, scans, submitToLeader, newIdentity, checkOpen };
+    this.transactionComponents = createTransactionComponents(stepDeps);
     this.stamped = { ...deps, buckets, timeoutMs, submit: submitToLeader, uniqueWrites };
     routes.onNewHistory = () => {
-      this.transactionSteps = createTransactionComponents(stepDeps);
+      this.transactionComponents = createTransactionComponents(stepDeps);
       senders.seenIndexes.clear();
       this.replicaReads.onNewHistory();
       this.pipeline.onNewHistory();
     };
-    const components = () => this.transactionSteps;
-    const transactions = new TransactionRunner({ ...deps, levels, buckets, callOrdering, components });
-    const transactionCalls = new TransactionCalls({ clock, transactions, callOrdering });
+    const components = () => this.transactionComponents;
+    const transactionRunner = new TransactionRunner({ ...deps, featureLevelWait, buckets, callOrdering, components });
+    const transactionCalls = new TransactionCalls({ clock, transactionRunner, callOrdering });
     this.transport = createTransport(deps, keyPath, transactionCalls);
     const get: RingraftClient['get'] = (...args) => this.get(...args);
     const finds = new BucketFinds({ buckets, scans, checkOpen: () => this.checkOpen(), get });
@@ -157,8 +157,8 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
       checkOpen: () => this.shutdown.checkOpen(),
       isClosed: () => this.shutdown.isClosed,
       onMapDoubted: () => this.refreshMapInBackground(),
-      onMapOutdated: () => this.refreshMapInBackground(mapStaleMs),
-      uniqueWrites: () => this.transactionSteps.uniqueWrites,
+      onMapOutdated: () => this.refreshMapInBackground(outdatedMapRefreshMs),
+      uniqueWrites: () => this.transactionComponents.uniqueWrites,
     };
   }
 
@@ -182,7 +182,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   ): Promise<Settled<T>[]> {
     this.checkOpen();
     const outcomes = await super.askMany(method, bucket, keys, options);
-    if (!outcomes.every(isInvalid)) return outcomes;
+    if (!outcomes.every(isBadRequestOutcome)) return outcomes;
     const { merging } = await this.buckets.find(bucket);
     checkedOptions(options, merging === undefined ? method.options.withLeader : method.options.leaderless);
     return outcomes;
@@ -195,7 +195,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   ): Promise<Settled<BatchResult>[]> {
     this.checkOpen();
     const outcomes = await super.askBatch(bucket, operations);
-    if (outcomes.every(isInvalid)) await this.buckets.find(bucket);
+    if (outcomes.every(isBadRequestOutcome)) await this.buckets.find(bucket);
     return outcomes;
   }
 
@@ -208,7 +208,7 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   }
 
   /** Refreshes the map in the background, one request at a time. It ignores errors: operations will report them. */
-  private refreshMapInBackground(freshMs = mapFreshMs): void {
+  private refreshMapInBackground(freshMs = minMapRefetchAgeMs): void {
     const { maps } = this.deps;
     if (this.shutdown.isClosed || maps.ageMs() < freshMs) return;
     maps.fetch(this.timeoutMs, true).catch(() => {});

@@ -12,7 +12,7 @@ import { RoutingTable } from './cluster-map/routing-table.js';
 import { ServingCluster } from './cluster-map/serving-cluster.js';
 import type { RoutingDeps } from './wiring.js';
 
-const maxScopeAgeMs = 1000;
+const maxScopedMapAgeMs = 1000;
 
 /** Returns the client that `create` builds. On failure it closes the bus if the client owns it. */
 export async function connectRouting<Client>(
@@ -40,10 +40,10 @@ export async function connectRouting<Client>(
   );
   // A request that names this cluster would never reach its successor. Only a map request finds one.
   const refreshMap = (): void => {
-    if (maps.ageMs() > maxScopeAgeMs) maps.fetch(defaultTimeoutMs, true).catch(() => {});
+    if (maps.ageMs() > maxScopedMapAgeMs) maps.fetch(defaultTimeoutMs, true).catch(() => {});
   };
   inbox.route = (subject) => {
-    const routedSubject = servingCluster.route(subject);
+    const routedSubject = servingCluster.scopeSubject(subject);
     if (routedSubject !== subject) refreshMap();
     return routedSubject;
   };
@@ -58,7 +58,7 @@ export async function connectRouting<Client>(
     const routes = new RoutingTable(
       response,
       (token) => inbox.subjectOf(token),
-      (subject) => servingCluster.route(subject),
+      (subject) => servingCluster.scopeSubject(subject),
     );
     const rollbackCheck = new RollbackCheck(inbox, routes);
     routes.onOlderMap = () => void rollbackCheck.run();

@@ -6,7 +6,7 @@ export {
   type CopyStep,
   orderedCallsOf,
   orderedWriteOperation,
-  placedTrimOperation,
+  prefixedTrimOperation,
   type ReplayedVersion,
   type VersionTrim,
 } from './ordered-buckets/ordered-calls.js';

@@ -40,12 +40,12 @@ import { isUniqueCheckMissing } from './unique/writes.js';
 /** More reads than this after the last write get a round of their own, because a shard keeps each logged result. */
 const maxLoggedTrailingReads = 16;
 /** Limits what a shard has to hash for the gets of one chain (see `ExpectedValue`). */
-const maxExpectedBytes = 1024 * 1024;
+const maxExpectedValueBytes = 1024 * 1024;
 /**
  * Without linked chains, each change between reading and writing costs a round trip. Once this share of a call's
  * timeout has passed, the remaining writes go first and the reads after them, so that a burst does not time out.
  */
-const exactOrderFraction = 1 / 20;
+const exactOrderTimeoutFraction = 1 / 20;
 
 export type KeyBatchDeps = {
   readonly clock: Clock;
@@ -60,12 +60,12 @@ export type KeyBatchDeps = {
 type ExpectedValue = { readonly value: Buffer; readonly digest: Buffer };
 
 /** Copies the value, because a borrowed one may change once its put has ended. */
-const expectedValueAfter = ({ method, value }: KeyCall, logsReads: boolean): ExpectedValue | undefined =>
-  method.kind === OperationKind.Put && (!logsReads || value.length > maxSessionReadBytes)
+const expectedValueAfter = ({ method, value }: KeyCall, sendsReadsThroughLog: boolean): ExpectedValue | undefined =>
+  method.kind === OperationKind.Put && (!sendsReadsThroughLog || value.length > maxSessionReadBytes)
     ? { value: Buffer.from(value), digest: digestOfValue(value) }
     : undefined;
 
-class KeyBatchMember extends RoutedCall {
+class KeyBatchCall extends RoutedCall {
   state: 'waiting' | 'chained' | 'alone' | 'ended' = 'waiting';
   /** A refusal in a chain, which the router handles when it is this call's turn. */
   refusal: RingraftError | undefined = undefined;
@@ -124,10 +124,10 @@ class KeyBatchMember extends RoutedCall {
   }
 }
 
-const isRunning = ({ state }: KeyBatchMember): boolean => state === 'chained' || state === 'alone';
-const isWrite = ({ call }: KeyBatchMember): boolean => call.isWrite;
+const isRunning = ({ state }: KeyBatchCall): boolean => state === 'chained' || state === 'alone';
+const isWrite = ({ call }: KeyBatchCall): boolean => call.isWrite;
 
-const isLoggable = ({ method: { kind }, options }: KeyCall): boolean =>
+const canReadThroughLog = ({ method: { kind }, options }: KeyCall): boolean =>
   (kind === OperationKind.Get || kind === OperationKind.Exists) && options.revision === undefined;
 
 const additiveKinds: ReadonlySet<OperationKind> = new Set([
@@ -149,10 +149,10 @@ function turnIntoLoggedRead(operation: Operation, call: KeyCall, bucket: MapBuck
 
 export class DirectKeyBatch {
   /** The calls that had not ended when the round began. */
-  private members: KeyBatchMember[];
+  private batchCalls: KeyBatchCall[];
   private runningCount = 0;
   private isRoundScheduled = false;
-  private logsReads = true;
+  private sendsReadsThroughLog = true;
   private isOrdered = true;
   /** Shrinks when a chain breaks, so that a batch of writes that all break it is not sent again and again. */
   private maxChainLength = Number.POSITIVE_INFINITY;
@@ -164,10 +164,10 @@ export class DirectKeyBatch {
     calls: readonly KeyCall[],
   ) {
     this.startMs = deps.clock.nowMs();
-    this.members = calls.map((call) => new KeyBatchMember(this, deps.router, call));
+    this.batchCalls = calls.map((call) => new KeyBatchCall(this, deps.router, call));
     // One fence serves consecutive writes that need one.
     let isFenced = false;
-    for (const member of this.members) {
+    for (const member of this.batchCalls) {
       member.needsFence &&= !isFenced;
       if (member.call.isWrite) isFenced = member.call.needsFence;
     }
@@ -176,19 +176,19 @@ export class DirectKeyBatch {
   startRound(): void {
     this.expireWaiting();
     this.dropEnded();
-    const { members } = this;
-    const [firstMember] = members;
+    const { batchCalls } = this;
+    const [firstMember] = batchCalls;
     if (firstMember !== undefined) {
       const bucket = this.deps.mapWaits.cachedBucketFor(firstMember.call);
       if (bucket === undefined || firstMember.refusal !== undefined) this.startAlone(firstMember);
       else if (bucket.merging === undefined && this.deps.callOrdering.isEnforcedFor(firstMember.call))
-        this.startLinked(firstMember, bucket);
-      else this.startUnlinked(firstMember, bucket);
+        this.startLinkedRound(firstMember, bucket);
+      else this.startUnlinkedRound(firstMember, bucket);
     }
-    this.watchDeadlines();
+    this.scheduleDeadlineCheck();
   }
 
-  setState(member: KeyBatchMember, state: KeyBatchMember['state']): void {
+  setState(member: KeyBatchCall, state: KeyBatchCall['state']): void {
     if (isRunning(member)) this.runningCount--;
     member.state = state;
     if (isRunning(member)) this.runningCount++;
@@ -201,32 +201,32 @@ export class DirectKeyBatch {
     });
   }
 
-  onReadTooLarge(member: KeyBatchMember): void {
-    this.logsReads = false;
+  onReadTooLarge(member: KeyBatchCall): void {
+    this.sendsReadsThroughLog = false;
     this.withdrawLaterMembers(member);
     this.setState(member, 'waiting');
-    this.watchDeadlines();
+    this.scheduleDeadlineCheck();
   }
 
-  onRefusal(member: KeyBatchMember, refusal: RingraftError): void {
+  onRefusal(member: KeyBatchCall, refusal: RingraftError): void {
     member.refusal = refusal;
     if (isUniqueCheckMissing(refusal) && member.pending?.chain?.isLinked) this.withdrawLaterMembers(member);
     this.setState(member, 'waiting');
-    if (this.timer === undefined || isUniqueCheckMissing(refusal)) this.watchDeadlines();
+    if (this.timer === undefined || isUniqueCheckMissing(refusal)) this.scheduleDeadlineCheck();
   }
 
   giveUpOrder(): void {
     if (!this.isOrdered) return;
     this.isOrdered = false;
-    for (const member of this.members) if (member.state === 'waiting') this.startAlone(member);
-    for (const { call } of this.members) call.release();
+    for (const member of this.batchCalls) if (member.state === 'waiting') this.startAlone(member);
+    for (const { call } of this.batchCalls) call.release();
   }
 
   /** No copy of the member counts as decided, so the shard refuses every copy of the followers. */
-  private withdrawLaterMembers(member: KeyBatchMember): void {
-    const index = this.members.indexOf(member);
+  private withdrawLaterMembers(member: KeyBatchCall): void {
+    const index = this.batchCalls.indexOf(member);
     this.maxChainLength = index + 1;
-    for (const laterMember of this.members.slice(index + 1).reverse()) {
+    for (const laterMember of this.batchCalls.slice(index + 1).reverse()) {
       if (laterMember.state !== 'chained') continue;
       this.deps.pipeline.cancel(laterMember.pending as PendingOperation);
       laterMember.pending = undefined;
@@ -236,17 +236,17 @@ export class DirectKeyBatch {
 
   private dropEnded(): void {
     let needsFence = false;
-    for (const member of this.members) {
+    for (const member of this.batchCalls) {
       if (member.state === 'ended') needsFence ||= member.needsFence;
       else if (needsFence && member.call.isWrite) {
         member.needsFence = true;
         needsFence = false;
       }
     }
-    this.members = this.members.filter(({ state }) => state !== 'ended');
+    this.batchCalls = this.batchCalls.filter(({ state }) => state !== 'ended');
   }
 
-  private startAlone(member: KeyBatchMember): void {
+  private startAlone(member: KeyBatchCall): void {
     const { refusal } = member;
     member.refusal = undefined;
     this.setState(member, 'alone');
@@ -254,29 +254,30 @@ export class DirectKeyBatch {
     else this.deps.router.onFailure(member, refusal);
   }
 
-  private startLinked(firstMember: KeyBatchMember, bucket: MapBucket): void {
-    const { members } = this;
-    const writesEndIndex = members.findLastIndex(isWrite) + 1;
-    const logsTrailingReads = writesEndIndex > 0 && members.length - writesEndIndex <= maxLoggedTrailingReads;
-    const candidates = members.slice(
+  private startLinkedRound(firstMember: KeyBatchCall, bucket: MapBucket): void {
+    const { batchCalls } = this;
+    const writesEndIndex = batchCalls.findLastIndex(isWrite) + 1;
+    const logsTrailingReads = writesEndIndex > 0 && batchCalls.length - writesEndIndex <= maxLoggedTrailingReads;
+    const candidates = batchCalls.slice(
       0,
-      Math.min(this.maxChainLength, logsTrailingReads ? members.length : writesEndIndex),
+      Math.min(this.maxChainLength, logsTrailingReads ? batchCalls.length : writesEndIndex),
     );
     this.maxChainLength *= 2;
     if (this.startChain(candidates, bucket, true)) return;
     // Only reads that the log cannot serve go together, unless no write follows.
-    const isPlainRead = ({ call }: KeyBatchMember) =>
-      !call.isWrite && !(writesEndIndex > 0 && this.logsReads && isLoggable(call));
-    for (const member of isPlainRead(firstMember) ? takeWhile(members, isPlainRead) : [firstMember])
+    const isPlainRead = ({ call }: KeyBatchCall) =>
+      !call.isWrite && !(writesEndIndex > 0 && this.sendsReadsThroughLog && canReadThroughLog(call));
+    for (const member of isPlainRead(firstMember) ? takeWhile(batchCalls, isPlainRead) : [firstMember])
       this.startAlone(member);
   }
 
-  private startUnlinked(firstMember: KeyBatchMember, bucket: MapBucket): void {
-    const { members } = this;
-    const isLate = this.deps.clock.nowMs() - this.startMs > exactOrderFraction * firstMember.call.timeoutMs;
-    const writes = isLate ? members.filter(isWrite) : takeWhile(members, isWrite);
+  private startUnlinkedRound(firstMember: KeyBatchCall, bucket: MapBucket): void {
+    const { batchCalls } = this;
+    const isLate = this.deps.clock.nowMs() - this.startMs > exactOrderTimeoutFraction * firstMember.call.timeoutMs;
+    const writes = isLate ? batchCalls.filter(isWrite) : takeWhile(batchCalls, isWrite);
     const [write] = writes;
-    if (write === undefined) for (const read of takeWhile(members, (member) => !isWrite(member))) this.startAlone(read);
+    if (write === undefined)
+      for (const read of takeWhile(batchCalls, (member) => !isWrite(member))) this.startAlone(read);
     else if (bucket.merging !== undefined)
       for (const member of this.leaderlessRound(writes, bucket, isLate)) this.startAlone(member);
     else {
@@ -288,20 +289,20 @@ export class DirectKeyBatch {
 
   /** The round ends with a write that later ones could overtake: the first such write, or the last if time is short. */
   private leaderlessRound(
-    writes: readonly KeyBatchMember[],
+    writes: readonly KeyBatchCall[],
     bucket: MapBucket,
     isLate: boolean,
-  ): readonly KeyBatchMember[] {
-    const isSlow = ({ call }: KeyBatchMember): boolean => mayReadFirst(call, bucket);
+  ): readonly KeyBatchCall[] {
+    const isSlow = ({ call }: KeyBatchCall): boolean => mayReadFirst(call, bucket);
     const index = isLate ? writes.slice(0, -1).findLastIndex(isSlow) : writes.findIndex(isSlow);
     return index < 0 ? writes : writes.slice(0, index + 1);
   }
 
   /** Sends the candidates up to the first one that cannot be part of a chain. Returns whether there were any. */
-  private startChain(candidates: readonly KeyBatchMember[], bucket: MapBucket, isLinked: boolean): boolean {
+  private startChain(candidates: readonly KeyBatchCall[], bucket: MapBucket, isLinked: boolean): boolean {
     const { pipeline, router } = this.deps;
     const chain = new OperationChain(isLinked, (head, onFenced) =>
-      router.fence(head.sink as KeyBatchMember, head, onFenced),
+      router.fence(head.sink as KeyBatchCall, head, onFenced),
     );
     let expectedBytes = 0;
     let write: KeyCall | undefined;
@@ -311,12 +312,12 @@ export class DirectKeyBatch {
         write = member.call;
         expectedValue = undefined;
       } else if (member.call.method.kind === OperationKind.Get) {
-        expectedValue ??= write && expectedValueAfter(write, this.logsReads);
+        expectedValue ??= write && expectedValueAfter(write, this.sendsReadsThroughLog);
         member.expectedValue = expectedValue;
         expectedBytes += expectedValue?.value.length ?? 0;
-        if (expectedBytes > maxExpectedBytes) break;
+        if (expectedBytes > maxExpectedValueBytes) break;
       }
-      const pending = this.prepare(member, bucket, isLinked);
+      const pending = this.prepareChainedOperation(member, bucket, isLinked);
       if (pending === undefined) break;
       member.bucket = bucket;
       member.pending = pending;
@@ -327,19 +328,23 @@ export class DirectKeyBatch {
     return chain.head !== undefined;
   }
 
-  private prepare(member: KeyBatchMember, bucket: MapBucket, isLinked: boolean): PendingOperation | undefined {
+  private prepareChainedOperation(
+    member: KeyBatchCall,
+    bucket: MapBucket,
+    isLinked: boolean,
+  ): PendingOperation | undefined {
     const { router, submitter, callOrdering } = this.deps;
     const { call, needsFence, refusal, expectedValue } = member;
-    const isLogged = call.isWrite
+    const goesThroughLog = call.isWrite
       ? !call.method.isOfLease
-      : (this.logsReads || expectedValue !== undefined) && isLoggable(call);
-    if (!isLogged || refusal !== undefined || (isLinked && (needsFence || !callOrdering.isEnforcedFor(call))))
+      : (this.sendsReadsThroughLog || expectedValue !== undefined) && canReadThroughLog(call);
+    if (!goesThroughLog || refusal !== undefined || (isLinked && (needsFence || !callOrdering.isEnforcedFor(call))))
       return undefined;
     try {
       const operation = router.operationOf(call, bucket);
       if (!call.isWrite) turnIntoLoggedRead(operation, call, bucket);
       if (expectedValue !== undefined) operation.expectedValue = expectedValue.digest;
-      callOrdering.stamp(operation, call);
+      callOrdering.addCallOrder(operation, call);
       return submitter.prepare(operation, call, member, false);
     } catch {
       // The call gets a round of its own, in which the router handles the error.
@@ -348,22 +353,22 @@ export class DirectKeyBatch {
   }
 
   /** The pipeline and the router watch the deadlines of running calls. */
-  private watchDeadlines(): void {
+  private scheduleDeadlineCheck(): void {
     const { clock } = this.deps;
-    const waitingMembers = this.members.filter(({ state }) => state === 'waiting');
+    const waitingMembers = this.batchCalls.filter(({ state }) => state === 'waiting');
     this.timer?.cancel();
     this.timer = undefined;
     if (waitingMembers.length === 0) return;
     const delayMs = lowest(waitingMembers.map(({ call }) => call.deadlineMs)) - clock.nowMs();
     this.timer = clock.after(Math.max(1, delayMs), () => {
       this.expireWaiting();
-      this.watchDeadlines();
+      this.scheduleDeadlineCheck();
     });
   }
 
   private expireWaiting(): void {
     const nowMs = this.deps.clock.nowMs();
-    for (const member of this.members) {
+    for (const member of this.batchCalls) {
       const { deadlineMs, timeoutMs } = member.call;
       if (member.state !== 'waiting' || nowMs < deadlineMs) continue;
       const message = `the call waited ${Math.round(timeoutMs)} ms for an earlier call on its key`;

@@ -57,7 +57,7 @@ function validateBucketKind({ method, options }: KeyCall, bucket: MapBucket): Ri
   return validationError ?? (hasLeader && method.isOfLeaderless ? requiresLeaderlessError(method, bucket) : undefined);
 }
 
-const mayFitOtherKind = (call: KeyCall, bucket: MapBucket): boolean =>
+const mayFitOtherBucketKind = (call: KeyCall, bucket: MapBucket): boolean =>
   bucket.merging !== undefined || call.options.readQuorum != null || validateBucketKind(call, bucket) !== undefined;
 
 /** The options of a read that is not simply sent to a leader, with its bucket's defaults. */
@@ -79,16 +79,16 @@ export class KeyRouter implements CallRouter {
 
   start(routedCall: RoutedCall): void {
     const { call } = routedCall;
-    const bucket = call instanceof OperationCall ? call.target : this.deps.mapWaits.cachedBucketFor(call);
-    if (bucket === undefined) this.deps.mapWaits.find(routedCall, this.resume(routedCall));
-    else this.startIn(routedCall, bucket);
+    const bucket = call instanceof OperationCall ? call.targetBucket : this.deps.mapWaits.cachedBucketFor(call);
+    if (bucket === undefined) this.deps.mapWaits.waitForBucket(routedCall, this.resume(routedCall));
+    else this.startInBucket(routedCall, bucket);
   }
 
   private resume(routedCall: RoutedCall): (bucket: MapBucket) => void {
-    return (bucket) => this.startIn(routedCall, bucket);
+    return (bucket) => this.startInBucket(routedCall, bucket);
   }
 
-  private startIn(routedCall: RoutedCall, bucket: MapBucket): void {
+  private startInBucket(routedCall: RoutedCall, bucket: MapBucket): void {
     const { callOrdering, submitter, mapWaits } = this.deps;
     const { call } = routedCall;
     const isOrdered =
@@ -101,11 +101,12 @@ export class KeyRouter implements CallRouter {
         this.readReplicas(routedCall, operation, replicaOptions);
         return;
       }
-      if (isOrdered) callOrdering.stamp(operation, call);
+      if (isOrdered) callOrdering.addCallOrder(operation, call);
       routedCall.pending = submitter.prepare(operation, call, routedCall, bucket.merging !== undefined);
     } catch (error) {
-      if (!isRingraftError(error, 'BAD_REQUEST') || !mayFitOtherKind(call, bucket)) routedCall.reject(error as Error);
-      else mapWaits.afterRefusal(routedCall, bucket, error, this.resume(routedCall));
+      if (!isRingraftError(error, 'BAD_REQUEST') || !mayFitOtherBucketKind(call, bucket))
+        routedCall.reject(error as Error);
+      else mapWaits.resumeIfBucketReplaced(routedCall, bucket, error, this.resume(routedCall));
       return;
     }
     if (routedCall.needsFence && isOrdered) this.submitFenced(routedCall, routedCall.pending);
@@ -142,13 +143,13 @@ export class KeyRouter implements CallRouter {
   /** Throws if the call is invalid in this bucket. */
   operationOf(call: KeyCall, bucket: MapBucket): Operation {
     this.deps.checkOpen();
-    const operation = this.build(call, bucket);
+    const operation = this.buildOperation(call, bucket);
     const traceParent = call.traceparent === undefined ? undefined : parseTraceParent(call.traceparent);
     if (traceParent !== undefined) operation.trace = encodeTrace(traceParent);
     return operation;
   }
 
-  private build(call: KeyCall, bucket: MapBucket): Operation {
+  private buildOperation(call: KeyCall, bucket: MapBucket): Operation {
     const { routes } = this.deps;
     if (call instanceof OperationCall) {
       if (routes.isLost(bucket)) throw lostHistoryError('no');
@@ -166,13 +167,15 @@ export class KeyRouter implements CallRouter {
   }
 
   private readReplicas(routedCall: RoutedCall, operation: Operation, options: ReadOptions): void {
-    const { bus, reads } = this.deps;
+    const { bus, reads: readRouter } = this.deps;
     checkSize(operation, bus.maxPayloadBytes);
     checkReplicaOptions(operation, options);
-    reads.read(operation, ringHash(operation.key), options, this.remainingMs(routedCall.call), routedCall.scope).then(
-      (result) => routedCall.resolve(result),
-      (error: Error) => this.onFailure(routedCall, error),
-    );
+    readRouter
+      .read(operation, ringHash(operation.key), options, this.remainingMs(routedCall.call), routedCall.scope)
+      .then(
+        (result) => routedCall.resolve(result),
+        (error: Error) => this.onFailure(routedCall, error),
+      );
   }
 
   private remainingMs({ deadlineMs }: KeyCall): number {
@@ -189,7 +192,7 @@ export class KeyRouter implements CallRouter {
         (writeError: Error) => this.onFailure(routedCall, writeError),
       );
     } else if (isBucketGone(error) && !(call instanceof OperationCall)) {
-      this.deps.mapWaits.afterRemoval(routedCall, bucket as MapBucket, error, this.resume(routedCall));
+      this.deps.mapWaits.resumeInSuccessorOfRemoved(routedCall, bucket as MapBucket, error, this.resume(routedCall));
     } else routedCall.reject(error);
   }
 

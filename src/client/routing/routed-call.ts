@@ -22,7 +22,7 @@ export class RoutedCall implements OutcomeSink, Cancellable {
     private readonly router: CallRouter,
     readonly call: KeyCall,
   ) {
-    call.attempt = this;
+    call.transportHandle = this;
     this.needsFence = call.needsFence && call.isWrite;
   }
 

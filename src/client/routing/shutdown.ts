@@ -7,11 +7,11 @@ import type { Bus } from '../../protocol/transport/index.js';
 import type { Coordinator } from './transactions/coordinator.js';
 
 /** The maximum wait for that release. After it, the shards resolve the locks themselves. */
-const maxFinishMs = 300;
+const maxLockReleaseWaitMs = 300;
 
 export type ShutdownDeps = {
   readonly clock: Clock;
-  readonly pendingReleases: () => Coordinator['pendingReleases'];
+  readonly pendingReleases: () => Coordinator['pendingLockReleases'];
   /** Fails the calls that wait, and the running transactions. */
   readonly cancel: () => void;
   /** Fails the operations in flight and accepts no new ones. */
@@ -22,7 +22,7 @@ export type ShutdownDeps = {
 
 export class Shutdown {
   private closePromise: Promise<void> | undefined;
-  private isFinishing = false;
+  private isReleasingLocks = false;
 
   constructor(private readonly deps: ShutdownDeps) {}
 
@@ -32,25 +32,25 @@ export class Shutdown {
   };
 
   get isClosed(): boolean {
-    return this.closePromise !== undefined && !this.isFinishing;
+    return this.closePromise !== undefined && !this.isReleasingLocks;
   }
 
   close(): Promise<void> {
     this.deps.cancel();
-    this.closePromise ??= this.deps.pendingReleases().size === 0 ? this.shutDown() : this.finish();
+    this.closePromise ??= this.deps.pendingReleases().size === 0 ? this.shutDown() : this.releaseLocksThenShutDown();
     return this.closePromise;
   }
 
-  private async finish(): Promise<void> {
+  private async releaseLocksThenShutDown(): Promise<void> {
     const { clock, pendingReleases } = this.deps;
-    this.isFinishing = true;
+    this.isReleasingLocks = true;
     const abortController = new AbortController();
     // A cancelled attempt ends by starting the release of its locks.
     void Promise.all(pendingReleases())
       .then(() => Promise.all(pendingReleases()))
       .then(() => abortController.abort());
-    await pauseUnlessAborted(clock, maxFinishMs, abortController.signal);
-    this.isFinishing = false;
+    await pauseUnlessAborted(clock, maxLockReleaseWaitMs, abortController.signal);
+    this.isReleasingLocks = false;
     await this.shutDown();
   }
 

@@ -49,19 +49,19 @@ export class Submitter {
       const sink: OutcomeSink = {
         scope,
         succeed({ isWrite }, result) {
-          scope?.remove(cancel);
+          scope?.removeCancelCallback(cancel);
           if (scope !== undefined && isWrite) scope.happened = 'unknown';
           resolve(result);
         },
         fail({ deadlineMs }, error) {
-          scope?.remove(cancel);
+          scope?.removeCancelCallback(cancel);
           if (scope !== undefined && error.happened === 'unknown') scope.happened = 'unknown';
           if (!isUniqueCheckMissing(error) || operation.stamp !== undefined) reject(error);
           else resolve(uniqueWrites().write(operation, deadlineMs, undefined, scope));
         },
       };
       const pending = this.prepare(operation, { deadlineMs: clock.nowMs() + timeoutMs, timeoutMs }, sink, false);
-      scope?.add(cancel);
+      scope?.addCancelCallback(cancel);
       uniqueWrites().submit(pending, pipeline);
     });
   };

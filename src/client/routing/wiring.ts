@@ -50,10 +50,17 @@ export type WiringContext = {
 };
 
 type Senders = ReturnType<typeof buildSenders>;
-type KeyPath = ReturnType<typeof buildKeyPath>;
+type KeyCallComponents = ReturnType<typeof buildKeyCallComponents>;
 
 /** The components that send requests to nodes, and what they know of buckets and links. */
-export function buildSenders({ deps, options, timeoutMs, checkOpen, onMapDoubted, onMapOutdated }: WiringContext) {
+export function buildSenders({
+  deps,
+  options,
+  timeoutMs,
+  checkOpen,
+  onMapDoubted: onMapMaybeStale,
+  onMapOutdated,
+}: WiringContext) {
   const { bus, inbox, maps, routes, clock, random } = deps;
   const { cluster, door: localChannel, node } = options;
   const buckets = new BucketNames({ cluster, maps, routes, clock, timeoutMs, checkOpen });
@@ -65,7 +72,7 @@ export function buildSenders({ deps, options, timeoutMs, checkOpen, onMapDoubted
   const seenIndexes = new SeenIndexes();
   const reachability = new NodeReachability({ bus, clock, routes, localNodeId: localChannel?.nodeId });
   const backlog = new LinkBacklog(bus, clock);
-  const senderDeps = { ...deps, clientId, localChannel, seenIndexes, backlog, onMapDoubted, onMapOutdated };
+  const senderDeps = { ...deps, clientId, localChannel, seenIndexes, backlog, onMapMaybeStale, onMapOutdated };
   const pipeline = new OperationPipeline({
     ...senderDeps,
     // It cancels its own timers, so the hot path need not track them.
@@ -92,15 +99,15 @@ export function buildSenders({ deps, options, timeoutMs, checkOpen, onMapDoubted
 }
 
 /** The path of a call on one key, from the choice of its route to a sender. */
-export function buildKeyPath(context: WiringContext, senders: Senders) {
+export function buildKeyCallComponents(context: WiringContext, senders: Senders) {
   const { deps, options, timeoutMs, checkOpen, isClosed, uniqueWrites } = context;
   const { routes, clock } = deps;
-  const { buckets, levels, oldValues, pipeline, replicaReads, writer } = senders;
+  const { buckets, levels: featureLevelWait, oldValues, pipeline, replicaReads, writer } = senders;
   const { traceparent } = options;
   const submitter = new Submitter({ ...deps, pipeline, oldValues, traceparent, uniqueWrites, checkOpen });
   const submitToLeader = submitter.submit;
   const reads = new ReadRouter({ clock, routes, replicaReads, submitToLeader });
-  const mapWaits = new MapWaits({ ...deps, buckets, levels, timeoutMs, isClosed });
+  const mapWaits = new MapWaits({ ...deps, buckets, featureLevelWait, timeoutMs, isClosed });
   const callOrdering = new CallOrdering(routes, submitToLeader, writer);
   const router = new KeyRouter({
     ...deps,
@@ -118,7 +125,7 @@ export function buildKeyPath(context: WiringContext, senders: Senders) {
 /** The writes of many keys at once, for imports, restores and mirrors. */
 export function buildBulkWrites(
   { deps, options: { traceparent }, timeoutMs, checkOpen }: WiringContext,
-  { buckets, submitToLeader }: KeyPath,
+  { buckets, submitToLeader }: KeyCallComponents,
   submit: BulkOperationsDeps['submit'],
 ) {
   const { bus, routes } = deps;
@@ -143,7 +150,7 @@ export function buildScans(
 /** The routing layer as the core of the client sees it. */
 export const createTransport = (
   { bus, clock }: RoutingDeps,
-  { router, mapWaits, pipeline, submitter, callOrdering }: KeyPath,
+  { router, mapWaits, pipeline, submitter, callOrdering }: KeyCallComponents,
   transactionCalls: TransactionCalls,
 ): Transport => ({
   send: (call) => router.send(call),

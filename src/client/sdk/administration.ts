@@ -11,7 +11,7 @@ import {
   optionsIgnoredBy,
   orNull,
   RingraftError,
-  refuseOptions,
+  refuseExtraOptions,
 } from '../../base/index.js';
 import {
   createBucketIfMissing,
@@ -172,14 +172,14 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   }
 
   async buckets(...extraArgs: []): Promise<BucketInfo[]> {
-    refuseOptions('buckets', extraArgs);
+    refuseExtraOptions('buckets', extraArgs);
     const { buckets } = await fetchBuckets(this.client, this.timeoutMs);
     return buckets.map(toBucketDescription).map(toBucketInfo);
   }
 
   /** Creates a bucket. Rejects with CONFLICT if one of that name exists, unless `ifMissing` is set. */
   async createBucket(name: string, options: CreateBucketOptions = {}, ...extraArgs: []): Promise<BucketInfo> {
-    refuseOptions('createBucket', extraArgs);
+    refuseExtraOptions('createBucket', extraArgs);
     const { ifMissing, ...settings } = checkedOptions(options, acceptedAdminOptions.create);
     if (ifMissing !== true) return this.runSettingsCommand('createBucket', name, settings);
     const { bucket } = await createBucketIfMissing(
@@ -193,13 +193,13 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
 
   /** Changes the given settings and keeps the rest. */
   async changeBucket(name: string, settings: BucketSettings, ...extraArgs: []): Promise<BucketInfo> {
-    refuseOptions('changeBucket', extraArgs);
+    refuseExtraOptions('changeBucket', extraArgs);
     return this.runSettingsCommand('configureBucket', name, settings);
   }
 
   /** Removes the bucket and all its data permanently. */
   async removeBucket(name: string, ...extraArgs: []): Promise<void> {
-    refuseOptions('removeBucket', extraArgs);
+    refuseExtraOptions('removeBucket', extraArgs);
     await runBucketCommand(this.client, { op: 'removeBucket', name }, this.timeoutMs);
   }
 
@@ -225,7 +225,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   }
 
   async dropIndex(bucket: string, name: string, ...extraArgs: []): Promise<void> {
-    refuseOptions('dropIndex', extraArgs);
+    refuseExtraOptions('dropIndex', extraArgs);
     await runBucketCommand(this.client, { op: 'dropIndex', name: bucket, index: name }, this.timeoutMs);
   }
 

@@ -2,7 +2,7 @@
 import {
   checkedOptions,
   type KnownOptions,
-  refuseOptions,
+  refuseExtraOptions,
   retryableWithRequestId,
   systemClock,
   withUnknownOutcome,
@@ -29,7 +29,7 @@ import { listUnlessAborted, unlessAborted } from './aborting.js';
 import { type Codec, Codecs, encodedChanges } from './codecs.js';
 import type { Changed, Entry, History, ListedEntry, Members } from './entries.js';
 import { IdempotentUpdate } from './idempotent-update.js';
-import { holdOptionsOf, lockDepsOf, ttlOf } from './locks.js';
+import { holdOptionsOf, leaseTtlMsOf, lockDepsOf } from './locks.js';
 import { encodeAll, unwrapOutcomes } from './multi-key-writes.js';
 import {
   acceptedOptions,
@@ -45,7 +45,6 @@ import {
   type LeaseOptions,
   type ListOptions,
   type LockOptions,
-  limitsOf,
   listOptionsOf,
   type MergeOptions,
   type ModifyOptions,
@@ -56,6 +55,7 @@ import {
   type RemoveOptions,
   readOptionsOf,
   scanOptionsOf,
+  timeoutAndSignalOf,
   type UpdateOptions,
   type VersionOptions,
   type WatchOptions,
@@ -86,14 +86,14 @@ export class Bucket<Read, Write = Read, Key = string> {
     this.codecs = new Codecs(name, deps.keyCodec, deps.valueCodec);
   }
 
-  /** `kinds` is the options that this write accepts. It never throws, so a hot caller need not be `async`. */
+  /** `acceptedOptionSet` is the options that this write accepts. It never throws, so a hot caller need not be `async`. */
   private write<T>(
     options: (PutOptions<Write> & PurgeOptions) | undefined,
-    kinds: KnownOptions,
+    acceptedOptionSet: KnownOptions,
     send: (clientOptions: WriteOptions) => Promise<T>,
   ): Promise<T> {
     try {
-      const clientOptions = writeOptionsOf(options, kinds, this.deps.valueCodec.encode);
+      const clientOptions = writeOptionsOf(options, acceptedOptionSet, this.deps.valueCodec.encode);
       const writeResult = send(clientOptions);
       const { requestId } = clientOptions;
       if (requestId === undefined) return writeResult;
@@ -352,7 +352,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    * Builds an atomic, conditional transaction: `bucket.transaction().when(key, { revision }).put(key, value).run()`.
    */
   transaction(...extraArgs: []): Transaction<Read, Write, Key> {
-    refuseOptions('transaction, whose options go to run,', extraArgs);
+    refuseExtraOptions('transaction, whose options go to run,', extraArgs);
     return new Transaction(this.coding, this.deps.keyClient);
   }
 
@@ -367,7 +367,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     checkList(requestedKeys);
     const keys = requestedKeys.map((key) => this.codecs.keyBytes(key));
     const keysCopy = requestedKeys.map(copyIfBytes);
-    const result = await this.deps.keyClient.getTogether(this.name, keys, limitsOf(options));
+    const result = await this.deps.keyClient.getTogether(this.name, keys, timeoutAndSignalOf(options));
     return result.map((entry, index) =>
       entry === undefined ? undefined : this.entryOf(keysCopy[index] as Key, entry),
     );
@@ -490,7 +490,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    * must have a `{tag}`, which all attached keys share.
    */
   async lease(name: string, options: LeaseOptions = {}): Promise<KeptLease> {
-    return KeptLease.grant(this.lockDeps, name, ttlOf(options));
+    return KeptLease.grant(this.lockDeps, name, leaseTtlMsOf(options));
   }
 
   /** Acquires a distributed lock. One client holds it at a time, and waiters get it in order of arrival. */

@@ -252,7 +252,7 @@ function createStore(bus: Bus, storeConnection: StoreConnection, prefix: () => P
   let closePromise: Promise<void> | undefined;
   const { keyClient, lifetime } = storeConnection;
   const watcher = new WatchClient({ bus, clock: lifetime, random: systemRandom, prefix, keyClient });
-  lifetime.addListener(() => {
+  lifetime.addCloseListener(() => {
     watcher.close();
     keyClient.beginClose();
   });

@@ -66,7 +66,7 @@ type BucketDeclaration = {
 
 const backoff = new Backoff(100, 400);
 /** A node learns of a change shortly after the administrator, so a difference counts only if it lasts this many looks. */
-const maxChecks = 4;
+const maxMismatchChecks = 4;
 
 export async function ensureBucket(deps: EnsureDeps, name: string, options: EnsureBucketOptions): Promise<BucketInfo> {
   checkArgument('the name of a bucket', name, text);
@@ -124,11 +124,11 @@ async function verifyBucket(
     for (let retries = 0, checkCount = 0; ; retries++) {
       let isDescribed = false;
       try {
-        const bucket = await describe(watcher, declaration.name, timeoutController.signal);
+        const bucket = await fetchBucketSettings(watcher, declaration.name, timeoutController.signal);
         isDescribed = true;
         return checkAgainstDeclaration(bucket, declaration);
       } catch (error) {
-        const isTransient = isDescribed ? ++checkCount < maxChecks : isRingraftError(error) && error.mayRetry;
+        const isTransient = isDescribed ? ++checkCount < maxMismatchChecks : isRingraftError(error) && error.mayRetry;
         if (!isTransient || clock.nowMs() + backoff.delayMs(retries) >= deadlineMs) throw error;
       }
       await pause(clock, backoff.delayMs(retries));
@@ -140,7 +140,7 @@ async function verifyBucket(
 
 /** Throws unless the bucket is as declared. */
 function checkAgainstDeclaration(
-  bucket: Awaited<ReturnType<typeof describe>>,
+  bucket: Awaited<ReturnType<typeof fetchBucketSettings>>,
   { name, settings, indexes }: BucketDeclaration,
 ): BucketInfo {
   if (bucket === undefined) throw needsAdministratorError(`bucket ${name} does not exist`, name);
@@ -165,7 +165,7 @@ function missingIndexes(
   });
 }
 
-async function describe(watcher: EnsureDeps['watcher'], name: string, signal: AbortSignal) {
+async function fetchBucketSettings(watcher: EnsureDeps['watcher'], name: string, signal: AbortSignal) {
   const description = await watcher.describe(name, signal).catch((error: unknown) => {
     throw withAdviceIfDenied(
       error,

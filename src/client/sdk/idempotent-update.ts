@@ -22,7 +22,7 @@ import {
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
 import { commitOptimistically } from './optimistic-commits.js';
-import { type CallOptions, limitsOf, millisecondsOf, type PutOptions } from './options.js';
+import { type CallOptions, millisecondsOf, type PutOptions, timeoutAndSignalOf } from './options.js';
 import type { Coding } from './transaction.js';
 import { writeFlagFieldsOf } from './transaction-options.js';
 
@@ -89,14 +89,14 @@ export class IdempotentUpdate<Read, Write, Key> {
     const deadline = timeout === undefined ? undefined : new CallDeadline(systemClock, millisecondsOf(timeout));
     const currentOptions = () => ({
       requestId: this.requestId,
-      ...limitsOf({ timeout: deadline?.remainingMs(), signal }),
+      ...timeoutAndSignalOf({ timeout: deadline?.remainingMs(), signal }),
     });
     return commitOptimistically(this.client, this.coding.name, request, currentOptions);
   }
 
   /** A failed comparison does not report the key's revision, which a `ConflictError` must have. */
   private async conflictError(options: CallOptions): Promise<ConflictError> {
-    const entry = await this.client.exists(this.coding.name, this.keyBytes, limitsOf(options));
+    const entry = await this.client.exists(this.coding.name, this.keyBytes, timeoutAndSignalOf(options));
     return new ConflictError('the key was changed after it was read; nothing was changed', entry?.revision ?? 0);
   }
 
@@ -121,7 +121,12 @@ export class IdempotentUpdate<Read, Write, Key> {
 
   /** Rejects with NOT_FOUND if the key was written again and the bucket does not retain this version. */
   private async valueAt(revision: number, options: CallOptions): Promise<Buffer> {
-    const readOptions = { revision, consistency: 'linearizable', available: false, ...limitsOf(options) } as const;
+    const readOptions = {
+      revision,
+      consistency: 'linearizable',
+      available: false,
+      ...timeoutAndSignalOf(options),
+    } as const;
     const entry = await this.client.get(this.coding.name, this.keyBytes, readOptions);
     if (entry === undefined) throw new RingraftError('NOT_FOUND', 'its value is no longer stored');
     return entry.value;

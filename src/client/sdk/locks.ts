@@ -7,13 +7,13 @@ import { acceptedOptions, type LeaseOptions, type LockOptions, millisecondsOf } 
 
 const defaultTtlMs = 10_000;
 
-export function ttlOf(options: LeaseOptions, kinds = acceptedOptions.lease): number {
+export function leaseTtlMsOf(options: LeaseOptions, kinds = acceptedOptions.lease): number {
   checkedOptions(options, kinds);
   return options.ttl === undefined ? defaultTtlMs : millisecondsOf(options.ttl);
 }
 
 export const holdOptionsOf = (options: LockOptions): HoldOptions => ({
-  ttlMs: ttlOf(options, acceptedOptions.lock),
+  ttlMs: leaseTtlMsOf(options, acceptedOptions.lock),
   waitMs: options.wait === undefined ? undefined : millisecondsOf(options.wait),
   signal: options.signal,
 });

@@ -3,7 +3,7 @@
  * they would fail one after the other, in the order of that key. So a commit that finds another in flight first reads
  * the key again. Those reads wait for that commit, and then run together.
  */
-import { mapKey } from '../../base/index.js';
+import { bytesToMapKey } from '../../base/index.js';
 import {
   type Key,
   type KeyClient,
@@ -26,7 +26,7 @@ export async function commitOptimistically(
   currentOptions: () => TransactionOptions & { readonly timeoutMs?: number },
 ): Promise<TransactionResult> {
   const nameOf = (part: { readonly bucket?: string | undefined; readonly key: Key }): string =>
-    `${part.bucket ?? bucket} ${mapKey(toBytes(part.key, 'key'))}`;
+    `${part.bucket ?? bucket} ${bytesToMapKey(toBytes(part.key, 'key'))}`;
   const inFlightKeys = inFlightKeysByClient.get(client) ?? new Set<string>();
   inFlightKeysByClient.set(client, inFlightKeys);
   const writtenKeys = request.do?.map(nameOf) ?? [];

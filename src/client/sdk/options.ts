@@ -61,7 +61,7 @@ export const callOptionKinds = {
 };
 
 /** The options of the underlying clients that the SDK describes itself, under another name or type, or does not offer. */
-const replacedOptions = [
+const sdkOverriddenOptions = [
   'timeoutMs',
   'maxStalenessMs',
   'ttlMs',
@@ -73,18 +73,18 @@ const replacedOptions = [
   'maxOldValueBytes',
 ] as const;
 
-type SharedOptionKinds<Name extends OperationName> = Omit<OptionKindsOf<Name>, (typeof replacedOptions)[number]>;
+type SharedOptionKinds<Name extends OperationName> = Omit<OptionKindsOf<Name>, (typeof sdkOverriddenOptions)[number]>;
 
 /**
  * The options of a call: `ownKinds`, and those that its operation has in the table of request options. The type is an
  * intersection, because a spread would lose the table's comments in the package's declarations.
  */
-function kindsOf<Name extends OperationName, OwnKinds>(
+function optionKindsFor<Name extends OperationName, OwnKinds>(
   name: Name,
   ownKinds: OwnKinds,
 ): typeof callOptionKinds & OwnKinds & SharedOptionKinds<Name> {
   const sharedKinds = Object.entries(sdkOptionKinds(name)).filter(
-    ([option]) => !replacedOptions.some((replaced) => replaced === option),
+    ([option]) => !sdkOverriddenOptions.some((replaced) => replaced === option),
   );
   return { ...callOptionKinds, ...ownKinds, ...(Object.fromEntries(sharedKinds) as SharedOptionKinds<Name>) };
 }
@@ -94,8 +94,8 @@ const stalenessOptionKinds = {
   maxStaleness: duration,
 };
 
-const getOptionKinds = kindsOf('exists', stalenessOptionKinds);
-const versionOptionKinds = kindsOf('get', stalenessOptionKinds);
+const getOptionKinds = optionKindsFor('exists', stalenessOptionKinds);
+const versionOptionKinds = optionKindsFor('get', stalenessOptionKinds);
 
 export const conditionOptionKinds = { ifAbsent: flag, ifRevision: number, ifValue: bucketValue };
 
@@ -191,17 +191,17 @@ const lockOptionKinds = {
   signal,
 };
 
-const createOptionKinds = kindsOf('putIfAbsent', { ...ttlOptionKinds, ...attachOptionKinds });
-const putOptionKinds = kindsOf('put', { ...conditionOptionKinds, ...ttlOptionKinds, ...attachOptionKinds });
-const deleteOptionKinds = kindsOf('del', conditionOptionKinds);
+const createOptionKinds = optionKindsFor('putIfAbsent', { ...ttlOptionKinds, ...attachOptionKinds });
+const putOptionKinds = optionKindsFor('put', { ...conditionOptionKinds, ...ttlOptionKinds, ...attachOptionKinds });
+const deleteOptionKinds = optionKindsFor('del', conditionOptionKinds);
 /** For `incr` and `append`. */
-const modifyOptionKinds = kindsOf('incr', { ...conditionOptionKinds, ...ttlOptionKinds });
+const modifyOptionKinds = optionKindsFor('incr', { ...conditionOptionKinds, ...ttlOptionKinds });
 /** For `getdel` and `touch`. */
-const removeOptionKinds = kindsOf('getdel', conditionOptionKinds);
+const removeOptionKinds = optionKindsFor('getdel', conditionOptionKinds);
 /** For `add`, `edit` and `enable`. */
-const mergeOptionKinds = kindsOf('add', ttlOptionKinds);
+const mergeOptionKinds = optionKindsFor('add', ttlOptionKinds);
 /** For `remove` and `disable`. */
-const changeOptionKinds = kindsOf('remove', {});
+const changeOptionKinds = optionKindsFor('remove', {});
 
 const onDecodeError = callbackOption<(error: RingraftError) => unknown>();
 
@@ -326,7 +326,7 @@ const timeoutOf = ({ timeout }: CallOptions): { readonly timeoutMs?: number } =>
   timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) };
 
 /** Like `timeoutOf`, with the call's `signal`. */
-export const limitsOf = ({ timeout, signal }: CallOptions): Pick<ReadOptions, 'timeoutMs'> =>
+export const timeoutAndSignalOf = ({ timeout, signal }: CallOptions): Pick<ReadOptions, 'timeoutMs'> =>
   toClientOptions({ timeout, signal });
 
 function toClientOptions({

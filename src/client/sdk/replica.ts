@@ -6,7 +6,7 @@
  * 2. The copy is never temporarily empty. After a reset, a new copy is built next to it and replaces it when it is
  *    complete.
  */
-import { checkedOptions, mapKey, RingraftError, systemClock } from '../../base/index.js';
+import { bytesToMapKey, checkedOptions, RingraftError, systemClock } from '../../base/index.js';
 import type { ChangeReader, ReadPage, WatchedChange } from '../api/index.js';
 import { abortedError, addAbortListener, removeAbortListener } from '../core/index.js';
 import type { Codecs } from './codecs.js';
@@ -57,7 +57,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private entries: ReplicaEntries<Value, Key> | undefined;
   /** The copy that is being built, at the start or after a reset. */
   private pendingEntries: ReplicaEntries<Value, Key> | undefined = new Map();
-  private readonly waiters = new Set<FreshnessWaiter>();
+  private readonly freshnessWaiters = new Set<FreshnessWaiter>();
   private isCaughtUp = false;
   /**
    * Whether the bucket has diverged or was replaced since the old copy, so that the same revision of a key may have
@@ -69,7 +69,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private failure: { readonly error: unknown } | undefined;
   private readonly onChange: ReplicaOptions<Value, Key>['onChange'];
   private readonly onDecodeError: ReplicaOptions<Value, Key>['onDecodeError'];
-  private hasWarned = false;
+  private hasWarnedOfUndecodable = false;
 
   /** @internal */
   constructor(
@@ -81,7 +81,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     this.onChange = onChange;
     this.onDecodeError = onDecodeError;
     this.ready = new Promise((resolve, reject) => {
-      this.runWatchLoop(resolve).catch((error: unknown) => reject(this.end(error)));
+      this.runWatchLoop(resolve).catch((error: unknown) => reject(this.stopWithError(error)));
     });
     // Avoid an unhandled rejection. Reads throw the same error.
     this.ready.catch(() => {});
@@ -92,7 +92,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
       const page = await this.reader.next();
       this.applyPage(page);
       if (this.entries !== undefined) onReady();
-      for (const waiter of this.waiters) if (waiter.requiredConfirms <= page.confirms) waiter.settle();
+      for (const waiter of this.freshnessWaiters) if (waiter.requiredConfirms <= page.confirms) waiter.settle();
     }
   }
 
@@ -113,7 +113,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private apply(change: WatchedChange): void {
     const { key, op } = change;
     const entries = this.pendingEntries ?? (this.entries as ReplicaEntries<Value, Key>);
-    const name = mapKey(key);
+    const name = bytesToMapKey(key);
     this.hasExpiringKeys ||= change.expiresAtMs > 0;
     if (op === 'put') entries.set(name, new LazyReplicaEntry(change));
     else if (!entries.delete(name)) return;
@@ -144,8 +144,8 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private reportUndecodable(error: RingraftError): void {
     if (this.onDecodeError !== undefined) {
       this.onDecodeError(error);
-    } else if (!this.hasWarned) {
-      this.hasWarned = true;
+    } else if (!this.hasWarnedOfUndecodable) {
+      this.hasWarnedOfUndecodable = true;
       const advice = 'onChange is not called for such changes; the option onDecodeError reports each of them';
       process.emitWarning(`${error.message}. ${advice}`, 'RingraftWarning');
     }
@@ -169,10 +169,10 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   }
 
   /** Ends the copy, and returns the error that ended it first. */
-  private end(error: unknown): unknown {
+  private stopWithError(error: unknown): unknown {
     this.failure ??= { error };
     this.reader.close();
-    for (const { settle } of this.waiters) settle(this.failure.error);
+    for (const { settle } of this.freshnessWaiters) settle(this.failure.error);
     return this.failure.error;
   }
 
@@ -185,7 +185,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   }
 
   private find(key: Key): LazyReplicaEntry<Value, Key> | undefined {
-    const lazyEntry = this.loadedEntries.get(mapKey(this.codecs.keyBytes(key)));
+    const lazyEntry = this.loadedEntries.get(bytesToMapKey(this.codecs.keyBytes(key)));
     return lazyEntry?.isExpired === true ? undefined : lazyEntry;
   }
 
@@ -232,7 +232,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
    * reloaded.
    */
   get isCurrent(): boolean {
-    return this.failure === undefined && this.isCaughtUp && this.reader.isInContact;
+    return this.failure === undefined && this.isCaughtUp && this.reader.isInContactWithLeaders;
   }
 
   /**
@@ -261,22 +261,22 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
       const abort = (): void => waiter.settle(abortedError(signal as AbortSignal, 'no'));
       addAbortListener(signal, abort);
       const waiter: FreshnessWaiter = {
-        requiredConfirms: this.reader.confirm(),
+        requiredConfirms: this.reader.requestCatchUpCheck(),
         settle: (failure) => {
           timer.cancel();
           removeAbortListener(signal, abort);
-          this.waiters.delete(waiter);
+          this.freshnessWaiters.delete(waiter);
           if (failure === undefined) resolve();
           else reject(failure);
         },
       };
-      this.waiters.add(waiter);
+      this.freshnessWaiters.add(waiter);
     });
   }
 
   /** Stops the watch. Reads then throw CLOSED. */
   async close(): Promise<void> {
-    this.end(new RingraftError('CLOSED', 'the local replica was closed'));
+    this.stopWithError(new RingraftError('CLOSED', 'the local replica was closed'));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -30,7 +30,7 @@ import {
 } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { commitOptimistically } from './optimistic-commits.js';
-import { limitsOf, millisecondsOf } from './options.js';
+import { millisecondsOf, timeoutAndSignalOf } from './options.js';
 import { type BucketAndKey, ReadWriteSet, Transacting } from './transacting.js';
 import { acceptedTransactionOptions, type TransactionCallOptions } from './transaction-options.js';
 
@@ -44,13 +44,13 @@ type RunOutcome<T> = { readonly result: T } | { readonly error: unknown };
 
 export async function transact<T>(
   deps: TransactDeps,
-  work: TransactFunction<T>,
+  userFunction: TransactFunction<T>,
   options: TransactionCallOptions,
 ): Promise<T> {
-  checkArgument('the first argument of transact', work, optionKinds.action);
+  checkArgument('the first argument of transact', userFunction, optionKinds.action);
   const validOptions = checkedOptions(options, acceptedTransactionOptions.transact);
   const { requestId } = validOptions;
-  const outcome = await new TransactCall(deps, work, validOptions).runUntilSettled().catch((error: unknown) => {
+  const outcome = await new TransactCall(deps, userFunction, validOptions).runUntilSettled().catch((error: unknown) => {
     throw CoreClient.errorForRepeatedRequest(deps.keyClient, requestId, error);
   });
   if ('error' in outcome) throw outcome.error;
@@ -64,7 +64,7 @@ class TransactCall<T> {
 
   constructor(
     private readonly deps: TransactDeps,
-    private readonly work: TransactFunction<T>,
+    private readonly userFunction: TransactFunction<T>,
     private readonly options: TransactionCallOptions,
   ) {
     const { timeout = deps.timeoutMs } = options;
@@ -75,10 +75,10 @@ class TransactCall<T> {
     const { clock, random, keyClient } = this.deps;
     for (let retries = 0; ; retries++) {
       const readWriteSet = new ReadWriteSet(keyClient, this.deadline, this.options.signal);
-      const outcome = await this.run(readWriteSet);
+      const outcome = await this.runUserFunction(readWriteSet);
       this.firstKey ??= readWriteSet.firstKey;
       if (this.firstKey === undefined) return outcome;
-      const finalOutcome = await this.settle(outcome, readWriteSet, this.firstKey);
+      const finalOutcome = await this.commitOrValidate(outcome, readWriteSet, this.firstKey);
       if (finalOutcome !== undefined) return finalOutcome;
       if (clock.nowMs() + contentionBackoff.delayMs(retries) >= this.deadline.deadlineMs) throw contentionError();
       await unlessAborted(this.options.signal, 'no', () =>
@@ -87,10 +87,10 @@ class TransactCall<T> {
     }
   }
 
-  private async run(readWriteSet: ReadWriteSet): Promise<RunOutcome<T>> {
+  private async runUserFunction(readWriteSet: ReadWriteSet): Promise<RunOutcome<T>> {
     try {
       const result = await unlessAborted(this.options.signal, 'no', async () =>
-        this.work(new Transacting(readWriteSet)),
+        this.userFunction(new Transacting(readWriteSet)),
       );
       return readWriteSet.conflict === undefined ? { result } : { error: readWriteSet.conflict };
     } catch (error) {
@@ -107,7 +107,7 @@ class TransactCall<T> {
    * Commits or validates a run, and returns the call's outcome. Returns undefined if a key that the run read has
    * changed.
    */
-  private async settle(
+  private async commitOrValidate(
     outcome: RunOutcome<T>,
     { comparisons, writes }: ReadWriteSet,
     firstKey: BucketAndKey,
@@ -130,7 +130,7 @@ class TransactCall<T> {
       const { receipt } = await this.send({ ...request, receipt: { ...firstKey, value } });
       if (receipt !== undefined) return receipt.equals(value) ? outcome : decodeReceipt(receipt);
     } catch (error) {
-      if (!isRefusedEarly(error)) throw error;
+      if (!mayBeRefusedBeforeShard(error)) throw error;
       return (await this.earlierOutcome(firstKey)) ?? { error };
     }
     return this.earlierOutcome(firstKey);
@@ -156,12 +156,12 @@ class TransactCall<T> {
           'the transaction timed out before its function returned; nothing was changed. Raise its timeout, or shorten the function',
         );
       }
-      const limits = limitsOf({ timeout: this.deadline.remainingMs(), signal });
+      const limits = timeoutAndSignalOf({ timeout: this.deadline.remainingMs(), signal });
       return { ...limits, ...(request.receipt !== undefined && { requestId }) };
     };
     // Only the client knows whether an aborted write had been sent.
     return unlessAborted(isWrite ? undefined : signal, 'no', () =>
-      commitOptimistically(keyClient, bucket, request, currentOptions).catch(this.deadline.rethrow),
+      commitOptimistically(keyClient, bucket, request, currentOptions).catch(this.deadline.rethrowWithCallTimeout),
     ).catch((error: unknown) => Promise.reject(retryableWithRequestId(error, requestId)));
   }
 }
@@ -169,7 +169,7 @@ class TransactCall<T> {
 const earlyRefusalCodes: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'NOT_FOUND', 'DENIED'];
 
 /** Whether a commit may have been refused before it reached the shard that remembers its request id. */
-export const isRefusedEarly = (error: unknown): boolean =>
+export const mayBeRefusedBeforeShard = (error: unknown): boolean =>
   isRingraftError(error) && error.happened === 'no' && earlyRefusalCodes.includes(error.code);
 
 const contentionError = (): RingraftError =>

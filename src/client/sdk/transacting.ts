@@ -2,7 +2,7 @@
  * The object that the function of `store.transact` gets. It records a run's reads and buffers its writes until the
  * commit.
  */
-import { ConflictError, describeValue, mapKey, RingraftError, refuseOptions } from '../../base/index.js';
+import { bytesToMapKey, ConflictError, describeValue, RingraftError, refuseExtraOptions } from '../../base/index.js';
 import type {
   CallDeadline,
   KeyClient,
@@ -10,7 +10,7 @@ import type {
   TransactionRequest,
   TransactionWork,
 } from '../core/index.js';
-import { limitsOf } from './options.js';
+import { timeoutAndSignalOf } from './options.js';
 import type { Coding } from './transaction.js';
 import {
   acceptedTransactionOptions,
@@ -28,7 +28,7 @@ export type BucketAndKey = { readonly bucket: string; readonly key: Buffer };
 
 type Write = BucketAndKey & WriteFields & ({ readonly op: 'put'; readonly value: Buffer } | { readonly op: 'delete' });
 
-const nameOf = ({ bucket, key }: BucketAndKey): string => `${bucket} ${mapKey(key)}`;
+const nameOf = ({ bucket, key }: BucketAndKey): string => `${bucket} ${bytesToMapKey(key)}`;
 
 /** The read set and write set of one run of the function. */
 export class ReadWriteSet {
@@ -67,11 +67,11 @@ export class ReadWriteSet {
   }
 
   private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
-    const limits = limitsOf({ timeout: this.deadline.remainingMs(), signal: this.signal });
+    const limits = timeoutAndSignalOf({ timeout: this.deadline.remainingMs(), signal: this.signal });
     const options = { ...limits, consistency: 'linearizable', available: false } as const;
     const entry = await this.client.get(bucket, key, options).catch((error: unknown) => {
       this.reads.delete(name);
-      return this.deadline.rethrow(error);
+      return this.deadline.rethrowWithCallTimeout(error);
     });
     if (!this.hasEnded) this.comparisons.push({ bucket, key, revision: entry?.revision ?? 0 });
     return entry?.value;
@@ -126,7 +126,7 @@ export class Transacting {
     ...extraArgs: []
   ): Promise<Read | undefined> {
     const { name, keyBytes, value } = this.codingOf(bucket, 'get');
-    refuseOptions('get in a transaction', extraArgs, optionsIgnoredByGet);
+    refuseExtraOptions('get in a transaction', extraArgs, optionsIgnoredByGet);
     const bytes = await this.readWriteSet.read({ bucket: name, key: keyBytes(key) });
     return bytes === undefined ? undefined : value(key, bytes);
   }

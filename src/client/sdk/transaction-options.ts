@@ -2,7 +2,7 @@
 
 import {
   checkedOptions,
-  deadlineOptions,
+  deadlineOptionNames,
   type KnownOptions,
   knownOptions,
   type OptionsOf,
@@ -55,7 +55,7 @@ export type TransactionWriteOptions<Value> = OptionsOf<typeof writeOptionKinds, 
 /** The options of `delete` and `touch` in a transaction. */
 export type TransactionConditions<Value> = OptionsOf<typeof conditionOptionKinds, never, Value>;
 
-export const optionsIgnoredByGet = [...deadlineOptions, ...readLevelOptions, 'ttl'];
+export const optionsIgnoredByGet = [...deadlineOptionNames, ...readLevelOptions, 'ttl'];
 
 export const acceptedTransactionOptions = {
   run: knownOptions(runOptionKinds),

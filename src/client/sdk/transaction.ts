@@ -2,13 +2,13 @@
 import {
   checkedOptions,
   RingraftError,
-  refuseOptions,
+  refuseExtraOptions,
   retryableWithRequestId,
   withUnknownOutcome,
 } from '../../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../core/index.js';
 import { copyIfBytes } from '../core/index.js';
-import { type Duration, limitsOf, millisecondsOf } from './options.js';
+import { type Duration, millisecondsOf, timeoutAndSignalOf } from './options.js';
 import {
   acceptedTransactionOptions as known,
   optionsIgnoredByGet,
@@ -59,7 +59,7 @@ export class Transaction<Read, Write = Read, Key = string> {
   /** Adds a requirement. The operations before `otherwise()` run only if all requirements hold. */
   when(key: Key, requirement: Requirement<Write>, ...extraArgs: []): this {
     const { revision, value, number, is } = checkedOptions(requirement, known.when);
-    refuseOptions('when, beside its requirement,', extraArgs);
+    refuseExtraOptions('when, beside its requirement,', extraArgs);
     const { keyBytes, valueBytes } = this.coding;
     const comparedBytes = value === undefined ? undefined : valueBytes(value as Write);
     this.comparisons.push({ key: keyBytes(key), revision, value: comparedBytes, number, is });
@@ -88,7 +88,7 @@ export class Transaction<Read, Write = Read, Key = string> {
   }
 
   get(key: Key, ...extraArgs: []): this {
-    refuseOptions('get in a transaction', extraArgs, optionsIgnoredByGet);
+    refuseExtraOptions('get in a transaction', extraArgs, optionsIgnoredByGet);
     return this.add(key, { op: 'get', key: this.coding.keyBytes(key) });
   }
 
@@ -130,7 +130,7 @@ export class Transaction<Read, Write = Read, Key = string> {
    */
   async run(options: TransactionCallOptions = {}): Promise<TransactionDone<Read, Key>> {
     const { timeout, signal, requestId } = checkedOptions(options, known.run);
-    const clientOptions = { requestId, ...limitsOf({ timeout, signal }) };
+    const clientOptions = { requestId, ...timeoutAndSignalOf({ timeout, signal }) };
     const [thenSteps, elseSteps] = this.branches;
     const request = {
       if: [...this.comparisons],

@@ -14,7 +14,7 @@ import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from 
 import type { Changed, Entry } from './entries.js';
 import type { IdempotentUpdate } from './idempotent-update.js';
 import { acceptedOptions, type GetOptions, millisecondsOf, type PutOptions, type UpdateOptions } from './options.js';
-import { isRefusedEarly } from './transact.js';
+import { mayBeRefusedBeforeShard } from './transact.js';
 
 /** The bucket's operations on the key that is updated. */
 export type UpdateDeps<Read, Write, Key> = {
@@ -42,7 +42,7 @@ export async function update<Read, Write, Key>(
   /** For the update's own requests. What `change` throws is passed on as it is. */
   const withUpdateErrors = <T>(request: Promise<T>): Promise<T> =>
     request
-      .catch(deadline.rethrow)
+      .catch(deadline.rethrowWithCallTimeout)
       .catch((error: unknown) => Promise.reject(idempotentUpdate?.errorOf(error) ?? error));
   const { signal, field, strict } = options;
 
@@ -75,7 +75,7 @@ export async function update<Read, Write, Key>(
       });
     } catch (error) {
       // The attempt may have failed only because an earlier call with this id has already changed the key.
-      const mayBeRepeated = !isWriting || isRingraftError(error, 'CONFLICT') || isRefusedEarly(error);
+      const mayBeRepeated = !isWriting || isRingraftError(error, 'CONFLICT') || mayBeRefusedBeforeShard(error);
       const earlierResult =
         mayBeRepeated && idempotentUpdate !== undefined
           ? await withUpdateErrors(idempotentUpdate.earlierResult({ timeout: remainingMs(), signal }))

@@ -65,7 +65,7 @@ export function watchTargetOf<Key>(
 type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
 
 /** Nodes accept a revision in place of a token. */
-function startOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRevision'>): string | undefined {
+function startTokenOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRevision'>): string | undefined {
   if (afterRevision === undefined) return since;
   const refusal = (reason: string) =>
     new RingraftError('BAD_REQUEST', `"afterRevision" ${reason}`, { fields: { option: 'afterRevision' } });
@@ -81,9 +81,9 @@ function startOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRe
  * `onDecodeError`. Another loop over the same watch continues after that change, and so does a new watch from `since`.
  */
 export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEvent<Value, Key>> {
-  private steps: readonly Step[] = [];
-  private nextStepIndex = 0;
-  /** The page that `steps` came from. */
+  private pendingEvents: readonly Step[] = [];
+  private nextEventIndex = 0;
+  /** The page that `pendingEvents` came from. */
   private page: ChangePage | undefined;
   private readonly position: WatchPosition;
   private readonly reader: ChangeReader;
@@ -101,7 +101,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
     options: WatchOptions<Key>,
   ) {
     const { signal, onDecodeError } = options;
-    this.position = new WatchPosition(startOf(options));
+    this.position = new WatchPosition(startTokenOf(options));
     this.reader = openReader(this.position.nodeToken);
     this.signal = signal;
     this.onDecodeError = onDecodeError;
@@ -136,13 +136,13 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
 
   private async nextEvent(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
     while (!this.isClosed) {
-      const step = this.steps[this.nextStepIndex];
+      const step = this.pendingEvents[this.nextEventIndex];
       if (step === undefined) {
         await this.readPage();
         continue;
       }
       try {
-        return { done: false, value: this.advance(step) };
+        return { done: false, value: this.consumeAndDecode(step) };
       } catch (error) {
         if (this.onDecodeError === undefined) throw error;
         await this.onDecodeError(error as RingraftError);
@@ -160,14 +160,14 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
       if (reset !== undefined) this.isCaughtUp = false;
       const hasJustCaughtUp = page.isCaughtUp && !this.isCaughtUp;
       if (hasJustCaughtUp) this.isCaughtUp = true;
-      this.steps = [
+      this.pendingEvents = [
         ...(reset ? [{ type: 'reset', ...reset } as const] : []),
         ...changes,
         ...(hasJustCaughtUp ? [{ type: 'caughtUp' } as const] : []),
       ];
-      this.nextStepIndex = 0;
+      this.nextEventIndex = 0;
       this.page = page;
-      this.leaveFinishedPage();
+      this.endPageIfConsumed();
     } catch (error) {
       if (this.isClosed) return;
       this.close();
@@ -176,20 +176,20 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   }
 
   /** Advances past the step, even if it cannot be decoded. */
-  private advance(step: Step): WatchEvent<Value, Key> {
-    this.nextStepIndex++;
+  private consumeAndDecode(step: Step): WatchEvent<Value, Key> {
+    this.nextEventIndex++;
     try {
       return 'key' in step ? eventOf(this.codecs, step) : step;
     } catch (error) {
       if ('key' in step) this.position.skipChange(step);
       throw error;
     } finally {
-      this.leaveFinishedPage();
+      this.endPageIfConsumed();
     }
   }
 
-  private leaveFinishedPage(): void {
-    if (this.page !== undefined && this.nextStepIndex === this.steps.length) this.position.endPage(this.page);
+  private endPageIfConsumed(): void {
+    if (this.page !== undefined && this.nextEventIndex === this.pendingEvents.length) this.position.endPage(this.page);
   }
 
   private readonly close = (): void => {

@@ -10,14 +10,14 @@
  */
 import { isNodeId, isRingraftError, type NodeId } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
-import { onceHeader, relaySubject } from '../../protocol/wire/index.js';
+import { atMostOnceHeader, relaySubject } from '../../protocol/wire/index.js';
 
 /** In a relayed request: the subject that the client sent it to. */
-const subjectHeader = 'Kv-Subject';
+const originalSubjectHeader = 'Kv-Subject';
 /** Requests are remembered in two generations of this size. */
 export const maxGenerationRequests = 50_000;
 /** The value of `Kv-Once`: the pass `<node>/<process>/<generation>`, then the subject on which receipt is confirmed. */
-const headerPattern = /^([^/\s]+)\/([^/\s]+)\/(\d{1,15}) ([!-~]{1,200})$/;
+const onceHeaderPattern = /^([^/\s]+)\/([^/\s]+)\/(\d{1,15}) ([!-~]{1,200})$/;
 
 export type AtMostOnceDeps = {
   readonly bus: Bus;
@@ -46,17 +46,17 @@ export class AtMostOnceRequests {
   listen(): BusSubscription {
     const { bus, cluster, nodeId } = this.deps;
     return bus.subscribe('client', relaySubject(cluster, nodeId), (message) => {
-      const { [subjectHeader]: subject, ...headers } = message.headers ?? {};
+      const { [originalSubjectHeader]: subject, ...headers } = message.headers ?? {};
       if (subject !== undefined) this.receive({ ...message, subject, headers });
     });
   }
 
   receive(message: BusMessage): void {
     const { bus, nodeId, isReplyAllowed, execute, refuse } = this.deps;
-    const { [onceHeader]: onceValue = '', ...headers } = message.headers ?? {};
-    const [, node = '', processId, generation, receiptSubject = ''] = headerPattern.exec(onceValue) ?? [];
+    const { [atMostOnceHeader]: onceValue = '', ...headers } = message.headers ?? {};
+    const [, node = '', processId, generation, receiptSubject = ''] = onceHeaderPattern.exec(onceValue) ?? [];
     if (!isNodeId(node) || !isReplyAllowed(receiptSubject)) {
-      refuse(message, `header ${onceHeader} must be a pass and an inbox subject, separated by a space`);
+      refuse(message, `header ${atMostOnceHeader} must be a pass and an inbox subject, separated by a space`);
       return;
     }
     if (node !== nodeId) {
@@ -67,7 +67,7 @@ export class AtMostOnceRequests {
     // may have been executed.
     if (processId !== this.processId || Number(generation) < this.generation - 1) {
       if (message.replyTo === undefined)
-        refuse(message, `the pass in header ${onceHeader} has expired; request a new pass`);
+        refuse(message, `the pass in header ${atMostOnceHeader} has expired; request a new pass`);
       return;
     }
     const isFirstCopy = this.markSeen(receiptSubject);
@@ -91,7 +91,10 @@ export class AtMostOnceRequests {
   private relay(node: NodeId, message: BusMessage): void {
     const { subject, payload, replyTo, headers } = message;
     const { bus, cluster } = this.deps;
-    const options = { headers: { ...headers, [subjectHeader]: subject }, ...(replyTo !== undefined && { replyTo }) };
+    const options = {
+      headers: { ...headers, [originalSubjectHeader]: subject },
+      ...(replyTo !== undefined && { replyTo }),
+    };
     try {
       bus.publish('client', relaySubject(cluster, node), payload, options);
     } catch (error) {

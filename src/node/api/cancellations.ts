@@ -10,7 +10,7 @@ import { badRequest } from './requests/fields.js';
 /** A cancellation is remembered, because its request may still be queued or on its way. */
 const maxRememberedCancellations = 1024;
 /** More than the number of snapshots that a node admits. */
-const maxRetained = 256;
+const maxRetainedResources = 256;
 
 type CancellableResource = { cancel(): void };
 
@@ -66,7 +66,7 @@ export class Cancellations {
   /** Like `add`, for something that outlives its response, and whose end this node does not learn of. */
   retain(key: string, resource: CancellableResource): void {
     this.add(key, resource);
-    const oldest = this.retained.push({ key, resource }) > maxRetained ? this.retained.shift() : undefined;
+    const oldest = this.retained.push({ key, resource }) > maxRetainedResources ? this.retained.shift() : undefined;
     if (oldest !== undefined) this.remove(oldest.key, oldest.resource);
   }
 }

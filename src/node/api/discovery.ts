@@ -3,7 +3,7 @@
  * instance.
  */
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
-import { type PassOffer, passRequest } from '../../protocol/wire/index.js';
+import { type PassOffer, passRequestPayload } from '../../protocol/wire/index.js';
 import type { EndpointStatistics } from './statistics.js';
 
 const serviceName = 'ringraft';
@@ -36,7 +36,7 @@ export function serveDiscovery(
       const subscription = bus.subscribe('client', `$SRV.${verb}${suffix}`, ({ replyTo, payload }) => {
         if (replyTo === undefined || !isReplyAllowed(replyTo)) return;
         const response = discoveryResponse(verb, identity, verb === 'PING' ? [] : endpoints());
-        const wantsPass = verb === 'PING' && payload.toString() === passRequest;
+        const wantsPass = verb === 'PING' && payload.toString() === passRequestPayload;
         bus.publish(
           'client',
           replyTo,

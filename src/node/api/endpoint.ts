@@ -26,7 +26,7 @@ export type RequestContext = {
   readonly clock: Clock;
   readonly maxPayloadBytes: number;
   /** Returns a writer that no other request has. */
-  readonly newWriter: () => number;
+  readonly newWriterId: () => number;
   readonly watches: Pick<Watches, 'watch' | 'shardCount'>;
   readonly keepalives: Keepalives;
   readonly rangeReads: RangeReadAdmission;
@@ -83,11 +83,11 @@ export type ApiEndpoint = {
    * The subject limits the keys that the body may name: `kv.<name>` allows all, `kv.<name>.<bucket>` those of one
    * bucket, and a key prefix may follow. `kv.<name>.+.<buckets>` allows several buckets.
    */
-  readonly limitsKeys?: true;
+  readonly subjectLimitsKeys?: true;
   /** A JSON body with a duplicate field is refused, because a second list would silently replace the first. */
   readonly refusesRepeatedFields?: true;
   /** Whether an empty body is a valid request. */
-  readonly mayBeEmpty: boolean;
+  readonly allowsEmptyBody: boolean;
   /** Parses the request. Throws BAD_REQUEST, also for fields that do not apply to this endpoint. */
   readonly prepare: (
     fields: RequestFieldReader,

@@ -6,10 +6,10 @@
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { keepsOrderHeader, orderedHeader, streamedHeader } from '../../protocol/wire/index.js';
 import { prepareBatch } from './batches/batch.js';
-import { applyOrder } from './batches/batch-items.js';
+import { applyCallOrderHeader } from './batches/batch-items.js';
 import { prepareStreamedBatch } from './batches/streamed-batch.js';
 import type { ApiEndpoint, PreparedRequest, RequestContext } from './endpoint.js';
-import { parseMarkerOptions, runMarked } from './marked-keys.js';
+import { parseMarkerOptions, runMarkerAwareRequest } from './marked-keys.js';
 import { type KeyOperationHandler, keyOperations } from './operations.js';
 import { prepareFind } from './ranges/find.js';
 import { prepareCount, prepareScan } from './ranges/scan.js';
@@ -18,7 +18,7 @@ import {
   type EncodedResponse,
   keyResponse,
   limitOldValue,
-  maxEscapedBytes,
+  maxJsonBytesPerByte,
   responseOverheadBytes,
   trimVersionsToFit,
   type WireForm,
@@ -32,7 +32,7 @@ function keyEndpoint([name, operation]: readonly [string, KeyOperationHandler]):
     isRead: operation.isRead,
     raw: { subject: 'key', body: operation.body },
     requestType: 'KvRequest',
-    mayBeEmpty: false,
+    allowsEmptyBody: false,
     prepare: (fields, bucket, form, _prefix, headers) => prepareKeyRequest(operation, fields, bucket, form, headers),
   };
 }
@@ -46,12 +46,12 @@ function prepareKeyRequest(
 ): PreparedRequest {
   const parsed = operation.parse(fields);
   fields.finish();
-  applyOrder([{ operation, request: parsed }], headers);
+  applyCallOrderHeader([{ operation, request: parsed }], headers);
   const { name } = operation;
   const { options = {} } = parsed;
   const run = async ({ client, clock, maxPayloadBytes, keepsCallOrder }: RequestContext): Promise<EncodedResponse> => {
     const key = parsed.key as Buffer;
-    const freeBytes = maxPayloadBytes - responseOverheadBytes - maxEscapedBytes * key.length;
+    const freeBytes = maxPayloadBytes - responseOverheadBytes - maxJsonBytesPerByte * key.length;
     const result = await client.run(
       bucket,
       operation.returnsOldValue ? limitOldValue(freeBytes, form, parsed) : parsed,
@@ -71,14 +71,14 @@ function prepareKeyRequest(
   if (marking === undefined) return { weight: 1, run };
   const value = parsed.op === 'put' ? (parsed.value as Buffer) : undefined;
   const request = { name, key: parsed.key as Buffer, value, options, ...marking };
-  return { weight: 1, run: (context) => runMarked(context, bucket, request, () => run(context)) };
+  return { weight: 1, run: (context) => runMarkerAwareRequest(context, bucket, request, () => run(context)) };
 }
 
 const rangeEndpointDefaults = {
   isRead: true,
   raw: { subject: 'prefix', body: undefined },
   requestType: 'KvScanRequest',
-  mayBeEmpty: true,
+  allowsEmptyBody: true,
 } as const;
 
 const watchEndpointDefaults = {
@@ -95,7 +95,7 @@ export const endpoints: readonly ApiEndpoint[] = [
     isRead: false,
     raw: undefined,
     requestType: 'KvBatchRequest',
-    mayBeEmpty: false,
+    allowsEmptyBody: false,
     prepare: (fields, bucket, form, _prefix, headers) => {
       if (headers?.[streamedHeader] === undefined) return prepareBatch(fields, bucket, form, headers);
       return prepareStreamedBatch(fields, bucket, form, headers);
@@ -107,8 +107,8 @@ export const endpoints: readonly ApiEndpoint[] = [
     raw: undefined,
     requestType: 'KvTransactionRequest',
     refusesRepeatedFields: true,
-    limitsKeys: true,
-    mayBeEmpty: false,
+    subjectLimitsKeys: true,
+    allowsEmptyBody: false,
     prepare: prepareTransaction,
   },
   { name: 'scan', ...rangeEndpointDefaults, readsRange: true, prepare: prepareScan },
@@ -119,7 +119,7 @@ export const endpoints: readonly ApiEndpoint[] = [
     readsRange: true,
     raw: { subject: 'prefix', body: 'where' },
     requestType: 'KvFindRequest',
-    mayBeEmpty: false,
+    allowsEmptyBody: false,
     prepare: prepareFind,
   },
   { name: 'watch', ...watchEndpointDefaults },

@@ -18,8 +18,8 @@ import {
 } from '../../client/core/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import {
+  callOrderHeader,
   missingKeyMessage,
-  orderHeader,
   parseCallOrder,
   responseHeaders,
   validateSubjectSuffix,
@@ -35,7 +35,7 @@ export type FastPathDeps = {
   readonly clock: Clock;
   readonly responder: Responder;
   /** Sends the response or the error as the general path does, and ends the request. */
-  readonly settle: (
+  readonly sendOutcome: (
     request: ReceivedApiRequest,
     ticket: AdmissionTicket,
     responsePromise: Promise<EncodedResponse>,
@@ -60,9 +60,9 @@ const notFoundResponse = errorResponse(
 
 /** Undefined if there is another header, or the order is invalid. */
 function parseOrderOptions(headers: BusHeaders): WriteOptions | undefined {
-  for (const name in headers) if (name !== orderHeader) return undefined;
+  for (const name in headers) if (name !== callOrderHeader) return undefined;
   try {
-    return { [callOrder]: parseCallOrder(headers[orderHeader] ?? '', 1)[0] } as WriteOptions;
+    return { [callOrder]: parseCallOrder(headers[callOrderHeader] ?? '', 1)[0] } as WriteOptions;
   } catch {
     return undefined;
   }
@@ -88,10 +88,10 @@ export class FastPathRequests {
     if (validateSubjectSuffix(key) !== undefined) return false;
     const options = headers === undefined ? noOptions : parseOrderOptions(headers);
     if (options === undefined) return false;
-    const { client, settle } = this.deps;
+    const { client, sendOutcome } = this.deps;
     const bucket = subject.slice(bucketStart, dotIndex);
     const request: ReceivedApiRequest = { binding, replyTo, form: 'raw', startedMs, subject };
-    const fail = (error: unknown): Promise<void> => settle(request, ticket, Promise.reject(error));
+    const fail = (error: unknown): Promise<void> => sendOutcome(request, ticket, Promise.reject(error));
     if (name === 'get') void client.lookUp(bucket, key).then((lookup) => this.onGet(request, ticket, lookup), fail);
     else if (name === 'put')
       void client.put(bucket, key, payload, options).then((result) => this.onPut(request, ticket, result), fail);
@@ -160,6 +160,6 @@ export class FastPathRequests {
     // `toResponseFields` throws for a missing key, which must reject the promise.
     const buildResponse = async (): Promise<EncodedResponse> =>
       keyResponse('raw', toResponseFields(result, this.deps.clock.wallMs()), answerBody);
-    void this.deps.settle(request, ticket, buildResponse());
+    void this.deps.sendOutcome(request, ticket, buildResponse());
   }
 }

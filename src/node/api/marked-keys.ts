@@ -30,7 +30,7 @@ type MarkerOptions = {
   readonly dropBelow: number | undefined;
 };
 
-type MarkedRequest = MarkerOptions & {
+type MarkerAwareRequest = MarkerOptions & {
   readonly name: string;
   readonly key: Buffer;
   /** Undefined except for a put. */
@@ -52,7 +52,7 @@ const allowedOptions: Readonly<Record<string, readonly string[]>> = {
 export function parseMarkerOptions(
   headers: BusMessage['headers'],
   name: string,
-  options: MarkedRequest['options'],
+  options: MarkerAwareRequest['options'],
   fields: RequestFieldReader,
   form: WireForm,
 ): MarkerOptions | undefined {
@@ -85,7 +85,7 @@ export function parseMarkerOptions(
 async function visibleVersion(
   { client, clock }: RequestContext,
   bucket: MapBucket,
-  { key, options: { revision, timeoutMs } }: MarkedRequest,
+  { key, options: { revision, timeoutMs } }: MarkerAwareRequest,
 ): Promise<Version | undefined> {
   const orderedCalls = orderedCallsOf(client);
   const lastVersion = await orderedCalls.lastVersion(bucket, key, timeoutMs);
@@ -97,10 +97,10 @@ async function visibleVersion(
     : olderVersion;
 }
 
-async function readMarked(
+async function readValueOrMarker(
   context: RequestContext,
   bucket: MapBucket,
-  request: MarkedRequest,
+  request: MarkerAwareRequest,
 ): Promise<EncodedResponse | undefined> {
   const version = await visibleVersion(context, bucket, request);
   if (version === undefined) return undefined;
@@ -123,7 +123,7 @@ async function readMarked(
 async function dropVersions(
   { client }: RequestContext,
   bucket: MapBucket,
-  { key, options: { timeoutMs } }: MarkedRequest,
+  { key, options: { timeoutMs } }: MarkerAwareRequest,
   below: number,
 ): Promise<number> {
   const orderedCalls = orderedCallsOf(client);
@@ -139,10 +139,10 @@ async function dropVersions(
 }
 
 /** Submits the write before it returns. */
-export function writeMarked(
+export function writeValueOrMarker(
   client: RingraftClient,
   bucket: MapBucket,
-  request: MarkedRequest,
+  request: MarkerAwareRequest,
 ): Promise<Pick<Version, 'revision' | 'writtenAtMs'>> {
   const { purge, ...writeOptions } = request.options;
   const options = request.ownTtlMs === undefined ? writeOptions : { ...writeOptions, ttlMs: request.ownTtlMs };
@@ -150,30 +150,30 @@ export function writeMarked(
   return orderedCallsOf(client).writeVersion(bucket, request.key, request.value ?? mark, options);
 }
 
-async function respondToWrite(
+async function writeOrDropVersions(
   context: RequestContext,
   bucket: MapBucket,
-  request: MarkedRequest,
+  request: MarkerAwareRequest,
 ): Promise<EncodedResponse> {
   const { dropBelow } = request;
   if (dropBelow !== undefined) {
     const count = await dropVersions(context, bucket, request, dropBelow);
     return { payload: Buffer.from(String(count)), headers: {} };
   }
-  const { revision } = await writeMarked(context.client, bucket, request);
+  const { revision } = await writeValueOrMarker(context.client, bucket, request);
   return { payload: emptyBytes, headers: { [responseHeaders.revision]: String(revision) } };
 }
 
 /** `runUnordered` serves the request in a bucket that is not ordered. */
-export async function runMarked(
+export async function runMarkerAwareRequest(
   context: RequestContext,
   bucketName: string,
-  request: MarkedRequest,
+  request: MarkerAwareRequest,
   runUnordered: () => Promise<EncodedResponse>,
 ): Promise<EncodedResponse> {
   const response = await withBucket(context.client, bucketName, async (bucket) => {
     if (bucket.ordered === true)
-      return (request.name === 'get' ? readMarked : respondToWrite)(context, bucket, request);
+      return (request.name === 'get' ? readValueOrMarker : writeOrDropVersions)(context, bucket, request);
     if (request.dropBelow !== undefined)
       throw badRequest(`header ${dropHeader} requires an ordered bucket, and ${bucketName} is not ordered`);
     return runUnordered();

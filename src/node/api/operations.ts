@@ -46,30 +46,30 @@ export type KeyOperationHandler = {
 type OptionsParser = (fields: RequestFieldReader) => ReadOptions | WriteOptions;
 
 /** Few requests have such an option, so the parser looks for it only if unread fields remain. */
-const isRare = ({ operations: scope, isLeaderlessOnly }: RequestOption): boolean =>
+const isRareOption = ({ operations: scope, isLeaderlessOnly }: RequestOption): boolean =>
   typeof scope !== 'string' || isLeaderlessOnly === true;
 
 function optionsParserOf(name: OperationName): OptionsParser {
   const { condition, isLeaseOperation }: CatalogueEntry = operations[name];
-  const rows = requestOptionsOf(name);
-  const commonRows = rows.filter((row) => !isRare(row));
-  const rareRows = rows.filter(isRare);
-  const refusedRows = rows.filter(({ refusedBy }) => refusedBy?.includes(name));
+  const optionSpecs = requestOptionsOf(name);
+  const commonOptionSpecs = optionSpecs.filter((optionSpec) => !isRareOption(optionSpec));
+  const rareOptionSpecs = optionSpecs.filter(isRareOption);
+  const refusedOptionSpecs = optionSpecs.filter(({ refusedBy }) => refusedBy?.includes(name));
   return (fields) => {
     if (condition === undefined && fields.hasOnlyTimeout?.()) {
       const timeoutMs = timeoutOf(fields);
       return timeoutMs === undefined ? {} : { timeoutMs };
     }
-    const options = parseOptions(fields, commonRows, condition === 'absent' ? { ifAbsent: true } : {});
+    const options = parseOptions(fields, commonOptionSpecs, condition === 'absent' ? { ifAbsent: true } : {});
     if (condition === 'needed' && !isConditional(options)) {
       const names = ['expectedRevision', 'ifAbsent', 'expectedValue'].map((field) => fields.nameOf(field));
       throw badRequest(`cas requires a condition: one of ${names.join(', ')} (revision 0: the key must be absent)`);
     }
-    if (fields.hasUnreadFields()) parseOptions(fields, rareRows, options);
-    for (const row of refusedRows) {
-      if (options[row.name] === undefined) continue;
+    if (fields.hasUnreadFields()) parseOptions(fields, rareOptionSpecs, options);
+    for (const optionSpec of refusedOptionSpecs) {
+      if (options[optionSpec.name] === undefined) continue;
       const target = isLeaseOperation === true ? 'an existing lease' : 'a delete';
-      throw badRequest(`${fields.nameOf(row.field as string)} cannot be set for ${target}`);
+      throw badRequest(`${fields.nameOf(optionSpec.field as string)} cannot be set for ${target}`);
     }
     return options;
   };

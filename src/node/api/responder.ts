@@ -5,10 +5,10 @@
 import { type Clock, type ErrorCode, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import {
   type Bus,
-  LargeResponses,
+  LargeResponsePacer,
   limitsWithBuffer,
   type MessageStatus,
-  minLargeBytes,
+  minLargeResponseBytes,
   type PublishOptions,
 } from '../../protocol/transport/index.js';
 import { announcementRoot, responseTooLargeAdvice } from '../../protocol/wire/index.js';
@@ -33,7 +33,7 @@ export type ResponderOptions = {
 };
 
 /** The first window for requests that take several round trips each. */
-const minCostlyRequests = 128;
+const costlyRequestMinWindow = 128;
 /** A leader reads only a few versions at a time, and drops a read that waits for half a second. */
 const maxSequenceGets = 32;
 
@@ -56,19 +56,19 @@ class RefusalCounts {
 
 export class Responder {
   /** For single-key requests and batches. */
-  readonly admission: AdmissionController;
+  readonly keyRequestAdmission: AdmissionController;
   /** A late renewal ends its lease, so renewals wait behind no other request. */
-  readonly renewals: AdmissionController;
-  readonly transactions: AdmissionController;
+  readonly renewalAdmission: AdmissionController;
+  readonly transactionAdmission: AdmissionController;
   /** For the JetStream requests that describe or manage streams and consumers. */
-  readonly streamCalls: AdmissionController;
-  readonly sequenceGets: AdmissionController;
+  readonly streamCallAdmission: AdmissionController;
+  readonly sequenceGetAdmission: AdmissionController;
   /** These requests are resent after a short silence, and must stay available while Raft shards are down. */
-  readonly leaderless: AdmissionController;
+  readonly leaderlessAdmission: AdmissionController;
   readonly queueBudget: QueueBudget;
   readonly lostWrites: LostWriteLog;
-  readonly refusals = new RefusalCounts();
-  private readonly largeResponses: LargeResponses;
+  readonly refusalCounts = new RefusalCounts();
+  private readonly largeResponses: LargeResponsePacer;
   private readonly reservedPrefixes: readonly string[];
 
   constructor(
@@ -83,37 +83,43 @@ export class Responder {
     }: ResponderOptions,
   ) {
     const smallBodyLimits = { ...limits, maxBytes: limits.maxBytes / 16 };
-    const costlyLimits = { ...limits, minRequests: minCostlyRequests, maxBytes: limits.maxBytes / 2 };
+    const costlyLimits = { ...limits, minRequests: costlyRequestMinWindow, maxBytes: limits.maxBytes / 2 };
     this.queueBudget = new QueueBudget(maxQueuedBytes);
-    this.admission = new AdmissionController(clock, 'requests', limits, this.queueBudget, isShardDown);
-    this.renewals = new AdmissionController(clock, 'renewals', smallBodyLimits, this.queueBudget, isShardDown);
-    this.transactions = new AdmissionController(clock, 'transactions', costlyLimits, this.queueBudget, isShardDown);
-    this.leaderless = new AdmissionController(clock, 'leaderless requests', costlyLimits, this.queueBudget);
-    this.streamCalls = new AdmissionController(
+    this.keyRequestAdmission = new AdmissionController(clock, 'requests', limits, this.queueBudget, isShardDown);
+    this.renewalAdmission = new AdmissionController(clock, 'renewals', smallBodyLimits, this.queueBudget, isShardDown);
+    this.transactionAdmission = new AdmissionController(
+      clock,
+      'transactions',
+      costlyLimits,
+      this.queueBudget,
+      isShardDown,
+    );
+    this.leaderlessAdmission = new AdmissionController(clock, 'leaderless requests', costlyLimits, this.queueBudget);
+    this.streamCallAdmission = new AdmissionController(
       clock,
       'stream requests',
-      { ...smallBodyLimits, minRequests: minCostlyRequests },
+      { ...smallBodyLimits, minRequests: costlyRequestMinWindow },
       this.queueBudget,
     );
-    this.sequenceGets = new AdmissionController(
+    this.sequenceGetAdmission = new AdmissionController(
       clock,
       'gets by sequence',
       { ...smallBodyLimits, maxRequests: maxSequenceGets },
       this.queueBudget,
     );
     this.lostWrites = new LostWriteLog(clock, logger);
-    this.largeResponses = new LargeResponses(bus, clock, undefined, limitsWithBuffer(limits.maxBytes));
+    this.largeResponses = new LargeResponsePacer(bus, clock, undefined, limitsWithBuffer(limits.maxBytes));
     this.reservedPrefixes = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }
 
   get counters(): Readonly<Record<string, number>> {
     const admissions = [
-      this.admission,
-      this.renewals,
-      this.transactions,
-      this.leaderless,
-      this.streamCalls,
-      this.sequenceGets,
+      this.keyRequestAdmission,
+      this.renewalAdmission,
+      this.transactionAdmission,
+      this.leaderlessAdmission,
+      this.streamCallAdmission,
+      this.sequenceGetAdmission,
     ];
     return {
       apiInflightRequests: admissions.reduce((sum, { load }) => sum + load, 0),
@@ -135,7 +141,7 @@ export class Responder {
 
   /** Whether a response of this size, headers included, may be passed to `sendSmall`. */
   canSendImmediately(bytes: number): boolean {
-    return bytes < minLargeBytes && bytes <= this.bus.maxPayloadBytes;
+    return bytes < minLargeResponseBytes && bytes <= this.bus.maxPayloadBytes;
   }
 
   sendSmall(replyTo: string, payload: Buffer, options: PublishOptions): void {
@@ -164,7 +170,7 @@ export class Responder {
       throw isRead ? error : withUnknownOutcome(error, 'the request was executed');
     }
     const options = status === undefined ? { headers } : { headers, status };
-    if (payload.length >= minLargeBytes) return this.sendQueued(replyTo, payload, options, isRead);
+    if (payload.length >= minLargeResponseBytes) return this.sendQueued(replyTo, payload, options, isRead);
     this.sendSmall(replyTo, payload, options);
     return undefined;
   }

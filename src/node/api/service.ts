@@ -27,16 +27,16 @@ import type { RingraftClient } from '../../client/core/index.js';
 import { waitsForLeader } from '../../client/routing/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
+  atMostOnceHeader,
   type ClusterMap,
   featureLevelOf,
   keyBatchHeader,
   nodeHeader,
-  onceHeader,
   type PassOffer,
   parseTraceParent,
   queueGroup,
 } from '../../protocol/wire/index.js';
-import { fixedReception, type Reception } from '../reception/index.js';
+import { alwaysSubscribedReception, type Reception } from '../reception/index.js';
 import type { Watches } from '../watch/index.js';
 import {
   type AdmissionController,
@@ -58,12 +58,12 @@ import { FastPathRequests } from './fast-path-requests.js';
 import { forbiddenReplyReason } from './lost-writes.js';
 import { isCountingFind } from './ranges/find.js';
 import {
-  formOf,
+  parseSubjectTarget,
   peekFields,
   prepareRequest,
   type SubjectTarget,
   statedTimeoutOf,
-  targetOf,
+  wireFormOf,
 } from './requests/request.js';
 import { Responder } from './responder.js';
 import { type EncodedResponse, errorResponse, errorText } from './responses/response.js';
@@ -107,7 +107,7 @@ export type Service = {
   readonly statistics: readonly EndpointStatistics[];
   /** Shared with the node's JetStream API. */
   readonly responder: Responder;
-  readonly rangeReads: Pick<RangeReadAdmission, 'counters'>;
+  readonly rangeReadAdmission: Pick<RangeReadAdmission, 'counters'>;
 };
 
 /** Starts serving at once. The caller owns the bus and the client, and closes them after `stop`. */
@@ -125,9 +125,9 @@ class KvService implements Service {
   private readonly nodeId: NodeId;
   private readonly tracer: Tracer | undefined;
   private readonly routes: readonly Route[];
-  private readonly counters: ReadonlyMap<string, EndpointCounter>;
+  private readonly endpointCounters: ReadonlyMap<string, EndpointCounter>;
   readonly responder: Responder;
-  readonly rangeReads: RangeReadAdmission;
+  readonly rangeReadAdmission: RangeReadAdmission;
   private readonly watchAdmission: WatchAdmission;
   private readonly longPollDeps: LongPollDeps;
   private readonly watches: ServiceOptions['watches'];
@@ -138,7 +138,7 @@ class KvService implements Service {
   private readonly keepsCallOrder: () => boolean;
   private readonly fastPath: FastPathRequests;
   private readonly subscriptions: BusSubscription[] = [];
-  private readonly newWriter = writerIdGenerator(() => this.bus.newInbox());
+  private readonly newWriterId = writerIdGenerator(() => this.bus.newInbox());
   /** Includes the requests that wait for admission. */
   private inFlight = 0;
   private stopPromise: Promise<void> | undefined;
@@ -149,7 +149,7 @@ class KvService implements Service {
     private readonly client: RingraftClient,
     options: ServiceOptions,
   ) {
-    const { prefix, cluster, version, nodeId, reception = fixedReception(bus) } = options;
+    const { prefix, cluster, version, nodeId, reception = alwaysSubscribedReception(bus) } = options;
     this.nodeId = nodeId;
     this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
@@ -163,10 +163,14 @@ class KvService implements Service {
       client,
       clock: this.clock,
       responder: this.responder,
-      settle: this.onSettled,
-      finish: (received, error) => this.finish(received, error),
+      sendOutcome: this.onSettled,
+      finish: (received, error) => this.recordRequestEnd(received, error),
     });
-    this.rangeReads = new RangeReadAdmission(this.clock, options.limits ?? defaultLimits, this.responder.queueBudget);
+    this.rangeReadAdmission = new RangeReadAdmission(
+      this.clock,
+      options.limits ?? defaultLimits,
+      this.responder.queueBudget,
+    );
     this.watchAdmission = new WatchAdmission(
       this.clock,
       options.longPollLimits ?? longPollLimits,
@@ -187,7 +191,7 @@ class KvService implements Service {
         counter: new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue),
       });
     });
-    this.counters = new Map(this.routes.map(({ endpoint, counter }) => [endpoint.name, counter]));
+    this.endpointCounters = new Map(this.routes.map(({ endpoint, counter }) => [endpoint.name, counter]));
     this.atMostOnce = new AtMostOnceRequests({
       bus,
       cluster,
@@ -215,10 +219,12 @@ class KvService implements Service {
 
   private subscribe(route: Route, prefix: string, reception: NonNullable<ServiceOptions['reception']>): void {
     const handle = (message: BusMessage): void =>
-      message.headers?.[onceHeader] === undefined ? this.receive(route, message) : this.atMostOnce.receive(message);
+      message.headers?.[atMostOnceHeader] === undefined
+        ? this.receive(route, message)
+        : this.atMostOnce.receive(message);
     const subjects = [
       route.counter.subject,
-      ...(route.endpoint.limitsKeys ? [`${prefix}.${route.endpoint.name}`] : []),
+      ...(route.endpoint.subjectLimitsKeys ? [`${prefix}.${route.endpoint.name}`] : []),
     ];
     const subjectsOfBucket = (bucket: string) => [route.subjectRoot + bucket, `${route.subjectRoot}${bucket}.>`];
     const reach = route.endpoint.readsRange || route.endpoint.isLongPoll ? 'every-node' : 'receiver';
@@ -238,9 +244,9 @@ class KvService implements Service {
       timeoutOf: (message) => statedTimeoutOf(binding, message),
       start: (message, ticket, waitedMs) => this.startRequest(binding, message, ticket, waitedMs),
       refuse: (message, error, waitedMs) => {
-        const target = targetOf(message.subject, binding.subjectRoot);
+        const target = parseSubjectTarget(message.subject, binding.subjectRoot);
         const received = this.toReceivedRequest(binding, target, message, this.clock.nowMs() - waitedMs);
-        this.finish(received, this.replyError(received, error));
+        this.recordRequestEnd(received, this.replyError(received, error));
       },
     };
   }
@@ -257,8 +263,8 @@ class KvService implements Service {
   private refuse(message: BusMessage, reason: string): void {
     const { replyTo, subject } = message;
     const route = this.routeFor(message);
-    if (route === undefined || !this.accepts(route, message)) return;
-    const form = formOf(route.endpoint, targetOf(subject, route.subjectRoot), message);
+    if (route === undefined || !this.mayExecute(route, message)) return;
+    const form = wireFormOf(route.endpoint, parseSubjectTarget(subject, route.subjectRoot), message);
     this.replyError({ subject, replyTo, form }, new RingraftError('BAD_REQUEST', reason));
   }
 
@@ -271,10 +277,10 @@ class KvService implements Service {
       client: this.client,
       clock: this.clock,
       maxPayloadBytes: this.bus.maxPayloadBytes,
-      newWriter: this.newWriter,
+      newWriterId: this.newWriterId,
       watches: this.watches,
       keepalives: this.keepalives,
-      rangeReads: this.rangeReads,
+      rangeReads: this.rangeReadAdmission,
       keepsCallOrder: this.keepsCallOrder,
       cancellations: this.cancellations,
       cancelKey,
@@ -293,14 +299,14 @@ class KvService implements Service {
 
   private receive(route: Route, message: BusMessage): void {
     if (route.endpoint.isNodeAddressed && message.headers?.[nodeHeader] !== undefined) return;
-    if (!this.accepts(route, message)) return;
+    if (!this.mayExecute(route, message)) return;
     this.inFlight++;
     // Admission comes before parsing, so that a refusal costs less than the work.
     this.admissionOf(route, message).submit(route, message);
   }
 
   /** Applies invariants 2 and 3. */
-  private accepts({ endpoint }: EndpointBinding, { subject, replyTo }: BusMessage): boolean {
+  private mayExecute({ endpoint }: EndpointBinding, { subject, replyTo }: BusMessage): boolean {
     if (replyTo === undefined) return !endpoint.isRead;
     if (this.responder.isReplyAllowed(replyTo)) return true;
     if (!endpoint.isRead) this.responder.lostWrites.record(subject, forbiddenReplyReason);
@@ -314,7 +320,7 @@ class KvService implements Service {
     startedMs: number,
   ): ReceivedApiRequest {
     const { subject, replyTo } = message;
-    const form = formOf(binding.endpoint, target, message);
+    const form = wireFormOf(binding.endpoint, target, message);
     const parent = this.tracer && parseTraceParent(message.headers?.traceparent);
     return { binding, replyTo, form, startedMs, subject, ...(parent && { trace: { parent, bucket: target.bucket } }) };
   }
@@ -324,7 +330,7 @@ class KvService implements Service {
     const startedMs = this.clock.nowMs() - waitedMs;
     if (this.fastPath.tryStart(binding, message, ticket, startedMs)) return;
     const { endpoint } = binding;
-    const target = targetOf(message.subject, binding.subjectRoot);
+    const target = parseSubjectTarget(message.subject, binding.subjectRoot);
     const received = this.toReceivedRequest(binding, target, message, startedMs);
     const { form } = received;
     let responsePromise: Promise<EncodedResponse>;
@@ -332,7 +338,7 @@ class KvService implements Service {
       const cancelKey = cancelKeyOf(message, binding.subjectRoot);
       const context = this.contextFor(received, cancelKey);
       const prepared = prepareRequest(endpoint, target, form, message, waitedMs);
-      ticket.grow(prepared.weight);
+      ticket.raiseWeight(prepared.weight);
       if ('wait' in prepared) {
         const request = new LongPollRequestState(this.longPollDeps, received, ticket, cancelKey);
         prepared.wait(context, request);
@@ -349,14 +355,14 @@ class KvService implements Service {
 
   private earlySender({ replyTo }: ReceivedApiRequest, ticket: AdmissionTicket): SendEarly {
     return ({ payload, headers }, weight) => {
-      ticket.shrink(weight);
+      ticket.lowerWeight(weight);
       if (replyTo !== undefined) this.responder.sendSmall(replyTo, payload, { headers });
     };
   }
 
   private readonly countOperation: RequestContext['countOperation'] = (endpoint, elapsedMs, error) => {
-    if (error !== undefined) this.responder.refusals.record(error.code);
-    if (endpoint !== undefined) this.counters.get(endpoint)?.count(elapsedMs, error && errorText(error));
+    if (error !== undefined) this.responder.refusalCounts.record(error.code);
+    if (endpoint !== undefined) this.endpointCounters.get(endpoint)?.count(elapsedMs, error && errorText(error));
   };
 
   private admissionOf(binding: EndpointBinding, message: BusMessage): AdmissionController {
@@ -364,11 +370,12 @@ class KvService implements Service {
     if (isLongPoll === true) return this.watchAdmission.admissionFor(binding, message);
     if (readsRange === true) {
       const isCount = name === 'count' || (name === 'find' && peekFields(binding, message, isCountingFind) === true);
-      return isCount ? this.rangeReads.counts : this.rangeReads.pages;
+      return isCount ? this.rangeReadAdmission.countAdmission : this.rangeReadAdmission.pageAdmission;
     }
-    if (name === 'txn' && message.headers?.[keyBatchHeader] === undefined) return this.responder.transactions;
-    if (this.leaderlessSubjects.isLeaderless(message.subject, binding.subjectRoot)) return this.responder.leaderless;
-    return name === 'renew' ? this.responder.renewals : this.responder.admission;
+    if (name === 'txn' && message.headers?.[keyBatchHeader] === undefined) return this.responder.transactionAdmission;
+    if (this.leaderlessSubjects.isLeaderless(message.subject, binding.subjectRoot))
+      return this.responder.leaderlessAdmission;
+    return name === 'renew' ? this.responder.renewalAdmission : this.responder.keyRequestAdmission;
   }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
@@ -396,11 +403,11 @@ class KvService implements Service {
     } catch (cause) {
       error = this.replyError(received, cause);
     }
-    this.finish(received, error);
+    this.recordRequestEnd(received, error);
   }
 
   /** `error` is the text of the request's error, if it failed. */
-  private finish({ binding, startedMs, trace }: ReceivedApiRequest, error: string | undefined): void {
+  private recordRequestEnd({ binding, startedMs, trace }: ReceivedApiRequest, error: string | undefined): void {
     const elapsedMs = this.clock.nowMs() - startedMs;
     binding.counter.count(elapsedMs, error);
     if (trace !== undefined) {
@@ -427,7 +434,7 @@ class KvService implements Service {
     cause: unknown,
   ): string {
     if (!isRingraftError(cause)) throw cause;
-    this.responder.refusals.record(cause.code);
+    this.responder.refusalCounts.record(cause.code);
     const { payload, headers, text } = errorResponse(form, cause);
     if (replyTo === undefined) this.responder.lostWrites.record(subject, text);
     else this.bus.publish('client', replyTo, payload, { headers });

@@ -28,8 +28,8 @@ import {
   SupersededError,
 } from '../multiraft/index.js';
 import { type BootstrapResult, decideBootstrap } from './bootstrap/bootstrap.js';
-import { admitMap } from './bootstrap/directory-marks.js';
-import { checkConfiguration } from './bootstrap/founding-map.js';
+import { markDirectoryForMap } from './bootstrap/directory-marks.js';
+import { checkConfigMatchesCluster } from './bootstrap/founding-map.js';
 import { joinCluster, type NodeAttributes } from './bootstrap/joining.js';
 import { FencedBus } from './fenced-bus.js';
 import { LoadReporter } from './load-reporter.js';
@@ -42,7 +42,7 @@ import {
   exclusionError,
   GenerationCheck,
   type GenerationDeps,
-  mayBeRecovered,
+  supportsForcedRecovery,
 } from './recovery/generations.js';
 import { RecoveryAgent } from './recovery/recovery-agent.js';
 import { clusterIdOrNone } from './strays/census.js';
@@ -102,13 +102,13 @@ export async function resolveStartupMap(
     replaces: options.replaces,
   };
   const { cluster, nodeId, origin } = options;
-  const firstStartPhase = await nodeMetadata.firstStart();
+  const firstStartPhase = await nodeMetadata.firstStartStage();
   const bytes = await nodeMetadata.savedMap();
   const storedMap = bytes && decodeSavedMap(bytes);
   checkNotReplaced(directoryLevel.clusterId ?? (storedMap && clusterIdOrNone(storedMap)), options);
   const savedMap =
     storedMap && (await waitWhileStray(deps, options, () => latestGenerationMap(deps, nodeId, storedMap)));
-  if (savedMap !== undefined) await admitMap(savedMap, directoryLevel, options);
+  if (savedMap !== undefined) await markDirectoryForMap(savedMap, directoryLevel, options);
   const join = async (attributes: NodeAttributes): Promise<BootstrapResult> => {
     const scope =
       directoryLevel.clusterId === undefined ? await chooseClusterToJoin(discoveryDeps, cluster) : undefined;
@@ -120,7 +120,7 @@ export async function resolveStartupMap(
       node: joiningNodeOf(options, attributes),
     });
     await nameClaim.acquire(map);
-    await admitMap(map, directoryLevel, options, () => nodeMetadata.saveMap(encodeSavedMap(map)));
+    await markDirectoryForMap(map, directoryLevel, options, () => nodeMetadata.saveMap(encodeSavedMap(map)));
     return { map, mayBootstrap: false };
   };
   // A node that is missing from its own saved map was decommissioned. Starting it to join makes it join anew.
@@ -130,12 +130,12 @@ export async function resolveStartupMap(
     return { map: savedMap, mayBootstrap: false };
   }
   if (savedMap !== undefined) {
-    checkConfiguration(origin.map, savedMap);
+    checkConfigMatchesCluster(origin.map, savedMap);
     await nameClaim.acquire(savedMap);
     return { map: savedMap, mayBootstrap: savedMap.epoch === 0 && firstStartPhase !== 'done' };
   }
   const bootstrap = await decideBootstrap({ ...discoveryDeps, nodeId, firstStartPhase, foundingMap: origin.map });
-  checkConfiguration(origin.map, bootstrap.map);
+  checkConfigMatchesCluster(origin.map, bootstrap.map);
   const { recovery, nodes } = bootstrap.map;
   if (recovery?.lost.includes(nodeId) === true && nodes.every(({ id }) => id !== nodeId)) {
     if (deps.hasData === true) throw exclusionError(nodeId, bootstrap.map, recovery.generation);
@@ -144,7 +144,9 @@ export async function resolveStartupMap(
   }
   await nameClaim.acquire(bootstrap.map);
   // Persist the decision, so that a later change of the configuration is detected.
-  await admitMap(bootstrap.map, directoryLevel, options, () => nodeMetadata.saveMap(encodeSavedMap(bootstrap.map)));
+  await markDirectoryForMap(bootstrap.map, directoryLevel, options, () =>
+    nodeMetadata.saveMap(encodeSavedMap(bootstrap.map)),
+  );
   return bootstrap;
 }
 
@@ -155,7 +157,9 @@ async function latestGenerationMap(
   savedMap: ClusterMap,
 ): Promise<ClusterMap> {
   if (savedMap.supersededBy !== undefined) throw exclusionError(nodeId, savedMap, savedMap.supersededBy);
-  const laterMap = mayBeRecovered(savedMap) ? await new GenerationCheck(deps).findLaterMap(savedMap) : undefined;
+  const laterMap = supportsForcedRecovery(savedMap)
+    ? await new GenerationCheck(deps).findLaterMap(savedMap)
+    : undefined;
   if (laterMap === undefined) return savedMap;
   await enterGeneration(nodeId, savedMap, laterMap, (map) => deps.nodeMetadata.saveMap(encodeSavedMap(map)));
   return laterMap;
@@ -190,7 +194,7 @@ export class ClusterNode {
     /** Reaches only this cluster, unlike `deps.bus`. */
     readonly bus: FencedBus,
     readonly host: Host,
-    readonly detector: FailureDetector,
+    readonly failureDetector: FailureDetector,
     private readonly recovery: RecoveryAgent,
   ) {
     const { clock, logger, directoryLevel, onFatal } = deps;
@@ -200,7 +204,7 @@ export class ClusterNode {
       { ...deps, map: () => host.localMap.current, isManager: () => host.systemShard.leaderTerm > 0 },
       options,
     );
-    const nodeWatch = createNodeWatch(detector, clock);
+    const nodeWatch = createNodeWatch(failureDetector, clock);
     const levels = { highestLevel, directoryLevel };
     this.manager = new ManagerServer({
       bus,
@@ -218,9 +222,9 @@ export class ClusterNode {
     this.loadReporter = new LoadReporter({
       clock,
       map: () => host.localMap.current,
-      takeWork: () => host.takeLoad(),
+      takeWorkload: () => host.takeWorkload(),
       takeLagMs: () => host.takeLagMs(),
-      program: () => host.processStats,
+      processStats: () => host.processStats,
       ledShards: () => new Set([...host.replicas()].filter(({ raft }) => raft.isLeader).map(({ shardId }) => shardId)),
       bytesOf: (shard) => bytesOf(deps, host.localMap.current, shard),
       send: (report) => this.sendToManager({ op: 'load', node: nodeId, ...report }),
@@ -238,54 +242,59 @@ export class ClusterNode {
     const { map, mayBootstrap } = bootstrap;
     const incarnation = await deps.nameClaim.beginIncarnation();
     const saveMap = async (newerMap: ClusterMap): Promise<void> => {
-      await admitMap(newerMap, directoryLevel, options, () => nodeMetadata.saveMap(encodeSavedMap(newerMap)));
+      await markDirectoryForMap(newerMap, directoryLevel, options, () =>
+        nodeMetadata.saveMap(encodeSavedMap(newerMap)),
+      );
     };
     const bus = new FencedBus(deps.bus, clock, map, directoryLevel.clusterId);
     const host = await Host.start(
       { ...deps, bus, localMap: new LocalMap(map, directoryLevel.clusterId), saveMap },
       { ...options, incarnation, canBootstrap: mayBootstrap },
     );
-    const detector = new FailureDetector({ bus, clock, random, logger }, { ...gossip, cluster, nodeId, incarnation });
+    const failureDetector = new FailureDetector(
+      { bus, clock, random, logger },
+      { ...gossip, cluster, nodeId, incarnation },
+    );
     const recovery = new RecoveryAgent({ ...deps, host, nodeId, incarnation, saveMap });
-    const node = new ClusterNode(deps, options, bus, host, detector, recovery);
+    const node = new ClusterNode(deps, options, bus, host, failureDetector, recovery);
     node.run();
     return node;
   }
 
   private run(): void {
-    const { host, detector, mapSubscriber, manager } = this;
-    host.onReports = (reports) => this.report(reports);
+    const { host, failureDetector, mapSubscriber, manager: managerServer } = this;
+    host.onReports = (reports) => this.sendShardReports(reports);
     host.onMap = (map) => this.onMap(map);
-    host.statusSources.push(manager, manager.backups, this.strayWatch);
+    host.statusSources.push(managerServer, managerServer.backupRecord, this.strayWatch);
     host.hasStrays = () => this.strayWatch.hasServingStrays;
-    detector.onMapEpoch((epoch, from) => mapSubscriber.onPeerEpoch(epoch, from));
-    detector.start(host.localMap.current.nodes.map(({ id }) => id));
+    failureDetector.onMapEpoch((epoch, from) => mapSubscriber.onPeerEpoch(epoch, from));
+    failureDetector.start(host.localMap.current.nodes.map(({ id }) => id));
     host.recovery = this.recovery;
     this.recovery.start();
     mapSubscriber.start();
-    manager.start();
+    managerServer.start();
     this.strayWatch.start();
-    host.setFullDiskLookup((node) => detector.member(node)?.metadata?.diskRoom === 'full');
+    host.setFullDiskLookup((node) => failureDetector.member(node)?.metadata?.diskRoom === 'full');
     this.gossipFreeSpaceChanges();
     void this.refreshMetadata();
   }
 
   private onMap(map: ClusterMap): void {
-    const { detector, options } = this;
+    const { failureDetector, options } = this;
     this.bus.onMap(map);
     const memberIds = new Set(map.nodes.map(({ id }) => id));
-    detector.expectMembers([...memberIds]);
-    for (const { nodeId } of detector.members())
-      if (!memberIds.has(nodeId) && nodeId !== options.nodeId) detector.removeMember(nodeId);
-    if (memberIds.has(options.nodeId)) this.onListed();
-    else this.onRemoved(map);
+    failureDetector.expectMembers([...memberIds]);
+    for (const { nodeId } of failureDetector.members())
+      if (!memberIds.has(nodeId) && nodeId !== options.nodeId) failureDetector.removeMember(nodeId);
+    if (memberIds.has(options.nodeId)) this.onListedInMap();
+    else this.onRemovedFromMap(map);
     this.deps.nameClaim.onMap(map);
     this.mapSubscriber.onMap();
     this.gossipMetadata();
   }
 
   /** If a removed node is listed again, a new node has joined under its name. This one must not take its replicas. */
-  private onListed(): void {
+  private onListedInMap(): void {
     if (this.membership === 'removed') {
       this.host.freeze();
       this.deps.onFatal(new SupersededError(this.options.nodeId, 'a new node that has joined under its name'));
@@ -296,14 +305,14 @@ export class ClusterNode {
    * A node that is removed while running stays out. One that was removed while down joins again, if it was started to
    * join.
    */
-  private onRemoved({ epoch }: ClusterMap): void {
+  private onRemovedFromMap({ epoch }: ClusterMap): void {
     const { logger, nameClaim, restart, onFatal } = this.deps;
     logger.warn(
       { epoch },
       'this node has been removed from the cluster: stop it, or start it with --join to add it again',
     );
     const shouldRejoin =
-      this.options.origin.type === 'join' && this.membership === 'unknown' && !this.mapSubscriber.isConfirmed;
+      this.options.origin.type === 'join' && this.membership === 'unknown' && !this.mapSubscriber.hasMapFromManager;
     this.membership = 'removed';
     nameClaim.release();
     // The next start joins, with an incarnation that gossip has not forgotten.
@@ -313,7 +322,7 @@ export class ClusterNode {
   /** The peers ignore the gossip of a removed node. If it has missed its removal, they merely seem dead to it. */
   private checkForMissedRemoval(): void {
     const { nodes, epoch } = this.host.localMap.current;
-    const deadNodes = nodes.filter(({ id }) => this.detector.member(id)?.state === 'dead');
+    const deadNodes = nodes.filter(({ id }) => this.failureDetector.member(id)?.state === 'dead');
     if (this.membership === 'removed' || 2 * deadNodes.length < nodes.length) return;
     const peer = deadNodes[randomBetween(this.deps.random, 0, deadNodes.length - 1)];
     if (peer !== undefined) this.mapSubscriber.onPeerEpoch(epoch + 1, peer.id);
@@ -328,11 +337,11 @@ export class ClusterNode {
     return true;
   }
 
-  private report(shards: readonly ShardReport[]): void {
+  private sendShardReports(shards: readonly ShardReport[]): void {
     if (this.sendToManager({ op: 'report', node: this.options.nodeId, shards }) || shards.length < 2) return;
     const middle = shards.length >> 1;
-    this.report(shards.slice(0, middle));
-    this.report(shards.slice(middle));
+    this.sendShardReports(shards.slice(0, middle));
+    this.sendShardReports(shards.slice(middle));
   }
 
   private gossipMetadata(): void {
@@ -342,8 +351,8 @@ export class ClusterNode {
     const groups = [...host.replicas()];
     const diskRoom = this.deps.diskSpace?.state;
     const diskSpareBytes = this.deps.diskSpace?.spareBytes;
-    const differingShards = groups.filter(({ difference }) => difference !== undefined).length;
-    this.detector.setMetadata({
+    const differingShards = groups.filter(({ digestDifference }) => digestDifference !== undefined).length;
+    this.failureDetector.setMetadata({
       version: options.version,
       zone: ownNode?.zone ?? '',
       weight: ownNode?.weight ?? 0,
@@ -388,13 +397,13 @@ export class ClusterNode {
     this.stopped = true;
     this.recovery.stop();
     this.strayWatch.stop();
-    this.detector.leave();
+    this.failureDetector.announceLeave();
     this.metadataTimer?.cancel();
     const reporterStopped = this.loadReporter.stop();
     await this.host.stop();
     this.manager.stop();
     this.mapSubscriber.stop();
-    this.detector.stop();
+    this.failureDetector.stop();
     this.bus.stop();
     await reporterStopped;
   }
@@ -414,10 +423,10 @@ async function bytesOf(
   return totalBytes;
 }
 
-function createNodeWatch(detector: FailureDetector, clock: Clock): NodeWatch {
+function createNodeWatch(failureDetector: FailureDetector, clock: Clock): NodeWatch {
   return {
     livenessOf(node: NodeId): NodeLiveness {
-      const member = detector.member(node);
+      const member = failureDetector.member(node);
       if (member === undefined) return { state: 'unknown', durationMs: 0, lastHeardAgoMs: null, metadata: undefined };
       const nowMs = clock.nowMs();
       const { state, sinceMs, lastSeenMs, metadata } = member;

@@ -31,7 +31,7 @@ const pollMs = 2000;
 /** The polling interval otherwise, which only serves to detect nodes that restarted with an older version. */
 const idlePollMs = 15_000;
 
-export type FeatureLevelsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
+export type FeatureLevelUpgraderDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   /** The highest level that this node supports. */
   readonly highestLevel: number;
   readonly map: () => ClusterMap;
@@ -42,7 +42,7 @@ export type FeatureLevelsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
 /** The cap on the feature level that the cluster setting `level` imposes, or undefined if there is none. */
 const levelCapOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
 
-export class FeatureLevels {
+export class FeatureLevelUpgrader {
   private readonly inbox: string;
   private readonly subscription: BusSubscription;
   private timer: Timer | undefined;
@@ -56,9 +56,9 @@ export class FeatureLevels {
   private targetLevel = firstFeatureLevel;
   /** In the previous round, all nodes had marked their directories for `targetLevel`. */
   private wasPrepared = false;
-  private confirmed: { readonly level: number; readonly nodes: ReadonlySet<NodeId> } | undefined;
+  private confirmedRaise: { readonly level: number; readonly nodes: ReadonlySet<NodeId> } | undefined;
 
-  constructor(private readonly deps: FeatureLevelsDeps) {
+  constructor(private readonly deps: FeatureLevelUpgraderDeps) {
     const { bus } = deps;
     this.inbox = bus.newInbox();
     this.subscription = bus.subscribe('client', `${this.inbox}.*.*`, (message) => this.onResponse(message));
@@ -79,7 +79,7 @@ export class FeatureLevels {
     const map = this.deps.map();
     this.timer?.cancel();
     this.round++;
-    this.confirmed = undefined;
+    this.confirmedRaise = undefined;
     this.responses = new Map();
     this.queriedNodes = map.nodes.map(({ id }) => id);
     const isPreparing = this.targetLevel > featureLevelOf(map);
@@ -90,10 +90,10 @@ export class FeatureLevels {
         replyTo: `${this.inbox}.${this.round}.${node}`,
       });
     }
-    this.timer = clock.after(this.mayRise(map) ? pollMs : idlePollMs, () => this.onRoundTimeout());
+    this.timer = clock.after(this.mayLevelRise(map) ? pollMs : idlePollMs, () => this.onRoundTimeout());
   }
 
-  private mayRise(map: ClusterMap): boolean {
+  private mayLevelRise(map: ClusterMap): boolean {
     return Math.min(this.deps.highestLevel, levelCapOf(map) ?? Number.POSITIVE_INFINITY) > featureLevelOf(map);
   }
 
@@ -122,7 +122,7 @@ export class FeatureLevels {
     this.wasPrepared = isPrepared && !isNewTarget;
     if (targetLevel <= featureLevelOf(map)) return;
     if (isPrepared && wasPrepared) {
-      this.confirmed = { level: targetLevel, nodes: new Set(this.queriedNodes) };
+      this.confirmedRaise = { level: targetLevel, nodes: new Set(this.queriedNodes) };
       this.deps.onReadyToRaise();
     } else if (isNewTarget || isPrepared) this.startRound();
   }
@@ -136,16 +136,18 @@ export class FeatureLevels {
 
   /** Returns the change that raises the level, if that is known to be safe for this map. */
   draftRaise(map: ClusterMap): ChangeDraft | undefined {
-    const { level, nodes } = this.confirmed ?? { level: firstFeatureLevel, nodes: new Set() };
+    const { level, nodes } = this.confirmedRaise ?? { level: firstFeatureLevel, nodes: new Set() };
     if (level <= featureLevelOf(map)) return undefined;
     if (level > (levelCapOf(map) ?? level) || !map.nodes.every(({ id }) => nodes.has(id))) return undefined;
     return { kind: 'levelRaised', summary: `feature level ${level}: every node supports it`, level };
   }
 
   /** Whether no known obstacle remains, so that the level is about to reach the highest one. */
-  isRising(map: ClusterMap): boolean {
+  isLevelRising(map: ClusterMap): boolean {
     const { highestLevel } = this.deps;
-    return this.mayRise(map) && [...this.lastResponses.values()].every((node) => (node?.level ?? 0) >= highestLevel);
+    return (
+      this.mayLevelRise(map) && [...this.lastResponses.values()].every((node) => (node?.level ?? 0) >= highestLevel)
+    );
   }
 
   view(map: ClusterMap): LevelView {

@@ -21,12 +21,12 @@ import { trafficOf } from '../../protocol/transport/index.js';
 import { type ClusterMap, clusterIdOf, scopedSubject, usesScopedSubjects } from '../../protocol/wire/index.js';
 
 /** How long plain messages are still accepted, because the peers switch a moment later. */
-const overlapMs = 2000;
+const plainSubjectGraceMs = 2000;
 const maxCachedSubjects = 4096;
 /** The kinds of subjects that clients use too. */
-const clientKinds: ReadonlySet<string> = new Set(['map', 'manager', 'admin', 'node', 'scan']);
+const clientSubjectKinds: ReadonlySet<string> = new Set(['map', 'manager', 'admin', 'node', 'scan']);
 /** The client subjects on which some requests are reserved for nodes. */
-const mixedKinds: ReadonlySet<string> = new Set(['manager', 'admin']);
+const partlyNodeOnlyKinds: ReadonlySet<string> = new Set(['manager', 'admin']);
 
 type FencedSubscription = {
   readonly lane: Lane;
@@ -41,7 +41,7 @@ type FencedSubscription = {
 export class FencedBus implements Bus {
   readonly publishPieces?: NonNullable<Bus['publishPieces']>;
   private readonly subjectPrefix: string;
-  private readonly listeners = new Set<FencedSubscription>();
+  private readonly subscriptions = new Set<FencedSubscription>();
   private readonly scopedSubjects = new Map<string, string>();
   private state: 'open' | 'overlapping' | 'closed';
   private overlapTimer: Timer | undefined;
@@ -57,28 +57,28 @@ export class FencedBus implements Bus {
     this.state = usesScopedSubjects(map) ? 'closed' : 'open';
     if (bus.publishPieces === undefined) return;
     this.publishPieces = (lane, subject, chunks, replyTo) =>
-      bus.publishPieces?.(lane, this.route(subject), chunks, replyTo);
+      bus.publishPieces?.(lane, this.outgoingSubjectOf(subject), chunks, replyTo);
   }
 
   onMap(map: ClusterMap): void {
     if (this.clusterId === undefined) {
       this.clusterId = clusterIdOf(map);
-      for (const listener of this.listeners) this.listenScoped(listener);
+      for (const listener of this.subscriptions) this.listenScoped(listener);
     }
-    if (usesScopedSubjects(map)) this.switchOver();
+    if (usesScopedSubjects(map)) this.switchToScopedSubjects();
   }
 
   stop(): void {
     this.overlapTimer?.cancel();
   }
 
-  private switchOver(): void {
+  private switchToScopedSubjects(): void {
     if (this.state !== 'open') return;
     this.state = 'overlapping';
-    this.overlapTimer = this.clock.after(overlapMs, () => {
+    this.overlapTimer = this.clock.after(plainSubjectGraceMs, () => {
       this.state = 'closed';
-      for (const listener of this.listeners) {
-        if (clientKinds.has(listener.kind)) continue;
+      for (const listener of this.subscriptions) {
+        if (clientSubjectKinds.has(listener.kind)) continue;
         listener.plainSubscription?.unsubscribe();
         listener.plainSubscription = undefined;
       }
@@ -86,7 +86,7 @@ export class FencedBus implements Bus {
   }
 
   /** The subject on which a message for `subject` is sent. */
-  route(subject: string): string {
+  outgoingSubjectOf(subject: string): string {
     if (this.state === 'open' || this.clusterId === undefined || !subject.startsWith(this.subjectPrefix))
       return subject;
     let scoped = this.scopedSubjects.get(subject);
@@ -99,7 +99,7 @@ export class FencedBus implements Bus {
   }
 
   publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
-    this.bus.publish(lane, this.route(subject), payload, options);
+    this.bus.publish(lane, this.outgoingSubjectOf(subject), payload, options);
   }
 
   subscribe(
@@ -110,7 +110,7 @@ export class FencedBus implements Bus {
   ): BusSubscription {
     if (!subject.startsWith(this.subjectPrefix)) return this.bus.subscribe(lane, subject, handler, options);
     const listener: FencedSubscription = { lane, subject, kind: subject.split('.')[2] as string, handler, options };
-    this.listeners.add(listener);
+    this.subscriptions.add(listener);
     this.listenScoped(listener);
     this.listenPlain(listener);
     return {
@@ -118,40 +118,40 @@ export class FencedBus implements Bus {
         return listener.scopedSubscription?.refusal ?? listener.plainSubscription?.refusal;
       },
       unsubscribe: () => {
-        this.listeners.delete(listener);
+        this.subscriptions.delete(listener);
         listener.plainSubscription?.unsubscribe();
         listener.scopedSubscription?.unsubscribe();
       },
       drain: async () => {
-        this.listeners.delete(listener);
+        this.subscriptions.delete(listener);
         await Promise.all([listener.plainSubscription?.drain(), listener.scopedSubscription?.drain()]);
       },
     };
   }
 
   private listenPlain(listener: FencedSubscription): void {
-    const { lane, subject, kind, handler, options } = listener;
-    if (this.state === 'closed' && !clientKinds.has(kind)) return;
+    const { lane, subject, kind: subjectKind, handler, options } = listener;
+    if (this.state === 'closed' && !clientSubjectKinds.has(subjectKind)) return;
     const markingHandler = (message: BusMessage): void =>
       handler(this.state === 'closed' ? { ...message, isFromOutside: true } : message);
     listener.plainSubscription = this.bus.subscribe(
       lane,
       subject,
-      mixedKinds.has(kind) ? markingHandler : handler,
+      partlyNodeOnlyKinds.has(subjectKind) ? markingHandler : handler,
       options,
     );
   }
 
   private listenScoped(listener: FencedSubscription): void {
-    const { lane, subject, kind, handler, options } = listener;
+    const { lane, subject, kind: subjectKind, handler, options } = listener;
     if (this.clusterId === undefined) return;
     const scope = `@${this.clusterId}`;
     // A client proves nothing: its map may be from before a rollback of the whole cluster.
-    const isFromPeer = !clientKinds.has(kind);
+    const isFromPeer = !clientSubjectKinds.has(subjectKind);
     // A wildcard's handler identifies a transfer by its subject, which must not change in the middle of it.
     const isWildcard = subject.endsWith('*');
     const receive = (message: BusMessage): void => {
-      if (isFromPeer) this.switchOver();
+      if (isFromPeer) this.switchToScopedSubjects();
       handler(isWildcard ? { ...message, subject: message.subject.replace(scope, '') } : message);
     };
     listener.scopedSubscription = this.bus.subscribe(lane, scopedSubject(subject, this.clusterId), receive, options);

@@ -11,7 +11,7 @@ import {
   featureLevelOf,
   type LoadReport,
   type MapShard,
-  minReportedPerSecond,
+  minReportedOpsPerSecond,
   minReportedProcessorShare,
   type ShardSize,
 } from '../../protocol/wire/index.js';
@@ -27,9 +27,9 @@ const maxSizeQueries = 64;
 export type LoadReporterDeps = {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly map: () => ClusterMap;
-  readonly takeWork: () => NodeWorkload;
+  readonly takeWorkload: () => NodeWorkload;
   readonly takeLagMs: () => number;
-  readonly program: () => Pick<ProcessStats, 'processorMs' | 'eventLoopMs' | 'machine'>;
+  readonly processStats: () => Pick<ProcessStats, 'processorMs' | 'eventLoopMs' | 'machine'>;
   readonly ledShards: () => ReadonlySet<ShardId>;
   /** Resolves with undefined if the engine cannot estimate the size. */
   readonly bytesOf: (shard: MapShard) => Promise<number | undefined>;
@@ -38,7 +38,7 @@ export type LoadReporterDeps = {
 };
 
 const isBusy = ({ periodMs, operations, processorMs }: LoadReport): boolean =>
-  operations >= (minReportedPerSecond * periodMs) / 1000 || processorMs >= minReportedProcessorShare * periodMs;
+  operations >= (minReportedOpsPerSecond * periodMs) / 1000 || processorMs >= minReportedProcessorShare * periodMs;
 
 export class LoadReporter {
   private periodStartMs: number;
@@ -49,13 +49,13 @@ export class LoadReporter {
   private measuredEpoch = 0;
   /** Sizes that are measured but not yet reported. */
   private sizes: ShardSize[] = [];
-  private measuredShards = 0;
+  private nextShardCursor = 0;
   private pendingMeasurement: Promise<void> | undefined;
   private stopped = false;
 
   constructor(private readonly deps: LoadReporterDeps) {
     this.periodStartMs = deps.clock.nowMs();
-    const { processorMs = 0, eventLoopMs = 0 } = deps.program();
+    const { processorMs = 0, eventLoopMs = 0 } = deps.processStats();
     this.processorMs = processorMs;
     this.eventLoopMs = eventLoopMs;
   }
@@ -92,14 +92,14 @@ export class LoadReporter {
   }
 
   private buildReport(nowMs: number): LoadReport {
-    const { processorMs = 0, eventLoopMs = 0, machine } = this.deps.program();
+    const { processorMs = 0, eventLoopMs = 0, machine } = this.deps.processStats();
     const lagMs = Math.round(this.deps.takeLagMs());
     const hasMachine = machine !== undefined && supports(featureLevelOf(this.deps.map()), 'packedLeaders');
     const report = {
       periodMs: Math.round(nowMs - this.periodStartMs),
       processorMs: Math.round(processorMs - this.processorMs),
       ...(hasMachine && { eventLoopMs: Math.max(0, Math.round(eventLoopMs - this.eventLoopMs)), lagMs, machine }),
-      ...this.deps.takeWork(),
+      ...this.deps.takeWorkload(),
       sizes: this.sizes,
     };
     this.periodStartMs = nowMs;
@@ -123,7 +123,7 @@ export class LoadReporter {
     const ledShards = map.shards.filter(({ id }) => ledIds.has(id));
     const count = Math.min(ledShards.length, Math.ceil(maxSizeQueries / Math.max(1, map.buckets.length)));
     for (let measuredCount = 0; measuredCount < count && !this.stopped; measuredCount++) {
-      const shard = ledShards[this.measuredShards++ % ledShards.length] as MapShard;
+      const shard = ledShards[this.nextShardCursor++ % ledShards.length] as MapShard;
       // Sizes are optional, so ignore errors. Damaged data is reported by the reads that need it.
       const bytes = await this.deps.bytesOf(shard).catch(() => undefined);
       const { id: shardId, arcStart, arcEnd } = shard;

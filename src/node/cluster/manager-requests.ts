@@ -9,11 +9,11 @@ import {
   bucketSettingList,
   type FieldCheck,
   hasSettingType,
-  isCount,
-  isFlag,
+  isBoolean,
+  isNonNegativeInteger,
   isNumber,
   isObject,
-  isPositive,
+  isPositiveInteger,
   isShardId,
   isText,
   listOf,
@@ -28,27 +28,29 @@ import {
   type ValueCheck,
 } from '../../protocol/wire/index.js';
 
-const phases: readonly unknown[] = ['waiting', 'copying', 'swapping', 'settled'] satisfies ShardReport['phase'][];
+const movePhases: readonly unknown[] = ['waiting', 'copying', 'swapping', 'settled'] satisfies ShardReport['phase'][];
 
 const isReport: ValueCheck = (value) =>
   isObject(value) &&
   isShardId(value.shardId) &&
-  isCount(value.epoch) &&
-  isCount(value.term) &&
-  phases.includes(value.phase) &&
+  isNonNegativeInteger(value.epoch) &&
+  isNonNegativeInteger(value.term) &&
+  movePhases.includes(value.phase) &&
   listOf(isText)(value.missing) &&
-  isCount(value.matchIndex) &&
-  isCount(value.lastIndex);
+  isNonNegativeInteger(value.matchIndex) &&
+  isNonNegativeInteger(value.lastIndex);
 
 const isShardWork: ValueCheck = (value) =>
   isObject(value) &&
   isShardId(value.shardId) &&
-  [value.reads, value.writes, value.hottestPosition, value.hottestOperations].every(isCount);
+  [value.reads, value.writes, value.hottestPosition, value.hottestOperations].every(isNonNegativeInteger);
 
 const isShardSize: ValueCheck = (value) =>
-  isObject(value) && isShardId(value.shardId) && [value.arcStart, value.arcEnd, value.bytes].every(isCount);
+  isObject(value) &&
+  isShardId(value.shardId) &&
+  [value.arcStart, value.arcEnd, value.bytes].every(isNonNegativeInteger);
 
-const isMachine: ValueCheck = (value) => isObject(value) && isText(value.hostname) && isPositive(value.cores);
+const isMachine: ValueCheck = (value) => isObject(value) && isText(value.hostname) && isPositiveInteger(value.cores);
 
 const isJoiningNode: ValueCheck = (value) =>
   isObject(value) &&
@@ -56,9 +58,9 @@ const isJoiningNode: ValueCheck = (value) =>
   isText(value.zone) &&
   isNumber(value.weight) &&
   [value.host, value.region].every((name) => name === undefined || isText(name)) &&
-  (value.level === undefined || isPositive(value.level));
+  (value.level === undefined || isPositiveInteger(value.level));
 
-const isMirroring: ValueCheck = (value) => isObject(value) && isText(value.from) && isText(value.bucket);
+const isMirrorSource: ValueCheck = (value) => isObject(value) && isText(value.from) && isText(value.bucket);
 
 const node = required('the name of a node', isText);
 const shard = required('the number of a shard', isShardId);
@@ -81,21 +83,24 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   releaseLocks: {},
   load: {
     node,
-    periodMs: required('milliseconds above 0', isPositive),
-    operations: required('a whole number', isCount),
-    processorMs: required('milliseconds', isCount),
-    eventLoopMs: optional('milliseconds', isCount),
-    lagMs: optional('milliseconds', isCount),
+    periodMs: required('milliseconds above 0', isPositiveInteger),
+    operations: required('a whole number', isNonNegativeInteger),
+    processorMs: required('milliseconds', isNonNegativeInteger),
+    eventLoopMs: optional('milliseconds', isNonNegativeInteger),
+    lagMs: optional('milliseconds', isNonNegativeInteger),
     machine: optional('an object with hostname and cores', isMachine),
     shards: required('a list of shard loads', listOf(isShardWork)),
     sizes: required('a list of shard sizes', listOf(isShardSize)),
   },
   map: {},
-  history: { limit: required('a whole number above 0', isPositive), before: optional('an epoch', isCount) },
+  history: {
+    limit: required('a whole number above 0', isPositiveInteger),
+    before: optional('an epoch', isNonNegativeInteger),
+  },
   join: { node: required('an object with id, zone and weight', isJoiningNode) },
   drain: { node },
   recommission: { node },
-  decommission: { node, force: optional('true or false', isFlag) },
+  decommission: { node, force: optional('true or false', isBoolean) },
   setNode: {
     node,
     zone: optional('a text', isText),
@@ -105,28 +110,31 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   },
   move: { shard, from: node, to: node },
   cancelMove: { shard },
-  split: { shard, at: required('a position on the ring', isCount) },
+  split: { shard, at: required('a position on the ring', isNonNegativeInteger) },
   settings: { set: required('an object of settings', isObject) },
   createBucket: {
     name: bucketName,
     ...bucketSettings,
-    ringTag: optional('the ring tag of a bucket', (tag) => isCount(tag) && (tag as number) <= maxLifetimeBuckets),
-    mirror: optional('an object with from and bucket', isMirroring),
+    ringTag: optional(
+      'the ring tag of a bucket',
+      (tag) => isNonNegativeInteger(tag) && (tag as number) <= maxLifetimeBuckets,
+    ),
+    mirror: optional('an object with from and bucket', isMirrorSource),
   },
   configureBucket: {
     name: bucketName,
     ...bucketSettings,
-    mirror: optional('an object with from and bucket, or null', (value) => value === null || isMirroring(value)),
+    mirror: optional('an object with from and bucket, or null', (value) => value === null || isMirrorSource(value)),
   },
-  renameBucket: { name: bucketName, to: bucketName, replace: optional('true or false', isFlag) },
-  renewMirror: { name: bucketName, id: required('the id of a bucket', isCount) },
-  renewBuckets: { ids: required('a list of bucket ids', listOf(isCount)) },
+  renameBucket: { name: bucketName, to: bucketName, replace: optional('true or false', isBoolean) },
+  renewMirror: { name: bucketName, id: required('the id of a bucket', isNonNegativeInteger) },
+  renewBuckets: { ids: required('a list of bucket ids', listOf(isNonNegativeInteger)) },
   removeBucket: { name: bucketName },
   createIndex: {
     name: bucketName,
     index: indexName,
     on: required('the field to index, such as $.email', isText),
-    unique: optional('true or false', isFlag),
+    unique: optional('true or false', isBoolean),
   },
   setUnique: { name: bucketName, index: indexName, unique: oneOf(['checking', 'kept', 'none']) },
   dropIndex: { name: bucketName, index: indexName },
@@ -136,7 +144,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
       `a string of at most ${maxBackupLocationLength} characters`,
       (value) => typeof value === 'string' && value.length <= maxBackupLocationLength,
     ),
-    ageMs: required('milliseconds', isCount),
+    ageMs: required('milliseconds', isNonNegativeInteger),
   },
 };
 
@@ -146,7 +154,7 @@ const orderId = optional(
   (value) => typeof value === 'string' && value.length > 0 && value.length <= maxCommandIdLength,
 );
 
-const operationsWithIds: OperationChecks = Object.fromEntries(
+const requestChecksWithIds: OperationChecks = Object.fromEntries(
   Object.entries<OperationChecks[string]>(operations).map(([op, checks]) => [
     op,
     acceptsOrderId(op) ? { ...checks, orderId } : checks,
@@ -162,7 +170,7 @@ export function parseManagerRequest(payload: Buffer): ReceivedRequest {
   const { orderId: id, ...request } = parseRequest(
     payload,
     'a request to the manager',
-    operationsWithIds,
+    requestChecksWithIds,
     isAdminCommand,
   );
   return { request: request as unknown as ManagerRequest, orderId: id as string | undefined };

@@ -41,7 +41,7 @@ import { awaitAllFounders } from './bootstrap/bootstrap.js';
 import * as adminCommands from './commands/admin-commands.js';
 import * as bucketCommands from './commands/bucket-commands.js';
 import * as indexCommands from './commands/index-commands.js';
-import { FeatureLevels } from './feature-levels.js';
+import { FeatureLevelUpgrader } from './feature-levels.js';
 import { Manager } from './manager.js';
 import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
 import type { ChangeDraft } from './map/map-keeper.js';
@@ -88,19 +88,23 @@ type BucketOp =
   | 'dropIndex';
 
 /** Returns undefined if the command changes nothing in this map. */
-type DraftOfMap = (map: ClusterMap) => ChangeDraft | undefined;
+type MapChangeDrafter = (map: ClusterMap) => ChangeDraft | undefined;
 
 /** A command that is refused or changes nothing does not remove the shard from the manager's rebalancing plan. */
-function overridePlan(manager: Manager, shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined {
-  if (draft !== undefined) manager.moveQueue.dropShard(manager.map, shard as ShardId);
+function dropFromPlanIfChanged(
+  manager: Manager,
+  shard: number,
+  draft: ChangeDraft | undefined,
+): ChangeDraft | undefined {
+  if (draft !== undefined) manager.moveQueue.dropShardFromPlan(manager.map, shard as ShardId);
   return draft;
 }
 
 export class ManagerServer {
-  readonly backups: BackupRecord;
+  readonly backupRecord: BackupRecord;
   private readonly statusRequests: StatusRequests;
   private manager: Manager | undefined;
-  private featureLevels: FeatureLevels | undefined;
+  private featureLevels: FeatureLevelUpgrader | undefined;
   /** The term in which the manager is running or starting, or 0 if it is neither. */
   private term = 0;
   private subscription: BusSubscription | undefined;
@@ -108,15 +112,15 @@ export class ManagerServer {
   private stopped = false;
 
   constructor(private readonly deps: ManagerServerDeps) {
-    this.backups = new BackupRecord(deps);
+    this.backupRecord = new BackupRecord(deps);
     this.statusRequests = new StatusRequests(deps, (status) => this.manager?.moveWatch.recordStatus(status));
   }
 
   start(): void {
     const poll = (): void => {
       this.syncWithLeadership();
-      this.manager?.checkLeadingNode();
-      void this.backups.refresh();
+      this.manager?.wakeIfLeadingNodeFailed();
+      void this.backupRecord.refresh();
       if (!this.stopped) this.timer = this.deps.clock.after(pollIntervalMs, poll);
     };
     poll();
@@ -176,7 +180,7 @@ export class ManagerServer {
       this.subscription = bus.subscribe('client', managerSubject(cluster), (message) => this.receive(message));
       logger.info({ term, epoch: manager.map.epoch }, 'became cluster manager');
       this.adoptMap(manager.map);
-      this.featureLevels = new FeatureLevels({
+      this.featureLevels = new FeatureLevelUpgrader({
         bus,
         clock,
         highestLevel,
@@ -205,7 +209,7 @@ export class ManagerServer {
   private async raiseLevel(manager: Manager): Promise<void> {
     try {
       const hadId = clusterIdOf(manager.map) !== undefined;
-      await manager.keeper.change((map) => this.featureLevels?.draftRaise(map));
+      await manager.mapKeeper.change((map) => this.featureLevels?.draftRaise(map));
       // The next level may have waited only for the id.
       if (!hadId && clusterIdOf(manager.map) !== undefined) this.featureLevels?.startRound();
     } catch (error) {
@@ -246,10 +250,10 @@ export class ManagerServer {
     // A node that misses a change fetches the whole map.
     if (payload.length > bus.maxPayloadBytes && !supports(featureLevelOf(map), 'largeMaps')) return;
     // Programs subscribe to the plain subject. So does a stray of release 0.3, which would apply the change to its data.
-    const copyBus = usesScopedSubjects(map) && !host.hasStrays() ? plainBus : undefined;
+    const plainSubjectBus = usesScopedSubjects(map) && !host.hasStrays() ? plainBus : undefined;
     for (const chunk of splitIntoParts(payload, bus.maxPayloadBytes, {})) {
       bus.publish('client', mapChangeSubject(cluster), chunk);
-      copyBus?.publish('client', mapChangeSubject(cluster), chunk);
+      plainSubjectBus?.publish('client', mapChangeSubject(cluster), chunk);
     }
   }
 
@@ -317,19 +321,20 @@ export class ManagerServer {
     if (feature === undefined) return;
     const { clock } = this.deps;
     const untilMs = clock.nowMs() + maxLevelWaitMs;
-    const isLevelRising = (): boolean => clock.nowMs() < untilMs && this.featureLevels?.isRising(manager.map) === true;
+    const isLevelRising = (): boolean =>
+      clock.nowMs() < untilMs && this.featureLevels?.isLevelRising(manager.map) === true;
     while (!supports(featureLevelOf(manager.map), feature) && isLevelRising()) await pause(clock, pollIntervalMs);
   }
 
   /** Throws TOO_LARGE if the change would make the map too large. */
   private checkMapSize(map: ClusterMap, draft: ChangeDraft | undefined): ChangeDraft | undefined {
-    const overflow = validateMapSize(map, draft, this.deps.bus.maxPayloadBytes);
-    if (overflow !== undefined) throw overflow;
+    const mapSizeError = validateMapSize(map, draft, this.deps.bus.maxPayloadBytes);
+    if (mapSizeError !== undefined) throw mapSizeError;
     return draft;
   }
 
-  private async changeMap(manager: Manager, draft: DraftOfMap): Promise<ManagerAnswer> {
-    const epoch = await manager.keeper.change((map) => this.checkMapSize(map, draft(map)));
+  private async changeMap(manager: Manager, draft: MapChangeDrafter): Promise<ManagerAnswer> {
+    const epoch = await manager.mapKeeper.change((map) => this.checkMapSize(map, draft(map)));
     manager.wake();
     return { done: true, epoch };
   }
@@ -339,14 +344,14 @@ export class ManagerServer {
     manager: Manager,
     orderId: ReceivedRequest['orderId'],
     name: string,
-    draft: DraftOfMap,
+    draft: MapChangeDrafter,
   ): Promise<ManagerAnswer> {
     let bucket: MapBucket | undefined;
     let originalChange: MapChange | undefined;
-    const latestEpoch = await manager.keeper.change((map) => {
+    const latestEpoch = await manager.mapKeeper.change((map) => {
       // Check for a retry inside the serialized step, because the command's first attempt may have been in flight
       // until now.
-      originalChange = orderId === undefined ? undefined : manager.keeper.changeOf(orderId);
+      originalChange = orderId === undefined ? undefined : manager.mapKeeper.findChangeByCommandId(orderId);
       const checkedDraft = originalChange === undefined ? this.checkMapSize(map, draft(map)) : undefined;
       bucket = (originalChange ?? checkedDraft)?.buckets?.[0] ?? bucketCommands.bucketOf(map, name);
       return checkedDraft === undefined || orderId === undefined ? checkedDraft : { ...checkedDraft, orderId };
@@ -356,7 +361,7 @@ export class ManagerServer {
   }
 
   private async execute(manager: Manager, { request, orderId }: ReceivedRequest): Promise<ManagerAnswer> {
-    const change = (draft: DraftOfMap) => this.changeMap(manager, draft);
+    const change = (draft: MapChangeDrafter) => this.changeMap(manager, draft);
     switch (request.op) {
       case 'report':
         manager.recordReports(request.shards, manager.map.nodes.find(({ id }) => id === request.node)?.id);
@@ -366,7 +371,7 @@ export class ManagerServer {
         return { done: true, epoch: manager.map.epoch };
       case 'recordBackup':
         await this.waitForFeature(manager, 'lastBackup');
-        await this.backups.record(request, this.term);
+        await this.backupRecord.record(request, this.term);
         return { done: true, epoch: manager.map.epoch };
       case 'view':
         return { view: this.view(manager) };
@@ -375,9 +380,9 @@ export class ManagerServer {
         await this.deps.host.systemShard.confirmLeadership(this.term);
         return { map: manager.map };
       case 'history':
-        return { changes: manager.keeper.history(Math.min(request.limit, maxHistoryChanges), request.before) };
+        return { changes: manager.mapKeeper.history(Math.min(request.limit, maxHistoryChanges), request.before) };
       case 'join':
-        await this.waitForFeature(manager, adminCommands.featureOfCommand(request.node));
+        await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request.node));
         this.checkNameUnused(manager.map, request.node.id);
         await change((map) => adminCommands.joinNode(map, request, this.deps.directoryLevel.current));
         return { map: manager.map };
@@ -390,13 +395,13 @@ export class ManagerServer {
       case 'decommission':
         return this.decommission(manager, request);
       case 'setNode':
-        await this.waitForFeature(manager, adminCommands.featureOfCommand(request));
-        return change((map) => adminCommands.setNode(map, request));
+        await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request));
+        return change((map) => adminCommands.setNodeAttributes(map, request));
       case 'move':
         return this.moveReplica(manager, request);
       case 'cancelMove':
         return change((map) =>
-          overridePlan(
+          dropFromPlanIfChanged(
             manager,
             request.shard,
             adminCommands.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId)),
@@ -404,11 +409,15 @@ export class ManagerServer {
         );
       case 'split':
         await this.waitForFeature(manager, 'splits');
-        return change((map) => overridePlan(manager, request.shard, splitShard(map, request.shard, request.at)));
+        return change((map) =>
+          dropFromPlanIfChanged(manager, request.shard, splitShard(map, request.shard, request.at)),
+        );
       case 'settings':
         return this.changeSettings(manager, request);
       case 'renewBuckets':
-        return change((map) => bucketCommands.renewBuckets(map, request, Math.floor(this.deps.clock.wallMs())));
+        return change((map) =>
+          bucketCommands.replaceWithEmptyBuckets(map, request, Math.floor(this.deps.clock.wallMs())),
+        );
       default:
         return this.executeOnBucket(manager, request, orderId);
     }
@@ -419,21 +428,21 @@ export class ManagerServer {
     request: RequestOf<BucketOp>,
     orderId: ReceivedRequest['orderId'],
   ): Promise<ManagerAnswer> {
-    const changeBucket = (name: string, draft: DraftOfMap) => this.changeBucket(manager, orderId, name, draft);
+    const changeBucket = (name: string, draft: MapChangeDrafter) => this.changeBucket(manager, orderId, name, draft);
     switch (request.op) {
       case 'createBucket':
-        await this.waitForFeature(manager, bucketCommands.featureOfBucket(request));
+        await this.waitForFeature(manager, bucketCommands.featureRequiredByBucket(request));
         return changeBucket(request.name, (map) =>
           bucketCommands.createBucket(map, request, Math.floor(this.deps.clock.wallMs())),
         );
       case 'configureBucket':
-        await this.waitForFeature(manager, bucketCommands.featureOfBucket(request));
+        await this.waitForFeature(manager, bucketCommands.featureRequiredByBucket(request));
         return changeBucket(request.name, (map) => bucketCommands.configureBucket(map, request));
       case 'renameBucket':
         return changeBucket(request.to, (map) => bucketCommands.renameBucket(map, request));
       case 'renewMirror':
         return changeBucket(request.name, (map) =>
-          bucketCommands.renewMirror(map, request, Math.floor(this.deps.clock.wallMs())),
+          bucketCommands.recreateMirror(map, request, Math.floor(this.deps.clock.wallMs())),
         );
       case 'removeBucket':
         return changeBucket(request.name, (map) => bucketCommands.removeBucket(map, request));
@@ -473,13 +482,13 @@ export class ManagerServer {
       // Sizes are estimates and gossip is late, so the administrator has the last word.
       if (draft !== undefined && !moveTargets.hasSpaceFor(to, shardId))
         warning = `${moveTargets.rejectionReason(to)}. The move is cancelled if it gets stuck`;
-      return overridePlan(manager, shardId, draft);
+      return dropFromPlanIfChanged(manager, shardId, draft);
     });
     return warning === undefined ? response : { ...response, warning };
   }
 
   private async changeSettings(manager: Manager, request: RequestOf<'settings'>): Promise<ManagerAnswer> {
-    await this.waitForFeature(manager, adminCommands.featureOfCommand(request.set));
+    await this.waitForFeature(manager, adminCommands.requiredFeatureOf(request.set));
     const response = await this.changeMap(manager, (map) => {
       if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
       return adminCommands.changeSettings(map, request.set);

@@ -22,9 +22,9 @@ import {
 } from '../../protocol/wire/index.js';
 import { balancesByLoad, spreadLeadersKeepingLoadChoices } from './leaders/leader-choice.js';
 import { LeaderLoadBalancer } from './leaders/leader-load-balancer.js';
-import { LeaderMode, type RaftLivenessView } from './leaders/leader-mode.js';
+import { LeaderModeController, type RaftLivenessView } from './leaders/leader-mode.js';
 import { isMissingIdentities } from './map/identities.js';
-import { type ChangeDraft, MapKeeper, type MapKeeperDeps, shardsPerChange } from './map/map-keeper.js';
+import { type ChangeDraft, MapKeeper, type MapKeeperDeps, maxShardsPerChange } from './map/map-keeper.js';
 import { validateMapSize } from './map/map-size.js';
 import type { NodeWatch } from './node-watch.js';
 import { MoveQueue } from './placement/move-queue.js';
@@ -53,9 +53,9 @@ export class Manager {
   readonly moveTargets: MoveTargets;
   readonly moveQueue: MoveQueue;
   readonly loads: ShardLoads;
-  private readonly autoSplits = new AutoSplitter({ loadOf: (shardId) => this.loads.loadOf(shardId) });
+  private readonly autoSplitter = new AutoSplitter({ loadOf: (shardId) => this.loads.loadOf(shardId) });
   private readonly leaderBalancer: LeaderLoadBalancer;
-  private readonly leaderMode: LeaderMode;
+  private readonly leaderMode: LeaderModeController;
   private lastSpreadKey = '';
   private timer: Timer | undefined;
   private isStepping = false;
@@ -65,13 +65,13 @@ export class Manager {
 
   private constructor(
     private readonly deps: ManagerDeps,
-    readonly keeper: MapKeeper,
+    readonly mapKeeper: MapKeeper,
   ) {
-    this.loads = new ShardLoads(deps.clock, () => keeper.current);
-    this.moveWatch = new MoveWatch(deps, () => keeper.current);
+    this.loads = new ShardLoads(deps.clock, () => mapKeeper.current);
+    this.moveWatch = new MoveWatch(deps, () => mapKeeper.current);
     this.moveTargets = new MoveTargets({ ...deps, shardBytes: (shardId) => this.loads.estimatedBytes(shardId) });
     this.moveQueue = new MoveQueue({ ...deps, moveWatch: this.moveWatch, moveTargets: this.moveTargets });
-    this.leaderMode = new LeaderMode({ ...deps, loads: this.loads });
+    this.leaderMode = new LeaderModeController({ ...deps, loads: this.loads });
     this.leaderBalancer = new LeaderLoadBalancer({ ...deps, loads: this.loads });
   }
 
@@ -82,12 +82,12 @@ export class Manager {
     awaitFoundingMap: () => Promise<ClusterMap | undefined>,
   ): Promise<Manager> {
     const manager = new Manager(deps, await MapKeeper.open(keeperDeps, awaitFoundingMap));
-    manager.schedule();
+    manager.scheduleStep();
     return manager;
   }
 
   get map(): ClusterMap {
-    return this.keeper.current;
+    return this.mapKeeper.current;
   }
 
   /** The number of planned shard moves that have not started yet. */
@@ -103,27 +103,27 @@ export class Manager {
   /** Runs the next step as soon as possible. */
   wake(): void {
     this.isWoken = true;
-    if (!this.isStepping) this.schedule();
+    if (!this.isStepping) this.scheduleStep();
   }
 
   /** Runs the next step at once if the leading node has failed. */
-  checkLeadingNode(): void {
-    if (this.leaderMode.isUrgent(this.map)) this.wake();
+  wakeIfLeadingNodeFailed(): void {
+    if (this.leaderMode.hasLeadingNodeFailed(this.map)) this.wake();
   }
 
   /** Steps never overlap, however often `wake` is called. */
-  private schedule(): void {
+  private scheduleStep(): void {
     this.timer?.cancel();
     if (this.stopped) return;
     const afterMs = this.isWoken ? 0 : this.isIdle ? idleStepMs : stepIntervalMs;
     this.timer = this.deps.clock.after(afterMs, () => {
       this.isStepping = true;
       this.isWoken = false;
-      this.step()
+      this.reconcile()
         .catch((error: unknown) => this.onStepError(error))
         .finally(() => {
           this.isStepping = false;
-          this.schedule();
+          this.scheduleStep();
         });
     });
   }
@@ -160,17 +160,17 @@ export class Manager {
     if (reports.some(({ phase }) => phase === 'settled')) this.wake();
   }
 
-  private async step(): Promise<void> {
+  private async reconcile(): Promise<void> {
     if (this.stopped) return;
-    if (isMissingIdentities(this.map)) await this.keeper.change(draftIdentities);
-    await this.keeper.change((map) => this.draftNodeConditions(map));
-    await this.keeper.change((map) => this.draftFinishedMoves(map));
-    await this.keeper.change((map) => this.draftDrainedNodes(map));
+    if (isMissingIdentities(this.map)) await this.mapKeeper.change(draftMissingIdentities);
+    await this.mapKeeper.change((map) => this.draftNodeConditions(map));
+    await this.mapKeeper.change((map) => this.draftFinishedMoves(map));
+    await this.mapKeeper.change((map) => this.draftDrainedNodes(map));
     if (this.mayHaveSplits) await this.splitShards();
-    await this.keeper.change((map) => this.draftNewMoves(map));
-    await this.keeper.change((map) => this.draftLeaderMode(map) ?? this.draftLeaderSpread(map));
+    await this.mapKeeper.change((map) => this.draftNewMoves(map));
+    await this.mapKeeper.change((map) => this.draftLeaderMode(map) ?? this.draftLeaderSpread(map));
     if (!this.isIdle) this.leaderBalancer.discardSamples();
-    if (this.leaderBalancer.isDue) await this.keeper.change((map) => this.leaderBalancer.draftChange(map));
+    if (this.leaderBalancer.isSampleDue) await this.mapKeeper.change((map) => this.leaderBalancer.draftChange(map));
   }
 
   private get mayHaveSplits(): boolean {
@@ -183,10 +183,10 @@ export class Manager {
   }
 
   private async splitShards(): Promise<void> {
-    await this.keeper.change((map) => draftFinishedSplits(map, this.reports));
-    await this.keeper.change(draftGrowthSplits);
-    await this.keeper.change((map) => {
-      const draft = this.autoSplits.draft(map, this.deps.clock.nowMs());
+    await this.mapKeeper.change((map) => draftFinishedSplits(map, this.reports));
+    await this.mapKeeper.change(draftGrowthSplits);
+    await this.mapKeeper.change((map) => {
+      const draft = this.autoSplitter.draft(map, this.deps.clock.nowMs());
       return validateMapSize(map, draft, this.deps.bus.maxPayloadBytes) === undefined ? draft : undefined;
     });
   }
@@ -221,7 +221,7 @@ export class Manager {
       summary.push(`shard ${shard.id} ${locationText}`);
       this.reports.delete(shard.id);
       for (const node of replicaNodesOf(shard)) this.moveTargets.recordArrived(shard.id, node);
-      if (finishedShards.length === shardsPerChange) break;
+      if (finishedShards.length === maxShardsPerChange) break;
     }
     return finishedShards.length === 0
       ? undefined
@@ -250,8 +250,8 @@ export class Manager {
   }
 
   private draftNewMoves(map: ClusterMap): ChangeDraft | undefined {
-    this.moveWatch.check();
-    this.moveQueue.plan(map);
+    this.moveWatch.detectStuckMoves();
+    this.moveQueue.replanIfNeeded(map);
     const draft = this.moveQueue.startMoves(map);
     for (const { id } of draft?.shards ?? []) this.reports.delete(id);
     return draft;
@@ -261,7 +261,7 @@ export class Manager {
     const draft = this.leaderMode.draftChange(map, this.isIdle);
     if (draft === undefined) return undefined;
     this.lastSpreadKey = '';
-    if (draft.shards?.length === shardsPerChange) this.wake();
+    if (draft.shards?.length === maxShardsPerChange) this.wake();
     return draft;
   }
 
@@ -272,10 +272,10 @@ export class Manager {
     const key = JSON.stringify([this.moveQueue.revision, leaderZones, leaderRegions, balancesByLoad(map)]);
     if (key === this.lastSpreadKey) return undefined;
     const shards = spreadLeadersKeepingLoadChoices(map);
-    if (shards.length <= shardsPerChange) this.lastSpreadKey = key;
+    if (shards.length <= maxShardsPerChange) this.lastSpreadKey = key;
     if (shards.length === 0) return undefined;
     this.leaderBalancer.discardSamples();
-    const batch = shards.slice(0, shardsPerChange);
+    const batch = shards.slice(0, maxShardsPerChange);
     return { kind: 'leadersSpread', summary: `new leaders for ${pluralize(batch.length, 'shard')}`, shards: batch };
   }
 }
@@ -284,7 +284,7 @@ export class Manager {
  * An empty change suffices, because `MapKeeper` adds missing cluster and bucket identities to every change. Usually the
  * change that raises the feature level has already added them.
  */
-const draftIdentities = (map: ClusterMap): ChangeDraft | undefined =>
+const draftMissingIdentities = (map: ClusterMap): ChangeDraft | undefined =>
   isMissingIdentities(map)
     ? { kind: 'settingsChanged', summary: 'assigned unique ids to the cluster and its buckets' }
     : undefined;

@@ -50,7 +50,7 @@ const isSameArc = (arc: Pick<MapShard, 'arcStart' | 'arcEnd'>, other: typeof arc
  * The factor that converts a count in this report to its contribution to the per-second average of the window ending at
  * `endMs`.
  */
-function weightOf({ atMs, periodMs }: ReceivedReport, endMs: number): number {
+function perSecondWeightOf({ atMs, periodMs }: ReceivedReport, endMs: number): number {
   const overlapMs = Math.min(periodMs, atMs - (endMs - loadWindowMs));
   return (Math.max(0, overlapMs) / periodMs) * (1000 / loadWindowMs);
 }
@@ -186,7 +186,7 @@ export class ShardLoads implements ShardLoadSource {
       const endMs = Math.max(reports.at(-1)?.atMs ?? 0, nowMs - maxSilenceMs);
       let [operations, processorMs, eventLoopMs, lagMs] = [0, 0, 0, 0];
       for (const report of reports) {
-        const weight = weightOf(report, endMs);
+        const weight = perSecondWeightOf(report, endMs);
         operations += weight * report.operations;
         processorMs += weight * report.processorMs;
         eventLoopMs += weight * (report.eventLoopMs ?? 0);

@@ -16,7 +16,7 @@ import {
 import type { Manager } from './manager.js';
 import type { NodeWatch } from './node-watch.js';
 import { placementView } from './placement/placement-view.js';
-import { isStranded, replicaNodesOf, upNodesOf } from './placement/planning.js';
+import { hasReplicaOnNonUpNode, replicaNodesOf, upNodesOf } from './placement/planning.js';
 
 function nodeViews(map: ClusterMap, nodeWatch: NodeWatch): readonly NodeView[] {
   const counts = new Map<NodeId, { replicas: number; leaving: number; preferred: number }>();
@@ -93,7 +93,7 @@ function problemsOf(map: ClusterMap, nodes: readonly NodeView[]): readonly strin
   const problems: string[] = [];
   const upNodes = upNodesOf(map);
   const upIds = new Set(upNodes.map(({ id }) => id));
-  const strandedCount = allShards(map).filter((shard) => isStranded(shard, upIds)).length;
+  const strandedCount = allShards(map).filter((shard) => hasReplicaOnNonUpNode(shard, upIds)).length;
   if (strandedCount > 0 && upNodes.length < map.replication) {
     problems.push(
       `cannot move the replicas of ${pluralize(strandedCount, 'shard')} off nodes that are down or draining: ` +

@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util';
 import { maxLevelVariable, messageOf, RingraftError } from '../../base/index.js';
 import { isClusterId, noClusterId } from '../../protocol/wire/index.js';
-import { maxLevelOf } from './max-level.js';
+import { maxFeatureLevelOf } from './max-level.js';
 
 export type DaemonFlags = {
   /** The path of the configuration file, if one was given. */
@@ -102,7 +102,7 @@ export function parseDaemonFlags(
     memory: values.memory,
     faults: values.faults,
     http: values.http ?? env.KVD_HTTP,
-    maxLevel: maxLevelOf(env),
+    maxLevel: maxFeatureLevelOf(env),
     logLevel: values['log-level'],
     logFormat,
   };

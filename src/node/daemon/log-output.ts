@@ -16,20 +16,20 @@ export type PartialWrite = (bytes: Buffer) => number;
 const maxAttempts = 20;
 const retryDelayMs = 1;
 
-const isBusy = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'EAGAIN';
+const isEagainError = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'EAGAIN';
 const sleepBeforeRetry = (): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, retryDelayMs);
 
 export class LogOutput {
   private droppedLines = 0;
   private lastError = '';
   /** Whether the last line was only partly written. */
-  private isTorn = false;
+  private isLastLinePartial = false;
 
   constructor(private readonly writePartial: PartialWrite = (bytes) => writeSync(1, bytes)) {}
 
   /** `line` ends with a line break. */
   write(line: string): void {
-    const linePrefix = this.isTorn ? '\n' : '';
+    const linePrefix = this.isLastLinePartial ? '\n' : '';
     const droppedNotice =
       this.droppedLines === 0
         ? ''
@@ -45,16 +45,16 @@ export class LogOutput {
       try {
         offset += this.writePartial(bytes.subarray(offset));
       } catch (error) {
-        if (isBusy(error) && --attemptsLeft > 0) {
+        if (isEagainError(error) && --attemptsLeft > 0) {
           sleepBeforeRetry();
           continue;
         }
         this.lastError = messageOf(error);
-        if (offset > 0) this.isTorn = true;
+        if (offset > 0) this.isLastLinePartial = true;
         return false;
       }
     }
-    this.isTorn = false;
+    this.isLastLinePartial = false;
     return true;
   }
 }

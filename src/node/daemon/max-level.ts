@@ -6,7 +6,7 @@
 import { maxLevelVariable, newestFeatureLevel, RingraftError } from '../../base/index.js';
 
 /** Throws CONFIG if the value is not a feature level of this release. */
-export function maxLevelOf(env: Readonly<Record<string, string | undefined>>): number {
+export function maxFeatureLevelOf(env: Readonly<Record<string, string | undefined>>): number {
   const text = env[maxLevelVariable];
   if (text === undefined || text === '') return newestFeatureLevel;
   if (/^[1-9]\d*$/.test(text) && Number(text) <= newestFeatureLevel) return Number(text);
@@ -17,7 +17,7 @@ export function maxLevelOf(env: Readonly<Record<string, string | undefined>>): n
 }
 
 /** Throws CONFIG if the data directory is already above the limit. */
-export function checkMaxLevel(maxLevel: number, directoryLevel: number): void {
+export function checkMaxFeatureLevel(maxLevel: number, directoryLevel: number): void {
   if (directoryLevel <= maxLevel) return;
   const levelMessage = `the data directory has feature level ${directoryLevel}, which cannot be lowered`;
   throw new RingraftError('CONFIG', `${maxLevelVariable} is ${maxLevel}, but ${levelMessage}: remove the variable`);

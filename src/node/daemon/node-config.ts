@@ -1,7 +1,7 @@
 /** Loads a kvd's configuration: the file, with overrides from flags and environment variables. */
 import { statSync } from 'node:fs';
 import { RingraftError } from '../../base/index.js';
-import { type ClusterConfig, joinConfig, loadConfig } from '../../protocol/config/index.js';
+import { buildJoiningNodeConfig, type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
 import type { DaemonFlags } from './flags.js';
 
 const defaultConfigPath = 'cluster.config.json';
@@ -14,7 +14,7 @@ export function loadNodeConfig(flags: DaemonFlags, env: Readonly<Record<string, 
   if (flags.memory !== undefined) overrides.push(`memory=${flags.memory}`);
   const options = { overrides, env };
   if (flags.join === undefined) return loadConfig(flags.config ?? defaultConfigPath, options);
-  return joinConfig(flags.config, { ...flags.join, id: flags.node }, options);
+  return buildJoiningNodeConfig(flags.config, { ...flags.join, id: flags.node }, options);
 }
 
 /** Like `loadNodeConfig`, for a running node. It refuses a pipe, because reading one again could block the node for good. */

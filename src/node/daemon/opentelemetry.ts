@@ -15,7 +15,7 @@ import type { Span } from '../api/index.js';
 /** The SDK may repeat a warning with each batch, and a collector chooses the text of some. */
 const maxWarnings = 32;
 
-export type ExportSettings = {
+export type SpanExportSettings = {
   /** It may contain a password. */
   readonly url: string;
   readonly protocol: 'http/json' | 'http/protobuf';
@@ -24,7 +24,7 @@ export type ExportSettings = {
   readonly batchOptions: NonNullable<ConstructorParameters<typeof BatchSpanProcessor>[1]>;
 };
 
-export type ExportDeps = {
+export type SpanExportDeps = {
   readonly logger: Logger;
   readonly nodeId: string;
   readonly cluster: string;
@@ -32,7 +32,7 @@ export type ExportDeps = {
 };
 
 /** Logs each of the SDK's warnings once. Those that differ only in numbers count as one. */
-function logWarnings(logger: Logger): void {
+function installSdkWarningLogger(logger: Logger): void {
   const loggedWarnings = new Set<string>();
   const warn = (...args: readonly unknown[]): void => {
     const message = args.filter((part) => typeof part === 'string').join(' ');
@@ -53,7 +53,7 @@ function logWarnings(logger: Logger): void {
 }
 
 /** Logs only the first of consecutive failures, because a collector may be down for a long time. */
-function createExporter({ url, protocol, headers, agent }: ExportSettings, logger: Logger): SpanExporter {
+function createExporter({ url, protocol, headers, agent }: SpanExportSettings, logger: Logger): SpanExporter {
   const options = { url, headers, ...(agent && { httpAgentOptions: agent }) };
   const exporter = protocol === 'http/json' ? new JsonExporter(options) : new ProtobufExporter(options);
   const { origin, pathname } = new URL(url);
@@ -79,8 +79,8 @@ function createExporter({ url, protocol, headers, agent }: ExportSettings, logge
   };
 }
 
-export function exportSpans(settings: ExportSettings, { logger, nodeId, cluster, version }: ExportDeps) {
-  logWarnings(logger);
+export function createSpanRecorder(settings: SpanExportSettings, { logger, nodeId, cluster, version }: SpanExportDeps) {
+  installSdkWarningLogger(logger);
   const defaults = resourceFromAttributes({
     'service.name': 'ringraft',
     'service.version': version,

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { unescape as percentDecoded } from 'node:querystring';
 import { type Clock, type Logger, messageOf, proxyOptions } from '../../base/index.js';
 import type { Tracer } from '../api/index.js';
-import type { ExportDeps, ExportSettings } from './opentelemetry.js';
+import type { SpanExportDeps, SpanExportSettings } from './opentelemetry.js';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -15,7 +15,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 const protocols = ['http/json', 'http/protobuf'] as const;
 const defaultEndpoint = 'http://localhost:4318';
 /** A stopping node waits no longer for an unreachable collector, whatever the exporter's timeout is. */
-const maxFlushMs = 3000;
+const shutdownFlushTimeoutMs = 3000;
 const headerEntryPattern = /^\s*[\w!#$%&'*+.^`|~-]+\s*=/;
 const strayPercentPattern = /%(?![\da-f]{2})/i;
 
@@ -75,7 +75,7 @@ class OtelVariables {
   }
 
   /** Returns undefined if the file is not named or cannot be read. The SDK warns of the latter. */
-  file(suffix: string): Buffer | undefined {
+  readFileVariable(suffix: string): Buffer | undefined {
     try {
       return readFileSync(this.text(this.exporterVariable(suffix)) ?? '');
     } catch {
@@ -89,7 +89,7 @@ class OtelVariables {
 }
 
 /** Returns undefined if tracing is off. */
-export function traceSettingsOf(env: Environment, logger: Logger): ExportSettings | undefined {
+export function traceSettingsOf(env: Environment, logger: Logger): SpanExportSettings | undefined {
   const variables = new OtelVariables(env, logger);
   if (variables.parseChoices('OTEL_SDK_DISABLED', ['true', 'false']).includes('true')) return undefined;
   const exporters = variables.parseChoices('OTEL_TRACES_EXPORTER', ['otlp', 'none']);
@@ -112,9 +112,9 @@ export function traceSettingsOf(env: Environment, logger: Logger): ExportSetting
     agent: proxy && {
       ...proxy,
       keepAlive: true,
-      ca: variables.file('CERTIFICATE'),
-      cert: variables.file('CLIENT_CERTIFICATE'),
-      key: variables.file('CLIENT_KEY'),
+      ca: variables.readFileVariable('CERTIFICATE'),
+      cert: variables.readFileVariable('CLIENT_CERTIFICATE'),
+      key: variables.readFileVariable('CLIENT_KEY'),
     },
     // Node.js would refuse a password with a `%` that encodes nothing.
     url: url.replace(/^\w+:\/\/[^/]*@/, (login) => login.split(strayPercentPattern).join('%25')),
@@ -129,15 +129,15 @@ export function traceSettingsOf(env: Environment, logger: Logger): ExportSetting
 }
 
 /** Returns undefined if tracing is off. It takes no environment, because the SDK always reads that of the process. */
-export async function startTracing(deps: ExportDeps & { readonly clock: Clock }): Promise<Tracing | undefined> {
+export async function startTracing(deps: SpanExportDeps & { readonly clock: Clock }): Promise<Tracing | undefined> {
   const { clock, logger } = deps;
   const settings = traceSettingsOf(process.env, logger);
   if (settings === undefined) return undefined;
-  const { exportSpans } = await import('./opentelemetry.js');
-  const { recordSpan, shutDown } = exportSpans(settings, deps);
+  const { createSpanRecorder } = await import('./opentelemetry.js');
+  const { recordSpan, shutDown } = createSpanRecorder(settings, deps);
   const stop = (): Promise<void> =>
     new Promise((resolve) => {
-      const timer = clock.after(maxFlushMs, resolve);
+      const timer = clock.after(shutdownFlushTimeoutMs, resolve);
       void shutDown()
         .catch((error: unknown) =>
           logger.warn(

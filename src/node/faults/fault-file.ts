@@ -9,7 +9,7 @@
  * 3. A problem with either file never stops the node.
  */
 import { type Clock, type Logger, messageOf, type Timer } from '../../base/index.js';
-import { parseNodeFaults, readFileIfExists, writeNodeFaultsSeen } from '../../protocol/node-faults/index.js';
+import { parseNodeFaults, readFileIfExists, writeActiveFaultsReport } from '../../protocol/node-faults/index.js';
 import type { Disk } from '../../storage/wal/index.js';
 import { ActiveFaults } from './active-faults.js';
 import { faultyClock } from './faulty-clock.js';
@@ -28,7 +28,7 @@ export class FaultFile {
   /** The sum of the counters when they were last written. */
   private writtenCounterSum = 0;
   private writtenAtMs = Number.NEGATIVE_INFINITY;
-  private mustWrite = true;
+  private needsAcknowledgement = true;
 
   constructor(
     private readonly path: string,
@@ -76,7 +76,7 @@ export class FaultFile {
       );
       return;
     }
-    this.mustWrite = true;
+    this.needsAcknowledgement = true;
     this.logger.warn(
       { faults: this.activeFaults.all },
       'the injected faults of this node have changed, as the file of --faults requests; no action is needed',
@@ -88,11 +88,11 @@ export class FaultFile {
     const nowMs = this.clock.nowMs();
     const isDue =
       refusedWrites + delayedWrites !== this.writtenCounterSum && nowMs - this.writtenAtMs >= countersIntervalMs;
-    if (!this.mustWrite && !isDue) return;
+    if (!this.needsAcknowledgement && !isDue) return;
     // The time is reported as the node sees it, with the injected offset.
     const wallMs = faultyClock(this.clock, this.activeFaults).wallMs();
-    await writeNodeFaultsSeen(this.path, { pid: process.pid, inForce: all, refusedWrites, delayedWrites, wallMs });
-    this.mustWrite = false;
+    await writeActiveFaultsReport(this.path, { pid: process.pid, inForce: all, refusedWrites, delayedWrites, wallMs });
+    this.needsAcknowledgement = false;
     this.writtenCounterSum = refusedWrites + delayedWrites;
     this.writtenAtMs = nowMs;
   }

@@ -2,7 +2,7 @@
  * Direct gets of several messages of an ordered bucket: a batch from a sequence on, or the last message of several keys.
  * The response is a series of messages and a status that tells the client where to continue.
  */
-import { emptyBytes, mapKey } from '../../base/index.js';
+import { bytesToMapKey, emptyBytes } from '../../base/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { isValueOmitted, type KeyFilter, type OrderedKeyVersion } from '../../protocol/wire/index.js';
 import { messageNotFound } from './errors.js';
@@ -10,10 +10,10 @@ import type { MessageSearch } from './message-search.js';
 import { filterForSubjects, type MessageQuery, startRevisionOf, toFoundMessage } from './reads.js';
 import { firstMsFrom } from './request-fields.js';
 import { directGetResponse, type JetStreamResponse, statusResponse } from './responses.js';
-import { streamOf, subjectOf } from './streams.js';
+import { streamNameOf, subjectOf } from './streams.js';
 
 /** The limit of nats-server. */
-const maxLastKeys = 1024;
+const maxMultiLastKeys = 1024;
 /** A response is held in memory. It ends at this size, as it does at the request's `max_bytes`. */
 const maxBatchBytes = 4 * 1024 * 1024;
 const messageOverheadBytes = 256;
@@ -59,7 +59,7 @@ class ResponseBatch {
       'Nats-Last-Sequence': String(versions[index - 1]?.revision ?? 0),
     });
     const precedingMessages = versions.map((version, index) => {
-      const response = directGetResponse(streamOf(bucket.name), toFoundMessage(bucket, version));
+      const response = directGetResponse(streamNameOf(bucket.name), toFoundMessage(bucket, version));
       const omitsHeaders = this.query.no_hdr === true && this.query.multi_last === undefined;
       return { ...response, headers: omitsHeaders ? {} : { ...response.headers, ...positionHeadersAt(index) } };
     });
@@ -81,11 +81,11 @@ async function countMatchesAfter(search: MessageSearch, filter: KeyFilter, after
   return count;
 }
 
-async function nextMessages(search: MessageSearch, query: MessageQuery): Promise<JetStreamResponse> {
+async function nextMessagesResponse(search: MessageSearch, query: MessageQuery): Promise<JetStreamResponse> {
   const filter = filterForSubjects(search.bucket, [query.next_by_subj ?? '>']);
   if (filter === undefined) return directGetResponse('', messageNotFound);
   const batch = new ResponseBatch(search, query);
-  const maxCount = Math.min(query.batch as number, maxLastKeys);
+  const maxCount = Math.min(query.batch as number, maxMultiLastKeys);
   for await (const { versions } of search.pages(filter, {
     after: (await startRevisionOf(search, query)) - 1,
     maxCount,
@@ -108,7 +108,7 @@ async function lastVersionPerKey(search: MessageSearch, filter: KeyFilter, fromR
   for await (const page of search.pages(filter, { isNewestOnly: maxRevision === Infinity })) {
     for (const version of page.versions) {
       if (version.revision > maxRevision) break;
-      const keyId = mapKey(version.key);
+      const keyId = bytesToMapKey(version.key);
       valueBytes -= lastByKey.get(keyId)?.value.length ?? 0;
       lastByKey.delete(keyId);
       const copy = copyOf(
@@ -116,7 +116,7 @@ async function lastVersionPerKey(search: MessageSearch, filter: KeyFilter, fromR
         version.revision >= fromRevision && valueBytes < maxBatchBytes ? version.value : emptyBytes,
       );
       valueBytes += copy.value.length;
-      if (lastByKey.set(keyId, copy).size > maxLastKeys) return undefined;
+      if (lastByKey.set(keyId, copy).size > maxMultiLastKeys) return undefined;
     }
     upTo = page.upTo;
     if (upTo >= maxRevision) break;
@@ -124,7 +124,7 @@ async function lastVersionPerKey(search: MessageSearch, filter: KeyFilter, fromR
   return { versions: [...lastByKey.values()], upTo: maxRevision === Infinity ? upTo : maxRevision };
 }
 
-async function lastMessages(search: MessageSearch, query: MessageQuery): Promise<JetStreamResponse> {
+async function multiLastResponse(search: MessageSearch, query: MessageQuery): Promise<JetStreamResponse> {
   const { multi_last: subjects = [], up_to_seq: upToSequence = Infinity, up_to_time: upToTime, seq = 1 } = query;
   const noResults = statusResponse(404, 'No Results');
   const filter = filterForSubjects(search.bucket, subjects);
@@ -153,4 +153,4 @@ async function lastMessages(search: MessageSearch, query: MessageQuery): Promise
 }
 
 export const getBatch = (search: MessageSearch, query: MessageQuery): Promise<JetStreamResponse> =>
-  query.multi_last === undefined ? nextMessages(search, query) : lastMessages(search, query);
+  query.multi_last === undefined ? nextMessagesResponse(search, query) : multiLastResponse(search, query);

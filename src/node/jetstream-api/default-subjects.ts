@@ -36,10 +36,10 @@ export class DefaultSubjects {
   constructor(private readonly deps: DefaultSubjectsDeps) {
     this.inbox = deps.bus.newInbox();
     this.responseSubscription = deps.bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
-    this.probe();
+    this.probeForOtherResponders();
   }
 
-  private probe(): void {
+  private probeForOtherResponders(): void {
     const { bus, clock } = this.deps;
     if (bus.keepsStreams === true) {
       this.stopServing(serverHasJetStream);
@@ -47,14 +47,14 @@ export class DefaultSubjects {
     }
     bus.publish('client', probeSubject, emptyBytes, { replyTo: this.inbox, headers: { [probeHeader]: '?' } });
     this.timer = clock.after(probeTimeoutMs, () => {
-      this.serve();
-      this.timer = clock.after(probeIntervalMs, () => this.probe());
+      this.startServing();
+      this.timer = clock.after(probeIntervalMs, () => this.probeForOtherResponders());
     });
   }
 
   private onResponse({ noResponders, headers }: BusMessage): void {
     const respondingCluster = headers?.[probeHeader];
-    if (noResponders || respondingCluster === this.deps.cluster) this.serve();
+    if (noResponders || respondingCluster === this.deps.cluster) this.startServing();
     else
       this.stopServing(
         respondingCluster === undefined
@@ -63,7 +63,7 @@ export class DefaultSubjects {
       );
   }
 
-  private serve(): void {
+  private startServing(): void {
     const { reception, writeSubjects, cluster, logger } = this.deps;
     if (this.subscriptions.length > 0) return;
     // Each cluster has its own queue group, so that a probe reaches all of them.

@@ -24,7 +24,7 @@ export const streamMismatch = refusal(400, 10060, 'expected stream does not matc
 export const storageTypeMismatch = refusal(500, 10052, 'stream configuration update can not change storage type');
 export const mirrorDirectWithoutMirror = refusal(500, 10052, 'stream has no mirror but does have mirror direct');
 export const streamNameMismatch = refusal(400, 10056, 'stream name in subject does not match request');
-export const levelRequired = refusal(412, 10185, 'JetStream minimum api level required');
+export const apiLevelRequired = refusal(412, 10185, 'JetStream minimum api level required');
 export const invalidTtl = refusal(400, 10165, 'invalid per-message TTL');
 export const missingSequence = refusal(400, 10193, 'missing sequence for expected last sequence per subject');
 export const rollupFailed = (reason: string): JetStreamRefusal => refusal(500, 10111, reason);

@@ -7,8 +7,8 @@ import {
   type VersionPage,
   type VersionQuery,
 } from '../../protocol/wire/index.js';
-import { type OrderedBucket, retainedVersions } from '../watch/index.js';
-import { allKeysSelection, hasLineBreak, messagesIn, readTimeoutMs, selectionOf } from './messages.js';
+import { type OrderedBucket, retainedVersionsQuery } from '../watch/index.js';
+import { allKeysSelection, hasLineBreak, readTimeoutMs, selectionOf, visibleMessagesIn } from './messages.js';
 import type { JetStreamDeps } from './streams.js';
 
 /** The revisions before the newest in which the last match is looked for first. */
@@ -30,7 +30,7 @@ export class MessageSearch {
   }
 
   async newestRevision(): Promise<number> {
-    const query = { ...retainedVersions, maxCount: 0 };
+    const query = { ...retainedVersionsQuery, maxCount: 0 };
     return (await this.deps.orderedReads.read(this.bucket, allKeysSelection, query, readTimeoutMs)).head.revision;
   }
 
@@ -39,7 +39,7 @@ export class MessageSearch {
     const selection = filter === undefined ? allKeysSelection : selectionOf(filter);
     const isSelected = (key: string): boolean => filter === undefined || (filter.matches(key) && !hasLineBreak(key));
     const after = Math.min(initialQuery.after ?? 0, 2 ** 48);
-    for (let query = { ...retainedVersions, ...initialQuery, after }; ; ) {
+    for (let query = { ...retainedVersionsQuery, ...initialQuery, after }; ; ) {
       if (this.deps.clock.nowMs() >= this.deadlineMs)
         throw new RingraftError(
           'TIMEOUT',
@@ -49,11 +49,15 @@ export class MessageSearch {
       // A first page diverges only if it begins beyond the newest revision.
       if (page.isDiverged && query.after === after) return;
       if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
-      const versions = messagesIn(page, this.bucket).filter(({ key }) => isSelected(key.toString()));
+      const versions = visibleMessagesIn(page, this.bucket).filter(({ key }) => isSelected(key.toString()));
       yield { ...page, versions };
       if (page.upTo >= page.head.revision) return;
       // A search for one message begins with the smallest page.
-      query = { ...query, ...positionAfter(page), maxCount: Math.min(query.maxCount * 16, retainedVersions.maxCount) };
+      query = {
+        ...query,
+        ...positionAfter(page),
+        maxCount: Math.min(query.maxCount * 16, retainedVersionsQuery.maxCount),
+      };
     }
   }
 

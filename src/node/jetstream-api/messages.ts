@@ -12,7 +12,7 @@ import {
   responseTooLargeAdvice,
   type VersionPage,
 } from '../../protocol/wire/index.js';
-import { type OrderedBucket, type OrderedReads, retainedVersions, type Selection } from '../watch/index.js';
+import { type KeySelection, type OrderedBucket, type OrderedReads, retainedVersionsQuery } from '../watch/index.js';
 
 const noHeaders: BusHeaders = {};
 const createHeaders: BusHeaders = { 'Nats-Expected-Last-Subject-Sequence': '0' };
@@ -22,7 +22,7 @@ const purgeHeaders: BusHeaders = { 'KV-Operation': 'PURGE', 'Nats-Rollup': 'sub'
 const expiryHeaders: BusHeaders = { ...purgeHeaders, 'Nats-Marker-Reason': 'MaxAge' };
 
 /** The headers as nats-server sends them, for a kind of consumer that no client older than its markers makes. */
-export function exactHeaders(headers: BusHeaders): BusHeaders {
+export function natsServerHeaders(headers: BusHeaders): BusHeaders {
   if (headers['Nats-Marker-Reason'] === undefined) return headers;
   const { 'KV-Operation': _, ...remainingHeaders } = headers;
   return remainingHeaders;
@@ -63,15 +63,15 @@ export function headersOf(
  * Whether JetStream would have the version as a message at `wallMs`. It removes each older version when its TTL
  * has passed, whereas they stay here until the key is written or expires.
  */
-export function isMessage(version: OrderedKeyVersion, { ttlMs }: MapBucket, wallMs: number): boolean {
+export function isVisibleAsMessage(version: OrderedKeyVersion, { ttlMs }: MapBucket, wallMs: number): boolean {
   const { mark, expiresAtMs, isSuperseded, writtenAtMs, ownTtlMs } = version;
   const lifetimeMs = Math.min(ttlMs || Infinity, ownTtlMs || Infinity);
   const endMs = isSuperseded ? writtenAtMs + lifetimeMs : expiresAtMs;
   return mark !== Mark.Hidden && (endMs === 0 || endMs > wallMs);
 }
 
-export const messagesIn = ({ versions, wallMs }: VersionPage, bucket: MapBucket): readonly OrderedKeyVersion[] =>
-  versions.filter((version) => isMessage(version, bucket, wallMs));
+export const visibleMessagesIn = ({ versions, wallMs }: VersionPage, bucket: MapBucket): readonly OrderedKeyVersion[] =>
+  versions.filter((version) => isVisibleAsMessage(version, bucket, wallMs));
 
 /** No header can have such a subject. */
 export const hasLineBreak = (subject: string): boolean => /[\r\n]/.test(subject);
@@ -82,7 +82,7 @@ export const selectionOf = ({
 }: {
   readonly prefix: string;
   readonly isOneKey: boolean;
-}): Selection => ({
+}): KeySelection => ({
   prefix: Buffer.from(prefix),
   isExact: isOneKey,
 });
@@ -99,16 +99,16 @@ export const readTimeoutMs = 4000;
 export async function* pagesWithoutValues(
   reads: Pick<OrderedReads, 'read'>,
   bucket: OrderedBucket,
-  selection: Selection,
-  initialQuery: Partial<typeof retainedVersions> = {},
+  selection: KeySelection,
+  initialQuery: Partial<typeof retainedVersionsQuery> = {},
 ): AsyncGenerator<VersionPage> {
-  let query = { ...retainedVersions, withoutValues: true, ...initialQuery };
+  let query = { ...retainedVersionsQuery, withoutValues: true, ...initialQuery };
   for (let lastRevision: number | undefined; lastRevision === undefined || query.after < lastRevision; ) {
     const page = await reads.read(bucket, selection, query, readTimeoutMs);
     if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
     lastRevision ??= page.head.revision;
     yield page;
-    query = { ...query, ...positionAfter(page), maxCount: retainedVersions.maxCount };
+    query = { ...query, ...positionAfter(page), maxCount: retainedVersionsQuery.maxCount };
   }
 }
 

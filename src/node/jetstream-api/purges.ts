@@ -4,8 +4,8 @@
  * Invariant: only versions that existed when the request was read are removed. So, unlike in JetStream, a key that is
  * written during a purge keeps its new value.
  */
-import { highest, mapKey, RingraftError, withUnknownOutcome } from '../../base/index.js';
-import { orderedCallsOf, placedTrimOperation, type VersionTrim } from '../../client/routing/index.js';
+import { bytesToMapKey, highest, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { orderedCallsOf, prefixedTrimOperation, type VersionTrim } from '../../client/routing/index.js';
 import {
   combineFilters,
   type KeyFilter,
@@ -18,13 +18,13 @@ import {
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, type JetStreamRefusal, streamNotFound, unsupported } from './errors.js';
 import { pagesWithoutValues, selectionOf } from './messages.js';
-import { bucketOf, type JetStreamWriteDeps, keyOf, withBucket } from './streams.js';
+import { bucketNameOfStream, type JetStreamWriteDeps, keyOf, withBucket } from './streams.js';
 
 /** The body of `STREAM.PURGE`. */
 export type PurgeRequest = { readonly filter?: unknown; readonly seq?: unknown; readonly keep?: unknown };
 
 /** The keys of one purge are held in memory. */
-const maxPurgedBytes = 32 * 1024 * 1024;
+const maxPurgeListBytes = 32 * 1024 * 1024;
 const keyOverheadBytes = 128;
 const maxTrimsInFlight = 1024;
 
@@ -43,12 +43,13 @@ async function listKeyRevisions(
     lastRevision ??= head.revision;
     for (const { key, revision, mark } of versions) {
       if (revision > lastRevision || mark === Mark.Hidden || !filter.matches(key.toString())) continue;
-      const existing = revisionsByKey.get(mapKey(key));
-      if (existing === undefined) revisionsByKey.set(mapKey(key), { key: Buffer.from(key), revisions: [revision] });
+      const existing = revisionsByKey.get(bytesToMapKey(key));
+      if (existing === undefined)
+        revisionsByKey.set(bytesToMapKey(key), { key: Buffer.from(key), revisions: [revision] });
       else existing.revisions.push(revision);
       bytes += existing === undefined ? keyOverheadBytes + 2 * key.length : 8;
     }
-    if (bytes > maxPurgedBytes)
+    if (bytes > maxPurgeListBytes)
       throw new RingraftError('TOO_LARGE', 'too many keys match: purge them with narrower filters');
   }
   return [...revisionsByKey.values()];
@@ -90,7 +91,7 @@ export async function dropMessages(
 }
 
 /** Removes all messages of the matching keys, with operations that `send` executes. Returns the number of messages. */
-export async function dropMessagesWith(
+export async function dropMessagesVia(
   deps: JetStreamWriteDeps,
   bucket: OrderedBucket,
   filter: KeyFilter,
@@ -101,7 +102,7 @@ export async function dropMessagesWith(
   for (let offset = 0; offset < trims.length; offset += maxTrimsInFlight) {
     const pendingTrims = trims
       .slice(offset, offset + maxTrimsInFlight)
-      .map((keyTrim) => send(placedTrimOperation(bucket, keyTrim)));
+      .map((keyTrim) => send(prefixedTrimOperation(bucket, keyTrim)));
     for (const outcome of await Promise.allSettled(pendingTrims)) {
       if (outcome.status === 'rejected') throw trims.length === 1 ? outcome.reason : withUnknownOutcome(outcome.reason);
       count += outcome.value.number;
@@ -117,7 +118,7 @@ export async function purgeStream(
   stream: string,
   request: PurgeRequest,
 ): Promise<object | JetStreamRefusal> {
-  const name = bucketOf(stream);
+  const name = bucketNameOfStream(stream);
   if (name === undefined) return streamNotFound;
   const [subject, seq, keep] = [request.filter || '>', request.seq ?? 0, request.keep ?? 0];
   if (!isCount(seq) || !isCount(keep) || (seq > 0 && keep > 0))

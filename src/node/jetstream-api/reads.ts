@@ -17,8 +17,8 @@ import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, type JetStreamRefusal, messageNotFound, streamNotFound, unsupported } from './errors.js';
 import { MessageSearch } from './message-search.js';
 import { hasLineBreak, headersOf, valueTooLargeMessage } from './messages.js';
-import { type FieldTypes, firstMsFrom, parseSetFields, type RequestBody } from './request-fields.js';
-import { bucketOf, type JetStreamDeps, keyOf, leaderlessRefusal, subjectOf, withBucket } from './streams.js';
+import { type FieldTypes, firstMsFrom, parseNonEmptyFields, type RequestBody } from './request-fields.js';
+import { bucketNameOfStream, type JetStreamDeps, keyOf, leaderlessRefusal, subjectOf, withBucket } from './streams.js';
 
 /** The fields of a get request that are set. */
 export type MessageQuery = {
@@ -54,7 +54,7 @@ const queryFields: FieldTypes = {
 };
 
 export function parseMessageQuery(body: RequestBody): MessageQuery | JetStreamRefusal {
-  const parsed = parseSetFields(body, queryFields);
+  const parsed = parseNonEmptyFields(body, queryFields);
   if ('error' in parsed) return parsed;
   const { max_bytes: maxBytes, ...query } = parsed.fields as MessageQuery;
   return maxBytes !== undefined && maxBytes > 0 ? { ...query, max_bytes: maxBytes } : query;
@@ -84,7 +84,7 @@ export type FoundMessage = Pick<Version, 'revision' | 'value'> & {
   readonly headers?: BusHeaders;
 };
 
-const bySequenceMessage =
+const getBySequenceRefusalText =
   'a get by revision without a key requires an ordered bucket; omit the revision, or use an ordered bucket';
 const wildcardRefusal = badRequest('a get with wildcards requires an ordered bucket; give the full subject of the key');
 
@@ -107,13 +107,13 @@ export const startRevisionOf = async (
 ): Promise<number> => (time === undefined ? seq : search.revisionAt(firstMsFrom(time)));
 
 /** Calls `read` with the bucket of a stream. Rejects with a RingraftError if the store refuses the read. */
-export async function readStream<T>(
+export async function withStreamBucket<T>(
   deps: JetStreamDeps,
   operation: string,
   stream: string,
   read: (bucket: MapBucket) => Promise<T | JetStreamRefusal>,
 ): Promise<T | JetStreamRefusal> {
-  const name = bucketOf(stream);
+  const name = bucketNameOfStream(stream);
   if (name === undefined) return streamNotFound;
   return withBucket(deps.client, name, async (bucket) =>
     bucket.merging === undefined ? read(bucket) : leaderlessRefusal(operation, bucket),
@@ -130,13 +130,13 @@ export async function findMessage(
   const subject = query.last_by_subj ?? query.next_by_subj;
   // The response repeats the subject in a header.
   if (hasLineBreak(subject ?? '')) return badRequest('a subject cannot contain a line break');
-  return readStream(deps, operation, stream, async (bucket) => {
+  return withStreamBucket(deps, operation, stream, async (bucket) => {
     if (isOrdered(bucket))
       return query.last_by_subj === undefined
         ? nextMessage(new MessageSearch(deps, bucket), query)
         : lastMessage(deps, bucket, query.last_by_subj, query.isInSubject === true);
     if (query.start_time !== undefined) return unsupported(operation, 'start_time requires an ordered bucket');
-    if (subject === undefined) return unsupported(operation, bySequenceMessage);
+    if (subject === undefined) return unsupported(operation, getBySequenceRefusalText);
     if (hasWildcards(subject)) return wildcardRefusal;
     return getShardedValue(deps.client, bucket.name, keyOf(subject, bucket.name), query.seq);
   });

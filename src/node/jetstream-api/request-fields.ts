@@ -46,7 +46,7 @@ const isUnset = (value: unknown): boolean =>
   !value || (typeof value === 'object' && Object.keys(value as object).length === 0);
 
 /** Returns the known fields that are set. A single string stands for a list of one. */
-export function parseSetFields(
+export function parseNonEmptyFields(
   body: RequestBody,
   knownFields: FieldTypes,
 ): { readonly fields: RequestBody } | JetStreamRefusal {

@@ -9,11 +9,11 @@ import { apiVersion, requiresHigherLevel } from './api-level.js';
 import { getBatch } from './batch-gets.js';
 import type { ConsumerRegistry } from './consumers/consumer-registry.js';
 import {
+  apiLevelRequired,
   badRequest,
   consumerNotFound,
   invalidJson,
   type JetStreamRefusal,
-  levelRequired,
   refusalFromError,
   unsupported,
 } from './errors.js';
@@ -25,8 +25,8 @@ import {
   isContradictory,
   type MessageQuery,
   parseMessageQuery,
-  readStream,
   selectsNothing,
+  withStreamBucket,
 } from './reads.js';
 import type { RequestBody } from './request-fields.js';
 import {
@@ -38,8 +38,8 @@ import {
   statusResponse,
 } from './responses.js';
 import { configureStream, deleteStream } from './stream-commands.js';
-import { streamInfo, streamInfoOf, streamsIn } from './stream-info.js';
-import { bucketOf, firstToken, type JetStreamDeps, streamOf, subjectOf } from './streams.js';
+import { handleStreamInfo, streamBucketsIn, streamInfoOf } from './stream-info.js';
+import { bucketNameOfStream, firstToken, type JetStreamDeps, streamNameOf, subjectOf } from './streams.js';
 import { handleWrite, refusedAck } from './writes.js';
 
 /** The dependencies of the handlers. */
@@ -63,10 +63,10 @@ const maxStreamsListed = 256;
 const maxNames = 1024;
 
 const writePrefix = '$KV.';
-const directGet = 'DIRECT.GET';
-const directGetPrefix = `${directGet}.`;
+const directGetOperation = 'DIRECT.GET';
+const directGetPrefix = `${directGetOperation}.`;
 const pullPrefix = 'CONSUMER.MSG.NEXT.';
-const messageGet = 'STREAM.MSG.GET';
+const messageGetOperation = 'STREAM.MSG.GET';
 
 type StreamListPage<Item> = {
   readonly total: number;
@@ -78,11 +78,11 @@ type StreamListPage<Item> = {
 const offsetIn = ({ offset }: RequestBody): number =>
   typeof offset === 'number' && offset > 0 ? Math.floor(offset) : 0;
 
-function pageOf(map: ClusterMap, body: RequestBody, limit: number): StreamListPage<MapBucket> {
+function streamListPageOf(map: ClusterMap, body: RequestBody, limit: number): StreamListPage<MapBucket> {
   const { subject } = body;
   const matchesSubject = ({ name }: MapBucket): boolean =>
     typeof subject !== 'string' || subject === '' || overlapsSubject(subject, subjectOf(name, '>'));
-  const matchingBuckets = streamsIn(map).filter(matchesSubject);
+  const matchingBuckets = streamBucketsIn(map).filter(matchesSubject);
   const offset = offsetIn(body);
   return { total: matchingBuckets.length, offset, limit, streams: matchingBuckets.slice(offset, offset + limit) };
 }
@@ -90,12 +90,12 @@ function pageOf(map: ClusterMap, body: RequestBody, limit: number): StreamListPa
 /** As in JetStream, a stream whose state cannot be read now is named in `missing`. */
 async function listStreams(deps: JetStreamHandlerDeps, body: RequestBody): Promise<object> {
   const { map } = await deps.client.map();
-  const page = pageOf(map, body, maxStreamsListed);
+  const page = streamListPageOf(map, body, maxStreamsListed);
   const missing: string[] = [];
   const describe = (bucket: MapBucket) =>
     streamInfoOf(bucket, map, deps).catch((error: unknown) => {
       if (!isRingraftError(error)) throw error;
-      missing.push(streamOf(bucket.name));
+      missing.push(streamNameOf(bucket.name));
       return [];
     });
   const streams = (await Promise.all(page.streams.map(describe))).flat();
@@ -103,8 +103,8 @@ async function listStreams(deps: JetStreamHandlerDeps, body: RequestBody): Promi
 }
 
 async function listStreamNames({ client }: JetStreamHandlerDeps, body: RequestBody): Promise<StreamListPage<string>> {
-  const page = pageOf((await client.map()).map, body, maxNames);
-  return { ...page, streams: page.streams.map(({ name }) => streamOf(name)) };
+  const page = streamListPageOf((await client.map()).map, body, maxNames);
+  return { ...page, streams: page.streams.map(({ name }) => streamNameOf(name)) };
 }
 
 async function consumerNames(
@@ -112,7 +112,7 @@ async function consumerNames(
   stream: string,
   body: RequestBody,
 ): Promise<object | JetStreamRefusal> {
-  const names = await consumers.names(stream);
+  const names = await consumers.listConsumerNames(stream);
   if ('error' in names) return names;
   const offset = offsetIn(body);
   return { total: names.length, offset, limit: maxNames, consumers: names.slice(offset, offset + maxNames) };
@@ -141,7 +141,7 @@ async function accountInfo(deps: JetStreamHandlerDeps): Promise<object> {
     max_bytes_required: false,
   };
   const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
-  const streams = streamsIn((await deps.client.map()).map).length;
+  const streams = streamBucketsIn((await deps.client.map()).map).length;
   return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiVersion, total: 0, errors: 0 } };
 }
 
@@ -149,7 +149,7 @@ async function accountInfo(deps: JetStreamHandlerDeps): Promise<object> {
 const bucketIn = (subjectSuffix: string): string =>
   subjectSuffix
     .split('.')
-    .map(bucketOf)
+    .map(bucketNameOfStream)
     .find((name) => name !== undefined) ?? '<bucket>';
 
 /** For each unsupported request, a message that says what to use instead. */
@@ -186,7 +186,7 @@ const handlers: Readonly<Record<string, Handler>> = {
   'CONSUMER.INFO': consumerHandler('INFO'),
   'CONSUMER.DELETE': consumerHandler('DELETE'),
   'CONSUMER.FLOW': consumerHandler('FLOW'),
-  'STREAM.INFO': streamInfo,
+  'STREAM.INFO': handleStreamInfo,
   'STREAM.LIST': (deps, _, body) => listStreams(deps, body),
   'STREAM.NAMES': (deps, _, body) => listStreamNames(deps, body),
   'STREAM.CREATE': createStream,
@@ -231,13 +231,13 @@ async function handleDirectGet(
   const query = parseDirectQuery(subjectSuffix.slice(stream.length + 1), message);
   if (typeof query === 'string') return statusResponse(408, query);
   if (query.batch === undefined && query.multi_last === undefined) {
-    const response = directGetResponse(stream, await findMessage(deps, directGet, stream, query));
+    const response = directGetResponse(stream, await findMessage(deps, directGetOperation, stream, query));
     return query.no_hdr ? { ...response, headers: {} } : response;
   }
-  const batch = await readStream(deps, directGet, stream, async (bucket) =>
+  const batch = await withStreamBucket(deps, directGetOperation, stream, async (bucket) =>
     isOrdered(bucket)
       ? getBatch(new MessageSearch(deps, bucket), query)
-      : unsupported(directGet, 'batch and multi_last require an ordered bucket'),
+      : unsupported(directGetOperation, 'batch and multi_last require an ordered bucket'),
   );
   return 'error' in batch ? directGetResponse(stream, batch) : batch;
 }
@@ -248,16 +248,21 @@ async function handleMessageGet(
   body: RequestBody,
 ): Promise<JetStreamResponse> {
   const query = parseMessageQuery(body);
-  if ('error' in query) return apiResponse(messageGet, query);
+  if ('error' in query) return apiResponse(messageGetOperation, query);
   const isBatch = (query.batch ?? query.max_bytes ?? query.multi_last) !== undefined;
   if (isBatch || selectsNothing(query) || isContradictory(query))
-    return apiResponse(messageGet, badRequest('bad request'));
-  return messageResponse(messageGet, await findMessage(deps, messageGet, stream, query), query.no_hdr !== true);
+    return apiResponse(messageGetOperation, badRequest('bad request'));
+  return messageResponse(
+    messageGetOperation,
+    await findMessage(deps, messageGetOperation, stream, query),
+    query.no_hdr !== true,
+  );
 }
 
-const isDirect = (apiSubject: string): boolean => apiSubject.startsWith(directGetPrefix);
+const isDirectGet = (apiSubject: string): boolean => apiSubject.startsWith(directGetPrefix);
 
-export const isGet = (apiSubject: string): boolean => isDirect(apiSubject) || apiSubject.startsWith(messageGet);
+export const isGet = (apiSubject: string): boolean =>
+  isDirectGet(apiSubject) || apiSubject.startsWith(messageGetOperation);
 
 const searchPattern = /"seq"\s*:\s*[1-9]|"(?:next_by_subj|start_time)"\s*:\s*"[^"]|"multi_last"\s*:\s*\[|[*>]|\\u003e/i;
 
@@ -282,7 +287,7 @@ async function handlePull(
 export const isFlowControl = (apiSubject: string): boolean => apiSubject.startsWith(flowControlVerb);
 
 /** Whether the request writes no key. Only a publish to a key's subject does. */
-export const isRead = (apiSubject: string): boolean => !apiSubject.startsWith(writePrefix);
+export const isNonWriteRequest = (apiSubject: string): boolean => !apiSubject.startsWith(writePrefix);
 
 /**
  * `apiSubject` is the subject without the API's prefix. Rejects with a RingraftError if the store refuses the request. Resolves
@@ -293,13 +298,14 @@ export function handleRequest(
   apiSubject: string,
   message: BusMessage,
 ): Promise<JetStreamResponse | undefined> {
-  if (!isRead(apiSubject)) return handleWrite(deps, apiSubject.slice(writePrefix.length), message).then(jsonResponse);
-  if (isDirect(apiSubject)) return handleDirectGet(deps, apiSubject.slice(directGetPrefix.length), message);
+  if (!isNonWriteRequest(apiSubject))
+    return handleWrite(deps, apiSubject.slice(writePrefix.length), message).then(jsonResponse);
+  if (isDirectGet(apiSubject)) return handleDirectGet(deps, apiSubject.slice(directGetPrefix.length), message);
   if (isPull(apiSubject)) return handlePull(deps, apiSubject.slice(pullPrefix.length), message);
   return handleApiCall(deps, apiSubject, message);
 }
 
-const operations = [messageGet, ...Object.keys(handlers)];
+const operations = [messageGetOperation, ...Object.keys(handlers)];
 
 const operationOf = (apiSubject: string): string | undefined =>
   operations.find((name) => `${apiSubject}.`.startsWith(`${name}.`));
@@ -311,7 +317,7 @@ async function handleApiCall(
 ): Promise<JetStreamResponse> {
   const operation = operationOf(apiSubject);
   if (operation === undefined) return jsonResponse(unsupportedRefusal(apiSubject));
-  if (requiresHigherLevel(message.headers)) return apiResponse(operation, levelRequired);
+  if (requiresHigherLevel(message.headers)) return apiResponse(operation, apiLevelRequired);
   const body = parseBody(message);
   if (body === undefined) return apiResponse(operation, invalidJson('the request must be an object'));
   const subjectSuffix = apiSubject.slice(operation.length + 1);
@@ -325,8 +331,8 @@ export function errorResponse(apiSubject: string, error: RingraftError): JetStre
   const refusal = refusalFromError(error);
   // A client would take a body for a message of the stream. Status 409 lets it ask again.
   if (isPull(apiSubject)) return statusResponse(409, refusal.error.description);
-  if (isDirect(apiSubject)) return directGetResponse('', refusal);
-  if (!isRead(apiSubject)) return jsonResponse(refusedAck(apiSubject.slice(writePrefix.length), refusal));
+  if (isDirectGet(apiSubject)) return directGetResponse('', refusal);
+  if (!isNonWriteRequest(apiSubject)) return jsonResponse(refusedAck(apiSubject.slice(writePrefix.length), refusal));
   const operation = operationOf(apiSubject);
   return operation === undefined ? jsonResponse(refusal) : apiResponse(operation, refusal);
 }

@@ -22,7 +22,7 @@ import {
   forbiddenReplyReason,
   type Responder,
 } from '../api/index.js';
-import { fixedReception, type Reception } from '../reception/index.js';
+import { alwaysSubscribedReception, type Reception } from '../reception/index.js';
 import { ConsumerRegistry, type ConsumerRegistryDeps } from './consumers/consumer-registry.js';
 import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
@@ -35,14 +35,14 @@ import {
   handleRequest,
   isFlowControl,
   isGet,
+  isNonWriteRequest,
   isPull,
-  isRead,
   isSearch,
   type JetStreamHandlerDeps,
 } from './requests.js';
 import type { JetStreamResponse } from './responses.js';
 import { ShardedBucketCounter } from './sharded-bucket-counter.js';
-import { streamOf } from './streams.js';
+import { streamNameOf } from './streams.js';
 
 export type JetStreamOptions = {
   readonly domain: string | undefined;
@@ -79,11 +79,11 @@ type ApiRoute = {
 };
 
 /** This many pull requests and answers to flow control at a time skip admission: a refusal stalls a reader. */
-const maxInFlightForFlow = 8192;
+const maxFlowRequestsInFlight = 8192;
 const smallerResponseHint = 'a direct get (allow_direct) has the smallest response';
 const ignoredPrefix = `${jetStreamApiPrefix(undefined)}$KV.`;
 
-const isDefaultWrite = ({ subject }: BusMessage): boolean => subject.startsWith('$KV.');
+const isDefaultSubjectWrite = ({ subject }: BusMessage): boolean => subject.startsWith('$KV.');
 
 function warnOfSameDomain(bus: Bus, domain: string, logger: Logger): void {
   if (bus.streamDomain !== domain) return;
@@ -132,7 +132,7 @@ export class JetStreamService implements JetStreamApi {
         orderedReads: watches.ordered,
       });
     const [domainRoute, defaultRoute] = [routeFor(domain), routeFor(undefined)];
-    const { reception = fixedReception(bus), node } = options;
+    const { reception = alwaysSubscribedReception(bus), node } = options;
     const subjects = new WriteSubjects();
     const handle = (message: BusMessage): void => {
       if (!message.subject.startsWith(ignoredPrefix)) this.receive(defaultRoute, message);
@@ -151,12 +151,12 @@ export class JetStreamService implements JetStreamApi {
     const sink: WriteSink = {
       execute: (message, arrival) => {
         const write = arrival === undefined ? message : { arrival, ...message };
-        if (isDefaultWrite(write)) defaultSubjects?.receive(write);
+        if (isDefaultSubjectWrite(write)) defaultSubjects?.receive(write);
         else this.receive(domainRoute, write);
       },
-      refuse: (write, error) => this.receive(isDefaultWrite(write) ? defaultRoute : domainRoute, write, error),
+      refuse: (write, error) => this.receive(isDefaultSubjectWrite(write) ? defaultRoute : domainRoute, write, error),
       progress: () => this.writeCounts,
-      isBusy: () => responder.admission.load > 0,
+      isBusy: () => responder.keyRequestAdmission.load > 0,
     };
     this.election = node && new ReceiverElection({ ...delivery, ...node, bus, logger, reception, subjects, sink });
     if (node === undefined) this.subscriptions.push(receiveOnEveryNode({ subjects, reception, sink }));
@@ -173,7 +173,7 @@ export class JetStreamService implements JetStreamApi {
   /** NATS cannot subtract the writes from a wildcard, so the parts that every node serves are listed. */
   private subscribeInDomain(reception: Reception, subjectPrefix: string, handle: (message: BusMessage) => void): void {
     const directGetSubjectsOf = (bucket: string) =>
-      ['', '.>'].map((suffix) => `${subjectPrefix}DIRECT.GET.${streamOf(bucket)}${suffix}`);
+      ['', '.>'].map((suffix) => `${subjectPrefix}DIRECT.GET.${streamNameOf(bucket)}${suffix}`);
     this.subscriptions.push(
       reception.subscribe('receiver', `${subjectPrefix}DIRECT.>`, queueGroup, handle, directGetSubjectsOf),
     );
@@ -190,7 +190,7 @@ export class JetStreamService implements JetStreamApi {
     const readHandler: AdmittedRequestHandler = {
       start: (message, ticket) => this.startRequest(handlerDeps, apiSubjectOf(message), message, ticket),
       refuse: (message, error) =>
-        void this.serve(apiSubjectOf(message), message.replyTo, undefined, Promise.reject(error)),
+        void this.awaitAndRespond(apiSubjectOf(message), message.replyTo, undefined, Promise.reject(error)),
     };
     return { handlerDeps, apiSubjectOf, readHandler, writeHandler: { ...readHandler, isOrdered: true } };
   }
@@ -201,10 +201,10 @@ export class JetStreamService implements JetStreamApi {
     message: BusMessage,
     refusal?: RingraftError,
   ): void {
-    const { admission, streamCalls, sequenceGets, lostWrites } = this.responder;
+    const { keyRequestAdmission, streamCallAdmission, sequenceGetAdmission, lostWrites } = this.responder;
     const { payload, replyTo } = message;
     const apiSubject = apiSubjectOf(message);
-    const isWrite = !isRead(apiSubject);
+    const isWrite = !isNonWriteRequest(apiSubject);
     if (replyTo === undefined ? !isWrite && !isFlowControl(apiSubject) : !this.responder.isReplyAllowed(replyTo)) {
       if (isWrite) lostWrites.record(apiSubject, forbiddenReplyReason);
       return;
@@ -216,12 +216,12 @@ export class JetStreamService implements JetStreamApi {
       : isFlowControl(apiSubject) && payload.length === 0 && replyTo === undefined;
     // Admission comes before parsing, so that a refusal costs less than the work.
     if (refusal !== undefined) writeHandler.refuse(message, refusal, 0);
-    else if (isWrite) admission.submit(writeHandler, message);
-    else if (isFlow && this.flowInFlight < maxInFlightForFlow) {
+    else if (isWrite) keyRequestAdmission.submit(writeHandler, message);
+    else if (isFlow && this.flowInFlight < maxFlowRequestsInFlight) {
       this.flowInFlight++;
       this.startRequest(handlerDeps, apiSubject, message, { release: () => this.flowInFlight-- });
-    } else if (!isGet(apiSubject)) streamCalls.submit(readHandler, message);
-    else (isSearch(message) ? sequenceGets : admission).submit(readHandler, message);
+    } else if (!isGet(apiSubject)) streamCallAdmission.submit(readHandler, message);
+    else (isSearch(message) ? sequenceGetAdmission : keyRequestAdmission).submit(readHandler, message);
   }
 
   private startRequest(
@@ -236,11 +236,11 @@ export class JetStreamService implements JetStreamApi {
     } catch (error) {
       response = Promise.reject(error);
     }
-    void this.serve(apiSubject, message.replyTo, ticket, response);
+    void this.awaitAndRespond(apiSubject, message.replyTo, ticket, response);
   }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
-  private async serve(
+  private async awaitAndRespond(
     apiSubject: string,
     replyTo: string | undefined,
     ticket: Pick<AdmissionTicket, 'release'> | undefined,
@@ -256,15 +256,15 @@ export class JetStreamService implements JetStreamApi {
       } finally {
         ticket?.release();
       }
-      if (!isRead(apiSubject)) this.writeCounts.succeeded++;
+      if (!isNonWriteRequest(apiSubject)) this.writeCounts.succeeded++;
       const pendingSend = message && this.send(apiSubject, replyTo, message);
       if (pendingSend !== undefined) await pendingSend;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.responder.refusals.record(error.code);
+      this.responder.refusalCounts.record(error.code);
       await this.send(apiSubject, replyTo, errorResponse(apiSubject, error));
     }
-    if (!isRead(apiSubject)) this.writeCounts.pending--;
+    if (!isNonWriteRequest(apiSubject)) this.writeCounts.pending--;
     if (--this.inFlight === 0) this.onIdle();
   }
 
@@ -273,8 +273,9 @@ export class JetStreamService implements JetStreamApi {
     replyTo: string | undefined,
     response: JetStreamResponse,
   ): Promise<undefined> | undefined {
-    if (replyTo !== undefined) return this.responder.send(replyTo, response, isRead(apiSubject), smallerResponseHint);
-    if (response.errorDescription !== undefined && !isRead(apiSubject))
+    if (replyTo !== undefined)
+      return this.responder.send(replyTo, response, isNonWriteRequest(apiSubject), smallerResponseHint);
+    if (response.errorDescription !== undefined && !isNonWriteRequest(apiSubject))
       this.responder.lostWrites.record(apiSubject, response.errorDescription);
     return undefined;
   }

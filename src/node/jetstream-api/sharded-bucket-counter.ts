@@ -39,7 +39,7 @@ type BucketCountState = {
 const allowanceMsFor = (keys: number): number => (1000 * keys) / keysPerSecond;
 
 export class ShardedBucketCounter {
-  private readonly buckets = new Map<number, BucketCountState>();
+  private readonly countStateByBucket = new Map<number, BucketCountState>();
 
   constructor(
     private readonly client: Pick<RingraftClient, 'scan'>,
@@ -49,7 +49,7 @@ export class ShardedBucketCounter {
   /** Never rejects, because a bucket must open while one of its shards is down. Without a whole count, it is a lower bound. */
   async totalsOf(bucket: MapBucket, map: ClusterMap): Promise<BucketTotals> {
     const { clock } = this;
-    const countState = this.buckets.get(bucket.id) ?? this.add(bucket, map);
+    const countState = this.countStateByBucket.get(bucket.id) ?? this.createCountState(bucket, map);
     const earlierCount = countState.runningCount;
     const nowMs = clock.nowMs();
     const waitMs = nowMs < countState.slowUntilMs ? 0 : (earlierCount?.startedMs ?? nowMs) + maxWaitMs - nowMs;
@@ -75,9 +75,10 @@ export class ShardedBucketCounter {
     await countState.runningCount?.done;
   }
 
-  private add({ id }: MapBucket, map: ClusterMap): BucketCountState {
+  private createCountState({ id }: MapBucket, map: ClusterMap): BucketCountState {
     const liveBucketIds = new Set<number>(map.buckets.map((bucket) => bucket.id));
-    for (const bucketId of this.buckets.keys()) if (!liveBucketIds.has(bucketId)) this.buckets.delete(bucketId);
+    for (const bucketId of this.countStateByBucket.keys())
+      if (!liveBucketIds.has(bucketId)) this.countStateByBucket.delete(bucketId);
     const countState = {
       lastTotals: { keys: 0, bytes: 0 },
       isComplete: false,
@@ -85,7 +86,7 @@ export class ShardedBucketCounter {
       allowedFromMs: -Infinity,
       slowUntilMs: -Infinity,
     };
-    this.buckets.set(id, countState);
+    this.countStateByBucket.set(id, countState);
     return countState;
   }
 

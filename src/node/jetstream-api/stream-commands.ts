@@ -30,7 +30,7 @@ import {
 } from './errors.js';
 import { dropMessages } from './purges.js';
 import {
-  differences,
+  describeMismatches,
   parseStreamSettings,
   type RequestedStreamSettings,
   type StreamConfig,
@@ -39,7 +39,7 @@ import {
   withoutPlacement,
 } from './stream-config.js';
 import { type StreamInfo, streamInfoOf } from './stream-info.js';
-import { bucketOf, type JetStreamDeps, leaderlessRefusal } from './streams.js';
+import { bucketNameOfStream, type JetStreamDeps, leaderlessRefusal } from './streams.js';
 
 type Operation = 'STREAM.CREATE' | 'STREAM.UPDATE';
 
@@ -56,7 +56,7 @@ export async function configureStream(
 ): Promise<StreamInfo | JetStreamRefusal> {
   if ((config.name ?? stream) !== stream) return streamNameMismatch;
   if (config.mirror_direct && !config.mirror) return mirrorDirectWithoutMirror;
-  const name = bucketOf(stream);
+  const name = bucketNameOfStream(stream);
   if (name === undefined) {
     return unsupported(operation, 'Ringraft does not support streams: this domain has only key-value buckets');
   }
@@ -117,7 +117,7 @@ async function confirmUnchanged(
   requested: RequestedStreamSettings,
 ): Promise<StreamInfo | JetStreamRefusal> {
   const { name } = bucket;
-  const mismatches = differences(config, requested, bucket, deps.managesBuckets);
+  const mismatches = describeMismatches(config, requested, bucket, deps.managesBuckets);
   if (mismatches.length === 0) return streamInfoOf(bucket, map, deps);
   const advice = deps.managesBuckets
     ? 'Update it instead'
@@ -129,7 +129,7 @@ export async function deleteStream(
   { client, managesBuckets }: JetStreamDeps,
   stream: string,
 ): Promise<object | JetStreamRefusal> {
-  const name = bucketOf(stream);
+  const name = bucketNameOfStream(stream);
   if (!managesBuckets) {
     return unsupported(
       'STREAM.DELETE',

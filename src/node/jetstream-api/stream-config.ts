@@ -40,7 +40,7 @@ const numberFields = [
   'max_consumers',
   'subject_delete_marker_ttl',
 ];
-const labelSettings = bucketSettingList.filter(({ feature }) => feature === 'bucketLabels');
+const labelSettingSpecs = bucketSettingList.filter(({ feature }) => feature === 'bucketLabels');
 const unsupportedFields = [
   'mirror',
   'sources',
@@ -75,7 +75,7 @@ export function parseStreamSettings(config: StreamConfig): RequestedStreamSettin
   if (mistypedName !== undefined) return badRequest(`${mistypedName} has the wrong type`);
   const misspeltName = findMisspeltField(config);
   if (misspeltName !== undefined) return invalidJson(`${misspeltName} has an unknown value`);
-  const invalidSetting = labelSettings.find(
+  const invalidSetting = labelSettingSpecs.find(
     (setting) => config[setting.name] != null && !hasSettingType(setting, config[setting.name]),
   );
   if (invalidSetting !== undefined) return badRequest(`${invalidSetting.name} must be ${invalidSetting.expected}`);
@@ -113,7 +113,7 @@ export function unsupportedReason(bucket: string, config: StreamConfig, replicat
  * Describes each requested setting that the bucket does not have. If clients manage the bucket and one has declared it,
  * every setting counts, as in JetStream. Any other bucket may have limits and labels that a program does not mention.
  */
-export function differences(
+export function describeMismatches(
   config: StreamConfig,
   requested: RequestedStreamSettings,
   bucket: MapBucket,

@@ -11,15 +11,15 @@ import {
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { withLevels } from './api-level.js';
 import { badRequest, type JetStreamRefusal, streamNotFound } from './errors.js';
-import { allKeysSelection, messagesIn, pagesWithoutValues } from './messages.js';
+import { allKeysSelection, pagesWithoutValues, visibleMessagesIn } from './messages.js';
 import {
-  bucketOf,
+  bucketNameOfStream,
   formatTime,
   type JetStreamDeps,
   leaderlessRefusal,
   nanosecondsPerMs,
   placeholderTime,
-  streamOf,
+  streamNameOf,
   subjectOf,
   withBucket,
 } from './streams.js';
@@ -31,7 +31,7 @@ function configOf(bucket: MapBucket, { replication }: ClusterMap, hasOldServer =
   const labels = visibleMetadata(bucket.metadata);
   const hasTtls = (echoedConfig?.allow_msg_ttl ?? true) || markerTtlMs !== undefined;
   return {
-    name: streamOf(name),
+    name: streamNameOf(name),
     description,
     metadata: hasOldServer ? labels : withLevels(labels, Number(hasTtls)),
     subjects: [subjectOf(name, '>')],
@@ -73,14 +73,14 @@ const emptyState = {
 type StreamState = typeof emptyState & { readonly num_subjects?: number; readonly num_deleted?: number };
 
 /** After this many pages of hidden markers, `first_seq` is only a lower bound. */
-const maxPagesForFirst = 4;
+const maxFirstSeqSearchPages = 4;
 
-async function stateOf({ orderedReads }: JetStreamDeps, bucket: OrderedBucket): Promise<StreamState> {
+async function orderedStateOf({ orderedReads }: JetStreamDeps, bucket: OrderedBucket): Promise<StreamState> {
   let state: StreamState = emptyState;
   let pageCount = 0;
   for await (const page of pagesWithoutValues(orderedReads, bucket, allKeysSelection, { maxCount: 1 })) {
     const { revision, writtenAtMs, versions, keys, bytes } = page.head;
-    const [firstMessage] = messagesIn(page, bucket);
+    const [firstMessage] = visibleMessagesIn(page, bucket);
     const skippedRevision = versions === 0 ? revision : page.upTo;
     const firstRevision = firstMessage?.revision ?? (skippedRevision && skippedRevision + 1);
     const gaps = versions === 0 ? 0 : revision - firstRevision + 1 - versions;
@@ -95,7 +95,7 @@ async function stateOf({ orderedReads }: JetStreamDeps, bucket: OrderedBucket): 
       ...(keys > 0 && { num_subjects: keys }),
       ...(gaps > 0 && { num_deleted: gaps }),
     };
-    if (firstMessage !== undefined || versions === 0 || ++pageCount > maxPagesForFirst) break;
+    if (firstMessage !== undefined || versions === 0 || ++pageCount > maxFirstSeqSearchPages) break;
   }
   return state;
 }
@@ -114,18 +114,20 @@ async function shardedStateOf(
 export const streamInfoOf = async (bucket: MapBucket, map: ClusterMap, deps: JetStreamDeps, isNew = false) => ({
   config: configOf(bucket, map, deps.servers?.hasOldServer),
   created: formatTime(bucket.createdAtMs),
-  state: isNew ? emptyState : await (isOrdered(bucket) ? stateOf(deps, bucket) : shardedStateOf(deps, bucket, map)),
+  state: isNew
+    ? emptyState
+    : await (isOrdered(bucket) ? orderedStateOf(deps, bucket) : shardedStateOf(deps, bucket, map)),
   ts: formatTime(deps.clock.wallMs()),
 });
 
 export type StreamInfo = Awaited<ReturnType<typeof streamInfoOf>>;
 
-export async function streamInfo(
+export async function handleStreamInfo(
   deps: JetStreamDeps,
   stream: string,
   request: { readonly subjects_filter?: unknown; readonly deleted_details?: unknown },
 ): Promise<StreamInfo | JetStreamRefusal> {
-  const name = bucketOf(stream);
+  const name = bucketNameOfStream(stream);
   if (name === undefined) return streamNotFound;
   const { map } = await deps.client.map();
   return withBucket(deps.client, name, async (bucket) => {
@@ -142,7 +144,7 @@ export async function streamInfo(
 }
 
 /** The buckets that JetStream clients can use, sorted by name. */
-export const streamsIn = ({ buckets }: ClusterMap): readonly MapBucket[] =>
+export const streamBucketsIn = ({ buckets }: ClusterMap): readonly MapBucket[] =>
   buckets
     .filter(({ isRemoved, merging }) => !isRemoved && merging === undefined)
     .sort((a, b) => (a.name < b.name ? -1 : 1));

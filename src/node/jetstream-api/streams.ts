@@ -25,11 +25,11 @@ export const nanosecondsAt = (ms: number): string => `${ms}001000`;
 export const formatTime = (ms: number | undefined): string =>
   ms ? `${new Date(ms).toISOString().slice(0, -1)}001Z` : placeholderTime;
 
-export const streamOf = (bucket: string): string => `${streamPrefix}${bucket}`;
+export const streamNameOf = (bucket: string): string => `${streamPrefix}${bucket}`;
 export const subjectOf = (bucket: string, key: string): string => `$KV.${bucket}.${key}`;
 
 /** Returns undefined if the name is not that of a key-value stream. */
-export const bucketOf = (stream: string): string | undefined =>
+export const bucketNameOfStream = (stream: string): string | undefined =>
   stream.startsWith(streamPrefix) ? stream.slice(streamPrefix.length) : undefined;
 
 export function firstToken(subject: string): string {

@@ -13,7 +13,7 @@ import {
   rollupFailed,
   streamMismatch,
 } from './errors.js';
-import { streamOf, subjectOf } from './streams.js';
+import { streamNameOf, subjectOf } from './streams.js';
 
 const headerNames = {
   operation: 'KV-Operation',
@@ -78,7 +78,7 @@ function validateHeaders(bucket: string, key: string, headers: BusHeaders): JetS
     [headerNames.sequenceSubject]: subject,
     [headerNames.rollup]: rollup,
   } = headers;
-  if (stream && stream !== streamOf(bucket)) return streamMismatch;
+  if (stream && stream !== streamNameOf(bucket)) return streamMismatch;
   if (subject && !headers[headerNames.lastSequence]) return missingSequence;
   // NATS checks permissions only for the subject, so a write may not read or remove other keys.
   if (subject && subject !== subjectOf(bucket, key))

@@ -22,35 +22,35 @@ import { badRequest, type JetStreamRefusal, rollupFailed } from './errors.js';
 import { fenceOperation } from './ordering/fences.js';
 import type { WritePlan } from './ordering/write-chain.js';
 import type { WriteSequencer } from './ordering/write-sequencer.js';
-import { dropMessages, dropMessagesWith } from './purges.js';
+import { dropMessages, dropMessagesVia } from './purges.js';
 import type { Arrival } from './receiver/tenure.js';
-import { firstToken, type JetStreamWriteDeps, leaderlessRefusal, streamOf, withBucket } from './streams.js';
+import { firstToken, type JetStreamWriteDeps, leaderlessRefusal, streamNameOf, withBucket } from './streams.js';
 import { parseWriteRequest, type WriteRequest, writeOptionsFor } from './write-headers.js';
 
 type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string | undefined };
 
-/** The acknowledgement of a write to `target` that has failed. */
+/** The acknowledgement of a write to `bucketAndKey` that has failed. */
 export const refusedAck = (
-  target: string,
+  bucketAndKey: string,
   { error }: JetStreamRefusal,
 ): JetStreamRefusal & Omit<PublishAck, 'domain'> => ({
   error,
-  stream: streamOf(firstToken(target)),
+  stream: streamNameOf(firstToken(bucketAndKey)),
   seq: 0,
 });
 
 /**
- * `target` is the subject after `$KV.`: a bucket and a key. Rejects with a RingraftError if the store refuses the
+ * `bucketAndKey` is the subject after `$KV.`: a bucket and a key. Rejects with a RingraftError if the store refuses the
  * write. Writes with an `arrival` take effect in the order of the calls.
  */
 export async function handleWrite(
   deps: JetStreamWriteDeps & { readonly domain: string | undefined; readonly writeSequencer: WriteSequencer },
-  target: string,
+  bucketAndKey: string,
   message: BusMessage & { readonly arrival?: Arrival | undefined },
 ): Promise<PublishAck | JetStreamRefusal> {
-  const name = firstToken(target);
-  const request = parsePublish(name, target.slice(name.length + 1), message);
-  if ('error' in request) return refusedAck(target, request);
+  const name = firstToken(bucketAndKey);
+  const request = parsePublish(name, bucketAndKey.slice(name.length + 1), message);
+  if ('error' in request) return refusedAck(bucketAndKey, request);
   const { arrival } = message;
   let writtenBucket: MapBucket | undefined;
   const refusalFor = (bucket: MapBucket): JetStreamRefusal | undefined => {
@@ -65,9 +65,9 @@ export async function handleWrite(
         arrival,
         (bucket) => refusalFor(bucket) ?? planOf(deps, bucket, request),
       ));
-  if (typeof seq !== 'number') return refusedAck(target, seq);
-  if (request.isRollup) await rollUp(deps, writtenBucket as MapBucket, request.key, seq);
-  return { stream: streamOf(name), seq, domain: deps.domain };
+  if (typeof seq !== 'number') return refusedAck(bucketAndKey, seq);
+  if (request.isRollup) await trimOlderVersions(deps, writtenBucket as MapBucket, request.key, seq);
+  return { stream: streamNameOf(name), seq, domain: deps.domain };
 }
 
 function parsePublish(bucket: string, key: string, message: BusMessage): WriteRequest | JetStreamRefusal {
@@ -78,20 +78,25 @@ function parsePublish(bucket: string, key: string, message: BusMessage): WriteRe
 }
 
 /** Removes the key's versions before the one that was just written. Later writes are not affected, so it needs no stamp. */
-async function rollUp({ client }: JetStreamWriteDeps, bucket: MapBucket, key: string, below: number): Promise<void> {
+async function trimOlderVersions(
+  { client }: JetStreamWriteDeps,
+  bucket: MapBucket,
+  key: string,
+  below: number,
+): Promise<void> {
   if (!isOrdered(bucket) || (bucket.history ?? 1) === 1) return;
   for (const outcome of await orderedCallsOf(client).trim(bucket, [{ key: Buffer.from(key), below }]))
     if (!outcome.ok) throw withUnknownOutcome(outcome.error, 'the message was stored');
 }
 
 /** In JetStream, a purge of a key with wildcards also removes the keys that match. */
-const purgesMatches = ({ key, isPurge }: WriteRequest): boolean => isPurge && hasWildcards(key);
+const isWildcardPurge = ({ key, isPurge }: WriteRequest): boolean => isPurge && hasWildcards(key);
 
 function validateWrite(bucket: MapBucket, request: WriteRequest): JetStreamRefusal | undefined {
   if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.', bucket);
   if (request.isRollup && !isOrdered(bucket) && (bucket.history ?? 1) > 1)
     return rollupFailed('rollup not permitted: in a bucket that is not ordered, only a purge removes older versions');
-  if (!isOrdered(bucket) || !purgesMatches(request)) return undefined;
+  if (!isOrdered(bucket) || !isWildcardPurge(request)) return undefined;
   // NATS lets a user with a permission for one token (`*`) publish to `>`.
   return request.key.split('.').includes('>') || request.conditions.ifRevision !== undefined
     ? badRequest(
@@ -101,7 +106,7 @@ function validateWrite(bucket: MapBucket, request: WriteRequest): JetStreamRefus
 }
 
 /** `purgedCount` is the number of messages that were removed before the marker is written. */
-const afterPurge = <T>(purgedCount: number, markerWrite: Promise<T>): Promise<T> =>
+const withPurgeAwareError = <T>(purgedCount: number, markerWrite: Promise<T>): Promise<T> =>
   purgedCount === 0
     ? markerWrite
     : markerWrite.catch((error) => Promise.reject(withUnknownOutcome(error, 'the matching keys were purged')));
@@ -112,10 +117,10 @@ async function writeUnstamped(deps: JetStreamWriteDeps, bucket: MapBucket, reque
   const { key, valueOrMark, isPurge } = request;
   const options = writeOptionsFor(bucket, request);
   if (isOrdered(bucket)) {
-    const purgedCount = purgesMatches(request)
+    const purgedCount = isWildcardPurge(request)
       ? await dropMessages(deps, bucket, combineFilters([key]), (revisions) => revisions)
       : 0;
-    return afterPurge(purgedCount, orderedCallsOf(client).write(bucket, key, valueOrMark, options));
+    return withPurgeAwareError(purgedCount, orderedCallsOf(client).write(bucket, key, valueOrMark, options));
   }
   const { revision } =
     typeof valueOrMark === 'number'
@@ -134,12 +139,12 @@ function planOf(deps: JetStreamWriteDeps, bucket: MapBucket, request: WriteReque
       : { operation: writeOperation(OperationKind.Put, bucket.id, key, valueOrMark, options) };
   }
   const operation = orderedWriteOperation(bucket, key, valueOrMark, options);
-  if (!purgesMatches(request)) return { operation };
+  if (!isWildcardPurge(request)) return { operation };
   const runSteps = async (submit: SubmitOperation) => {
     const send = (step: Operation) => submit(step, stampedCallsOf(deps.client).timeoutMs);
     // Without this fence, an earlier write that has timed out could take effect after the keys are listed.
     await send(fenceOperation(operation.key));
-    return afterPurge(await dropMessagesWith(deps, bucket, combineFilters([key]), send), send(operation));
+    return withPurgeAwareError(await dropMessagesVia(deps, bucket, combineFilters([key]), send), send(operation));
   };
   return { operation, runSteps };
 }

@@ -8,17 +8,17 @@ export { readViewOf } from './crdt/read-view.js';
 export {
   emptyVector,
   joinVectors,
-  readContext,
+  readVersionVector,
   uncoveredBy,
   type VersionVector,
-  writeContext,
+  writeVersionVector,
 } from './crdt/version-vector.js';
 export {
   isLeaderless,
   type LeaderlessBucket,
   LeaderlessService,
 } from './leaderless.js';
-export { shareMemory } from './memory.js';
+export { divideCacheBetweenStores } from './memory.js';
 export { ClusterTime } from './nodes/cluster-time.js';
 export { isLeaderlessGroup } from './replicas/journal.js';
 export { salvageReplicas } from './replicas/replica-salvage.js';

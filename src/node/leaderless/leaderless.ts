@@ -37,7 +37,7 @@ import { SplitScans } from './coordinator/split-scans.js';
 import { UpdateReceiver } from './coordinator/update-receiver.js';
 import { WriteCoordinator } from './coordinator/writes.js';
 import { decodeObject } from './crdt/crdt-object.js';
-import { fieldEdits } from './crdt/edits.js';
+import { groupEditsByField } from './crdt/edits.js';
 import { ClockPoll } from './nodes/clock-poll.js';
 import type { ClusterTime } from './nodes/cluster-time.js';
 import { HybridClock } from './nodes/hybrid-clock.js';
@@ -97,10 +97,10 @@ function unsupportedReason(
 }
 
 /** No client waits longer than this for one attempt. */
-const maxWaitMs = 3200;
+const maxAttemptWaitMs = 3200;
 
 /** The local replicas, the links to other nodes and the clocks, which all other components depend on. */
-function buildShared(deps: LeaderlessDeps, options: LeaderlessServiceOptions) {
+function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions) {
   const { clock, bus, localMap } = deps;
   const layout = new LeaderlessLayout(localMap);
   const preferenceList = new PreferenceList(layout, options.nodeId, clock);
@@ -145,40 +145,40 @@ function buildShared(deps: LeaderlessDeps, options: LeaderlessServiceOptions) {
 
 /** The components that make replicas converge in the background, and that collect tombstones once they have. */
 function buildAntiEntropy(
-  sharedDeps: ReturnType<typeof buildShared>,
+  commonDeps: ReturnType<typeof buildCommonDeps>,
   localMap: LeaderlessMapSource,
-  reads: ReadCoordinator,
+  readCoordinator: ReadCoordinator,
 ) {
-  const { layout } = sharedDeps;
+  const { layout } = commonDeps;
   const buckets = (): readonly MapBucket[] =>
     localMap.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
-  const exchange: ClockExchange = new ClockExchange({
-    ...sharedDeps,
+  const clockExchange: ClockExchange = new ClockExchange({
+    ...commonDeps,
     onBehind: (replica, node) => syncClient.scheduleSync(replica, node),
   });
   const syncClient = new SyncClient({
-    ...sharedDeps,
+    ...commonDeps,
     maxBytesPerSecond: () => localMap.current.settings.snapshotBytesPerSecond,
     buckets,
-    clockOf: (node, shardId) => exchange.clockOf(node, shardId),
+    clockOf: (node, shardId) => clockExchange.peerClockOf(node, shardId),
   });
-  new SyncServer(sharedDeps);
-  const scrubScheduler = new ScrubScheduler({ ...sharedDeps, reads, buckets });
-  reads.onContradiction = (shardId) => scrubScheduler.reportContradiction(shardId);
-  const stability = new CausalStability(sharedDeps);
-  const tombstoneCollector = new TombstoneCollector({ ...sharedDeps, stability });
-  const siteTombstones = new SharedTombstoneCollector({ ...sharedDeps, stability, shards: () => layout.arcs.shards });
-  const handoffBacklog = new HandoffBacklog(sharedDeps);
-  const maintenance = new ReplicaMaintenance({ ...sharedDeps, handoffBacklog, map: () => layout.current });
+  new SyncServer(commonDeps);
+  const scrubScheduler = new ScrubScheduler({ ...commonDeps, reads: readCoordinator, buckets });
+  readCoordinator.onContradiction = (shardId) => scrubScheduler.reportContradiction(shardId);
+  const stability = new CausalStability(commonDeps);
+  const tombstoneCollector = new TombstoneCollector({ ...commonDeps, stability });
+  const siteTombstones = new SharedTombstoneCollector({ ...commonDeps, stability, shards: () => layout.arcs.shards });
+  const handoffBacklog = new HandoffBacklog(commonDeps);
+  const maintenance = new ReplicaMaintenance({ ...commonDeps, handoffBacklog, map: () => layout.current });
   const repairTasks = [syncClient, maintenance, scrubScheduler, tombstoneCollector, siteTombstones];
-  return { exchange, handoffBacklog, scrubScheduler, siteTombstones, repairTasks };
+  return { exchange: clockExchange, handoffBacklog, scrubScheduler, siteTombstones, repairTasks };
 }
 
 export class LeaderlessService {
   private readonly peers: LeaderlessPeers;
   private readonly preferenceList: PreferenceList;
   private readonly layout: LeaderlessLayout;
-  private readonly splitter: ReplicaSplitter;
+  private readonly replicaSplitter: ReplicaSplitter;
   private readonly scans: SplitScans;
   readonly clockPoll: ClockPoll;
   readonly localReplicas: ReplicaSet;
@@ -188,8 +188,8 @@ export class LeaderlessService {
   readonly backupReader: BackupReader;
   /** Collects the tombstones of buckets that another site also writes. */
   readonly siteTombstones: SharedTombstoneCollector;
-  private readonly reads: ReadCoordinator;
-  private readonly writes: WriteCoordinator;
+  private readonly readCoordinator: ReadCoordinator;
+  private readonly writeCoordinator: WriteCoordinator;
   private readonly components: readonly { start?(): void; stop(): void }[];
   private readonly counterSources: readonly { readonly counters: Readonly<Record<string, number>> }[];
 
@@ -201,49 +201,59 @@ export class LeaderlessService {
     options: LeaderlessServiceOptions,
   ) {
     const { clock, store } = deps;
-    const sharedDeps = buildShared(deps, options);
-    const { layout, preferenceList, journal, localReplicas, peers, clockPoll } = sharedDeps;
-    const largeObjects = new LargeObjectAdmission({
+    const commonDeps = buildCommonDeps(deps, options);
+    const { layout, preferenceList, journal, localReplicas, peers, clockPoll } = commonDeps;
+    const largeObjectAdmission = new LargeObjectAdmission({
       ...deps,
       maxPendingWriteBytes: options.limits.maxPendingWriteBytes,
     });
-    const reads = new ReadCoordinator({ ...sharedDeps, largeObjects });
-    const writes = new WriteCoordinator({ ...sharedDeps, largeObjects, reads });
-    const { exchange, handoffBacklog, scrubScheduler, siteTombstones, repairTasks } = buildAntiEntropy(
-      sharedDeps,
-      deps.localMap,
-      reads,
-    );
+    const readCoordinator = new ReadCoordinator({ ...commonDeps, largeObjectAdmission });
+    const writeCoordinator = new WriteCoordinator({ ...commonDeps, largeObjectAdmission, reads: readCoordinator });
+    const {
+      exchange: clockExchange,
+      handoffBacklog,
+      scrubScheduler,
+      siteTombstones,
+      repairTasks,
+    } = buildAntiEntropy(commonDeps, deps.localMap, readCoordinator);
     store.setArcResolver((shardId) => {
       // A child shard is opened just before the layout has it.
       const shard = layout.shard(shardId) ?? layout.nextLayout?.shard(shardId);
       return { start: shard?.arcStart ?? 0, end: shard?.arcEnd ?? 0 };
     });
-    journal.onFlush = () => writes.flush();
-    const receiver = new UpdateReceiver(sharedDeps);
-    peers.onReachable = () => exchange.sendSoon();
+    journal.onFlush = () => writeCoordinator.flush();
+    const receiver = new UpdateReceiver(commonDeps);
+    peers.onReachable = () => clockExchange.sendSoon();
     const onSplit = (): void => {
-      exchange.onSplit();
+      clockExchange.onSplit();
       receiver.onSplit();
       localReplicas.createMissing(layout.current);
       this.onMap();
     };
-    const splitter = new ReplicaSplitter({ ...sharedDeps, onFatal: deps.onFatal, onSplit });
+    const replicaSplitter = new ReplicaSplitter({ ...commonDeps, onFatal: deps.onFatal, onSplit });
     this.layout = layout;
-    this.splitter = splitter;
-    this.scans = new SplitScans({ ...sharedDeps, wallMs: () => clock.wallMs() });
+    this.replicaSplitter = replicaSplitter;
+    this.scans = new SplitScans({ ...commonDeps, wallMs: () => clock.wallMs() });
     this.preferenceList = preferenceList;
     this.peers = peers;
     this.clockPoll = clockPoll;
     this.localReplicas = localReplicas;
-    this.reads = reads;
-    this.writes = writes;
+    this.readCoordinator = readCoordinator;
+    this.writeCoordinator = writeCoordinator;
     this.scrubScheduler = scrubScheduler;
-    this.watchedReplicas = new WatchedReplicas(sharedDeps);
-    this.backupReader = new BackupReader(sharedDeps);
+    this.watchedReplicas = new WatchedReplicas(commonDeps);
+    this.backupReader = new BackupReader(commonDeps);
     this.siteTombstones = siteTombstones;
-    this.components = [peers, clockPoll, journal, exchange, ...repairTasks, splitter];
-    this.counterSources = [handoffBacklog, peers, clockPoll, largeObjects, reads, writes, ...repairTasks];
+    this.components = [peers, clockPoll, journal, clockExchange, ...repairTasks, replicaSplitter];
+    this.counterSources = [
+      handoffBacklog,
+      peers,
+      clockPoll,
+      largeObjectAdmission,
+      readCoordinator,
+      writeCoordinator,
+      ...repairTasks,
+    ];
   }
 
   static async start(deps: LeaderlessDeps, options: LeaderlessServiceOptions): Promise<LeaderlessService> {
@@ -261,7 +271,7 @@ export class LeaderlessService {
 
   /** Opens the local replicas as soon as a leaderless bucket exists, so that the first write does not wait for that. */
   onMap(): void {
-    this.splitter.splitIfNeeded();
+    this.replicaSplitter.splitIfNeeded();
     const { current } = this.layout;
     if (current.buckets.some((bucket) => isLeaderless(bucket) && !bucket.isRemoved))
       this.localReplicas.openAll(current);
@@ -294,7 +304,7 @@ export class LeaderlessService {
     operation: Operation,
     bucket: LeaderlessBucket,
     respond: (result: OperationResult) => void,
-    remainingMs = maxWaitMs,
+    remainingMs = maxAttemptWaitMs,
   ): void {
     const problem = unsupportedReason(operation, bucket);
     if (problem !== undefined) {
@@ -307,7 +317,9 @@ export class LeaderlessService {
       mergeRequest = decodeMergeRequest(operation.merging);
       if (operation.kind === OperationKind.TakeOver) extraFields = { remoteObject: decodeObject(operation.value) };
       else if (operation.kind === OperationKind.Edit) {
-        extraFields = { edits: fieldEdits(decodeEdit(operation.value), bucket.merging.kind, mergeRequest.field) };
+        extraFields = {
+          edits: groupEditsByField(decodeEdit(operation.value), bucket.merging.kind, mergeRequest.field),
+        };
       }
     } catch (error) {
       if (!isRingraftError(error)) throw error;
@@ -316,7 +328,7 @@ export class LeaderlessService {
       return;
     }
     const isStrict = mergeRequest.isStrict ?? bucket.merging.isStrict;
-    const deadlineMs = this.deps.clock.nowMs() + Math.min(remainingMs, maxWaitMs);
+    const deadlineMs = this.deps.clock.nowMs() + Math.min(remainingMs, maxAttemptWaitMs);
     const clientRequest: CoordinatedRequest = {
       operation,
       key: keyOf(operation),
@@ -327,8 +339,8 @@ export class LeaderlessService {
       respond,
       ...extraFields,
     };
-    if (isReadKind(operation.kind)) this.reads.coordinate(clientRequest);
-    else this.writes.coordinate(clientRequest);
+    if (isReadKind(operation.kind)) this.readCoordinator.coordinate(clientRequest);
+    else this.writeCoordinator.coordinate(clientRequest);
   }
 
   scan(request: ScanRequest, bucket: LeaderlessBucket, pageLimits: ScanPageLimits, respond: ScanPageCallback): void {

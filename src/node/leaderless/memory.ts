@@ -10,7 +10,7 @@ import type { LeaderlessStore, StateMachine } from '../../storage/state-machine/
 const minShare = 0.05;
 
 /** The two stores together get `cacheFraction` of the cache's configured size. */
-export function shareMemory(
+export function divideCacheBetweenStores(
   raftStore: StateMachine,
   leaderlessStore: LeaderlessStore | undefined,
   buckets: readonly MapBucket[],
@@ -21,13 +21,13 @@ export function shareMemory(
   const raftBuckets = liveBuckets.filter(({ merging }) => merging === undefined);
   const leaderlessShare = leaderlessBuckets.length === 0 ? 0 : raftBuckets.length === 0 ? 1 - minShare : 0.5;
   raftStore.setCacheFraction(cacheFraction * (1 - leaderlessShare));
-  raftStore.configureBuckets(sharesWithin(raftBuckets, 1 - leaderlessShare));
+  raftStore.configureBucketCaches(rescaleCacheShares(raftBuckets, 1 - leaderlessShare));
   leaderlessStore?.setCacheFraction(cacheFraction * Math.max(leaderlessShare, minShare));
-  leaderlessStore?.configureBuckets(sharesWithin(leaderlessBuckets, leaderlessShare));
+  leaderlessStore?.configureBucketCaches(rescaleCacheShares(leaderlessBuckets, leaderlessShare));
 }
 
 /** Converts each bucket's share of the whole cache into a share of its store's part. */
-const sharesWithin = (buckets: readonly MapBucket[], storeShare: number): readonly MapBucket[] =>
+const rescaleCacheShares = (buckets: readonly MapBucket[], storeShare: number): readonly MapBucket[] =>
   storeShare === 1
     ? buckets
     : buckets.map((bucket) => ({ ...bucket, cacheShare: Math.min(1, bucket.cacheShare / storeShare) }));

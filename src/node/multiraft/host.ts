@@ -39,7 +39,7 @@ import {
   buildPeers,
   buildReplication,
   buildRequestPath,
-  buildShared,
+  buildSharedDeps,
   type CounterSource,
   counterSourcesOf,
   type HostComponents,
@@ -76,7 +76,7 @@ export class Host {
   /** Reaches the other shards of a transaction through the in-process client. Undefined until that client exists. */
   transactionClient: TransactionClient | undefined;
   /** Called after `onMap`, because buckets may have been removed. */
-  onBuckets: () => void = () => {};
+  onBucketsChanged: () => void = () => {};
   /** Undefined until the node is serving. */
   mirrors: NodeMirrors | undefined;
   recovery: NodeRecovery | undefined;
@@ -90,7 +90,7 @@ export class Host {
     private readonly options: HostOptions,
   ) {
     const hooks = this.createHooks();
-    const shared = buildShared(deps, options);
+    const shared = buildSharedDeps(deps, options);
     const withPeers = buildPeers(shared);
     const withRequestPath = { ...withPeers, ...buildRequestPath(shared, withPeers, hooks) };
     const withReplication = { ...withRequestPath, ...buildReplication(shared, withRequestPath, hooks) };
@@ -150,7 +150,7 @@ export class Host {
   }
 
   /** Includes the group in the next turn, after code outside the host has changed it. */
-  wake(group: RaftGroup): void {
+  markGroupForTurn(group: RaftGroup): void {
     this.groups.markForTurn(group);
   }
 
@@ -161,7 +161,10 @@ export class Host {
 
   /** Whether a replica's state is in transition, because of a snapshot, a split or a removal. */
   get isReplacingState(): boolean {
-    return this.components.replicas.isChangingState || [...this.groups].some(({ isInstalling }) => isInstalling);
+    return (
+      this.components.replicas.isChangingState ||
+      [...this.groups].some(({ isInstallingSnapshot }) => isInstallingSnapshot)
+    );
   }
 
   /** See `Replicas.hurryRemovals`. */
@@ -171,7 +174,7 @@ export class Host {
 
   /** Adopts a newer cluster map, and ignores an older or foreign one. Throws CONFIG if it places keys differently. */
   adoptMap(map: ClusterMap): boolean {
-    return !this.groups.hasEnded && this.components.replicas.adoptMap(map) && this.notifyMapAdopted(map);
+    return !this.groups.hasNodeEnded && this.components.replicas.adoptMap(map) && this.notifyMapAdopted(map);
   }
 
   /**
@@ -179,14 +182,14 @@ export class Host {
    * does not place on this node are removed.
    */
   confirmMap(map: ClusterMap): boolean {
-    if (this.groups.hasEnded || this.localMap.isForeign(map)) return false;
+    if (this.groups.hasNodeEnded || this.localMap.isFromOtherCluster(map)) return false;
     return this.components.replicas.confirmMap(map) && this.notifyMapAdopted(map);
   }
 
   private notifyMapAdopted(map: ClusterMap): true {
     for (const listener of this.mapListeners) listener.onMap(map);
     this.onMap(map);
-    this.onBuckets();
+    this.onBucketsChanged();
     return true;
   }
 
@@ -212,7 +215,7 @@ export class Host {
 
   /** The replicas that wait to be rebuilt. Their old state is still on disk. */
   replicasAwaitingRebuild(): Iterable<DamagedReplica> {
-    return this.components.replicas.waitingReplicas;
+    return this.components.replicas.replicasAwaitingRebuild;
   }
 
   /** Reports the comparisons of leaderless replicas, and schedules new ones for the shards in `requestedShardIds`. */
@@ -231,7 +234,7 @@ export class Host {
   }
 
   /** Multi-site support for the leaderless buckets that another site writes too. */
-  get sites(): SharedTombstoneCollector | undefined {
+  get siteTombstones(): SharedTombstoneCollector | undefined {
     return this.leaderless?.siteTombstones;
   }
 
@@ -258,13 +261,13 @@ export class Host {
   }
 
   /** Returns the load served since the last call. */
-  takeLoad(): NodeWorkload {
+  takeWorkload(): NodeWorkload {
     return this.components.operationMetrics.workMeter.take();
   }
 
   /** Follows a change of `MemoryAdmission.cacheFraction`. */
   resizeCaches(): void {
-    if (!this.groups.hasEnded) sizeCaches(this.deps, this.localMap.current);
+    if (!this.groups.hasNodeEnded) sizeCaches(this.deps, this.localMap.current);
   }
 
   /** The data of the log entries that all groups keep in memory. */
@@ -287,14 +290,14 @@ export class Host {
   }
 
   /** Whether other nodes are known to lead most of the data shards that have a replica here. */
-  isDisplaced(node: NodeId): boolean {
+  hasLostMostLeaderships(node: NodeId): boolean {
     const groups = [...this.groups].filter(({ shardId }) => shardId !== systemShardId);
     return 2 * groups.filter(({ leaderNode = node }) => leaderNode !== node).length > groups.length;
   }
 
   /** Whether the node's disk is slow or full. */
   hasUnfitDisk(node: NodeId): boolean {
-    return this.components.diskHealth.isUnfit(node);
+    return this.components.diskHealth.hasUnfitDisk(node);
   }
 
   private statusOf(onlyShardId?: ShardId): NodeStatus {
@@ -309,7 +312,7 @@ export class Host {
       wal,
       diskSpace,
       nowMs,
-      damagedReplicas: replicas.waitingReplicas,
+      damagedReplicas: replicas.replicasAwaitingRebuild,
       diskSpeed: diskHealth.speed,
       startedAtMs: this.startedAtMs,
       uptimeMs: Math.round(nowMs - this.startedMs),
@@ -340,7 +343,7 @@ export class Host {
       clock: this.deps.clock,
       groups,
       responder: this.components.responder,
-      isUnfit: (node) => this.components.diskHealth.isUnfit(node),
+      isUnfit: (node) => this.components.diskHealth.hasUnfitDisk(node),
     });
     for (const component of startOrderOf(this.components).toReversed()) component.stop?.();
     this.leaderless?.stop();

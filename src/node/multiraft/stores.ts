@@ -1,7 +1,7 @@
 /** Treats a node's two stores, one for Raft shards and one for leaderless buckets, as a unit. */
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { desiredIndexesOf } from '../../storage/state-machine/index.js';
-import { shareMemory } from '../leaderless/index.js';
+import { divideCacheBetweenStores } from '../leaderless/index.js';
 import type { HostDeps } from './host-deps.js';
 
 export function storeCounters({
@@ -14,8 +14,8 @@ export function storeCounters({
     cacheHits: cacheHits + (leaderlessStats?.cacheHits ?? 0),
     cacheMisses: cacheMisses + (leaderlessStats?.cacheMisses ?? 0),
     cachedBytes: cachedBytes + (leaderlessStats?.cachedBytes ?? 0),
-    removalsDropped: store.removals.droppedRecords,
-    expiryHintsPruned: store.expiryHints.prunedHints,
+    removalsDropped: store.removals.earlyDroppedRecordCount,
+    expiryHintsPruned: store.expiryHints.prunedHintCount,
     entriesAppliedAlone: store.oldValueBudget.counters.entriesAppliedAlone,
     keyFences: store.keyFences,
     keyFencesEvicted: store.keyFencesEvicted,
@@ -30,7 +30,7 @@ type NodeStores = Pick<HostDeps, 'store' | 'leaderlessStore' | 'memory'>;
 
 /** Divides the value cache, as far as the memory limit allows it now, among the stores and their buckets. */
 export function sizeCaches({ store, leaderlessStore, memory }: NodeStores, { buckets }: ClusterMap): void {
-  shareMemory(store, leaderlessStore, buckets, memory?.cacheFraction);
+  divideCacheBetweenStores(store, leaderlessStore, buckets, memory?.cacheFraction);
 }
 
 /** Applies the map's buckets to the stores' memory shares, expiry hints and secondary indexes. */
@@ -38,6 +38,6 @@ export function applyBucketSettings(stores: NodeStores, map: ClusterMap): void {
   const { store } = stores;
   const { buckets, epoch } = map;
   sizeCaches(stores, map);
-  store.expiryHints.setBuckets(buckets);
+  store.expiryHints.setBucketTtls(buckets);
   store.indexes.setDesired(desiredIndexesOf(buckets), epoch);
 }

@@ -3,7 +3,7 @@
  * changes, start and stop. Each stage may use the components of the stages before it.
  */
 import type { NodeId, ShardId } from '../../base/index.js';
-import { LargeResponses, limitsWithBuffer } from '../../protocol/transport/index.js';
+import { LargeResponsePacer, limitsWithBuffer } from '../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, NodeTraffic, ShardComparisons, ShardReport } from '../../protocol/wire/index.js';
 import type { ClusterTime, LeaderlessService } from '../leaderless/index.js';
 import { AdminServer, type NodeMirrors, type NodeRecovery } from './administration/admin-server.js';
@@ -42,7 +42,7 @@ import { TermChecks } from './operations/reads/term-checks.js';
 import { ResultOutbox } from './operations/result-outbox.js';
 import { ScanServer } from './operations/scans/scan-server.js';
 import { OperationValidator } from './operations/validation/operation-validator.js';
-import { StepValidator } from './operations/validation/step-validator.js';
+import { TransactionStepValidator } from './operations/validation/step-validator.js';
 import { ShardWrites } from './operations/writes/shard-writes.js';
 import { BucketQuotas } from './quotas/bucket-quotas.js';
 import { fixedDirectoryLevel } from './replicas/directory-level.js';
@@ -68,7 +68,7 @@ export type HostHooks = {
   readonly compareLeaderless: (requestedShardIds: readonly ShardId[]) => ShardComparisons;
 };
 
-type SharedDeps = ReturnType<typeof buildShared>;
+type SharedDeps = ReturnType<typeof buildSharedDeps>;
 type WithPeers = ReturnType<typeof buildPeers>;
 type WithRequestPath = WithPeers & ReturnType<typeof buildRequestPath>;
 type WithReplication = WithRequestPath & ReturnType<typeof buildReplication>;
@@ -86,10 +86,10 @@ export type AdoptedMapListener = { onMap(map: ClusterMap): void };
 export type CounterSource = { readonly counters: Readonly<Record<string, number>> };
 
 /** The maximum wait of a large response in the send queue. A client retries after 400 ms without a response. */
-const maxLargeWaitMs = 300;
+const maxLargeResponseWaitMs = 300;
 
 /** The dependencies that every component receives. */
-export function buildShared(deps: HostDeps & { readonly clock: ClusterTime }, options: HostOptions) {
+export function buildSharedDeps(deps: HostDeps & { readonly clock: ClusterTime }, options: HostOptions) {
   const { directoryLevel = fixedDirectoryLevel } = deps;
   return { ...deps, directoryLevel, options, groups: new RaftGroups(deps) };
 }
@@ -104,10 +104,10 @@ export function buildPeers(sharedDeps: SharedDeps) {
 /** The path of results back to clients. */
 function buildResponsePath(sharedDeps: SharedDeps) {
   const { bus, clock, localMap, groups, options } = sharedDeps;
-  const largeResponses = new LargeResponses(
+  const largeResponses = new LargeResponsePacer(
     bus,
     clock,
-    maxLargeWaitMs,
+    maxLargeResponseWaitMs,
     limitsWithBuffer(options.limits.maxQueuedResponseBytes),
   );
   const outbox = new ResultOutbox(
@@ -145,7 +145,7 @@ export function buildRequestPath(
   });
   const followerReads = new FollowerReads({ ...sharedDeps, largeResponses, responder, reads, termChecks });
   const validator = new OperationValidator({ ...sharedDeps, responder });
-  const stepValidator = new StepValidator(sharedDeps);
+  const stepValidator = new TransactionStepValidator(sharedDeps);
   const operationServer = new OperationServer({
     ...sharedDeps,
     validator,
@@ -204,13 +204,13 @@ export function buildReplication(
   const onRollback = (): void => hooks.leaderless()?.localReplicas.onRollback();
   const rollbackDetector = new RollbackDetector({ ...sharedDeps, peers, replicas, onRollback });
   const { claims, splitReplicas } = replicas;
-  store.setArcResolver((shardId) => claims.arcOf(shardId));
+  store.setArcResolver((shardId) => claims.claimedArcOf(shardId));
   store.splitter.listener = splitReplicas;
   const damageHandler = new StateDamageHandler({ ...sharedDeps, replicas, reads, peers });
   const onOutvoted = (group: RaftGroup, index: number, canReplace: boolean): void =>
     damageHandler.onOutvoted(group, index, canReplace, clock.nowMs());
   const comparisons = new ReplicaComparisons({ ...sharedDeps, onOutvoted });
-  const isUnfit = (node: NodeId): boolean => diskHealth.isUnfit(node);
+  const isUnfit = (node: NodeId): boolean => diskHealth.hasUnfitDisk(node);
   const placement = new PlacementReconciler({ ...sharedDeps, replicas, isUnfit, onReports: hooks.onReports });
   const retention = new LogRetention({ ...sharedDeps, peers });
   const snapshotTransport = new SnapshotTransport({
@@ -267,7 +267,14 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
   } = components;
   const { termChecks, followerReads, rollbackDetector, damageHandler, comparisons, placement, snapshotTransport } =
     components;
-  const { trimmer, bucketDropProposer, uniqueRuleProposer, splitProposer, announcer, shardLocations } = components;
+  const {
+    trimmer: logTrimmer,
+    bucketDropProposer,
+    uniqueRuleProposer,
+    splitProposer,
+    announcer,
+    shardLocations,
+  } = components;
   const turnLoop = new TurnLoop({
     clock,
     logger,
@@ -276,7 +283,7 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
     store,
     snapshots: snapshotTransport,
     links: peers,
-    beforeVote: (node) => hooks.leaderless()?.clockPoll.beforeVote(node),
+    beforeVote: (node) => hooks.leaderless()?.clockPoll.pollBeforeVoteRequest(node),
     subscribers: {
       proposers: [writes],
       readIndexRequester: reads,
@@ -292,7 +299,7 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
   });
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.
   const tasks = [
-    trimmer,
+    logTrimmer,
     diskHealth,
     damageHandler,
     peers,

@@ -47,7 +47,7 @@ const maxUnansweredIfSuspect = 1;
 /** Further silent connections are forgotten, oldest first. They would add no weight. */
 const maxSilentConnections = 32;
 /** No connection has this name. Unless a probe of it gets "no responders", a wildcard subscriber takes all probes. */
-const controlConnection = 'none';
+const controlProbeConnectionName = 'none';
 /** A closed connection then seems silent for ever, so it counts only as long as NATS keeps a frozen one: six minutes. */
 const maxUnansweredWithWildcard = 1440;
 /** The limit is lower if the node has been heard on another connection since. */
@@ -62,9 +62,9 @@ export class ConnectionProbes {
   private readonly inbox: string;
   private subscriptions: readonly BusSubscription[] = [];
   /** This node's state when a message last arrived. Later changes may not have reached its server. */
-  private deliveredPresence: ConnectionPresence | undefined;
+  private ownPresenceAtLastMessage: ConnectionPresence | undefined;
   private tickCount = 0;
-  private unansweredControls = 0;
+  private unansweredControlProbes = 0;
 
   constructor(private readonly deps: ConnectionProbesDeps) {
     this.inbox = deps.bus.newInbox();
@@ -72,14 +72,14 @@ export class ConnectionProbes {
 
   /** The connections of other nodes that have been heard, and are not silent. */
   get livePresences(): readonly ConnectionPresence[] {
-    return this.presencesWhere(({ presence, isSilent }) => !isSilent && this.isLatest(presence));
+    return this.presencesWhere(({ presence, isSilent }) => !isSilent && this.isLatestConnection(presence));
   }
 
-  get silent(): readonly ConnectionPresence[] {
-    const hasWildcardSubscriber = this.unansweredControls > maxUnansweredProbes;
+  get silentPresences(): readonly ConnectionPresence[] {
+    const hasWildcardSubscriber = this.unansweredControlProbes > maxUnansweredProbes;
     return this.presencesWhere(({ presence, isSilent, unansweredProbes }) => {
       if (!isSilent || !hasWildcardSubscriber) return isSilent;
-      const isReplaced = this.latestConnectionByNode.has(presence.node) && !this.isLatest(presence);
+      const isReplaced = this.latestConnectionByNode.has(presence.node) && !this.isLatestConnection(presence);
       return unansweredProbes <= (isReplaced ? maxUnansweredIfReplaced : maxUnansweredWithWildcard);
     });
   }
@@ -89,7 +89,7 @@ export class ConnectionProbes {
   }
 
   /** The subject of the responses to the probes of a connection. */
-  inboxOf(connection: string): string {
+  probeReplySubjectOf(connection: string): string {
     return `${this.inbox}.${connection}`;
   }
 
@@ -105,8 +105,8 @@ export class ConnectionProbes {
     // Whatever was silent may have been so because of the former connection.
     for (const probed of this.connections.values()) Object.assign(probed, { unansweredProbes: 0, isSilent: false });
     this.latestConnectionByNode.clear();
-    if (this.deliveredPresence !== undefined) this.trackConnection(this.deliveredPresence);
-    this.deliveredPresence = ownPresence();
+    if (this.ownPresenceAtLastMessage !== undefined) this.trackConnection(this.ownPresenceAtLastMessage);
+    this.ownPresenceAtLastMessage = ownPresence();
     const subjects = [receptionSubject(cluster, nodeId), receptionSubject(cluster, nodeId, ownPresence().connection)];
     this.subscriptions = [...subjects, `${this.inbox}.*`].map((subject) =>
       bus.subscribe('client', subject, (message) => this.receive(message)),
@@ -118,7 +118,7 @@ export class ConnectionProbes {
   }
 
   /** Sends the own state to the nodes, which respond with theirs. */
-  announce(nodes: Iterable<NodeId>): void {
+  announcePresence(nodes: Iterable<NodeId>): void {
     for (const node of nodes) this.probe(node);
   }
 
@@ -133,31 +133,31 @@ export class ConnectionProbes {
   tick(otherNodes: readonly NodeId[]): void {
     const { hasRecentContact, ownPresence } = this.deps;
     const round = this.tickCount++ / ticksPerRound;
-    const isRound = Number.isInteger(round);
-    const nodeToProbe = isRound ? otherNodes[round % otherNodes.length] : undefined;
+    const isRoundStart = Number.isInteger(round);
+    const nodeToProbe = isRoundStart ? otherNodes[round % otherNodes.length] : undefined;
     for (const probed of this.connections.values()) {
       const { node, connection, role } = probed.presence;
-      const isSuspect = !hasRecentContact(node) || !this.isLatest(probed.presence);
-      const isRoutine =
+      const isSuspect = !hasRecentContact(node) || !this.isLatestConnection(probed.presence);
+      const isRoutineProbe =
         !isSuspect && role !== 'leaving' && connection !== ownPresence().reliesOn && probed.unansweredProbes === 0;
-      if (isRoutine && node !== nodeToProbe) continue;
+      if (isRoutineProbe && node !== nodeToProbe) continue;
       probed.isSilent ||=
         probed.unansweredProbes >= (isSuspect && probed.wasSuspect ? maxUnansweredIfSuspect : maxUnansweredProbes);
       probed.wasSuspect = isSuspect;
       probed.unansweredProbes++;
-      const isUpToDate = isRoutine && probed.acknowledgedVersion === ownPresence().version;
+      const isUpToDate = isRoutineProbe && probed.acknowledgedVersion === ownPresence().version;
       this.probe(node, connection, isUpToDate ? encodeShortProbe(probed.presence) : undefined);
     }
-    if (!isRound) return;
+    if (!isRoundStart) return;
     const silentPresences = this.presencesWhere(({ isSilent }) => isSilent);
-    for (const { connection } of silentPresences.slice(0, -maxSilentConnections)) this.forget(connection);
+    for (const { connection } of silentPresences.slice(0, -maxSilentConnections)) this.forgetConnection(connection);
     if (silentPresences.length > 0) {
-      this.unansweredControls++;
-      this.probe(this.deps.nodeId, controlConnection);
+      this.unansweredControlProbes++;
+      this.probe(this.deps.nodeId, controlProbeConnectionName);
     }
     // An announcement may have been lost, and a partition heals without one.
     const liveNodes = new Set(this.livePresences.map(({ node }) => node));
-    this.announce(
+    this.announcePresence(
       otherNodes.filter((node) => !liveNodes.has(node) && (hasRecentContact(node) || node === nodeToProbe)),
     );
   }
@@ -165,7 +165,7 @@ export class ConnectionProbes {
   private probe(node: NodeId, connection?: string, shortProbe?: Buffer): void {
     const { bus, cluster, ownPresence } = this.deps;
     if (!bus.isConnected('client')) return;
-    const replyTo = this.inboxOf(connection ?? 'any');
+    const replyTo = this.probeReplySubjectOf(connection ?? 'any');
     bus.publish(
       'client',
       receptionSubject(cluster, node, connection),
@@ -178,10 +178,10 @@ export class ConnectionProbes {
 
   private receive({ subject, payload, replyTo, noResponders }: BusMessage): void {
     const { ownPresence, onChange } = this.deps;
-    this.deliveredPresence = ownPresence();
+    this.ownPresenceAtLastMessage = ownPresence();
     if (noResponders) {
-      this.unansweredControls = 0;
-      if (this.forget(subject.slice(this.inbox.length + 1))) onChange();
+      this.unansweredControlProbes = 0;
+      if (this.forgetConnection(subject.slice(this.inbox.length + 1))) onChange();
       return;
     }
     if (replyTo === undefined) this.deps.onResponse?.(subject);
@@ -197,12 +197,13 @@ export class ConnectionProbes {
     }
     const message = decodePresence(payload);
     if (message === undefined) return;
-    const { from, seen, silent = [] } = message;
+    const { from, seen, silent: silentPresences = [] } = message;
     if (from.role === 'stopped') {
-      if (this.forget(from.connection)) onChange();
+      if (this.forgetConnection(from.connection)) onChange();
       return;
     }
-    for (const presence of silent) if (presence.connection !== ownPresence().connection) this.trackConnection(presence);
+    for (const presence of silentPresences)
+      if (presence.connection !== ownPresence().connection) this.trackConnection(presence);
     if (this.recordPresence(from, seen)) onChange();
     this.respond(replyTo, from.version);
   }
@@ -210,19 +211,21 @@ export class ConnectionProbes {
   private respond(replyTo: string | undefined, acknowledgedVersion: number, knownVersion?: number): void {
     if (replyTo === undefined) return;
     const { bus, ownPresence } = this.deps;
-    const silent = this.silent.slice(-maxSilentConnections);
-    const isKnown = knownVersion === ownPresence().version && silent.length === 0;
+    const silentPresences = this.silentPresences.slice(-maxSilentConnections);
+    const isProberUpToDate = knownVersion === ownPresence().version && silentPresences.length === 0;
     bus.publish(
       'client',
       replyTo,
-      isKnown ? emptyBytes : encodePresence({ from: ownPresence(), seen: acknowledgedVersion, silent }),
+      isProberUpToDate
+        ? emptyBytes
+        : encodePresence({ from: ownPresence(), seen: acknowledgedVersion, silent: silentPresences }),
     );
   }
 
   /** Returns whether the message told anything new. Only a response or a heartbeat shows that the connection receives. */
   private recordPresence(from: ConnectionPresence, acknowledgedVersion: number | undefined): boolean {
     const probed = this.trackConnection(from);
-    const isNew = !this.isLatest(from) || from.version > probed.presence.version;
+    const isNew = !this.isLatestConnection(from) || from.version > probed.presence.version;
     if (from.version > probed.presence.version) probed.presence = from;
     this.latestConnectionByNode.set(from.node, from.connection);
     if (acknowledgedVersion === undefined) return isNew;
@@ -246,13 +249,13 @@ export class ConnectionProbes {
     return probed;
   }
 
-  private forget(connection: string): boolean {
+  private forgetConnection(connection: string): boolean {
     const presence = this.connections.get(connection)?.presence;
-    if (presence !== undefined && this.isLatest(presence)) this.latestConnectionByNode.delete(presence.node);
+    if (presence !== undefined && this.isLatestConnection(presence)) this.latestConnectionByNode.delete(presence.node);
     return this.connections.delete(connection);
   }
 
-  private isLatest({ node, connection }: ConnectionPresence): boolean {
+  private isLatestConnection({ node, connection }: ConnectionPresence): boolean {
     return this.latestConnectionByNode.get(node) === connection;
   }
 

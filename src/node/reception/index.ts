@@ -1,2 +1,2 @@
 export { NodeReception } from './node-reception.js';
-export { fixedReception, type Reception } from './reception.js';
+export { alwaysSubscribedReception, type Reception } from './reception.js';

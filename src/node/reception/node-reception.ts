@@ -21,7 +21,7 @@ import {
   type StandbyObstacle,
 } from '../../protocol/wire/index.js';
 import { ConnectionProbes } from './connection-probes.js';
-import { type ConnectionPresence, isReliable, type ReceptionRole } from './presence.js';
+import { type ConnectionPresence, canCoverForOthers, type ReceptionRole } from './presence.js';
 import { QueueSubscriptions } from './queue-subscriptions.js';
 import type { Reception } from './reception.js';
 import { maxWeight, weightsFor } from './weights.js';
@@ -64,8 +64,8 @@ export type NodeReceptionDeps = ReceptionClusterView &
 
 const tickIntervalMs = 250;
 /** The first of these ticks may follow at once. */
-const overlapTicks = 2;
-const holdTicks = 8;
+const leafOverlapTicks = 2;
+const weightHoldTicks = 8;
 const maxHandOverMs = 1000;
 
 export class NodeReception implements Reception {
@@ -76,27 +76,27 @@ export class NodeReception implements Reception {
   private ownPresence: ConnectionPresence;
   private map: ClusterMap | undefined;
   private otherNodes: readonly NodeId[] = [];
-  private buckets: readonly string[] = [];
+  private anyNodeBuckets: readonly string[] = [];
   /** This node's part of the weight that all live nodes need together. */
   private weightShare = 1;
   /** These two fall when NATS refuses subscriptions for their number. */
-  private allowedWeight = maxWeight;
-  private allowedBuckets = maxAnyNodeBuckets;
+  private maxAllowedWeight = maxWeight;
+  private maxAllowedBuckets = maxAnyNodeBuckets;
   /** The first version of `ownPresence` that names the current cover. */
   private reliesSinceVersion = 0;
   private tickCount = 0;
   private holdWeightUntilTick = 0;
-  private isAwaitingServer = false;
+  private isAwaitingServerFlush = false;
   /** The ticks from which the leaf link's subscriptions count, and at which they end. */
   private leafTickRange = { from: 0, until: 0 };
   /** Watches the routes of the server of the cover, or of the connection that would be the cover. */
-  private routes:
+  private coverRouteWatch:
     | { readonly key: string; readonly subject?: string; readonly watch?: RouteWatch | undefined }
     | undefined;
   /** Undefined before the start and after the hand-over. */
-  private timer: Timer | undefined;
+  private tickTimer: Timer | undefined;
   /** Set while the node is stopping. */
-  private onReleased: (() => void) | undefined;
+  private finishHandOver: (() => void) | undefined;
   private handOverDone: Promise<void> | undefined;
 
   constructor(private readonly deps: NodeReceptionDeps) {
@@ -106,12 +106,12 @@ export class NodeReception implements Reception {
       ownPresence: () => this.ownPresence,
       onChange: () => this.reconcile(),
       onResponse: (subject) => {
-        if (subject === this.routes?.subject) this.routes.watch?.onMessage();
+        if (subject === this.coverRouteWatch?.subject) this.coverRouteWatch.watch?.onMessage();
       },
     });
     this.ownPresence = {
       node: deps.nodeId,
-      connection: this.newConnection(),
+      connection: this.newConnectionId(),
       version: 1,
       role: 'leaving',
       weight: 1,
@@ -127,7 +127,7 @@ export class NodeReception implements Reception {
     const { bus, leaf } = this.deps;
     leaf?.onStandbyLost(() => this.reconcile());
     bus.onConnectionChange((lane, isConnected) => {
-      if (lane !== 'client' || this.timer === undefined) return;
+      if (lane !== 'client' || this.tickTimer === undefined) return;
       if (isConnected) this.reconcile();
       else this.onDisconnect();
     });
@@ -143,98 +143,98 @@ export class NodeReception implements Reception {
     this.handOverDone ??= new Promise((resolve) => {
       const release = (): void => {
         timeoutTimer.cancel();
-        this.timer?.cancel();
-        this.timer = undefined;
+        this.tickTimer?.cancel();
+        this.tickTimer = undefined;
         this.updatePresence({ role: 'stopped', reliesOn: undefined });
         this.watchRoutesOf(undefined);
         this.probes.stop();
         resolve();
       };
       const timeoutTimer = this.deps.clock.after(maxHandOverMs, release);
-      this.onReleased = release;
+      this.finishHandOver = release;
       this.reconcile();
     });
     return this.handOverDone;
   }
 
   get status(): Pick<NodeStatus, 'reception'> {
-    if (!this.isActive) return {};
+    if (!this.supportsReceivers) return {};
     const { role, weight } = this.ownPresence;
     const isRefused = role === 'standby' && this.subscriptions.isLeafRefused;
-    const hasLeft = (role === 'standby' && !isRefused) || role === 'withdrawn';
+    const hasLeftQueueGroups = (role === 'standby' && !isRefused) || role === 'withdrawn';
     const standbyBlocker = isRefused ? 'leafRefused' : this.standbyBlocker;
     const leafProblem = standbyBlocker === 'leafNotBehind' ? this.deps.leaf?.standbyProblem : undefined;
-    const outvoted = [...new Set(this.probes.silent.map(({ node }) => node))].sort();
+    const outvoted = [...new Set(this.probes.silentPresences.map(({ node }) => node))].sort();
     return {
       reception: {
-        role: hasLeft ? role : 'receiver',
-        ...(!hasLeft && standbyBlocker && { obstacle: standbyBlocker }),
+        role: hasLeftQueueGroups ? role : 'receiver',
+        ...(!hasLeftQueueGroups && standbyBlocker && { obstacle: standbyBlocker }),
         ...(leafProblem && { leafProblem }),
         ...(weight > 1 && outvoted.length > 0 && { outvoted }),
       },
     };
   }
 
-  private get isActive(): boolean {
+  private get supportsReceivers(): boolean {
     return supports(featureLevelOf(this.deps.map()), 'receivers');
   }
 
-  private newConnection(): string {
+  private newConnectionId(): string {
     return this.deps.bus.newInbox().split('.').at(-1) as string;
   }
 
   private onDisconnect(): void {
-    this.ownPresence = { ...this.ownPresence, connection: this.newConnection() };
+    this.ownPresence = { ...this.ownPresence, connection: this.newConnectionId() };
     this.probes.listen();
     this.endOutvoting();
-    this.subscriptions.dropWeights();
+    this.subscriptions.resetWeights();
     this.reconcile();
   }
 
   private onSubscriptionLimit(): void {
-    if (this.timer === undefined) return;
-    if (this.outvotingWeight > 1) this.allowedWeight = Math.max(1, this.ownPresence.weight >> 1);
-    else if (this.subscriptions.holdsBuckets) this.allowedBuckets = this.buckets.length - 1;
+    if (this.tickTimer === undefined) return;
+    if (this.outvotingWeight > 1) this.maxAllowedWeight = Math.max(1, this.ownPresence.weight >> 1);
+    else if (this.subscriptions.hasPerBucketSubscriptions) this.maxAllowedBuckets = this.anyNodeBuckets.length - 1;
     else return;
-    this.outvotingWeight = Math.min(this.outvotingWeight, this.allowedWeight);
+    this.outvotingWeight = Math.min(this.outvotingWeight, this.maxAllowedWeight);
     this.reconcile();
-    this.subscriptions.renew();
+    this.subscriptions.resubscribeAll();
   }
 
   private tick(): void {
     const { bus, clock, timers: ticks = clock, nodeId } = this.deps;
-    this.timer = ticks.after(tickIntervalMs, () => this.tick());
-    if (!this.isActive) return;
+    this.tickTimer = ticks.after(tickIntervalMs, () => this.tick());
+    if (!this.supportsReceivers) return;
     this.tickCount++;
     const map = this.deps.map();
     if (map !== this.map) {
       this.map = map;
       this.otherNodes = map.nodes.map(({ id }) => id).filter((id) => id !== nodeId);
-      this.buckets = bucketsServedEverywhere(map);
+      this.anyNodeBuckets = bucketsServedEverywhere(map);
     }
     this.isCutOff = lacksMajority(this.deps);
     // While the own server is slow or the lane has a backlog, silence proves nothing, and more subscriptions add load.
-    const isServerReady = bus.isConnected('client') && !this.isAwaitingServer;
+    const isServerReady = bus.isConnected('client') && !this.isAwaitingServerFlush;
     if (isServerReady) {
       this.probes.tick(this.otherNodes);
       this.updateWeights();
     } else this.probes.sendHeartbeat(this.otherNodes);
     this.reconcile();
-    if (!isServerReady || this.timer === undefined) return;
+    if (!isServerReady || this.tickTimer === undefined) return;
     this.subscriptions.stepTowardsWeight(this.ownPresence.weight);
-    this.isAwaitingServer = true;
+    this.isAwaitingServerFlush = true;
     const onResponse = (): void => {
-      this.isAwaitingServer = false;
+      this.isAwaitingServerFlush = false;
     };
     bus.flush('client').then(onResponse, onResponse);
   }
 
-  /** Weights only rise, until no connection has been silent for `holdTicks`. */
+  /** Weights only rise, until no connection has been silent for `weightHoldTicks`. */
   private updateWeights(): void {
     const { ownPresence, isCutOff, probes } = this;
     const { livePresences } = probes;
     // Starved nodes stall in turn. If each were outvoted with its full weight at once, all would reach the maximum.
-    const silentPresences = probes.silent.map((presence) =>
+    const silentPresences = probes.silentPresences.map((presence) =>
       probes.isLongSilent(presence) ? presence : { ...presence, weight: 1 },
     );
     const { total, share: weightShare } = weightsFor({ ownPresence, isCutOff, livePresences, silentPresences });
@@ -249,15 +249,15 @@ export class NodeReception implements Reception {
         'NATS still sends requests to connections that do not respond: adding subscriptions to draw the requests to this node',
       );
     }
-    this.holdWeightUntilTick = this.tickCount + holdTicks;
-    this.outvotingWeight = Math.min(Math.max(total, this.outvotingWeight), this.allowedWeight);
+    this.holdWeightUntilTick = this.tickCount + weightHoldTicks;
+    this.outvotingWeight = Math.min(Math.max(total, this.outvotingWeight), this.maxAllowedWeight);
     this.weightShare = Math.max(weightShare, this.weightShare);
   }
 
   private endOutvoting(): void {
     this.outvotingWeight = 1;
     this.weightShare = 1;
-    this.allowedWeight = maxWeight;
+    this.maxAllowedWeight = maxWeight;
   }
 
   /** The node that should receive alone. */
@@ -266,7 +266,7 @@ export class NodeReception implements Reception {
     return allowsOneReceiver(map) ? leadingNodeOf(map) : undefined;
   }
 
-  private get receiver(): ConnectionPresence | undefined {
+  private get receiverPresence(): ConnectionPresence | undefined {
     const { receiverNode } = this;
     return (
       receiverNode && this.probes.livePresences.find(({ node, role }) => node === receiverNode && role === 'leading')
@@ -276,89 +276,92 @@ export class NodeReception implements Reception {
   /** What keeps this node from standing by, if it should. */
   private get standbyBlocker(): StandbyObstacle | undefined {
     const { leaf, nodeId, hasStrays } = this.deps;
-    const { receiverNode, buckets } = this;
+    const { receiverNode, anyNodeBuckets } = this;
     if (receiverNode === undefined || receiverNode === nodeId) return undefined;
     if (leaf === undefined) return 'noLeafLink';
-    if (buckets.length > maxAnyNodeBuckets) return 'tooManyBuckets';
-    if (buckets.length > this.allowedBuckets) return 'subscriptionLimit';
+    if (anyNodeBuckets.length > maxAnyNodeBuckets) return 'tooManyBuckets';
+    if (anyNodeBuckets.length > this.maxAllowedBuckets) return 'subscriptionLimit';
     // The strays would get the share that this node gives up.
     if (hasStrays()) return 'strays';
-    const server = this.receiver?.server;
+    const server = this.receiverPresence?.server;
     if (server === undefined) return 'receiverUnheard';
     if (!leaf.isStandbyFor(server)) return 'leafNotBehind';
-    return this.routes?.watch?.hasBrokenRoute() ? 'routeCut' : undefined;
+    return this.coverRouteWatch?.watch?.hasBrokenRoute() ? 'routeCut' : undefined;
   }
 
   /** The connection to which this node can leave requests. */
-  private findCover(): ConnectionPresence | undefined {
-    const candidate = this.findCandidate();
+  private findCoveringConnection(): ConnectionPresence | undefined {
+    const candidate = this.findCoverCandidate();
     this.watchRoutesOf(candidate);
-    return this.routes?.watch?.hasBrokenRoute() ? undefined : candidate;
+    return this.coverRouteWatch?.watch?.hasBrokenRoute() ? undefined : candidate;
   }
 
   private watchRoutesOf(cover: ConnectionPresence | undefined): void {
     const { bus, watchRoutes } = this.deps;
     const server = bus.serverOf?.('client');
     const key = `${this.ownPresence.connection} ${server} ${cover?.connection} ${cover?.server}`;
-    if (key === this.routes?.key) return;
-    this.routes?.watch?.close();
-    this.routes = { key };
+    if (key === this.coverRouteWatch?.key) return;
+    this.coverRouteWatch?.watch?.close();
+    this.coverRouteWatch = { key };
     // At the cover's own server, this node reaches no other clients than the cover does.
     if (cover?.server === undefined || cover.server === server) return;
-    const subject = this.probes.inboxOf(cover.connection);
-    this.routes = { key, subject, watch: watchRoutes?.(subject, cover.server) };
+    const subject = this.probes.probeReplySubjectOf(cover.connection);
+    this.coverRouteWatch = { key, subject, watch: watchRoutes?.(subject, cover.server) };
   }
 
-  private findCandidate(): ConnectionPresence | undefined {
+  private findCoverCandidate(): ConnectionPresence | undefined {
     if (!this.isCutOff) {
-      const { receiver } = this;
-      if (receiver?.server !== undefined) this.deps.leaf?.followServer(receiver.server);
+      const { receiverPresence } = this;
+      if (receiverPresence?.server !== undefined) this.deps.leaf?.followServer(receiverPresence.server);
       const { standbyBlocker } = this;
-      return standbyBlocker === undefined || standbyBlocker === 'routeCut' ? receiver : undefined;
+      return standbyBlocker === undefined || standbyBlocker === 'routeCut' ? receiverPresence : undefined;
     }
-    if (this.buckets.length > this.allowedBuckets) return undefined;
+    if (this.anyNodeBuckets.length > this.maxAllowedBuckets) return undefined;
     const reliableNodes = this.probes.livePresences.filter(
-      (presence) => isReliable(presence) && presence.subjects === this.subscriptions.checksum,
+      (presence) => canCoverForOthers(presence) && presence.subjects === this.subscriptions.subjectsChecksum,
     );
     return reliableNodes.find(({ connection }) => connection === this.ownPresence.reliesOn) ?? reliableNodes[0];
   }
 
-  private roleWith(cover: ConnectionPresence | undefined): ReceptionRole {
+  private roleGivenCover(cover: ConnectionPresence | undefined): ReceptionRole {
     const { nodeId, map, leaderOf } = this.deps;
     if (cover !== undefined) {
       if (!this.probes.hasAcknowledged(cover, this.reliesSinceVersion)) return 'leaving';
       if (this.isCutOff) return 'withdrawn';
       return this.tickCount >= this.leafTickRange.from ? 'standby' : 'leaving';
     }
-    if (this.isCutOff || this.onReleased !== undefined) return 'leaving';
+    if (this.isCutOff || this.finishHandOver !== undefined) return 'leaving';
     return this.receiverNode === nodeId && map().shards.some(({ id }) => leaderOf(id) === nodeId)
       ? 'leading'
       : 'member';
   }
 
   private reconcile(): void {
-    if (this.timer === undefined) return;
-    const { subscriptions, ownPresence, tickCount, leafTickRange, buckets } = this;
+    if (this.tickTimer === undefined) return;
+    const { subscriptions, ownPresence, tickCount, leafTickRange, anyNodeBuckets } = this;
     const weight = Math.min(this.weightShare, this.outvotingWeight);
-    const cover = this.findCover();
+    const cover = this.findCoveringConnection();
     const reliesOn = cover?.connection;
     if (reliesOn !== ownPresence.reliesOn) this.reliesSinceVersion = ownPresence.version + 1;
     if (cover !== undefined && !this.isCutOff) {
       if (tickCount >= leafTickRange.until || reliesOn !== ownPresence.reliesOn)
-        leafTickRange.from = tickCount + overlapTicks;
-      leafTickRange.until = tickCount + overlapTicks;
+        leafTickRange.from = tickCount + leafOverlapTicks;
+      leafTickRange.until = tickCount + leafOverlapTicks;
     }
-    const role = this.roleWith(cover);
-    subscriptions.apply({ role, buckets, usesLeaf: tickCount < leafTickRange.until });
+    const role = this.roleGivenCover(cover);
+    subscriptions.applyPlan({ role, buckets: anyNodeBuckets, usesLeaf: tickCount < leafTickRange.until });
     this.updatePresence({
       role,
       weight,
       reliesOn,
       server: this.deps.bus.serverOf?.('client'),
-      subjects: subscriptions.checksum,
+      subjects: subscriptions.subjectsChecksum,
     });
-    if (this.onReleased && !this.probes.livePresences.some((presence) => presence.reliesOn === ownPresence.connection))
-      this.onReleased();
+    if (
+      this.finishHandOver &&
+      !this.probes.livePresences.some((presence) => presence.reliesOn === ownPresence.connection)
+    )
+      this.finishHandOver();
   }
 
   /** Announces a change. It follows the subscriptions on their connection, so the server already has them. */
@@ -368,6 +371,6 @@ export class NodeReception implements Reception {
       return;
     this.ownPresence = { ...ownPresence, ...change, version: ownPresence.version + 1 };
     // A node that the map no longer lists may still rely on this one.
-    probes.announce(new Set([...this.otherNodes, ...probes.livePresences.map(({ node }) => node)]));
+    probes.announcePresence(new Set([...this.otherNodes, ...probes.livePresences.map(({ node }) => node)]));
   }
 }

@@ -36,7 +36,7 @@ export type PresenceMessage = {
   readonly silent?: readonly ConnectionPresence[];
 };
 
-export const isReliable = ({ role }: ConnectionPresence): boolean => role === 'leading' || role === 'member';
+export const canCoverForOthers = ({ role }: ConnectionPresence): boolean => role === 'leading' || role === 'member';
 
 const isPresence = (value: ConnectionPresence | null | undefined): boolean =>
   typeof value?.node === 'string' &&

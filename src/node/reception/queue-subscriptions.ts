@@ -35,7 +35,7 @@ type QueueSubscriptionEntry = QueueRegistration & {
   weight: number;
   /** The step in which the last request arrived. */
   usedAtStep: number;
-  standby?: BusSubscription | undefined;
+  standbySubscription?: BusSubscription | undefined;
   readonly pendingDrains: Set<Promise<void>>;
 };
 
@@ -48,10 +48,10 @@ const inUseSteps = 240;
 
 export class QueueSubscriptions {
   /** See `ConnectionPresence.subjects`. */
-  checksum = 0;
+  subjectsChecksum = 0;
   private readonly entries = new Set<QueueSubscriptionEntry>();
   private plan: SubscriptionPlan = { role: 'member', usesLeaf: false, buckets: [] };
-  private refusedStandbys = 0;
+  private refusedStandbyCount = 0;
   private step = 0;
 
   constructor(
@@ -73,14 +73,14 @@ export class QueueSubscriptions {
       clientSubscriptions: new Map(),
       pendingDrains: new Set(),
     };
-    const checksum = crc32(entry.subject);
+    const subjectsChecksum = crc32(entry.subject);
     this.entries.add(entry);
-    this.checksum += checksum;
+    this.subjectsChecksum += subjectsChecksum;
     this.syncSubscriptions(entry);
     const remove = (): readonly BusSubscription[] => {
       if (!this.entries.delete(entry)) return [];
-      this.checksum -= checksum;
-      return [...entry.clientSubscriptions.values(), ...entry.extraSubscriptions, entry.standby].filter(
+      this.subjectsChecksum -= subjectsChecksum;
+      return [...entry.clientSubscriptions.values(), ...entry.extraSubscriptions, entry.standbySubscription].filter(
         (subscription) => subscription !== undefined,
       );
     };
@@ -100,23 +100,29 @@ export class QueueSubscriptions {
 
   /** Whether NATS denies the leaf link all subjects. */
   get isLeafRefused(): boolean {
-    return this.refusedStandbys > 0 && [...this.entries].every(({ standby }) => !isAccepted(standby));
+    return (
+      this.refusedStandbyCount > 0 &&
+      [...this.entries].every(({ standbySubscription }) => !isAccepted(standbySubscription))
+    );
   }
 
-  apply(plan: SubscriptionPlan): void {
+  applyPlan(plan: SubscriptionPlan): void {
     const previousPlan = this.plan;
     let refusedCount = 0;
-    for (const { standby } of this.entries) if (standby?.refusal !== undefined) refusedCount++;
-    const isSame = (['role', 'usesLeaf', 'buckets'] as const).every((field) => plan[field] === previousPlan[field]);
-    if (isSame && refusedCount === this.refusedStandbys) return;
+    for (const { standbySubscription } of this.entries) if (standbySubscription?.refusal !== undefined) refusedCount++;
+    const isSamePlan = (['role', 'usesLeaf', 'buckets'] as const).every((field) => plan[field] === previousPlan[field]);
+    if (isSamePlan && refusedCount === this.refusedStandbyCount) return;
     this.plan = plan;
-    this.refusedStandbys = refusedCount;
+    this.refusedStandbyCount = refusedCount;
     for (const entry of this.entries) this.syncSubscriptions(entry);
-    if (this.holdsBuckets && (plan.role !== previousPlan.role || plan.buckets.length > previousPlan.buckets.length))
+    if (
+      this.hasPerBucketSubscriptions &&
+      (plan.role !== previousPlan.role || plan.buckets.length > previousPlan.buckets.length)
+    )
       this.probeSubscriptionLimit();
   }
 
-  get holdsBuckets(): boolean {
+  get hasPerBucketSubscriptions(): boolean {
     const { role, buckets } = this.plan;
     return buckets.length > 0 && (role === 'standby' || role === 'withdrawn');
   }
@@ -136,13 +142,13 @@ export class QueueSubscriptions {
     if (weight > 1 && chosenEntries.length === outdatedEntries.length) this.probeSubscriptionLimit();
   }
 
-  dropWeights(): void {
+  resetWeights(): void {
     for (const entry of this.entries) this.setWeight(entry, 1);
   }
 
   /** Subscribes again after NATS has refused subscriptions for their number, because it does not say which. */
-  renew(): void {
-    this.dropWeights();
+  resubscribeAll(): void {
+    this.resetWeights();
     for (const entry of this.entries) {
       const previousSubscriptions = [...entry.clientSubscriptions.values()];
       entry.clientSubscriptions.clear();
@@ -160,9 +166,11 @@ export class QueueSubscriptions {
   private syncSubscriptions(entry: QueueSubscriptionEntry): void {
     const { reach, subject, queue, handler, subjectsOf, clientSubscriptions } = entry;
     const { role, usesLeaf, buckets } = this.plan;
-    if (usesLeaf && reach === 'receiver') entry.standby ??= this.leaf?.subscribe(subject, queue, handler);
-    const hasLeft = role === 'withdrawn' || (role === 'standby' && isAccepted(entry.standby));
-    const desiredSubjects = new Set(hasLeft ? buckets.flatMap((bucket) => subjectsOf?.(bucket) ?? []) : [subject]);
+    if (usesLeaf && reach === 'receiver') entry.standbySubscription ??= this.leaf?.subscribe(subject, queue, handler);
+    const hasLeftQueueGroup = role === 'withdrawn' || (role === 'standby' && isAccepted(entry.standbySubscription));
+    const desiredSubjects = new Set(
+      hasLeftQueueGroup ? buckets.flatMap((bucket) => subjectsOf?.(bucket) ?? []) : [subject],
+    );
     for (const desiredSubject of desiredSubjects) {
       if (!clientSubscriptions.has(desiredSubject))
         clientSubscriptions.set(desiredSubject, this.bus.subscribe('client', desiredSubject, handler, { queue }));
@@ -173,8 +181,8 @@ export class QueueSubscriptions {
       drain(entry, subscription);
     }
     if (usesLeaf) return;
-    drain(entry, entry.standby);
-    entry.standby = undefined;
+    drain(entry, entry.standbySubscription);
+    entry.standbySubscription = undefined;
   }
 
   private setWeight(entry: QueueSubscriptionEntry, weight: number): void {

@@ -23,7 +23,7 @@ export type Reception = {
 };
 
 /** The reception of a service that runs without a cluster node: it always subscribes, once. */
-export const fixedReception = (bus: Bus): Reception => ({
+export const alwaysSubscribedReception = (bus: Bus): Reception => ({
   subscribe: (_reach, subject, queue, handler) => bus.subscribe('client', subject, handler, { queue }),
   outvotingWeight: 1,
   isCutOff: false,

@@ -1,5 +1,5 @@
 /** How often the live nodes subscribe, so that silent subscriptions get few requests. Pure. */
-import { type ConnectionPresence, isReliable } from './presence.js';
+import { type ConnectionPresence, canCoverForOthers } from './presence.js';
 
 /** nats-server pays for every subscription of a queue group with every message. */
 export const maxWeight = 128;
@@ -27,10 +27,10 @@ export function weightsFor({ ownPresence, livePresences, silentPresences, isCutO
   // The standbys' subscriptions may be left at the leading node's server too.
   const standbyCountOf = ({ node, role }: ConnectionPresence): number =>
     role === 'leading' ? [ownPresence, ...livePresences].filter((presence) => presence.node !== node).length : 0;
-  const silentSubscriptions = outvotedPresences.reduce(
+  const silentSubscriptionCount = outvotedPresences.reduce(
     (sum, presence) => sum + presence.weight + standbyCountOf(presence),
     0,
   );
-  const total = Math.max(minTotalWeight, weightPerSilentSubscription * silentSubscriptions);
-  return { total, share: Math.ceil(total / (1 + livePresences.filter(isReliable).length)) };
+  const total = Math.max(minTotalWeight, weightPerSilentSubscription * silentSubscriptionCount);
+  return { total, share: Math.ceil(total / (1 + livePresences.filter(canCoverForOthers).length)) };
 }

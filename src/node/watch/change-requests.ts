@@ -11,28 +11,28 @@ import {
   type ManagerRequest,
   managerSubject,
   maxStreamCreditBytes,
-  parseStreamMark,
+  parseStreamPosition,
   type ResetReason,
   StreamReceiver,
   streamHeader,
   withNormalizedBuckets,
 } from '../../protocol/wire/index.js';
-import type { LimitCounter } from './read-admission.js';
+import type { LimitHitCounter } from './read-admission.js';
 
 /** The local source of changes for the shards that this node leads. */
 type LocalChangeSource = {
   handleRequest(request: ChangeFeedRequest, onResponse: (response: ChangeFeedResponse) => void): void;
   /** For the node's metrics. */
   countResets?(reason: ResetReason, watchers: number): void;
-  countLimit?: LimitCounter;
+  countLimitHit?: LimitHitCounter;
 };
 
 /** The timeout, in addition to the time that the leader may hold the request. */
 const timeoutMarginMs = 500;
 /** The timeout when the leader must first confirm its leadership with a quorum. */
-const freshTimeoutMs = 1000;
+const confirmedReadTimeoutMs = 1000;
 /** A node that failed to respond is avoided for this long. */
-const backoffMs = 500;
+const silentNodeBackoffMs = 500;
 
 export type ChangeRequestsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly cluster: string;
@@ -47,7 +47,7 @@ const streamHeaders = { [streamHeader]: String(maxStreamCreditBytes) };
 export class ChangeRequests {
   private readonly inbox: Inbox;
   /** The receiver of each open stream, by the last token of its reply subject. */
-  private readonly streams = new Map<string, (message: BusMessage | undefined) => void>();
+  private readonly streamReceivers = new Map<string, (message: BusMessage | undefined) => void>();
   private lastStreamId = 0;
   /** When each node last responded, and when a request to it last failed with no response since it was sent. */
   private readonly lastResponseMs = new Map<NodeId, number>();
@@ -55,13 +55,13 @@ export class ChangeRequests {
 
   constructor(private readonly deps: ChangeRequestsDeps) {
     this.inbox = new Inbox(deps.bus, deps.clock);
-    this.inbox.handleResults((token, message) => this.streams.get(token)?.(message));
+    this.inbox.handleResults((token, message) => this.streamReceivers.get(token)?.(message));
   }
 
   /** Whether the node recently failed to respond. */
   isBackedOff(node: NodeId): boolean {
     const lastFailureMs = this.lastFailureMs.get(node);
-    return lastFailureMs !== undefined && this.deps.clock.nowMs() - lastFailureMs < backoffMs;
+    return lastFailureMs !== undefined && this.deps.clock.nowMs() - lastFailureMs < silentNodeBackoffMs;
   }
 
   /**
@@ -80,12 +80,12 @@ export class ChangeRequests {
     const waitMs = this.lastFailureMs.has(node) ? 0 : request.waitMs;
     try {
       const payload = encodeChangesRequest({ ...request, waitMs });
-      const timeoutMs = waitMs + (request.isFresh ? freshTimeoutMs : timeoutMarginMs);
+      const timeoutMs = waitMs + (request.isFresh ? confirmedReadTimeoutMs : timeoutMarginMs);
       const subject = changesSubject(cluster, node);
       const response =
         onPushed === undefined || waitMs === 0
           ? decodeChangesResponse((await this.inbox.request(subject, payload, timeoutMs)).payload)
-          : await this.stream(subject, payload, timeoutMs, onPushed);
+          : await this.requestStream(subject, payload, timeoutMs, onPushed);
       this.lastResponseMs.set(node, clock.nowMs());
       this.lastFailureMs.delete(node);
       return response;
@@ -98,7 +98,7 @@ export class ChangeRequests {
   }
 
   /** Resolves with the last response, or with `noChanges` at a gap. Rejects if the stream is not ended in time. */
-  private stream(
+  private requestStream(
     subject: string,
     payload: Buffer,
     timeoutMs: number,
@@ -111,7 +111,7 @@ export class ChangeRequests {
       const receive = (message: BusMessage | undefined): void => {
         // A JetStream stream that captures the request acknowledges it.
         if (message !== undefined && ackedStreamName(message.payload) !== undefined) return;
-        const streamMark = parseStreamMark(message?.headers);
+        const streamMark = parseStreamPosition(message?.headers);
         const response = message === undefined || message.noResponders ? undefined : tryDecode(message.payload);
         const isInSequence = receiver.accept(streamMark);
         if (response !== undefined && isInSequence && streamMark?.hasMore === true) {
@@ -119,21 +119,21 @@ export class ChangeRequests {
           return;
         }
         timer.cancel();
-        this.streams.delete(token);
+        this.streamReceivers.delete(token);
         if (response === undefined) reject(new RingraftError('TIMEOUT', `no response on ${subject}`));
         else resolve(isInSequence ? response : noChanges);
       };
       bus.publish('client', subject, payload, { replyTo: this.inbox.subjectOf(token), headers: streamHeaders });
       const timer = clock.after(timeoutMs, () => receive(undefined));
-      this.streams.set(token, receive);
+      this.streamReceivers.set(token, receive);
     });
   }
 
   /** Fetches the cluster map from a manager that has confirmed its leadership; undefined if none responds. */
-  async fetchMap(): Promise<ClusterMap | undefined> {
+  async fetchConfirmedMap(): Promise<ClusterMap | undefined> {
     const payload = Buffer.from(JSON.stringify({ op: 'map' } satisfies ManagerRequest));
     try {
-      const response = await this.inbox.request(managerSubject(this.deps.cluster), payload, freshTimeoutMs);
+      const response = await this.inbox.request(managerSubject(this.deps.cluster), payload, confirmedReadTimeoutMs);
       const { map } = JSON.parse(response.payload.toString()) as { readonly map?: ClusterMap };
       return map && withNormalizedBuckets(map);
     } catch (error) {
@@ -144,7 +144,7 @@ export class ChangeRequests {
 
   close(): void {
     this.inbox.close();
-    for (const receive of [...this.streams.values()]) receive(undefined);
+    for (const receive of [...this.streamReceivers.values()]) receive(undefined);
   }
 }
 

@@ -22,7 +22,7 @@ export type PresentedToken = Pick<WatchQuery, 'bucket' | 'selection'> & { readon
 export type IdentityVerdict = Exclude<ResetReason, 'expired'> | 'own' | 'unknown';
 
 /** Returns undefined if the map has no identities yet, or none for this bucket. */
-export function identityIn(map: ClusterMap | undefined, bucketId: BucketId): TokenIdentity | undefined {
+export function tokenIdentityFromMap(map: ClusterMap | undefined, bucketId: BucketId): TokenIdentity | undefined {
   const bucket = map?.lineage?.buckets[bucketId];
   return map?.lineage === undefined || bucket === undefined ? undefined : { cluster: map.lineage.cluster, bucket };
 }
@@ -34,7 +34,7 @@ function verdictOfIdentity({ lineage }: ClusterMap, bucketId: BucketId, identity
   return lineage.removed.includes(identity.bucket) ? 'replaced' : 'unknown';
 }
 
-function verdictOfId(map: ClusterMap, bucketId: BucketId, tokenBucketId: BucketId): IdentityVerdict {
+function verdictOfBucketId(map: ClusterMap, bucketId: BucketId, tokenBucketId: BucketId): IdentityVerdict {
   if (tokenBucketId === bucketId) return 'own';
   return removedBucketsOf(map).has(tokenBucketId) ? 'replaced' : 'unknown';
 }
@@ -54,7 +54,7 @@ export class IdentityCheck {
     const { identity, bucketId, shards } = head;
     let verdict =
       identity === undefined
-        ? verdictOfId(map, bucket.id, bucketId as BucketId)
+        ? verdictOfBucketId(map, bucket.id, bucketId as BucketId)
         : verdictOfIdentity(map, bucket.id, identity);
     if (verdict === 'own' && !selection.isExact && bucket.ordered !== true && shards !== map.shards.length) {
       if (shards > map.shards.length) verdict = 'unknown';
@@ -67,16 +67,16 @@ export class IdentityCheck {
   /**
    * Judges an `unknown` token by the manager's map. Rejects with NO_LEADER, or with BUSY if this node's map is stale.
    */
-  async resolveWithManager(presented: PresentedToken): Promise<ResetReason> {
-    const { id, name } = presented.bucket;
-    const map = await this.nextMap();
+  async resolveWithManager(presentedToken: PresentedToken): Promise<ResetReason> {
+    const { id, name } = presentedToken.bucket;
+    const map = await this.fetchMapShared();
     if (map === undefined) {
       throw new RingraftError(
         'NO_LEADER',
         'cannot verify the resume token, because the manager is not responding; retry with the same token',
       );
     }
-    const verdict = findLiveBucket(map.buckets, name)?.id === id ? this.verdictOf(map, presented) : 'own';
+    const verdict = findLiveBucket(map.buckets, name)?.id === id ? this.verdictOf(map, presentedToken) : 'own';
     if (verdict === 'own')
       throw new RingraftError(
         'BUSY',
@@ -86,7 +86,7 @@ export class IdentityCheck {
   }
 
   /** Fetches the manager's map. All watchers that arrive while one fetch is in flight share the next fetch. */
-  private nextMap(): Promise<ClusterMap | undefined> {
+  private fetchMapShared(): Promise<ClusterMap | undefined> {
     if (this.queuedFetch !== undefined) return this.queuedFetch;
     const queuedFetch = this.fetchInFlight.then(() => {
       this.queuedFetch = undefined;

@@ -1,11 +1,11 @@
 export type { SiteDots } from '../leaderless/index.js';
-export { hasSeen } from './leaderless/leaderless-token.js';
+export { tokenCoversDots } from './leaderless/leaderless-token.js';
 export { isLostRevision } from './ordered/lost-revisions.js';
-export { type OrderedReads, retainedVersions } from './ordered/ordered-reads.js';
+export { type OrderedReads, retainedVersionsQuery } from './ordered/ordered-reads.js';
 export { isOrdered, type OrderedBucket } from './ordered/version-requests.js';
-export type { Selection } from './prefix-index.js';
+export type { KeySelection } from './prefix-index.js';
 export type { EventSink, PageFormat, WatchResponseEvent, WatchResult } from './response-format.js';
-export { combineTokens, hasIdentity, highestRevision, rewindToken, withoutLineage } from './resume-token.js';
+export { combineTokens, hasIdentity, highestTokenRevision, rewindToken, withoutLineage } from './resume-token.js';
 export type { RetainedRemovals } from './retained-removals.js';
 export type { WatchQuery } from './watch-source.js';
 export type { ResponseSink } from './watcher-groups.js';

@@ -15,12 +15,12 @@ export type LeaderLocations = {
 };
 
 /** The backoff before a node that turned out not to be the leader is asked again. */
-const backoffMs = 50;
+const notLeaderBackoffMs = 50;
 
 export class LeaderResolver {
   private readonly leaderHints = new Map<ShardId, NodeId>();
-  private readonly notLeaders = new Map<ShardId, { readonly node: NodeId; readonly untilMs: number }>();
-  private rotation = 0;
+  private readonly recentNotLeaderByShard = new Map<ShardId, { readonly node: NodeId; readonly untilMs: number }>();
+  private replicaRotation = 0;
 
   constructor(
     private readonly locations: LeaderLocations,
@@ -30,8 +30,8 @@ export class LeaderResolver {
   ) {}
 
   /** Returns undefined if there is no node to ask at the moment. */
-  nodeFor(shardId: ShardId): NodeId | undefined {
-    const notLeader = this.notLeaders.get(shardId);
+  nodeToAskFor(shardId: ShardId): NodeId | undefined {
+    const notLeader = this.recentNotLeaderByShard.get(shardId);
     const wasRejected = notLeader !== undefined && this.clock.nowMs() < notLeader.untilMs;
     const presumedLeader = this.knownLeaderOf(shardId);
     const isSuspect =
@@ -41,7 +41,7 @@ export class LeaderResolver {
     if (!isSuspect) return presumedLeader;
     if (wasRejected) return undefined;
     const candidates = this.locations.replicasOf(shardId).filter((node) => !this.isBackedOff(node));
-    return candidates[this.rotation++ % candidates.length];
+    return candidates[this.replicaRotation++ % candidates.length];
   }
 
   /** The node that is known to lead all these shards, if there is one. */
@@ -60,7 +60,7 @@ export class LeaderResolver {
 
   /** Records that the node does not lead the shard, or did not respond. `leader` is its leader hint, if it gave one. */
   recordNotLeader(shardId: ShardId, node: NodeId, leader: NodeId | undefined): void {
-    this.notLeaders.set(shardId, { node, untilMs: this.clock.nowMs() + backoffMs });
+    this.recentNotLeaderByShard.set(shardId, { node, untilMs: this.clock.nowMs() + notLeaderBackoffMs });
     if (leader !== undefined && leader !== node) this.leaderHints.set(shardId, leader);
     else this.leaderHints.delete(shardId);
   }

@@ -9,33 +9,33 @@
  */
 import type { Clock, NodeId } from '../../base/index.js';
 import type { ResetReason } from '../../protocol/wire/index.js';
-import { type HeldRequest, type LimitCounter, ReadAdmission, ReadQueues } from './read-admission.js';
+import { type HeldRequest, type LimitHitCounter, ReadAdmission, ReadQueues } from './read-admission.js';
 import type { WatchResult } from './response-format.js';
 import type { CheckedWatchQuery, PageInProgress, WatchSourcePage } from './watch-source.js';
 import { earliestDeadlineOf, type WatcherGroup, type WatchWaiter } from './watcher-groups.js';
 
-const maxOtherNodes = 4;
+const maxSuggestedNodes = 4;
 
 export type PageServerDeps = {
   readonly clock: Clock;
   /** The other nodes that have replicas. */
   readonly otherNodes: () => readonly NodeId[];
-  readonly countLimit: LimitCounter;
+  readonly countLimit: LimitHitCounter;
   readonly countResets: (reason: ResetReason, watchers: number) => void;
 };
 
 /** The request that a watcher would send after this page. */
-export const queryAfter = <Query extends CheckedWatchQuery>(query: Query, { since }: WatchResult): Query => ({
+export const nextQueryAfter = <Query extends CheckedWatchQuery>(query: Query, { since }: WatchResult): Query => ({
   ...query,
   since,
-  foreignReason: undefined,
+  foreignTokenReason: undefined,
   isFresh: false,
   isFromNow: false,
 });
 
 export class PageServer {
   private readonly readQueues: ReadQueues;
-  private rotations = 0;
+  private suggestionRotation = 0;
   private isStopped = false;
 
   constructor(private readonly deps: PageServerDeps) {
@@ -43,12 +43,12 @@ export class PageServer {
   }
 
   /**
-   * `build` resolves with undefined if the group waits instead. `request` is the watcher whose cancellation ends the
+   * `buildPage` resolves with undefined if the group waits instead. `request` is the watcher whose cancellation ends the
    * building. Never rejects.
    */
-  async serve(
+  async buildAndSendPage(
     { pageFormat, waiters }: Pick<WatcherGroup, 'pageFormat' | 'waiters'>,
-    build: (page: PageInProgress) => Promise<WatchSourcePage | undefined>,
+    buildPage: (page: PageInProgress) => Promise<WatchSourcePage | undefined>,
     request?: HeldRequest,
   ): Promise<void> {
     const readAdmission = new ReadAdmission(this.readQueues, earliestDeadlineOf(waiters), request);
@@ -56,8 +56,8 @@ export class PageServer {
     let page: WatchSourcePage | undefined;
     let message: unknown;
     try {
-      page = await build({ events, readAdmission });
-      message = page && events.finish(this.withOtherNodes(page.result));
+      page = await buildPage({ events, readAdmission });
+      message = page && events.finish(this.withSuggestedNodes(page.result));
     } catch (error) {
       for (const { responseSink } of waiters) responseSink.fail(error);
       page = undefined;
@@ -92,13 +92,13 @@ export class PageServer {
    * Suggests other nodes to the watcher. The list rotates, so that a watcher eventually tries every node of a large
    * cluster.
    */
-  private withOtherNodes(result: WatchResult): WatchResult {
+  private withSuggestedNodes(result: WatchResult): WatchResult {
     if (result.isLeaderUnreachable !== true) return result;
     const otherNodes = this.deps.otherNodes();
-    const startIndex = this.rotations++ % Math.max(1, otherNodes.length);
+    const startIndex = this.suggestionRotation++ % Math.max(1, otherNodes.length);
     return {
       ...result,
-      otherNodes: [...otherNodes.slice(startIndex), ...otherNodes.slice(0, startIndex)].slice(0, maxOtherNodes),
+      otherNodes: [...otherNodes.slice(startIndex), ...otherNodes.slice(0, startIndex)].slice(0, maxSuggestedNodes),
     };
   }
 

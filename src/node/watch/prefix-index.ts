@@ -4,7 +4,7 @@
  */
 import type { WildcardFilter } from '../../protocol/wire/index.js';
 
-export type Selection = {
+export type KeySelection = {
   /** The prefix of the watched keys or, with `isExact`, the one key. */
   readonly prefix: Buffer;
   readonly isExact: boolean;
@@ -24,35 +24,35 @@ function toIterable<Watch>(watches: OneOrMany<Watch> | undefined): Iterable<Watc
 }
 
 export class PrefixIndex<Watch> {
-  private readonly exact: WatchesByKey<Watch> = new Map();
+  private readonly watchesByExactKey: WatchesByKey<Watch> = new Map();
   /** Keyed by the length of the prefix. */
-  private readonly prefixes = new Map<number, WatchesByKey<Watch>>();
+  private readonly watchesByPrefixLength = new Map<number, WatchesByKey<Watch>>();
   private readonly watchSet = new Set<Watch>();
 
   get all(): ReadonlySet<Watch> {
     return this.watchSet;
   }
 
-  private mapOf({ prefix, isExact }: Selection): WatchesByKey<Watch> {
-    if (isExact) return this.exact;
-    let map = this.prefixes.get(prefix.length);
+  private getOrCreateWatchMap({ prefix, isExact }: KeySelection): WatchesByKey<Watch> {
+    if (isExact) return this.watchesByExactKey;
+    let map = this.watchesByPrefixLength.get(prefix.length);
     if (map === undefined) {
       map = new Map();
-      this.prefixes.set(prefix.length, map);
+      this.watchesByPrefixLength.set(prefix.length, map);
     }
     return map;
   }
 
   /** The watches with exactly this prefix or key. */
-  withSelection(selection: Selection): Iterable<Watch> {
+  watchesWithSelection(selection: KeySelection): Iterable<Watch> {
     const { prefix, isExact } = selection;
-    const map = isExact ? this.exact : this.prefixes.get(prefix.length);
+    const map = isExact ? this.watchesByExactKey : this.watchesByPrefixLength.get(prefix.length);
     return toIterable(map?.get(prefix.toString('latin1')));
   }
 
-  add(selection: Selection, watch: Watch): void {
+  add(selection: KeySelection, watch: Watch): void {
     this.watchSet.add(watch);
-    const map = this.mapOf(selection);
+    const map = this.getOrCreateWatchMap(selection);
     const keyText = selection.prefix.toString('latin1');
     const existing = map.get(keyText);
     if (existing === undefined) map.set(keyText, watch);
@@ -60,21 +60,21 @@ export class PrefixIndex<Watch> {
     else if (existing !== watch) map.set(keyText, new Set([existing, watch]));
   }
 
-  remove(selection: Selection, watch: Watch): void {
+  remove(selection: KeySelection, watch: Watch): void {
     this.watchSet.delete(watch);
-    const map = this.mapOf(selection);
+    const map = this.getOrCreateWatchMap(selection);
     const keyText = selection.prefix.toString('latin1');
     const existing = map.get(keyText);
     if (existing instanceof Set) existing.delete(watch);
     if (existing === watch || (existing instanceof Set && existing.size === 0)) map.delete(keyText);
-    if (map.size === 0 && !selection.isExact) this.prefixes.delete(selection.prefix.length);
+    if (map.size === 0 && !selection.isExact) this.watchesByPrefixLength.delete(selection.prefix.length);
   }
 
-  *matching(key: Buffer): Generator<Watch> {
+  *watchesMatching(key: Buffer): Generator<Watch> {
     if (this.watchSet.size === 0) return;
     const keyText = key.toString('latin1');
-    yield* toIterable(this.exact.get(keyText));
-    for (const [length, watches] of this.prefixes) {
+    yield* toIterable(this.watchesByExactKey.get(keyText));
+    for (const [length, watches] of this.watchesByPrefixLength) {
       if (length <= keyText.length) yield* toIterable(watches.get(keyText.slice(0, length)));
     }
   }
@@ -84,7 +84,7 @@ export class PrefixIndex<Watch> {
  * Hot path: it runs for every recent change of every watcher. The backward loop is faster than `Buffer.compare`, since
  * keys mostly differ at the end.
  */
-export function isSelected({ prefix, isExact, filter }: Selection, key: Buffer): boolean {
+export function isSelected({ prefix, isExact, filter }: KeySelection, key: Buffer): boolean {
   if (isExact ? key.length !== prefix.length : key.length < prefix.length) return false;
   for (let index = prefix.length - 1; index >= 0; index--) if (key[index] !== prefix[index]) return false;
   return filter === undefined || filter.matches(key);

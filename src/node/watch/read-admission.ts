@@ -12,7 +12,7 @@
  *    refused.
  */
 import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../../base/index.js';
-import type { Selection } from './prefix-index.js';
+import type { KeySelection } from './prefix-index.js';
 
 const commonLimits = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxSharedTurnMs: 100 };
 
@@ -20,7 +20,7 @@ const commonLimits = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, max
  * Each kind of read has its own queue, so that neither a client that waits for a lock nor a live change waits behind
  * backfills.
  */
-export const readLimits = {
+export const readQueueLimits = {
   /** Scans of all keys with a prefix. */
   backfills: { ...commonLimits, maxRunning: 4 },
   /** Backfills of one key, and changes with large values. */
@@ -31,32 +31,32 @@ export const readLimits = {
   leaderless: { ...commonLimits, maxRunning: 16 },
 } as const satisfies Record<string, WorkLimits>;
 
-export type ReadKind = keyof typeof readLimits;
+export type ReadKind = keyof typeof readQueueLimits;
 
-export const backfillKind = ({ isExact }: Selection): ReadKind => (isExact ? 'values' : 'backfills');
+export const backfillReadKind = ({ isExact }: KeySelection): ReadKind => (isExact ? 'values' : 'backfills');
 
 /** The maximum number of keys and removals that one request examines, whether or not they yield events. */
 export const maxRecordsPerPage = 20_000;
 /** A request with a very short timeout still gets this long, or it would never make progress. */
-export const minReadMs = 100;
+export const minReadTimeoutMs = 100;
 
-export type LimitCounter = (name: 'watchReadsRefused' | 'watchPagesCut') => void;
+export type LimitHitCounter = (name: 'watchReadsRefused' | 'watchPagesCut') => void;
 
 export class ReadQueues {
   private readonly queues = new Map<ReadKind, WorkQueue>();
 
   constructor(
     readonly clock: Clock,
-    readonly countLimit: LimitCounter = () => {},
+    readonly countLimitHit: LimitHitCounter = () => {},
   ) {}
 
   /** Rejects with BUSY. */
   admit(kind: ReadKind, deadlineMs: number): Promise<WorkTurn> {
-    const queue = this.queues.get(kind) ?? new WorkQueue(this.clock, 'watch requests', readLimits[kind]);
+    const queue = this.queues.get(kind) ?? new WorkQueue(this.clock, 'watch requests', readQueueLimits[kind]);
     this.queues.set(kind, queue);
     return new Promise((run, reject) => {
       const refuse = (): void => {
-        this.countLimit('watchReadsRefused');
+        this.countLimitHit('watchReadsRefused');
         reject(new RingraftError('BUSY', 'too many watchers are catching up on this node; retry later'));
       };
       queue.add({ deadlineMs, run, refuse });
@@ -74,7 +74,7 @@ export class ReadQueues {
 
 export type HeldRequest = {
   /** Called when the request holds no read turn, and may wait long for a change or a leader. */
-  onWaiting?(): void;
+  moveToLongPollWindow?(): void;
   /** The watcher has ended, and the request is answered as if its timeout had passed. */
   readonly isCancelled?: boolean;
   /** Set by what the request waits for, to end that wait. It may be called after the wait is over. */
@@ -99,7 +99,7 @@ export class ReadAdmission {
   async acquire(kind: ReadKind): Promise<void> {
     if (this.heldSlots?.has(kind) === true || this.heldSlots?.has('backfills') === true) return;
     if (kind === 'backfills' || kind === 'changes') this.releaseSlots();
-    const slot = await this.queues.admit(kind, Math.max(this.deadlineMs, this.queues.clock.nowMs() + minReadMs));
+    const slot = await this.queues.admit(kind, Math.max(this.deadlineMs, this.queues.clock.nowMs() + minReadTimeoutMs));
     // A request that starts over after a split may have been queued twice.
     this.heldSlots?.get(kind)?.end();
     this.heldSlots = (this.heldSlots ?? new Map()).set(kind, slot);
@@ -125,14 +125,14 @@ export class ReadAdmission {
 
   /** Counts a page that ends because its budget is spent. */
   recordTruncation(): false {
-    this.queues.countLimit('watchPagesCut');
+    this.queues.countLimitHit('watchPagesCut');
     return false;
   }
 
   /** Call it before the request waits. */
-  release(): void {
+  releaseBeforeWaiting(): void {
     this.releaseSlots();
-    this.request?.onWaiting?.();
+    this.request?.moveToLongPollWindow?.();
   }
 
   private releaseSlots(): void {

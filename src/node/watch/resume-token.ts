@@ -16,14 +16,21 @@
  */
 import { crc32 } from 'node:zlib';
 import { highest, RingraftError } from '../../base/index.js';
-import type { Selection } from './prefix-index.js';
+import type { KeySelection } from './prefix-index.js';
 
 const tokenVersion = 1;
 /** The version byte of a leaderless token, which has version vectors instead of revisions. */
-export const leaderlessVersion = 2;
-const Flag = { isCaughtUpSent: 1, hasAhead: 2, isReading: 4, hasLast: 8, hasNumbers: 16, isAheadUnsent: 32 } as const;
+export const leaderlessTokenVersion = 2;
+const TokenFlag = {
+  isCaughtUpSent: 1,
+  hasAhead: 2,
+  isReading: 4,
+  hasLast: 8,
+  hasNumbers: 16,
+  isAheadUnsent: 32,
+} as const;
 /** The first two bytes of an identity, in hexadecimal. */
-const identityMark = '0300';
+const identityPrefixHex = '0300';
 /**
  * The length of an identity in characters. Its 18 bytes fill them exactly, so the rest of the token can be appended as
  * text.
@@ -86,7 +93,7 @@ export const highestRevisionsOf = ({
     Math.max(revision, ahead?.[shardIndex] ?? 0, backfillProgress?.targets[shardIndex] ?? 0),
   );
 
-export function claimsOf(position: ResumePosition): readonly RevisionClaim[] | undefined {
+export function revisionClaimsOf(position: ResumePosition): readonly RevisionClaim[] | undefined {
   const { failoverNumbers } = position;
   return (
     failoverNumbers &&
@@ -100,7 +107,7 @@ export function claimsOf(position: ResumePosition): readonly RevisionClaim[] | u
 export const withIdentity = (identity: TokenIdentity | undefined, token: string): string =>
   identity === undefined
     ? token
-    : Buffer.from(identityMark + identity.cluster + identity.bucket, 'hex').toString('base64url') + token;
+    : Buffer.from(identityPrefixHex + identity.cluster + identity.bucket, 'hex').toString('base64url') + token;
 
 /** Splits a token into its identity, if it has one, and the rest. */
 export function splitToken(token: string): {
@@ -108,7 +115,7 @@ export function splitToken(token: string): {
   readonly tokenBody: string;
 } {
   const hex = Buffer.from(token.slice(0, identityLength), 'base64url').toString('hex');
-  if (hex.length < 36 || !hex.startsWith(identityMark)) return { identity: undefined, tokenBody: token };
+  if (hex.length < 36 || !hex.startsWith(identityPrefixHex)) return { identity: undefined, tokenBody: token };
   return { identity: { cluster: hex.slice(4, 20), bucket: hex.slice(20) }, tokenBody: token.slice(identityLength) };
 }
 
@@ -119,7 +126,7 @@ export const parsePlainRevision = (since: string): number | undefined =>
 export const hasIdentity = (token: string): boolean => splitToken(token).identity !== undefined;
 
 /** A hash of the cluster name and the watched keys. */
-export const selectionHashOf = (cluster: string, { prefix, isExact, filter }: Selection): number =>
+export const selectionHashOf = (cluster: string, { prefix, isExact, filter }: KeySelection): number =>
   crc32(prefix, crc32(`${cluster}${filter === undefined ? '' : ` ${filter.text} `}${isExact ? '=' : '*'}`));
 
 class TokenWriter {
@@ -167,12 +174,12 @@ export function encodeToken(position: ResumePosition): string {
   const writer = new TokenWriter();
   writer.varint(tokenVersion);
   writer.varint(
-    (isCaughtUpSent ? Flag.isCaughtUpSent : 0) |
-      (ahead === undefined ? 0 : Flag.hasAhead) |
-      (isAheadUnsent === true ? Flag.isAheadUnsent : 0) |
-      (backfillProgress === undefined ? 0 : Flag.isReading) |
-      (backfillProgress?.lastKey === undefined ? 0 : Flag.hasLast) |
-      (failoverNumbers === undefined ? 0 : Flag.hasNumbers),
+    (isCaughtUpSent ? TokenFlag.isCaughtUpSent : 0) |
+      (ahead === undefined ? 0 : TokenFlag.hasAhead) |
+      (isAheadUnsent === true ? TokenFlag.isAheadUnsent : 0) |
+      (backfillProgress === undefined ? 0 : TokenFlag.isReading) |
+      (backfillProgress?.lastKey === undefined ? 0 : TokenFlag.hasLast) |
+      (failoverNumbers === undefined ? 0 : TokenFlag.hasNumbers),
   );
   writer.varint(bucketId);
   writer.varint(selection);
@@ -247,7 +254,7 @@ export function parseTokenHead(token: string): TokenHead | undefined {
   const reader = new TokenReader(Buffer.from(tokenBody.slice(0, identityLength), 'base64url'));
   try {
     const [formatVersion, , bucketId, , shards] = reader.vector(5) as readonly [number, number, number, number, number];
-    return formatVersion === tokenVersion || formatVersion === leaderlessVersion
+    return formatVersion === tokenVersion || formatVersion === leaderlessTokenVersion
       ? { identity, bucketId, shards }
       : undefined;
   } catch (error) {
@@ -264,7 +271,7 @@ export function decodeToken(text: string): ResumePosition | undefined {
   const { identity, tokenBody } = splitToken(text);
   const reader = new TokenReader(Buffer.from(tokenBody, 'base64url'));
   const formatVersion = reader.varint();
-  if (formatVersion === leaderlessVersion) return undefined;
+  if (formatVersion === leaderlessTokenVersion) return undefined;
   if (formatVersion !== tokenVersion)
     throw invalidTokenError(`its format version is ${formatVersion}, not ${tokenVersion}`);
   const flags = reader.varint();
@@ -274,23 +281,23 @@ export function decodeToken(text: string): ResumePosition | undefined {
   if (shards > maxShards) throw invalidTokenError('it lists too many shards');
   const since = reader.vector(shards);
   const hasFlag = (flag: number): boolean => (flags & flag) !== 0;
-  const ahead = hasFlag(Flag.hasAhead)
+  const ahead = hasFlag(TokenFlag.hasAhead)
     ? reader.vector(shards).map((delta, shardIndex) => (since[shardIndex] as number) + delta)
     : undefined;
-  const backfillProgress = hasFlag(Flag.isReading)
-    ? readBackfillProgress(reader, shards, hasFlag(Flag.hasLast))
+  const backfillProgress = hasFlag(TokenFlag.isReading)
+    ? readBackfillProgress(reader, shards, hasFlag(TokenFlag.hasLast))
     : undefined;
-  const failoverNumbers = hasFlag(Flag.hasNumbers) ? since.map(() => reader.u32()) : undefined;
+  const failoverNumbers = hasFlag(TokenFlag.hasNumbers) ? since.map(() => reader.u32()) : undefined;
   reader.finish();
   const lineage = { ...(identity && { identity }), ...(failoverNumbers && { failoverNumbers }) };
-  const unsentFlag = hasFlag(Flag.isAheadUnsent) && { isAheadUnsent: true };
+  const unsentFlag = hasFlag(TokenFlag.isAheadUnsent) && { isAheadUnsent: true };
   return {
     bucketId,
     selection,
     since,
     ahead,
     ...unsentFlag,
-    isCaughtUpSent: hasFlag(Flag.isCaughtUpSent),
+    isCaughtUpSent: hasFlag(TokenFlag.isCaughtUpSent),
     backfillProgress,
     ...lineage,
   };
@@ -313,7 +320,7 @@ export function withoutLineage(token: string): string {
 }
 
 /** The token's highest revision of any shard; 0 for a leaderless bucket. */
-export function highestRevision(token: string): number {
+export function highestTokenRevision(token: string): number {
   const position = decodeToken(token);
   return position ? highest(highestRevisionsOf(position), 0) : 0;
 }

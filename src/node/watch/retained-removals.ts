@@ -4,7 +4,7 @@ import { ringHash } from '../../protocol/ring/index.js';
 import { changeNames } from '../../protocol/wire/index.js';
 import type { ChangeRequests } from './change-requests.js';
 import type { LeaderResolver } from './leader-resolver.js';
-import { isSelected, type Selection } from './prefix-index.js';
+import { isSelected, type KeySelection } from './prefix-index.js';
 import type { WatchResponseEvent } from './response-format.js';
 import { removalsPerResponse } from './sharded/backfill.js';
 import type { ShardAt } from './sharded/bucket-watch.js';
@@ -26,18 +26,18 @@ export class RetainedRemovals {
   constructor(
     private readonly deps: RetainedRemovalsDeps,
     private readonly bucketId: BucketId,
-    private readonly selection: Selection,
+    private readonly selection: KeySelection,
   ) {}
 
   /** The next page, possibly empty, or undefined at the end. After NO_LEADER, the next call continues at the same place. */
   async next(): Promise<readonly WatchResponseEvent[] | undefined> {
     const { changeRequests, leaders } = this.deps;
-    this.followLayout();
+    this.restartIfShardsSplit();
     const since = this.since;
     const scope = { bucketId: this.bucketId, shardCount: this.shardCount };
     const [shardId] = this.shards;
     if (shardId === undefined) return undefined;
-    const node = leaders.nodeFor(shardId);
+    const node = leaders.nodeToAskFor(shardId);
     const request = { waitMs: 0, isFresh: false, removals: true, isOver: false, ...scope };
     const response =
       node === undefined
@@ -61,7 +61,7 @@ export class RetainedRemovals {
       .map(({ kind, key, revision }) => ({ op: changeNames[kind], key, revision, expiresAtMs: 0 }));
   }
 
-  private followLayout(): void {
+  private restartIfShardsSplit(): void {
     const { shards, shardAt } = this.deps.map.layout;
     if (shards.length === this.shardCount) return;
     const { isExact, prefix } = this.selection;

@@ -1,7 +1,7 @@
 /** The interface between the part of a watch that is the same for every bucket, and the part that depends on its kind. */
 import type { NodeId } from '../../base/index.js';
-import type { MapBucket, ResetReason, WatchedVersions } from '../../protocol/wire/index.js';
-import type { Selection } from './prefix-index.js';
+import type { MapBucket, ResetReason, WatchedVersionMode } from '../../protocol/wire/index.js';
+import type { KeySelection } from './prefix-index.js';
 import type { ReadAdmission } from './read-admission.js';
 import type { EventSink, PageFormat, WatchResult } from './response-format.js';
 import type { TokenIdentity } from './resume-token.js';
@@ -9,7 +9,7 @@ import type { WatchWaiter } from './watcher-groups.js';
 
 export type WatchQuery<Message = unknown> = {
   readonly bucket: MapBucket;
-  readonly selection: Selection;
+  readonly selection: KeySelection;
   /** The resume token of the last response. Without one, the watch starts with the existing keys. */
   readonly since: string | undefined;
   readonly timeoutMs: number;
@@ -18,7 +18,7 @@ export type WatchQuery<Message = unknown> = {
   /** Without `since`: the watcher wants no existing keys, only later changes. */
   readonly isFromNow?: boolean | undefined;
   /** For an ordered bucket: see `versionsHeader`. */
-  readonly versions?: WatchedVersions | undefined;
+  readonly versions?: WatchedVersionMode | undefined;
   /**
    * The watcher may hold the last copy of the data. Until its token is validated against every shard, it gets no
    * response other than NO_LEADER.
@@ -37,7 +37,7 @@ export type WatchQuery<Message = unknown> = {
 export type CheckedWatchQuery<Bucket extends MapBucket = MapBucket> = WatchQuery & {
   readonly bucket: Bucket;
   /** Why `since` does not belong to this bucket (`IdentityCheck`); undefined if there is no sign of that. */
-  readonly foreignReason?: ResetReason | undefined;
+  readonly foreignTokenReason?: ResetReason | undefined;
 };
 
 /** What a source needs to build one page. */
@@ -66,7 +66,7 @@ export type WatchSource<Bucket extends MapBucket = MapBucket> = {
   /** Never throws: the waiter gets the outcome. */
   watch(query: CheckedWatchQuery<Bucket>, waiter: WatchWaiter): void;
   /** Called when the cluster map has changed. */
-  onMap(): void;
+  onMapChange(): void;
   /** Responds to all waiting requests. */
   stop(): void;
 };
@@ -77,4 +77,4 @@ export const idleFeedLifetimeMs = 60_000;
  * Following a busy bucket soon costs more than starting again would. So a feed also stops once it has received this many
  * responses with changes since it was last used.
  */
-export const maxUnusedResponses = 128;
+export const maxUnusedFeedResponses = 128;

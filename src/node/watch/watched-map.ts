@@ -22,7 +22,7 @@ export type WatchedMap = LeaderLocations & {
   readonly initialLayout: WatchedLayout;
   isRemoved(bucket: Pick<MapBucket, 'id'>): boolean;
   /** Whether the bucket mirrors a bucket of another cluster. */
-  follows(bucket: Pick<MapBucket, 'id'>): boolean;
+  isMirror(bucket: Pick<MapBucket, 'id'>): boolean;
 };
 
 /**

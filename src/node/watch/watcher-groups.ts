@@ -9,7 +9,7 @@
  */
 import { append, type Clock, type NodeId, type RingraftError, type Timer } from '../../base/index.js';
 import type { ChangeRingEntry } from '../../storage/state-machine/index.js';
-import { PrefixIndex, type Selection } from './prefix-index.js';
+import { type KeySelection, PrefixIndex } from './prefix-index.js';
 import type { HeldRequest } from './read-admission.js';
 import type { PageFormat } from './response-format.js';
 import type { ShardFeed } from './sharded/bucket-feed.js';
@@ -39,10 +39,10 @@ export class WatcherGroup {
   wakePositions: Map<ShardFeed, number> | undefined;
   private readonly prefix: string;
   private readonly isExact: boolean;
-  readonly filter: Selection['filter'];
+  readonly filter: KeySelection['filter'];
 
   constructor(
-    { prefix, isExact, filter }: Selection,
+    { prefix, isExact, filter }: KeySelection,
     readonly pageFormat: PageFormat,
     public waiters: WatchWaiter[],
   ) {
@@ -52,7 +52,7 @@ export class WatcherGroup {
     this.filter = filter;
   }
 
-  get selection(): Selection {
+  get selection(): KeySelection {
     return { prefix: Buffer.from(this.prefix, 'latin1'), isExact: this.isExact, filter: this.filter };
   }
 }
@@ -99,7 +99,7 @@ export class WatcherGroups {
     const { selection, pageFormat, waiters } = group;
     if (waiters.length === 0) return;
     let targetGroup: WatcherGroup | undefined;
-    for (const candidate of this.waitingGroups.withSelection(selection)) {
+    for (const candidate of this.waitingGroups.watchesWithSelection(selection)) {
       const isCompatible = candidate.pageFormat === pageFormat && candidate.filter?.text === selection.filter?.text;
       if (isCompatible && candidate.wakePositions === undefined) targetGroup = candidate;
     }
@@ -107,19 +107,19 @@ export class WatcherGroups {
       targetGroup = new WatcherGroup(selection, pageFormat, [...waiters]);
       this.waitingGroups.add(selection, targetGroup);
     } else append(targetGroup.waiters, waiters);
-    for (const { responseSink } of waiters) responseSink.onCancel = this.checkSoon;
-    this.scheduleCheck(earliestDeadlineOf(waiters));
+    for (const { responseSink } of waiters) responseSink.onCancel = this.checkTimeoutsSoon;
+    this.scheduleTimeoutCheck(earliestDeadlineOf(waiters));
   }
 
-  private readonly checkSoon = (): void => this.scheduleCheck(0);
+  private readonly checkTimeoutsSoon = (): void => this.scheduleTimeoutCheck(0);
 
-  private scheduleCheck(deadlineMs: number): void {
+  private scheduleTimeoutCheck(deadlineMs: number): void {
     const { clock } = this.deps;
     const atMs = Math.max(deadlineMs, this.lastCheckMs + timeoutCheckIntervalMs);
     if (atMs >= this.nextCheckMs) return;
     this.timer?.cancel();
     this.nextCheckMs = atMs;
-    this.timer = clock.after(Math.max(0, atMs - clock.nowMs()), () => this.checkTimeouts());
+    this.timer = clock.after(Math.max(0, atMs - clock.nowMs()), () => this.wakeTimedOutWaiters());
   }
 
   private cancelTimer(): void {
@@ -128,7 +128,7 @@ export class WatcherGroups {
   }
 
   /** Wakes the requests that have timed out. */
-  private checkTimeouts(): void {
+  private wakeTimedOutWaiters(): void {
     const nowMs = Math.max(this.deps.clock.nowMs(), this.nextCheckMs);
     this.lastCheckMs = nowMs;
     this.cancelTimer();
@@ -149,13 +149,13 @@ export class WatcherGroups {
       if (remainingWaiters.length === 0) this.waitingGroups.remove(selection, group);
       else nextDeadlineMs = Math.min(nextDeadlineMs, earliestDeadlineOf(remainingWaiters));
     }
-    if (nextDeadlineMs < Number.POSITIVE_INFINITY) this.scheduleCheck(nextDeadlineMs);
+    if (nextDeadlineMs < Number.POSITIVE_INFINITY) this.scheduleTimeoutCheck(nextDeadlineMs);
     for (const group of expiredGroups) this.deps.onWoken(group, noWakePositions);
   }
 
   onChanges(shard: ShardFeed, changes: readonly ChangeRingEntry[]): void {
     for (const { key, revision } of changes) {
-      for (const group of this.waitingGroups.matching(key)) {
+      for (const group of this.waitingGroups.watchesMatching(key)) {
         if (group.filter?.matches(key) !== false) this.wake(group, shard, revision - 1);
       }
     }

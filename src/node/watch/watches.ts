@@ -14,7 +14,7 @@ import { OrderedReads } from './ordered/ordered-reads.js';
 import { OrderedWatches } from './ordered/ordered-watches.js';
 import { isOrdered } from './ordered/version-requests.js';
 import { PageServer } from './page-server.js';
-import type { Selection } from './prefix-index.js';
+import type { KeySelection } from './prefix-index.js';
 import { RetainedRemovals } from './retained-removals.js';
 import { ShardedWatches, type ShardedWatchesDeps } from './sharded/sharded-watches.js';
 import type { WatchQuery } from './watch-source.js';
@@ -29,13 +29,13 @@ export type WatchesDeps = ChangeRequestsDeps &
  * Throws unless the bucket is leaderless and this site mirrors the requesting site, which also writes the bucket.
  * Otherwise the local clocks would not account for that site's writes.
  */
-function checkSite({ name, merging }: MapBucket, isFollowing: boolean): void {
+function checkBidirectionalMirror({ name, merging }: MapBucket, isMirror: boolean): void {
   if (merging === undefined)
     throw new RingraftError(
       'BAD_REQUEST',
       `bucket ${name} is not leaderless, so it cannot be mirrored in both directions`,
     );
-  if (isFollowing) return;
+  if (isMirror) return;
   throw new RingraftError(
     'BAD_REQUEST',
     `bucket ${name} is not a mirror in the other cluster; run kvctl mirror create there as well`,
@@ -52,7 +52,7 @@ export class Watches {
     readonly leaderless: LeaderlessWatches;
   };
   readonly ordered: OrderedReads;
-  private readonly identityCheck = new IdentityCheck(() => this.changeRequests.fetchMap());
+  private readonly identityCheck = new IdentityCheck(() => this.changeRequests.fetchConfirmedMap());
   private isStopped = false;
 
   constructor(private readonly deps: WatchesDeps) {
@@ -62,7 +62,7 @@ export class Watches {
     const pageServer = new PageServer({
       clock,
       otherNodes: () => this.otherNodes,
-      countLimit: (name) => localSource.countLimit?.(name),
+      countLimit: (name) => localSource.countLimitHit?.(name),
       countResets: (reason, watchers) => localSource.countResets?.(reason, watchers),
     });
     const sharedDeps = {
@@ -70,7 +70,7 @@ export class Watches {
       changeRequests,
       leaders,
       pageServer,
-      checkBucket: (bucket: MapBucket) => this.checkBucket(bucket),
+      checkBucketWatchable: (bucket: MapBucket) => this.checkBucketWatchable(bucket),
     };
     this.changeRequests = changeRequests;
     this.leaders = leaders;
@@ -82,8 +82,8 @@ export class Watches {
       leaderless: new LeaderlessWatches(sharedDeps),
     };
     map.setLeaderListener((shardId) => {
-      this.sources.sharded.onLeader(shardId);
-      this.ordered.onLeader(shardId);
+      this.sources.sharded.onLeaderChange(shardId);
+      this.ordered.onLeaderChange(shardId);
     });
   }
 
@@ -121,20 +121,20 @@ export class Watches {
       this.dispatchToSource(query, responseSink, undefined);
       return;
     }
-    const presented = { bucket, selection, since };
-    const verdict = this.identityCheck.verdictOf(current, presented);
+    const presentedToken = { bucket, selection, since };
+    const verdict = this.identityCheck.verdictOf(current, presentedToken);
     if (verdict !== 'unknown') {
       this.dispatchToSource(query, responseSink, verdict === 'own' ? undefined : verdict);
       return;
     }
-    this.identityCheck.resolveWithManager(presented).then(
+    this.identityCheck.resolveWithManager(presentedToken).then(
       (reason) => this.dispatchToSource(query, responseSink, reason),
       (error) => responseSink.fail(error),
     );
   }
 
   /** Throws BUSY below the feature level that it needs. */
-  removals({ id }: MapBucket, selection: Selection): RetainedRemovals {
+  listRetainedRemovals({ id }: MapBucket, selection: KeySelection): RetainedRemovals {
     const { map } = this.deps;
     if (!supports(map.level, 'retainedRemovals')) {
       const requirement = `resuming a watch requires feature level ${levelFor('retainedRemovals')}`;
@@ -143,11 +143,11 @@ export class Watches {
     return new RetainedRemovals({ changeRequests: this.changeRequests, leaders: this.leaders, map }, id, selection);
   }
 
-  /** `foreignReason` says why the token does not belong to the bucket. */
+  /** `foreignTokenReason` says why the token does not belong to the bucket. */
   private dispatchToSource<Message>(
     query: WatchQuery<Message>,
     responseSink: ResponseSink<Message>,
-    foreignReason: ResetReason | undefined,
+    foreignTokenReason: ResetReason | undefined,
   ): void {
     try {
       this.checkRequest(query);
@@ -161,12 +161,12 @@ export class Watches {
       deadlineMs: this.deps.clock.nowMs() + query.timeoutMs,
       responseSink: responseSink as ResponseSink,
     };
-    if (isOrdered(bucket)) ordered.watch({ ...query, bucket, foreignReason }, waiter);
-    else if (isLeaderless(bucket)) leaderless.watch({ ...query, bucket, foreignReason }, waiter);
-    else sharded.watch({ ...query, foreignReason }, waiter);
+    if (isOrdered(bucket)) ordered.watch({ ...query, bucket, foreignTokenReason }, waiter);
+    else if (isLeaderless(bucket)) leaderless.watch({ ...query, bucket, foreignTokenReason }, waiter);
+    else sharded.watch({ ...query, foreignTokenReason }, waiter);
   }
 
-  private checkBucket(bucket: MapBucket): void {
+  private checkBucketWatchable(bucket: MapBucket): void {
     const { map } = this.deps;
     if (this.isStopped)
       throw new RingraftError('BUSY', 'this node is stopping; retry, so that another node can serve the watch');
@@ -176,7 +176,7 @@ export class Watches {
 
   private checkRequest({ bucket, selection, isForSite }: WatchQuery): void {
     const { map } = this.deps;
-    this.checkBucket(bucket);
+    this.checkBucketWatchable(bucket);
     if (!supports(map.level, 'watches')) {
       throw new RingraftError('BUSY', `watches require feature level ${levelFor('watches')}; upgrade all nodes`);
     }
@@ -184,12 +184,12 @@ export class Watches {
       const requirement = `a filter requires feature level ${levelFor('wildcardFilters')}`;
       throw new RingraftError('BAD_REQUEST', `${requirement}; upgrade all nodes`);
     }
-    if (isForSite === true) checkSite(bucket, map.follows(bucket));
+    if (isForSite === true) checkBidirectionalMirror(bucket, map.isMirror(bucket));
   }
 
   /** Called when the cluster map has changed. */
-  onMap(): void {
-    for (const source of Object.values(this.sources)) source.onMap();
+  onMapChange(): void {
+    for (const source of Object.values(this.sources)) source.onMapChange();
   }
 
   /** Responds to all waiting requests, so that their watchers move to another node. */

@@ -22,7 +22,7 @@ export const flowControlVerb = 'CONSUMER.FLOW.';
 export const flowControlPrefix = (domain: string | undefined): string =>
   domain === undefined ? '$JS.FC.' : jetStreamApiPrefix(domain) + flowControlVerb;
 
-function defaultSubjects(subjectSuffix: string): readonly string[] {
+function subjectsWithoutDomain(subjectSuffix: string): readonly string[] {
   if (subjectSuffix === '>') return [`${jetStreamApiPrefix(undefined)}>`, '$KV.>', `${flowControlPrefix(undefined)}>`];
   if (subjectSuffix.startsWith(flowControlVerb))
     return [flowControlPrefix(undefined) + subjectSuffix.slice(flowControlVerb.length)];
@@ -35,5 +35,5 @@ export const jetStreamSubjects = (
   subjectSuffix: string,
 ): string[] => [
   ...(jetstreamDomain === undefined ? [] : [jetStreamApiPrefix(jetstreamDomain) + subjectSuffix]),
-  ...(jetstreamDefault === true ? defaultSubjects(subjectSuffix) : []),
+  ...(jetstreamDefault === true ? subjectsWithoutDomain(subjectSuffix) : []),
 ];

@@ -12,9 +12,9 @@ type DeepReadonly<T> = T extends (infer Item)[]
     ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> }
     : T;
 
-type NamedNode = Omit<DeepReadonly<ConfigShape>['nodes'][number], 'id'> & { readonly id: NodeId };
+type ConfiguredNode = Omit<DeepReadonly<ConfigShape>['nodes'][number], 'id'> & { readonly id: NodeId };
 
-export type ClusterConfig = Omit<DeepReadonly<ConfigShape>, 'nodes'> & { readonly nodes: readonly NamedNode[] };
+export type ClusterConfig = Omit<DeepReadonly<ConfigShape>, 'nodes'> & { readonly nodes: readonly ConfiguredNode[] };
 
 export type LoadOptions = {
   /** Each is `path.to.setting=value`. The value is parsed as JSON if possible, and is a string otherwise. */
@@ -122,19 +122,19 @@ function deepFreeze<T>(value: T): T {
  * with the path of its setting (`fields.problems`).
  */
 export function loadConfig(path: string, options: LoadOptions = {}): ClusterConfig {
-  return buildConfig(path, dirname(path), readObject(path), options);
+  return buildConfig(path, dirname(path), readJsonObject(path), options);
 }
 
 /**
  * Builds the configuration of a node that joins a cluster, from the file if there is one and otherwise from defaults.
  * The given cluster name and node override the file's.
  */
-export function joinConfig(
+export function buildJoiningNodeConfig(
   path: string | undefined,
-  { cluster, ...node }: { readonly cluster: string; readonly id: string } & Omit<NamedNode, 'id'>,
+  { cluster, ...node }: { readonly cluster: string; readonly id: string } & Omit<ConfiguredNode, 'id'>,
   options: LoadOptions = {},
 ): ClusterConfig {
-  const input = path === undefined ? {} : readObject(path);
+  const input = path === undefined ? {} : readJsonObject(path);
   return buildConfig(
     path ?? 'the command line',
     path === undefined ? '.' : dirname(path),
@@ -143,7 +143,7 @@ export function joinConfig(
   );
 }
 
-function readObject(path: string): object {
+function readJsonObject(path: string): object {
   const input = readJson(path);
   if (typeof input === 'object' && input !== null && !Array.isArray(input)) return input;
   throw configError(path, [{ path: '(the file)', message: 'must be a JSON object' }]);

@@ -8,12 +8,12 @@ import { parseByteRate, parseSize } from '../../base/text/index.js';
 type QuantityKind = {
   readonly names: RegExp;
   /** Returns undefined if the text is not a valid quantity of this kind. */
-  readonly read: (text: string) => number | undefined;
+  readonly parse: (text: string) => number | undefined;
   /** The pattern for the JSON Schema. */
   readonly pattern: string;
 };
 
-const orUndefined = (parse: (text: string) => number) => (text: string) => {
+const undefinedOnError = (parse: (text: string) => number) => (text: string) => {
   try {
     return parse(text);
   } catch (error) {
@@ -25,19 +25,20 @@ const orUndefined = (parse: (text: string) => number) => (text: string) => {
 const sizePattern = '\\d*\\.?\\d+ *[A-Za-z]*';
 
 const quantityKinds: readonly QuantityKind[] = [
-  { names: /Ms$/, read: (text) => tryParseDuration(text.trim()), pattern: '^( *\\d+(\\.\\d+)? *[A-Za-z]+)+ *$' },
-  { names: /Bytes$|^memory$/, read: orUndefined(parseSize), pattern: `^ *${sizePattern} *$` },
-  { names: /BytesPerSecond$/, read: orUndefined(parseByteRate), pattern: `^ *${sizePattern}(/s)? *$` },
+  { names: /Ms$/, parse: (text) => tryParseDuration(text.trim()), pattern: '^( *\\d+(\\.\\d+)? *[A-Za-z]+)+ *$' },
+  { names: /Bytes$|^memory$/, parse: undefinedOnError(parseSize), pattern: `^ *${sizePattern} *$` },
+  { names: /BytesPerSecond$/, parse: undefinedOnError(parseByteRate), pattern: `^ *${sizePattern}(/s)? *$` },
 ];
 
-const quantityKindOf = (name: string): QuantityKind | undefined => quantityKinds.find(({ names }) => names.test(name));
+const quantityKindOf = (name: string): QuantityKind | undefined =>
+  quantityKinds.find(({ names: settingNamePattern }) => settingNamePattern.test(name));
 
 /** Converts durations and sizes to milliseconds and bytes, in place. Invalid text is left for the schema to refuse. */
 export function convertQuantities(input: unknown): void {
   if (typeof input !== 'object' || input === null) return;
   const settings = input as Record<string, unknown>;
   for (const [name, value] of Object.entries(settings)) {
-    const number = typeof value === 'string' ? quantityKindOf(name)?.read(value) : undefined;
+    const number = typeof value === 'string' ? quantityKindOf(name)?.parse(value) : undefined;
     if (number === undefined) convertQuantities(value);
     else settings[name] = Math.round(number);
   }
@@ -46,12 +47,12 @@ export function convertQuantities(input: unknown): void {
 /**
  * Extends a JSON Schema to accept these settings as strings too. Its bounds apply to numbers, and a pattern to strings.
  */
-export function describeQuantities(schema: object): object {
-  const nodes = Object.entries(schema).map(([name, node]): [string, unknown] => {
+export function withQuantityStrings(schema: object): object {
+  const schemaEntries = Object.entries(schema).map(([name, node]): [string, unknown] => {
     if (typeof node !== 'object' || node === null || Array.isArray(node)) return [name, node];
     const pattern = quantityKindOf(name)?.pattern;
     const stringSchema = pattern === undefined ? {} : { type: ['integer', 'string'], pattern };
-    return [name, { ...describeQuantities(node), ...stringSchema }];
+    return [name, { ...withQuantityStrings(node), ...stringSchema }];
   });
-  return Object.fromEntries(nodes);
+  return Object.fromEntries(schemaEntries);
 }

@@ -14,9 +14,9 @@ import {
   validateOrderedSettings,
 } from '../wire/index.js';
 import { servesJetStream } from './jetstream.js';
-import { describeQuantities } from './quantities.js';
+import { withQuantityStrings } from './quantities.js';
 
-const tokenSchema = z
+const subjectTokenSchema = z
   .string()
   .regex(
     /^[a-z0-9][a-z0-9_-]{0,62}$/,
@@ -31,7 +31,7 @@ export const defaultCacheBytes = 33_554_432;
 /** The environment variable that states the memory from which a kvd derives its default sizes. Older releases ignore it. */
 export const availableMemoryVariable = 'RINGRAFT_AVAILABLE_MEMORY';
 const maxProcesses = 256;
-const processesMessage = `must be a whole number from 1 to ${maxProcesses}, or "cores"`;
+const invalidProcessesMessage = `must be a whole number from 1 to ${maxProcesses}, or "cores"`;
 
 const nats = z
   .strictObject({
@@ -66,14 +66,16 @@ const nats = z
   .describe('How to reach NATS');
 
 const node = z.strictObject({
-  id: tokenSchema.describe('Name of the node, as passed to `kvd --node`'),
-  zone: tokenSchema
+  id: subjectTokenSchema.describe('Name of the node, as passed to `kvd --node`'),
+  zone: subjectTokenSchema
     .default('default')
     .describe('Rack or availability zone of the node; the replicas of a shard are spread over zones'),
-  host: tokenSchema
+  host: subjectTokenSchema
     .exactOptional()
     .describe('The machine that the node shares with other nodes; unset if it has its own'),
-  region: tokenSchema.exactOptional().describe('The data centre that the zone is in; unset in a single-region cluster'),
+  region: subjectTokenSchema
+    .exactOptional()
+    .describe('The data centre that the zone is in; unset in a single-region cluster'),
   weight: z.number().positive().max(1000).default(1).describe('Share of replicas, relative to the other nodes'),
 });
 
@@ -166,7 +168,10 @@ const management = z
       .min(65_536)
       .default(33_554_432)
       .describe('Maximum rate at which one node sends snapshots'),
-    leaderZones: z.array(tokenSchema).default([]).describe('Preferred zones for leaders, in order of preference'),
+    leaderZones: z
+      .array(subjectTokenSchema)
+      .default([])
+      .describe('Preferred zones for leaders, in order of preference'),
     leaders: z
       .enum(leadersSettings)
       .exactOptional()
@@ -202,14 +207,14 @@ const limits = z
 
 const baseConfigSchema = z.strictObject({
   $schema: z.string().optional().describe('Used by editors only'),
-  cluster: tokenSchema.describe('Name of the cluster; part of its NATS subjects'),
+  cluster: subjectTokenSchema.describe('Name of the cluster; part of its NATS subjects'),
   nats,
   remotes: z
-    .record(tokenSchema, nats)
+    .record(subjectTokenSchema, nats)
     .default({})
     .describe('NATS settings of other clusters, under the names that `kvctl mirror create --from` accepts'),
-  subjectPrefix: tokenSchema.default('kv').describe('First token of the public subjects'),
-  jetstreamDomain: tokenSchema
+  subjectPrefix: subjectTokenSchema.default('kv').describe('First token of the public subjects'),
+  jetstreamDomain: subjectTokenSchema
     .exactOptional()
     .describe(
       'JetStream domain under which clients of JetStream key-value buckets reach this cluster; must differ from every domain of nats-server',
@@ -242,7 +247,10 @@ const baseConfigSchema = z.strictObject({
     .default('.ringraft/data')
     .describe('Parent of the data directories; each node uses <dataDirectory>/<node id>'),
   processes: z
-    .union([z.int().min(1, processesMessage).max(maxProcesses, processesMessage), z.literal('cores')], processesMessage)
+    .union(
+      [z.int().min(1, invalidProcessesMessage).max(maxProcesses, invalidProcessesMessage), z.literal('cores')],
+      invalidProcessesMessage,
+    )
     .default(1)
     .describe('Number of nodes that one kvd runs, each in its own process; "cores" means one per core'),
   memory: z
@@ -344,7 +352,7 @@ function checkQuotas({ buckets }: ParsedConfig, reportIssue: ReportIssue): void 
 }
 
 /** Checks the constraints that span several fields. */
-function crossCheck(config: ParsedConfig, reportIssue: ReportIssue): void {
+function checkCrossFieldRules(config: ParsedConfig, reportIssue: ReportIssue): void {
   const { raft: raftTimings, nodes, buckets, replication } = config;
   if (config.jetstreamManagesBuckets && !servesJetStream(config)) {
     reportIssue('requires jetstreamDomain or jetstreamDefault', ['jetstreamManagesBuckets']);
@@ -381,11 +389,11 @@ function crossCheck(config: ParsedConfig, reportIssue: ReportIssue): void {
 }
 
 export const configSchema = baseConfigSchema.superRefine((config, context) => {
-  crossCheck(config, (message, path) => context.addIssue({ code: 'custom', message, path }));
+  checkCrossFieldRules(config, (message, path) => context.addIssue({ code: 'custom', message, path }));
 });
 
 export type ConfigShape = ParsedConfig;
 
 /** The JSON Schema that editors use. */
 export const configJsonSchema = (): object =>
-  describeQuantities(z.toJSONSchema(baseConfigSchema, { io: 'input', target: 'draft-7' }));
+  withQuantityStrings(z.toJSONSchema(baseConfigSchema, { io: 'input', target: 'draft-7' }));

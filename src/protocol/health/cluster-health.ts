@@ -13,10 +13,10 @@ import { type ClusterMap, isMoving, leaderlessShards, type MapShard } from '../w
 import { maxQuorumOf } from './leaderless-quorums.js';
 import {
   type ExcludedReplica,
-  lagBehindLeader,
-  leaderlessReason,
+  incompleteLeaderlessReason,
+  lagReasonFromLeader,
   type ReplicaReason,
-  selfReportedLag,
+  selfReportedLagReason,
 } from './replica-health.js';
 import type { ReplicaReport, SurveyedNode } from './reports.js';
 import { isServing, majorityOf, type ShardHealth, shardHealth, type VoterSet } from './shard-health.js';
@@ -30,7 +30,7 @@ export type StopBlocker = {
   readonly others: readonly ExcludedReplica[];
 };
 
-const hasMember = ({ caughtUp, excluded }: VoterSet, id: string): boolean =>
+const includesVoterNode = ({ caughtUp, excluded }: VoterSet, id: string): boolean =>
   caughtUp.some((node) => node === id) || excluded.some(({ node }) => node === id);
 
 function freeSpaceBlocker(nodeId: string, { shard, withSpace, voterSets }: ShardHealth): StopBlocker | undefined {
@@ -48,7 +48,7 @@ export class ClusterHealth {
   /** The system shard and all others. */
   readonly allShards: readonly ShardHealth[];
   private readonly nodesById: ReadonlyMap<string, SurveyedNode>;
-  private readonly reports = new Map<ShardId, readonly ReplicaReport[]>();
+  private readonly reportsByShard = new Map<ShardId, readonly ReplicaReport[]>();
 
   /** `nodes` are the survey of all nodes of the map. */
   constructor(
@@ -59,7 +59,7 @@ export class ClusterHealth {
     for (const { id, status: node } of nodes) {
       if (node === undefined) continue;
       for (const replica of node.shards) {
-        this.reports.set(replica.shardId, [...this.reportsOf(replica.shardId), { id, node, replica }]);
+        this.reportsByShard.set(replica.shardId, [...this.reportsOf(replica.shardId), { id, node, replica }]);
       }
     }
     this.shards = map.shards.map((shard) => this.evaluateShard(shard));
@@ -68,7 +68,7 @@ export class ClusterHealth {
   }
 
   private reportsOf(shard: ShardId): readonly ReplicaReport[] {
-    return this.reports.get(shard) ?? [];
+    return this.reportsByShard.get(shard) ?? [];
   }
 
   isUp(id: string): boolean {
@@ -76,22 +76,23 @@ export class ClusterHealth {
   }
 
   private evaluateShard(shard: MapShard): ShardHealth {
-    const reports = this.reportsOf(shard.id);
-    const awaitsFirstElection = shard.isSplitting === true && !reports.some(({ replica }) => replica.role === 'leader');
+    const reportsByShard = this.reportsOf(shard.id);
+    const awaitsFirstElection =
+      shard.isSplitting === true && !reportsByShard.some(({ replica }) => replica.role === 'leader');
     // Until its first election, a shard that is being split off depends on the shard that it comes from.
     const parentShard = awaitsFirstElection ? this.map.shards.find(({ id }) => id === shard.split?.from) : undefined;
     if (parentShard !== undefined) return { ...this.evaluateShard(parentShard), shard };
     return shardHealth({
       shard,
-      reports,
+      reports: reportsByShard,
       isUp: (id) => this.isUp(id),
-      lagOf: (follower, leader) => this.lagOf(follower, leader),
+      lagReasonOf: (follower, leader) => this.lagReasonOf(follower, leader),
     });
   }
 
   /** A follower has caught up if neither its leader nor it finds that it lags. */
-  lagOf(follower: ReplicaReport, leader: ReplicaReport | undefined): ReplicaReason | undefined {
-    return (leader && lagBehindLeader(follower, leader)) ?? selfReportedLag(follower.replica);
+  lagReasonOf(follower: ReplicaReport, leader: ReplicaReport | undefined): ReplicaReason | undefined {
+    return (leader && lagReasonFromLeader(follower, leader)) ?? selfReportedLagReason(follower.replica);
   }
 
   /** How many more nodes may fail, whichever they are, before a shard or a strict leaderless quorum stops. -1 if one has. */
@@ -107,12 +108,12 @@ export class ClusterHealth {
   }
 
   /** The shards with fewer caught-up voters than the replication factor. */
-  get underReplicated(): readonly ShardHealth[] {
+  get underReplicatedShards(): readonly ShardHealth[] {
     return this.allShards.filter(({ caughtUp, state }) => state === 'lost' || caughtUp < this.map.replication);
   }
 
   /** The shards that full disks have stopped, or whose margin they reduce. */
-  get shortOfSpace(): readonly ShardHealth[] {
+  get shardsShortOfSpace(): readonly ShardHealth[] {
     const majority = majorityOf(this.map.replication);
     return this.allShards.filter(
       ({ state, caughtUp, withSpace }) =>
@@ -137,8 +138,8 @@ export class ClusterHealth {
   /** Whether all nodes are ready, and every shard has the full margin that the replication factor allows. */
   get isReady(): boolean {
     return (
-      this.underReplicated.length === 0 &&
-      this.shortOfSpace.length === 0 &&
+      this.underReplicatedShards.length === 0 &&
+      this.shardsShortOfSpace.length === 0 &&
       this.expectedNodes.every((id) => this.reasonNotReady(id) === undefined)
     );
   }
@@ -150,15 +151,19 @@ export class ClusterHealth {
     for (const health of this.allShards) {
       const exclusion = health.excluded.find(({ node }) => node === id);
       if (exclusion !== undefined) return exclusion.reason;
-      if (isServing(health) || health.state === 'lost' || !health.voterSets.some((voterSet) => hasMember(voterSet, id)))
+      if (
+        isServing(health) ||
+        health.state === 'lost' ||
+        !health.voterSets.some((voterSet) => includesVoterNode(voterSet, id))
+      )
         continue;
-      if (!this.followsSlowNode(id, health.shard.id)) return { type: 'noLeader', shard: health.shard.id };
+      if (!this.hasLeaderWithOverdueReport(id, health.shard.id)) return { type: 'noLeader', shard: health.shard.id };
     }
     return this.leaderlessReasonOf(id);
   }
 
   /** Whether the replica has a leader whose report is merely overdue. */
-  private followsSlowNode(id: string, shard: ShardId): boolean {
+  private hasLeaderWithOverdueReport(id: string, shard: ShardId): boolean {
     const leader = this.reportsOf(shard).find((report) => report.id === id)?.replica.leaderNode;
     return leader != null && this.nodesById.get(leader)?.state === 'silent';
   }
@@ -167,7 +172,7 @@ export class ClusterHealth {
   leaderlessReasonOf(id: string): ReplicaReason | undefined {
     const status = this.nodesById.get(id)?.status;
     if (status === undefined) return { type: 'silent' };
-    const reason = leaderlessReason(status);
+    const reason = incompleteLeaderlessReason(status);
     return reason !== undefined && maxQuorumOf(this.map.buckets) > 0 ? reason : undefined;
   }
 
@@ -184,7 +189,7 @@ export class ClusterHealth {
     const { shard, state, voterSets } = health;
     if (state === 'lost') return undefined;
     for (const voterSet of isMoving(shard) ? [...voterSets, this.votersAfterMove(health)] : voterSets) {
-      if (!hasMember(voterSet, id) || (voterSet.size === 1 && shard.replicas.length === 1)) continue;
+      if (!includesVoterNode(voterSet, id) || (voterSet.size === 1 && shard.replicas.length === 1)) continue;
       const remainingVoters = voterSet.caughtUp.filter((node) => node !== id);
       if (isServing(health) && remainingVoters.length >= majorityOf(voterSet.size)) continue;
       // Without a leader, nothing shows how far the other voters lag.

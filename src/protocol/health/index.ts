@@ -2,7 +2,7 @@ export { ClusterHealth, type NotReadyReason, type StopBlocker } from './cluster-
 export { shardsWithoutQuorum } from './leaderless-quorums.js';
 export { marginText, notReadyText, shortfallText, stopBlockerText } from './reason-text.js';
 export {
-  isLag,
+  isLagReason,
   isVoting,
   maxLagBytes,
   normalLagEntries,

@@ -52,8 +52,8 @@ export function stopBlockerText({ type, shard, others: exclusions }: StopBlocker
 }
 
 /** Says how many shards lack their full margin, and why. Undefined if none does. */
-export function shortfallText({ underReplicated, shortOfSpace, map }: ClusterHealth): string | undefined {
-  const affectedShards = underReplicated.length > 0 ? underReplicated : shortOfSpace;
+export function shortfallText({ underReplicatedShards, shardsShortOfSpace, map }: ClusterHealth): string | undefined {
+  const affectedShards = underReplicatedShards.length > 0 ? underReplicatedShards : shardsShortOfSpace;
   const { length } = affectedShards;
   if (length === 0) return undefined;
   const dataShardCount = affectedShards.filter(({ shard }) => shard.id !== systemShardId).length;
@@ -62,7 +62,7 @@ export function shortfallText({ underReplicated, shortOfSpace, map }: ClusterHea
     ...(dataShardCount < length ? ['the system shard'] : []),
   ]);
   const shortfall = map.replication === 1 ? 'no caught-up replica' : `fewer than ${map.replication} caught-up replicas`;
-  return `${shards} ${length === 1 ? 'has' : 'have'} ${affectedShards === underReplicated ? shortfall : 'too few replicas with free disk space'}`;
+  return `${shards} ${length === 1 ? 'has' : 'have'} ${affectedShards === underReplicatedShards ? shortfall : 'too few replicas with free disk space'}`;
 }
 
 export const marginText = (margin: number): string =>

@@ -28,13 +28,13 @@ export type ReplicaReason =
 
 export type ExcludedReplica = { readonly node: NodeId; readonly reason: ReplicaReason };
 
-export const isLag = ({ type }: ReplicaReason): boolean =>
+export const isLagReason = ({ type }: ReplicaReason): boolean =>
   type === 'snapshot' || type === 'lacksBytes' || type === 'lacksEntries';
 
 export const isVoting = ({ role }: ShardStatus): boolean => role !== 'damaged' && role !== 'learner';
 
 /** Why the replica is neither a sound leader nor a voter that follows one. */
-export function roleReason({
+export function roleExclusionReason({
   shardId: shard,
   role,
   leaderNode,
@@ -48,22 +48,25 @@ export function roleReason({
   return role === 'follower' && leaderNode !== null ? undefined : { type: 'leaderUnknown', shard };
 }
 
-export const selfReportedLag = ({ shardId: shard, overdueEntries: entries }: ShardStatus): ReplicaReason | undefined =>
+export const selfReportedLagReason = ({
+  shardId: shard,
+  overdueEntries: entries,
+}: ShardStatus): ReplicaReason | undefined =>
   entries === undefined ? undefined : { type: 'lacksEntries', shard, entries };
 
-export function lagBehindLeader(follower: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
+export function lagReasonFromLeader(follower: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
   const { shardId: shard, replicaId } = follower.replica;
   const { voters = [], outgoingVoters = [] } = leader.replica;
   const voter = [...voters, ...outgoingVoters].find((candidate) => candidate.replicaId === replicaId);
   if (voter?.needsSnapshot === true) return { type: 'snapshot', shard };
-  if (voter?.lagBytes === undefined) return estimatedLag(follower, leader);
+  if (voter?.lagBytes === undefined) return estimatedLagReason(follower, leader);
   // A follower that is overdue has shown that it does not make up even a small lag in time.
   const allowedBytes = follower.replica.overdueEntries === undefined ? maxLagBytes : 0;
   return voter.lagBytes > allowedBytes ? { type: 'lacksBytes', shard, bytes: voter.lagBytes } : undefined;
 }
 
 /** For a leader of release 0.3 or older, and for one that has had no acknowledgement from the follower yet. */
-function estimatedLag({ id, replica }: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
+function estimatedLagReason({ id, replica }: ReplicaReport, leader: ReplicaReport): ReplicaReason | undefined {
   const { shardId: shard } = replica;
   const { firstIndex, lastIndex, commitIndex, lagEntries } = leader.replica;
   // The follower has at least what the leader's slowest follower has acknowledged, however old its own report is.
@@ -79,7 +82,7 @@ function estimatedLag({ id, replica }: ReplicaReport, leader: ReplicaReport): Re
 export const logFullReason = ({ wal }: NodeStatus): ReplicaReason | undefined =>
   wal.isFull ? { type: 'logFull' } : undefined;
 
-export function leaderlessReason({ counters }: NodeStatus): ReplicaReason | undefined {
+export function incompleteLeaderlessReason({ counters }: NodeStatus): ReplicaReason | undefined {
   const { leaderlessIncomplete: incompleteReplicas = 0 } = counters;
   return incompleteReplicas > 0 ? { type: 'incompleteCopies', copies: incompleteReplicas } : undefined;
 }
@@ -89,7 +92,7 @@ export const selfReportedReasons = (status: NodeStatus): readonly ReplicaReason[
   [
     ...status.shards
       .filter(({ isInTransit }) => isInTransit !== true)
-      .map((replica) => roleReason(replica) ?? selfReportedLag(replica)),
+      .map((replica) => roleExclusionReason(replica) ?? selfReportedLagReason(replica)),
     logFullReason(status),
-    leaderlessReason(status),
+    incompleteLeaderlessReason(status),
   ].filter((reason) => reason !== undefined);

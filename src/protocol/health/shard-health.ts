@@ -1,7 +1,13 @@
 /** The state and the margin of one shard, from the reports of its replicas. Pure. */
 import { lowest, type NodeId, type ReplicaId } from '../../base/index.js';
 import { isMoving, type MapShard } from '../wire/index.js';
-import { type ExcludedReplica, isVoting, logFullReason, type ReplicaReason, roleReason } from './replica-health.js';
+import {
+  type ExcludedReplica,
+  isVoting,
+  logFullReason,
+  type ReplicaReason,
+  roleExclusionReason,
+} from './replica-health.js';
 import { isDiskFull, type ReplicaReport } from './reports.js';
 
 /** A set of voters of which the shard needs a majority. A joint configuration has two. */
@@ -37,7 +43,7 @@ export type ShardHealthInput = {
   readonly shard: MapShard;
   readonly reports: readonly ReplicaReport[];
   readonly isUp: (node: NodeId) => boolean;
-  readonly lagOf: (follower: ReplicaReport, leader: ReplicaReport | undefined) => ReplicaReason | undefined;
+  readonly lagReasonOf: (follower: ReplicaReport, leader: ReplicaReport | undefined) => ReplicaReason | undefined;
 };
 
 type VoterMember = { readonly node: NodeId; readonly replicaId?: ReplicaId };
@@ -94,16 +100,16 @@ function exclusionReason(
     if (nodeReport === undefined) return { type: 'missing', shard };
     return { type: nodeReport.replica.role === 'damaged' ? 'damaged' : 'learner', shard };
   }
-  if (report === leader) return roleReason(report.replica) ?? logFullReason(report.node);
+  if (report === leader) return roleExclusionReason(report.replica) ?? logFullReason(report.node);
   // A replica calls itself a learner until it votes in both halves of a joint configuration. The leader's word counts.
   const isPromoted = member.replicaId !== undefined && report.replica.role === 'learner' && report.replica.term > 0;
-  const roleProblem = roleReason(isPromoted ? { ...report.replica, role: 'follower' } : report.replica);
+  const roleProblem = roleExclusionReason(isPromoted ? { ...report.replica, role: 'follower' } : report.replica);
   if (roleProblem !== undefined && roleProblem.type !== 'leaderUnknown') return roleProblem;
   if (isCutOff(report, leader)) return { type: 'cutOff', shard };
   const isInOtherTerm = leader !== undefined && report.replica.term !== leader.replica.term;
   return (
     logFullReason(report.node) ??
-    input.lagOf(report, leader) ??
+    input.lagReasonOf(report, leader) ??
     (isInOtherTerm ? { type: 'leaderUnknown', shard } : roleProblem)
   );
 }
@@ -125,14 +131,14 @@ function stateOf(
   const isReachable = (voter: ReplicaReport): boolean => !isCutOff(voter, leader);
   const canAppend = (voter: ReplicaReport): boolean => isReachable(voter) && !voter.node.wal.isFull;
   // A voter that is only late in applying its log still acknowledges entries.
-  const hasLog = (voter: ReplicaReport): boolean =>
-    voter === leader || (input.lagOf(voter, leader)?.type ?? 'lacksEntries') === 'lacksEntries';
+  const hasLeadersLog = (voter: ReplicaReport): boolean =>
+    voter === leader || (input.lagReasonOf(voter, leader)?.type ?? 'lacksEntries') === 'lacksEntries';
   if (input.shard.isLost === true) return 'lost';
   if (!hasMajority(() => true)) return 'noMajority';
   if (leader === undefined || !hasMajority(isReachable)) return 'noLeader';
   const reachableVoters = memberships.flatMap(({ members }) => members.flatMap(voterReportsOf)).filter(isReachable);
   if (!hasMajority(canAppend) || reachableVoters.every(({ node }) => isDiskFull(node))) return 'noSpace';
-  return hasMajority((voter) => canAppend(voter) && hasLog(voter)) ? 'works' : 'catchingUp';
+  return hasMajority((voter) => canAppend(voter) && hasLeadersLog(voter)) ? 'works' : 'catchingUp';
 }
 
 export function shardHealth(input: ShardHealthInput): ShardHealth {

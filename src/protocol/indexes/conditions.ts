@@ -88,7 +88,7 @@ export function parseWhere(where: unknown): IndexSelection {
     );
   }
   const [index, rawCondition] = entry;
-  const condition = storedForm(rawCondition);
+  const condition = jsonFormOf(rawCondition);
   const isScalar = condition === null || ['string', 'number', 'boolean'].includes(typeof condition);
   const conditions = isScalar ? { eq: condition as Scalar } : parseConditions(index, condition);
   rangeForConditions(conditions);
@@ -96,7 +96,7 @@ export function parseWhere(where: unknown): IndexSelection {
 }
 
 /** A `Date`, or an id object with `toJSON`, stands for the string or number that a JSON value holds in its place. */
-function storedForm(operand: unknown): unknown {
+function jsonFormOf(operand: unknown): unknown {
   const { toJSON } = (operand ?? {}) as { readonly toJSON?: unknown };
   const jsonValue: unknown = typeof toJSON === 'function' ? toJSON.call(operand) : undefined;
   return typeof jsonValue === 'string' || typeof jsonValue === 'number' ? jsonValue : operand;
@@ -116,7 +116,7 @@ function parseConditions(index: string, condition: unknown): IndexConditions {
   }
   const definedEntries = operatorEntries
     .filter(([, operand]) => operand !== undefined)
-    .map(([name, operand]) => [name, storedForm(operand)]);
+    .map(([name, operand]) => [name, jsonFormOf(operand)]);
   if (definedEntries.length > 0 || (operatorEntries.length === 0 && isObjectLiteral(condition)))
     return Object.fromEntries(definedEntries);
   const description =

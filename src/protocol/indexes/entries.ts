@@ -21,14 +21,14 @@ export type Scalar = null | boolean | number | string;
 const IndexEntryKind = { Null: 16, False: 17, True: 18, Number: 32, Text: 48, End: 64 } as const;
 
 /** Longer strings are ordered only by this many leading bytes. Equality still works, through their hash. */
-const maxTextBytes = 512;
+const maxOrderedTextBytes = 512;
 /** The maximum number of distinct array elements that are indexed for one key. */
-export const maxElements = 256;
+export const maxIndexedElements = 256;
 
-const numberBytes = 9;
+const numberEntryBytes = 9;
 const hashBytes = 16;
-const textEnd = Buffer.from([0, 1]);
-const longTextEnd = Buffer.from([0, 2]);
+const textTerminator = Buffer.from([0, 1]);
+const truncatedTextTerminator = Buffer.from([0, 2]);
 
 const kindByte = (kind: number): Buffer => Buffer.from([kind]);
 
@@ -44,23 +44,23 @@ function textEntryPrefix(text: Buffer): Buffer {
 }
 
 function textEntry(text: Buffer): Buffer {
-  if (text.length <= maxTextBytes) return Buffer.concat([textEntryPrefix(text), textEnd]);
+  if (text.length <= maxOrderedTextBytes) return Buffer.concat([textEntryPrefix(text), textTerminator]);
   const hash = createHash('sha256').update(text).digest().subarray(0, hashBytes);
-  return Buffer.concat([textEntryPrefix(text.subarray(0, maxTextBytes)), longTextEnd, hash]);
+  return Buffer.concat([textEntryPrefix(text.subarray(0, maxOrderedTextBytes)), truncatedTextTerminator, hash]);
 }
 
 function numberEntry(number: number): Buffer {
-  const bytes = Buffer.allocUnsafe(numberBytes);
+  const bytes = Buffer.allocUnsafe(numberEntryBytes);
   bytes[0] = IndexEntryKind.Number;
   // Normalize -0 to 0.
   bytes.writeDoubleBE(number === 0 ? 0 : number, 1);
   const isNegative = (bytes[1] as number) >= 0x80;
-  if (isNegative) for (let index = 1; index < numberBytes; index++) bytes[index] = ~(bytes[index] as number);
+  if (isNegative) for (let index = 1; index < numberEntryBytes; index++) bytes[index] = ~(bytes[index] as number);
   else bytes[1] = (bytes[1] as number) | 0x80;
   return bytes;
 }
 
-export function entryOf(scalar: Scalar): Buffer {
+export function encodeIndexEntry(scalar: Scalar): Buffer {
   if (scalar === null) return kindByte(IndexEntryKind.Null);
   if (typeof scalar === 'boolean') return kindByte(scalar ? IndexEntryKind.True : IndexEntryKind.False);
   return typeof scalar === 'number' ? numberEntry(scalar) : textEntry(Buffer.from(scalar));
@@ -78,7 +78,7 @@ function* scalarsIn(value: unknown, steps: Extract<IndexSource, { type: 'value' 
 }
 
 /**
- * One key's entries in one index. `isTruncated` means that the value has more than `maxElements` distinct elements, and the
+ * One key's entries in one index. `isTruncated` means that the value has more than `maxIndexedElements` distinct elements, and the
  * rest are not indexed.
  */
 export type IndexedEntries = { readonly entries: readonly Buffer[]; readonly isTruncated: boolean };
@@ -90,9 +90,9 @@ function entriesAtPath(value: unknown, steps: Extract<IndexSource, { type: 'valu
   let isTruncated = false;
   for (const scalar of scalarsIn(value, steps)) {
     if (entries.has(scalar)) continue;
-    isTruncated = entries.size === maxElements;
+    isTruncated = entries.size === maxIndexedElements;
     if (isTruncated) break;
-    entries.set(scalar, entryOf(scalar));
+    entries.set(scalar, encodeIndexEntry(scalar));
   }
   const entryList = [...entries.values()];
   if (entryList.length < 2) return { entries: entryList, isTruncated };
@@ -137,7 +137,7 @@ export const entriesOf = (
   value: Buffer,
 ): readonly (readonly Buffer[])[] => indexEntriesOf(sources, key, value).map(({ entries }) => entries);
 
-/** Returns the distinct values that an index finds in a key, without the limit of `maxElements`. */
+/** Returns the distinct values that an index finds in a key, without the limit of `maxIndexedElements`. */
 export function indexedValues(source: IndexSource, key: Buffer, value: Buffer): readonly Scalar[] {
   if (source.type === 'value')
     return [...new Set(scalarsIn(tryParseJson(value, source.steps.length === 0), source.steps))];
@@ -145,7 +145,7 @@ export function indexedValues(source: IndexSource, key: Buffer, value: Buffer): 
   return keyPart === undefined ? [] : [keyPart.toString()];
 }
 
-/** Whether the path selects no element of `newValue` that `oldValue` lacks. Elements beyond `maxElements` count too. */
+/** Whether the path selects no element of `newValue` that `oldValue` lacks. Elements beyond `maxIndexedElements` count too. */
 export function addsNoElement(source: IndexSource, oldValue: Buffer, newValue: Buffer): boolean {
   if (source.type !== 'value') return true;
   const existingElements = new Set(scalarsIn(tryParseJson(oldValue, true), source.steps));
@@ -168,15 +168,15 @@ export const uniqueValuesOf = (
 
 export const tooManyElementsMessage = ({ name, on }: { readonly name: string; readonly on: string }): string =>
   // This text must stay: clients extract the name of the index from it when an error has no field for it.
-  `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`;
+  `the value has more than ${maxIndexedElements} different elements at ${on}, and unique index ${name} holds at most ${maxIndexedElements} of one key; nothing was changed`;
 
 /** Returns the offset in an index key at which the entry ends and the user key begins. */
 function endOfEntry(indexKey: Buffer): number {
-  if (indexKey[0] === IndexEntryKind.Number) return numberBytes;
+  if (indexKey[0] === IndexEntryKind.Number) return numberEntryBytes;
   if (indexKey[0] !== IndexEntryKind.Text) return 1;
   for (let offset = indexKey.indexOf(0, 1); offset >= 0; offset = indexKey.indexOf(0, offset + 2)) {
-    if (indexKey[offset + 1] === textEnd[1]) return offset + textEnd.length;
-    if (indexKey[offset + 1] === longTextEnd[1]) return offset + longTextEnd.length + hashBytes;
+    if (indexKey[offset + 1] === textTerminator[1]) return offset + textTerminator.length;
+    if (indexKey[offset + 1] === truncatedTextTerminator[1]) return offset + truncatedTextTerminator.length + hashBytes;
   }
   throw new RingraftError(
     'BAD_REQUEST',
@@ -197,13 +197,13 @@ export const fullIndexRange: IndexKeyRange = { gte: kindByte(IndexEntryKind.Null
 /** The range of index keys of all user keys that have this entry. */
 export const rangeOfEntry = rangeWithPrefix;
 
-export const rangeOfValue = (scalar: Scalar): IndexKeyRange => rangeWithPrefix(entryOf(scalar));
+export const rangeOfValue = (scalar: Scalar): IndexKeyRange => rangeWithPrefix(encodeIndexEntry(scalar));
 
 /** Returns the string's bytes. Throws BAD_REQUEST if it is longer than the part by which the index orders strings. */
 export function encodeRangeOperand(text: string): Buffer {
   const bytes = Buffer.from(text);
-  if (bytes.length <= maxTextBytes) return bytes;
-  const message = `a string in a range or prefix query can have at most ${maxTextBytes} bytes, not ${bytes.length}; shorten it, or use eq`;
+  if (bytes.length <= maxOrderedTextBytes) return bytes;
+  const message = `a string in a range or prefix query can have at most ${maxOrderedTextBytes} bytes, not ${bytes.length}; shorten it, or use eq`;
   throw new RingraftError('BAD_REQUEST', message);
 }
 
@@ -217,5 +217,5 @@ export const rangeOfTextPrefix = (prefix: string): IndexKeyRange =>
 export function rangeOfSameType(scalar: Scalar): IndexKeyRange {
   if (typeof scalar === 'boolean')
     return { gte: kindByte(IndexEntryKind.False), lt: kindByte(IndexEntryKind.True + 1) };
-  return rangeWithPrefix(entryOf(scalar).subarray(0, 1));
+  return rangeWithPrefix(encodeIndexEntry(scalar).subarray(0, 1));
 }

@@ -14,7 +14,7 @@ export {
   type IndexedEntries,
   type IndexKeyRange,
   indexedValues,
-  maxElements,
+  maxIndexedElements,
   rangeOfEntry,
   type Scalar,
   tooManyElementsMessage,

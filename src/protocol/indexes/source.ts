@@ -14,7 +14,7 @@ export type IndexSource =
   | { readonly type: 'value'; readonly steps: readonly JsonPathStep[] }
   | { readonly type: 'key'; readonly part: number };
 
-const maxSourceBytes = 200;
+const maxIndexPathBytes = 200;
 
 const keyPartPattern = /^key:([1-9]\d?)$/;
 /** Matches one path step at `lastIndex`: a name, an array index, `[*]`, or a quoted name. */
@@ -30,8 +30,8 @@ const invalidPathError = (text: string, reason: string): RingraftError =>
 
 /** Throws BAD_REQUEST with a description of the valid forms. */
 export function parseIndexSource(text: string): IndexSource {
-  if (Buffer.byteLength(text) > maxSourceBytes)
-    throw invalidPathError(`${text.slice(0, 40)}...`, `it can have at most ${maxSourceBytes} bytes`);
+  if (Buffer.byteLength(text) > maxIndexPathBytes)
+    throw invalidPathError(`${text.slice(0, 40)}...`, `it can have at most ${maxIndexPathBytes} bytes`);
   const part = keyPartPattern.exec(text)?.[1];
   if (part !== undefined) return { type: 'key', part: Number(part) - 1 };
   if (!text.startsWith('$')) throw invalidPathError(text, sourceFormsHint);

@@ -2,7 +2,7 @@
 import { type Metric, Registry } from 'prom-client';
 import { type LatencySnapshot, latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../wire/index.js';
-import { collectNodeMetrics, upHelp } from './node-metrics.js';
+import { collectNodeMetrics, upMetricHelp } from './node-metrics.js';
 
 export const metricsContentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
@@ -74,7 +74,7 @@ export function metricsText(statuses: readonly NodeStatus[], clusterMetrics?: Cl
   }
   if (clusterMetrics !== undefined) {
     const { cluster, silentNodes, gauges } = clusterMetrics;
-    for (const node of silentNodes) familyFor('gauge', 'up', upHelp).add({ node, cluster }, 0);
+    for (const node of silentNodes) familyFor('gauge', 'up', upMetricHelp).add({ node, cluster }, 0);
     for (const { name, help, value } of gauges) familyFor('gauge', `cluster_${name}`, help).add({ cluster }, value);
   }
   const registry = new Registry();

@@ -15,7 +15,7 @@ export type MetricSink = {
 
 const snakeCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 
-export const upHelp = '1 if the node responds';
+export const upMetricHelp = '1 if the node responds';
 
 export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
   collectCounters(status, sink);
@@ -106,7 +106,7 @@ const gaugeCounterNames: ReadonlySet<string> = new Set([
 const msSuffixPattern = /Ms$/;
 
 /** The first release exported these counters as gauges. The gauges remain, alongside the counters. */
-const releasedAsGauges: ReadonlySet<string> = new Set([
+const countersAlsoAsGauges: ReadonlySet<string> = new Set([
   'batches',
   'deletes',
   'diskStalls',
@@ -137,7 +137,7 @@ function collectCounters({ counters }: NodeStatus, { gauge, counter }: MetricSin
     const help = `The internal counter ${name} of the node`;
     if (!gaugeCounterNames.has(name)) {
       counter(`${snakeCase(name)}_total`, `${help}, counted since the node started`, value);
-      if (releasedAsGauges.has(name)) gauge(snakeCase(name), `${help}, counted since the node started`, value);
+      if (countersAlsoAsGauges.has(name)) gauge(snakeCase(name), `${help}, counted since the node started`, value);
     } else if (msSuffixPattern.test(name))
       gauge(snakeCase(name.replace(msSuffixPattern, 'Seconds')), help, value / 1000);
     else gauge(snakeCase(name), help, value);
@@ -145,7 +145,7 @@ function collectCounters({ counters }: NodeStatus, { gauge, counter }: MetricSin
 }
 
 function collectProcessMetrics({ memory, startedAtMs, version }: NodeStatus, { gauge }: MetricSink): void {
-  gauge('up', upHelp, 1);
+  gauge('up', upMetricHelp, 1);
   gauge('resident_memory_bytes', 'Resident memory of the process', memory.residentBytes);
   gauge('heap_used_bytes', 'Used JavaScript heap', memory.heapBytes);
   for (const [name, bytes] of namedMemoryParts(memory.parts))

@@ -22,7 +22,7 @@ export type NodeFaults = {
 };
 
 /** What kvd writes to `<file>.seen`, so that the injecting tool can confirm that a fault is active. */
-export type NodeFaultsSeen = {
+export type ActiveFaultsReport = {
   readonly pid: number;
   readonly inForce: NodeFaults;
   /** The numbers of writes that faults have refused and delayed since the process started. */
@@ -32,10 +32,10 @@ export type NodeFaultsSeen = {
 };
 
 /** Twenty years. The shifted clock must stay after 1970, where log timestamps begin. */
-const maxOffsetMs = 20 * 365 * 86_400_000;
-const maxDelayMs = 3_600_000;
+const maxClockOffsetMs = 20 * 365 * 86_400_000;
+const maxWriteDelayMs = 3_600_000;
 
-export const seenPathOf = (path: string): string => `${path}.seen`;
+export const faultsReportPathOf = (path: string): string => `${path}.seen`;
 
 type JsonFields = Readonly<Record<string, unknown>>;
 
@@ -67,7 +67,7 @@ export function parseNodeFaults(text: string): NodeFaults {
     throw invalidFaultsError(messageOf(cause));
   }
   const fields = checkedFields(value, 'the file', ['disk', 'clockOffsetMs']);
-  const clockOffsetMs = checkedNumber(fields.clockOffsetMs, 'clockOffsetMs', -maxOffsetMs, maxOffsetMs);
+  const clockOffsetMs = checkedNumber(fields.clockOffsetMs, 'clockOffsetMs', -maxClockOffsetMs, maxClockOffsetMs);
   const disk = fields.disk === undefined ? {} : checkedFields(fields.disk, 'disk', ['full', 'writeDelayMs']);
   const { full } = disk;
   if (full !== undefined && typeof full !== 'boolean') throw invalidFaultsError('disk.full must be true or false');
@@ -75,7 +75,7 @@ export function parseNodeFaults(text: string): NodeFaults {
     {
       disk: {
         full: full === true,
-        writeDelayMs: checkedNumber(disk.writeDelayMs, 'disk.writeDelayMs', 0, maxDelayMs) ?? 0,
+        writeDelayMs: checkedNumber(disk.writeDelayMs, 'disk.writeDelayMs', 0, maxWriteDelayMs) ?? 0,
       },
       clockOffsetMs: clockOffsetMs ?? 0,
     },
@@ -96,15 +96,15 @@ export function mergeNodeFaults(faultSets: readonly NodeFaults[]): NodeFaults {
 
 export const writeNodeFaults = (path: string, faults: NodeFaults): Promise<void> => writeAtomically(path, faults);
 
-export const writeNodeFaultsSeen = (path: string, report: NodeFaultsSeen): Promise<void> =>
-  writeAtomically(seenPathOf(path), report);
+export const writeActiveFaultsReport = (path: string, report: ActiveFaultsReport): Promise<void> =>
+  writeAtomically(faultsReportPathOf(path), report);
 
 /**
  * Returns the latest report of the node that reads its faults from `path`, or undefined if it has not written one yet.
  */
-export async function readNodeFaultsSeen(path: string): Promise<NodeFaultsSeen | undefined> {
-  const text = await readFileIfExists(seenPathOf(path));
-  return text === undefined ? undefined : (JSON.parse(text) as NodeFaultsSeen);
+export async function readActiveFaultsReport(path: string): Promise<ActiveFaultsReport | undefined> {
+  const text = await readFileIfExists(faultsReportPathOf(path));
+  return text === undefined ? undefined : (JSON.parse(text) as ActiveFaultsReport);
 }
 
 export async function readFileIfExists(path: string): Promise<string | undefined> {
@@ -117,7 +117,7 @@ export async function readFileIfExists(path: string): Promise<string | undefined
 }
 
 /** Replaces the file atomically, even if there are concurrent writers. */
-async function writeAtomically(path: string, value: NodeFaults | NodeFaultsSeen): Promise<void> {
+async function writeAtomically(path: string, value: NodeFaults | ActiveFaultsReport): Promise<void> {
   const tempPath = `${path}.${randomUUID()}`;
   try {
     await writeFile(tempPath, `${JSON.stringify(value, undefined, 2)}\n`);

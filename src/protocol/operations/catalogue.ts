@@ -303,7 +303,7 @@ export const operations = {
 export type OperationName = keyof typeof operations;
 export const operationNames = Object.keys(operations) as readonly OperationName[];
 
-const internalNames: Readonly<Record<number, string>> = {
+const internalOperationNames: Readonly<Record<number, string>> = {
   [OperationKind.PutPage]: 'import',
   [OperationKind.RestorePage]: 'restore',
   [OperationKind.Fence]: 'fence',
@@ -314,4 +314,4 @@ const internalNames: Readonly<Record<number, string>> = {
 
 /** Returns the user-facing name for a wire operation code. */
 export const operationNameOf = (kind: number): string =>
-  operationNames.find((name) => operations[name].kind === kind) ?? internalNames[kind] ?? `kind ${kind}`;
+  operationNames.find((name) => operations[name].kind === kind) ?? internalOperationNames[kind] ?? `kind ${kind}`;

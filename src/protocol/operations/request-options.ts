@@ -35,7 +35,7 @@ export type RequestOptionType =
  */
 type RequestOptionScope = 'all' | 'reads' | 'writes' | readonly OperationName[];
 
-type Row = {
+type RequestOptionRow = {
   readonly type: RequestOptionType;
   readonly operations: RequestOptionScope;
   /** The deletes and operations on an existing lease that refuse this option of `writes`. */
@@ -62,7 +62,7 @@ type Row = {
   readonly leaderlessRefusal?: string;
 };
 
-type WriteFlagRow = Required<Pick<Row, 'field' | 'header' | 'flag' | 'feature' | 'leaderlessRefusal'>> & {
+type WriteFlagRow = Required<Pick<RequestOptionRow, 'field' | 'header' | 'flag' | 'feature' | 'leaderlessRefusal'>> & {
   readonly operations: readonly OperationName[];
   readonly wireField: keyof WriteFlags;
   /** What a node calls the flag when its feature level is too low: the subject of "requires feature level". */
@@ -73,7 +73,7 @@ type WriteFlagRow = Required<Pick<Row, 'field' | 'header' | 'flag' | 'feature' |
 
 /** The result type has only what the option types are derived from, since it is part of the package's declarations. */
 const option = <const Type extends RequestOptionType, const Scope extends RequestOptionScope>(
-  row: Row & { readonly type: Type; readonly operations: Scope },
+  row: RequestOptionRow & { readonly type: Type; readonly operations: Scope },
 ): { readonly type: Type; readonly operations: Scope } => row;
 
 const writeFlag = <const Scope extends readonly OperationName[]>(row: WriteFlagRow & { readonly operations: Scope }) =>
@@ -314,7 +314,7 @@ export type OptionNameOf<Operations extends OperationName, Type = RequestOptionT
     : never;
 }[RequestOptionName];
 
-export type RequestOption = Row & { readonly name: RequestOptionName };
+export type RequestOption = RequestOptionRow & { readonly name: RequestOptionName };
 type WriteFlagOption = RequestOption & WriteFlagRow;
 
 /** Option values by the name of their row, such as `WriteOptions`. */

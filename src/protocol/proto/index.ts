@@ -11,7 +11,7 @@ export * from './wire-reader.js';
 export * from './wire-writer.js';
 
 /** A reader that makes `decode` keep unknown fields in `$unknowns` instead of skipping them. */
-export function strictReader(payload: Uint8Array): protobuf.Reader {
+export function readerKeepingUnknownFields(payload: Uint8Array): protobuf.Reader {
   const reader = protobuf.Reader.create(payload);
   reader.discardUnknown = false;
   return reader;
@@ -22,7 +22,7 @@ export const { Reader, Writer } = protobuf;
 
 /** The initial size of the shared writer's buffer. A larger message grows it, up to the maximum NATS payload. */
 const initialBufferBytes = 64 * 1024;
-const maxRetainedBytes = 4 * 1024 * 1024;
+const maxRetainedBufferBytes = 4 * 1024 * 1024;
 
 /**
  * One writer is shared by all messages, because a new writer starts small and copies its contents each time it grows.
@@ -44,6 +44,6 @@ export function encodeWith(write: (writer: protobuf.Writer) => unknown): Buffer 
   write(writer);
   const bytes = writer.finish() as Buffer;
   writer.pos = 0;
-  if (writer.buf.length <= maxRetainedBytes) sharedWriter = writer;
+  if (writer.buf.length <= maxRetainedBufferBytes) sharedWriter = writer;
   return bytes;
 }

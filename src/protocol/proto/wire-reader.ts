@@ -4,7 +4,7 @@
  * wins.
  *
  * Invariants:
- * 1. Nothing is read at or after `end`, which `enter` and `leave` set to the end of the current message.
+ * 1. Nothing is read at or after `end`, which `enterMessage` and `leaveMessage` set to the end of the current message.
  * 2. The only error thrown is BAD_REQUEST.
  *
  * Bytes are views of the input. Numbers are doubles, so those above 2^53 are rounded; code that stores them must check
@@ -39,8 +39,8 @@ export class WireReader {
     return this.offset < this.end;
   }
 
-  /** Enters a nested message. Pass the result to `leave`. */
-  enter(): number {
+  /** Enters a nested message. Pass the result to `leaveMessage`. */
+  enterMessage(): number {
     const length = this.length();
     const outerEnd = this.end;
     this.end = this.offset + length;
@@ -48,17 +48,17 @@ export class WireReader {
   }
 
   /** Returns to the outer message after the last field of the nested one. */
-  leave(outerEnd: number): void {
+  leaveMessage(outerEnd: number): void {
     this.end = outerEnd;
   }
 
   tag(): number {
-    const byte = this.firstByte();
+    const byte = this.tryOneByteVarint();
     return byte < 128 ? byte : this.shortVarint(15, 'tag');
   }
 
   uint32(): number {
-    const byte = this.firstByte();
+    const byte = this.tryOneByteVarint();
     return byte < 128 ? byte : this.longUint32();
   }
 
@@ -67,7 +67,7 @@ export class WireReader {
   }
 
   uint64(): number {
-    const byte = this.firstByte();
+    const byte = this.tryOneByteVarint();
     return byte < 128 ? byte : this.longUint64();
   }
 
@@ -86,7 +86,7 @@ export class WireReader {
     return this.bytes.readDoubleLE(offset);
   }
 
-  view(): Buffer {
+  bytesView(): Buffer {
     const length = this.length();
     const offset = this.skipBytes(length);
     return length === 0 ? emptyBytes : this.bytes.subarray(offset, offset + length);
@@ -126,9 +126,9 @@ export class WireReader {
       list.push(this.uint32());
       return;
     }
-    const outerEnd = this.enter();
+    const outerEnd = this.enterMessage();
     while (this.hasMore) list.push(this.uint32());
-    this.leave(outerEnd);
+    this.leaveMessage(outerEnd);
   }
 
   /** Skips an unknown field. `depth` is the nesting depth of its message, 0 for the outermost. */
@@ -183,7 +183,7 @@ export class WireReader {
 
   /** Reads a length prefix, and checks that so many bytes remain in the message. */
   private length(): number {
-    const byte = this.firstByte();
+    const byte = this.tryOneByteVarint();
     const length = byte < 128 ? byte : this.shortVarint(7, 'length');
     if (this.offset + length > this.end) this.fail('it is truncated');
     return length;
@@ -193,7 +193,7 @@ export class WireReader {
    * The fast path for one-byte varints. Returns 128 without consuming anything if the varint is longer or the message
    * has ended.
    */
-  private firstByte(): number {
+  private tryOneByteVarint(): number {
     const { offset } = this;
     if (offset >= this.end) return 128;
     const byte = this.bytes[offset] as number;

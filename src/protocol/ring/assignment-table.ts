@@ -16,7 +16,7 @@ export type NodeLimits = {
   readonly maxReplicas: number;
   readonly fair: number;
   /** Additional replicas on the node that count as load but never move. */
-  readonly fixed: number;
+  readonly fixedReplicas: number;
 };
 
 /** Shards and nodes are numbered from 0. */
@@ -32,7 +32,7 @@ export type AssignmentProblem = {
   /** The nodes allowed for each shard. If absent, all are. */
   readonly allowedNodes?: readonly (readonly number[])[];
   /** Returns the first node early in the shard's ring walk that `accept` accepts. If absent, no node is preferred. */
-  readonly walk?: (shard: number, accept: (node: number) => boolean) => number | undefined;
+  readonly findOnRingWalk?: (shard: number, accept: (node: number) => boolean) => number | undefined;
 };
 
 /** No node, or no slot. */
@@ -43,30 +43,30 @@ export class AssignmentTable {
   readonly load: Int32Array;
   readonly replication: number;
   readonly zoneOf: Int32Array;
-  /** Caches what the problem's `spread` currently holds: the nodes of `spreadShard`, except `spreadExcludedNode`. */
-  private spreadShard = noIndex;
+  /** Caches what the problem's `spread` currently holds: the nodes of `cachedSpreadShard`, except `spreadExcludedNode`. */
+  private cachedSpreadShard = noIndex;
   private spreadExcludedNode = noIndex;
   private readonly replicaCounts: Uint8Array;
   /** The node of slot `shard * replication + replica`, and the slot's neighbours in the list of that node. */
   private readonly nodeBySlot: Int32Array;
   private readonly nextSlot: Int32Array;
   private readonly previousSlot: Int32Array;
-  private readonly headSlot: Int32Array;
+  private readonly headSlotByNode: Int32Array;
   /** 1 for a slot that is not in the current placement. */
-  private readonly isNew: Uint8Array;
+  private readonly isNewSlot: Uint8Array;
 
   constructor(readonly problem: AssignmentProblem) {
     const { shardCount, spread, replication, limits, currentNodes } = problem;
     this.nodeCount = limits.length;
     this.replication = replication;
     this.zoneOf = spread.zoneOf;
-    this.load = Int32Array.from(limits, ({ fixed }) => fixed);
+    this.load = Int32Array.from(limits, ({ fixedReplicas }) => fixedReplicas);
     this.replicaCounts = new Uint8Array(shardCount);
     this.nodeBySlot = new Int32Array(shardCount * replication).fill(noIndex);
     this.nextSlot = new Int32Array(shardCount * replication).fill(noIndex);
     this.previousSlot = new Int32Array(shardCount * replication).fill(noIndex);
-    this.headSlot = new Int32Array(this.nodeCount).fill(noIndex);
-    this.isNew = new Uint8Array(shardCount * replication);
+    this.headSlotByNode = new Int32Array(this.nodeCount).fill(noIndex);
+    this.isNewSlot = new Uint8Array(shardCount * replication);
     const hasSurplus = currentNodes.map((nodes) => nodes.length > replication);
     // The shards are added in reverse order, because each node's linked list grows at its head.
     for (let shard = shardCount - 1; shard >= 0; shard--) if (!hasSurplus[shard]) this.keepCurrentReplicas(shard);
@@ -110,8 +110,8 @@ export class AssignmentTable {
 
   private spreadOf(shard: number, excludedNode: number): DomainSpread {
     const { spread } = this.problem;
-    if (shard === this.spreadShard && excludedNode === this.spreadExcludedNode) return spread;
-    this.spreadShard = shard;
+    if (shard === this.cachedSpreadShard && excludedNode === this.spreadExcludedNode) return spread;
+    this.cachedSpreadShard = shard;
     this.spreadExcludedNode = excludedNode;
     spread.clear();
     const firstSlot = shard * this.replication;
@@ -123,10 +123,10 @@ export class AssignmentTable {
   }
 
   /** Whether the shard satisfies invariant 2. */
-  isWithinBounds(shard: number): boolean {
+  isWithinDomainBounds(shard: number): boolean {
     const { spread } = this.problem;
     const nodes = this.nodesOf(shard);
-    this.spreadShard = noIndex;
+    this.cachedSpreadShard = noIndex;
     spread.clear();
     return spread.addAdmissible(nodes).length === nodes.length;
   }
@@ -158,14 +158,14 @@ export class AssignmentTable {
   addReplica(shard: number, node: number): void {
     const slot = this.findSlot(shard, noIndex);
     assert(slot !== noIndex, () => `the shard at ${shard} already has all its replicas`);
-    const nextSlot = this.headSlot[node] as number;
+    const nextSlot = this.headSlotByNode[node] as number;
     this.nodeBySlot[slot] = node;
-    this.isNew[slot] = this.placementCost(shard, node);
+    this.isNewSlot[slot] = this.placementCost(shard, node);
     this.nextSlot[slot] = nextSlot;
     this.previousSlot[slot] = noIndex;
     if (nextSlot !== noIndex) this.previousSlot[nextSlot] = slot;
-    this.headSlot[node] = slot;
-    this.spreadShard = noIndex;
+    this.headSlotByNode[node] = slot;
+    this.cachedSpreadShard = noIndex;
     (this.replicaCounts[shard] as number)++;
     (this.load[node] as number)++;
   }
@@ -174,18 +174,18 @@ export class AssignmentTable {
     const slot = this.findSlot(shard, node);
     assert(slot !== noIndex, () => `the shard at ${shard} is not on the node at ${node}`);
     const [nextSlot, previousSlot] = [this.nextSlot[slot] as number, this.previousSlot[slot] as number];
-    if (previousSlot === noIndex) this.headSlot[node] = nextSlot;
+    if (previousSlot === noIndex) this.headSlotByNode[node] = nextSlot;
     else this.nextSlot[previousSlot] = nextSlot;
     if (nextSlot !== noIndex) this.previousSlot[nextSlot] = previousSlot;
     this.nodeBySlot[slot] = noIndex;
-    this.spreadShard = noIndex;
+    this.cachedSpreadShard = noIndex;
     (this.replicaCounts[shard] as number)--;
     (this.load[node] as number)--;
   }
 
   /** `firstSlotOf` and `slotAfter` iterate over a node's slots, and return `noIndex` at the end. */
   firstSlotOf(node: number): number {
-    return this.headSlot[node] as number;
+    return this.headSlotByNode[node] as number;
   }
 
   slotAfter(slot: number): number {
@@ -194,7 +194,7 @@ export class AssignmentTable {
 
   /** `placementCost` of the slot's shard on its node. */
   slotCost(slot: number): number {
-    return this.isNew[slot] as number;
+    return this.isNewSlot[slot] as number;
   }
 
   shardOf(slot: number): number {

@@ -23,11 +23,11 @@ import { ceilShare } from './shares.js';
 import { ZoneLists } from './zone-lists.js';
 
 /**
- * A class of chains. They start at nodes loaded above `highWatermarks` (and, with `includesMissing`, at shards that lack a replica),
+ * A class of chains. They start at nodes loaded above `highWatermarks` (and, with `includesMissingReplicas`, at shards that lack a replica),
  * and end at nodes loaded below `lowWatermarks`.
  */
 type PathKind = {
-  readonly includesMissing: boolean;
+  readonly includesMissingReplicas: boolean;
   readonly highWatermarks: Int32Array;
   readonly lowWatermarks: Int32Array;
 };
@@ -38,7 +38,7 @@ class AssignmentSolver {
   private readonly minLoad: Int32Array;
   private readonly maxLoad: Int32Array;
   private readonly fairLoadCeiling: Int32Array;
-  private readonly spareNodes: ZoneLists;
+  private readonly nodesWithSpareSlots: ZoneLists;
   /** The shards that lack replicas. */
   private incompleteShards: readonly number[];
 
@@ -51,7 +51,7 @@ class AssignmentSolver {
     this.fairLoadCeiling = limitsArray(({ minReplicas, maxReplicas, fair }) =>
       Math.min(maxReplicas, Math.max(minReplicas, ceilShare(fair))),
     );
-    this.spareNodes = new ZoneLists(this.assignment.zoneOf);
+    this.nodesWithSpareSlots = new ZoneLists(this.assignment.zoneOf);
     this.incompleteShards = Array.from({ length: problem.shardCount }, (_, shard) => shard);
   }
 
@@ -62,16 +62,23 @@ class AssignmentSolver {
     const keepsAllReplicas = currentNodes.every(
       (nodes, shard) => nodes.length === this.assignment.nodesOf(shard).length,
     );
-    this.runStage([{ includesMissing: true, highWatermarks: maxLoad, lowWatermarks: minLoad }], keepsAllReplicas);
-    this.runStage(
+    this.applyCheapestPaths(
+      [{ includesMissingReplicas: true, highWatermarks: maxLoad, lowWatermarks: minLoad }],
+      keepsAllReplicas,
+    );
+    this.applyCheapestPaths(
       [
-        { includesMissing: true, highWatermarks: maxLoad, lowWatermarks: maxLoad },
-        { includesMissing: false, highWatermarks: minLoad, lowWatermarks: minLoad },
+        { includesMissingReplicas: true, highWatermarks: maxLoad, lowWatermarks: maxLoad },
+        { includesMissingReplicas: false, highWatermarks: minLoad, lowWatermarks: minLoad },
       ],
       false,
     );
     // Undo early moves that have become unnecessary.
-    this.runStage([{ includesMissing: false, highWatermarks: minLoad, lowWatermarks: maxLoad }], false, 0);
+    this.applyCheapestPaths(
+      [{ includesMissingReplicas: false, highWatermarks: minLoad, lowWatermarks: maxLoad }],
+      false,
+      0,
+    );
     this.placeIgnoringLimits();
     this.balanceExcess();
     return Array.from({ length: shardCount }, (_, shard) => this.assignment.nodesOf(shard));
@@ -82,7 +89,11 @@ class AssignmentSolver {
   }
 
   /** Applies chains of these kinds in order of rising cost, while the cost is below `maxCost`. */
-  private runStage(kinds: readonly PathKind[], isDirectMoveCheapest: boolean, maxCost = unreachableCost): void {
+  private applyCheapestPaths(
+    kinds: readonly PathKind[],
+    isDirectMoveCheapest: boolean,
+    maxCost = unreachableCost,
+  ): void {
     if (isDirectMoveCheapest) for (const kind of kinds) this.applyDirectMoves(kind);
     let lastCost = -unreachableCost;
     for (;;) {
@@ -116,10 +127,10 @@ class AssignmentSolver {
   }
 
   private computeDistances(kind: PathKind): PathCosts {
-    const { lowWatermarks, includesMissing } = kind;
+    const { lowWatermarks, includesMissingReplicas } = kind;
     if (this.targetNodes(kind).length === 0) return { cost: unreachableCost, distances: lowWatermarks };
     const starts: PathStart[] = this.sourceNodes(kind).map((node) => ({ node }));
-    if (includesMissing) for (const shard of this.incompleteShards) starts.push({ shard });
+    if (includesMissingReplicas) for (const shard of this.incompleteShards) starts.push({ shard });
     return this.paths.computeDistances(starts, (node) => this.loadOf(node) < (lowWatermarks[node] as number));
   }
 
@@ -133,7 +144,7 @@ class AssignmentSolver {
     this.paths.clearDeadEnds();
     const augmentFrom = (start: PathStart): boolean =>
       openSlots > 0 && this.paths.augment(start, isTarget, pathCosts) && openSlots-- > 0;
-    if (kind.includesMissing) {
+    if (kind.includesMissingReplicas) {
       for (const shard of this.incompleteShards)
         while (this.assignment.missingReplicas(shard) > 0 && augmentFrom({ shard }));
       this.updateIncompleteShards();
@@ -144,7 +155,7 @@ class AssignmentSolver {
 
   /** Applies all single-step chains of cost 1. */
   private applyDirectMoves(kind: PathKind): void {
-    if (kind.includesMissing) {
+    if (kind.includesMissingReplicas) {
       const fillsToMax = kind.lowWatermarks === this.maxLoad;
       for (const lowWatermarks of fillsToMax ? [this.fairLoadCeiling, kind.lowWatermarks] : [kind.lowWatermarks])
         this.placeMissingReplicas(lowWatermarks);
@@ -156,14 +167,14 @@ class AssignmentSolver {
 
   /** Places missing replicas on nodes loaded below `lowWatermarks`. */
   private placeMissingReplicas(lowWatermarks: Int32Array): void {
-    const { walk, limits } = this.problem;
+    const { findOnRingWalk, limits } = this.problem;
     const spareSlots = Int32Array.from(limits, (_, node) => (lowWatermarks[node] as number) - this.loadOf(node));
-    this.spareNodes.fill((node) => (spareSlots[node] as number) > 0);
+    this.nodesWithSpareSlots.fill((node) => (spareSlots[node] as number) > 0);
     for (const shard of this.incompleteShards) {
       const isEligible = (node: number): boolean =>
         (spareSlots[node] as number) > 0 && this.assignment.canPlace(shard, node, noIndex);
-      while (!this.spareNodes.isEmpty && this.assignment.missingReplicas(shard) > 0) {
-        const to = walk?.(shard, isEligible) ?? this.leastLoadedNode(shard, spareSlots);
+      while (!this.nodesWithSpareSlots.isEmpty && this.assignment.missingReplicas(shard) > 0) {
+        const to = findOnRingWalk?.(shard, isEligible) ?? this.leastLoadedNode(shard, spareSlots);
         if (to === undefined) break;
         this.assignment.addReplica(shard, to);
         (spareSlots[to] as number)--;
@@ -179,10 +190,10 @@ class AssignmentSolver {
       if (bestNode !== undefined && this.assignment.loadRatio(node) >= this.assignment.loadRatio(bestNode)) return;
       if (this.assignment.canPlace(shard, node, noIndex)) bestNode = node;
     };
-    const allowed = this.problem.allowedNodes?.[shard];
-    for (const node of allowed ?? []) if ((spareSlots[node] as number) > 0) consider(node);
-    if (allowed !== undefined) return bestNode;
-    this.spareNodes.drain((zone) => {
+    const allowedNodes = this.problem.allowedNodes?.[shard];
+    for (const node of allowedNodes ?? []) if ((spareSlots[node] as number) > 0) consider(node);
+    if (allowedNodes !== undefined) return bestNode;
+    this.nodesWithSpareSlots.removeMatching((zone) => {
       if (!this.assignment.canEnterZone(shard, zone, noIndex)) return undefined;
       return (node) => {
         if ((spareSlots[node] as number) <= 0) return true;
@@ -247,8 +258,8 @@ class AssignmentSolver {
   private isDirectMove(slot: number, from: number, to: number): boolean {
     const shard = this.assignment.shardOf(slot);
     if (this.assignment.slotCost(slot) === 1 || this.assignment.placementCost(shard, to) === 0) return false;
-    const allowed = this.problem.allowedNodes?.[shard];
-    return (allowed === undefined || allowed.includes(to)) && this.assignment.canPlace(shard, to, from);
+    const allowedNodes = this.problem.allowedNodes?.[shard];
+    return (allowedNodes === undefined || allowedNodes.includes(to)) && this.assignment.canPlace(shard, to, from);
   }
 
   /** Places the replicas that fit within no limit, ignoring the load limits. */

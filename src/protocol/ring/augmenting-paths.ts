@@ -33,8 +33,8 @@ export const unreachableCost = 0x7fff_ffff;
 export class AugmentingPaths {
   /** Cost of the cheapest chain to each node found so far, and its last step. */
   private readonly distance: Int32Array;
-  private readonly parent: Int32Array;
-  private readonly movedShard: Int32Array;
+  private readonly predecessorNode: Int32Array;
+  private readonly movedShardByNode: Int32Array;
   private readonly isQueued: Uint8Array;
   private readonly queue: number[] = [];
   /** Nodes labelled by the present search. */
@@ -57,8 +57,8 @@ export class AugmentingPaths {
   ) {
     const { nodeCount, zoneOf } = assignment;
     this.distance = new Int32Array(nodeCount).fill(unreachableCost);
-    this.parent = new Int32Array(nodeCount);
-    this.movedShard = new Int32Array(nodeCount);
+    this.predecessorNode = new Int32Array(nodeCount);
+    this.movedShardByNode = new Int32Array(nodeCount);
     this.isQueued = new Uint8Array(nodeCount);
     this.unmovedTargets = new ZoneLists(zoneOf);
     this.movedTargets = new ZoneLists(zoneOf);
@@ -137,8 +137,8 @@ export class AugmentingPaths {
     if (!this.shouldRelax(to, distance)) return;
     this.touchedNodes.push(to);
     this.distance[to] = distance;
-    this.parent[to] = from;
-    this.movedShard[to] = shard;
+    this.predecessorNode[to] = from;
+    this.movedShardByNode[to] = shard;
     if (shard !== noIndex && this.endNode === noIndex && this.isEndNode(to)) this.endNode = to;
     if (this.isQueued[to] === 1) return;
     this.isQueued[to] = 1;
@@ -184,7 +184,7 @@ export class AugmentingPaths {
     const distance = baseCost + this.stepCost;
     const tryTarget = (to: number): boolean =>
       this.assignment.canPlace(shard, to, from) && this.acceptTarget(to, distance, from, shard);
-    nodes.drain((zone) => (this.assignment.canEnterZone(shard, zone, from) ? tryTarget : undefined));
+    nodes.removeMatching((zone) => (this.assignment.canEnterZone(shard, zone, from) ? tryTarget : undefined));
   }
 
   private acceptTarget(to: number, distance: number, from: number, shard: number): boolean {
@@ -195,7 +195,7 @@ export class AugmentingPaths {
   private tracePath(endNode: number): readonly PathStep[] {
     const steps: PathStep[] = [];
     for (let to = endNode; ; ) {
-      const [shard, from] = [this.movedShard[to] as number, this.parent[to] as number];
+      const [shard, from] = [this.movedShardByNode[to] as number, this.predecessorNode[to] as number];
       if (shard === noIndex) break;
       steps.push({ shard, from, to });
       if (from === noIndex) break;
@@ -213,7 +213,7 @@ export class AugmentingPaths {
     for (const { shard, to } of steps) this.assignment.addReplica(shard, to);
     for (const { shard } of steps)
       assert(
-        this.assignment.isWithinBounds(shard),
+        this.assignment.isWithinDomainBounds(shard),
         () => `the shard at ${shard} is no longer spread over its failure domains`,
       );
   }

@@ -69,7 +69,7 @@ const minReplicasOf = (child: FailureDomain | number): number => (typeof child =
 const maxReplicasOf = (child: FailureDomain | number): number => (typeof child === 'number' ? 1 : child.maxReplicas);
 
 /** Creates a domain whose bounds are the sums of its parts' bounds. */
-const domainOf = (kind: FailureDomain['kind'], children: FailureDomain['children']): FailureDomain => ({
+const createDomain = (kind: FailureDomain['kind'], children: FailureDomain['children']): FailureDomain => ({
   kind,
   children,
   minReplicas: children.reduce<number>((sum, child) => sum + minReplicasOf(child), 0),
@@ -96,14 +96,14 @@ function machinesOf(nodes: readonly PlacementNode[]): readonly Machine[] {
   const nodeAt = (index: number): PlacementNode => nodes[index] as PlacementNode;
   const sharesHosts = hasSharedHosts(nodes);
   return groupBy([...nodes.keys()], (index) => (sharesHosts ? hostOf(nodeAt(index)) : index)).map((members) => ({
-    host: domainOf('host', members),
+    host: createDomain('host', members),
     // A machine has one location. If its nodes disagree, the one with the lowest id decides.
     locationNode: members.map(nodeAt).reduce((first, node) => (node.id < first.id ? node : first)),
   }));
 }
 
 /** A single-node host without a lower bound adds no constraint, so the node stands for it. */
-const childOf = ({ host }: Machine): FailureDomain | number =>
+const hostDomainOrNode = ({ host }: Machine): FailureDomain | number =>
   host.children.length === 1 && host.minReplicas === 0 ? (host.children[0] as number) : host;
 
 function regionDomains(nodes: readonly PlacementNode[], replication: number): readonly FailureDomain[] {
@@ -115,9 +115,9 @@ function regionDomains(nodes: readonly PlacementNode[], replication: number): re
   const hasRegions = regionsOf(nodes).length > 0;
   const regions = groupBy(machines, ({ locationNode }) => hasRegions && locationNode.region).map((regionMachines) => {
     const zones = groupBy(regionMachines, ({ locationNode }) => locationNode.zone).map((zoneMachines) =>
-      domainOf('zone', zoneMachines.map(childOf)),
+      createDomain('zone', zoneMachines.map(hostDomainOrNode)),
     );
-    return domainOf('region', zones);
+    return createDomain('region', zones);
   });
   narrowBoundsEvenly(regions, replication);
   for (const { children, maxReplicas } of regions)

@@ -24,9 +24,9 @@ export const unlimitedSpace: FreeSpace = { spareBytes: () => Number.POSITIVE_INF
 export type WithheldReplica = { readonly shardId: ShardId; readonly node: NodeId; readonly neededBytes: number };
 
 /** Balancing needs this multiple of a shard's size, so that it never leaves a node on the verge of being full. */
-const balancingFactor = 2;
+const balancingSpaceFactor = 2;
 
-export class SpaceBudget {
+export class FreeSpaceBudget {
   readonly withheldReplicas: WithheldReplica[] = [];
   /** The shards that need a new replica for which no node has space. */
   readonly unplacedShards: ShardId[] = [];
@@ -52,7 +52,7 @@ export class SpaceBudget {
   fitToSpace(shardId: ShardId, currentNodes: readonly NodeId[], plannedNodes: readonly NodeId[]): readonly NodeId[] {
     const bytes = this.space.shardBytes(shardId);
     const stayingNodes = currentNodes.filter((node) => this.indexByNode.has(node));
-    const neededBytes = stayingNodes.length < this.replication ? bytes : balancingFactor * bytes;
+    const neededBytes = stayingNodes.length < this.replication ? bytes : balancingSpaceFactor * bytes;
     const hasSpace = (node: NodeId): boolean =>
       currentNodes.includes(node) || neededBytes < (this.spareBytes.get(node) ?? 0);
     let chosenNodes = plannedNodes;
@@ -62,7 +62,10 @@ export class SpaceBudget {
       const mustRespectDomains = stayingNodes.length < this.replication && this.space.ignoresDomains !== true;
       const isPlaced =
         completedNodes !== undefined &&
-        !(mustRespectDomains && this.countWithinBounds(completedNodes) < this.countWithinBounds(plannedNodes));
+        !(
+          mustRespectDomains &&
+          this.countWithinDomainBounds(completedNodes) < this.countWithinDomainBounds(plannedNodes)
+        );
       if (!isPlaced) this.unplacedShards.push(shardId);
       chosenNodes = isPlaced ? completedNodes : currentNodes;
       for (const node of plannedNodes) addTo(this.replicaCounts, node, -1);
@@ -88,7 +91,7 @@ export class SpaceBudget {
     }
     const isWorse =
       stayingNodes.length === this.replication &&
-      this.countWithinBounds(chosenNodes) < this.countWithinBounds(stayingNodes);
+      this.countWithinDomainBounds(chosenNodes) < this.countWithinDomainBounds(stayingNodes);
     return isWorse ? stayingNodes : chosenNodes;
   }
 
@@ -96,7 +99,7 @@ export class SpaceBudget {
     const hosts = new Set(chosenNodes.map((id) => hostOf(this.nodeOf(id))));
     const rankedCandidates = candidates.map((id) => ({
       id,
-      spread: this.countWithinBounds([...chosenNodes, id]),
+      spread: this.countWithinDomainBounds([...chosenNodes, id]),
       sharesHost: Number(hosts.has(hostOf(this.nodeOf(id)))),
       load: (this.replicaCounts.get(id) ?? 0) / this.nodeOf(id).weight,
     }));
@@ -105,7 +108,7 @@ export class SpaceBudget {
   }
 
   /** The number of these replicas that are within the bounds of their failure domains. */
-  private countWithinBounds(chosenNodes: readonly NodeId[]): number {
+  private countWithinDomainBounds(chosenNodes: readonly NodeId[]): number {
     this.spread.clear();
     return this.spread.addAdmissible(chosenNodes.map((id) => this.indexByNode.get(id) as number)).length;
   }

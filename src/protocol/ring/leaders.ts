@@ -35,7 +35,7 @@ function assignLeaders(
       fair: fairLoad,
       minReplicas: Math.max(0, ceilShare(fairLoad - 1)),
       maxReplicas: floorShare(fairLoad + 1),
-      fixed: 0,
+      fixedReplicas: 0,
     };
   });
   const allowedNodes = shards.map(({ replicas }) => nodeIndexesOf(replicas, indexByNode));

@@ -22,10 +22,10 @@ export type InitialPlacement = { readonly replicas: readonly (readonly NodeId[])
 
 const pointsPerWeight = 64;
 /** A node's maximum load as a multiple of its fair share. */
-export const loadFactor = 1.1;
+export const maxLoadFactor = 1.1;
 
 /** How many virtual points a node of that weight has. */
-export const pointCount = (weight: number): number => Math.max(1, Math.round(weight * pointsPerWeight));
+export const virtualPointCount = (weight: number): number => Math.max(1, Math.round(weight * pointsPerWeight));
 
 export type VirtualPoint = { readonly position: number; readonly node: PlacementNode };
 
@@ -33,7 +33,7 @@ export type VirtualPoint = { readonly position: number; readonly node: Placement
 export function virtualPoints(nodes: readonly PlacementNode[]): readonly VirtualPoint[] {
   const points: VirtualPoint[] = [];
   for (const node of nodes) {
-    const count = pointCount(node.weight);
+    const count = virtualPointCount(node.weight);
     for (let pointIndex = 0; pointIndex < count; pointIndex++)
       points.push({ position: ringHash(Buffer.from(`${node.id}#${pointIndex}`)), node });
   }
@@ -51,7 +51,7 @@ function startIndexAt(points: readonly VirtualPoint[], position: number): number
 }
 
 /** Returns the first accepted node on the walk from `position`, examining at most `maxPoints` points. */
-export function firstOnWalk(
+export function firstNodeOnRingWalk(
   points: readonly VirtualPoint[],
   position: number,
   accept: (node: PlacementNode) => boolean,
@@ -72,15 +72,17 @@ class LoadTracker {
   private readonly leaderCounts: Map<PlacementNode, number>;
   readonly zoneCount: number;
   /** The number of nodes with spare capacity in each zone. Zones without any are omitted. */
-  readonly openNodesByZone = new Map<string, number>();
+  readonly spareNodeCountByZone = new Map<string, number>();
 
   constructor(nodes: readonly PlacementNode[], replicas: number) {
     const totalWeight = nodes.reduce((sum, node) => sum + node.weight, 0);
-    this.maxLoad = new Map(nodes.map((node) => [node, Math.ceil((loadFactor * replicas * node.weight) / totalWeight)]));
+    this.maxLoad = new Map(
+      nodes.map((node) => [node, Math.ceil((maxLoadFactor * replicas * node.weight) / totalWeight)]),
+    );
     this.load = new Map(nodes.map((node) => [node, 0]));
     this.leaderCounts = new Map(nodes.map((node) => [node, 0]));
     this.zoneCount = new Set(nodes.map(({ zone }) => zone)).size;
-    for (const { zone } of nodes) this.openNodesByZone.set(zone, (this.openNodesByZone.get(zone) ?? 0) + 1);
+    for (const { zone } of nodes) this.spareNodeCountByZone.set(zone, (this.spareNodeCountByZone.get(zone) ?? 0) + 1);
   }
 
   hasCapacity(node: PlacementNode): boolean {
@@ -91,9 +93,9 @@ class LoadTracker {
     const hadCapacity = this.hasCapacity(node);
     this.load.set(node, (this.load.get(node) as number) + 1);
     if (!hadCapacity || this.hasCapacity(node)) return;
-    const openNodeCount = (this.openNodesByZone.get(node.zone) as number) - 1;
-    if (openNodeCount > 0) this.openNodesByZone.set(node.zone, openNodeCount);
-    else this.openNodesByZone.delete(node.zone);
+    const openNodeCount = (this.spareNodeCountByZone.get(node.zone) as number) - 1;
+    if (openNodeCount > 0) this.spareNodeCountByZone.set(node.zone, openNodeCount);
+    else this.spareNodeCountByZone.delete(node.zone);
   }
 
   /** Picks as leader the replica whose node leads the fewest shards for its weight. */
@@ -112,14 +114,14 @@ function chooseNodes(
   points: readonly VirtualPoint[],
   position: number,
   replication: number,
-  loads: LoadTracker,
+  loadTracker: LoadTracker,
 ): PlacementNode[] {
   const chosenNodes: PlacementNode[] = [];
   const zones = new Set<string>();
   // Check first that a suitable node exists, because a failed walk goes around the whole ring.
   const chooseWhile = (hasCandidate: () => boolean, accept: (node: PlacementNode) => boolean): void => {
     while (chosenNodes.length < replication && hasCandidate()) {
-      const node = firstOnWalk(
+      const node = firstNodeOnRingWalk(
         points,
         position,
         (candidate) => !chosenNodes.includes(candidate) && accept(candidate),
@@ -128,18 +130,18 @@ function chooseNodes(
       zones.add(node.zone);
     }
   };
-  const hasCapacity = (node: PlacementNode): boolean => loads.hasCapacity(node);
+  const hasCapacity = (node: PlacementNode): boolean => loadTracker.hasCapacity(node);
   chooseWhile(
-    () => [...loads.openNodesByZone.keys()].some((zone) => !zones.has(zone)),
+    () => [...loadTracker.spareNodeCountByZone.keys()].some((zone) => !zones.has(zone)),
     (node) => !zones.has(node.zone) && hasCapacity(node),
   );
   chooseWhile(
-    () => zones.size < loads.zoneCount,
+    () => zones.size < loadTracker.zoneCount,
     (node) => !zones.has(node.zone),
   );
   chooseWhile(
     () =>
-      [...loads.openNodesByZone.values()].reduce((sum, count) => sum + count, 0) >
+      [...loadTracker.spareNodeCountByZone.values()].reduce((sum, count) => sum + count, 0) >
       chosenNodes.filter(hasCapacity).length,
     hasCapacity,
   );
@@ -154,7 +156,7 @@ function chooseNodes(
 const maxWalkSteps = 256;
 
 /** Returns a function that chooses the nodes of one shard per call. Used if hosts or regions affect placement. */
-function spreadChooser(
+function domainAwareNodeChooser(
   points: readonly VirtualPoint[],
   unsortedNodes: readonly PlacementNode[],
   shardCount: number,
@@ -169,7 +171,7 @@ function spreadChooser(
   const isEligible = (nodeIndex: number): boolean =>
     (load[nodeIndex] as number) < ceilShare(fairLoads[nodeIndex] as number) && spread.admits(nodeIndex);
   const chooseNext = (position: number): number => {
-    const walkedNode = firstOnWalk(
+    const walkedNode = firstNodeOnRingWalk(
       points,
       position,
       (node) => isEligible(indexByNode.get(node) as number),
@@ -203,14 +205,14 @@ export function placeShards(
     () => `replication factor ${replication} exceeds the number of nodes, ${nodes.length}`,
   );
   const points = virtualPoints(nodes);
-  const loads = new LoadTracker(nodes, arcs.length * replication);
+  const loadTracker = new LoadTracker(nodes, arcs.length * replication);
   const chooseAt = usesHostsOrRegions(nodes)
-    ? spreadChooser(points, nodes, arcs.length, replication)
-    : (position: number) => chooseNodes(points, position, replication, loads);
+    ? domainAwareNodeChooser(points, nodes, arcs.length, replication)
+    : (position: number) => chooseNodes(points, position, replication, loadTracker);
   const replicas = arcs.map((arc) => {
     const chosenNodes = chooseAt(arcMidpoint(arc));
-    for (const node of chosenNodes) loads.add(node);
-    const leader = loads.addLeader(chosenNodes);
+    for (const node of chosenNodes) loadTracker.add(node);
+    const leader = loadTracker.addLeader(chosenNodes);
     return [leader, ...chosenNodes.filter((node) => node !== leader)].map(({ id }) => id);
   });
   return { replicas };

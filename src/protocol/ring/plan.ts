@@ -18,8 +18,8 @@ import type { ShardArc } from './arcs.js';
 import { assignShards } from './assignment.js';
 import type { AssignmentProblem } from './assignment-table.js';
 import type { PlacementNode } from './domains.js';
-import { type FreeSpace, SpaceBudget, unlimitedSpace, type WithheldReplica } from './free-space.js';
-import { arcMidpoint, firstOnWalk, loadFactor, type VirtualPoint, virtualPoints } from './placement.js';
+import { type FreeSpace, FreeSpaceBudget, unlimitedSpace, type WithheldReplica } from './free-space.js';
+import { arcMidpoint, firstNodeOnRingWalk, maxLoadFactor, type VirtualPoint, virtualPoints } from './placement.js';
 import { ceilShare, fairShares, floorShare } from './shares.js';
 import { DomainSpread } from './spread.js';
 
@@ -62,7 +62,7 @@ export type PlacementPlan = {
   readonly unplaced: readonly ShardId[];
 };
 
-const minLoadFactor = 2 - loadFactor;
+const minLoadFactor = 2 - maxLoadFactor;
 
 const byId = (a: { readonly id: NodeId }, b: { readonly id: NodeId }): number => (a.id < b.id ? -1 : 1);
 
@@ -73,7 +73,7 @@ function loadLimitsOf(
   fair: number,
   shardCount: number,
 ): Omit<PlannedNodeLoad, 'after'> {
-  const maxReplicas = Math.min(shardCount, ceilShare(loadFactor * fair));
+  const maxReplicas = Math.min(shardCount, ceilShare(maxLoadFactor * fair));
   // Never empty a node that should hold a replica. The next plan would take it for a new node and give it its whole
   // share.
   const minRetained = Math.max(Math.min(1, floorShare(fair)), floorShare(minLoadFactor * fair));
@@ -81,19 +81,24 @@ function loadLimitsOf(
   return { id, before: currentCount, fair, minReplicas, maxReplicas };
 }
 
-const walkSteps = 32;
+const maxRingWalkSteps = 32;
 
-/** Returns the `walk` function for the assignment: a shard's ring walk, limited to `walkSteps` points. */
+/** Returns the `findOnRingWalk` function for the assignment: a shard's ring walk, limited to `maxRingWalkSteps` points. */
 function ringWalkOf(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
-): NonNullable<AssignmentProblem['walk']> {
+): NonNullable<AssignmentProblem['findOnRingWalk']> {
   let points: readonly VirtualPoint[] | undefined;
   const indexByNode = new Map(nodes.map((node, index) => [node, index]));
   return (shard, accept) => {
     points ??= virtualPoints(nodes);
     const isEligible = (node: PlacementNode): boolean => accept(indexByNode.get(node) as number);
-    const walkedNode = firstOnWalk(points, arcMidpoint(shards[shard] as PlacedShard), isEligible, walkSteps);
+    const walkedNode = firstNodeOnRingWalk(
+      points,
+      arcMidpoint(shards[shard] as PlacedShard),
+      isEligible,
+      maxRingWalkSteps,
+    );
     return walkedNode && indexByNode.get(walkedNode);
   };
 }
@@ -167,7 +172,7 @@ function assignNodes(
     limits,
     replication,
     currentNodes: shards.map(({ replicas }) => nodeIndexesOf(replicas, indexByNode)),
-    walk: ringWalkOf(shards, nodes),
+    findOnRingWalk: ringWalkOf(shards, nodes),
   });
   return assignment.map((nodeIndexes) => [...nodeIndexes].sort((a, b) => a - b));
 }
@@ -201,7 +206,7 @@ export function planPlacement(
     movableShards,
     sortedNodes,
     replication,
-    limits.map((load) => ({ ...load, fixed: pinnedCounts.get(load.id) ?? 0 })),
+    limits.map((load) => ({ ...load, fixedReplicas: pinnedCounts.get(load.id) ?? 0 })),
   );
 
   const desiredShards = movableShards.map((shard, index) => ({
@@ -210,13 +215,13 @@ export function planPlacement(
     current: shard.replicas,
     staying: shard.replicas.filter((id) => zoneOf.has(id)).length,
   }));
-  const budget = new SpaceBudget(sortedNodes, replication, freeSpace, countReplicasByNode(desiredShards));
+  const spaceBudget = new FreeSpaceBudget(sortedNodes, replication, freeSpace, countReplicasByNode(desiredShards));
   const movesByShard = new Map<ShardId, readonly Move[]>();
   // The shards with the fewest replicas have the first claim to free space.
   for (const { shardId, current: replicas, replicas: desiredNodes } of desiredShards.sort(
     (a, b) => a.staying - b.staying,
   )) {
-    const fittedNodes = budget.fitToSpace(shardId, replicas, desiredNodes);
+    const fittedNodes = spaceBudget.fitToSpace(shardId, replicas, desiredNodes);
     const leavingNodes = replicas.filter((id) => !fittedNodes.includes(id));
     const joiningNodes = fittedNodes.filter((id) => !replicas.includes(id));
     if (leavingNodes.length + joiningNodes.length > 0)
@@ -248,7 +253,7 @@ export function planPlacement(
     idealMoves,
     movedShare: totalReplicas === 0 ? 0 : moves.filter(({ to }) => to !== null).length / totalReplicas,
     idealShare: totalReplicas === 0 ? 0 : idealMoves / totalReplicas,
-    withheld: budget.withheldReplicas,
-    unplaced: budget.unplacedShards,
+    withheld: spaceBudget.withheldReplicas,
+    unplaced: spaceBudget.unplacedShards,
   };
 }

@@ -40,7 +40,7 @@ export class ZoneLists {
   }
 
   /** Gets a predicate for each zone from `predicateFor`, and removes the nodes that it accepts. */
-  drain(predicateFor: (zone: number) => ((node: number) => boolean) | undefined): void {
+  removeMatching(predicateFor: (zone: number) => ((node: number) => boolean) | undefined): void {
     for (let zoneIndex = this.nonEmptyZones.length - 1; zoneIndex >= 0; zoneIndex--) {
       const zone = this.nonEmptyZones[zoneIndex] as number;
       const shouldRemove = predicateFor(zone);

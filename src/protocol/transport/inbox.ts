@@ -46,7 +46,7 @@ export class Inbox {
   private readonly pendingRequests = new Map<string, InboxRequest>();
   private nextRequestNumber = 0;
   /** When a part of any response last arrived. Other responses may be queued behind the rest of that one. */
-  private lastPartMs = Number.NEGATIVE_INFINITY;
+  private lastResponsePartMs = Number.NEGATIVE_INFINITY;
   private onResults: (token: string, message: BusMessage) => void = () => {};
   private isClosed = false;
   /** See `ServingCluster.route`. Requests for a node or for the manager pass their subject through it. */
@@ -83,7 +83,7 @@ export class Inbox {
       return;
     }
     const isPartMessage = isPart(message.payload);
-    if (isPartMessage) this.lastPartMs = this.clock.nowMs();
+    if (isPartMessage) this.lastResponsePartMs = this.clock.nowMs();
     const pending = this.pendingRequests.get(subject);
     if (pending === undefined) return;
     const stream = ackedStreamName(message.payload);
@@ -157,7 +157,7 @@ export class Inbox {
       let dueMs = sentMs + timeoutMs;
       const expire = (): void => {
         const extendedDueMs = Math.max(
-          Math.min(this.lastPartMs + timeoutMs, sentMs + maxTotalMs),
+          Math.min(this.lastResponsePartMs + timeoutMs, sentMs + maxTotalMs),
           dueMs + (graceMs?.() ?? 0),
         );
         if (extendedDueMs > dueMs) {
@@ -198,7 +198,7 @@ export class Inbox {
         }
       };
       const resend = (): void => {
-        if (this.lastPartMs < sentMs - timeoutMs) send();
+        if (this.lastResponsePartMs < sentMs - timeoutMs) send();
       };
       send();
     });

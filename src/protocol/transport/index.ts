@@ -1,7 +1,7 @@
 export * from './bus.js';
 export { formatHeaders } from './connections/nats-headers.js';
-export { CredentialCheck, tlsServersOf } from './credentials/credential-check.js';
-export { CredentialWatch } from './credentials/credential-watch.js';
+export { CredentialExpiryCheck, tlsServersOf } from './credentials/credential-check.js';
+export { CredentialExpiryMonitor } from './credentials/credential-watch.js';
 export { LoginReloader } from './credentials/login-reloader.js';
 export type { Secret } from './credentials/secret-values.js';
 export { ackedStreamName, Inbox, isNoResponders, missingPartsMessage, streamCaptureMessage } from './inbox.js';
@@ -22,7 +22,7 @@ export type { RouteWatch, WatchRoutes } from './lanes/route-watch.js';
 export { TrafficMeter } from './lanes/traffic-meter.js';
 export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf/leaf-link.js';
-export { LeafPortWatch } from './leaf/leaf-port-watch.js';
+export { OpenLeafPortMonitor } from './leaf/leaf-port-watch.js';
 export type * from './local-channel.js';
 export { connectNats } from './nats-bus.js';
 export { connectionOption, type NatsClient } from './nats-js/nats-client.js';

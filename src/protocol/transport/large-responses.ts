@@ -16,7 +16,7 @@ import type { Bus } from './bus.js';
 import type { ReplyTo } from './local-channel.js';
 
 /** A smaller response causes no noticeable delay, and is sent immediately. */
-export const minLargeBytes = 64 * 1024;
+export const minLargeResponseBytes = 64 * 1024;
 
 export type LargeResponseLimits = {
   /** No further response is sent while this many bytes are in flight, in total or for one client. */
@@ -44,7 +44,7 @@ export const limitsWithBuffer = (bufferedBytes = defaultLimits.bufferedBytes): L
 /** The pause as a multiple of the time that a response took. */
 const pauseFactor = 4;
 /** A client that got a small response within this time is likely to send more requests. */
-const recentWindowMs = 2000;
+const smallResponseWindowMs = 2000;
 
 /**
  * Passed to a response that has reached the front of the queue. If the response is not ready yet, the sender calls
@@ -70,13 +70,13 @@ const sweepIntervalMs = 50;
 const clientKeyOf = (replyTo: ReplyTo): ReplyTo =>
   typeof replyTo === 'string' ? replyTo.slice(0, Math.max(0, replyTo.lastIndexOf('.'))) || replyTo : replyTo;
 
-export class LargeResponses {
+export class LargeResponsePacer {
   /** The clients with responses in flight or waiting, in round-robin order. */
   private readonly recipients = new Map<ReplyTo, Recipient>();
   private inFlightBytes = 0;
   private bufferedBytes = 0;
   private waitingCount = 0;
-  private isSweeping = false;
+  private isSweepScheduled = false;
   private lastSmallResponseMs = Number.NEGATIVE_INFINITY;
   readonly counters = { waited: 0, refused: 0 };
 
@@ -110,7 +110,7 @@ export class LargeResponses {
     } else {
       this.counters.waited++;
       this.enqueue(recipient, { response, enqueuedAtMs: this.clock.nowMs() });
-      if (this.maxWaitMs !== undefined) this.scheduleSweep(this.maxWaitMs);
+      if (this.maxWaitMs !== undefined) this.scheduleExpirySweep(this.maxWaitMs);
     }
   }
 
@@ -148,7 +148,7 @@ export class LargeResponses {
     this.inFlightBytes += bytes;
     recipient.inFlightBytes += bytes;
     let isDeferred = false;
-    const onSent = (): void => this.awaitArrival(recipient, bytes);
+    const onSent = (): void => this.releaseAfterArrival(recipient, bytes);
     const defer = (): (() => void) => {
       isDeferred = true;
       return onSent;
@@ -157,7 +157,7 @@ export class LargeResponses {
     if (!isDeferred) onSent();
   }
 
-  private awaitArrival(recipient: Recipient, bytes: number): void {
+  private releaseAfterArrival(recipient: Recipient, bytes: number): void {
     const sentMs = this.clock.nowMs();
     const release = (): void => {
       recipient.inFlightBytes -= bytes;
@@ -168,7 +168,7 @@ export class LargeResponses {
       this.inFlightBytes -= bytes;
       const nowMs = this.clock.nowMs();
       const pauseMs = Math.min(this.limits.maxPauseMs, pauseFactor * Math.max(1, nowMs - sentMs));
-      const couldDelayOthers = recipient.queue.length > 0 && nowMs - this.lastSmallResponseMs <= recentWindowMs;
+      const couldDelayOthers = recipient.queue.length > 0 && nowMs - this.lastSmallResponseMs <= smallResponseWindowMs;
       if (couldDelayOthers && pauseMs > 0) {
         this.clock.after(pauseMs, release);
         this.sendWaiting();
@@ -180,14 +180,14 @@ export class LargeResponses {
   }
 
   private sendWaiting(): void {
-    for (let isSending = true; isSending; ) {
-      isSending = false;
+    for (let hasSentAny = true; hasSentAny; ) {
+      hasSentAny = false;
       for (const recipient of [...this.recipients.values()]) {
         if (recipient.queue.length === 0 || !this.hasCapacityFor(recipient)) continue;
         this.recipients.delete(recipient.clientKey);
         this.recipients.set(recipient.clientKey, recipient);
         for (const { response } of this.dequeue(recipient, 1)) this.send(recipient, response);
-        isSending = true;
+        hasSentAny = true;
       }
     }
   }
@@ -201,11 +201,11 @@ export class LargeResponses {
     if (recipient.queue.length === 0 && recipient.inFlightBytes === 0) this.recipients.delete(recipient.clientKey);
   }
 
-  private scheduleSweep(waitMs: number): void {
-    if (this.isSweeping) return;
-    this.isSweeping = true;
+  private scheduleExpirySweep(waitMs: number): void {
+    if (this.isSweepScheduled) return;
+    this.isSweepScheduled = true;
     this.clock.after(sweepIntervalMs, () => {
-      this.isSweeping = false;
+      this.isSweepScheduled = false;
       const cutoffMs = this.clock.nowMs() - waitMs;
       for (const recipient of [...this.recipients.values()]) {
         const isExpired = ({ response, enqueuedAtMs }: QueuedResponse): boolean =>
@@ -215,7 +215,7 @@ export class LargeResponses {
         for (const queued of queuedResponses) if (isExpired(queued)) this.refuse(queued.response);
         this.removeIfIdle(recipient);
       }
-      if (this.waitingCount > 0) this.scheduleSweep(waitMs);
+      if (this.waitingCount > 0) this.scheduleExpirySweep(waitMs);
     });
   }
 }

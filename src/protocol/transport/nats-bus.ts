@@ -48,7 +48,7 @@ export type BusLane = Pick<
 
 export class NatsBus implements Bus {
   maxPayloadBytes: number;
-  private previousLimit = { bytes: 0, untilMs: 0 };
+  private previousMaxPayload = { bytes: 0, untilMs: 0 };
   private readonly lanes: ReadonlyMap<Lane, BusLane>;
   private readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
   private readonly errorListeners: ((lane: Lane, error: RingraftError) => void)[] = [];
@@ -61,23 +61,23 @@ export class NatsBus implements Bus {
     private readonly onPayload?: (bytes: number) => void,
   ) {
     const events = {
-      connectionChanged: (lane: Lane, connected: boolean): void => {
+      onConnectionChange: (lane: Lane, connected: boolean): void => {
         for (const listener of this.connectionListeners) listener(lane, connected);
       },
-      failed: (lane: Lane, error: RingraftError): void => {
+      onError: (lane: Lane, error: RingraftError): void => {
         for (const listener of this.errorListeners) listener(lane, error);
       },
-      limitChanged: (): void => this.refreshLimit(),
+      onMaxPayloadChange: (): void => this.refreshMaxPayload(),
     };
     this.lanes = new Map(laneNames.map((name) => [name, createLane(name, events)]));
-    this.maxPayloadBytes = this.minLimit();
+    this.maxPayloadBytes = this.lowestMaxPayload();
   }
 
   /** Connects all lanes. If any fails, closes them all and rejects. */
   async open(): Promise<void> {
     const openResults = await Promise.allSettled([...this.lanes.values()].map((lane) => lane.open()));
     const failure = openResults.find((result) => result.status === 'rejected');
-    this.previousLimit.bytes = 0;
+    this.previousMaxPayload.bytes = 0;
     if (failure === undefined) return;
     await this.close();
     throw failure.reason;
@@ -117,14 +117,14 @@ export class NatsBus implements Bus {
   }
 
   /** Lanes may be connected to different servers. */
-  private minLimit(): number {
+  private lowestMaxPayload(): number {
     return lowest([...this.lanes.values()].map(({ maxPayloadBytes }) => maxPayloadBytes));
   }
 
-  private refreshLimit(): void {
-    const bytes = this.minLimit();
+  private refreshMaxPayload(): void {
+    const bytes = this.lowestMaxPayload();
     if (bytes < this.maxPayloadBytes) {
-      this.previousLimit = { bytes: this.maxPayloadBytes, untilMs: performance.now() + previousLimitGraceMs };
+      this.previousMaxPayload = { bytes: this.maxPayloadBytes, untilMs: performance.now() + previousLimitGraceMs };
     }
     this.maxPayloadBytes = bytes;
   }
@@ -174,7 +174,7 @@ export class NatsBus implements Bus {
   }
 
   private refuseTooLarge(bytes: number, qualifier: string): void {
-    if (bytes <= this.previousLimit.bytes && performance.now() < this.previousLimit.untilMs) return;
+    if (bytes <= this.previousMaxPayload.bytes && performance.now() < this.previousMaxPayload.untilMs) return;
     const message = `a message of ${bytes} bytes${qualifier} exceeds the NATS max_payload of ${this.maxPayloadBytes}`;
     throw new RingraftError('TOO_LARGE', message);
   }

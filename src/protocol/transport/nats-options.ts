@@ -88,7 +88,7 @@ const natsOptions = knownOptions(natsOptionKinds);
 const tlsOptions = knownOptions(tlsSettings);
 
 /** The same object may also hold the options of the Ringraft client. */
-const sharedOptions = knownOptions({
+const natsAndClientOptions = knownOptions({
   cluster: unused,
   timeoutMs: unused,
   maxInFlight: unused,
@@ -105,7 +105,7 @@ export function validateInboxPrefix(prefix: string | undefined): RingraftError |
 
 export function validateNatsOptions(options: NatsOptions): RingraftError | undefined {
   const hasClientOptions = object.accepts(options) && 'cluster' in options;
-  const validationError = validateOptions(options, hasClientOptions ? sharedOptions : natsOptions);
+  const validationError = validateOptions(options, hasClientOptions ? natsAndClientOptions : natsOptions);
   if (validationError !== undefined) return validationError;
   if (options.servers === undefined) return new RingraftError('BAD_REQUEST', 'the option servers is required');
   const prefixError = validateInboxPrefix(options.inboxPrefix);

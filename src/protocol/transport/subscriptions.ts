@@ -19,16 +19,16 @@ export function subscribeWeighted(
   if (!Number.isInteger(weight) || weight < 1 || weight > maxWeight) {
     throw new RingraftError('BAD_REQUEST', `invalid weight ${weight}: it must be an integer from 1 to ${maxWeight}`);
   }
-  const members = Array.from({ length: weight }, subscribe);
+  const subscriptions = Array.from({ length: weight }, subscribe);
   return {
     get refusal() {
-      return members[0]?.refusal;
+      return subscriptions[0]?.refusal;
     },
     unsubscribe: () => {
-      for (const member of members) member.unsubscribe();
+      for (const subscription of subscriptions) subscription.unsubscribe();
     },
     drain: async () => {
-      await Promise.all(members.map((member) => member.drain()));
+      await Promise.all(subscriptions.map((subscription) => subscription.drain()));
     },
   };
 }

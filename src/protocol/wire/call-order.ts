@@ -28,7 +28,7 @@ export const maxSessionValueBytes = 8 * 1024 * 1024;
 const maxTinyReadBytes = 32;
 
 /** The largest value of a logged read in a session, given the size of the values that the shard's sessions hold. */
-export const sessionReadLimit = (storedBytes: number): number =>
+export const maxLoggedReadBytes = (storedBytes: number): number =>
   storedBytes < maxSessionValueBytes ? maxSessionReadBytes : maxTinyReadBytes;
 
 /** The `expectedValue` of a logged get whose client has the value already, so that the shard need not remember it. */

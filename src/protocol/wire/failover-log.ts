@@ -12,7 +12,7 @@
 import { RingraftError } from '../../base/index.js';
 
 /** The maximum number of spans that a shard keeps. */
-export const maxSpans = 256;
+export const maxFailoverSpans = 256;
 const revisionBytes = 6;
 const spanBytes = revisionBytes + 4;
 
@@ -37,7 +37,7 @@ export class FailoverLog {
   }
 
   /** The number of the span that contains the revision, or will contain it. undefined: that span is no longer kept. */
-  numberAt(revision: number): number | undefined {
+  failoverNumberAt(revision: number): number | undefined {
     // Every history begins with revision 0.
     if (revision === 0) return 0;
     for (let offset = this.bytes.length - spanBytes; offset >= 0; offset -= spanBytes) {
@@ -55,7 +55,7 @@ export class FailoverLog {
     const { bytes } = this;
     const isNewestEmpty = bytes.readUIntBE(bytes.length - spanBytes, revisionBytes) > revision;
     const end = isNewestEmpty ? bytes.length - spanBytes : bytes.length;
-    const start = Math.max(0, end - (maxSpans - 1) * spanBytes);
+    const start = Math.max(0, end - (maxFailoverSpans - 1) * spanBytes);
     const newBytes = Buffer.alloc(end - start + spanBytes);
     const offset = bytes.copy(newBytes, 0, start, end);
     newBytes.writeUInt32BE(failoverNumber, newBytes.writeUIntBE(revision + 1, offset, revisionBytes));

@@ -103,7 +103,7 @@ export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
  * Whether the operation addresses an existing lease. The shard's leader serves these, because it tracks lease expiry.
  * They are idempotent.
  */
-export const isLeaseKind = (kind: OperationKind): boolean =>
+export const isExistingLeaseOperation = (kind: OperationKind): boolean =>
   kind >= OperationKind.RenewLease && kind <= OperationKind.ShowLease;
 
 /** Whether the operation is read-only. */

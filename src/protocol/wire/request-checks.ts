@@ -14,11 +14,11 @@ export type OperationChecks = Readonly<Record<string, Readonly<Record<string, Fi
 
 export const isText: ValueCheck = (value) => typeof value === 'string';
 export const isNumber: ValueCheck = (value) => typeof value === 'number' && Number.isFinite(value);
-export const isFlag: ValueCheck = (value) => typeof value === 'boolean';
-export const isCount: ValueCheck = (value) => Number.isSafeInteger(value) && (value as number) >= 0;
-export const isPositive: ValueCheck = (value) => Number.isSafeInteger(value) && (value as number) > 0;
-export const isShardId: ValueCheck = (value) => isCount(value) && (value as number) <= 0xffff;
-export const isReplicaId: ValueCheck = (value) => isPositive(value) && (value as number) <= 0xffff_ffff;
+export const isBoolean: ValueCheck = (value) => typeof value === 'boolean';
+export const isNonNegativeInteger: ValueCheck = (value) => Number.isSafeInteger(value) && (value as number) >= 0;
+export const isPositiveInteger: ValueCheck = (value) => Number.isSafeInteger(value) && (value as number) > 0;
+export const isShardId: ValueCheck = (value) => isNonNegativeInteger(value) && (value as number) <= 0xffff;
+export const isReplicaId: ValueCheck = (value) => isPositiveInteger(value) && (value as number) <= 0xffff_ffff;
 export const isObject = (value: unknown): value is JsonRequestFields =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 export const listOf =

@@ -9,7 +9,7 @@ const internalRoot = '_kv.';
 export const isInternalSubject = (subject: string | undefined): boolean => subject?.startsWith(internalRoot) === true;
 
 /** A generated admin login may publish only below `node`, `scan` and `admin`, so these two subjects move there. */
-const scopedKinds: Readonly<Record<string, string>> = { map: 'node.', manager: 'admin.' };
+const scopedSubjectKinds: Readonly<Record<string, string>> = { map: 'node.', manager: 'admin.' };
 
 /**
  * The form of an internal subject that only the cluster with this id uses. The id is appended to the fourth token, or
@@ -18,11 +18,11 @@ const scopedKinds: Readonly<Record<string, string>> = { map: 'node.', manager: '
 export function scopedSubject(subject: string, clusterId: string): string {
   if (subject.includes('@')) return subject;
   const [root, cluster, kind = '', target, ...trailingTokens] = subject.split('.');
-  const address = target === undefined ? (scopedKinds[kind] ?? kind) : `${kind}.${target}`;
+  const address = target === undefined ? (scopedSubjectKinds[kind] ?? kind) : `${kind}.${target}`;
   return [root, cluster, `${address}@${clusterId}`, ...trailingTokens].join('.');
 }
 
-export const nodeSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.node.${node}`;
+export const nodeOperationsSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.node.${node}`;
 export const scanSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.scan.${node}`;
 /** Other nodes send ReadIndex requests here, for the shards that the node leads. */
 export const readIndexSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.readindex.${node}`;

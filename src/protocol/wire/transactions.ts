@@ -4,7 +4,7 @@
  * throw BAD_REQUEST for malformed input. Decoded bytes are views of the input.
  */
 
-import { type BucketId, mapKey } from '../../base/index.js';
+import { type BucketId, bytesToMapKey } from '../../base/index.js';
 import { messages } from '../proto/index.js';
 import { decode, encode, typedCodec } from './codecs/message-codec.js';
 import type { OperationKind } from './operations.js';
@@ -37,7 +37,7 @@ export type TransactionStatus = (typeof TransactionStatus)[keyof typeof Transact
 export type KeyName = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /** A key with its bucket, as one string. */
-export const keyIdOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${mapKey(key)}`;
+export const keyIdOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${bytesToMapKey(key)}`;
 
 export type StepComparison = KeyName & {
   readonly part: ComparedPart;
@@ -163,7 +163,7 @@ export const keysOfStep = ({ kind, keys, comparisons, thenDo, elseDo }: Transact
   kind === StepKind.Finish ? keys : [...comparisons, ...thenDo, ...elseDo];
 
 /** The distinct keys that are compared, read or written, by `keyIdOf`. */
-export function keysByName({
+export function distinctKeysById({
   comparisons,
   thenDo,
   elseDo,

@@ -12,7 +12,7 @@ const noDeadline = Number.POSITIVE_INFINITY;
 /** Allows for another replica having heard from the leader slightly later than this one. */
 export const voteHoldMarginMs = 15;
 /** The maximum jitter between the campaigns of followers that learn of a dead leader at the same time. */
-const earlyJitterMs = 40;
+const earlyElectionJitterMs = 40;
 /** Enough for a replica of high priority to win a pre-vote and to sync its own vote. */
 const lowPriorityDelayMs = 50;
 
@@ -33,26 +33,26 @@ export class ElectionTimer {
   /** There is known to be no leader, so elections use short timeouts until a leader is heard from. */
   private usesShortTimeout = true;
   /** How long this replica lets other replicas campaign first. It is 0 once that period has started. */
-  private yieldMs: number;
+  private campaignDelayMs: number;
   /** This replica does not campaign before this time. Hearing from a leader cancels the delay. */
-  private yieldUntilMs = Number.NEGATIVE_INFINITY;
+  private noCampaignUntilMs = Number.NEGATIVE_INFINITY;
   /** The number of failed candidacies since this replica last heard from a leader. */
   private failedCandidacies = 0;
 
   constructor(
     private readonly replica: RaftReplicaView,
-    yieldMs: number,
+    campaignDelayMs: number,
     /** See `RaftInitialState`. It is 0 once the group has had a leader. */
     private firstRetryMs: number,
   ) {
     const { clock, roleState, log, options, id, isSoleVoter } = replica;
-    this.yieldMs = yieldMs;
+    this.campaignDelayMs = campaignDelayMs;
     // Before a restart this replica may have promised a leader to withhold its vote, even in a term that never reached
     // the disk (heartbeats are answered without a sync). Only a sole voter that never had another leader has promised
     // nothing.
     const isNew = roleState.currentTerm === 0 && log.lastIndex === 0;
-    const hasNoPromise = isSoleVoter && (isNew || roleState.votedFor === id);
-    this.voteHoldUntilMs = hasNoPromise ? clock.nowMs : clock.nowMs + options.voteHoldMs;
+    const needsNoVoteHold = isSoleVoter && (isNew || roleState.votedFor === id);
+    this.voteHoldUntilMs = needsNoVoteHold ? clock.nowMs : clock.nowMs + options.voteHoldMs;
     if (isSoleVoter) this.dueMs = this.voteHoldUntilMs;
     else this.reset();
   }
@@ -78,7 +78,7 @@ export class ElectionTimer {
     const retryMs = roleState.role === 'follower' && this.failedCandidacies === 0 ? 0 : this.firstRetryMs;
     const backoffMs = Math.max(this.failedCandidacies === 0 ? 0 : exponentialMs, retryMs);
     const dueMs = this.earliestCampaignMs(Math.floor(voteHoldMs / 2)) + backoffMs;
-    this.dueMs = Math.max(dueMs, this.yieldUntilMs);
+    this.dueMs = Math.max(dueMs, this.noCampaignUntilMs);
   }
 
   /**
@@ -91,14 +91,14 @@ export class ElectionTimer {
   }
 
   /**
-   * Starts the `yieldMs` period at the first tick rather than at construction, because a node may take long to load all
+   * Starts the `campaignDelayMs` period at the first tick rather than at construction, because a node may take long to load all
    * its replicas.
    */
-  startYieldPeriod(): void {
-    if (this.yieldMs === 0 || this.replica.isSoleVoter) return;
-    this.yieldUntilMs = this.replica.clock.nowMs + this.yieldMs;
-    this.dueMs = Math.max(this.dueMs, this.yieldUntilMs);
-    this.yieldMs = 0;
+  startCampaignDelay(): void {
+    if (this.campaignDelayMs === 0 || this.replica.isSoleVoter) return;
+    this.noCampaignUntilMs = this.replica.clock.nowMs + this.campaignDelayMs;
+    this.dueMs = Math.max(this.dueMs, this.noCampaignUntilMs);
+    this.campaignDelayMs = 0;
   }
 
   setPriority(priority: ElectionPriority): void {
@@ -122,9 +122,9 @@ export class ElectionTimer {
     const { clock, options } = this.replica;
     this.usesShortTimeout = false;
     this.failedCandidacies = 0;
-    this.yieldMs = 0;
+    this.campaignDelayMs = 0;
     this.firstRetryMs = 0;
-    this.yieldUntilMs = Number.NEGATIVE_INFINITY;
+    this.noCampaignUntilMs = Number.NEGATIVE_INFINITY;
     this.voteHoldUntilMs = clock.nowMs + options.voteHoldMs;
     this.reset();
   }
@@ -153,7 +153,7 @@ export class ElectionTimer {
     // NATS reports no responders for every undeliverable message. Only the first report sets the election time.
     if (this.usesShortTimeout) return;
     this.usesShortTimeout = true;
-    const jitterMs = this.priority === 'normal' ? earlyJitterMs : earlyJitterMs / 4;
+    const jitterMs = this.priority === 'normal' ? earlyElectionJitterMs : earlyElectionJitterMs / 4;
     this.dueMs = Math.min(
       this.dueMs,
       this.earliestCampaignMs(jitterMs) + (this.priority === 'low' ? lowPriorityDelayMs : 0),

@@ -1,7 +1,7 @@
 /** Leader election with pre-vote (Raft §5.2; thesis §3.10, §9.6). */
 import { assertNever, noReplica, type ReplicaId } from '../../base/index.js';
 import { isVoter, membersOf } from '../configuration.js';
-import { quorumVotes } from '../quorum.js';
+import { quorumVoteResult } from '../quorum.js';
 import type { RaftReplicaView } from '../replica-view.js';
 import type { TimeoutNow, VoteRequest, VoteResponse } from '../types.js';
 
@@ -29,7 +29,7 @@ export class Election {
   campaign(kind: 'preVote' | 'vote' | 'transfer'): void {
     const { id, configuration, log, roleState, electionTimer, outbox } = this.replica;
     // A replica that is installing a snapshot has no usable state, so it must not lead.
-    if (!this.canCampaign || log.installingIndex > 0) {
+    if (!this.canCampaign || log.installingSnapshotIndex > 0) {
       electionTimer.reset();
       return;
     }
@@ -64,7 +64,7 @@ export class Election {
 
   private countVotes(): void {
     const { replica } = this;
-    const result = quorumVotes(replica.configuration, this.votes);
+    const result = quorumVoteResult(replica.configuration, this.votes);
     switch (result) {
       case 'pending':
         return;

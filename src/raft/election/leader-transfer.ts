@@ -48,7 +48,7 @@ export class LeaderTransfer {
    */
   sendTimeoutNow(to: ReplicaId): void {
     const { id, lease, outbox, roleState } = this.replica;
-    lease.forbid();
+    lease.forbidForTerm();
     outbox.send({ type: 'TimeoutNow', from: id, to, term: roleState.currentTerm });
   }
 

@@ -3,7 +3,7 @@
  * down.
  */
 import { noReplica } from '../../base/index.js';
-import { quorumVotes } from '../quorum.js';
+import { quorumVoteResult } from '../quorum.js';
 import type { RaftReplicaView } from '../replica-view.js';
 
 const noDeadline = Number.POSITIVE_INFINITY;
@@ -24,10 +24,10 @@ export class QuorumCheck {
   }
 
   /** Called when the period ends. */
-  check(): void {
+  stepDownUnlessQuorumActive(): void {
     const { replica } = this;
-    const activityById = replica.followers.takeActivity();
-    if (quorumVotes(replica.configuration, activityById) === 'won') this.begin();
+    const activityById = replica.followers.takeActivityAndReset();
+    if (quorumVoteResult(replica.configuration, activityById) === 'won') this.begin();
     else replica.becomeFollower(replica.roleState.currentTerm, noReplica);
   }
 }

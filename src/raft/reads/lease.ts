@@ -15,7 +15,7 @@ type SentRound = { readonly round: number; readonly sentMs: number };
 
 const neverMs = Number.NEGATIVE_INFINITY;
 /** After a lease read, the leader expects further ones for this long. */
-const readWindowMs = 1000;
+const leaseInUseWindowMs = 1000;
 
 export class LeaderLease {
   private sentRounds: SentRound[] = [];
@@ -24,7 +24,7 @@ export class LeaderLease {
   private startMs = neverMs;
   private isForbidden = false;
   /** The index of an uncommitted entry of this term, or 0 if none is tracked. `trackedEntryMs` is when it was created. */
-  private trackedIndex = 0;
+  private trackedEntryIndex = 0;
   private trackedEntryMs = 0;
   /** The time of the last attempted lease read. */
   private lastReadMs = neverMs;
@@ -39,8 +39,8 @@ export class LeaderLease {
 
   /** Records a new entry of this term. Only one entry is tracked at a time. */
   recordEntry(index: number, nowMs: number): void {
-    if (this.trackedIndex > 0) return;
-    this.trackedIndex = index;
+    if (this.trackedEntryIndex > 0) return;
+    this.trackedEntryIndex = index;
     this.trackedEntryMs = nowMs;
   }
 
@@ -49,9 +49,9 @@ export class LeaderLease {
    * created.
    */
   confirmEntry(index: number): void {
-    if (this.trackedIndex === 0 || index < this.trackedIndex) return;
+    if (this.trackedEntryIndex === 0 || index < this.trackedEntryIndex) return;
     this.extendFrom(this.trackedEntryMs);
-    this.trackedIndex = 0;
+    this.trackedEntryIndex = 0;
   }
 
   /** A quorum has acknowledged every round up to `round`. */
@@ -73,12 +73,12 @@ export class LeaderLease {
   /** Ends the lease. No existing round or entry can start a new one. */
   revoke(): void {
     this.revokedRound = this.replica.heartbeats.round;
-    this.trackedIndex = 0;
+    this.trackedEntryIndex = 0;
     this.startMs = neverMs;
   }
 
   /** Forbids leases for the rest of this term. */
-  forbid(): void {
+  forbidForTerm(): void {
     this.isForbidden = true;
   }
 
@@ -86,15 +86,15 @@ export class LeaderLease {
   reset(): void {
     this.sentRounds = [];
     this.revokedRound = 0;
-    this.trackedIndex = 0;
+    this.trackedEntryIndex = 0;
     this.startMs = neverMs;
     this.isForbidden = false;
   }
 
   /** Whether the lease is valid at this reading of the host's clock. */
   isValid(hostNowMs: number): boolean {
-    const { clock, isSoleVoter, proposals, transfer } = this.replica;
-    if (!proposals.hasCommittedInTerm || transfer.isInProgress || clock.hasGoneBack(hostNowMs)) return false;
+    const { clock, isSoleVoter, proposals, leaderTransfer } = this.replica;
+    if (!proposals.hasCommittedInTerm || leaderTransfer.isInProgress || clock.hasGoneBack(hostNowMs)) return false;
     return isSoleVoter || this.covers(clock.fromHostTime(hostNowMs));
   }
 
@@ -103,12 +103,12 @@ export class LeaderLease {
   }
 
   /** Like `isValid`, but also records that a read wants the lease, so that heartbeats keep renewing it. */
-  checkForRead(hostNowMs: number): boolean {
+  tryUseForRead(hostNowMs: number): boolean {
     this.lastReadMs = this.replica.clock.fromHostTime(hostNowMs);
     return this.isValid(hostNowMs);
   }
 
   get isInUse(): boolean {
-    return this.replica.clock.nowMs < this.lastReadMs + readWindowMs;
+    return this.replica.clock.nowMs < this.lastReadMs + leaseInUseWindowMs;
   }
 }

@@ -38,8 +38,8 @@ export class PairedReads {
 
   /** See `Raft.readPartner`. */
   get partner(): ReplicaId {
-    const { audit, isSoleVoter, proposals, quiescence, roleState } = this.replica;
-    if (audit.contradiction !== undefined || isSoleVoter) return noReplica;
+    const { rollbackAudit, isSoleVoter, proposals, quiescence, roleState } = this.replica;
+    if (rollbackAudit.contradiction !== undefined || isSoleVoter) return noReplica;
     // A quiescent leader starts a round instead, which wakes the group and shows which follower is up.
     const isActiveLeader = proposals.hasCommittedInTerm && !quiescence.isQuiescent;
     const partner =
@@ -49,15 +49,16 @@ export class PairedReads {
 
   /** See `Raft.isFollowerOf`. */
   isFollowerOf(leader: ReplicaId, term: number): boolean {
-    const { audit, roleState } = this.replica;
-    const isFollower = roleState.role === 'follower' && audit.contradiction === undefined;
+    const { rollbackAudit, roleState } = this.replica;
+    const isFollower = roleState.role === 'follower' && rollbackAudit.contradiction === undefined;
     return isFollower && roleState.leader === leader && roleState.currentTerm === term;
   }
 
   /** See `Raft.pairedReadIndex`. */
   readIndexWith(follower: ReplicaId, term: number): number {
-    const { audit, log, proposals, quiescence, roleState } = this.replica;
-    if (roleState.currentTerm !== term || !proposals.hasCommittedInTerm || audit.contradiction !== undefined) return 0;
+    const { rollbackAudit, log, proposals, quiescence, roleState } = this.replica;
+    if (roleState.currentTerm !== term || !proposals.hasCommittedInTerm || rollbackAudit.contradiction !== undefined)
+      return 0;
     if (!this.isQuorumWith(follower)) return 0;
     if (!quiescence.isQuiescent) quiescence.recordActivity();
     proposals.assertCommittedInTerm();

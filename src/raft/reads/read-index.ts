@@ -24,7 +24,7 @@ export class ReadIndexQueue {
   }
 
   /** Whether any read still waits for confirmation. */
-  get isWaiting(): boolean {
+  get hasUnconfirmedReads(): boolean {
     return this.newReads.length > 0 || this.rounds.length > 0;
   }
 

@@ -87,7 +87,7 @@ export class StalenessTracker {
   /**
    * Returns the maximum staleness in milliseconds of data applied up to `appliedIndex`, or undefined if it is unknown.
    */
-  ageMs(appliedIndex: number, nowMs: number): number | undefined {
+  maxStalenessMs(appliedIndex: number, nowMs: number): number | undefined {
     this.lastQueryMs = nowMs;
     const newestIndex = this.confirmedRounds.findLastIndex(({ commitIndex }) => commitIndex <= appliedIndex);
     if (newestIndex < 0) return undefined;

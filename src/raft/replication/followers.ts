@@ -4,7 +4,7 @@
  */
 import type { ReplicaId } from '../../base/index.js';
 import { membersOf } from '../configuration.js';
-import { quorumReached } from '../quorum.js';
+import { highestReachedByQuorum } from '../quorum.js';
 import type { RaftReplicaView } from '../replica-view.js';
 import { FollowerProgress } from './progress.js';
 
@@ -59,9 +59,9 @@ export class Followers {
     id === this.replica.id ? this.replica.heartbeats.round : (this.progress.get(id)?.roundAcked ?? 0);
 
   /** Returns which members responded since the last quorum check, and starts a new period. */
-  takeActivity(): ReadonlyMap<ReplicaId, boolean> {
+  takeActivityAndReset(): ReadonlyMap<ReplicaId, boolean> {
     const activityById = new Map<ReplicaId, boolean>([[this.replica.id, true]]);
-    for (const [id, progress] of this.progress) activityById.set(id, progress.takeActivity());
+    for (const [id, progress] of this.progress) activityById.set(id, progress.takeActivityAndReset());
     return activityById;
   }
 
@@ -84,7 +84,7 @@ export class Followers {
         options.electionTimeoutMs
       );
     };
-    return quorumReached(configuration, (id) => (id === selfId || hasRecentContact(id) ? 1 : 0)) > 0;
+    return highestReachedByQuorum(configuration, (id) => (id === selfId || hasRecentContact(id) ? 1 : 0)) > 0;
   }
 
   /** See `Raft.minMatchIndex`. */

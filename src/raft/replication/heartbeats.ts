@@ -7,7 +7,7 @@
  */
 
 import { voteHoldMarginMs } from '../election/election-timer.js';
-import { quorumReached } from '../quorum.js';
+import { highestReachedByQuorum } from '../quorum.js';
 import type { RaftReplicaView } from '../replica-view.js';
 import type { HeartbeatRequest, HeartbeatResponse } from '../types.js';
 import { CatchUpTracker } from './catch-up.js';
@@ -17,7 +17,7 @@ const noDeadline = Number.POSITIVE_INFINITY;
 const maxSkippedBeats = 7;
 /** The maximum number of consecutive heartbeats skipped although not every member has acknowledged new entries. */
 const maxUnacknowledgedSkips = 1;
-/** The weight of the latest interval in the moving average `writtenShare`. */
+/** The weight of the latest interval in the moving average `busyIntervalShare`. */
 const smoothingFactor = 1 / 8;
 /** A group with new entries in at least this share of intervals can expect the next append soon. */
 const busyShareThreshold = 1 / 4;
@@ -36,12 +36,12 @@ export class Heartbeats {
    */
   private unacknowledgedSkips = 0;
   /** A moving average of the share of heartbeat intervals in which entries were appended. */
-  private writtenShare = 0;
+  private busyIntervalShare = 0;
   private lastIndexAtBeat = 0;
   /** When the next heartbeat with staleness information (`StalenessInfo`) is due. */
   private stalenessInfoDueMs = Number.NEGATIVE_INFINITY;
   /** On a follower: its progress against the commit indexes of the heartbeats. */
-  readonly catchUp = new CatchUpTracker();
+  readonly catchUpTracker = new CatchUpTracker();
 
   constructor(private readonly replica: RaftReplicaView) {}
 
@@ -50,7 +50,7 @@ export class Heartbeats {
     const { clock, log } = this.replica;
     this.skippedBeats = 0;
     this.unacknowledgedSkips = 0;
-    this.writtenShare = 0;
+    this.busyIntervalShare = 0;
     this.lastIndexAtBeat = log.lastIndex;
     this.dueMs = clock.nowMs;
     this.stalenessInfoDueMs = Number.NEGATIVE_INFINITY;
@@ -78,7 +78,7 @@ export class Heartbeats {
     const { lastIndex } = this.replica.log;
     const hasNewEntries = lastIndex > this.lastIndexAtBeat;
     this.lastIndexAtBeat = lastIndex;
-    this.writtenShare += ((hasNewEntries ? 1 : 0) - this.writtenShare) * smoothingFactor;
+    this.busyIntervalShare += ((hasNewEntries ? 1 : 0) - this.busyIntervalShare) * smoothingFactor;
     if (this.canSkipBeat()) {
       this.skippedBeats++;
       this.scheduleNextBeat();
@@ -96,7 +96,7 @@ export class Heartbeats {
 
   private scheduleNextBeat(): void {
     this.dueMs = this.nextBeatMs;
-    for (const progress of this.replica.followers.all.values()) progress.beginInterval();
+    for (const progress of this.replica.followers.all.values()) progress.beginHeartbeatInterval();
   }
 
   /**
@@ -111,20 +111,24 @@ export class Heartbeats {
    * measured from the send time, because an acknowledgement may arrive much later.
    */
   private canSkipBeat(): boolean {
-    const { followers, lease, options, proposals, reads, transfer } = this.replica;
+    const { followers, lease, options, proposals, readIndexQueue, leaderTransfer } = this.replica;
     if (this.skippedBeats >= maxSkippedBeats || !proposals.hasCommittedInTerm || followers.all.size === 0) return false;
-    if (reads.isWaiting || transfer.isInProgress) return false;
-    const sentAfterMs = this.nextBeatMs + voteHoldMarginMs - options.voteHoldMs;
+    if (readIndexQueue.hasUnconfirmedReads || leaderTransfer.isInProgress) return false;
+    const minLastSentMs = this.nextBeatMs + voteHoldMarginMs - options.voteHoldMs;
     let haveAllAccepted = true;
-    for (const { state, hasAccepted, needsStalenessInfo, lastSentMs } of followers.all.values()) {
-      if (state !== 'replicate' || needsStalenessInfo || lastSentMs < sentAfterMs) return false;
-      haveAllAccepted &&= hasAccepted;
+    for (const { state, hasAckedSinceLastBeat, needsStalenessInfo, lastSentMs } of followers.all.values()) {
+      if (state !== 'replicate' || needsStalenessInfo || lastSentMs < minLastSentMs) return false;
+      haveAllAccepted &&= hasAckedSinceLastBeat;
     }
     if (haveAllAccepted) {
       this.unacknowledgedSkips = 0;
       return true;
     }
-    if (this.unacknowledgedSkips >= maxUnacknowledgedSkips || this.writtenShare < busyShareThreshold || lease.isInUse)
+    if (
+      this.unacknowledgedSkips >= maxUnacknowledgedSkips ||
+      this.busyIntervalShare < busyShareThreshold ||
+      lease.isInUse
+    )
       return false;
     this.unacknowledgedSkips++;
     return true;
@@ -144,7 +148,7 @@ export class Heartbeats {
     // Rounds for reads follow each other closely, and only some of them need to carry staleness information.
     const sendsStalenessInfo = clock.nowMs >= this.stalenessInfoDueMs && proposals.hasCommittedInTerm;
     if (sendsStalenessInfo) this.stalenessInfoDueMs = clock.nowMs + options.heartbeatIntervalMs / 2;
-    const confirmedRound = sendsStalenessInfo ? quorumReached(configuration, followers.roundAckedBy) : 0;
+    const confirmedRound = sendsStalenessInfo ? highestReachedByQuorum(configuration, followers.roundAckedBy) : 0;
     const leaderCommitIndex = sendsStalenessInfo ? log.committed : 0;
     for (const [to, progress] of followers.all) {
       progress.onHeartbeatSent(clock.nowMs);
@@ -167,34 +171,34 @@ export class Heartbeats {
 
   /** Releases the reads and renews the lease for the rounds that a quorum has acknowledged. */
   confirmRounds(): void {
-    const { configuration, followers, lease, reads } = this.replica;
-    const round = quorumReached(configuration, followers.roundAckedBy);
+    const { configuration, followers, lease, readIndexQueue } = this.replica;
+    const round = highestReachedByQuorum(configuration, followers.roundAckedBy);
     lease.confirmRound(round);
-    reads.confirm(round);
+    readIndexQueue.confirm(round);
   }
 
   onRequest(message: HeartbeatRequest): void {
     this.replica.onLeaderContact(message.from);
-    const { clock, freshness, id, log, outbox, quiescence, roleState } = this.replica;
+    const { clock, stalenessTracker, id, log, outbox, quiescence, roleState } = this.replica;
     // The leader caps the commit index at this follower's `matchIndex`. That is trusted only if the last entry here is
     // of the leader's term, which proves that this is still the log that the leader matched.
     if (log.lastTerm === message.term) log.commitTo(message.commitIndex);
     const { round, answeredRound = 0, confirmedRound = 0, leaderCommitIndex = 0 } = message;
     if (leaderCommitIndex > 0) {
       const stalenessInfo = { round, answeredRound, confirmedRound, leaderCommitIndex };
-      freshness.onHeartbeat(roleState.currentTerm, stalenessInfo, clock.nowMs, log.applied);
-      this.catchUp.onHeartbeat(leaderCommitIndex, clock.nowMs);
+      stalenessTracker.onHeartbeat(roleState.currentTerm, stalenessInfo, clock.nowMs, log.applied);
+      this.catchUpTracker.onHeartbeat(leaderCommitIndex, clock.nowMs);
     }
     if (message.quiesce === true && log.committed === log.lastIndex) quiescence.begin();
     // The host takes no output while it installs a snapshot, so responses would pile up.
-    if (log.installingIndex > 0) outbox.dropHeartbeatResponse();
+    if (log.installingSnapshotIndex > 0) outbox.dropHeartbeatResponse();
     outbox.send({
       type: 'HeartbeatResponse',
       from: id,
       to: message.from,
       term: roleState.currentTerm,
       round: message.round,
-      asksAge: freshness.isRecentlyQueried(clock.nowMs),
+      asksAge: stalenessTracker.isRecentlyQueried(clock.nowMs),
     });
   }
 

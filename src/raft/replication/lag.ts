@@ -12,8 +12,8 @@ const entryCostBytes = 256;
 export type FollowerLag = number | 'snapshot' | 'unknown';
 
 export function lagBytesOf(log: Readonly<RaftLog>, progress: Readonly<FollowerProgress>): FollowerLag {
-  const { state, isInstalling, matchIndex, nextIndex } = progress;
-  if (state === 'snapshot' || isInstalling || nextIndex < log.firstIndex) return 'snapshot';
+  const { state, isInstallingSnapshot, matchIndex, nextIndex } = progress;
+  if (state === 'snapshot' || isInstallingSnapshot || nextIndex < log.firstIndex) return 'snapshot';
   if (matchIndex === 0) return 'unknown';
   const lagEntries = Math.max(0, log.committed - matchIndex);
   // Entries in flight may have been compacted already. They are assumed to be as large as the remaining ones.

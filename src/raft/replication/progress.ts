@@ -4,7 +4,7 @@
  * Invariants: matchIndex < nextIndex. In `probe` at most one append is in flight, in `replicate` at most `maxInflight`,
  * and in `snapshot` none is sent.
  */
-import { assert, withItem, withoutFirst } from '../../base/index.js';
+import { assert, pushOrCreate, withoutFirst } from '../../base/index.js';
 import type { FollowerBacklog } from './backlog.js';
 
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
@@ -13,7 +13,7 @@ export class FollowerProgress {
   state: ProgressState = 'probe';
   matchIndex = 0;
   /** In `replicate`: the last index of each append in flight, ascending. */
-  private inflight: number[] = [];
+  private inflightLastIndexes: number[] = [];
   /** In `probe`: an append is in flight. */
   private probeSent = false;
   /** The index of the snapshot last sent to the follower, or requested for it from the host. */
@@ -29,11 +29,11 @@ export class FollowerProgress {
   /** The follower has responded since the last quorum check, or is assumed active until the next one. */
   private recentlyActive = false;
   /** The value of `recentlyActive` at the last quorum check. */
-  private wasActive = false;
+  private wasActiveLastPeriod = false;
   /** When the follower was last sent an append or a heartbeat. Either one tells it that there is a leader. */
   lastSentMs = Number.NEGATIVE_INFINITY;
   /** The follower has acknowledged new entries since the last heartbeat was due. */
-  hasAccepted = false;
+  hasAckedSinceLastBeat = false;
   /** The follower gets staleness queries, so it needs every heartbeat. */
   needsStalenessInfo = false;
   /** An append may have been lost: send one, even if empty. */
@@ -46,7 +46,7 @@ export class FollowerProgress {
 
   /** The follower responded in the current or the previous quorum check period. */
   get isActive(): boolean {
-    return this.recentlyActive || this.wasActive;
+    return this.recentlyActive || this.wasActiveLastPeriod;
   }
 
   markActive(): void {
@@ -59,35 +59,35 @@ export class FollowerProgress {
   }
 
   /** Starts a new quorum check period. Returns whether the follower was active in the one that ends. */
-  takeActivity(): boolean {
-    this.wasActive = this.recentlyActive;
+  takeActivityAndReset(): boolean {
+    this.wasActiveLastPeriod = this.recentlyActive;
     this.recentlyActive = false;
-    return this.wasActive;
+    return this.wasActiveLastPeriod;
   }
 
   get isPaused(): boolean {
     if (this.state === 'probe') return this.probeSent;
-    return this.state === 'snapshot' || this.inflight.length >= this.maxInflight;
+    return this.state === 'snapshot' || this.inflightLastIndexes.length >= this.maxInflight;
   }
 
   becomeProbe(): void {
     this.state = 'probe';
     this.probeSent = false;
-    this.inflight = [];
+    this.inflightLastIndexes = [];
     this.nextIndex = this.matchIndex + 1;
   }
 
   becomeReplicate(): void {
     this.state = 'replicate';
     this.probeSent = false;
-    this.inflight = [];
+    this.inflightLastIndexes = [];
     this.nextIndex = this.matchIndex + 1;
   }
 
   becomeSnapshot(index: number): void {
     this.state = 'snapshot';
     this.probeSent = false;
-    this.inflight = [];
+    this.inflightLastIndexes = [];
     // A transfer that was requested earlier may still be running.
     this.snapshotIndex = this.backlog?.baseIndex ?? index;
   }
@@ -114,7 +114,7 @@ export class FollowerProgress {
   }
 
   /** The follower has received the whole snapshot but has not yet reported it installed. */
-  get isInstalling(): boolean {
+  get isInstallingSnapshot(): boolean {
     return this.state === 'probe' && this.awaitsSnapshot && this.nextIndex > this.snapshotIndex;
   }
 
@@ -142,7 +142,7 @@ export class FollowerProgress {
     if (this.state === 'probe') {
       this.probeSent = true;
     } else if (hasEntries) {
-      this.inflight = withItem(this.inflight, lastIndex);
+      this.inflightLastIndexes = pushOrCreate(this.inflightLastIndexes, lastIndex);
       this.nextIndex = lastIndex + 1;
     }
   }
@@ -152,8 +152,8 @@ export class FollowerProgress {
   }
 
   /** Starts a new heartbeat interval. */
-  beginInterval(): void {
-    this.hasAccepted = false;
+  beginHeartbeatInterval(): void {
+    this.hasAckedSinceLastBeat = false;
   }
 
   /**
@@ -189,13 +189,14 @@ export class FollowerProgress {
   /** Records that the follower's log matches up to `index`. Returns whether `matchIndex` advanced. */
   onAccepted(index: number): boolean {
     let ackedCount = 0;
-    while (ackedCount < this.inflight.length && (this.inflight[ackedCount] as number) <= index) ackedCount++;
-    if (ackedCount > 0) this.inflight = withoutFirst(this.inflight, ackedCount);
+    while (ackedCount < this.inflightLastIndexes.length && (this.inflightLastIndexes[ackedCount] as number) <= index)
+      ackedCount++;
+    if (ackedCount > 0) this.inflightLastIndexes = withoutFirst(this.inflightLastIndexes, ackedCount);
     this.nextIndex = Math.max(this.nextIndex, index + 1);
     if (index <= this.matchIndex) return false;
     this.matchIndex = index;
     this.backlog?.advanceTo(index);
-    this.hasAccepted = true;
+    this.hasAckedSinceLastBeat = true;
     this.probeSent = false;
     return true;
   }
@@ -211,7 +212,7 @@ export class FollowerProgress {
       return true;
     }
     if (this.state === 'snapshot' || rejectedIndex !== this.nextIndex - 1) return false;
-    if (this.isInstalling) this.closeBacklog();
+    if (this.isInstallingSnapshot) this.closeBacklog();
     this.nextIndex = Math.max(Math.min(rejectedIndex, hintIndex + 1), this.matchIndex + 1);
     this.probeSent = false;
     return true;
@@ -219,6 +220,6 @@ export class FollowerProgress {
 
   /** Frees one slot of a full window, so that a lost append does not block replication forever. */
   private freeFirstInflight(): void {
-    if (this.inflight.length >= this.maxInflight) this.inflight.shift();
+    if (this.inflightLastIndexes.length >= this.maxInflight) this.inflightLastIndexes.shift();
   }
 }

@@ -8,7 +8,7 @@
  */
 import { assert, noReplica, type ReplicaId } from '../../base/index.js';
 import { encodeConfiguration, enterConfiguration, isJoint, isVoter, leaveConfiguration } from '../configuration.js';
-import { quorumReached } from '../quorum.js';
+import { highestReachedByQuorum } from '../quorum.js';
 import type { RaftReplicaView } from '../replica-view.js';
 import { EntryType, type MembershipTarget } from '../types.js';
 
@@ -46,13 +46,13 @@ export class Proposals {
 
   /** See `Raft.propose`. */
   propose(data: Buffer): ProposedEntry | ProposalRefusal {
-    return this.checkProposal(data.length) ?? this.append(EntryType.Normal, data);
+    return this.proposalRefusalFor(data.length) ?? this.append(EntryType.Normal, data);
   }
 
   /** See `Raft.proposeConfiguration`. */
   proposeConfiguration(target: MembershipTarget): ProposedEntry | ConfigurationRefusal {
     const { configuration, log } = this.replica;
-    const refusal = this.checkProposal(0);
+    const refusal = this.proposalRefusalFor(0);
     if (refusal !== undefined) return refusal;
     if (!this.hasCommittedInTerm) return 'noCommitInTerm';
     if (!log.isConfigurationCommitted || isJoint(configuration)) return 'changeInFlight';
@@ -62,10 +62,10 @@ export class Proposals {
       : this.append(EntryType.Configuration, encodeConfiguration(nextConfiguration));
   }
 
-  private checkProposal(bytes: number): ProposalRefusal | undefined {
-    const { options, roleState, transfer } = this.replica;
+  private proposalRefusalFor(bytes: number): ProposalRefusal | undefined {
+    const { options, roleState, leaderTransfer } = this.replica;
     if (roleState.role !== 'leader') return 'notLeader';
-    if (transfer.isInProgress) return 'transferring';
+    if (leaderTransfer.isInProgress) return 'transferring';
     // An entry is always accepted if nothing is uncommitted. Otherwise one above the limit would be refused forever.
     if (this.uncommittedBytes > 0 && this.uncommittedBytes + bytes > options.maxUncommittedBytes) return 'busy';
     return undefined;
@@ -89,7 +89,7 @@ export class Proposals {
   maybeCommit(): void {
     const { configuration, followers, lease, log, roleState } = this.replica;
     assert(roleState.role === 'leader', 'only a leader commits by counting replicas');
-    const index = quorumReached(configuration, followers.matchIndexOf);
+    const index = highestReachedByQuorum(configuration, followers.matchIndexOf);
     if (index <= log.committed || log.term(index) !== roleState.currentTerm) return;
     lease.confirmEntry(index);
     this.commitTo(index);
@@ -109,13 +109,13 @@ export class Proposals {
    * §4.3).
    */
   private onConfigurationCommitted(): void {
-    const { id, configuration, roleState, transfer } = this.replica;
+    const { id, configuration, roleState, leaderTransfer } = this.replica;
     if (isJoint(configuration)) {
       this.append(EntryType.Configuration, encodeConfiguration(leaveConfiguration(configuration)));
     } else if (!isVoter(configuration, id)) {
       // Hand over to the most up-to-date voter, so that the group need not wait for an election timeout (thesis
       // §4.2.2).
-      transfer.sendTimeoutNow(this.mostAdvancedVoter());
+      leaderTransfer.sendTimeoutNow(this.mostAdvancedVoter());
       this.replica.becomeFollower(roleState.currentTerm, noReplica);
     }
   }

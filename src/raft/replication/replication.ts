@@ -61,7 +61,7 @@ export class Replication {
       return false;
     }
     // A follower does not respond while it installs a snapshot, so it gets only empty probes until it is done.
-    const hasEntries = progress.nextIndex <= entrySource.lastIndex && !progress.isInstalling;
+    const hasEntries = progress.nextIndex <= entrySource.lastIndex && !progress.isInstallingSnapshot;
     if (!hasEntries && !progress.suspectsLostAppend && progress.state !== 'probe') return false;
     const entries = hasEntries
       ? entrySource.slice(progress.nextIndex, entrySource.lastIndex, options.maxAppendBytes)
@@ -92,7 +92,7 @@ export class Replication {
   openBacklog(to: ReplicaId): FollowerBacklog | undefined {
     const { followers, log, roleState } = this.replica;
     const progress = followers.get(to);
-    if (progress?.state !== 'snapshot' || log.installingIndex > 0) return undefined;
+    if (progress?.state !== 'snapshot' || log.installingSnapshotIndex > 0) return undefined;
     progress.openBacklog(new FollowerBacklog(log.applied, log, roleState.currentTerm));
     return progress.backlog;
   }
@@ -106,7 +106,7 @@ export class Replication {
   }
 
   onAppendResponse(message: AppendResponse): void {
-    const { clock, followers, log, proposals, roleState, transfer } = this.replica;
+    const { clock, followers, log, proposals, roleState, leaderTransfer } = this.replica;
     const progress = followers.get(message.from);
     if (roleState.role !== 'leader' || progress === undefined) return;
     progress.recordResponse(clock.nowMs);
@@ -126,13 +126,13 @@ export class Replication {
     const hasCaughtUp = progress.state === 'snapshot' && progress.matchIndex + 1 >= log.firstIndex;
     // A slow disk may acknowledge old entries after the snapshot has arrived. Resuming there would need another snapshot.
     const isProbeAccepted =
-      progress.state === 'probe' && message.index >= progress.matchIndex && !progress.isInstalling;
+      progress.state === 'probe' && message.index >= progress.matchIndex && !progress.isInstallingSnapshot;
     if (isProbeAccepted || hasCaughtUp) progress.becomeReplicate();
     if (progress.nextIndex <= log.lastIndex) this.requestAppends();
     if (message.index >= log.committed) progress.markCaughtUp();
     if (!hasAdvanced) return;
     proposals.maybeCommit();
-    transfer.onAccepted(message.from, progress.matchIndex);
+    leaderTransfer.onAccepted(message.from, progress.matchIndex);
   }
 
   onAppendRequest(message: AppendRequest): void {
@@ -180,7 +180,7 @@ export class Replication {
 
   private acknowledge(to: ReplicaId, index: number): void {
     const { outbox, roleState } = this.replica;
-    const lastQueued = outbox.newestAfterPersist;
+    const lastQueued = outbox.lastMessageAfterPersist;
     if (
       lastQueued?.type === 'AppendResponse' &&
       !lastQueued.rejected &&

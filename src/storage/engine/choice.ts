@@ -13,7 +13,7 @@ import { rocksEngine } from './rocks-engine.js';
  * The engine that wrote a directory, or undefined if none has. Each engine would mistake the other's files for damaged
  * files of its own.
  */
-export const writtenEngineType = async (path: string): Promise<EngineType | undefined> =>
+export const engineTypeOfDirectory = async (path: string): Promise<EngineType | undefined> =>
   detectEngineType(await readdir(path).catch((): string[] => []));
 
 export type EngineChoice = {
@@ -30,7 +30,7 @@ export async function chooseEngine(
   configuredType: EngineType | undefined,
   paths: readonly string[],
 ): Promise<EngineChoice> {
-  const detectedTypes = await Promise.all(paths.map(writtenEngineType));
+  const detectedTypes = await Promise.all(paths.map(engineTypeOfDirectory));
   const type = configuredType ?? detectedTypes.find((detectedType) => detectedType !== undefined);
   if (type === 'classic-level') return { type };
   const rocksdbLoadError = await rocksdbLoadFailure();

@@ -33,7 +33,7 @@ class ClassicBatch implements EngineBatch {
 
   constructor(
     private readonly batch: ChainedBatch,
-    private readonly deletions: DeletionSampler,
+    private readonly deletionSampler: DeletionSampler,
   ) {}
 
   put(key: Buffer, value: Buffer): void {
@@ -44,7 +44,7 @@ class ClassicBatch implements EngineBatch {
   delete(key: Buffer): void {
     this.batch.del(key);
     this.size++;
-    const sample = this.deletions.sample(key);
+    const sample = this.deletionSampler.sample(key);
     if (sample !== undefined) this.deletionSamples.push(sample);
   }
 
@@ -57,7 +57,7 @@ class ClassicBatch implements EngineBatch {
   write(_sync: boolean, callback: (error: Error | undefined) => void): void {
     this.batch.write({ sync: true }).then(
       () => {
-        this.deletions.add(this.deletionSamples);
+        this.deletionSampler.add(this.deletionSamples);
         callback(undefined);
       },
       (error: Error) => callback(error),
@@ -95,7 +95,7 @@ class ClassicIterator implements EngineIterator {
 
 class ClassicEngine implements Engine {
   readonly name = 'classic-level';
-  readonly deletions = new DeletionSampler();
+  readonly deletionSampler = new DeletionSampler();
   private openedDb: LevelDb | undefined;
 
   constructor(
@@ -143,7 +143,7 @@ class ClassicEngine implements Engine {
   }
 
   batch(): EngineBatch {
-    return new ClassicBatch(this.db.batch(), this.deletions);
+    return new ClassicBatch(this.db.batch(), this.deletionSampler);
   }
 
   iterate({ gte, lt, reverse = false, keysOnly = false }: EngineRange): EngineIterator {

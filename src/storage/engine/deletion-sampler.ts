@@ -11,7 +11,7 @@
 const samplingIntervals = [17, 37, 79, 163, 331, 673, 1361, 2729, 5471, 10_949];
 const maxSamples = 2048;
 /** A prefix of this length locates a key precisely enough. */
-const maxSampleBytes = 64;
+const maxSampledKeyBytes = 64;
 
 /** A deleted key, or its prefix, that represents `count` deletions. */
 export type DeletionSample = { readonly key: Buffer; readonly count: number };
@@ -31,7 +31,7 @@ export class DeletionSampler {
     if (--this.deletionsUntilSample > 0) return undefined;
     const count = samplingIntervals[this.intervalIndex] as number;
     this.deletionsUntilSample = count;
-    return { key: Buffer.from(key.subarray(0, maxSampleBytes)), count };
+    return { key: Buffer.from(key.subarray(0, maxSampledKeyBytes)), count };
   }
 
   add(samples: readonly DeletionSample[]): void {

@@ -96,7 +96,7 @@ export type SeparatedValues = {
    * Like `getMany`, but reads only the tree and no value file, to find out whether the tree is readable. The results
    * may be pointers.
    */
-  probe(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void;
+  getManyFromTreeOnly(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void;
   /**
    * Starts garbage collection of replaced and deleted values. Until then the engine makes no writes of its own. Call it
    * again when free space becomes low.
@@ -159,7 +159,7 @@ export type Engine = {
   /** The memory that the engine holds now. Absent, or undefined, if it cannot tell or is not open. */
   readonly memoryUse?: () => EngineMemoryUse | undefined;
   /** Samples of deleted keys. Absent if deletions leave no tombstones in this engine. */
-  readonly deletions?: DeletionSampler;
+  readonly deletionSampler?: DeletionSampler;
   /** The value files. Absent if all values are in the tree. */
   readonly separatedValues?: SeparatedValues;
   /**

@@ -8,4 +8,4 @@ export { NamespacedEngine } from './namespaced-engine.js';
 export { rocksdbDirectory } from './rocks-binding.js';
 export { decompress } from './snappy.js';
 export * from './table-checks.js';
-export { type SpaceLender, WaitingEngine } from './waiting-engine.js';
+export { DiskSpaceWaitingEngine, type SpaceLender } from './waiting-engine.js';

@@ -18,8 +18,8 @@ export class NamespacedEngine implements Engine {
     if (separatedValues === undefined) return;
     this.separatedValues = {
       ...separatedValues,
-      probe: (keys, callback) =>
-        separatedValues.probe(
+      getManyFromTreeOnly: (keys, callback) =>
+        separatedValues.getManyFromTreeOnly(
           keys.map((key) => this.prefixKey(key)),
           callback,
         ),

@@ -41,9 +41,9 @@ const unusedKey = Buffer.of(0);
 class BatchPool {
   private readonly freeBatches: RocksChainedBatch[] = [];
   /** Whether a write has failed. */
-  hasFailed = false;
+  hasWriteFailed = false;
   /** The binding checks nothing: a write or a seek after the database was closed is a segmentation fault. */
-  isClosed = false;
+  isDatabaseClosed = false;
 
   constructor(private readonly db: RocksBinding) {}
 
@@ -66,7 +66,7 @@ class RocksBatch implements EngineBatch {
 
   constructor(
     private readonly pool: BatchPool,
-    private readonly deletions: DeletionSampler,
+    private readonly deletionSampler: DeletionSampler,
   ) {
     this.batch = pool.acquire();
   }
@@ -89,7 +89,7 @@ class RocksBatch implements EngineBatch {
     this.nativeBatch._del(key);
     this.size++;
     this.bytes += key.length;
-    const sample = this.deletions.sample(key);
+    const sample = this.deletionSampler.sample(key);
     if (sample !== undefined) this.deletionSamples.push(sample);
   }
 
@@ -102,14 +102,14 @@ class RocksBatch implements EngineBatch {
   write(_sync: boolean, callback: (error: Error | undefined) => void): void {
     const batch = this.nativeBatch;
     this.batch = undefined;
-    if (this.pool.isClosed) {
+    if (this.pool.isDatabaseClosed) {
       setImmediate(callback, notOpenError());
       return;
     }
     batch._write({ sync: true }, (error) => {
       this.pool.release(batch, this.bytes);
-      this.deletions.add(this.deletionSamples);
-      if (error) this.pool.hasFailed = true;
+      this.deletionSampler.add(this.deletionSamples);
+      if (error) this.pool.hasWriteFailed = true;
       callback(error ?? undefined);
     });
   }
@@ -125,11 +125,11 @@ const firstByteOf = (text: string): Buffer =>
 class RocksRangeIterator implements EngineIterator {
   constructor(
     private readonly iterator: RocksIterator,
-    private readonly database: { readonly isClosed: boolean },
+    private readonly database: { readonly isDatabaseClosed: boolean },
   ) {}
 
   next(count: number, callback: EngineCallback<readonly EnginePair[]>): void {
-    if (this.database.isClosed) {
+    if (this.database.isDatabaseClosed) {
       setImmediate(callback, notOpenError(), []);
       return;
     }
@@ -162,19 +162,19 @@ class RocksRangeIterator implements EngineIterator {
   }
 
   seek(key: Buffer): void {
-    if (!this.database.isClosed) this.iterator.seek(key);
+    if (!this.database.isDatabaseClosed) this.iterator.seek(key);
   }
 
   close(callback: () => void = () => {}): void {
     // Closing the database has ended the iterator, and the binding would never call back.
-    if (this.database.isClosed) setImmediate(callback);
+    if (this.database.isDatabaseClosed) setImmediate(callback);
     else this.iterator.end(() => callback());
   }
 }
 
 class RocksEngine implements Engine {
   readonly name = 'rocksdb';
-  readonly deletions = new DeletionSampler();
+  readonly deletionSampler = new DeletionSampler();
   private level: RocksLevel | undefined;
   private batchPool: BatchPool | undefined;
 
@@ -212,13 +212,13 @@ class RocksEngine implements Engine {
   }
 
   async close(): Promise<void> {
-    if (this.batchPool?.hasFailed === true) await this.waitForRecovery();
-    const { level } = this;
+    if (this.batchPool?.hasWriteFailed === true) await this.waitForRecovery();
+    const { level: levelHandle } = this;
     this.level = undefined;
-    if (this.batchPool !== undefined) this.batchPool.isClosed = true;
+    if (this.batchPool !== undefined) this.batchPool.isDatabaseClosed = true;
     this.batchPool = undefined;
-    if (level === undefined) return;
-    await new Promise<void>((resolve, reject) => level.close((error) => (error ? reject(error) : resolve())));
+    if (levelHandle === undefined) return;
+    await new Promise<void>((resolve, reject) => levelHandle.close((error) => (error ? reject(error) : resolve())));
   }
 
   /**
@@ -255,7 +255,7 @@ class RocksEngine implements Engine {
 
   batch(): EngineBatch {
     if (this.batchPool === undefined) throw notOpenError();
-    return new RocksBatch(this.batchPool, this.deletions);
+    return new RocksBatch(this.batchPool, this.deletionSampler);
   }
 
   iterate({

@@ -5,12 +5,12 @@
 
 const literalTag = 0;
 /** A longer literal stores its length after the tag: the tag values 60 to 63 mean a length field of 1 to 4 bytes. */
-const maxShortLiteral = 60;
+const maxShortLiteralBytes = 60;
 
 type CopyElement = { readonly length: number; readonly distance: number; readonly nextOffset: number };
 
 /** Decodes the copy element at `offset`. */
-function copyAt(bytes: Buffer, offset: number): CopyElement {
+function decodeCopyElement(bytes: Buffer, offset: number): CopyElement {
   const tag = bytes[offset] as number;
   const byte = (delta: number): number => bytes[offset + delta] ?? 0;
   switch (tag & 3) {
@@ -30,8 +30,8 @@ function copyAt(bytes: Buffer, offset: number): CopyElement {
 /** Locates the bytes of the literal element at `offset`. */
 function literalAt(bytes: Buffer, offset: number): { readonly start: number; readonly length: number } {
   const shortLength = (bytes[offset] as number) >> 2;
-  if (shortLength < maxShortLiteral) return { start: offset + 1, length: shortLength + 1 };
-  const lengthFieldBytes = shortLength - maxShortLiteral + 1;
+  if (shortLength < maxShortLiteralBytes) return { start: offset + 1, length: shortLength + 1 };
+  const lengthFieldBytes = shortLength - maxShortLiteralBytes + 1;
   const start = offset + 1 + lengthFieldBytes;
   return { start, length: start > bytes.length ? 0 : bytes.readUIntLE(offset + 1, lengthFieldBytes) + 1 };
 }
@@ -61,7 +61,7 @@ export function decompress(bytes: Buffer, maxBytes?: number): Buffer | undefined
       offset = start + length;
       continue;
     }
-    const { length, distance, nextOffset } = copyAt(bytes, offset);
+    const { length, distance, nextOffset } = decodeCopyElement(bytes, offset);
     offset = nextOffset;
     if (offset > bytes.length) continue;
     if (distance === 0 || distance > outputLength) return undefined;

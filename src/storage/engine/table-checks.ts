@@ -9,7 +9,7 @@ import { stat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { append, isFileNotFound } from '../../base/index.js';
 import type { Engine, EngineTable, KeyRange } from './engine.js';
-import { firstKeyIn, gapsIn } from './table-file.js';
+import { firstKeyIn, unreadableKeyRangesIn } from './table-file.js';
 
 type TableProblem = {
   /** A description for the operator. */
@@ -29,7 +29,7 @@ async function checkTableFile({ path, bytes, beginsWith }: EngineTable): Promise
     if (size !== bytes) return { description: `${name} has ${size} bytes instead of ${bytes}`, affectsWholeFile: true };
     const firstKey = await firstKeyIn(path);
     if (firstKey !== undefined && beginsWith(firstKey)) return undefined;
-    const [gap] = await gapsIn(path);
+    const [gap] = await unreadableKeyRangesIn(path);
     if (gap !== undefined && gap.after === undefined)
       return { description: `${name} is unreadable`, affectsWholeFile: false };
     return firstKey === undefined
@@ -61,7 +61,7 @@ const maxKey = Buffer.alloc(8, 0xff);
 async function unreadableRangesIn(engine: Engine, table: EngineTable): Promise<readonly KeyRange[]> {
   const { gte, lte } = table.keys ?? { gte: minKey, lte: maxKey };
   if ((await checkTableFile(table))?.affectsWholeFile) return isListed(engine, table) ? [{ gte, lte }] : [];
-  const gaps = await gapsIn(table.path).catch((error: unknown) => {
+  const gaps = await unreadableKeyRangesIn(table.path).catch((error: unknown) => {
     if (isFileNotFound(error) && !isListed(engine, table)) return [];
     throw error;
   });

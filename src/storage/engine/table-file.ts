@@ -13,17 +13,17 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { crc32c } from './crc32c.js';
 import { decompress } from './snappy.js';
 
-const levelMagic = 0xdb4775248b80fb57n;
+const levelDbMagic = 0xdb4775248b80fb57n;
 const rocksMagic = 0x88e241b785f4cff7n;
-const levelFooterBytes = 48;
+const levelDbFooterBytes = 48;
 const rocksFooterBytes = 53;
 const crc32cType = 1;
 /** From this format version on, an entry of RocksDB's index omits the length of its value. */
 const versionWithShortIndex = 4;
-const trailerBytes = 5;
+const blockTrailerBytes = 5;
 const keySuffixBytes = 8;
 /** Enough bytes for the longest key and the lengths that precede it. */
-const headBytes = 8192;
+const firstKeyReadBytes = 8192;
 const readAheadBytes = 1024 * 1024;
 
 type BlockHandle = { readonly offset: number; readonly bytes: number };
@@ -71,12 +71,12 @@ function firstKeyOf(block: Buffer): StoredKey | undefined {
 export async function firstKeyIn(path: string): Promise<StoredKey | undefined> {
   const file = await open(path, 'r');
   try {
-    const head = Buffer.alloc(headBytes);
-    const { bytesRead } = await file.read(head, 0, headBytes, 0);
+    const head = Buffer.alloc(firstKeyReadBytes);
+    const { bytesRead } = await file.read(head, 0, firstKeyReadBytes, 0);
     const bytes = head.subarray(0, bytesRead);
     // An uncompressed block begins with 0, the shared prefix length of its first key. A compressed block begins with
     // its length.
-    const block = bytes[0] === 0 ? bytes : decompress(bytes, headBytes);
+    const block = bytes[0] === 0 ? bytes : decompress(bytes, firstKeyReadBytes);
     return block === undefined ? undefined : firstKeyOf(block);
   } finally {
     await file.close();
@@ -87,7 +87,7 @@ export async function firstKeyIn(path: string): Promise<StoredKey | undefined> {
 export type UnreadableKeyRange = { readonly after: Buffer | undefined; readonly before: Buffer | undefined };
 
 /** Returns the key ranges of the blocks that fail their checksums. Rejects on file system errors. */
-export async function gapsIn(path: string): Promise<readonly UnreadableKeyRange[]> {
+export async function unreadableKeyRangesIn(path: string): Promise<readonly UnreadableKeyRange[]> {
   const file = await open(path, 'r');
   try {
     const table = new TableReader(file, (await file.stat()).size);
@@ -103,7 +103,7 @@ async function findGaps(table: TableReader, blocks: readonly BlockHandle[]): Pro
   let lastIntactKey: Buffer | undefined;
   let isInGap = false;
   for (const block of blocks) {
-    const bytes = await table.read(block, headBytes);
+    const bytes = await table.read(block, firstKeyReadBytes);
     const firstKey = bytes === undefined ? undefined : firstKeyOf(bytes)?.userKey;
     if (firstKey === undefined) {
       isInGap = true;
@@ -134,9 +134,9 @@ class TableReader {
     if (footer.length < rocksFooterBytes) return undefined;
     const magic = footer.readBigUInt64LE(rocksFooterBytes - 8);
     const isRocks = magic === rocksMagic;
-    if (!isRocks && magic !== levelMagic) return undefined;
+    if (!isRocks && magic !== levelDbMagic) return undefined;
     if (isRocks && footer[0] !== crc32cType) return undefined;
-    const varints = new VarintReader(footer, isRocks ? 1 : rocksFooterBytes - levelFooterBytes);
+    const varints = new VarintReader(footer, isRocks ? 1 : rocksFooterBytes - levelDbFooterBytes);
     varints.next();
     varints.next();
     const index = await this.read({ offset: varints.next(), bytes: varints.next() });
@@ -149,9 +149,9 @@ class TableReader {
    * checksum.
    */
   async read({ offset, bytes }: BlockHandle, maxBytes?: number): Promise<Buffer | undefined> {
-    if (!(offset + bytes + trailerBytes <= this.sizeBytes)) return undefined;
-    const block = await this.bytesAt(offset, bytes + trailerBytes);
-    if (block.length < bytes + trailerBytes) return undefined;
+    if (!(offset + bytes + blockTrailerBytes <= this.sizeBytes)) return undefined;
+    const block = await this.bytesAt(offset, bytes + blockTrailerBytes);
+    if (block.length < bytes + blockTrailerBytes) return undefined;
     if (maskCrc(crc32c(block.subarray(0, bytes + 1))) !== block.readUInt32LE(bytes + 1)) return undefined;
     const entries = block.subarray(0, bytes);
     return block[bytes] === 0 ? entries : decompress(entries, maxBytes);

@@ -65,9 +65,9 @@ class SizedBatch implements EngineBatch {
   }
 }
 
-export class WaitingEngine implements Engine {
+export class DiskSpaceWaitingEngine implements Engine {
   readonly name: string;
-  readonly deletions?: DeletionSampler;
+  readonly deletionSampler?: DeletionSampler;
   readonly separatedValues?: SeparatedValues;
   /** Whether a write hit a full disk. The engine must be reopened once there is free space. */
   hasHitFullDisk = false;
@@ -89,7 +89,7 @@ export class WaitingEngine implements Engine {
     private readonly lender?: SpaceLender,
   ) {
     this.name = engine.name;
-    if (engine.deletions !== undefined) this.deletions = engine.deletions;
+    if (engine.deletionSampler !== undefined) this.deletionSampler = engine.deletionSampler;
     if (engine.separatedValues !== undefined) this.separatedValues = engine.separatedValues;
   }
 

@@ -10,8 +10,8 @@
 
 import {
   type BucketId,
+  bytesToMapKey,
   type Clock,
-  mapKey,
   messageOf,
   type Pacer,
   RingraftError,
@@ -84,17 +84,17 @@ export abstract class KeyStore {
   private arcResolver: ArcOf = (shardId) => {
     throw new RingraftError('WRONG_SHARD', `the ring range of shard ${shardId} is not known yet`);
   };
-  protected readonly tasks = new BackgroundTasks();
+  protected readonly backgroundTasks = new BackgroundTasks();
   protected readonly shards = new Map<ShardId, ShardState>();
   readonly damagedShards = new DamagedShards();
   readonly buckets: LocalBuckets;
   private readonly values: ValueTable;
-  protected readonly pipeline: WritePipeline;
-  readonly reader: ValueReader;
+  protected readonly writePipeline: WritePipeline;
+  readonly valueReader: ValueReader;
   protected readonly writer: KeyWriter;
   readonly expiryHints: ExpiryHints;
-  protected readonly cleaner: ShardCleaner;
-  readonly replacer: StateReplacer;
+  protected readonly shardCleaner: ShardCleaner;
+  readonly stateReplacer: StateReplacer;
   // What the writer and the replacer keep in step with the keys, for features to read.
   protected readonly changeRing: ChangeRing;
   readonly removals: RemovalTrimmer;
@@ -102,7 +102,7 @@ export abstract class KeyStore {
   protected readonly knownIndexes = new KnownIndexes();
   protected activityCount = 0;
   readonly foregroundActivity = (): number =>
-    this.activityCount + this.reader.statistics.hits + this.reader.statistics.misses;
+    this.activityCount + this.valueReader.statistics.hits + this.valueReader.statistics.misses;
 
   protected constructor(
     protected readonly engine: Engine,
@@ -111,37 +111,52 @@ export abstract class KeyStore {
     const { clock, cacheBytes, files, onFailure, pending = pendingLimits(cacheBytes) } = options;
     const { freeBytes = () => Promise.resolve(Number.POSITIVE_INFINITY), minHintsPerPass = defaultMinHintsPerPass } =
       options;
-    const { tasks, shards, damagedShards, recentVersions, knownIndexes, foregroundActivity } = this;
+    const { backgroundTasks, shards, damagedShards, recentVersions, knownIndexes, foregroundActivity } = this;
     this.changeRing = new ChangeRing(options.changeBytes);
     this.buckets = new LocalBuckets(engine, shards, damagedShards);
     this.values = new ValueTable(cacheBytes, ringHash, options.policyBytes);
-    this.pipeline = new WritePipeline(engine, this.values, clock, pending, onFailure);
-    this.reader = new ValueReader(engine, this.values, (key, error) => this.markKeyDamaged(key, error));
-    const { changeRing, buckets, values, pipeline, reader } = this;
-    const deps = { engine, clock, shards, damagedShards, buckets, pipeline, reader, onFailure };
+    this.writePipeline = new WritePipeline(engine, this.values, clock, pending, onFailure);
+    this.valueReader = new ValueReader(engine, this.values, (key, error) => this.markKeyDamaged(key, error));
+    const { changeRing, buckets: localBuckets, values: valueTable, writePipeline, valueReader } = this;
+    const deps = {
+      engine,
+      clock,
+      shards,
+      damagedShards,
+      buckets: localBuckets,
+      pipeline: writePipeline,
+      reader: valueReader,
+      onFailure,
+    };
     const sync = (): Promise<void> => this.syncApplied();
 
     // The last sync follows every task that writes. Only the compactor outlasts it, to save the count of its deletions.
-    const { deletions } = engine;
-    const isDeleting = (): boolean => this.replacer.isRemoving;
-    if (deletions !== undefined) tasks.add(new Compactor({ engine, deletions, clock, freeBytes, isDeleting }));
-    tasks.add({ stop: sync });
-    this.removals = tasks.add(new RemovalTrimmer(deps));
-    this.expiryHints = tasks.add(new ExpiryHints({ ...deps, minHintsPerPass }));
+    const { deletionSampler } = engine;
+    const isMassDeletionRunning = (): boolean => this.stateReplacer.isRemovingAnyShard;
+    if (deletionSampler !== undefined)
+      backgroundTasks.add(
+        new Compactor({ engine, deletions: deletionSampler, clock, freeBytes, isMassDeletionRunning }),
+      );
+    backgroundTasks.add({ stop: sync });
+    this.removals = backgroundTasks.add(new RemovalTrimmer(deps));
+    this.expiryHints = backgroundTasks.add(new ExpiryHints({ ...deps, minHintsPerPass }));
     const { expiryHints, removals: removalTrimmer } = this;
     const isOpen = (shard: ShardState): boolean => shards.get(shard.shardId) === shard;
-    const onRemoved = (bucketId: BucketId): Promise<void> => buckets.forgetIfEmpty(bucketId);
-    this.cleaner = tasks.add(new ShardCleaner({ ...deps, sync, isOpen, expiryHints, onRemoved }));
-    this.replacer = tasks.add(new StateReplacer({ ...deps, files, indexes: knownIndexes, foregroundActivity }));
+    const onRemoved = (bucketId: BucketId): Promise<void> => localBuckets.forgetIfEmpty(bucketId);
+    this.shardCleaner = backgroundTasks.add(new ShardCleaner({ ...deps, sync, isOpen, expiryHints, onRemoved }));
+    this.stateReplacer = backgroundTasks.add(
+      new StateReplacer({ ...deps, files, indexes: knownIndexes, foregroundActivity }),
+    );
 
     const onDropped = (shard: ShardState, bucketId: BucketId): void => {
-      if (buckets.onDropped(bucketId) || shard.heads.headOf(bucketId)) this.cleaner.removeBucket(shard, bucketId);
+      if (localBuckets.onDropped(bucketId) || shard.bucketHeads.headOf(bucketId))
+        this.shardCleaner.removeBucket(shard, bucketId);
     };
     this.writer = new KeyWriter({
-      pipeline,
-      values,
-      reader,
-      buckets,
+      pipeline: writePipeline,
+      values: valueTable,
+      reader: valueReader,
+      buckets: localBuckets,
       changeRing,
       recentVersions,
       expiryHints,
@@ -159,7 +174,7 @@ export abstract class KeyStore {
       if (!isUnreadable(error)) throw error;
       this.damagedShards.markIndexDamaged(messageOf(error));
     }
-    await this.tasks.start();
+    await this.backgroundTasks.start();
   }
 
   /** Sets how to find the arc of a shard that was never split. No shard can be opened before this call. */
@@ -168,7 +183,7 @@ export abstract class KeyStore {
   }
 
   /** Sets each bucket's share of the cache and its cache eviction policy. */
-  configureBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
+  configureBucketCaches(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
     const shares = buckets.filter(({ cacheShare, isRemoved }) => cacheShare > 0 && !isRemoved);
     this.values.setShares(new Map(shares.map(({ id, cacheShare }) => [id, cacheShare])));
     this.values.setPolicies(new Map(shares.flatMap(({ id, cacheEvict }) => (cacheEvict ? [[id, cacheEvict]] : []))));
@@ -180,19 +195,19 @@ export abstract class KeyStore {
   }
 
   private markKeyDamaged(dataKey: Buffer, error: Error): void {
-    const name = mapKey(dataKey);
+    const name = bytesToMapKey(dataKey);
     for (const shard of [...this.shards.values()])
       if (isOfShard(name, shard)) this.damagedShards.markDamaged(shard.shardId, messageOf(error));
   }
 
   /** Bytes applied and not yet in the engine. */
   get pendingWriteBytes(): number {
-    return this.pipeline.pendingBytes;
+    return this.writePipeline.pendingBytes;
   }
 
   /** Bytes written to the engine since the start, counted like `pendingWriteBytes`. */
   get writtenBytes(): number {
-    return this.pipeline.writtenBytes;
+    return this.writePipeline.writtenBytes;
   }
 
   /** The memory that the value cache uses beyond its nominal size. */
@@ -204,11 +219,11 @@ export abstract class KeyStore {
     return {
       unwrittenEntries: this.values.unwrittenCount,
       cachedBytes: this.values.bytes,
-      cacheHits: this.reader.statistics.hits,
-      cacheMisses: this.reader.statistics.misses,
+      cacheHits: this.valueReader.statistics.hits,
+      cacheMisses: this.valueReader.statistics.misses,
       valueFiles: this.engine.separatedValues?.metrics(),
-      engineBatches: this.pipeline.statistics.batches,
-      engineMutations: this.pipeline.statistics.mutations,
+      engineBatches: this.writePipeline.statistics.batches,
+      engineMutations: this.writePipeline.statistics.mutations,
     };
   }
 
@@ -233,7 +248,7 @@ export abstract class KeyStore {
   async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
     const shard = this.resetShardState(shardId);
     shard.isInTransition = true;
-    const isComplete = !(await this.isInterrupted(shardId)) || (await this.replacer.resume(shard));
+    const isComplete = !(await this.hasUnfinishedReplacement(shardId)) || (await this.stateReplacer.resume(shard));
     this.buckets.onShardOpened(shardId);
     try {
       await this.load(shard, leases);
@@ -255,26 +270,30 @@ export abstract class KeyStore {
 
   protected async load(shard: ShardState, leases?: LeaseTable): Promise<void> {
     if (!(await loadShard(this.engine, shard, this.knownIndexes, leases))) return;
-    this.pipeline.setWrittenPosition(shard.position);
-    for (const id of this.buckets.onShardLoaded(shard)) this.cleaner.removeBucket(shard, id);
+    this.writePipeline.setWrittenPosition(shard.position);
+    for (const id of this.buckets.onShardLoaded(shard)) this.shardCleaner.removeBucket(shard, id);
   }
 
   /** Reads a key from memory (see `ValueReader.getCached`). Returns undefined if the engine must be read (`getMany`). */
   getCached(bucketId: BucketId, key: Buffer, nowMs: number, maxBytes?: number): CachedRead {
-    return this.reader.getCached({ bucketId, key }, nowMs, maxBytes);
+    return this.valueReader.getCached({ bucketId, key }, nowMs, maxBytes);
   }
 
-  readonly getMany: ValueReader['getMany'] = (...args) => this.reader.getMany(...args);
+  readonly getMany: ValueReader['getMany'] = (...args) => this.valueReader.getMany(...args);
 
   /** Reads one page of a bucket's keys, in key order. */
   scan(bucketId: BucketId, query: ScanQuery, callback: ScanCallback): void {
     this.activityCount++;
-    scan(this.scanDeps, this.pipeline.addedKeys, bucketId, query, callback);
+    scan(this.scanDeps, this.writePipeline.addedKeys, bucketId, query, callback);
   }
 
   protected get scanDeps(): ScanDeps {
-    const { engine, reader } = this;
-    return { engine, reader, onDamagedIndex: (error) => this.damagedShards.markIndexDamaged(messageOf(error)) };
+    const { engine, valueReader } = this;
+    return {
+      engine,
+      reader: valueReader,
+      onDamagedIndex: (error) => this.damagedShards.markIndexDamaged(messageOf(error)),
+    };
   }
 
   /** The approximate size on disk of a bucket's data on an arc. Undefined if the engine cannot estimate it. */
@@ -284,26 +303,26 @@ export abstract class KeyStore {
 
   /** Makes everything applied durable, and reports each shard's durable position. */
   syncMarker(done: SyncCallback): void {
-    this.pipeline.sync('applied', done);
+    this.writePipeline.sync('applied', done);
   }
 
   /** Like `syncMarker`, but covers only what was already written to the engine, not the pending changes. */
   syncWritten(done: SyncCallback): void {
-    this.pipeline.sync('written', done);
+    this.writePipeline.sync('written', done);
   }
 
   /** Resolves once the engine has everything that the shard has applied so far, and no write is in flight. */
   protected untilWritten(shard: ShardState): Promise<void> {
-    return new Promise((resolve) => this.pipeline.whenWritten(shard, resolve));
+    return new Promise((resolve) => this.writePipeline.whenWritten(shard, resolve));
   }
 
   /** Removes everything of a shard, durably, and opens it as a new one. Nothing may apply to it any more. Safe to repeat after a crash. */
   async clearShard(shardId: ShardId): Promise<void> {
     const oldShard = this.shards.get(shardId);
-    if (oldShard !== undefined) await this.replacer.quiesce(oldShard);
+    if (oldShard !== undefined) await this.stateReplacer.quiesce(oldShard);
     // Clears only the shard's current hash range. After a split, the child may already be starting in the rest of
     // the former range.
-    await this.replacer.clear({ shardId, arc: oldShard?.storedArc ?? this.arcResolver(shardId) });
+    await this.stateReplacer.clear({ shardId, arc: oldShard?.storedArc ?? this.arcResolver(shardId) });
     const freshShard = this.resetShardState(shardId);
     this.damagedShards.clearDamage(shardId);
     this.onShardOpened(freshShard);
@@ -314,24 +333,25 @@ export abstract class KeyStore {
     return (await readAllOrThrow(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
   }
 
-  readonly isInterrupted: StateReplacer['isInterrupted'] = (shardId) => this.replacer.isInterrupted(shardId);
+  readonly hasUnfinishedReplacement: StateReplacer['hasUnfinishedReplacement'] = (shardId) =>
+    this.stateReplacer.hasUnfinishedReplacement(shardId);
 
   /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */
   async removeShard(shardId: ShardId, pacer?: Pacer): Promise<void> {
-    await this.replacer.markRemoval(shardId, pacer);
+    await this.stateReplacer.markRemoval(shardId, pacer);
     await this.clearShard(shardId);
     this.shards.delete(shardId);
-    this.pipeline.forgetShard(shardId);
+    this.writePipeline.forgetShard(shardId);
   }
 
   /** Stops background work, and makes everything applied durable. The engine stays open. */
   close(): Promise<void> {
-    return this.tasks.stop();
+    return this.backgroundTasks.stop();
   }
 
   protected syncApplied(): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.pipeline.sync('applied', (error) => (error === undefined ? resolve() : reject(error)));
+      this.writePipeline.sync('applied', (error) => (error === undefined ? resolve() : reject(error)));
     });
   }
 }

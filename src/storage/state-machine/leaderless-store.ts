@@ -19,7 +19,7 @@ export class LeaderlessStore extends KeyStore {
 
   /** The write interface of an open shard. */
   directShard(shardId: ShardId): DirectShard {
-    return new DirectShard(this.requireShard(shardId), this.writer, this.pipeline);
+    return new DirectShard(this.requireShard(shardId), this.writer, this.writePipeline);
   }
 
   /** See `readShardRange`. A read from the start of the shard includes everything applied so far. */

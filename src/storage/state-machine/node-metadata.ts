@@ -40,7 +40,7 @@ export class NodeMetadata {
   ) {}
 
   /** How far the node's first start has progressed, in this or an earlier incarnation. */
-  async firstStart(): Promise<FirstStartStage> {
+  async firstStartStage(): Promise<FirstStartStage> {
     const marker = await this.read(SystemKind.Started);
     if (marker === undefined) return 'none';
     return marker[0] === startedMarker ? 'done' : 'begun';
@@ -50,7 +50,7 @@ export class NodeMetadata {
    * `begun` means that the node is bootstrapping its cluster, and its log may hold some of its initial replicas. `done`
    * means that all of them are in its log, so a replica that is missing from now on was removed.
    */
-  saveFirstStart(stage: Exclude<FirstStartStage, 'none'>): Promise<void> {
+  saveFirstStartStage(stage: Exclude<FirstStartStage, 'none'>): Promise<void> {
     const marker = Buffer.from([stage === 'done' ? startedMarker : bootstrapMarker]);
     return this.write(SystemKind.Started, marker);
   }
@@ -70,7 +70,7 @@ export class NodeMetadata {
    * follows the wall clock in seconds if that is higher, so that a node whose directory was wiped does not restart at
    * 1. A directory without an id gets `directoryId`, which is 16 hex digits.
    */
-  async nextIncarnation(directoryId?: string): Promise<number> {
+  async allocateIncarnation(directoryId?: string): Promise<number> {
     const lastRecord = await this.lastIncarnation();
     const seconds = Math.floor(this.clock.wallMs() / 1000) - incarnationEpochSeconds;
     const incarnation = Math.max(lastRecord.incarnation + 1, Math.min(seconds, 0xf000_0000));

@@ -4,7 +4,7 @@
  * Invariant: what `apply` reports is visible to every read that starts afterwards.
  */
 
-import { type BucketId, type IdRanges, mapKey, type ShardId } from '../../base/index.js';
+import { type BucketId, bytesToMapKey, type IdRanges, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { type CommandBatch, type FailoverLog, type KeyName, okCode } from '../../protocol/wire/index.js';
 import type { Configuration, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
@@ -23,7 +23,7 @@ import { IndexReconciler } from './maintenance/index-reconciler.js';
 import { QuotaTallies } from './maintenance/quota-tallies.js';
 import { VersionReader } from './ordered/version-reader.js';
 import { type Arc, isOnArc } from './records/keys.js';
-import { recordsSuccess, requestKeysOf, type WriteIdentity } from './sessions/request-records.js';
+import { isSuccessRecordFor, requestKeysOf, type WriteIdentity } from './sessions/request-records.js';
 import type { ShardPosition, ShardState } from './shards/shard-state.js';
 import type { TransactionTable } from './shards/transaction-table.js';
 import { openSnapshot, type SnapshotSource } from './snapshots/snapshot-source.js';
@@ -37,10 +37,11 @@ import { BucketViews } from './views/bucket-views.js';
 
 export type StateMachineOptions = KeyStoreOptions & {
   /** The memory for the eviction orders of buckets. Defaults to the size of the cache. */
-  readonly orderBytes?: number;
+  readonly evictionOrderBytes?: number;
 };
 
-export type ShardQuery = Omit<FindQuery, 'isChanged' | 'isNewer'> & Partial<Pick<EntryQuery, 'entries'>>;
+export type ShardIndexQuery = Omit<FindQuery, 'hasAppliedSinceStart' | 'isWrittenSinceStart'> &
+  Partial<Pick<EntryQuery, 'entries'>>;
 
 export class StateMachine extends KeyStore {
   private readonly applier: Applier;
@@ -50,16 +51,26 @@ export class StateMachine extends KeyStore {
   readonly digests: Digests;
   /** The checkpoints for backups. */
   readonly checkpoints: Checkpoints;
-  readonly views: BucketViews;
+  readonly bucketViews: BucketViews;
   readonly indexes: IndexReconciler;
-  readonly tallies: QuotaTallies;
+  readonly quotaTallies: QuotaTallies;
   /** Reads of ordered buckets. */
   readonly versionReader: VersionReader;
 
   private constructor(engine: Engine, options: StateMachineOptions) {
     super(engine, options);
-    const { clock, onFailure, orderBytes: orderMemoryBytes = options.cacheBytes } = options;
-    const { tasks, shards, damagedShards, buckets, pipeline, reader, writer, removals, foregroundActivity } = this;
+    const { clock, onFailure, evictionOrderBytes = options.cacheBytes } = options;
+    const {
+      backgroundTasks,
+      shards,
+      damagedShards,
+      buckets,
+      writePipeline,
+      valueReader,
+      writer,
+      removals,
+      foregroundActivity,
+    } = this;
     const sync = (): Promise<void> => this.syncApplied();
     const shardOf = (shardId: ShardId): ShardState => this.requireShard(shardId);
     const deps = {
@@ -68,34 +79,36 @@ export class StateMachine extends KeyStore {
       shards,
       damagedShards,
       buckets,
-      pipeline,
-      reader,
+      pipeline: writePipeline,
+      reader: valueReader,
       foregroundActivity,
       sync,
       onFailure,
     };
 
-    this.versionReader = tasks.add(new VersionReader({ ...deps, recentVersions: this.recentVersions, shardOf }));
-    this.views = tasks.add(new BucketViews(this.scanDeps, pipeline, shardOf));
-    this.checkpoints = tasks.add(new Checkpoints({ ...deps, changes: this.changeRing }));
-    this.digests = tasks.add(new Digests(deps));
-    this.tallies = tasks.add(new QuotaTallies({ ...deps, orderMemoryBytes }));
-    this.indexes = tasks.add(new IndexReconciler({ ...deps, knownIndexes: this.knownIndexes }));
+    this.versionReader = backgroundTasks.add(
+      new VersionReader({ ...deps, recentVersions: this.recentVersions, shardOf }),
+    );
+    this.bucketViews = backgroundTasks.add(new BucketViews(this.scanDeps, writePipeline, shardOf));
+    this.checkpoints = backgroundTasks.add(new Checkpoints({ ...deps, changeRing: this.changeRing }));
+    this.digests = backgroundTasks.add(new Digests(deps));
+    this.quotaTallies = backgroundTasks.add(new QuotaTallies({ ...deps, evictionOrderBytes }));
+    this.indexes = backgroundTasks.add(new IndexReconciler({ ...deps, knownIndexes: this.knownIndexes }));
 
     const onSlotEnded = (shard: ShardState): void => {
-      this.cleaner.expireDedupRecords(shard);
-      removals.trim(shard);
+      this.shardCleaner.scheduleDedupCleanup(shard);
+      removals.scheduleTrim(shard);
     };
     const onDigest = (shard: ShardState): void => this.digests.startDigest(shard);
     const onBarrier: Checkpoints['takeCheckpoint'] = (shard, barrier) =>
       this.checkpoints.takeCheckpoint(shard, barrier);
-    const transactions = new TransactionParticipant(writer, pipeline);
-    const applier = new Applier(pipeline, reader, writer, onSlotEnded, onDigest, onBarrier, transactions);
+    const transactions = new TransactionParticipant(writer, writePipeline);
+    const applier = new Applier(writePipeline, valueReader, writer, onSlotEnded, onDigest, onBarrier, transactions);
     const open: SplitterDeps['open'] = (id, leases) => this.openShard(id, leases).then(() => shardOf(id));
     this.applier = applier;
-    this.splitter = tasks.add(new Splitter({ ...deps, applier, removals, open }));
-    this.oldValueBudget = tasks.add(new OldValueBudget(shards, reader, pipeline));
-    this.entryQueue = new EntryQueue(engine, reader, applier, damagedShards, this.splitter, this.oldValueBudget);
+    this.splitter = backgroundTasks.add(new Splitter({ ...deps, applier, removals, open }));
+    this.oldValueBudget = backgroundTasks.add(new OldValueBudget(shards, valueReader, writePipeline));
+    this.entryQueue = new EntryQueue(engine, valueReader, applier, damagedShards, this.splitter, this.oldValueBudget);
   }
 
   /** The engine must be open already, and the caller remains responsible for closing it. */
@@ -109,7 +122,7 @@ export class StateMachine extends KeyStore {
     this.indexes.onShardOpened(shard);
   }
 
-  isOpen(shardId: ShardId): boolean {
+  isShardOpen(shardId: ShardId): boolean {
     return this.shards.has(shardId);
   }
 
@@ -156,7 +169,7 @@ export class StateMachine extends KeyStore {
   createShard(shardId: ShardId, configuration: Configuration): void {
     const shard = this.requireShard(shardId);
     shard.configuration = configuration;
-    this.pipeline.setWrittenPosition(shard.position);
+    this.writePipeline.setWrittenPosition(shard.position);
   }
 
   /**
@@ -166,7 +179,7 @@ export class StateMachine extends KeyStore {
    */
   apply(shardId: ShardId, entries: readonly RaftEntry[], done: (applied: readonly AppliedEntry[]) => void): void {
     this.activityCount += entries.length;
-    this.replacer.abortPreload(shardId);
+    this.stateReplacer.abortPreload(shardId);
     this.entryQueue.apply(this.requireShard(shardId), entries, done);
   }
 
@@ -177,14 +190,14 @@ export class StateMachine extends KeyStore {
   }
 
   /** Whether an entry needs a value that cannot be read. If so, the shard applies nothing more. */
-  isStuck(shardId: ShardId): boolean {
-    return this.shards.get(shardId)?.isStuck === true;
+  isApplyHalted(shardId: ShardId): boolean {
+    return this.shards.get(shardId)?.isApplyHalted === true;
   }
 
   /** The number of key fences in all open shards. */
   get keyFences(): number {
     let count = 0;
-    for (const { fences } of this.shards.values()) count += fences.size;
+    for (const { keyFences } of this.shards.values()) count += keyFences.size;
     return count;
   }
 
@@ -198,30 +211,32 @@ export class StateMachine extends KeyStore {
   }
 
   isFenced(shardId: ShardId, name: KeyName, writerId: number, callSequence: number): boolean {
-    return this.shards.get(shardId)?.fences.refuses(name, writerId, callSequence) === true;
+    return this.shards.get(shardId)?.keyFences.refuses(name, writerId, callSequence) === true;
   }
 
-  /** See `KeyFences.awaitsDrop`. */
-  awaitsDrop(shardId: ShardId, writerId: number, removedBuckets: Pick<Set<BucketId>, 'has'>): boolean {
-    return this.shards.get(shardId)?.fences.awaitsDrop(writerId, removedBuckets) === true;
+  /** See `KeyFences.isFencedInUndroppedBucket`. */
+  isFencedInUndroppedBucket(shardId: ShardId, writerId: number, removedBuckets: Pick<Set<BucketId>, 'has'>): boolean {
+    return this.shards.get(shardId)?.keyFences.isFencedInUndroppedBucket(writerId, removedBuckets) === true;
   }
 
   /** Whether memory shows that the write has succeeded. `clientId` owns its sequence. */
-  hasSucceeded(shardId: ShardId, write: WriteIdentity, clientId: string): boolean {
+  isKnownToHaveSucceeded(shardId: ShardId, write: WriteIdentity, clientId: string): boolean {
     const shard = this.shards.get(shardId);
     if (shard === undefined) return false;
     if (shard.sessions.find(clientId)?.recall(write.sequence)?.code === okCode) return true;
-    return requestKeysOf(shard.slot, write).some((key) => recordsSuccess(shard.readPending(mapKey(key)), write));
+    return requestKeysOf(shard.sessionSlot, write).some((key) =>
+      isSuccessRecordFor(shard.readPending(bytesToMapKey(key)), write),
+    );
   }
 
   /** Looks a request id up in the engine. If the engine fails, the write may have succeeded. */
-  lookUpRequest(shardId: ShardId, write: WriteIdentity, done: (mayHaveSucceeded: boolean) => void): void {
+  lookUpRequestOutcome(shardId: ShardId, write: WriteIdentity, done: (mayHaveSucceeded: boolean) => void): void {
     const shard = this.shards.get(shardId);
-    const keys = shard === undefined ? [] : requestKeysOf(shard.slot, write);
+    const keys = shard === undefined ? [] : requestKeysOf(shard.sessionSlot, write);
     if (keys.length === 0) done(false);
     else
       this.engine.getMany(keys, (error, records) =>
-        done(error !== undefined || records.some((record) => recordsSuccess(record, write))),
+        done(error !== undefined || records.some((record) => isSuccessRecordFor(record, write))),
       );
   }
 
@@ -231,19 +246,19 @@ export class StateMachine extends KeyStore {
   }
 
   /** Reads one page of a secondary index for these shards, which must have built it. */
-  find(shardIds: readonly ShardId[], query: ShardQuery, callback: ScanCallback): void {
+  find(shardIds: readonly ShardId[], query: ShardIndexQuery, callback: ScanCallback): void {
     const shards = shardIds.map((id) => this.requireShard(id));
     this.activityCount++;
     const startRevisions = shards.map(({ revision }) => revision);
-    const isChanged = (): boolean => shards.some(({ revision }, i) => revision !== startRevisions[i]);
-    const isNewer = (key: Buffer, revision: number): boolean => {
+    const hasAppliedSinceStart = (): boolean => shards.some(({ revision }, i) => revision !== startRevisions[i]);
+    const isWrittenSinceStart = (key: Buffer, revision: number): boolean => {
       const ringPosition = ringHash(key);
       return revision > (startRevisions[shards.findIndex(({ arc }) => isOnArc(ringPosition, arc))] ?? 0);
     };
     const changes = shards.flatMap((shard) => [...shard.unwrittenIndexChanges()]);
     const { entries = [] } = query;
     if (entries.length > 0) findEntries(this.scanDeps, changes, { ...query, entries }, callback);
-    else find(this.scanDeps, changes, { ...query, isChanged, isNewer }, callback);
+    else find(this.scanDeps, changes, { ...query, hasAppliedSinceStart, isWrittenSinceStart }, callback);
   }
 
   /** Sets whether the change ring keeps values, which is worthwhile only while there are watchers. */
@@ -300,9 +315,9 @@ export class StateMachine extends KeyStore {
   /** Opens a snapshot at the current applied position or later. It pins engine data until the caller closes it. */
   createSnapshot(shardId: ShardId): Promise<SnapshotSource> {
     const shard = this.requireShard(shardId);
-    const { engine, pipeline, buckets, damagedShards } = this;
-    const deferredSnapshot = shard.removals.inheritPromise?.then(() => this.createSnapshot(shardId));
-    return deferredSnapshot ?? openSnapshot({ engine, pipeline, buckets, damagedShards }, shard);
+    const { engine, writePipeline, buckets, damagedShards } = this;
+    const deferredSnapshot = shard.removals.copyFromParentPromise?.then(() => this.createSnapshot(shardId));
+    return deferredSnapshot ?? openSnapshot({ engine, pipeline: writePipeline, buckets, damagedShards }, shard);
   }
 
   /**
@@ -311,7 +326,7 @@ export class StateMachine extends KeyStore {
    * is damaged, it rejects with CORRUPT and leaves the state untouched.
    */
   async installSnapshot(shardId: ShardId, snapshot: ReceivedSnapshot, expected: SnapshotMetadata): Promise<void> {
-    await this.replacer.install(this.requireShard(shardId), snapshot, expected);
+    await this.stateReplacer.install(this.requireShard(shardId), snapshot, expected);
     this.damagedShards.clearDamage(shardId);
     const freshShard = this.resetShardState(shardId);
     freshShard.isInTransition = true;

@@ -9,13 +9,13 @@
 import type { EngineBatch } from '../engine/index.js';
 import type { DiskFile } from '../wal/index.js';
 import type { ValueChunk } from './chunk.js';
-import type { FileTable, ValueFileInfo } from './file-table.js';
+import type { ValueFileInfo, ValueFileTable } from './file-table.js';
 import {
   chunkHeaderBytes,
+  directoryEntryHeaderBytes,
   encodeChunkHeader,
   encodeFileRecord,
   encodePointer,
-  entryHeaderBytes,
   fileRecordKey,
   type ValueSample,
 } from './format.js';
@@ -32,16 +32,17 @@ type ActiveFile = {
   readonly maxBytes: number;
   readonly samples: ValueSample[];
   /** The file is divided into `samplesPerFile` equal ranges. This is the number of ranges that have been sampled. */
-  sampledRanges: number;
+  sampledRangeCount: number;
 };
 
 /**
  * Picks a pseudo-random offset in the next range, so that periodic writes cannot bias the samples. The first value is
  * always sampled.
  */
-function nextSampleOffset({ file, maxBytes, sampledRanges }: ActiveFile): number {
-  const jitter = sampledRanges === 0 ? 0 : (Math.imul(sampledRanges + 97 * file.number, 0x9e3779b1) >>> 0) / 2 ** 32;
-  return ((sampledRanges + jitter) * maxBytes) / samplesPerFile;
+function nextSampleOffset({ file, maxBytes, sampledRangeCount }: ActiveFile): number {
+  const jitter =
+    sampledRangeCount === 0 ? 0 : (Math.imul(sampledRangeCount + 97 * file.number, 0x9e3779b1) >>> 0) / 2 ** 32;
+  return ((sampledRangeCount + jitter) * maxBytes) / samplesPerFile;
 }
 
 export class ValueFileAppender {
@@ -49,7 +50,7 @@ export class ValueFileAppender {
   private fileBeingCreated: ValueFileInfo | undefined;
 
   constructor(
-    private readonly fileTable: FileTable,
+    private readonly fileTable: ValueFileTable,
     private readonly openFiles: OpenFiles,
     private readonly limits: ValueLimits,
   ) {}
@@ -79,9 +80,9 @@ export class ValueFileAppender {
     let sampledBytes = file.bytes + chunkHeaderBytes;
     for (const { key, bytes, isCompressed, checksum, isReplaced } of chunk.values) {
       if (!isReplaced) batch.put(key, encodePointer({ isCompressed, file: file.number, offset, bytes, checksum }));
-      sampledBytes += entryHeaderBytes + key.length + bytes;
+      sampledBytes += directoryEntryHeaderBytes + key.length + bytes;
       let weight = 0;
-      for (; nextSampleOffset(activeFile) < sampledBytes; activeFile.sampledRanges++) weight++;
+      for (; nextSampleOffset(activeFile) < sampledBytes; activeFile.sampledRangeCount++) weight++;
       if (weight > 0) samples.push({ key: unpooledCopy(key), offset, weight });
       offset += bytes;
     }
@@ -105,7 +106,7 @@ export class ValueFileAppender {
     const handle = await this.openFiles.create(file.number).finally(() => {
       this.fileBeingCreated = undefined;
     });
-    this.activeFile = { file, handle, maxBytes, samples: [], sampledRanges: 0 };
+    this.activeFile = { file, handle, maxBytes, samples: [], sampledRangeCount: 0 };
     return this.activeFile;
   }
 

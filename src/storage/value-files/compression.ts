@@ -45,7 +45,7 @@ export async function loadCompression(): Promise<Compression> {
 const probedRanges = 4;
 const probeBytes = 32;
 /** The 128 probed bytes have about 100 distinct values in random data, and fewer than 60 in text. */
-const minDistinctIfRandom = 80;
+const minDistinctBytesIfRandom = 80;
 const seenBytes = new Uint8Array(256);
 
 /**
@@ -64,5 +64,5 @@ export function looksIncompressible(value: Buffer): boolean {
       seenBytes[byte] = 1;
     }
   }
-  return distinctCount >= minDistinctIfRandom;
+  return distinctCount >= minDistinctBytesIfRandom;
 }

@@ -25,7 +25,7 @@ export type ValueFileInfo = {
 /** A lookup or an iterator. */
 export type ValueFileReader = { readonly maxFileNumber: number };
 
-export class FileTable {
+export class ValueFileTable {
   readonly files = new Map<number, ValueFileInfo>();
   /** The total size of `files`. */
   bytes = 0;
@@ -101,7 +101,7 @@ export class FileTable {
    * Removes a file once its readers have finished. The tree must have no pointer into it, and that state must be
    * durable.
    */
-  release(file: ValueFileInfo): void {
+  removeWhenUnread(file: ValueFileInfo): void {
     this.files.delete(file.number);
     this.bytes -= file.bytes;
     const readers = this.readersOf(file);

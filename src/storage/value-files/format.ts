@@ -56,11 +56,11 @@ export type ValueLocation = { readonly key: Buffer; readonly offset: number; rea
 
 const chunkMagic = 0x56414c53;
 export const chunkHeaderBytes = 16;
-export const entryHeaderBytes = 8;
+export const directoryEntryHeaderBytes = 8;
 
 /** Encodes the header and the directory, which precede the values of a chunk. */
 export function encodeChunkHeader(values: readonly Pick<ValueLocation, 'key' | 'bytes'>[]): Buffer {
-  const directoryBytes = values.reduce((sum, { key }) => sum + entryHeaderBytes + key.length, 0);
+  const directoryBytes = values.reduce((sum, { key }) => sum + directoryEntryHeaderBytes + key.length, 0);
   const header = Buffer.allocUnsafe(chunkHeaderBytes + directoryBytes);
   let cursor = chunkHeaderBytes;
   let valueBytes = 0;
@@ -92,8 +92,8 @@ export function decodeChunkHeader(header: Buffer, chunkOffset: number): readonly
   let offset = chunkOffset + header.length;
   for (let cursor = chunkHeaderBytes; cursor < header.length; ) {
     const bytes = header.readUInt32BE(cursor);
-    const end = cursor + entryHeaderBytes + header.readUInt32BE(cursor + 4);
-    values.push({ key: header.subarray(cursor + entryHeaderBytes, end), offset, bytes });
+    const end = cursor + directoryEntryHeaderBytes + header.readUInt32BE(cursor + 4);
+    values.push({ key: header.subarray(cursor + directoryEntryHeaderBytes, end), offset, bytes });
     offset += bytes;
     cursor = end;
   }
@@ -109,15 +109,15 @@ export type ValueSample = { readonly key: Buffer; readonly offset: number; reado
 /** The tree's record of a value file. No pointer refers to an offset beyond `bytes`. */
 export type FileRecord = { readonly bytes: number; readonly samples: readonly ValueSample[] };
 
-const recordTag = 0x76;
+const fileRecordTag = 0x76;
 const recordVersion = 1;
 const recordHeaderBytes = 5;
 const sampleHeaderBytes = 12;
 
-export const fileRecordRange = { gte: Buffer.of(recordTag), lt: Buffer.of(recordTag + 1) };
+export const fileRecordRange = { gte: Buffer.of(fileRecordTag), lt: Buffer.of(fileRecordTag + 1) };
 
 export function fileRecordKey(file: number): Buffer {
-  const key = Buffer.alloc(5, recordTag);
+  const key = Buffer.alloc(5, fileRecordTag);
   key.writeUInt32BE(file, 1);
   return key;
 }

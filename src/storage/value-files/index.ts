@@ -1,3 +1,3 @@
 export { type Compression, decompressOnly, loadCompression } from './compression.js';
 export { defaultValueLimits, type ValueFileDeps, type ValueLimits } from './options.js';
-export { SeparatingEngine } from './separating-engine.js';
+export { ValueSeparatingEngine } from './separating-engine.js';

@@ -10,7 +10,7 @@
 import { append, isFileNotFound, RingraftError } from '../../base/index.js';
 import type { ValueFileAppender } from './appender.js';
 import { type BlockPool, ValueChunk } from './chunk.js';
-import type { FileTable, ValueFileInfo } from './file-table.js';
+import type { ValueFileInfo, ValueFileTable } from './file-table.js';
 import {
   decodeChunkHeader,
   decodePointer,
@@ -25,13 +25,13 @@ import { livePointers, readTreePages, writeDurably } from './tree-reads.js';
 import type { TreeWriteQueue } from './tree-write-queue.js';
 
 /** Enough for the header and directory of most chunks. */
-const firstReadBytes = 16 * 1024;
+const chunkHeaderReadBytes = 16 * 1024;
 const maxValuesPerSlice = 512;
 /** The fixed size of a directory entry plus a pointer, rounded up. */
 const entryOverheadBytes = 32;
 
 export type MoverDeps = ValueFileDeps & {
-  readonly fileTable: FileTable;
+  readonly fileTable: ValueFileTable;
   readonly files: OpenFiles;
   readonly pool: BlockPool;
   readonly writeQueue: TreeWriteQueue;
@@ -58,10 +58,10 @@ export class ValueMover {
    * Moves the live values out of a file, and removes it. On failure the file stays, and some of its values may have
    * moved.
    */
-  async collectFile(file: ValueFileInfo, pause: Pause): Promise<void> {
+  async garbageCollectFile(file: ValueFileInfo, pause: Pause): Promise<void> {
     try {
       await this.moveAll(file, pause);
-      await this.withSpace(0, () => this.remove(file), file.bytes);
+      await this.withBorrowedSpaceIfLow(0, () => this.remove(file), file.bytes);
     } finally {
       this.progress = noProgress;
     }
@@ -95,12 +95,12 @@ export class ValueMover {
     batch.delete(fileRecordKey(file.number));
     // The sync makes all earlier batches durable, including those that replaced or deleted the values found dead.
     await writeQueue.enqueueAsync(() => writeDurably(batch));
-    fileTable.release(file);
+    fileTable.removeWhenUnread(file);
     this.progress = noProgress;
     await fileTable.untilRemoved();
   }
 
-  private withSpace(bytes: number, write: () => Promise<void>, freedBytes = 0): Promise<void> {
+  private withBorrowedSpaceIfLow(bytes: number, write: () => Promise<void>, freedBytes = 0): Promise<void> {
     const { lender, isLowOnSpace } = this.deps;
     return lender !== undefined && isLowOnSpace() ? lender.lend(bytes, write, freedBytes) : write();
   }
@@ -125,7 +125,7 @@ export class ValueMover {
       const values = await this.chunkAt(file, offset);
       const lastValue = values?.at(-1);
       if (values === undefined || lastValue === undefined) {
-        yield await this.searchTree(file, offset, pause);
+        yield await this.scanTreeForPointers(file, offset, pause);
         return;
       }
       yield values;
@@ -140,7 +140,7 @@ export class ValueMover {
   ): Promise<readonly ValueLocation[] | undefined> {
     const { files } = this.deps;
     const leadingBytes = await files
-      .read(fileNumber, offset, Math.min(firstReadBytes, bytes - offset))
+      .read(fileNumber, offset, Math.min(chunkHeaderReadBytes, bytes - offset))
       .catch(() => undefined);
     const headerBytes = leadingBytes && headerBytesOf(leadingBytes);
     if (leadingBytes === undefined || headerBytes === undefined || offset + headerBytes > bytes) return undefined;
@@ -152,7 +152,7 @@ export class ValueMover {
   }
 
   /** The slow fallback: scans the whole tree for pointers into the file at or after `minOffset`. */
-  private async searchTree(
+  private async scanTreeForPointers(
     { number: fileNumber }: ValueFileInfo,
     minOffset: number,
     pause: Pause,
@@ -187,7 +187,7 @@ export class ValueMover {
     );
     if (!hasSpaceFor(neededBytes))
       throw new RingraftError('DISK_FULL', 'there is not enough disk space to copy its live values');
-    await this.withSpace(neededBytes, () => this.copyValues(file, liveValues, bytes, firstValue.offset));
+    await this.withBorrowedSpaceIfLow(neededBytes, () => this.copyValues(file, liveValues, bytes, firstValue.offset));
   }
 
   /** `bytes` is the content of the file from `offset` on. */

@@ -20,9 +20,9 @@ type ValueRules = {
 
 export type ValueLimits = {
   /** Smaller values stay in the tree while it is small. */
-  readonly minValueBytes: number;
-  /** Replaces `minValueBytes` while the tree's compacted files have at least `largeTreeBytes` (`SeparationThreshold`). */
-  readonly minSmallValueBytes: number;
+  readonly minSeparatedBytes: number;
+  /** Replaces `minSeparatedBytes` while the tree's compacted files have at least `largeTreeBytes` (`SeparationThreshold`). */
+  readonly largeTreeMinSeparatedBytes: number;
   readonly largeTreeBytes: number;
   /**
    * Smaller compressible values stay in the tree. The tree compresses blocks of this size, and several values compress
@@ -36,7 +36,7 @@ export type ValueLimits = {
    * The total file size that is allowed however little of it is live. Below this size, garbage collection would cost
    * more than storing the values in the tree.
    */
-  readonly slackBytes: number;
+  readonly minTotalBytesForGc: number;
   /** How many bytes of a file are read and moved at a time. */
   readonly sliceBytes: number;
   /** The minimum pause between two surveys of live data while little is written. */
@@ -46,13 +46,13 @@ export type ValueLimits = {
 const mebibyte = 1024 * 1024;
 
 export const defaultValueLimits: ValueLimits = {
-  minValueBytes: 512,
-  minSmallValueBytes: 128,
+  minSeparatedBytes: 512,
+  largeTreeMinSeparatedBytes: 128,
   largeTreeBytes: 40 * mebibyte,
   minCompressibleBytes: 4096,
   minFileBytes: 4 * mebibyte,
   maxFileBytes: 64 * mebibyte,
-  slackBytes: 64 * mebibyte,
+  minTotalBytesForGc: 64 * mebibyte,
   sliceBytes: 2 * mebibyte,
   minSurveyPauseMs: 2000,
 };

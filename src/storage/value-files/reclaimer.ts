@@ -7,7 +7,7 @@
  * 2. No work is done and no timer runs while nothing changes.
  */
 import { BackgroundPacer, isDiskFullError, messageOf, type Timer } from '../../base/index.js';
-import { type FileTable, keyPrefixOf, type ValueFileInfo } from './file-table.js';
+import { keyPrefixOf, type ValueFileInfo, type ValueFileTable } from './file-table.js';
 import { decodeFileRecord, fileRecordKey, type ValueSample, valueFileName } from './format.js';
 import type { MoverDeps, ValueMover } from './mover.js';
 import { getManyFromTree, livePointers } from './tree-reads.js';
@@ -16,19 +16,19 @@ import { getManyFromTree, livePointers } from './tree-reads.js';
  * The space amplification (file bytes per live byte) at which collection starts. It is below the promised 1.5, because
  * collection takes time and estimates are inexact.
  */
-const maxSpaceRatio = 1.4;
+const gcStartSpaceRatio = 1.4;
 /**
  * The space amplification at which collection starts while the disk is nearly full. It is expensive: freeing one byte
  * writes up to ten.
  */
-const tightSpaceRatio = 1.1;
+const lowDiskGcSpaceRatio = 1.1;
 /**
  * The space amplification at which collection starts while writes are refused for lack of space. Only collection gets
  * the node going again, so nearly any garbage is worth the work.
  */
-const fullSpaceRatio = 1.02;
+const fullDiskGcSpaceRatio = 1.02;
 /** Above this ratio, collection runs without pauses, and writers of large values wait for it. */
-const urgentSpaceRatio = 1.43;
+const throttleSpaceRatio = 1.43;
 /** A survey is due once this share of the total file size has been written since the last one. */
 const maxUnsurveyedShare = 0.1;
 /**
@@ -52,10 +52,10 @@ const backoffAfterFailureMs = 60_000;
 const backoffWithoutSpaceMs = 1000;
 
 /** A writer that waits until `uncollectedBytes` is at most `maxBytes`. */
-type PacedWriter = { readonly maxBytes: number; readonly resume: () => void };
+type ThrottledWriter = { readonly maxBytes: number; readonly resume: () => void };
 
-export class Reclaimer {
-  private readonly fileTable: FileTable;
+export class ValueFileReclaimer {
+  private readonly fileTable: ValueFileTable;
   private state: 'new' | 'started' | 'stopped' = 'new';
   private timer: Timer | undefined;
   private runPromise: Promise<void> | undefined;
@@ -70,10 +70,10 @@ export class Reclaimer {
   private surveyEndedMs = Number.NEGATIVE_INFINITY;
   private surveyDurationMs = 0;
   /** `appendedBytes` at the last survey. */
-  private surveyedBytes = 0;
+  private appendedBytesAtSurvey = 0;
   /** Whether values were appended between the last two surveys. */
   private wasAppending = false;
-  private readonly pacedWriters: PacedWriter[] = [];
+  private readonly throttledWriters: ThrottledWriter[] = [];
 
   constructor(
     private readonly deps: MoverDeps,
@@ -95,7 +95,7 @@ export class Reclaimer {
 
   /** Whether the files are above the space amplification at which collection starts. */
   get hasTooMuchGarbage(): boolean {
-    return this.exceedsRatio(this.allowedRatio);
+    return this.exceedsSpaceRatio(this.allowedSpaceRatio);
   }
 
   /** Called after a batch was written that may have replaced or deleted values in files. */
@@ -106,12 +106,12 @@ export class Reclaimer {
 
   /**
    * Backpressure, without which writers outrun the reclaimer. A writer that added `bytes` to the files resumes at once,
-   * unless the files are above `urgentSpaceRatio`. Then it waits only until twice `bytes` has been freed, so a mass
+   * unless the files are above `throttleSpaceRatio`. Then it waits only until twice `bytes` has been freed, so a mass
    * deletion does not stall it until all garbage is gone.
    */
   throttleWriter(bytes: number, resume: () => void): void {
-    if (this.runPromise === undefined || !this.exceedsRatio(urgentSpaceRatio)) resume();
-    else this.pacedWriters.push({ maxBytes: this.uncollectedBytes - 2 * bytes, resume });
+    if (this.runPromise === undefined || !this.exceedsSpaceRatio(throttleSpaceRatio)) resume();
+    else this.throttledWriters.push({ maxBytes: this.uncollectedBytes - 2 * bytes, resume });
   }
 
   /**
@@ -124,15 +124,15 @@ export class Reclaimer {
   }
 
   private resumeWriters(): void {
-    const isBehind = this.runPromise !== undefined && this.exceedsRatio(urgentSpaceRatio);
-    for (const writer of this.pacedWriters.splice(0)) {
-      if (isBehind && this.uncollectedBytes > writer.maxBytes) this.pacedWriters.push(writer);
+    const isBehind = this.runPromise !== undefined && this.exceedsSpaceRatio(throttleSpaceRatio);
+    for (const writer of this.throttledWriters.splice(0)) {
+      if (isBehind && this.uncollectedBytes > writer.maxBytes) this.throttledWriters.push(writer);
       else writer.resume();
     }
   }
 
   /** The bytes appended by user writes, without moved values. */
-  private get writtenBytes(): number {
+  private get userWrittenBytes(): number {
     return this.fileTable.appendedBytes - this.mover.movedBytes;
   }
 
@@ -144,14 +144,14 @@ export class Reclaimer {
 
   private get isSurveyDue(): boolean {
     const isPauseOver = this.deps.clock.nowMs() >= this.surveyDueMs;
-    return this.hasChanged && (isPauseOver || this.writtenBytes >= this.surveyDueAtBytes);
+    return this.hasChanged && (isPauseOver || this.userWrittenBytes >= this.surveyDueAtBytes);
   }
 
   private schedule(): void {
     const { clock, limits } = this.deps;
     if (this.state !== 'started' || this.runPromise !== undefined || !this.hasChanged) return;
     if (this.fileTable.files.size === 0 || this.deps.writeQueue.failure !== undefined) return;
-    if (!this.isSurveyDue && !(this.exceedsRatio(maxSpaceRatio) && this.bestFileToCollect() !== undefined)) {
+    if (!this.isSurveyDue && !(this.exceedsSpaceRatio(gcStartSpaceRatio) && this.bestFileToCollect() !== undefined)) {
       // The delay is capped, because free space may become low meanwhile.
       this.timer ??= clock.after(Math.min(this.surveyDueMs - clock.nowMs(), limits.minSurveyPauseMs), () => {
         this.timer = undefined;
@@ -173,15 +173,15 @@ export class Reclaimer {
     const pacer = new BackgroundPacer(clock);
     const pause = async (): Promise<void> => {
       this.resumeWriters();
-      if (!this.exceedsRatio(urgentSpaceRatio)) await pacer.pace();
+      if (!this.exceedsSpaceRatio(throttleSpaceRatio)) await pacer.pace();
       if (this.state === 'stopped') throw new Error('stopped');
     };
     while (this.state === 'started' && writeQueue.failure === undefined) {
-      if (this.isSurveyDue) await this.survey();
+      if (this.isSurveyDue) await this.surveyLiveBytes();
       this.resumeWriters();
       const file = this.bestFileToCollect();
       if (file === undefined || this.state !== 'started') break;
-      await this.mover.collectFile(file, pause).catch((error: unknown) => {
+      await this.mover.garbageCollectFile(file, pause).catch((error: unknown) => {
         if (this.state === 'stopped') return;
         file.backoffUntilMs = clock.nowMs() + (isDiskFullError(error) ? backoffWithoutSpaceMs : backoffAfterFailureMs);
         const fields = { file: valueFileName(file.number), error: messageOf(error) };
@@ -199,15 +199,15 @@ export class Reclaimer {
     if (!this.hasChanged) this.mover.releaseBuffer();
   }
 
-  private exceedsRatio(ratio: number): boolean {
+  private exceedsSpaceRatio(ratio: number): boolean {
     const { limits, isLowOnSpace } = this.deps;
-    return this.fileTable.bytes > Math.max(ratio * this.liveBytes, isLowOnSpace() ? 0 : limits.slackBytes);
+    return this.fileTable.bytes > Math.max(ratio * this.liveBytes, isLowOnSpace() ? 0 : limits.minTotalBytesForGc);
   }
 
-  private get allowedRatio(): number {
+  private get allowedSpaceRatio(): number {
     const { isFull, isLowOnSpace } = this.deps;
-    if (isFull?.() === true) return fullSpaceRatio;
-    return isLowOnSpace() ? tightSpaceRatio : maxSpaceRatio;
+    if (isFull?.() === true) return fullDiskGcSpaceRatio;
+    return isLowOnSpace() ? lowDiskGcSpaceRatio : gcStartSpaceRatio;
   }
 
   /**
@@ -218,8 +218,8 @@ export class Reclaimer {
   private bestFileToCollect(): ValueFileInfo | undefined {
     const { clock, userAppender, gcAppender, hasSpaceFor } = this.deps;
     const nowMs = clock.nowMs();
-    const ratio = this.allowedRatio;
-    const isOverRatio = this.exceedsRatio(ratio);
+    const ratio = this.allowedSpaceRatio;
+    const isOverRatio = this.exceedsSpaceRatio(ratio);
     const liveShare = ({ liveBytes, bytes }: ValueFileInfo): number => (bytes === 0 ? 0 : liveBytes / bytes);
     let bestFile: ValueFileInfo | undefined;
     for (const file of this.fileTable.files.values()) {
@@ -235,14 +235,14 @@ export class Reclaimer {
     return bestFile;
   }
 
-  private async survey(): Promise<void> {
+  private async surveyLiveBytes(): Promise<void> {
     const { clock, limits } = this.deps;
     const { fileTable } = this;
     const startedMs = clock.nowMs();
     this.hasChanged = false;
-    this.wasAppending = fileTable.appendedBytes > this.surveyedBytes;
-    this.surveyedBytes = fileTable.appendedBytes;
-    const { writtenBytes } = this;
+    this.wasAppending = fileTable.appendedBytes > this.appendedBytesAtSurvey;
+    this.appendedBytesAtSurvey = fileTable.appendedBytes;
+    const { userWrittenBytes } = this;
     const files = [...fileTable.files.values()];
     for (let i = 0; i < files.length && this.state === 'started'; i += surveyConcurrency) {
       // On a read error the old estimate stays. A user read of the damaged data will report it.
@@ -251,7 +251,7 @@ export class Reclaimer {
     this.surveyEndedMs = clock.nowMs();
     this.surveyDurationMs = this.surveyEndedMs - startedMs;
     this.liveBytes = fileTable.liveBytes;
-    this.surveyDueAtBytes = writtenBytes + Math.max(limits.minFileBytes, maxUnsurveyedShare * fileTable.bytes);
+    this.surveyDueAtBytes = userWrittenBytes + Math.max(limits.minFileBytes, maxUnsurveyedShare * fileTable.bytes);
   }
 
   private async estimateLiveBytes(file: ValueFileInfo): Promise<void> {

@@ -7,49 +7,49 @@ import { isDiskFullError, messageOf } from '../../base/index.js';
 import type { DeletionSampler, Engine, EngineBatch, SeparatedValues } from '../engine/index.js';
 import { ValueFileAppender } from './appender.js';
 import { BlockPool } from './chunk.js';
-import { FileTable } from './file-table.js';
+import { ValueFileTable } from './file-table.js';
 import { decodeFileRecord, fileOfRecordKey, fileRecordKey, fileRecordRange, valueFileName } from './format.js';
 import { type MoverDeps, ValueMover } from './mover.js';
 import { OpenFiles } from './open-files.js';
 import type { ValueFileDeps } from './options.js';
-import { Reclaimer } from './reclaimer.js';
+import { ValueFileReclaimer } from './reclaimer.js';
 import { SeparationThreshold } from './threshold.js';
 import { getManyFromTree, readTreePages } from './tree-reads.js';
 import { TreeWriteQueue } from './tree-write-queue.js';
 import { ValueBatch, type ValueBatchContents } from './value-batch.js';
-import { ValueReads } from './value-reads.js';
+import { ValuePointerResolver } from './value-reads.js';
 
 /** An instance can be opened only once. */
-export class SeparatingEngine implements Engine {
+export class ValueSeparatingEngine implements Engine {
   readonly name: string;
-  readonly deletions?: DeletionSampler;
+  readonly deletionSampler?: DeletionSampler;
   readonly recover?: (maxMs: number) => Promise<boolean>;
   readonly separatedValues: SeparatedValues;
   private readonly deps: MoverDeps;
-  private readonly reads: ValueReads;
-  private readonly reclaimer: Reclaimer;
-  private readonly threshold: SeparationThreshold;
+  private readonly pointerResolver: ValuePointerResolver;
+  private readonly reclaimer: ValueFileReclaimer;
+  private readonly separationThreshold: SeparationThreshold;
 
   constructor(options: ValueFileDeps) {
     const { tree, disk, directory, clock, logger, limits } = options;
     this.name = tree.name;
-    if (tree.deletions !== undefined) this.deletions = tree.deletions;
+    if (tree.deletionSampler !== undefined) this.deletionSampler = tree.deletionSampler;
     if (tree.recover !== undefined) this.recover = tree.recover;
     const files = new OpenFiles(disk, directory, options.maxDescriptors);
-    const fileTable = new FileTable(files, logger);
+    const fileTable = new ValueFileTable(files, logger);
     const [userAppender, gcAppender] = [
       new ValueFileAppender(fileTable, files, limits),
       new ValueFileAppender(fileTable, files, limits),
     ];
     const pool = new BlockPool(limits.sliceBytes);
     this.deps = { ...options, files, fileTable, userAppender, gcAppender, pool, writeQueue: new TreeWriteQueue(clock) };
-    this.reads = new ValueReads(options, fileTable, files);
+    this.pointerResolver = new ValuePointerResolver(options, fileTable, files);
     const mover = new ValueMover(this.deps);
-    this.reclaimer = new Reclaimer(this.deps, mover);
-    this.threshold = new SeparationThreshold(tree, limits, () => this.reclaimer.hasTooMuchGarbage);
+    this.reclaimer = new ValueFileReclaimer(this.deps, mover);
+    this.separationThreshold = new SeparationThreshold(tree, limits, () => this.reclaimer.hasTooMuchGarbage);
     this.separatedValues = {
       findDamagedFiles: () => this.findDamagedFiles(),
-      probe: (keys, callback) => tree.getMany(keys, callback),
+      getManyFromTreeOnly: (keys, callback) => tree.getMany(keys, callback),
       startReclaiming: () => this.reclaimer.start(),
       liveBytesIn: (gte, lt) => fileTable.liveBytesIn(gte, lt),
       hasFiles: () => fileTable.files.size > 0,
@@ -125,14 +125,14 @@ export class SeparatingEngine implements Engine {
     try {
       await tree.close();
     } finally {
-      await this.reads.untilIdle();
+      await this.pointerResolver.untilIdle();
       await fileTable.close();
       await files.closeAll();
     }
   }
 
   batch(): EngineBatch {
-    return new ValueBatch(this.deps, this.deps.pool, this.threshold, this.submit);
+    return new ValueBatch(this.deps, this.deps.pool, this.separationThreshold, this.submit);
   }
 
   private readonly submit = (
@@ -157,8 +157,8 @@ export class SeparatingEngine implements Engine {
     );
   };
 
-  getMany: Engine['getMany'] = (keys, callback, skipLarge) => this.reads.getMany(keys, callback, skipLarge);
-  iterate: Engine['iterate'] = (range) => this.reads.iterate(range);
+  getMany: Engine['getMany'] = (keys, callback, skipLarge) => this.pointerResolver.getMany(keys, callback, skipLarge);
+  iterate: Engine['iterate'] = (range) => this.pointerResolver.iterate(range);
   memoryUse = () => this.deps.tree.memoryUse?.();
   tables: Engine['tables'] = () => this.deps.tree.tables();
   compactRange: Engine['compactRange'] = (gte, lt) => this.deps.tree.compactRange(gte, lt);

@@ -7,7 +7,7 @@ import type { Engine } from '../engine/index.js';
 import type { ValueLimits } from './options.js';
 
 /** Listing the tree's files takes time, so it is repeated only after this share of `largeTreeBytes` has been written. */
-const remeasuredShare = 1 / 8;
+const remeasureAfterShare = 1 / 8;
 /** The tree keeps the key in any case, so a value must be this many times as long to be worth a second copy of the key. */
 const minValueToKeyRatio = 2;
 
@@ -27,9 +27,9 @@ export class SeparationThreshold {
    * the tree: their writers would otherwise have to wait for a collector that is slowest with just such values.
    */
   shouldSeparate(keyBytes: number, valueBytes: number): boolean {
-    const { minValueBytes, minSmallValueBytes } = this.limits;
-    if (valueBytes >= minValueBytes) return true;
-    if (valueBytes < minSmallValueBytes || valueBytes < minValueToKeyRatio * keyBytes) return false;
+    const { minSeparatedBytes, largeTreeMinSeparatedBytes } = this.limits;
+    if (valueBytes >= minSeparatedBytes) return true;
+    if (valueBytes < largeTreeMinSeparatedBytes || valueBytes < minValueToKeyRatio * keyBytes) return false;
     this.bytesUntilMeasured -= valueBytes;
     if (this.bytesUntilMeasured < 0) this.measureTree();
     return this.isTreeLarge && !this.hasTooMuchGarbage();
@@ -37,7 +37,7 @@ export class SeparationThreshold {
 
   private measureTree(): void {
     const { largeTreeBytes } = this.limits;
-    this.bytesUntilMeasured = largeTreeBytes * remeasuredShare;
+    this.bytesUntilMeasured = largeTreeBytes * remeasureAfterShare;
     try {
       // Level 0 is left out, because overwrites fill it however little data there is.
       const compactedTables = this.tree.tables().filter(({ isCompacted }) => isCompacted);

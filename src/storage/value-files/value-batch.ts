@@ -1,5 +1,5 @@
 /** A batch that collects large values for a value file, and passes everything else to a batch of the tree. */
-import { mapKey } from '../../base/index.js';
+import { bytesToMapKey } from '../../base/index.js';
 import type { EngineBatch } from '../engine/index.js';
 import { type BlockPool, type ChunkValue, ValueChunk } from './chunk.js';
 import { looksIncompressible } from './compression.js';
@@ -34,7 +34,7 @@ export class ValueBatch implements EngineBatch {
   constructor(
     private readonly deps: ValueFileDeps,
     private readonly pool: BlockPool,
-    private readonly threshold: SeparationThreshold,
+    private readonly separationThreshold: SeparationThreshold,
     private readonly submit: (contents: ValueBatchContents, sync: boolean, callback: WriteCallback) => void,
   ) {
     this.treeBatch = deps.tree.batch();
@@ -45,8 +45,8 @@ export class ValueBatch implements EngineBatch {
   }
 
   put(key: Buffer, value: Buffer): void {
-    const shouldSeparate = this.trackChange(key) && this.threshold.shouldSeparate(key.length, value.length);
-    if (!shouldSeparate || !this.putSeparated(key, value)) this.treeBatch.put(key, value);
+    const shouldSeparate = this.trackChange(key) && this.separationThreshold.shouldSeparate(key.length, value.length);
+    if (!shouldSeparate || !this.tryPutSeparated(key, value)) this.treeBatch.put(key, value);
   }
 
   delete(key: Buffer): void {
@@ -61,14 +61,14 @@ export class ValueBatch implements EngineBatch {
     const values = this.chunk?.values;
     if (values === undefined) return true;
     if (this.byKey === undefined && Buffer.compare(key, (values.at(-1) as ChunkValue).key) > 0) return true;
-    this.byKey ??= new Map(values.map((value) => [mapKey(value.key), value]));
-    const earlierValue = this.byKey.get(mapKey(key));
+    this.byKey ??= new Map(values.map((value) => [bytesToMapKey(value.key), value]));
+    const earlierValue = this.byKey.get(bytesToMapKey(key));
     if (earlierValue !== undefined) earlierValue.isReplaced = true;
     return true;
   }
 
   /** Returns false if the value should stay in the tree. */
-  private putSeparated(key: Buffer, value: Buffer): boolean {
+  private tryPutSeparated(key: Buffer, value: Buffer): boolean {
     const { rules, limits, compression, maySeparate } = this.deps;
     if (!rules.hasChecksum(value) || !maySeparate()) return false;
     let storedBytes = value;
@@ -79,7 +79,7 @@ export class ValueBatch implements EngineBatch {
     }
     this.chunk ??= new ValueChunk(this.pool);
     const chunkValue = this.chunk.add(key, storedBytes, storedBytes !== value, checksumOf(value));
-    this.byKey?.set(mapKey(key), chunkValue);
+    this.byKey?.set(bytesToMapKey(key), chunkValue);
     return true;
   }
 

@@ -7,7 +7,7 @@
 import { isFileNotFound, messageOf } from '../../base/index.js';
 import type { EngineCallback, EngineIterator, EnginePair, EngineRange, SkipLargeValues } from '../engine/index.js';
 import { declaredLength } from './compression.js';
-import type { FileTable } from './file-table.js';
+import type { ValueFileTable } from './file-table.js';
 import { checksumOf, decodePointer, type ValuePointer, valueFileName } from './format.js';
 import type { OpenFiles } from './open-files.js';
 import type { ValueFileDeps } from './options.js';
@@ -24,12 +24,12 @@ const isDamage = (error: unknown): boolean => isFileNotFound(error) || (error as
 /** A value, or its approximate size if it is larger than the requested maximum, or undefined if it is missing or damaged. */
 type ValueReadResult = Buffer | number | undefined;
 
-export class ValueReads {
+export class ValuePointerResolver {
   private readonly inFlight = new Set<Promise<unknown>>();
 
   constructor(
     private readonly deps: ValueFileDeps,
-    private readonly fileTable: FileTable,
+    private readonly fileTable: ValueFileTable,
     private readonly openFiles: OpenFiles,
   ) {}
 

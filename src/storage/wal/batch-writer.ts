@@ -6,12 +6,12 @@
  * Invariant: the chunks of a taken batch do not change until it is passed to `release`.
  */
 import { crc32 } from 'node:zlib';
-import { assert, type ShardId, withItem } from '../../base/index.js';
+import { assert, pushOrCreate, type ShardId } from '../../base/index.js';
 import {
   batchHeaderBytes,
   type RecordType,
+  recordCrcSeed,
   recordHeaderBytes,
-  recordSeed,
   writeBatchHeader,
   writeU53,
 } from './record.js';
@@ -43,9 +43,9 @@ export class BatchWriter {
   private chunkStart = 0;
   private chunks: Buffer[] = [];
   /** The total size of `chunks`. */
-  private closedBytes = 0;
+  private closedChunkBytes = 0;
   private batchBytes = 0;
-  private batchRecords = 0;
+  private batchRecordCount = 0;
   /** The buffer that begins with the batch header. */
   private batchHeaderBuffer = this.buffer;
   /**
@@ -59,7 +59,7 @@ export class BatchWriter {
 
   /** `number` is the number of the batch being built. */
   constructor(public batchNumber: number) {
-    this.crcSeed = recordSeed(batchNumber);
+    this.crcSeed = recordCrcSeed(batchNumber);
   }
 
   /** The size of the records so far, without the batch header. */
@@ -68,7 +68,7 @@ export class BatchWriter {
   }
 
   get recordCount(): number {
-    return this.batchRecords;
+    return this.batchRecordCount;
   }
 
   /** Begins a record; exactly `length` bytes of payload follow, then `end`. */
@@ -85,7 +85,7 @@ export class BatchWriter {
     this.crcStart = offset + 8;
     this.offset = offset + recordHeaderBytes;
     this.batchBytes += recordHeaderBytes + length;
-    this.batchRecords++;
+    this.batchRecordCount++;
   }
 
   u8(value: number): void {
@@ -108,7 +108,7 @@ export class BatchWriter {
     if (bytes.length >= minZeroCopyBytes) {
       this.closeChunk();
       this.chunks.push(bytes);
-      this.closedBytes += bytes.length;
+      this.closedChunkBytes += bytes.length;
       this.crc = crc32(bytes, this.crc);
       return;
     }
@@ -118,7 +118,7 @@ export class BatchWriter {
   }
 
   end(): void {
-    const writtenBytes = this.closedBytes + this.offset - this.chunkStart;
+    const writtenBytes = this.closedChunkBytes + this.offset - this.chunkStart;
     assert(writtenBytes === batchHeaderBytes + this.batchBytes, 'a record must have the length that its header states');
     this.updateCrc();
     this.recordHeaderBuffer.writeUInt32BE(this.crc, this.recordHeaderOffset + 4);
@@ -129,10 +129,10 @@ export class BatchWriter {
     writeBatchHeader(this.batchHeaderBuffer, {
       number: this.batchNumber,
       bytes: this.batchBytes,
-      recordCount: this.batchRecords,
+      recordCount: this.batchRecordCount,
     });
-    const { buffer, batchRecords: recordCount } = this;
-    const chunks = withItem(this.chunks, buffer.subarray(this.chunkStart, this.offset));
+    const { buffer, batchRecordCount: recordCount } = this;
+    const chunks = pushOrCreate(this.chunks, buffer.subarray(this.chunkStart, this.offset));
     const bytes = batchHeaderBytes + this.batchBytes;
     this.buffer = this.spareBuffer ?? Buffer.allocUnsafeSlow(initialBytes);
     this.spareBuffer = undefined;
@@ -141,12 +141,12 @@ export class BatchWriter {
     // long time.
     this.recordHeaderBuffer = this.buffer;
     this.chunks = [];
-    this.closedBytes = 0;
+    this.closedChunkBytes = 0;
     this.chunkStart = 0;
     this.offset = batchHeaderBytes;
     this.batchBytes = 0;
-    this.batchRecords = 0;
-    this.crcSeed = recordSeed(++this.batchNumber);
+    this.batchRecordCount = 0;
+    this.crcSeed = recordCrcSeed(++this.batchNumber);
     return { chunks, bytes, recordCount, buffer };
   }
 
@@ -169,7 +169,7 @@ export class BatchWriter {
   private closeChunk(): void {
     this.updateCrc();
     if (this.offset > this.chunkStart) this.chunks.push(this.buffer.subarray(this.chunkStart, this.offset));
-    this.closedBytes += this.offset - this.chunkStart;
+    this.closedChunkBytes += this.offset - this.chunkStart;
     this.chunkStart = this.offset;
   }
 

@@ -12,7 +12,7 @@ import type { RecoveredGroup } from './types.js';
 /** Entries [first, last] are in this segment. */
 type Extent = { segment: number; readonly firstIndex: number; lastIndex: number };
 
-type GroupState = {
+type GroupSegmentUsage = {
   replicaId: ReplicaId;
   /** Its commit index is the highest one known, which may come from a later Entries record. */
   hardState: { -readonly [Field in keyof HardState]: HardState[Field] };
@@ -26,9 +26,9 @@ type GroupState = {
 const unwrittenSegment = Number.POSITIVE_INFINITY;
 const noHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
 
-export class GroupIndex {
-  private readonly groups = new Map<ShardId, GroupState>();
-  private dirtyGroups = new Set<GroupState>();
+export class GroupSegmentTracker {
+  private readonly groups = new Map<ShardId, GroupSegmentUsage>();
+  private dirtyGroups = new Set<GroupSegmentUsage>();
 
   constructor(recoveredGroups: ReadonlyMap<ShardId, RecoveredGroup>, oldestNeeded: ReadonlyMap<ShardId, number>) {
     for (const [shardId, group] of recoveredGroups) {
@@ -47,14 +47,14 @@ export class GroupIndex {
     }
   }
 
-  groupOf(shardId: ShardId): GroupState {
+  groupOf(shardId: ShardId): GroupSegmentUsage {
     const group = this.groups.get(shardId);
     assert(group !== undefined, () => `shard ${shardId} has no log here`);
     return group;
   }
 
   addGroup(shardId: ShardId, replicaId: ReplicaId, snapshot: SnapshotMetadata): void {
-    const group: GroupState = {
+    const group: GroupSegmentUsage = {
       replicaId,
       hardState: { ...noHardState },
       baseIndex: snapshot.index,
@@ -112,7 +112,7 @@ export class GroupIndex {
     group.extents = group.extents.filter((extent) => extent.lastIndex > snapshot.index);
   }
 
-  private setBase(group: GroupState, snapshot: SnapshotMetadata): void {
+  private setBase(group: GroupSegmentUsage, snapshot: SnapshotMetadata): void {
     group.baseIndex = snapshot.index;
     group.baseSegment = unwrittenSegment;
     group.hardStateSegment = unwrittenSegment;
@@ -158,5 +158,5 @@ export class GroupIndex {
   }
 }
 
-const oldestSegmentOf = (group: GroupState, currentSegment: number): number =>
+const oldestSegmentOf = (group: GroupSegmentUsage, currentSegment: number): number =>
   Math.min(currentSegment, group.baseSegment, group.hardStateSegment, group.extents[0]?.segment ?? currentSegment);

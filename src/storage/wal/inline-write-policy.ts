@@ -38,20 +38,20 @@ export class InlineWritePolicy {
     const durationMs = endedMs - startedMs;
     this.shortestMs = Math.min(this.shortestMs, durationMs);
     this.remainingWrites--;
-    if (durationMs >= stallMs) this.pause(endedMs);
+    if (durationMs >= stallMs) this.pauseInlineWrites(endedMs);
     else if (this.remainingWrites === 0) this.evaluateWindow(endedMs);
   }
 
   private evaluateWindow(nowMs: number): void {
     if (this.shortestMs > maxFastWriteMs) {
-      this.pause(nowMs);
+      this.pauseInlineWrites(nowMs);
       return;
     }
     this.pauseCount = 0;
     this.startWindow(writesPerWindow);
   }
 
-  private pause(nowMs: number): void {
+  private pauseInlineWrites(nowMs: number): void {
     this.pausedUntilMs = nowMs + backoff.delayMs(this.pauseCount++);
     this.startWindow(writesPerTrial);
   }

@@ -14,8 +14,8 @@ import {
   decodeBatchHeader,
   decodeRecord,
   peekRecord,
+  recordCrcSeed,
   recordHeaderBytes,
-  recordSeed,
   segmentHeaderBytes,
 } from './record.js';
 import type { WalSegments } from './segments.js';
@@ -32,7 +32,7 @@ export class SegmentReader implements LogReader {
   /** The batch that is being read. At or after its end, a batch header comes next. */
   private batch = { end: 0, seed: 0 };
   /** The size of the next record, if it did not fit in the last read. */
-  private pendingRecordBytes = 0;
+  private nextRecordBytes = 0;
   /** At most one for each segment after the current one, in ascending order. */
   private readonly bookmarks: Bookmark[] = [];
 
@@ -65,8 +65,8 @@ export class SegmentReader implements LogReader {
     this.sequence = sequence;
     this.offset = offset;
     this.batch = { end: 0, seed: 0 };
-    this.pendingRecordBytes = 0;
-    void this.segments.removeRetained();
+    this.nextRecordBytes = 0;
+    void this.segments.removeUnneededRetained();
   }
 
   async read(fromIndex: number, maxBytes: number): Promise<readonly RaftEntry[]> {
@@ -78,10 +78,10 @@ export class SegmentReader implements LogReader {
       this.moveTo({ sequence: sequence + 1, offset: segmentHeaderBytes });
       return [];
     }
-    const length = Math.min(remainingBytes, Math.max(maxBytes, this.pendingRecordBytes, batchHeaderBytes));
-    const neededBytes = this.pendingRecordBytes;
+    const length = Math.min(remainingBytes, Math.max(maxBytes, this.nextRecordBytes, batchHeaderBytes));
+    const neededBytes = this.nextRecordBytes;
     const entries = length > 0 ? this.parse(await segments.read(sequence, offset, length), fromIndex) : [];
-    if (this.offset === offset && this.pendingRecordBytes <= neededBytes)
+    if (this.offset === offset && this.nextRecordBytes <= neededBytes)
       throw this.corruptionError(`entry ${fromIndex} is missing`);
     return entries;
   }
@@ -90,7 +90,7 @@ export class SegmentReader implements LogReader {
   private parse(page: Buffer, fromIndex: number): readonly RaftEntry[] {
     const start = this.offset;
     const entries: RaftEntry[] = [];
-    this.pendingRecordBytes = 0;
+    this.nextRecordBytes = 0;
     for (;;) {
       const offset = this.offset - start;
       const isBetweenBatches = this.offset >= this.batch.end;
@@ -103,7 +103,7 @@ export class SegmentReader implements LogReader {
       if (this.offset + bytes > this.batch.end) throw this.corruptionError('a record exceeds its batch');
       if (shardId === this.shardId) {
         if (offset + bytes > page.length) {
-          this.pendingRecordBytes = bytes;
+          this.nextRecordBytes = bytes;
           return entries;
         }
         this.collectEntries(page.subarray(offset, offset + bytes), fromIndex, entries);
@@ -116,7 +116,7 @@ export class SegmentReader implements LogReader {
     const header = decodeBatchHeader(page, offset);
     if (header === undefined) throw this.corruptionError('a batch header is invalid');
     this.offset += batchHeaderBytes;
-    this.batch = { end: this.offset + header.bytes, seed: recordSeed(header.number) };
+    this.batch = { end: this.offset + header.bytes, seed: recordCrcSeed(header.number) };
   }
 
   /** Adds the record's entries to `entries`, which begin at index `from`. */

@@ -17,24 +17,24 @@ import {
   isDiskFullError,
   type LatencySnapshot,
   messageOf,
+  pushOrCreate,
   type ReplicaId,
   RingraftError,
   type ShardId,
   type Timer,
-  withItem,
 } from '../../base/index.js';
 import type { HardState, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
 import { BatchWriter } from './batch-writer.js';
 import type { Disk } from './disk.js';
-import { GroupIndex } from './group-index.js';
+import { GroupSegmentTracker } from './group-index.js';
 import { type LogPosition, SegmentReader } from './log-reader.js';
 import {
   batchHeaderBytes,
   RecordType,
   segmentHeaderBytes,
-  writeBase,
   writeEntries,
   writeHardState,
+  writeLogBaseRecord,
   writeTombstone,
 } from './record.js';
 import { recoverWal, type WalRecovery } from './recover.js';
@@ -43,25 +43,25 @@ import type { LogReader, RecoveredGroup, Wal, WalOptions, WalStatistics } from '
 
 type CommitCallback = (error: Error | undefined) => void;
 
-const fullRetryMs = 1000;
+const diskFullRetryMs = 1000;
 /** The next segment is preallocated once this share of the current one is used. */
-const prepareAtShare = 0.5;
+const preallocateAtShare = 0.5;
 
 class SegmentedWal implements Wal {
-  recovered: ReadonlyMap<ShardId, RecoveredGroup>;
+  recoveredGroups: ReadonlyMap<ShardId, RecoveredGroup>;
   readonly damage: string | undefined;
-  private readonly groupIndex: GroupIndex;
+  private readonly segmentTracker: GroupSegmentTracker;
   private readonly segments: WalSegments;
   private readonly pendingBatch: BatchWriter;
-  private callbacks: CommitCallback[] = [];
+  private commitCallbacks: CommitCallback[] = [];
   private isWriting = false;
-  private position = segmentHeaderBytes;
+  private segmentWriteOffset = segmentHeaderBytes;
   private nextSegment: WalSegment | undefined;
-  private isPreparing = false;
+  private isPreallocatingSegment = false;
   /** Set while the disk is known to be full. */
   private retryTimer: Timer | undefined;
   /** Whether to look for segments that are no longer needed once the next batch is durable. */
-  private isCollectionDue = false;
+  private isSegmentCleanupDue = false;
   private nextSequence: number;
   private fatalError: Error | undefined;
   private isDiskFull = false;
@@ -69,7 +69,7 @@ class SegmentedWal implements Wal {
   private onIdle: (() => void) | undefined;
   private totals = { bytesWritten: 0, records: 0, syncs: 0, writingMs: 0 };
   private readonly syncTimes = new FixedLatencyHistogram();
-  durableBatch: number;
+  lastDurableBatchNumber: number;
   writingSinceMs: number | undefined;
   fullSinceMs: number | undefined;
 
@@ -79,25 +79,25 @@ class SegmentedWal implements Wal {
     recovery: WalRecovery,
     private currentSegment: WalSegment,
   ) {
-    this.recovered = recovery.groups;
+    this.recoveredGroups = recovery.groups;
     this.damage = recovery.damage;
     this.nextSequence = currentSegment.sequence + 1;
-    this.durableBatch = recovery.nextBatch - 1;
-    this.pendingBatch = new BatchWriter(recovery.nextBatch);
+    this.lastDurableBatchNumber = recovery.nextBatchNumber - 1;
+    this.pendingBatch = new BatchWriter(recovery.nextBatchNumber);
     this.segments = new WalSegments(disk, options, recovery.segments);
     this.segments.add(currentSegment);
-    this.groupIndex = new GroupIndex(recovery.groups, recovery.oldestNeeded);
+    this.segmentTracker = new GroupSegmentTracker(recovery.groups, recovery.oldestSegmentByShard);
   }
 
   forgetRecovered(): void {
-    this.recovered = new Map();
+    this.recoveredGroups = new Map();
   }
 
   get isFull(): boolean {
     return this.isDiskFull;
   }
 
-  get isOverrun(): boolean {
+  get isBacklogTooLarge(): boolean {
     return this.fullSinceMs !== undefined && this.pendingBatch.bytes >= this.options.segmentBytes / 2;
   }
 
@@ -117,51 +117,63 @@ class SegmentedWal implements Wal {
   }
 
   appendGroup(shardId: ShardId, replicaId: ReplicaId, snapshot: SnapshotMetadata): void {
-    this.groupIndex.addGroup(shardId, replicaId, snapshot);
-    writeBase(this.batch, shardId, RecordType.Group, replicaId, snapshot);
+    this.segmentTracker.addGroup(shardId, replicaId, snapshot);
+    writeLogBaseRecord(this.batch, shardId, RecordType.Group, replicaId, snapshot);
   }
 
   appendEntries(shardId: ShardId, entries: readonly RaftEntry[], commitIndex = 0): void {
     if (entries.length === 0) return;
-    const knownCommitIndex = this.groupIndex.trackEntries(shardId, entries, commitIndex);
+    const knownCommitIndex = this.segmentTracker.trackEntries(shardId, entries, commitIndex);
     writeEntries(this.batch, shardId, entries, knownCommitIndex);
   }
 
   appendHardState(shardId: ShardId, hardState: HardState): void {
-    this.groupIndex.trackHardState(shardId, hardState);
+    this.segmentTracker.trackHardState(shardId, hardState);
     writeHardState(this.batch, shardId, hardState);
   }
 
   appendSnapshot(shardId: ShardId, snapshot: SnapshotMetadata): void {
-    this.groupIndex.trackSnapshot(shardId, snapshot);
-    writeBase(this.batch, shardId, RecordType.Snapshot, this.groupIndex.groupOf(shardId).replicaId, snapshot);
-    writeHardState(this.batch, shardId, this.groupIndex.groupOf(shardId).hardState);
+    this.segmentTracker.trackSnapshot(shardId, snapshot);
+    writeLogBaseRecord(
+      this.batch,
+      shardId,
+      RecordType.Snapshot,
+      this.segmentTracker.groupOf(shardId).replicaId,
+      snapshot,
+    );
+    writeHardState(this.batch, shardId, this.segmentTracker.groupOf(shardId).hardState);
   }
 
   release(shardId: ShardId, snapshot: SnapshotMetadata): void {
     // The position at which a group's log begins (its base) never moves back, because the entries before it are gone.
-    if (snapshot.index < this.groupIndex.groupOf(shardId).baseIndex) return;
-    this.groupIndex.trackRelease(shardId, snapshot);
-    writeBase(this.batch, shardId, RecordType.Release, this.groupIndex.groupOf(shardId).replicaId, snapshot);
+    if (snapshot.index < this.segmentTracker.groupOf(shardId).baseIndex) return;
+    this.segmentTracker.trackRelease(shardId, snapshot);
+    writeLogBaseRecord(
+      this.batch,
+      shardId,
+      RecordType.Release,
+      this.segmentTracker.groupOf(shardId).replicaId,
+      snapshot,
+    );
     // With its base and hard state in the newest segment, the group needs older segments only for their entries.
-    writeHardState(this.batch, shardId, this.groupIndex.groupOf(shardId).hardState);
+    writeHardState(this.batch, shardId, this.segmentTracker.groupOf(shardId).hardState);
   }
 
   appendProbe(shardId: ShardId): void {
-    writeHardState(this.batch, shardId, this.groupIndex.groupOf(shardId).hardState);
+    writeHardState(this.batch, shardId, this.segmentTracker.groupOf(shardId).hardState);
   }
 
   appendTombstone(shardId: ShardId): void {
-    this.groupIndex.remove(shardId);
+    this.segmentTracker.remove(shardId);
     writeTombstone(this.batch, shardId);
   }
 
-  segmentsBehind(shardId: ShardId): number {
-    return this.currentSegment.sequence - this.groupIndex.oldestSegment(shardId, this.currentSegment.sequence);
+  pinnedSegmentCount(shardId: ShardId): number {
+    return this.currentSegment.sequence - this.segmentTracker.oldestSegment(shardId, this.currentSegment.sequence);
   }
 
   openReader(shardId: ShardId, term: number): LogReader {
-    const durableEnd = (): LogPosition => ({ sequence: this.currentSegment.sequence, offset: this.position });
+    const durableEnd = (): LogPosition => ({ sequence: this.currentSegment.sequence, offset: this.segmentWriteOffset });
     return new SegmentReader(this.segments, durableEnd, shardId, term);
   }
 
@@ -175,84 +187,87 @@ class SegmentedWal implements Wal {
       this.options.clock.defer(() => callback(error));
       return;
     }
-    this.callbacks = withItem(this.callbacks, callback);
+    this.commitCallbacks = pushOrCreate(this.commitCallbacks, callback);
     this.write();
   }
 
   /** Writes the pending batch, unless a write is in flight or the disk is full. */
   private write(): void {
     if (this.isWriting || this.fatalError !== undefined || this.isDiskFull) return;
-    if (this.callbacks.length === 0) {
+    if (this.commitCallbacks.length === 0) {
       this.onIdle?.();
       return;
     }
     const bytes = batchHeaderBytes + this.pendingBatch.bytes;
     const { recordCount } = this.pendingBatch;
-    if (this.position + bytes > this.currentSegment.sizeBytes && recordCount > 0) {
+    if (this.segmentWriteOffset + bytes > this.currentSegment.sizeBytes && recordCount > 0) {
       this.rollSegment(bytes);
       return;
     }
-    const { callbacks } = this;
-    this.callbacks = [];
+    const { commitCallbacks } = this;
+    this.commitCallbacks = [];
     if (recordCount === 0) {
-      this.completeBatch(callbacks, 0, 0);
+      this.completeBatch(commitCallbacks, 0, 0);
       return;
     }
     // The numbers differ while a write is in flight and after one has failed, so this covers invariants 1, 2 and 4.
-    assert(this.pendingBatch.batchNumber === this.durableBatch + 1, 'a batch must follow the last durable one');
+    assert(
+      this.pendingBatch.batchNumber === this.lastDurableBatchNumber + 1,
+      'a batch must follow the last durable one',
+    );
     const batch = this.pendingBatch.seal();
-    assert(this.position + batch.bytes <= this.currentSegment.sizeBytes, 'a batch must lie in one segment');
-    this.groupIndex.assignSegment(this.currentSegment.sequence);
+    assert(this.segmentWriteOffset + batch.bytes <= this.currentSegment.sizeBytes, 'a batch must lie in one segment');
+    this.segmentTracker.assignSegment(this.currentSegment.sequence);
     // The oldest segment needed once this batch is durable. Computed now, because later appends are not durable and
     // must not free a segment.
-    const oldestNeeded = this.isCollectionDue
-      ? this.groupIndex.oldestNeededSegment(this.currentSegment.sequence)
+    const oldestNeeded = this.isSegmentCleanupDue
+      ? this.segmentTracker.oldestNeededSegment(this.currentSegment.sequence)
       : undefined;
-    this.isCollectionDue = false;
+    this.isSegmentCleanupDue = false;
     this.isWriting = true;
     const startedMs = this.options.clock.nowMs();
     this.writingSinceMs = startedMs;
-    this.currentSegment.file.writeDurably(batch.chunks, this.position, (error) => {
+    this.currentSegment.file.writeDurably(batch.chunks, this.segmentWriteOffset, (error) => {
       assert(this.isWriting, 'only a write in flight can complete');
       this.pendingBatch.release(batch);
       this.isWriting = false;
       this.writingSinceMs = undefined;
       if (error !== undefined) {
-        this.fail(error, callbacks);
+        this.fail(error, commitCallbacks);
         return;
       }
-      this.position += bytes;
-      this.durableBatch++;
+      this.segmentWriteOffset += bytes;
+      this.lastDurableBatchNumber++;
       this.totals.syncs++;
       const nowMs = this.options.clock.nowMs();
       this.totals.writingMs += nowMs - startedMs;
       this.syncTimes.record(compactTimestampOf(startedMs), compactTimestampOf(nowMs));
       if (oldestNeeded !== undefined) this.removeOldSegments(oldestNeeded);
-      this.completeBatch(callbacks, bytes, recordCount);
+      this.completeBatch(commitCallbacks, bytes, recordCount);
     });
-    if (this.position > this.currentSegment.sizeBytes * prepareAtShare) this.prepareNextSegment(0);
+    if (this.segmentWriteOffset > this.currentSegment.sizeBytes * preallocateAtShare) this.prepareNextSegment(0);
   }
 
-  private completeBatch(callbacks: readonly CommitCallback[], bytes: number, recordCount: number): void {
+  private completeBatch(commitCallbacks: readonly CommitCallback[], bytes: number, recordCount: number): void {
     assert(
-      this.durableBatch === this.pendingBatch.batchNumber - 1,
+      this.lastDurableBatchNumber === this.pendingBatch.batchNumber - 1,
       'a callback runs only after every earlier batch is durable',
     );
     this.totals.bytesWritten += bytes;
     this.totals.records += recordCount;
-    for (const callback of callbacks) callback(undefined);
+    for (const callback of commitCallbacks) callback(undefined);
     this.write();
   }
 
-  private fail(cause: Error, callbacks: readonly CommitCallback[]): void {
+  private fail(cause: Error, commitCallbacks: readonly CommitCallback[]): void {
     const error = new RingraftError('CORRUPT', `the write-ahead log failed: ${messageOf(cause)}`, {
       cause,
       happened: 'unknown',
       fields: { isWriteFailure: true },
     });
     this.fatalError = error;
-    const pendingCallbacks = [...callbacks, ...this.callbacks];
-    this.callbacks = [];
+    const pendingCallbacks = [...commitCallbacks, ...this.commitCallbacks];
+    this.commitCallbacks = [];
     for (const callback of pendingCallbacks) callback(error);
     this.onIdle?.();
   }
@@ -261,18 +276,18 @@ class SegmentedWal implements Wal {
   private rollSegment(bytes: number): void {
     const { nextSegment } = this;
     if (nextSegment === undefined || nextSegment.sizeBytes < segmentHeaderBytes + bytes) {
-      if (nextSegment !== undefined && !this.isPreparing) {
+      if (nextSegment !== undefined && !this.isPreallocatingSegment) {
         // The next segment is too small for this batch. It is recreated with spare capacity for records that arrive
         // meanwhile, or a busy log would never write again.
         this.nextSegment = undefined;
         this.nextSequence = nextSegment.sequence;
-        this.isPreparing = true;
+        this.isPreallocatingSegment = true;
         void nextSegment.file
           .close()
           .then(() => this.disk.remove(nextSegment.path))
           .then(
             () => {
-              this.isPreparing = false;
+              this.isPreallocatingSegment = false;
               this.prepareNextSegment(2 * bytes);
             },
             (error: Error) => this.fail(error, []),
@@ -285,11 +300,11 @@ class SegmentedWal implements Wal {
     }
     assert(!this.isWriting, 'a segment is not closed during a write');
     assert(nextSegment.sequence === this.currentSegment.sequence + 1, 'segments have consecutive numbers');
-    this.segments.finishSegment(this.currentSegment, this.position);
+    this.segments.finishSegment(this.currentSegment, this.segmentWriteOffset);
     this.currentSegment = nextSegment;
     this.nextSegment = undefined;
-    this.position = segmentHeaderBytes;
-    this.isCollectionDue = true;
+    this.segmentWriteOffset = segmentHeaderBytes;
+    this.isSegmentCleanupDue = true;
     this.write();
   }
 
@@ -301,13 +316,13 @@ class SegmentedWal implements Wal {
 
   /** Creates the next segment, ahead of its use where possible. On a full disk it retries until there is space. */
   private prepareNextSegment(bytes: number): void {
-    if (this.isPreparing || this.nextSegment !== undefined || this.retryTimer !== undefined) return;
+    if (this.isPreallocatingSegment || this.nextSegment !== undefined || this.retryTimer !== undefined) return;
     if (this.isClosed || this.fatalError !== undefined) return;
-    this.isPreparing = true;
+    this.isPreallocatingSegment = true;
     const sequence = this.nextSequence;
     this.segments.createOrRecycle(sequence, segmentHeaderBytes + bytes, this.pendingBatch.batchNumber).then(
       (segment) => {
-        this.isPreparing = false;
+        this.isPreallocatingSegment = false;
         if (this.isClosed) {
           void segment.file.close().catch(() => {});
           return;
@@ -320,14 +335,14 @@ class SegmentedWal implements Wal {
         this.write();
       },
       (error: NodeJS.ErrnoException) => {
-        this.isPreparing = false;
+        this.isPreallocatingSegment = false;
         if (!isDiskFullError(error)) {
           this.fail(error, []);
           return;
         }
         // Everything acknowledged is on disk, so it is safe to wait for free space.
-        this.setDiskFull(this.callbacks.length > 0 && !this.isWriting);
-        this.retryTimer = this.options.clock.after(fullRetryMs, () => {
+        this.setDiskFull(this.commitCallbacks.length > 0 && !this.isWriting);
+        this.retryTimer = this.options.clock.after(diskFullRetryMs, () => {
           this.retryTimer = undefined;
           this.isDiskFull = false;
           this.prepareNextSegment(bytes);
@@ -340,7 +355,7 @@ class SegmentedWal implements Wal {
   /** Removes the segments before `oldestNeeded`. */
   private removeOldSegments(oldestNeeded: number): void {
     assert(oldestNeeded <= this.currentSegment.sequence, 'the current segment is never removed');
-    if (this.segments.isCollecting) this.isCollectionDue = true;
+    if (this.segments.isRemovingSegments) this.isSegmentCleanupDue = true;
     else void this.segments.removeBefore(oldestNeeded);
   }
 
@@ -348,7 +363,7 @@ class SegmentedWal implements Wal {
     if (this.isClosed) return;
     await new Promise<void>((resolve) => {
       this.onIdle = resolve;
-      if (this.pendingBatch.recordCount > 0) this.callbacks.push(() => {});
+      if (this.pendingBatch.recordCount > 0) this.commitCallbacks.push(() => {});
       this.write();
       if (this.fatalError !== undefined || this.isDiskFull) resolve();
     });

@@ -2,7 +2,7 @@
 import { constants, read, readSync, write, writeSync, writev, writevSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { syncDirectory, syncHandle } from '../../base/index.js';
+import { fsyncFileHandle, syncDirectory } from '../../base/index.js';
 import type { Disk, DiskFile } from './disk.js';
 import { InlineReadPolicy } from './inline-read-policy.js';
 import { InlineWritePolicy } from './inline-write-policy.js';
@@ -120,7 +120,7 @@ class NodeDiskFile implements DiskFile {
 
   async truncate(sizeBytes: number): Promise<void> {
     await this.handle.truncate(sizeBytes);
-    await syncHandle(this.handle);
+    await fsyncFileHandle(this.handle);
   }
 
   close(): Promise<void> {
@@ -138,7 +138,7 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
       // The write that fills the disk may be short without failing. The next one fails.
       offset += (await file.write(zeros, 0, Math.min(zeros.length, sizeBytes - offset), offset)).bytesWritten;
     }
-    await syncHandle(file);
+    await fsyncFileHandle(file);
   } finally {
     await file.close();
   }

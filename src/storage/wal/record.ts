@@ -34,7 +34,7 @@ const entryHeaderBytes = 13;
 const entriesHeaderBytes = 20;
 const hardStateBytes = 20;
 /** The payload of a Group, Snapshot or Release record, without its configuration. */
-const baseBytes = 20;
+const baseRecordFixedBytes = 20;
 
 export const RecordType = { Group: 1, Entries: 2, HardState: 3, Snapshot: 4, Release: 5, Tombstone: 6 } as const;
 export type RecordType = (typeof RecordType)[keyof typeof RecordType];
@@ -87,7 +87,7 @@ export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | undefined {
 const numberScratch = Buffer.alloc(8);
 
 /** The initial value of the record checksums of a batch. */
-export function recordSeed(batchNumber: number): number {
+export function recordCrcSeed(batchNumber: number): number {
   writeU53(numberScratch, batchNumber, 0);
   return crc32(numberScratch);
 }
@@ -125,7 +125,7 @@ type RecordWriter = {
 };
 
 /** Writes a base record (Group, Snapshot or Release): the replica's id and the position at which its log begins. */
-export function writeBase(
+export function writeLogBaseRecord(
   batch: RecordWriter,
   shardId: ShardId,
   type: typeof RecordType.Group | typeof RecordType.Snapshot | typeof RecordType.Release,
@@ -133,7 +133,7 @@ export function writeBase(
   snapshot: SnapshotMetadata,
 ): void {
   const configuration = encodeConfiguration(snapshot.configuration);
-  batch.begin(shardId, type, baseBytes + configuration.length);
+  batch.begin(shardId, type, baseRecordFixedBytes + configuration.length);
   batch.u32(replicaId);
   batch.u53(snapshot.index);
   batch.u53(snapshot.term);
@@ -203,7 +203,7 @@ export const peekRecord = (bytes: Buffer, offset: number): { readonly shardId: S
 
 /**
  * Decodes the record at `offset`, and returns it with the offset of the next one. Undefined if it is incomplete or invalid.
- * `seed` comes from `recordSeed`.
+ * `seed` comes from `recordCrcSeed`.
  */
 export function decodeRecord(
   bytes: Buffer,
@@ -228,11 +228,11 @@ export function decodeRecord(
 function decodePayload(shardId: ShardId, type: number, payload: Buffer): DecodedRecord | undefined {
   switch (type) {
     case RecordType.Group:
-      return { type: 'Group', shardId, ...decodeBase(payload) };
+      return { type: 'Group', shardId, ...decodeLogBaseRecord(payload) };
     case RecordType.Snapshot:
-      return { type: 'Snapshot', shardId, ...decodeBase(payload) };
+      return { type: 'Snapshot', shardId, ...decodeLogBaseRecord(payload) };
     case RecordType.Release:
-      return { type: 'Release', shardId, ...decodeBase(payload) };
+      return { type: 'Release', shardId, ...decodeLogBaseRecord(payload) };
     case RecordType.Entries:
       return { type: 'Entries', shardId, entries: decodeEntries(payload), commitIndex: readU53(payload, 12) };
     case RecordType.HardState: {
@@ -247,12 +247,12 @@ function decodePayload(shardId: ShardId, type: number, payload: Buffer): Decoded
   }
 }
 
-const decodeBase = (payload: Buffer): { replicaId: ReplicaId; snapshot: SnapshotMetadata } => ({
+const decodeLogBaseRecord = (payload: Buffer): { replicaId: ReplicaId; snapshot: SnapshotMetadata } => ({
   replicaId: payload.readUInt32BE(0) as ReplicaId,
   snapshot: {
     index: readU53(payload, 4),
     term: readU53(payload, 12),
-    configuration: decodeConfiguration(payload.subarray(baseBytes)),
+    configuration: decodeConfiguration(payload.subarray(baseRecordFixedBytes)),
   },
 });
 

@@ -36,11 +36,11 @@ export type WalRecovery = {
   /** The segments in use, in ascending order. */
   readonly segments: readonly RecoveredSegment[];
   readonly nextSequence: number;
-  readonly nextBatch: number;
+  readonly nextBatchNumber: number;
   /** What recovery found and did, for the operator. */
   readonly notes: readonly string[];
   /** For each shard, the segment of the oldest record that its group needs. */
-  readonly oldestNeeded: ReadonlyMap<ShardId, number>;
+  readonly oldestSegmentByShard: ReadonlyMap<ShardId, number>;
 };
 
 type ScannedSegment = { readonly sequence: number; readonly path: string; readonly scan: SegmentScan };
@@ -50,7 +50,7 @@ export async function recoverWal(disk: Disk, directory: string): Promise<WalReco
   const replay = new WalReplay();
   const notes: string[] = [];
   const keptSegments: RecoveredSegment[] = [];
-  const oldestNeeded = new Map<ShardId, number>();
+  const oldestSegmentByShard = new Map<ShardId, number>();
   const { scannedSegments, lastBatchNumber } = await scanSegments(disk, directory, sequences);
   // A preallocated segment at the end holds nothing yet. An empty segment before used ones was skipped, because the
   // first write after a start was too large for it. It is kept, since segment numbers must have no gaps.
@@ -71,7 +71,7 @@ export async function recoverWal(disk: Disk, directory: string): Promise<WalReco
     for (const { records } of scan.batches) {
       for (const record of records) {
         replay.apply(record);
-        if (!oldestNeeded.has(record.shardId)) oldestNeeded.set(record.shardId, sequence);
+        if (!oldestSegmentByShard.has(record.shardId)) oldestSegmentByShard.set(record.shardId, sequence);
       }
     }
     const isLast = i === usedSegments.length - 1;
@@ -105,9 +105,9 @@ export async function recoverWal(disk: Disk, directory: string): Promise<WalReco
     segments: keptSegments,
     // The number of an unused segment is used again, so that the numbers have no gaps.
     nextSequence: (usedSegments[usedSegments.length - 1]?.sequence ?? 0) + 1,
-    nextBatch: (lastBatchNumber ?? 0) + 1,
+    nextBatchNumber: (lastBatchNumber ?? 0) + 1,
     notes,
-    oldestNeeded,
+    oldestSegmentByShard,
   };
 }
 

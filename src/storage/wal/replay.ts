@@ -29,14 +29,14 @@ const knownCommitOf = ({ hardState, snapshot }: GroupReplay): number =>
   Math.max(hardState.commitIndex, snapshot?.index ?? 0);
 
 /** More than the replicas of a node keep of their applied entries: together, and each at least. */
-const detachedBytes = 16 * 1024 * 1024;
-const minDetachedBytesPerGroup = 256 * 1024;
+const copiedTailBytes = 16 * 1024 * 1024;
+const minCopiedTailBytesPerGroup = 256 * 1024;
 
 /**
  * Copies the last `bytes` of the entries, which an idle replica keeps indefinitely, out of their segments, so that those can be
  * freed. Copying all entries would leave as much memory with the C library, which does not return small allocations to the system.
  */
-function detachLast(entries: RaftEntry[], bytes: number): void {
+function copyTailEntries(entries: RaftEntry[], bytes: number): void {
   for (let i = entries.length - 1, remainingBytes = bytes; i >= 0 && remainingBytes >= 0; i--) {
     const entry = entries[i] as RaftEntry;
     entries[i] = { ...entry, data: Buffer.from(entry.data) };
@@ -133,7 +133,7 @@ export class WalReplay {
     const recoveredGroups = new Map<ShardId, RecoveredGroup>();
     for (const [shardId, group] of this.groups) {
       const { replicaId, snapshot, hardState, entries } = group;
-      detachLast(entries, Math.max(minDetachedBytesPerGroup, detachedBytes / this.groups.size));
+      copyTailEntries(entries, Math.max(minCopiedTailBytesPerGroup, copiedTailBytes / this.groups.size));
       const base = snapshot ?? {
         index: 0,
         term: 0,

@@ -11,7 +11,7 @@ import {
   decodeBatchHeader,
   decodeRecord,
   decodeSegmentHeader,
-  recordSeed,
+  recordCrcSeed,
   type SegmentHeader,
   segmentHeaderBytes,
 } from './record.js';
@@ -37,7 +37,7 @@ function readBatch(
 ): ScannedBatch | undefined {
   const header = decodeBatchHeader(bytes, offset);
   if (header === undefined || header.number < minNumber) return undefined;
-  const seed = hasSeededChecksums ? recordSeed(header.number) : 0;
+  const seed = hasSeededChecksums ? recordCrcSeed(header.number) : 0;
   const nextOffset = offset + batchHeaderBytes + header.bytes;
   if (nextOffset > bytes.length) return undefined;
   const records: DecodedRecord[] = [];

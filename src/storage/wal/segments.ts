@@ -26,7 +26,7 @@ export type WalSegment = {
 type SegmentUser = { readonly sequence: number };
 
 /** The maximum number of files kept for recycling. */
-const maxSpares = 4;
+const maxSpareSegmentFiles = 4;
 /** The size of a new segment while free space is low. It is enough for thousands of deletes. */
 const smallSegmentBytes = 512 * 1024;
 
@@ -40,7 +40,7 @@ export class WalSegments {
    */
   private readonly reusableSequences = new Set<number>();
   private readonly sparePaths: string[] = [];
-  private collecting = false;
+  private removalInProgress = false;
   private readonly readers = new Set<SegmentUser>();
   /** The sizes of the segments that are retained for readers, in ascending order. */
   private readonly retainedSizes = new Map<number, number>();
@@ -67,8 +67,8 @@ export class WalSegments {
     return totalBytes;
   }
 
-  get isCollecting(): boolean {
-    return this.collecting;
+  get isRemovingSegments(): boolean {
+    return this.removalInProgress;
   }
 
   get retainedBytes(): number {
@@ -83,7 +83,7 @@ export class WalSegments {
 
   removeReader(reader: SegmentUser): void {
     this.readers.delete(reader);
-    void this.removeRetained();
+    void this.removeUnneededRetained();
   }
 
   private isNeededByReader(sequence: number): boolean {
@@ -111,7 +111,7 @@ export class WalSegments {
   }
 
   /** Removes the retained segments that no reader needs any more. */
-  async removeRetained(): Promise<void> {
+  async removeUnneededRetained(): Promise<void> {
     if (this.isRemovingRetained) return;
     this.isRemovingRetained = true;
     try {
@@ -157,16 +157,16 @@ export class WalSegments {
 
   /** Removes or recycles the segments before `oldestNeeded`. Calls must not overlap. */
   async removeBefore(oldestNeeded: number): Promise<void> {
-    assert(!this.collecting, 'segments are removed by one collection at a time, in order');
-    this.collecting = true;
+    assert(!this.removalInProgress, 'segments are removed by one collection at a time, in order');
+    this.removalInProgress = true;
     try {
       for (const sequence of [...this.sizeBySequence.keys()]) {
         if (sequence >= oldestNeeded) break;
         const path = segmentPath(this.options.directory, sequence);
         // A damaged segment is kept as evidence, but renamed so that the next start ignores it.
         if (this.damagedSequences.has(sequence)) await this.disk.rename(path, `${path}.damaged`);
-        else if (this.isNeededByReader(sequence)) await this.retain(sequence, path);
-        else if (this.reusableSequences.has(sequence) && this.sparePaths.length < maxSpares)
+        else if (this.isNeededByReader(sequence)) await this.retainForReaders(sequence, path);
+        else if (this.reusableSequences.has(sequence) && this.sparePaths.length < maxSpareSegmentFiles)
           await this.keepSpare(sequence, path);
         else await this.disk.remove(path);
         this.sizeBySequence.delete(sequence);
@@ -176,11 +176,11 @@ export class WalSegments {
       // A failed removal is harmless: the segments that are left hold no live data, and the next collection tries
       // again.
     }
-    this.collecting = false;
-    await this.removeRetained();
+    this.removalInProgress = false;
+    await this.removeUnneededRetained();
   }
 
-  private async retain(sequence: number, path: string): Promise<void> {
+  private async retainForReaders(sequence: number, path: string): Promise<void> {
     await this.disk.rename(path, sparePath(this.options.directory, sequence));
     this.retainedSizes.set(sequence, this.sizeOf(sequence));
   }

@@ -74,13 +74,13 @@ export type Wal = {
   /** The latencies of synced writes since the log was opened. */
   readonly syncLatencies: LatencySnapshot;
   /** The groups that were in the log when it was opened, until `forgetRecovered`. */
-  readonly recovered: ReadonlyMap<ShardId, RecoveredGroup>;
-  /** Empties `recovered`, whose entries would otherwise stay in memory for as long as the log is open. */
+  readonly recoveredGroups: ReadonlyMap<ShardId, RecoveredGroup>;
+  /** Empties `recoveredGroups`, whose entries would otherwise stay in memory for as long as the log is open. */
   forgetRecovered(): void;
-  /** Describes unreadable parts of the log, if any. A group that is absent from `recovered` may have been in them. */
+  /** Describes unreadable parts of the log, if any. A group that is absent from `recoveredGroups` may have been in them. */
   readonly damage: string | undefined;
   /** The number of the last durable batch, or 0 if there is none. Numbering continues across restarts. */
-  readonly durableBatch: number;
+  readonly lastDurableBatchNumber: number;
   /** A new group, or a new incarnation of one: its log is empty after `snapshot`. */
   appendGroup(shardId: ShardId, replicaId: ReplicaId, snapshot: SnapshotMetadata): void;
   /**
@@ -111,7 +111,7 @@ export type Wal = {
    * How many segments before the current one the group's oldest needed record is. An idle group that pins old segments
    * should be released up to its applied index.
    */
-  segmentsBehind(shardId: ShardId): number;
+  pinnedSegmentCount(shardId: ShardId): number;
   /** Opens a reader of the group's entries of `term` that are appended from now on, even if they are released. */
   openReader(shardId: ShardId, term: number): LogReader;
   /** The size of the segments that only readers need. They do not count in `statistics`, and do not outlive the process. */
@@ -125,7 +125,7 @@ export type Wal = {
    * Whether half a segment of records is waiting for free space. They all become one batch in one file, so a much
    * larger backlog might never fit.
    */
-  readonly isOverrun: boolean;
+  readonly isBacklogTooLarge: boolean;
   readonly statistics: WalStatistics;
   /** Makes all appended records durable, then closes the log. */
   close(): Promise<void>;

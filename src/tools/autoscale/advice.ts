@@ -56,7 +56,7 @@ function metricsOf({ processorShare, operationsPerSecond }: LoadTargets): readon
 export const upNodes = ({ nodes }: ClusterView): readonly NodeView[] =>
   nodes.filter(({ condition }) => condition === 'up');
 
-const totalOf = ({ nodes }: LoadView, { valueIn }: LoadMetric): number =>
+const totalLoadOf = ({ nodes }: LoadView, { valueIn }: LoadMetric): number =>
   nodes.reduce((sum, node) => sum + valueIn(node), 0);
 
 const exceedsTarget = (load: NodeLoad, metrics: readonly LoadMetric[]): boolean =>
@@ -82,10 +82,10 @@ function desiredNodesForLoad(
   const { view, replication } = observation;
   const nodes = upNodes(view).length;
   const nodesNeededAt = (utilization: number): number =>
-    highest(metrics.map((metric) => Math.ceil(totalOf(load, metric) / (utilization * metric.target))));
+    highest(metrics.map((metric) => Math.ceil(totalLoadOf(load, metric) / (utilization * metric.target))));
   const loadSummaries = metrics.map((metric) => {
     const { format, target } = metric;
-    return `the total load is ${format(totalOf(load, metric))}; the target per node is ${format(target)}`;
+    return `the total load is ${format(totalLoadOf(load, metric))}; the target per node is ${format(target)}`;
   });
   const recommend = (wantedNodes: number, ...reasons: readonly string[]) => ({
     wantedNodes,
@@ -113,7 +113,7 @@ function desiredNodesForLoad(
 function hotShardHints(load: LoadView, metrics: readonly LoadMetric[]): readonly string[] {
   const operations = load.nodes.reduce((sum, node) => sum + node.operationsPerSecond, 0);
   const exceedsNodeTarget = (rate: number): boolean =>
-    operations > 0 && metrics.some((metric) => (rate / operations) * totalOf(load, metric) > metric.target);
+    operations > 0 && metrics.some((metric) => (rate / operations) * totalLoadOf(load, metric) > metric.target);
   return load.shards
     .filter(({ operationsPerSecond }) => exceedsNodeTarget(operationsPerSecond))
     .map(({ shardId, operationsPerSecond, hottestShare }) =>

@@ -20,13 +20,20 @@ import {
 import { findNode } from '../../client/admin/index.js';
 import type { ManagerRequest, NodeView } from '../../protocol/wire/index.js';
 import { type AutoscaleObservation, scaleInBlocker, scalingAdviceFor, upNodes } from './advice.js';
-import { type AutoscalePolicy, type AutoscaleStep, describeStep, hasSiblings, minNodesOf, nextStep } from './steps.js';
+import {
+  type AutoscalePolicy,
+  type AutoscaleStep,
+  describeStep,
+  hasSiblingProcesses,
+  minNodesOf,
+  nextStep,
+} from './steps.js';
 
 const pollMs = 1000;
 /** The backoff after a failed command. */
 const failureBackoffMs = 60_000;
 const maxRemoveTries = 3;
-const hintEveryMs = 3_600_000;
+const hintRepeatIntervalMs = 3_600_000;
 
 export type AutoscalerDeps = {
   readonly clock: Clock;
@@ -40,7 +47,7 @@ export type AutoscalerDeps = {
   /** Stores the current step in the cluster, or clears it if `step` is undefined. */
   readonly saveStep: (step: AutoscaleStep | undefined) => Promise<void>;
   /** Resolves with a description of the command's failure, or undefined on success. */
-  readonly runCommand: (command: 'add' | 'remove', step: AutoscaleStep) => Promise<string | undefined>;
+  readonly runMachineCommand: (command: 'add' | 'remove', step: AutoscaleStep) => Promise<string | undefined>;
   readonly log: (message: string) => void;
 };
 
@@ -52,7 +59,7 @@ export class Autoscaler {
   private pendingAction: { readonly action: AutoscaleStep['action']; readonly sinceMs: number } | undefined;
   private backoffUntilMs = 0;
   private removeTries = 0;
-  private lastState = '';
+  private lastLoggedState = '';
   private readonly hintLoggedAtMs = new Map<string, number>();
 
   constructor(
@@ -92,13 +99,14 @@ export class Autoscaler {
 
   /** Logs the state if it has changed. */
   private logState(state: string): void {
-    if (state !== this.lastState) this.deps.log(state);
-    this.lastState = state;
+    if (state !== this.lastLoggedState) this.deps.log(state);
+    this.lastLoggedState = state;
   }
 
   private logHints(hints: readonly string[]): void {
     const nowMs = this.deps.clock.nowMs();
-    for (const [hint, atMs] of this.hintLoggedAtMs) if (nowMs - atMs >= hintEveryMs) this.hintLoggedAtMs.delete(hint);
+    for (const [hint, atMs] of this.hintLoggedAtMs)
+      if (nowMs - atMs >= hintRepeatIntervalMs) this.hintLoggedAtMs.delete(hint);
     for (const hint of hints.filter((hint) => !this.hintLoggedAtMs.has(hint))) {
       this.hintLoggedAtMs.set(hint, nowMs);
       this.deps.log(hint);
@@ -161,7 +169,7 @@ export class Autoscaler {
   }
 
   private async advanceAddition(step: AutoscaleStep, { view }: AutoscaleObservation): Promise<void> {
-    const { clock, signal, runCommand } = this.deps;
+    const { clock, signal, runMachineCommand } = this.deps;
     const { stepTimeoutMs, maxNodes } = this.policy;
     const { node } = step;
     // A failed addition becomes a removal, because a machine may have been started anyway.
@@ -174,7 +182,7 @@ export class Autoscaler {
     }
     if (upNodes(view).length >= maxNodes)
       return abandonAddition(`the cluster has reached the maximum of ${maxNodes} nodes`);
-    const failure = await runCommand('add', step);
+    const failure = await runMachineCommand('add', step);
     if (signal.aborted) return;
     if (failure === undefined) return this.commitStep({ ...step, action: 'await' }, `waiting for ${node} to join`);
     this.backoffUntilMs = clock.nowMs() + failureBackoffMs;
@@ -183,7 +191,7 @@ export class Autoscaler {
 
   private async advanceRemoval(step: AutoscaleStep, observation: AutoscaleObservation): Promise<void> {
     const node = findNode(observation.view, step.node);
-    if (hasSiblings(observation.view, step.node))
+    if (hasSiblingProcesses(observation.view, step.node))
       return this.commitStep(undefined, `${step.node} shares its machine with other nodes, so it is not removed`);
     if (node === undefined) return this.terminateMachine(step);
     // The node was recommissioned, joined late, or was never told to drain. Its removal is decided again from scratch.
@@ -214,8 +222,8 @@ export class Autoscaler {
   }
 
   private async terminateMachine(step: AutoscaleStep): Promise<void> {
-    const { clock, signal, runCommand, log } = this.deps;
-    const failure = await runCommand('remove', step);
+    const { clock, signal, runMachineCommand, log } = this.deps;
+    const failure = await runMachineCommand('remove', step);
     if (signal.aborted) return;
     if (failure === undefined) return this.commitStep(undefined, `${step.node} is removed`);
     const failureMessage = `the command that removes ${step.node} ${failure}`;

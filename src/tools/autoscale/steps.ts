@@ -37,7 +37,7 @@ export type AutoscaleStep = {
 /** `why` explains the step, or why there is none. */
 export type StepDecision = { readonly step?: AutoscaleStep; readonly why: string };
 
-const actions: readonly unknown[] = ['add', 'await', 'remove'] satisfies AutoscaleStep['action'][];
+const stepActions: readonly unknown[] = ['add', 'await', 'remove'] satisfies AutoscaleStep['action'][];
 
 const isManagedNode = (node: string, { prefix }: AutoscalePolicy): boolean =>
   node.startsWith(`${prefix}-`) && /^\d+$/.test(node.slice(prefix.length + 1));
@@ -46,7 +46,7 @@ const isManagedNode = (node: string, { prefix }: AutoscalePolicy): boolean =>
  * Whether `kvd --processes` runs further nodes beside this one. They would stop with its machine, but are not drained
  * with it.
  */
-export const hasSiblings = (view: ClusterView, node: string): boolean =>
+export const hasSiblingProcesses = (view: ClusterView, node: string): boolean =>
   view.nodes.some(({ id }) => id.startsWith(`${node}-p`));
 
 export const minNodesOf = ({ replication }: AutoscaleObservation, { minNodes }: AutoscalePolicy): number =>
@@ -58,7 +58,7 @@ export function parseStep(stored: unknown, policy: AutoscalePolicy): AutoscaleSt
   const { action, node, zone } = stored;
   // Zone names have the same syntax as node names.
   const isName = (name: unknown): name is string => typeof name === 'string' && isNodeId(name);
-  if (!actions.includes(action) || !isName(node) || !isName(zone) || !isManagedNode(node, policy)) return undefined;
+  if (!stepActions.includes(action) || !isName(node) || !isName(zone) || !isManagedNode(node, policy)) return undefined;
   return { action: action as AutoscaleStep['action'], node, zone };
 }
 
@@ -90,17 +90,19 @@ function chooseNodeToRemove(
 ): NodeView | undefined {
   const activeNodes = upNodes(view);
   const hasSpareZones = new Set(activeNodes.map(({ zone }) => zone)).size > replication;
-  const [first] = activeNodes
+  const [bestCandidate] = activeNodes
     .filter(
       ({ id, zone }) =>
-        isManagedNode(id, policy) && !hasSiblings(view, id) && (hasSpareZones || countNodesInZone(view, zone) > 1),
+        isManagedNode(id, policy) &&
+        !hasSiblingProcesses(view, id) &&
+        (hasSpareZones || countNodesInZone(view, zone) > 1),
     )
     .sort(
       (a, b) =>
         countNodesInZone(view, b.zone) - countNodesInZone(view, a.zone) ||
         b.id.localeCompare(a.id, 'en', { numeric: true }),
     );
-  return first;
+  return bestCandidate;
 }
 
 function planScaleIn(observation: AutoscaleObservation, policy: AutoscalePolicy, reason: string): StepDecision {
@@ -129,7 +131,7 @@ export function nextStep(
   if (wantedNodes > nodes && nodes < policy.maxNodes) return { step: planAddition(view, policy), why: reason };
   const deadNode = view.nodes.find(
     ({ id, condition, replicas }) =>
-      isManagedNode(id, policy) && !hasSiblings(view, id) && condition === 'down' && replicas === 0,
+      isManagedNode(id, policy) && !hasSiblingProcesses(view, id) && condition === 'down' && replicas === 0,
   );
   if (deadNode !== undefined)
     return {

@@ -4,12 +4,12 @@ import type { Dirent } from 'node:fs';
 import { mkdir, open, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import {
+  fsyncFileHandle,
   isDiskFullError,
   isFileNotFound,
   messageOf,
   RingraftError,
   syncDirectory,
-  syncHandle,
 } from '../../base/index.js';
 import { assertValidFileName, type FileSizes, isValidFileName, type Storage } from './storage.js';
 
@@ -72,7 +72,7 @@ export class DirectoryStorage implements Storage {
       const file = await open(tempPath, 'w', 0o600);
       try {
         await file.writeFile(bytes);
-        await syncHandle(file);
+        await fsyncFileHandle(file);
       } finally {
         await file.close();
       }

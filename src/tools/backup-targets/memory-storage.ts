@@ -5,14 +5,14 @@ import type { FileSizes, Storage } from './storage.js';
 export class MemoryStorage implements Storage {
   readonly displayPath = 'memory';
   private readonly files = new Map<string, Buffer>();
-  private bytes = 0;
+  private totalBytes = 0;
 
   constructor(private readonly maxBytes: number) {}
 
   /** Rejects with TOO_LARGE if the files together exceed `maxBytes`. */
   async put(name: string, content: Buffer): Promise<void> {
-    this.bytes += content.length - (this.files.get(name)?.length ?? 0);
-    if (this.bytes > this.maxBytes)
+    this.totalBytes += content.length - (this.files.get(name)?.length ?? 0);
+    if (this.totalBytes > this.maxBytes)
       throw new RingraftError('TOO_LARGE', `the files exceed the limit of ${this.maxBytes} bytes`);
     this.files.set(name, content);
   }
@@ -30,7 +30,7 @@ export class MemoryStorage implements Storage {
   }
 
   async delete(name: string): Promise<void> {
-    this.bytes -= this.files.get(name)?.length ?? 0;
+    this.totalBytes -= this.files.get(name)?.length ?? 0;
     this.files.delete(name);
   }
 }

@@ -7,8 +7,8 @@ import { attemptRequest, type S3AttemptLimits, type S3AttemptResult, type S3Comm
 import type { S3Connection } from './s3-connection.js';
 import {
   errorCodeOf,
+  hasExpiredCredentials,
   hasStaleCredentials,
-  isExpired,
   isTransient,
   isWebPage,
   mayBeNoSuchKey,
@@ -67,7 +67,7 @@ const reasonOf = (error: unknown): string => messageOf(error) || String((error a
 export const s3Error = ({ displayPath, verb }: Pick<S3Request, 'displayPath' | 'verb'>, text: string): RingraftError =>
   new RingraftError('UNREACHABLE', `${displayPath} was not ${verb}: ${text}`);
 
-function errorOf(
+function finalRequestError(
   { displayPath, verb }: S3Request,
   { code, text, cause }: AttemptFailure,
   retryState: RetryState,
@@ -83,7 +83,7 @@ export class S3Requests {
   /**
    * The current index into `idleTimeoutsMs`. It never decreases, so that on a slow link not every file is sent twice.
    */
-  private timeoutStep = 0;
+  private idleTimeoutIndex = 0;
   private hadCredentials = false;
 
   constructor(
@@ -107,7 +107,7 @@ export class S3Requests {
       const { client } = this.connection;
       const outcome = (await this.loadCredentials(client)) ?? (await this.sendOnce(client, send, request, retryState));
       if ('response' in outcome) return outcome;
-      if (outcome.retry === 'never' || attempts === maxAttempts) throw errorOf(request, outcome, retryState);
+      if (outcome.retry === 'never' || attempts === maxAttempts) throw finalRequestError(request, outcome, retryState);
       if (outcome.retry === 'later') await pause(this.clock, backoff.equalJitterMs(this.random, attempts - 1));
     }
   }
@@ -144,8 +144,8 @@ export class S3Requests {
     request: S3Request,
     retryState: RetryState,
   ): Promise<S3Result | AttemptFailure> {
-    const { timeoutStep } = this;
-    const idleTimeoutMs = idleTimeoutsMs[timeoutStep] ?? idleTimeoutsMs[2];
+    const { idleTimeoutIndex } = this;
+    const idleTimeoutMs = idleTimeoutsMs[idleTimeoutIndex] ?? idleTimeoutsMs[2];
     const uploadAllowanceMs = (request.uploadBytes ?? 0) / minUploadBytesPerMs;
     const outcome = await send(client, { idleTimeoutMs, uploadAllowanceMs });
     if (outcome.type === 'answered') return this.classifyResponse(client, request, outcome, retryState);
@@ -158,7 +158,7 @@ export class S3Requests {
       return { code: 'UNREACHABLE', text: `${server}: ${reasonOf(cause)}`, cause, retry: 'later' };
     }
     retryState.mayHaveArrived = true;
-    this.timeoutStep = Math.max(this.timeoutStep, timeoutStep + 1);
+    this.idleTimeoutIndex = Math.max(this.idleTimeoutIndex, idleTimeoutIndex + 1);
     const retry = ++retryState.timeouts < idleTimeoutsMs.length ? 'now' : 'never';
     return { code: 'UNREACHABLE', text: `${server} did not respond for ${idleTimeoutMs / 1000} s`, cause, retry };
   }
@@ -177,7 +177,9 @@ export class S3Requests {
     const refusal = parseRefusal({ ...response, status });
     if (mayBeNoSuchKey(refusal) && (verb === 'read' || verb === 'deleted')) return { response, output };
     const retry = $metadata?.clockSkewCorrected === true ? 'now' : this.prepareRetry(client, refusal, retryState);
-    const advice = isExpired(refusal) ? ' (the credentials have expired: start the command again with new ones)' : '';
+    const advice = hasExpiredCredentials(refusal)
+      ? ' (the credentials have expired: start the command again with new ones)'
+      : '';
     return { code: errorCodeOf(refusal), text: refusal.text + advice, cause: error, retry };
   }
 

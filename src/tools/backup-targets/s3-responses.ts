@@ -30,17 +30,17 @@ const transientCodes = new Set([
   'BadDigest',
   'XAmzContentSHA256Mismatch',
 ]);
-const expiredCodes = new Set(['ExpiredToken', 'ExpiredTokenException', 'TokenRefreshRequired']);
-const invalidKeyCodes = new Set(['InvalidToken', 'InvalidTokenId', 'InvalidAccessKeyId']);
-const regionCodes = new Set([
+const expiredTokenCodes = new Set(['ExpiredToken', 'ExpiredTokenException', 'TokenRefreshRequired']);
+const invalidCredentialCodes = new Set(['InvalidToken', 'InvalidTokenId', 'InvalidAccessKeyId']);
+const wrongRegionCodes = new Set([
   'AuthorizationHeaderMalformed',
   'IllegalLocationConstraintException',
   'InvalidRegion',
   'InvalidRegionName',
 ]);
-const configCodes = new Set(['InvalidBucketName', 'KeyTooLongError', 'XMinioInvalidObjectName']);
+const configErrorCodes = new Set(['InvalidBucketName', 'KeyTooLongError', 'XMinioInvalidObjectName']);
 
-const elementIn = (xml: string, name: string): string | undefined =>
+const xmlElementText = (xml: string, name: string): string | undefined =>
   new RegExp(`<${name}>([^<]*)</${name}>`).exec(xml)?.[1];
 
 /**
@@ -57,11 +57,11 @@ export const isListing = ({ body }: S3Response): boolean =>
   /<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(body.toString());
 
 const isMisdirected = ({ status, code }: Pick<S3Refusal, 'status' | 'code'>): boolean =>
-  (status >= 300 && status < 400) || regionCodes.has(code ?? '');
+  (status >= 300 && status < 400) || wrongRegionCodes.has(code ?? '');
 
 export function parseRefusal({ status, headers, body }: S3Response): S3Refusal {
   const xml = body.toString();
-  const [code, message, region] = ['Code', 'Message', 'Region'].map((name) => elementIn(xml, name));
+  const [code, message, region] = ['Code', 'Message', 'Region'].map((name) => xmlElementText(xml, name));
   const fallbackText = status >= 500 || status === 429 ? `status ${status}` : `status ${status}: ${notS3Message}`;
   const reportedRegion = region ?? headers['x-amz-bucket-region'];
   return {
@@ -76,11 +76,11 @@ export function parseRefusal({ status, headers, body }: S3Response): S3Refusal {
 export const isTransient = ({ status, code = '' }: S3Refusal): boolean =>
   status === 408 || status === 429 || status >= 500 || transientCodes.has(code);
 
-export const isExpired = ({ code = '' }: S3Refusal): boolean => expiredCodes.has(code);
+export const hasExpiredCredentials = ({ code = '' }: S3Refusal): boolean => expiredTokenCodes.has(code);
 
 /** Whether fresh credentials from the same provider may be accepted. */
 export const hasStaleCredentials = (refusal: S3Refusal): boolean =>
-  isExpired(refusal) || invalidKeyCodes.has(refusal.code ?? '');
+  hasExpiredCredentials(refusal) || invalidCredentialCodes.has(refusal.code ?? '');
 
 export const mayBeNoSuchKey = ({ status, code }: S3Refusal): boolean => status === 404 && code !== 'NoSuchBucket';
 
@@ -97,6 +97,6 @@ export function errorCodeOf(refusal: S3Refusal): ErrorCode {
   if (status === 401 || status === 403 || hasStaleCredentials(refusal)) return 'DENIED';
   // A proxy may redirect to a maintenance page for a while.
   const isTemporary = [302, 303, 307].includes(status) && refusal.region === undefined;
-  if ((isMisdirected(refusal) && !isTemporary) || configCodes.has(code ?? '')) return 'CONFIG';
+  if ((isMisdirected(refusal) && !isTemporary) || configErrorCodes.has(code ?? '')) return 'CONFIG';
   return status === 404 && code !== undefined ? 'NOT_FOUND' : 'UNREACHABLE';
 }

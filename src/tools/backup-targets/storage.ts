@@ -29,7 +29,7 @@ export type Storage = {
   delete(name: string): Promise<void>;
 };
 
-const segmentPattern = /^[\w-][\w.-]*$/;
+const pathSegmentPattern = /^[\w-][\w.-]*$/;
 
 /**
  * Whether a name is valid: at most one directory deep, and only characters that need no escaping in a path, a URL or
@@ -37,7 +37,7 @@ const segmentPattern = /^[\w-][\w.-]*$/;
  */
 export function isValidFileName(name: string): boolean {
   const segments = name.split('/');
-  return segments.length <= 2 && segments.every((segment) => segmentPattern.test(segment));
+  return segments.length <= 2 && segments.every((segment) => pathSegmentPattern.test(segment));
 }
 
 export function assertValidFileName(name: string): void {

@@ -48,13 +48,13 @@ export type CatalogEntry = {
 
 /**
  * How thoroughly a backup is checked. `sizes` reads no data file. `contents` also verifies checksums.
- * `contents-if-small` verifies them only for a chain of up to `maxSmallBytes`.
+ * `contents-if-small` verifies them only for a chain of up to `maxSmallChainBytes`.
  */
 export type CheckDepth = 'sizes' | 'contents-if-small' | 'contents';
 
-const maxSmallBytes = 64 * 1024 * 1024;
+const maxSmallChainBytes = 64 * 1024 * 1024;
 /** The number of data files that are tried, besides the manifest, to tell a wrong encryption key from damage. */
-const maxTriedFiles = 2;
+const maxKeyProbeFiles = 2;
 
 const encryptionMessages: Readonly<Record<EncryptionMismatch, string>> = {
   encrypted: 'is encrypted: give --key-file',
@@ -62,7 +62,7 @@ const encryptionMessages: Readonly<Record<EncryptionMismatch, string>> = {
   plaintext: 'is not encrypted',
 };
 
-export const isUnderAnotherKey = ({ problem }: CatalogEntry): boolean =>
+export const hasEncryptionMismatch = ({ problem }: CatalogEntry): boolean =>
   problem !== undefined && problem.kind in encryptionMessages;
 
 const entryWithoutManifest = (
@@ -87,9 +87,9 @@ function memoize<Value>(cache: Map<string, Value>, id: string, compute: () => Va
 }
 
 export class Catalog {
-  readonly names: readonly string[];
+  readonly fileNames: readonly string[];
   /** The ids of the backups, oldest first. */
-  readonly ids: readonly string[];
+  readonly backupIds: readonly string[];
   private readonly entries = new Map<string, Promise<CatalogEntry>>();
   private readonly sizeProblems = new Map<string, Promise<string | undefined>>();
   private readonly contentProblems = new Map<string, Promise<string | undefined>>();
@@ -98,8 +98,8 @@ export class Catalog {
     private readonly store: Storage,
     readonly sizes: FileSizes,
   ) {
-    this.names = [...sizes.keys()];
-    this.ids = backupIdsIn(this.names);
+    this.fileNames = [...sizes.keys()];
+    this.backupIds = backupIdsIn(this.fileNames);
   }
 
   /** With `backupId`, lists just the backup with that id. */
@@ -139,7 +139,7 @@ export class Catalog {
       const reason = await this.validateSizes(chainManifest);
       if (reason !== undefined) return reason;
     }
-    const isSmall = chain.reduce((sum, chainManifest) => sum + totalBytesOf(chainManifest), 0) <= maxSmallBytes;
+    const isSmall = chain.reduce((sum, chainManifest) => sum + totalBytesOf(chainManifest), 0) <= maxSmallChainBytes;
     for (const chainManifest of depth === 'contents' || (depth === 'contents-if-small' && isSmall) ? chain : []) {
       const reason = await this.validateContents(chainManifest);
       if (reason !== undefined) return reason;
@@ -155,7 +155,7 @@ export class Catalog {
 
   /** Returns the manifest, or the reason why there is none. */
   private async manifestOrReason(id: string): Promise<Manifest | string> {
-    if (!this.ids.includes(id)) return `backup ${id} is missing`;
+    if (!this.backupIds.includes(id)) return `backup ${id} is missing`;
     const { manifest, problem } = await this.entry(id);
     if (problem?.kind === 'unreadable') throw problem.error;
     return manifest ?? (problem as BackupProblem).reason;
@@ -166,7 +166,7 @@ export class Catalog {
       for (const file of files) {
         const name = filePathOf(id, file.name);
         if (!this.sizes.has(name)) return `${name} is missing`;
-        const bytes = this.sizes.get(name) ?? (await this.lengthOf(name));
+        const bytes = this.sizes.get(name) ?? (await this.readFileSize(name));
         if (bytes !== file.bytes) return `${name} has ${bytes} bytes instead of ${file.bytes}`;
       }
       return undefined;
@@ -177,7 +177,7 @@ export class Catalog {
    * Reads a file to get its size, for servers whose listings have no sizes. A file that fails to decrypt counts as
    * empty.
    */
-  private async lengthOf(name: string): Promise<number> {
+  private async readFileSize(name: string): Promise<number> {
     try {
       return (await this.store.get(name))?.length ?? 0;
     } catch (error) {
@@ -213,12 +213,12 @@ export class Catalog {
   private async encryptionMismatchEntry(id: string): Promise<CatalogEntry | undefined> {
     const metadataFiles = [manifestPathOf(id), progressPathOf(id)].filter((name) => this.sizes.has(name));
     const sizeOf = (name: string): number => this.sizes.get(name) ?? 1;
-    const filesBySize = this.names
+    const filesBySize = this.fileNames
       .filter((name) => name.startsWith(filePathOf(id, '')) && !metadataFiles.includes(name) && sizeOf(name) > 0)
       .sort((a, b) => sizeOf(a) - sizeOf(b));
     const mismatch = await findEncryptionMismatch(this.store, [
       ...metadataFiles,
-      ...filesBySize.slice(0, maxTriedFiles),
+      ...filesBySize.slice(0, maxKeyProbeFiles),
     ]);
     return mismatch && entryWithoutManifest(id, mismatch, `backup ${id} ${encryptionMessages[mismatch]}`);
   }
@@ -233,12 +233,12 @@ export class Catalog {
 
   /** Returns all backups, oldest first, with their file sizes checked. */
   allEntries(): Promise<readonly CatalogEntry[]> {
-    return mapConcurrent(this.ids, maxConcurrentReads, (id) => this.checkedEntry(id));
+    return mapConcurrent(this.backupIds, maxConcurrentReads, (id) => this.checkedEntry(id));
   }
 
   /** Returns the newest backup taken at or before `atMs` that passes a quick check and is not in `excludedIds`. */
   async newestIntact(atMs: number, excludedIds?: ReadonlySet<string>): Promise<Manifest | undefined> {
-    for (const id of this.ids.filter(isBackupId).reverse()) {
+    for (const id of this.backupIds.filter(isBackupId).reverse()) {
       const { manifest } = await this.entry(id);
       if (manifest === undefined || manifest.takenAtMs > atMs || excludedIds?.has(id)) continue;
       if ((await this.checkedEntry(id, 'contents-if-small')).problem === undefined) return manifest;

@@ -7,9 +7,9 @@ import { pointsBefore, type RestorePoint, readPoint } from './archive/restore-po
 import { type ChainLayer, filePathOf, type Manifest, readManifest } from './manifest.js';
 
 export type BackupChain = {
-  readonly newest: ChainLayer;
-  /** The id of the newest backup: `newest` itself or, if that is a point, the backup that it builds on. */
-  readonly backup: string;
+  readonly newestLayer: ChainLayer;
+  /** The id of the newest backup: `newestLayer` itself or, if that is a point, the backup that it builds on. */
+  readonly backupId: string;
   readonly length: number;
   /** The total size of the backups' files. Points are small and are not counted. */
   readonly bytes: number;
@@ -38,15 +38,15 @@ async function* prefetchLayers(fetches: readonly (() => Promise<ChainLayer>)[]):
 }
 
 const chainOf = (
-  newest: ChainLayer,
+  newestLayer: ChainLayer,
   olderLayers: readonly (() => Promise<ChainLayer>)[],
   manifests: readonly Manifest[],
 ): BackupChain => ({
-  newest,
-  backup: (manifests[0] as Manifest).id,
+  newestLayer,
+  backupId: (manifests[0] as Manifest).id,
   length: 1 + olderLayers.length,
   bytes: manifests.reduce((sum, { files }) => files.reduce((bytes, file) => bytes + file.bytes, sum), 0),
-  layers: () => prefetchLayers([async () => newest, ...olderLayers]),
+  layers: () => prefetchLayers([async () => newestLayer, ...olderLayers]),
 });
 
 /** Returns the manifests of a backup's bases. Throws CORRUPT if one is missing. */

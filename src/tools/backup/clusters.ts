@@ -24,7 +24,7 @@ export type BackupCluster = {
 type BackupGroup = { readonly name: string; id: string | undefined; readonly backups: Manifest[] };
 
 /** The id of the full backup of a chain. */
-const rootOf = ({ id, bases }: Manifest): string => bases?.at(-1) ?? id;
+const fullBackupIdOf = ({ id, bases }: Manifest): string => bases?.at(-1) ?? id;
 
 /** A level-one backup knows only the revisions of the keys that it has read, so its revision may be too low. */
 const wasRebootstrapped = (earlier: Manifest, later: Manifest): boolean =>
@@ -39,7 +39,7 @@ export function groupByCluster(
   const clusterIdByChain = new Map<string, string>();
   for (const manifest of manifests) {
     const id = manifest.clusterId ?? lastPoints.get(manifest.id)?.clusterId;
-    if (id !== undefined) clusterIdByChain.set(rootOf(manifest), id);
+    if (id !== undefined) clusterIdByChain.set(fullBackupIdOf(manifest), id);
   }
   const groups: BackupGroup[] = [];
   const groupOfChain = new Map<string, BackupGroup>();
@@ -53,22 +53,23 @@ export function groupByCluster(
     return wasRebootstrapped(lastPoints.get(previous.id) ?? previous, manifest) ? undefined : latestGroup;
   };
   for (const manifest of manifests) {
-    const root = rootOf(manifest);
-    const id = clusterIdByChain.get(root);
-    const group = groupOfChain.get(root) ?? groupFor(manifest, id) ?? { name: manifest.cluster, id, backups: [] };
+    const fullBackupId = fullBackupIdOf(manifest);
+    const id = clusterIdByChain.get(fullBackupId);
+    const group = groupOfChain.get(fullBackupId) ??
+      groupFor(manifest, id) ?? { name: manifest.cluster, id, backups: [] };
     if (group.backups.length === 0) groups.push(group);
     group.id ??= id;
     group.backups.push(manifest);
-    groupOfChain.set(root, group);
+    groupOfChain.set(fullBackupId, group);
   }
   return groups;
 }
 
 /** Returns the clusters in the order of their first backups. Backups without a readable manifest belong to none. */
 export async function clustersIn(store: Storage, catalog: Catalog): Promise<readonly BackupCluster[]> {
-  const backups = await mapConcurrent(catalog.ids, maxConcurrentReads, (id) => catalog.entry(id));
+  const backups = await mapConcurrent(catalog.backupIds, maxConcurrentReads, (id) => catalog.entry(id));
   const manifests = backups.flatMap(({ manifest }) => manifest ?? []);
-  const points = pointsIn(catalog.names);
+  const points = pointsIn(catalog.fileNames);
   // If an archive began on an empty cluster, only its restore points show how far the revision has risen.
   const lastPoints = new Map<string, Manifest>();
   await mapConcurrent([...manifests.entries()], maxConcurrentReads, async ([index, manifest]) => {

@@ -23,11 +23,11 @@ export const levelOneFormatVersion = 3;
  * - `merging`: keys of leaderless buckets.
  * - `gone`: keys whose lines in older backups no longer apply.
  */
-export type FileContent = 'keys' | 'leases' | 'merging' | 'gone';
+export type FileContentKind = 'keys' | 'leases' | 'merging' | 'gone';
 
 export type BackupFile = {
   readonly name: string;
-  readonly holds: FileContent;
+  readonly holds: FileContentKind;
   readonly records: number;
   readonly bytes: number;
   readonly sha256: string;
@@ -128,7 +128,7 @@ export async function readManifest(storage: Storage, id: string): Promise<Manife
   );
 }
 
-const fileContentKinds: readonly unknown[] = ['keys', 'leases', 'merging', 'gone'] satisfies FileContent[];
+const fileContentKinds: readonly unknown[] = ['keys', 'leases', 'merging', 'gone'] satisfies FileContentKind[];
 
 const isDirectoryName = (id: unknown): boolean => typeof id === 'string' && isValidFileName(manifestPathOf(id));
 

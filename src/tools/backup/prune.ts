@@ -12,7 +12,7 @@
 import { append, type Clock, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import { pointsIn, type RestorePoint } from './archive/restore-points.js';
-import { Catalog, type CatalogEntry, isUnderAnotherKey } from './catalog.js';
+import { Catalog, type CatalogEntry, hasEncryptionMismatch } from './catalog.js';
 import { type BackupCluster, clustersIn, groupByCluster, selectCluster } from './clusters.js';
 import { isBeingWritten } from './create/progress-file.js';
 import { isBackupId, keyCountOf, readManifest } from './manifest.js';
@@ -34,7 +34,9 @@ const dayMs = 86_400_000;
 /** 1 January 1970 was a Thursday, and weeks begin on Monday. */
 const weekOf = (takenAtMs: number): number => Math.floor((takenAtMs / dayMs + 3) / 7);
 
-const periods: Readonly<Record<Exclude<keyof RetentionPolicy, 'newest'>, (takenAtMs: number) => number | string>> = {
+const periodKeyFunctions: Readonly<
+  Record<Exclude<keyof RetentionPolicy, 'newest'>, (takenAtMs: number) => number | string>
+> = {
   daily: (takenAtMs) => Math.floor(takenAtMs / dayMs),
   weekly: weekOf,
   monthly: (takenAtMs) => new Date(takenAtMs).toISOString().slice(0, 7),
@@ -44,13 +46,13 @@ const periods: Readonly<Record<Exclude<keyof RetentionPolicy, 'newest'>, (takenA
 function idsKeptByPolicy(backups: readonly CatalogEntry[], policy: RetentionPolicy): readonly string[] {
   const newestFirst = backups.toReversed();
   const keptIds = newestFirst.slice(0, policy.newest).map(({ id }) => id);
-  for (const [name, periodOf] of Object.entries(periods)) {
+  for (const [name, periodOf] of Object.entries(periodKeyFunctions)) {
     const newestByPeriod = new Map<number | string, string>();
     for (const { id, manifest } of newestFirst) {
       const period = periodOf(manifest?.takenAtMs ?? timeOfId(id));
       if (!newestByPeriod.has(period)) newestByPeriod.set(period, id);
     }
-    append(keptIds, [...newestByPeriod.values()].slice(0, policy[name as keyof typeof periods]));
+    append(keptIds, [...newestByPeriod.values()].slice(0, policy[name as keyof typeof periodKeyFunctions]));
   }
   return keptIds;
 }
@@ -59,15 +61,15 @@ function idsKeptByPolicy(backups: readonly CatalogEntry[], policy: RetentionPoli
  * Whether `prune` must ignore a backup. A level-one backup replaces no other, and may be the last copy of its keys. A
  * directory that is not named like a backup may not be one.
  */
-const isExempt = (backup: CatalogEntry): boolean =>
-  isUnderAnotherKey(backup) ||
+const isExemptFromPruning = (backup: CatalogEntry): boolean =>
+  hasEncryptionMismatch(backup) ||
   (backup.manifest === undefined ? !isBackupId(backup.id) : backup.manifest.consistency === 'one');
 
 const idsOf = ({ backups }: BackupCluster): ReadonlySet<string> => new Set(backups.map(({ id }) => id));
 
-function prunableOf(cluster: BackupCluster, entries: readonly CatalogEntry[]): readonly CatalogEntry[] {
+function prunableBackupsOf(cluster: BackupCluster, entries: readonly CatalogEntry[]): readonly CatalogEntry[] {
   const ids = idsOf(cluster);
-  return entries.filter((backup) => ids.has(backup.id) && !isExempt(backup));
+  return entries.filter((backup) => ids.has(backup.id) && !isExemptFromPruning(backup));
 }
 
 /**
@@ -77,8 +79,8 @@ function prunableOf(cluster: BackupCluster, entries: readonly CatalogEntry[]): r
 const clusterBoundaryIds = (clusters: readonly BackupCluster[]): readonly string[] =>
   clusters.flatMap(({ name, id, backups }, index) => {
     const previous = clusters.slice(0, index).findLast((other) => other.name === name);
-    const [firstPlan] = backups;
-    return previous === undefined || (previous.id && id) || firstPlan?.foundedAtMs ? [] : (firstPlan?.id ?? []);
+    const [firstBackup] = backups;
+    return previous === undefined || (previous.id && id) || firstBackup?.foundedAtMs ? [] : (firstBackup?.id ?? []);
   });
 
 /**
@@ -123,13 +125,15 @@ export function chooseExpired(
   requiredIds: ReadonlySet<string> = new Set(),
   clusters = groupByCluster(entries),
 ): { readonly chosen: ReadonlySet<string>; readonly old: readonly string[] } {
-  const managedEntries = entries.filter((backup) => !isExempt(backup));
+  const managedEntries = entries.filter((backup) => !isExemptFromPruning(backup));
   const chosen = new Set([
     ...requiredIds,
     ...clusterBoundaryIds(clusters),
-    ...entries.filter(isExempt).map(({ id }) => id),
+    ...entries.filter(isExemptFromPruning).map(({ id }) => id),
   ]);
-  const prunable = clusters.map((cluster) => new Set(prunableOf(cluster, entries))).filter(({ size }) => size > 0);
+  const prunable = clusters
+    .map((cluster) => new Set(prunableBackupsOf(cluster, entries)))
+    .filter(({ size }) => size > 0);
   for (const clusterEntries of prunable) {
     const backups = managedEntries.filter((backup) => hasLostManifest(backup) || clusterEntries.has(backup));
     for (const id of idsKeptInCluster(backups, policy)) chosen.add(id);
@@ -174,7 +178,7 @@ export type PruneOptions = {
  */
 function refuseUnreadable(entries: readonly CatalogEntry[]): void {
   for (const { problem } of entries) if (problem?.kind === 'unreadable') throw problem.error;
-  const encryptionProblem = entries.findLast(isUnderAnotherKey)?.problem;
+  const encryptionProblem = entries.findLast(hasEncryptionMismatch)?.problem;
   if (encryptionProblem === undefined || entries.some(({ manifest }) => manifest !== undefined)) return;
   if (encryptionProblem.kind === 'encrypted')
     throw new RingraftError('CONFIG', `${encryptionProblem.reason}. Nothing was deleted`);
@@ -193,7 +197,7 @@ async function verifyNewest(
 ): Promise<readonly CatalogEntry[]> {
   const verifiedById = new Map<string, CatalogEntry>();
   for (const cluster of clusters) {
-    for (const { id } of prunableOf(cluster, listedEntries).toReversed()) {
+    for (const { id } of prunableBackupsOf(cluster, listedEntries).toReversed()) {
       const checkedEntry = await catalog.checkedEntry(id, 'contents');
       verifiedById.set(id, checkedEntry);
       if (checkedEntry.problem === undefined) break;
@@ -207,7 +211,11 @@ async function verifyNewest(
 /**
  * Returns the backups that are being written or were finished after the listing, and the bases of the finished ones.
  */
-async function idsInUse(store: Storage, entries: readonly CatalogEntry[], clock: Clock): Promise<readonly string[]> {
+async function activeBackupIds(
+  store: Storage,
+  entries: readonly CatalogEntry[],
+  clock: Clock,
+): Promise<readonly string[]> {
   const ids: string[] = [];
   for (const { id, problem } of entries) {
     if (problem?.kind !== 'unfinished' && problem?.kind !== 'no-manifest') continue;
@@ -228,14 +236,14 @@ export async function pruneBackups(
   refuseUnreadable(listedEntries);
   const foundClusters = await clustersIn(store, catalog);
   const clusters = foundClusters.flatMap(withIdentifiedPart);
-  const points = pointsIn(catalog.names);
+  const points = pointsIn(catalog.fileNames);
   const sinceMs = clock.wallMs() - Math.max(minPointRetentionMs, pointRetentionMs ?? 0);
   const requiredIds = new Set(points.filter(({ takenAtMs }) => takenAtMs >= sinceMs).map(({ backup }) => backup));
-  const exemptIds = new Set(listedEntries.filter(isExempt).map(({ id }) => id));
+  const exemptIds = new Set(listedEntries.filter(isExemptFromPruning).map(({ id }) => id));
   const planFor = (entries: readonly CatalogEntry[]) => {
     const latestIds =
       clusters.length > 1
-        ? clusters.flatMap((backupCluster) => idsWithLatestPoints(prunableOf(backupCluster, entries), points))
+        ? clusters.flatMap((backupCluster) => idsWithLatestPoints(prunableBackupsOf(backupCluster, entries), points))
         : [];
     const sparedIds = new Set([...requiredIds, ...latestIds]);
     const { chosen, old } = chooseExpired(entries, policy, sparedIds, clusters);
@@ -252,7 +260,7 @@ export async function pruneBackups(
     firstPlan.old.length + firstPlan.oldPoints.length === 0
       ? listedEntries
       : await verifyNewest(catalog, listedEntries, clusters);
-  for (const id of await idsInUse(store, entries, clock)) requiredIds.add(id);
+  for (const id of await activeBackupIds(store, entries, clock)) requiredIds.add(id);
   const { old, oldPoints } = planFor(entries);
   const chosen = entries.filter(({ id }) => old.includes(id));
   const removed = shouldDelete

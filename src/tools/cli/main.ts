@@ -7,7 +7,7 @@ import {
   connect,
   connectForChanges,
   findClusterNames,
-  findServingClusters,
+  findServingClusterIds,
   openJetStream,
   readChanges,
   readJetStream,
@@ -68,7 +68,7 @@ export async function main(): Promise<void> {
     readJetStream,
     openJetStream,
     findClusterNames,
-    findServingClusters,
+    findServingClusters: findServingClusterIds,
   };
   process.exitCode = await run(process.argv.slice(2), io, {
     version,

@@ -15,13 +15,13 @@ import {
   completionOption,
   completionsFor,
   extractShellName,
-  writeNames,
+  printCompletionNames,
 } from './frame/completion.js';
 import { type CliDependencies, Context, type GlobalArguments } from './frame/context.js';
 import {
   findExplicitOptions,
   overriddenSelectors,
-  refuseLostValues,
+  refuseDroppedOptionValues,
   refuseSentenceAsOption,
 } from './frame/explicit-options.js';
 import { reportFailure, UsageError } from './frame/failure.js';
@@ -38,7 +38,7 @@ import {
   applyEnvironmentDefaults,
   createYargs,
   freeTextOptionName,
-  parserRules,
+  parserConfiguration,
   type Shell,
 } from './frame/yargs.js';
 
@@ -101,7 +101,7 @@ function withCommands(
   parser: Argv,
   { argv, commandIndex, commands, isCompleting }: ParsedCommandLine,
   env: Io['env'],
-  execute: HandlerFactory,
+  createHandler: HandlerFactory,
 ): Argv {
   const typedNames = argv.slice(commandIndex, commandIndex + 2);
   const descriptionOf = (entry: CliCommand | CommandGroup): string =>
@@ -109,23 +109,23 @@ function withCommands(
       ? entry.describe
       : shortDescription(entry.describe);
   // yargs completes no hidden option.
-  const withHelp = (subParser: Argv): Argv => (isCompleting ? subParser : withBriefGlobalOptions(subParser));
+  const withBriefHelp = (subParser: Argv): Argv => (isCompleting ? subParser : withBriefGlobalOptions(subParser));
   const addCommand = (parentParser: Argv, command: CliCommand): Argv =>
     parentParser.command({
       command: command.command as string,
       describe: descriptionOf(command),
       builder: (subParser: Argv) =>
         applyEnvironmentDefaults(
-          (command.subcommands ?? []).reduce(addCommand, withHelp(command.builder?.(subParser) ?? subParser)),
+          (command.subcommands ?? []).reduce(addCommand, withBriefHelp(command.builder?.(subParser) ?? subParser)),
           env,
           command.commandLineOnly,
         ),
-      handler: execute(command),
+      handler: createHandler(command),
     });
   const addGroup = (parentParser: Argv, group: CommandGroup): Argv => {
     const missingCommandMessage = `${group.name} requires a command: ${group.commands.map(commandNameOf).join(', ')}`;
     const builder = (subParser: Argv): Argv =>
-      group.commands.reduce(addCommand, withHelp(subParser)).demandCommand(1, missingCommandMessage);
+      group.commands.reduce(addCommand, withBriefHelp(subParser)).demandCommand(1, missingCommandMessage);
     return parentParser.command(group.name, descriptionOf(group), builder);
   };
   return commands.reduce(
@@ -150,7 +150,7 @@ const withCompletion = (
       const completionLine = {
         words: argv.slice(2),
         operands: args._.slice(1).map(String),
-        optionWithText: (word: string) => freeTextOptionName(parser, word),
+        freeTextOptionOf: (word: string) => freeTextOptionName(parser, word),
       };
       const completions = completionsFor(completionLine, commands);
       if (completions === undefined) return completeByYargs();
@@ -173,7 +173,7 @@ const createParser = ({ maskedArgv, shell }: ParsedCommandLine): Argv =>
     .locale('en')
     .scriptName('kvctl')
     .usage(`${helpTitle} the command-line client for Ringraft\n\nUsage: $0 <command> [options]`)
-    .parserConfiguration(parserRules);
+    .parserConfiguration(parserConfiguration);
 
 /** Refuses what yargs has accepted but misread. Returns the options that the user typed, and warnings about likely slips. */
 function checkArguments(
@@ -184,7 +184,7 @@ function checkArguments(
 ) {
   checkBooleanVariables(parser, args);
   const explicit = findExplicitOptions(parser, maskedArgv);
-  refuseLostValues(parser, explicit, rawArgs);
+  refuseDroppedOptionValues(parser, explicit, rawArgs);
   if (takesData)
     refuseSentenceAsOption(
       maskedArgv,
@@ -208,7 +208,7 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
   let wantsJson = false;
   const unmask = (rawWords: readonly unknown[]): string[] =>
     rawWords.map((word) => String(restoreOperand(word, operands)));
-  const execute: HandlerFactory = (command) => async (rawArgs) => {
+  const createHandler: HandlerFactory = (command) => async (rawArgs) => {
     if (isCompleting) return;
     const args = restoreOperands(rawArgs, operands);
     wantsJson = args.output === 'json';
@@ -226,9 +226,13 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
       await context.close();
     }
   };
-  const parserWithCommands = withCompletion(withCommands(createParser(line), line, io.env, execute), line, (names) => {
-    nameRequest = names;
-  });
+  const parserWithCommands = withCompletion(
+    withCommands(createParser(line), line, io.env, createHandler),
+    line,
+    (names) => {
+      nameRequest = names;
+    },
+  );
   const parser = parserWithCommands
     .demandCommand(1, 'a command is required. See kvctl --help')
     .strict()
@@ -261,7 +265,7 @@ export async function run(rawArgv: readonly string[], streams: Io, dependencies:
       io.out.write(`${isScript ? adaptCompletionScript(text) : text}\n`);
       if (ambiguityMessage !== undefined) throw new UsageError(ambiguityMessage);
     }
-    if (nameRequest !== undefined) await writeNames(nameRequest, io, dependencies);
+    if (nameRequest !== undefined) await printCompletionNames(nameRequest, io, dependencies);
   } catch (error) {
     return reportFailure(error, io, wantsJson);
   }

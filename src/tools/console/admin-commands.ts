@@ -1,32 +1,32 @@
 /** The console's admin commands for nodes, shards and buckets. Destructive ones require the user to type the name. */
 import { runAdminCommand, runBucketCommand } from '../../client/admin/index.js';
 import type { ConsoleDeps } from './deps.js';
-import { checkConfirmation } from './fields.js';
-import type { AdminCommands } from './messages/requests.js';
+import { requireTypedConfirmation } from './fields.js';
+import type { ConsoleCommandFields } from './messages/requests.js';
 
 /** Transfers leadership. Resolves once the node leads the shard. */
 export async function transferLeader(
   { client, timeoutMs }: ConsoleDeps,
-  { shard, to }: AdminCommands['lead'],
+  { shard, to }: ConsoleCommandFields['lead'],
 ): Promise<object> {
   await client.transferLeader(shard, to, timeoutMs);
   return {};
 }
 
-const confirmedNodeCommand =
+const nodeCommandWithConfirmation =
   (op: 'drain' | 'decommission') =>
-  async ({ client, timeoutMs }: ConsoleDeps, { node, typed }: AdminCommands[typeof op]): Promise<object> => {
-    checkConfirmation(typed, node);
+  async ({ client, timeoutMs }: ConsoleDeps, { node, typed }: ConsoleCommandFields[typeof op]): Promise<object> => {
+    requireTypedConfirmation(typed, node);
     return { epoch: await runAdminCommand(client, { op, node }, timeoutMs) };
   };
 
-export const drain = confirmedNodeCommand('drain');
+export const drain = nodeCommandWithConfirmation('drain');
 /** Fails with BUSY while the node still holds replicas. The manager drains the node first. */
-export const decommission = confirmedNodeCommand('decommission');
+export const decommission = nodeCommandWithConfirmation('decommission');
 
 export async function recommission(
   { client, timeoutMs }: ConsoleDeps,
-  { node }: AdminCommands['recommission'],
+  { node }: ConsoleCommandFields['recommission'],
 ): Promise<object> {
   return { epoch: await runAdminCommand(client, { op: 'recommission', node }, timeoutMs) };
 }
@@ -34,7 +34,7 @@ export async function recommission(
 /** Creates a bucket with default settings. The manager validates the request. */
 export async function createBucket(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket, mode, merge, ordered }: AdminCommands['create-bucket'],
+  { bucket, mode, merge, ordered }: ConsoleCommandFields['create-bucket'],
 ): Promise<object> {
   const request = {
     op: 'createBucket',
@@ -49,9 +49,9 @@ export async function createBucket(
 
 export async function removeBucket(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket, typed }: AdminCommands['remove-bucket'],
+  { bucket, typed }: ConsoleCommandFields['remove-bucket'],
 ): Promise<object> {
-  checkConfirmation(typed, bucket);
+  requireTypedConfirmation(typed, bucket);
   const { epoch } = await runBucketCommand(client, { op: 'removeBucket', name: bucket }, timeoutMs);
   return { epoch };
 }

@@ -2,23 +2,23 @@
 import { RingraftError } from '../../base/index.js';
 import { createUniqueIndex, fetchBucket, measureBucket, runBucketCommand } from '../../client/admin/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
-import { indexProgress, survey } from '../health/index.js';
+import { indexProgress, surveyNodes } from '../health/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
-import { checkConfirmation, invalidFieldError } from './fields.js';
+import { invalidFieldError, requireTypedConfirmation } from './fields.js';
 import type { BucketDetail, BucketSizeView } from './messages/buckets.js';
-import type { AdminCommands, Queries } from './messages/requests.js';
+import type { ConsoleCommandFields, ConsoleQueryFields } from './messages/requests.js';
 import { describeDataLoss, parseSettings, settingViewsOf } from './settings-form.js';
 
 /** Reads any node's cluster map, so it works without a manager. */
 export async function describeBucket(
   { client, timeoutMs }: ConsoleDeps,
-  query: Queries['bucket'],
+  query: ConsoleQueryFields['bucket'],
 ): Promise<BucketDetail> {
   const { map } = await client.map(timeoutMs);
   const bucket = findLiveBucket(map.buckets, query.bucket);
   if (bucket === undefined) throw new RingraftError('NOT_FOUND', `bucket ${query.bucket} not found`);
   const ids = bucket.indexes === undefined ? [] : map.nodes.map(({ id }) => id);
-  const indexes = indexProgress(bucket, map, await survey(client, ids, nodeTimeoutMs));
+  const indexes = indexProgress(bucket, map, await surveyNodes(client, ids, nodeTimeoutMs));
   return { settings: settingViewsOf(bucket), indexes };
 }
 
@@ -28,14 +28,14 @@ const fullCountLimits = { timeoutMs: 60_000 };
 
 export const sizeOfBucket = (
   { client, clock }: ConsoleDeps,
-  { bucket, all }: Queries['size'],
+  { bucket, all }: ConsoleQueryFields['size'],
 ): Promise<BucketSizeView> =>
   measureBucket(client, bucket, { clock, ...(all === undefined ? defaultCountLimits : fullCountLimits) });
 
 /** A change that deletes data needs the typed name. Without it, the error names the field `typed` and states the loss. */
 export async function configureBucket(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket: name, typed, ...settingTexts }: AdminCommands['configure-bucket'],
+  { bucket: name, typed, ...settingTexts }: ConsoleCommandFields['configure-bucket'],
 ): Promise<object> {
   const settings = parseSettings(settingTexts);
   if (Object.keys(settings).length === 0) throw new RingraftError('BAD_REQUEST', 'at least one setting is required');
@@ -46,7 +46,7 @@ export async function configureBucket(
       settings,
     );
     if (dataLossWarning !== undefined) throw invalidFieldError('typed', dataLossWarning);
-  } else checkConfirmation(typed, name);
+  } else requireTypedConfirmation(typed, name);
   const { bucket } = await runBucketCommand(client, { op: 'configureBucket', name, ...settings }, timeoutMs);
   return { settings: settingViewsOf(bucket) };
 }
@@ -54,7 +54,7 @@ export async function configureBucket(
 /** For a unique index, the response waits until the index is built and all values are compared. */
 export async function createIndex(
   { client, clock, timeoutMs, closeSignal }: ConsoleDeps & { readonly closeSignal: AbortSignal },
-  { bucket: name, index, on, unique }: AdminCommands['create-index'],
+  { bucket: name, index, on, unique }: ConsoleCommandFields['create-index'],
 ): Promise<object> {
   const result = unique
     ? await createUniqueIndex(client, { name, index, on }, { clock, signal: closeSignal, timeoutMs })
@@ -70,9 +70,9 @@ export async function createIndex(
 
 export async function dropIndex(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket: name, index, typed }: AdminCommands['drop-index'],
+  { bucket: name, index, typed }: ConsoleCommandFields['drop-index'],
 ): Promise<object> {
-  checkConfirmation(typed, index);
+  requireTypedConfirmation(typed, index);
   const { epoch } = await runBucketCommand(client, { op: 'dropIndex', name, index }, timeoutMs);
   return { epoch };
 }

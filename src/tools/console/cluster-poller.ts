@@ -6,11 +6,11 @@ import { type Clock, messageOf, pauseUnlessAborted } from '../../base/index.js';
 import { fetchMapHistory, tryFetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
-import { survey } from '../health/index.js';
+import { surveyNodes } from '../health/index.js';
 import { summarizeCluster } from './cluster-summary.js';
 import type { FormatFinding, HotKeysReport } from './deps.js';
 import type { ChartSample, ClusterSummary, PollResult } from './messages/cluster.js';
-import { addHistograms, type CounterSnapshot, type NodeRate, quantileMs, ratesBetween } from './rates.js';
+import { addHistograms, type CounterSnapshot, type NodeTrafficRates, quantileMs, ratesBetween } from './rates.js';
 
 const pollIntervalMs = 2000;
 const idlePollIntervalMs = 10_000;
@@ -29,7 +29,11 @@ export type ClusterPollerDeps = {
 };
 
 /** Sums the operations per second of all nodes, minus the console's own `probeRate`. Returns null if no rate is known. */
-function totalRate(rates: ReadonlyMap<string, NodeRate>, kind: 'reads' | 'writes', probeRate: number): number | null {
+function totalRate(
+  rates: ReadonlyMap<string, NodeTrafficRates>,
+  kind: 'reads' | 'writes',
+  probeRate: number,
+): number | null {
   if (rates.size === 0) return null;
   const sum = [...rates.values()].reduce((total, rate) => total + rate[kind], 0);
   return Math.max(0, Math.round(sum - probeRate));
@@ -37,12 +41,12 @@ function totalRate(rates: ReadonlyMap<string, NodeRate>, kind: 'reads' | 'writes
 
 const latencyQuantile = 0.99;
 
-const tailLatencyMs = (rates: ReadonlyMap<string, NodeRate>, kind: 'readTimes' | 'writeTimes'): number | null =>
+const tailLatencyMs = (rates: ReadonlyMap<string, NodeTrafficRates>, kind: 'readTimes' | 'writeTimes'): number | null =>
   quantileMs(addHistograms(Array.from(rates.values(), (rate) => rate[kind])), latencyQuantile);
 
 type PolledState = {
   readonly summary: ClusterSummary;
-  readonly rates: ReadonlyMap<string, NodeRate>;
+  readonly rates: ReadonlyMap<string, NodeTrafficRates>;
   readonly counters: CounterSnapshot;
 };
 
@@ -126,10 +130,11 @@ export class ClusterPoller {
     const ids = mapResponse.map.nodes.map(({ id }) => id);
     const [view, nodes] = await Promise.all([
       tryFetchView(client, requestTimeoutMs),
-      survey(client, ids, requestTimeoutMs),
+      surveyNodes(client, ids, requestTimeoutMs),
     ]);
     const counters = { atMs: clock.nowMs(), nodes };
-    const rates = this.counters === undefined ? new Map<string, NodeRate>() : ratesBetween(this.counters, counters);
+    const rates =
+      this.counters === undefined ? new Map<string, NodeTrafficRates>() : ratesBetween(this.counters, counters);
     this.counters = counters;
     await this.refreshChanges(mapResponse.map.epoch);
     await this.refreshHotKeys();

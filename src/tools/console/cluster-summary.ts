@@ -19,11 +19,11 @@ import {
 import type { ClusterFinding, SurveyedNode } from '../health/index.js';
 import {
   checkBackupAge,
-  checkCluster,
-  checkMajorities,
+  checkExcludedReplicas,
+  checkLostMajorities,
+  checkManagerView,
   checkNodeHealth,
-  checkRecovery,
-  checkReplicas,
+  checkPostRecoveryState,
   copiedFractionOf,
   headlineOf,
   lastBackupOf,
@@ -34,7 +34,7 @@ import {
   verdictOf,
 } from '../health/index.js';
 import type { FormatFinding, HotKeysReport } from './deps.js';
-import { keyName } from './key-display.js';
+import { keyDisplayName } from './key-display.js';
 import type {
   ClusterSummary,
   FindingSummary,
@@ -44,13 +44,13 @@ import type {
   ShardSummary,
 } from './messages/cluster.js';
 import type { BucketSummary } from './messages/keys.js';
-import type { NodeRate } from './rates.js';
+import type { NodeTrafficRates } from './rates.js';
 
 export type ClusterObservation = ClusterMapAnswer & {
   readonly nodes: readonly SurveyedNode[];
   /** Undefined if no manager responds. */
   readonly view: ClusterView | undefined;
-  readonly rates: ReadonlyMap<string, NodeRate>;
+  readonly rates: ReadonlyMap<string, NodeTrafficRates>;
   /** The recent changes of the cluster map, newest first. */
   readonly changes: readonly MapChange[];
   readonly hotKeys: HotKeysReport;
@@ -126,7 +126,7 @@ const hotKeysSummaryOf = ({ keys, advice }: HotKeysReport): HotKeysSummary => ({
     .filter(({ readsPerSecond, writesPerSecond }) => readsPerSecond + writesPerSecond >= 1)
     .map(({ key, bucket, readsPerSecond, writesPerSecond }) => ({
       id: key.toString('base64url'),
-      name: keyName(key),
+      name: keyDisplayName(key),
       bucket,
       reads: Math.round(readsPerSecond),
       writes: Math.round(writesPerSecond),
@@ -154,7 +154,7 @@ function moveSummaryOf(move: MoveView, { shards }: ClusterHealth, statuses: read
  * The manager also reports an absent node as text, with the outlook for its replicas. The verdict and `nodeUnwell` say the
  * same, except for the time until the replicas move.
  */
-function repeatsVerdict(finding: ClusterFinding, silentNodes: readonly NodeId[], { nodes }: ClusterView): boolean {
+function duplicatesVerdict(finding: ClusterFinding, silentNodes: readonly NodeId[], { nodes }: ClusterView): boolean {
   if (finding.type !== 'reported') return false;
   const { text } = finding;
   if (nodes.some(({ absence }) => absence !== undefined))
@@ -171,14 +171,14 @@ function findingsOf(
   const { map, nodes, view, wallMs } = observation;
   const shardsWithNoLeader = shardsWithoutLeader(health);
   const silentNodes = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
-  const recoveryFindings = [...checkMajorities(health, silentNodes), ...checkRecovery(map, wallMs)];
+  const recoveryFindings = [...checkLostMajorities(health, silentNodes), ...checkPostRecoveryState(map, wallMs)];
   const backupFindings = checkBackupAge(lastBackupOf(nodes.map(({ status }) => status)));
   const managerFindings =
     view === undefined
       ? []
-      : checkCluster(view, shardsWithNoLeader).filter((finding) => !repeatsVerdict(finding, silentNodes, view));
+      : checkManagerView(view, shardsWithNoLeader).filter((finding) => !duplicatesVerdict(finding, silentNodes, view));
   const otherFindings = [...managerFindings, ...checkNodeHealth(nodes, view), ...backupFindings];
-  const findings = [...recoveryFindings, ...checkReplicas(health), ...otherFindings].map(
+  const findings = [...recoveryFindings, ...checkExcludedReplicas(health), ...otherFindings].map(
     (finding): FindingSummary => ({ severity: finding.severity, text: formatFinding(finding) }),
   );
   if (view === undefined) findings.unshift({ severity: 'problem', text: 'the cluster has no manager at the moment' });

@@ -4,11 +4,11 @@
  */
 import { knownOptions, RingraftError, unknownNameMessage, validateOptions } from '../../base/index.js';
 import {
-  type AdminCommands,
+  type ConsoleCommandFields,
+  type ConsoleQueryFields,
   commandDescriptions,
+  crdtCommonFields,
   crdtDescriptions,
-  crdtTarget,
-  type Queries,
   queryDescriptions,
   type RequestDescription,
 } from './messages/requests.js';
@@ -37,30 +37,33 @@ function checkFields(fields: RequestFields, ...descriptions: readonly RequestDes
   const validationError = validateOptions(fields, knownFields);
   if (validationError !== undefined) throw validationError;
   for (const { required = {}, alternatives = [] } of descriptions) {
-    for (const name of Object.keys(required)) checkOneOf(fields, [name]);
-    for (const group of alternatives) checkOneOf(fields, Object.keys(group));
+    for (const name of Object.keys(required)) requireExactlyOneOf(fields, [name]);
+    for (const group of alternatives) requireExactlyOneOf(fields, Object.keys(group));
   }
 }
 
-function checkOneOf(fields: RequestFields, names: readonly string[]): void {
+function requireExactlyOneOf(fields: RequestFields, names: readonly string[]): void {
   const [first, second] = names.filter((name) => fields[name] !== undefined);
   if (first === undefined) throw invalidFieldError(names[0] ?? '', `${names.join(' or ')} is required`);
   if (second !== undefined) throw invalidFieldError(second, `${first} cannot be combined with ${second}`);
 }
 
-export function validateQuery<Path extends keyof Queries>(path: Path, query: URLSearchParams): Queries[Path] {
+export function validateQuery<Path extends keyof ConsoleQueryFields>(
+  path: Path,
+  query: URLSearchParams,
+): ConsoleQueryFields[Path] {
   const duplicateField = [...query.keys()].find((name) => query.getAll(name).length > 1);
   if (duplicateField !== undefined) throw duplicateFieldError(duplicateField);
   const fields = Object.fromEntries(query);
   checkFields(fields, queryDescriptions[path]);
-  return fields as Queries[Path];
+  return fields as ConsoleQueryFields[Path];
 }
 
-export function validateCommand<Path extends keyof AdminCommands>(
+export function validateCommand<Path extends keyof ConsoleCommandFields>(
   path: Path,
   query: URLSearchParams,
   body: RequestFields,
-): AdminCommands[Path] {
+): ConsoleCommandFields[Path] {
   const [queryField] = query.keys();
   if (queryField !== undefined) {
     throw invalidFieldError(
@@ -70,15 +73,15 @@ export function validateCommand<Path extends keyof AdminCommands>(
   }
   if (path === 'merge') {
     // `op` decides which other fields there are.
-    checkFields({ op: body.op }, { required: { op: crdtTarget.required.op } });
-    checkFields(body, crdtTarget, crdtDescriptions[body.op as keyof typeof crdtDescriptions]);
+    checkFields({ op: body.op }, { required: { op: crdtCommonFields.required.op } });
+    checkFields(body, crdtCommonFields, crdtDescriptions[body.op as keyof typeof crdtDescriptions]);
   } else {
     checkFields(body, commandDescriptions[path as keyof typeof commandDescriptions]);
   }
-  return body as AdminCommands[Path];
+  return body as ConsoleCommandFields[Path];
 }
 
 /** Checks the confirmation of an irreversible request: the user must have typed the name of its target. */
-export function checkConfirmation(typedName: string, name: string): void {
+export function requireTypedConfirmation(typedName: string, name: string): void {
   if (typedName !== name) throw invalidFieldError('typed', `type ${JSON.stringify(name)} to confirm`);
 }

@@ -6,7 +6,7 @@ import type { EventStream } from './event-stream.js';
 import { keyRow } from './key-display.js';
 import { decodeKeyId } from './keys.js';
 import type { KeyRowChange, KeyRowChanges } from './messages/keys.js';
-import type { Queries } from './messages/requests.js';
+import type { ConsoleQueryFields } from './messages/requests.js';
 
 /** A watch starts by sending all existing keys. The console gives up if there are more than this. */
 const maxKeysAtFirst = 20_000;
@@ -19,7 +19,7 @@ const probeIntervalMs = 2000;
  */
 export async function streamKeyChanges(
   deps: ConsoleDeps,
-  query: Queries['changes'],
+  query: ConsoleQueryFields['changes'],
   stream: EventStream,
 ): Promise<void> {
   const endController = new AbortController();
@@ -41,7 +41,7 @@ export async function streamKeyChanges(
  */
 async function probeShards(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket, prefix = '' }: Queries['changes'],
+  { bucket, prefix = '' }: ConsoleQueryFields['changes'],
 ): Promise<void> {
   const { mode } = await client.bucketNamed(bucket);
   const consistencyOptions = mode === 'leaderless' ? {} : ({ consistency: 'linearizable', available: false } as const);
@@ -53,7 +53,11 @@ async function probeShards(
   });
 }
 
-async function keepProbing(deps: ConsoleDeps, query: Queries['changes'], signal: AbortSignal): Promise<void> {
+async function keepProbing(
+  deps: ConsoleDeps,
+  query: ConsoleQueryFields['changes'],
+  signal: AbortSignal,
+): Promise<void> {
   for (;;) {
     await pauseUnlessAborted(deps.clock, probeIntervalMs, signal);
     if (signal.aborted) return;
@@ -63,7 +67,7 @@ async function keepProbing(deps: ConsoleDeps, query: Queries['changes'], signal:
 
 async function sendChanges(
   deps: ConsoleDeps,
-  query: Queries['changes'],
+  query: ConsoleQueryFields['changes'],
   stream: EventStream,
   signal: AbortSignal,
 ): Promise<void> {

@@ -43,7 +43,7 @@ export function toDisplayValue(value: Buffer): DisplayValue {
 }
 
 /** Returns the display name of a key, which the user also types to confirm a deletion. */
-export function keyName(key: Buffer): string {
+export function keyDisplayName(key: Buffer): string {
   const text = printableTextOf(key);
   return text === undefined || /[\n\r]/.test(text) ? `0x${key.toString('hex')}` : text;
 }
@@ -66,7 +66,7 @@ export const keyVersionRow = ({ revision, op, value, writtenAtMs }: KeptVersion)
 
 export const keyRow = ({ key, value, revision, expiresAtMs, siblings }: ScanItem): KeyRow => ({
   id: key.toString('base64url'),
-  name: keyName(key),
+  name: keyDisplayName(key),
   revision,
   expiresAtMs: expiresAtMs ?? null,
   bytes: value.length,

@@ -4,10 +4,10 @@ import type { ScanItem } from '../../client/core/index.js';
 import { indexedValues, parseCondition, parseIndexSource } from '../../protocol/indexes/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
 import type { ConsoleDeps } from './deps.js';
-import { keyName, keyRow, previewOf } from './key-display.js';
+import { keyDisplayName, keyRow, previewOf } from './key-display.js';
 import { decodeKeyId, keysPerPage, maxPageBytes } from './keys.js';
 import type { KeyRow, SearchResultPage } from './messages/keys.js';
-import type { Queries } from './messages/requests.js';
+import type { ConsoleQueryFields } from './messages/requests.js';
 
 const maxSearchedKeys = 20_000;
 /** The number of values that are read at once. It bounds the overshoot of `maxPageBytes`. */
@@ -29,10 +29,13 @@ const pageEndingAt = (
 ): SearchResultPage => ({
   rows,
   next: isEnd || lastPosition === undefined ? null : lastPosition.key.toString('base64url'),
-  searched: { keys: lastPosition?.count ?? 0, until: lastPosition === undefined ? '' : keyName(lastPosition.key) },
+  searched: {
+    keys: lastPosition?.count ?? 0,
+    until: lastPosition === undefined ? '' : keyDisplayName(lastPosition.key),
+  },
 });
 
-export async function searchKeys(deps: ConsoleDeps, query: Queries['search']): Promise<SearchResultPage> {
+export async function searchKeys(deps: ConsoleDeps, query: ConsoleQueryFields['search']): Promise<SearchResultPage> {
   const { client, timeoutMs } = deps;
   const { bucket, after } = query;
   const isMatch = substringMatcher(query.text);
@@ -73,7 +76,7 @@ export async function searchKeys(deps: ConsoleDeps, query: Queries['search']): P
 }
 
 /** The values are shown as JSON, because the index tells the number 18 from the string "18". */
-function indexedRow(item: ScanItem, { name, on }: { readonly name: string; readonly on: string }): KeyRow {
+function rowWithIndexValues(item: ScanItem, { name, on }: { readonly name: string; readonly on: string }): KeyRow {
   const values = indexedValues(parseIndexSource(on), item.key, item.value).map((value) => JSON.stringify(value));
   return { ...keyRow(item), indexed: `${name}: ${previewOf(Buffer.from(values.join(', ')))}` };
 }
@@ -81,7 +84,7 @@ function indexedRow(item: ScanItem, { name, on }: { readonly name: string; reado
 /** Returns the keys in index order. A condition without an operator is an equality, and an empty one matches all. */
 export async function findByIndex(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket, index, where = '', after }: Queries['find'],
+  { bucket, index, where = '', after }: ConsoleQueryFields['find'],
 ): Promise<SearchResultPage> {
   const condition = /^\s*[=<>!]/.test(where) ? ` ${where.trimStart()}` : `=${where}`;
   const conditions = where === '' ? {} : parseCondition(index + condition).conditions;
@@ -94,6 +97,6 @@ export async function findByIndex(
   };
   const options = { limit: keysPerPage, timeoutMs, onMore, ...(after !== undefined && { after }) };
   for await (const item of client.find(bucket, { [index]: conditions }, options))
-    rows.push(definition === undefined ? keyRow(item) : indexedRow(item, definition));
+    rows.push(definition === undefined ? keyRow(item) : rowWithIndexValues(item, definition));
   return { rows, next: nextToken };
 }

@@ -5,10 +5,10 @@
 import { emptyBytes, keyAfter, prefixEnd } from '../../base/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { invalidFieldError } from './fields.js';
-import { keyName } from './key-display.js';
+import { keyDisplayName } from './key-display.js';
 import { decodeKeyId } from './keys.js';
 import type { TreeEntry, TreePage } from './messages/keys.js';
-import type { Queries } from './messages/requests.js';
+import type { ConsoleQueryFields } from './messages/requests.js';
 
 const entriesPerPage = 100;
 const maxCountedKeys = 100;
@@ -21,10 +21,10 @@ const maxPageMs = 2000;
 /** The adjacent keys of one entry. `prefix` is undefined for a key that is in no folder. */
 type KeyGroup = { readonly firstKey: Buffer; readonly prefix: Buffer | undefined; keyCount: number };
 
-function groupsOf(keys: readonly Buffer[], depth: number, separators: Buffer): KeyGroup[] {
+function groupKeysByFolder(keys: readonly Buffer[], parentPrefixLength: number, separators: Buffer): KeyGroup[] {
   const groups: KeyGroup[] = [];
   for (const key of keys) {
-    const separatorIndex = key.findIndex((byte, index) => index >= depth && separators.includes(byte));
+    const separatorIndex = key.findIndex((byte, index) => index >= parentPrefixLength && separators.includes(byte));
     const prefix = separatorIndex === -1 ? undefined : key.subarray(0, separatorIndex + 1);
     const lastGroup = groups.at(-1);
     if (prefix !== undefined && lastGroup?.prefix?.equals(prefix)) lastGroup.keyCount++;
@@ -36,13 +36,13 @@ function groupsOf(keys: readonly Buffer[], depth: number, separators: Buffer): K
 /** A folder of one key is shown as that key, so that `anna@example.org` is not split at its dot. */
 function entryOf({ firstKey, prefix, keyCount }: KeyGroup, parentBytes: number): TreeEntry {
   if (prefix === undefined || keyCount === 1) {
-    const label = keyName(firstKey.length > parentBytes ? firstKey.subarray(parentBytes) : firstKey);
+    const label = keyDisplayName(firstKey.length > parentBytes ? firstKey.subarray(parentBytes) : firstKey);
     return { type: 'key', id: firstKey.toString('base64url'), label };
   }
   return {
     type: 'folder',
     id: prefix.toString('base64url'),
-    label: keyName(prefix.subarray(parentBytes)),
+    label: keyDisplayName(prefix.subarray(parentBytes)),
     keys: Math.min(keyCount, maxCountedKeys),
     hasMore: keyCount > maxCountedKeys,
   };
@@ -52,7 +52,10 @@ function entryOf({ firstKey, prefix, keyCount }: KeyGroup, parentBytes: number):
 const endOf = ({ firstKey, prefix }: KeyGroup): Buffer =>
   prefix === undefined ? keyAfter(firstKey) : (prefixEnd(prefix) as Buffer);
 
-export async function listFolder({ client, clock, timeoutMs }: ConsoleDeps, query: Queries['tree']): Promise<TreePage> {
+export async function listFolder(
+  { client, clock, timeoutMs }: ConsoleDeps,
+  query: ConsoleQueryFields['tree'],
+): Promise<TreePage> {
   const { bucket, folder, separators = '/.:' } = query;
   if (folder !== undefined && query.prefix !== undefined)
     throw invalidFieldError('folder', 'prefix cannot be combined with folder');
@@ -71,7 +74,7 @@ export async function listFolder({ client, clock, timeoutMs }: ConsoleDeps, quer
     })) {
       keys.push(key);
     }
-    const groups = groupsOf(keys, prefix.length, Buffer.from(separators));
+    const groups = groupKeysByFolder(keys, prefix.length, Buffer.from(separators));
     const isLastScan = keys.length < keysPerScan;
     // The scan may have ended within a small folder. The next scan starts with that folder, and counts it.
     if (!isLastScan && (groups.at(-1) as KeyGroup).keyCount <= maxCountedKeys) groups.pop();

@@ -6,12 +6,12 @@ import { assertNever, keyAfter, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
 import type { RingraftClient, WriteOptions } from '../../client/core/index.js';
 import type { ConsoleDeps } from './deps.js';
-import { checkConfirmation, invalidFieldError } from './fields.js';
-import { keyName } from './key-display.js';
+import { invalidFieldError, requireTypedConfirmation } from './fields.js';
+import { keyDisplayName } from './key-display.js';
 import { decodeKeyId } from './keys.js';
-import type { AdminCommands } from './messages/requests.js';
+import type { ConsoleCommandFields } from './messages/requests.js';
 
-type WriteCommand = AdminCommands['put' | 'put-back'];
+type WriteCommand = ConsoleCommandFields['put' | 'put-back'];
 
 /**
  * Builds the write condition. `revision` 0 means that the key did not exist. A leaderless bucket uses the causal
@@ -19,7 +19,7 @@ type WriteCommand = AdminCommands['put' | 'put-back'];
  */
 async function writeConditionOf(
   { client }: ConsoleDeps,
-  { bucket, revision, context }: WriteCommand | AdminCommands['delete'],
+  { bucket, revision, context }: WriteCommand | ConsoleCommandFields['delete'],
 ): Promise<WriteOptions> {
   if (typeof context === 'string') {
     if (revision) throw invalidFieldError('revision', 'revision cannot be combined with context');
@@ -73,10 +73,10 @@ async function writeOptionsOf(deps: ConsoleDeps, fields: WriteCommand, key: Buff
   return { ...options, ...(await fetchLeaseOptions(deps, fields, key)) };
 }
 
-const requestedKey = (fields: WriteCommand | AdminCommands['delete' | 'merge']): Buffer =>
+const requestedKey = (fields: WriteCommand | ConsoleCommandFields['delete' | 'merge']): Buffer =>
   fields.name === undefined ? decodeKeyId(fields.key) : Buffer.from(fields.name);
 
-export async function putKey(deps: ConsoleDeps, fields: AdminCommands['put']): Promise<object> {
+export async function putKey(deps: ConsoleDeps, fields: ConsoleCommandFields['put']): Promise<object> {
   const { client } = deps;
   const key = requestedKey(fields);
   const value = fields.base64 === undefined ? Buffer.from(fields.text) : Buffer.from(fields.base64, 'base64');
@@ -86,7 +86,7 @@ export async function putKey(deps: ConsoleDeps, fields: AdminCommands['put']): P
 }
 
 /** Restores the value that the key had at revision `from`. */
-export async function restoreVersion(deps: ConsoleDeps, fields: AdminCommands['put-back']): Promise<object> {
+export async function restoreVersion(deps: ConsoleDeps, fields: ConsoleCommandFields['put-back']): Promise<object> {
   const { client, timeoutMs } = deps;
   const { bucket, from } = fields;
   const key = requestedKey(fields);
@@ -98,15 +98,18 @@ export async function restoreVersion(deps: ConsoleDeps, fields: AdminCommands['p
   return { id: key.toString('base64url'), revision };
 }
 
-export async function deleteKey(deps: ConsoleDeps, fields: AdminCommands['delete']): Promise<object> {
+export async function deleteKey(deps: ConsoleDeps, fields: ConsoleCommandFields['delete']): Promise<object> {
   const { client, timeoutMs } = deps;
   const key = requestedKey(fields);
-  checkConfirmation(fields.typed, keyName(key));
+  requireTypedConfirmation(fields.typed, keyDisplayName(key));
   return client.delete(fields.bucket, key, { ...(await writeConditionOf(deps, fields)), timeoutMs });
 }
 
 /** Applies an operation to a CRDT value (counter, set, flag or map), which cannot be replaced with a put. */
-export async function updateCrdt({ client, timeoutMs }: ConsoleDeps, fields: AdminCommands['merge']): Promise<object> {
+export async function updateCrdt(
+  { client, timeoutMs }: ConsoleDeps,
+  fields: ConsoleCommandFields['merge'],
+): Promise<object> {
   const key = requestedKey(fields);
   const { field } = fields;
   await applyCrdtOperation(client, key, fields, { timeoutMs, ...(field !== undefined && { field }) });
@@ -116,7 +119,7 @@ export async function updateCrdt({ client, timeoutMs }: ConsoleDeps, fields: Adm
 function applyCrdtOperation(
   client: RingraftClient,
   key: Buffer,
-  fields: AdminCommands['merge'],
+  fields: ConsoleCommandFields['merge'],
   options: WriteOptions,
 ): Promise<object> {
   const { bucket } = fields;

@@ -4,9 +4,9 @@ import { keyAfter, RingraftError } from '../../base/index.js';
 import type { GetResult } from '../../client/core/index.js';
 import { sendJson } from './bodies.js';
 import type { ConsoleDeps } from './deps.js';
-import { keyName, keyRow, keyVersionRow, toDisplayValue } from './key-display.js';
-import type { KeyPage, KeyRow, KeyValue, KeyVersionRow } from './messages/keys.js';
-import type { Queries } from './messages/requests.js';
+import { keyDisplayName, keyRow, keyVersionRow, toDisplayValue } from './key-display.js';
+import type { KeyPage, KeyRow, KeyVersionRow, KeyWithDisplayValues } from './messages/keys.js';
+import type { ConsoleQueryFields } from './messages/requests.js';
 
 export const keysPerPage = 100;
 /** A page ends once its values exceed this size. It always has at least one key. */
@@ -16,7 +16,7 @@ export const decodeKeyId = (id: string): Buffer => Buffer.from(id, 'base64url');
 
 export async function sendKeys(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket, prefix = '', after }: Queries['keys'],
+  { bucket, prefix = '', after }: ConsoleQueryFields['keys'],
   response: ServerResponse,
 ): Promise<void> {
   const rows: KeyRow[] = [];
@@ -40,42 +40,50 @@ export async function sendKeys(
 
 async function fetchEntry(
   { client, timeoutMs }: ConsoleDeps,
-  query: Queries['value'],
+  query: ConsoleQueryFields['value'],
 ): Promise<GetResult & { key: Buffer }> {
   const key = decodeKeyId(query.key);
   const { revision } = query;
   const options = { timeoutMs, ...(revision !== undefined && { revision: Number(revision) }) };
   const entry = await client.get(query.bucket, key, options);
-  if (entry === undefined) throw new RingraftError('NOT_FOUND', `key ${keyName(key)} no longer exists`);
+  if (entry === undefined) throw new RingraftError('NOT_FOUND', `key ${keyDisplayName(key)} no longer exists`);
   return { ...entry, key };
 }
 
-export async function sendValue(deps: ConsoleDeps, query: Queries['value'], response: ServerResponse): Promise<void> {
+export async function sendValue(
+  deps: ConsoleDeps,
+  query: ConsoleQueryFields['value'],
+  response: ServerResponse,
+): Promise<void> {
   const entry = await fetchEntry(deps, query);
   const displayValues = (entry.siblings ?? [entry.value]).map(toDisplayValue);
   sendJson(response, 200, {
     ...keyRow(entry),
     shown: displayValues,
     context: entry.context ?? null,
-  } satisfies KeyValue);
+  } satisfies KeyWithDisplayValues);
 }
 
 /** Sends the retained versions of a key, newest first. */
 export async function sendVersions(
   { client, timeoutMs }: ConsoleDeps,
-  query: Queries['versions'],
+  query: ConsoleQueryFields['versions'],
   response: ServerResponse,
 ): Promise<void> {
   const history = await client.history(query.bucket, decodeKeyId(query.key), { timeoutMs });
   sendJson(response, 200, (history?.versions ?? []).map(keyVersionRow).reverse() satisfies KeyVersionRow[]);
 }
 
-export async function sendFile(deps: ConsoleDeps, query: Queries['file'], response: ServerResponse): Promise<void> {
+export async function sendValueAsDownload(
+  deps: ConsoleDeps,
+  query: ConsoleQueryFields['file'],
+  response: ServerResponse,
+): Promise<void> {
   const { key, value, siblings } = await fetchEntry(deps, query);
   const bytes = (siblings ?? [value])[Number(query.value ?? 0)];
   if (bytes === undefined)
-    throw new RingraftError('NOT_FOUND', `key ${keyName(key)} no longer has sibling ${query.value}`);
-  const name = keyName(key)
+    throw new RingraftError('NOT_FOUND', `key ${keyDisplayName(key)} no longer has sibling ${query.value}`);
+  const name = keyDisplayName(key)
     .replace(/[^\w.-]+/g, '-')
     .slice(-80);
   response.writeHead(200, {

@@ -3,15 +3,15 @@ import { RingraftError } from '../../base/index.js';
 import { fetchLeases } from '../../client/admin/index.js';
 import { leaderKey, lockOfLease, type NamedLock, readQueue } from '../../client/locks/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
-import { checkConfirmation } from './fields.js';
-import { keyName, keyRow } from './key-display.js';
+import { requireTypedConfirmation } from './fields.js';
+import { keyDisplayName, keyRow } from './key-display.js';
 import { substringMatcher } from './key-search.js';
 import { decodeKeyId } from './keys.js';
 import type { LeaseKeys, LeaseList, LeaseView, LockView } from './messages/buckets.js';
-import type { AdminCommands, Queries } from './messages/requests.js';
+import type { ConsoleCommandFields, ConsoleQueryFields } from './messages/requests.js';
 
 const maxShownLocks = 50;
-const maxShownQueue = 20;
+const maxShownContenders = 20;
 const maxShownLeases = 200;
 
 async function describeLock(
@@ -31,7 +31,7 @@ async function describeLock(
     name: /^\{([^{}]+)\}$/.exec(lock.name)?.[1] ?? lock.name,
     kind: lock.kind,
     queue: queue
-      .slice(0, maxShownQueue)
+      .slice(0, maxShownContenders)
       .map((contender) => ({ ...contender, lease: leases.get(contender.lease) ?? null })),
     holders: holderCount,
     waiters: queue.length - holderCount,
@@ -39,7 +39,10 @@ async function describeLock(
   };
 }
 
-export async function listLeases(deps: ConsoleDeps, { bucket, text = '' }: Queries['leases']): Promise<LeaseList> {
+export async function listLeases(
+  deps: ConsoleDeps,
+  { bucket, text = '' }: ConsoleQueryFields['leases'],
+): Promise<LeaseList> {
   const { leases: allLeases, silent, isTruncated } = await fetchLeases(deps.client, bucket, nodeTimeoutMs);
   const isMatch = substringMatcher(text);
   const locks = new Map<string, NamedLock>();
@@ -48,7 +51,7 @@ export async function listLeases(deps: ConsoleDeps, { bucket, text = '' }: Queri
   for (const { name, ...metadata } of allLeases) {
     const lock = lockOfLease(name.toString());
     if (!isMatch(lock === undefined ? name : Buffer.from(lock.name))) continue;
-    const lease = { id: name.toString('base64url'), name: keyName(name), ...metadata };
+    const lease = { id: name.toString('base64url'), name: keyDisplayName(name), ...metadata };
     if (lock === undefined) otherLeases.push(lease);
     else {
       locks.set(`${lock.name}/${lock.kind}`, lock);
@@ -72,22 +75,25 @@ export async function listLeases(deps: ConsoleDeps, { bucket, text = '' }: Queri
 }
 
 const leaseEndedError = (name: Buffer): RingraftError =>
-  new RingraftError('NOT_FOUND', `lease ${keyName(name)} has ended`);
+  new RingraftError('NOT_FOUND', `lease ${keyDisplayName(name)} has ended`);
 
-export async function describeLease({ client, timeoutMs }: ConsoleDeps, query: Queries['lease']): Promise<LeaseKeys> {
+export async function describeLease(
+  { client, timeoutMs }: ConsoleDeps,
+  query: ConsoleQueryFields['lease'],
+): Promise<LeaseKeys> {
   const name = decodeKeyId(query.lease);
   const leaseInfo = await client.lease(query.bucket, name, { timeoutMs });
   if (leaseInfo === undefined) throw leaseEndedError(name);
-  const keys = leaseInfo.keys.map((key) => ({ id: key.toString('base64url'), name: keyName(key) }));
+  const keys = leaseInfo.keys.map((key) => ({ id: key.toString('base64url'), name: keyDisplayName(key) }));
   return { keys, keyCount: leaseInfo.keyCount };
 }
 
 export async function revokeLease(
   { client, timeoutMs }: ConsoleDeps,
-  { bucket, lease, revision, typed }: AdminCommands['revoke'],
+  { bucket, lease, revision, typed }: ConsoleCommandFields['revoke'],
 ): Promise<object> {
   const name = decodeKeyId(lease);
-  checkConfirmation(typed, keyName(name));
+  requireTypedConfirmation(typed, keyDisplayName(name));
   const { found } = await client.revoke(bucket, name, { ifRevision: revision, timeoutMs });
   if (!found) throw leaseEndedError(name);
   return {};

@@ -3,8 +3,8 @@ import { bucketNameById, fetchTraffic, mainStepsOf, slowestOf } from '../../clie
 import { fetchMirrors, lagMs, mirrorStateOf, otherSiteLagMs } from '../../client/mirror/index.js';
 import { operationNameOf } from '../../protocol/operations/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
-import { keyName } from './key-display.js';
-import type { MirrorSummary, SlowList } from './messages/monitoring.js';
+import { keyDisplayName } from './key-display.js';
+import type { MirrorSummary, SlowOperationList } from './messages/monitoring.js';
 
 const maxSlowOperations = 100;
 
@@ -26,7 +26,7 @@ export async function listMirrors({ client, clock, timeoutMs }: ConsoleDeps): Pr
   });
 }
 
-export async function listSlowOperations({ client }: ConsoleDeps): Promise<SlowList> {
+export async function listSlowOperations({ client }: ConsoleDeps): Promise<SlowOperationList> {
   const { map, nodes, silent } = await fetchTraffic(client, nodeTimeoutMs);
   const operations = slowestOf(nodes, maxSlowOperations).map((slowOperation) => {
     const { tookMs, atMs, node } = slowOperation;
@@ -40,7 +40,7 @@ export async function listSlowOperations({ client }: ConsoleDeps): Promise<SlowL
       steps: mainStepsOf(slowOperation),
       bucket: bucketNameById(map, slowOperation.bucketId),
       id: key.toString('base64url'),
-      name: keyName(key),
+      name: keyDisplayName(key),
     };
   });
   return { operations, silent };

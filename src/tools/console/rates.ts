@@ -6,24 +6,24 @@ import type { SurveyedNode } from '../health/index.js';
 export type CounterSnapshot = { readonly atMs: number; readonly nodes: readonly SurveyedNode[] };
 
 /** A latency histogram with the bounds `latencyBoundsMs`. Empty if the node reports none. */
-type LatencyBuckets = readonly number[];
+type LatencyHistogramCounts = readonly number[];
 
 type OperationTotals = {
   readonly reads: number;
   readonly writes: number;
-  readonly readTimes: LatencyBuckets;
-  readonly writeTimes: LatencyBuckets;
+  readonly readTimes: LatencyHistogramCounts;
+  readonly writeTimes: LatencyHistogramCounts;
 };
 
 /** `reads` and `writes` are per second. The histograms cover the operations since the previous poll. */
-export type NodeRate = OperationTotals;
+export type NodeTrafficRates = OperationTotals;
 
-export const addHistograms = (histograms: readonly LatencyBuckets[]): LatencyBuckets =>
+export const addHistograms = (histograms: readonly LatencyHistogramCounts[]): LatencyHistogramCounts =>
   (histograms.find(({ length }) => length > 0) ?? []).map((_, index) =>
     histograms.reduce((sum, counts) => sum + (counts[index] ?? 0), 0),
   );
 
-const sumOf = (counts: LatencyBuckets): number => counts.reduce((sum, count) => sum + count, 0);
+const sumOf = (counts: LatencyHistogramCounts): number => counts.reduce((sum, count) => sum + count, 0);
 
 /**
  * Returns a node's cumulative reads and writes. The histograms of reads are those that have a consistency level. A node
@@ -34,7 +34,7 @@ function operationTotalsOf({ latencies, counters }: NodeStatus): OperationTotals
     const writes = (counters.puts ?? 0) + (counters.deletes ?? 0);
     return { reads: counters.gets ?? 0, writes, readTimes: [], writeTimes: [] };
   }
-  const latenciesOf = (isRead: boolean): LatencyBuckets =>
+  const latenciesOf = (isRead: boolean): LatencyHistogramCounts =>
     addHistograms(
       latencies.operations.filter(({ level }) => (level !== undefined) === isRead).map(({ counts }) => counts),
     );
@@ -47,13 +47,13 @@ function operationTotalsOf({ latencies, counters }: NodeStatus): OperationTotals
   };
 }
 
-const subtractHistograms = (after: LatencyBuckets, before: LatencyBuckets): LatencyBuckets =>
+const subtractHistograms = (after: LatencyHistogramCounts, before: LatencyHistogramCounts): LatencyHistogramCounts =>
   after.map((count, index) => count - (before[index] ?? 0));
 
 /** Returns the rates by node. A node that is new, unresponsive or restarted since `before` is omitted. */
-export function ratesBetween(before: CounterSnapshot, after: CounterSnapshot): ReadonlyMap<string, NodeRate> {
+export function ratesBetween(before: CounterSnapshot, after: CounterSnapshot): ReadonlyMap<string, NodeTrafficRates> {
   const seconds = (after.atMs - before.atMs) / 1000;
-  const rates = new Map<string, NodeRate>();
+  const rates = new Map<string, NodeTrafficRates>();
   if (seconds <= 0) return rates;
   const earlierStatuses = new Map(before.nodes.map(({ id, status }) => [id, status]));
   for (const { id, status } of after.nodes) {
@@ -75,7 +75,7 @@ export function ratesBetween(before: CounterSnapshot, after: CounterSnapshot): R
  * Returns the quantile `quantile` of a histogram in milliseconds, interpolating linearly between bounds. Returns null for
  * an empty histogram.
  */
-export function quantileMs(counts: LatencyBuckets, quantile: number): number | null {
+export function quantileMs(counts: LatencyHistogramCounts, quantile: number): number | null {
   const targetRank = quantile * sumOf(counts);
   if (targetRank === 0) return null;
   let cumulativeCount = 0;

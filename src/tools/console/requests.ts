@@ -11,22 +11,25 @@ import { streamKeyChanges } from './key-changes.js';
 import { findByIndex, searchKeys } from './key-search.js';
 import { listFolder } from './key-tree.js';
 import { deleteKey, putKey, restoreVersion, updateCrdt } from './key-writes.js';
-import { sendFile, sendKeys, sendValue, sendVersions } from './keys.js';
+import { sendKeys, sendValue, sendValueAsDownload, sendVersions } from './keys.js';
 import { describeLease, listLeases, revokeLease } from './leases.js';
-import type { AdminCommands, Queries } from './messages/requests.js';
+import type { ConsoleCommandFields, ConsoleQueryFields } from './messages/requests.js';
 import { listMirrors, listSlowOperations } from './monitoring.js';
 
 /** `closeSignal` is aborted when the console ends. */
 type RequestDeps = ConsoleDeps & { readonly poller: ClusterPoller; readonly closeSignal: AbortSignal };
 type QueryHandlers = {
-  readonly [Path in keyof Queries]: (
+  readonly [Path in keyof ConsoleQueryFields]: (
     deps: RequestDeps,
-    query: Queries[Path],
+    query: ConsoleQueryFields[Path],
     response: ServerResponse,
   ) => Promise<void>;
 };
 type CommandHandlers = {
-  readonly [Path in keyof AdminCommands]: (deps: RequestDeps, fields: AdminCommands[Path]) => Promise<object>;
+  readonly [Path in keyof ConsoleCommandFields]: (
+    deps: RequestDeps,
+    fields: ConsoleCommandFields[Path],
+  ) => Promise<object>;
 };
 
 /** Sends the retained samples, then the result of each poll. A page that falls behind misses some results. */
@@ -38,24 +41,24 @@ async function streamPolls(poller: ClusterPoller, stream: EventStream): Promise<
   stream.signal.addEventListener('abort', unsubscribe);
 }
 
-const asJson =
+const jsonQueryHandler =
   <Query>(read: (deps: RequestDeps, query: Query) => Promise<object>) =>
   async (deps: RequestDeps, query: Query, response: ServerResponse): Promise<void> =>
     sendJson(response, 200, await read(deps, query));
 
 const queryHandlers: QueryHandlers = {
   keys: sendKeys,
-  tree: asJson(listFolder),
-  search: asJson(searchKeys),
-  find: asJson(findByIndex),
-  bucket: asJson(describeBucket),
-  size: asJson(sizeOfBucket),
-  leases: asJson(listLeases),
-  lease: asJson(describeLease),
-  mirrors: asJson(listMirrors),
-  slow: asJson(listSlowOperations),
+  tree: jsonQueryHandler(listFolder),
+  search: jsonQueryHandler(searchKeys),
+  find: jsonQueryHandler(findByIndex),
+  bucket: jsonQueryHandler(describeBucket),
+  size: jsonQueryHandler(sizeOfBucket),
+  leases: jsonQueryHandler(listLeases),
+  lease: jsonQueryHandler(describeLease),
+  mirrors: jsonQueryHandler(listMirrors),
+  slow: jsonQueryHandler(listSlowOperations),
   value: sendValue,
-  file: sendFile,
+  file: sendValueAsDownload,
   versions: sendVersions,
   looks: ({ poller }, _query, response) => streamPolls(poller, new EventStream(response)),
   changes: (deps, query, response) => streamKeyChanges(deps, query, new EventStream(response)),
@@ -78,8 +81,8 @@ const commandHandlers: CommandHandlers = {
   revoke: revokeLease,
 };
 
-export const isQuery = (path: string): path is keyof Queries => Object.hasOwn(queryHandlers, path);
-export const isAdminCommand = (path: string): path is keyof AdminCommands => Object.hasOwn(commandHandlers, path);
+export const isQueryPath = (path: string): path is keyof ConsoleQueryFields => Object.hasOwn(queryHandlers, path);
+export const isCommandPath = (path: string): path is keyof ConsoleCommandFields => Object.hasOwn(commandHandlers, path);
 
 type HttpExchange = {
   readonly query: URLSearchParams;
@@ -87,7 +90,7 @@ type HttpExchange = {
   readonly response: ServerResponse;
 };
 
-export async function handleQuery<Path extends keyof Queries>(
+export async function handleQuery<Path extends keyof ConsoleQueryFields>(
   deps: RequestDeps,
   path: Path,
   { query, response }: HttpExchange,
@@ -95,7 +98,7 @@ export async function handleQuery<Path extends keyof Queries>(
   await queryHandlers[path](deps, validateQuery(path, query), response);
 }
 
-export async function handleCommand<Path extends keyof AdminCommands>(
+export async function handleCommand<Path extends keyof ConsoleCommandFields>(
   deps: RequestDeps,
   path: Path,
   { query, request, response }: HttpExchange,

@@ -12,7 +12,7 @@ import { sendError, sendJson } from './bodies.js';
 import { ClusterPoller } from './cluster-poller.js';
 import type { ConsoleDeps } from './deps.js';
 import { readPageFiles } from './page-files.js';
-import { handleCommand, handleQuery, isAdminCommand, isQuery } from './requests.js';
+import { handleCommand, handleQuery, isCommandPath, isQueryPath } from './requests.js';
 
 const loopbackAddress = '127.0.0.1';
 /** Each open page holds up to two connections for its event streams. */
@@ -77,7 +77,7 @@ export async function startConsole(deps: ConsoleDeps, port: number): Promise<Run
   ): Promise<void> {
     const { method } = request;
     const page = pages.get(path);
-    if (method === 'POST' && isAdminCommand(path)) {
+    if (method === 'POST' && isCommandPath(path)) {
       await handleCommand(requestDeps, path, { query, request, response });
     } else if (method !== 'GET') {
       sendJson(response, 405, {
@@ -86,7 +86,7 @@ export async function startConsole(deps: ConsoleDeps, port: number): Promise<Run
     } else if (page !== undefined) {
       response.writeHead(200, { 'content-type': page.type });
       response.end(page.bytes);
-    } else if (isQuery(path)) {
+    } else if (isQueryPath(path)) {
       await handleQuery(requestDeps, path, { query, request, response });
     } else {
       throw new RingraftError('NOT_FOUND', `path not found: /${path}`);

@@ -1,6 +1,6 @@
 /** Derives the console's settings form from the table of bucket settings, and parses what the user enters. Pure. */
 import { formatDuration, isRingraftError } from '../../base/index.js';
-import { formatSize } from '../../base/text/index.js';
+import { formatExactSize } from '../../base/text/index.js';
 import { parseSetting, type ShownBucket, toBucketDescription } from '../../client/admin/index.js';
 import {
   type BucketSetting,
@@ -22,7 +22,7 @@ function settingText(bucket: ShownBucket, { name, kind }: BucketSetting): string
     case 'duration':
       return value ? formatDuration(Number(value)) : '0';
     case 'size':
-      return value ? formatSize(Number(value)) : '0';
+      return value ? formatExactSize(Number(value)) : '0';
     case 'labels':
       return JSON.stringify(value ?? {});
     case 'policy':
@@ -93,7 +93,7 @@ export function describeDataLoss(bucket: MapBucket, change: RequestedBucketSetti
   if (history < (bucket.history ?? 1))
     losses.push(`The next write of a key will delete its versions beyond the newest ${history}.`);
   if (policyOf(evict) !== undefined && maxBytes > 0 && maxBytes < evictionThresholdBytes) {
-    losses.push(`Keys will be deleted whenever the bucket exceeds ${formatSize(maxBytes)}.`);
+    losses.push(`Keys will be deleted whenever the bucket exceeds ${formatExactSize(maxBytes)}.`);
   }
   return losses.length === 0 ? undefined : losses.join(' ');
 }

@@ -25,12 +25,12 @@ async function callServer(
   socketPath: string,
   operation: FaultControlOperation,
   body: unknown,
-  extraMs = 0,
+  extraTimeoutMs = 0,
 ): Promise<unknown> {
   let response: { readonly result?: unknown; readonly error?: unknown };
   try {
     response = JSON.parse(
-      await postRequest(socketPath, `/${operation}`, JSON.stringify(body), responseTimeoutMs + extraMs),
+      await postRequest(socketPath, `/${operation}`, JSON.stringify(body), responseTimeoutMs + extraTimeoutMs),
     ) as typeof response;
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;

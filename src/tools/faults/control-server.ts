@@ -28,7 +28,7 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
   }
 }
 
-async function respond(control: FaultControl, request: IncomingMessage): Promise<FaultControlResponse> {
+async function executeControlRequest(control: FaultControl, request: IncomingMessage): Promise<FaultControlResponse> {
   try {
     const operation = controlOperations.find((name) => request.method === 'POST' && request.url === `/${name}`);
     if (operation === undefined)
@@ -40,8 +40,12 @@ async function respond(control: FaultControl, request: IncomingMessage): Promise
   }
 }
 
-async function handle(control: FaultControl, request: IncomingMessage, response: ServerResponse): Promise<void> {
-  const controlResponse = await respond(control, request);
+async function serveControlRequest(
+  control: FaultControl,
+  request: IncomingMessage,
+  response: ServerResponse,
+): Promise<void> {
+  const controlResponse = await executeControlRequest(control, request);
   response.writeHead('error' in controlResponse ? 400 : 200, {
     'Content-Type': 'application/json',
     Connection: 'close',
@@ -67,7 +71,7 @@ export async function serveFaultControl(control: FaultControl, socketPath: strin
   }
   rmSync(socketPath, { force: true });
   // An error that is not a `RingraftError` is a bug, and ends the process.
-  const server = createServer((request, response) => void handle(control, request, response));
+  const server = createServer((request, response) => void serveControlRequest(control, request, response));
   const previousUmask = process.umask(0o777 & ~socketMode);
   try {
     await listen(server, socketPath);

@@ -1,6 +1,6 @@
 /** The interface that fault injection needs from a local cluster. */
 
-import type { NodeFaults, NodeFaultsSeen } from '../../protocol/node-faults/index.js';
+import type { ActiveFaultsReport, NodeFaults } from '../../protocol/node-faults/index.js';
 import type { Ledger } from './ledger.js';
 import type { SmallDisk } from './small-disk.js';
 import type { FaultControl, FaultEndpoint } from './types.js';
@@ -12,7 +12,7 @@ export type ProcessRunState = 'running' | 'stopped' | 'ended';
 export type FaultProcesses = {
   /** Returns false if the process is not running. */
   signal(endpoint: FaultEndpoint, signal: 'SIGKILL' | 'SIGTERM' | 'SIGSTOP' | 'SIGCONT'): boolean;
-  conditionOf(endpoint: FaultEndpoint): ProcessRunState;
+  runStateOf(endpoint: FaultEndpoint): ProcessRunState;
   /** Restarts the process with its original command, unless it is running. */
   start(endpoint: FaultEndpoint): Promise<void>;
 };
@@ -28,7 +28,7 @@ export type FaultTarget = {
   /** Sets the combined disk and clock faults that a node simulates. */
   setNodeFaults(nodeId: string, faults: NodeFaults): Promise<void>;
   /** Returns the node's report on its faults, or undefined if it has not written one yet. */
-  readNodeFaultReport(nodeId: string): Promise<NodeFaultsSeen | undefined>;
+  readNodeFaultReport(nodeId: string): Promise<ActiveFaultsReport | undefined>;
   /**
    * Counts the disconnects between a node and its broker. `slow`: the broker dropped the node as a slow consumer.
    * `stale`: it dropped the node for missed pings. `givenUp`: the node dropped a silent broker.

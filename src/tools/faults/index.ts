@@ -4,7 +4,7 @@ export type { FaultProcesses, FaultTarget, ProcessRunState } from './fault-targe
 export { healAll, type Injection, injectFault, nodesOf, removeFault } from './injection.js';
 export { Ledger } from './ledger.js';
 export { runCommand } from './netns/command-runner.js';
-export { addressOf, commandPrefix, prepareNetns, setUpNetns, tearDownNetns } from './netns/netns.js';
+export { addressOf, netnsExecPrefix, planFreeNetns, setUpNetns, tearDownNetns } from './netns/netns.js';
 export type { NetnsPlan } from './netns/netns-plan.js';
 export * from './plan.js';
 export { linkEffectsOf } from './plan.js';

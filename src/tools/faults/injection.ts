@@ -91,7 +91,7 @@ function checkFaultSpec({ nodes, control }: FaultTarget, spec: FaultSpec): void 
       throw new RingraftError('BAD_REQUEST', `node ${node} not found. The local cluster has ${nodes.join(', ')}`);
     }
   }
-  if (control === undefined && needsTopology(spec)) {
+  if (control === undefined && needsBrokerPerNode(spec)) {
     const advice = "In the cluster's directory, run `kvctl down` and `kvctl up --topology clustered`";
     throw new RingraftError(
       'BAD_REQUEST',
@@ -118,9 +118,9 @@ export function nodesOf(spec: FaultSpec): readonly string[] {
   }
 }
 
-const kindsWithoutTopology: readonly FaultSpec['kind'][] = ['kill', 'pause'];
+const processFaultKinds: readonly FaultSpec['kind'][] = ['kill', 'pause'];
 
-const needsTopology = ({ kind }: FaultSpec): boolean => !kindsWithoutTopology.includes(kind);
+const needsBrokerPerNode = ({ kind }: FaultSpec): boolean => !processFaultKinds.includes(kind);
 
 async function applyFault(target: FaultTarget, { id, spec }: ActiveFault): Promise<void> {
   const { processes } = target;
@@ -231,7 +231,7 @@ const noEvidenceError = (description: string): RingraftError =>
 
 async function waitForExit(target: FaultTarget, endpoint: FaultEndpoint): Promise<void> {
   const checkEvidence = (): string | undefined =>
-    target.processes.conditionOf(endpoint) === 'ended' ? 'ended' : undefined;
+    target.processes.runStateOf(endpoint) === 'ended' ? 'ended' : undefined;
   if ((await pollForEvidence(target, checkEvidence, exitTimeoutMs)) === undefined)
     throw noEvidenceError(`stopping ${endpoint}`);
 }
@@ -239,18 +239,18 @@ async function waitForExit(target: FaultTarget, endpoint: FaultEndpoint): Promis
 /** Prepares the check before the fault is injected, since most checks compare with the earlier state. */
 async function prepareEvidenceCheck(target: FaultTarget, spec: FaultSpec): Promise<EvidenceCheck> {
   const { processes } = target;
-  const conditionIs = (endpoint: FaultEndpoint, expectedCondition: string, evidence: string): EvidenceCheck => {
-    if (processes.conditionOf(endpoint) === 'ended')
+  const runStateCheck = (endpoint: FaultEndpoint, expectedRunState: string, evidence: string): EvidenceCheck => {
+    if (processes.runStateOf(endpoint) === 'ended')
       throw new RingraftError('CONFLICT', `${endpoint} is not running, so the fault was not injected. Start it first`);
-    return () => (processes.conditionOf(endpoint) === expectedCondition ? evidence : undefined);
+    return () => (processes.runStateOf(endpoint) === expectedRunState ? evidence : undefined);
   };
   switch (spec.kind) {
     case 'kill':
-      return conditionIs(spec.node, 'ended', `the process of ${spec.node} has exited`);
+      return runStateCheck(spec.node, 'ended', `the process of ${spec.node} has exited`);
     case 'pause':
-      return conditionIs(spec.node, 'stopped', `the process of ${spec.node} is stopped`);
+      return runStateCheck(spec.node, 'stopped', `the process of ${spec.node} is stopped`);
     case 'broker-restart':
-      return conditionIs(brokerOf(spec.node), 'ended', `${brokerOf(spec.node)} has ended`);
+      return runStateCheck(brokerOf(spec.node), 'ended', `${brokerOf(spec.node)} has ended`);
     case 'slow-consumer':
       return slowConsumerCheck(target, spec.node);
     case 'disk-full':
@@ -302,7 +302,7 @@ async function partitionCheck(target: FaultTarget, spec: FaultSpec): Promise<Evi
 }
 
 /** The number of probes per check. At least one message must show the expected delay. */
-const delayProbes = 8;
+const delayProbeCount = 8;
 
 async function delayCheck(target: FaultTarget, spec: FaultSpec & { kind: 'flaky' }): Promise<EvidenceCheck> {
   const { control } = target;
@@ -310,7 +310,7 @@ async function delayCheck(target: FaultTarget, spec: FaultSpec & { kind: 'flaky'
   // TCP retransmits a lost packet after 200 ms at the earliest.
   const expectedMs = Math.max(spec.delayMs, spec.lossShare > 0 ? 150 : 0);
   return async () => {
-    for (let probe = 0; probe < delayProbes; probe++) {
+    for (let probe = 0; probe < delayProbeCount; probe++) {
       const probeResults = (await control?.probe(probeTimeoutMs)) ?? [];
       const slowProbe = probeResults.find(
         (result) => links.includes(linkText(result)) && (result.afterMs ?? 1e9) >= expectedMs,

@@ -10,7 +10,7 @@ export type ShapedLinkState = Link & { readonly shape: LinkShape };
 export type LinkBackEnd = {
   readonly links: readonly Link[];
   /** Throws BAD_REQUEST with the reason if the back end does not support one of the effects. */
-  check(effects: LinkFault['effects']): Promise<void>;
+  checkSupported(effects: LinkFault['effects']): Promise<void>;
   /** Resolves once every link behaves as `shapes` specifies. `shapes` covers all links. */
   apply(shapes: readonly ShapedLinkState[]): Promise<void>;
   /** Resets the connections on any of these links, and returns their number. */

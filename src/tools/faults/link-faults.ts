@@ -24,9 +24,9 @@ export class LinkFaults implements FaultControl {
       if (this.faults.some(({ id }) => id === fault.id)) {
         throw new RingraftError('CONFLICT', `fault ${fault.id} already exists`, { fields: { id: fault.id } });
       }
-      this.checkLinks(fault.effects);
+      this.checkLinksExist(fault.effects);
       for (const { effect } of fault.effects) checkEffect(effect);
-      await this.backEnd.check(fault.effects);
+      await this.backEnd.checkSupported(fault.effects);
       await this.replaceFaults([...this.faults, fault]);
     });
   }
@@ -54,7 +54,7 @@ export class LinkFaults implements FaultControl {
 
   reset(links: readonly Link[]): Promise<number> {
     return this.serialize(async () => {
-      this.checkLinks(links);
+      this.checkLinksExist(links);
       return this.backEnd.reset(links);
     });
   }
@@ -84,7 +84,7 @@ export class LinkFaults implements FaultControl {
     return this.backEnd.apply(this.backEnd.links.map((link) => ({ ...link, shape: shapeOf(link, faults) })));
   }
 
-  private checkLinks(links: readonly Link[]): void {
+  private checkLinksExist(links: readonly Link[]): void {
     for (const link of links) {
       if (this.backEnd.links.some((knownLink) => isSameLink(knownLink, link))) continue;
       throw new RingraftError('BAD_REQUEST', `link ${link.from} -> ${link.to} not found`);

@@ -21,13 +21,13 @@ export const shardsWithoutLeader = ({ shards }: ClusterHealth): readonly ShardId
   shards.filter(({ leader }) => leader === null).map(({ shard }) => shard.id);
 
 /** Finds the responding nodes whose replicas do not count. A shard without a leader has a finding of its own. */
-export function checkReplicas({ nodes, allShards }: ClusterHealth): readonly ClusterFinding[] {
+export function checkExcludedReplicas({ nodes, allShards }: ClusterHealth): readonly ClusterFinding[] {
   const excluded = allShards.filter(isServing).flatMap((shard) => shard.excluded);
   return nodes.flatMap(({ id, state }): readonly ClusterFinding[] => {
     const nodeExclusions = excluded.filter(({ node }) => node === id);
-    const [first] = nodeExclusions;
-    if (state !== 'up' || first === undefined) return [];
-    return [{ type: 'replicasExcluded', severity: 'problem', ...first, count: nodeExclusions.length }];
+    const [firstExclusion] = nodeExclusions;
+    if (state !== 'up' || firstExclusion === undefined) return [];
+    return [{ type: 'replicasExcluded', severity: 'problem', ...firstExclusion, count: nodeExclusions.length }];
   });
 }
 
@@ -44,8 +44,8 @@ function checkFirstReleaseNodes({ map, nodes }: ClusterHealth): readonly Cluster
 /** The manager's findings and those of the health model. An under-replicated shard always yields a problem. */
 export function checkManagedCluster(view: ClusterView, health: ClusterHealth): readonly ClusterFinding[] {
   const findings = [
-    ...checkCluster(view, shardsWithoutLeader(health)),
-    ...checkReplicas(health),
+    ...checkManagerView(view, shardsWithoutLeader(health)),
+    ...checkExcludedReplicas(health),
     ...checkFirstReleaseNodes(health),
   ];
   const text = shortfallText(health);
@@ -54,7 +54,7 @@ export function checkManagedCluster(view: ClusterView, health: ClusterHealth): r
 }
 
 /** The findings that follow from the manager's view. */
-export function checkCluster(
+export function checkManagerView(
   { nodes, moves, problems, placement }: ClusterView,
   shardsWithNoLeader: readonly ShardId[],
 ): readonly ClusterFinding[] {

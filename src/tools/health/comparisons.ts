@@ -12,7 +12,7 @@ import {
 } from '../../protocol/wire/index.js';
 
 /** The maximum wait for a node's response, the same as in `survey`. */
-const maxResponseMs = 2000;
+const responseTimeoutMs = 2000;
 
 /** The latest comparison of each shard, and the shards whose comparison is in progress. */
 export type ReportedComparisons = {
@@ -57,7 +57,7 @@ export async function fetchComparisons(
   const startsComparison = led.length + leaderless.length > 0;
   const queryNode = async (node: NodeId): Promise<NodeComparisons | undefined> => {
     try {
-      return await client.comparisons(node, Math.min(maxResponseMs, timeoutMs), led, leaderless);
+      return await client.comparisons(node, Math.min(responseTimeoutMs, timeoutMs), led, leaderless);
     } catch (error) {
       const isUnreachable = hasCode(error, noResponseCodes);
       if (isUnreachable || (!startsComparison && isRingraftError(error, 'BAD_REQUEST'))) return undefined;
@@ -86,7 +86,7 @@ export type BucketReplicas = {
   readonly missing: readonly { readonly shard: ShardId; readonly nodes: readonly NodeId[] }[];
 };
 
-export function replicasOfBucket(
+export function bucketComparisonSummary(
   { id: bucketId, merging }: MapBucket,
   map: ClusterMap,
   { latestByShard }: ReportedComparisons,

@@ -1,19 +1,19 @@
 export { type BucketQuotaUsage, bucketUsageOf } from './bucket-usage.js';
 export {
-  checkCluster,
+  checkExcludedReplicas,
   checkManagedCluster,
+  checkManagerView,
   checkPlacement,
-  checkReplicas,
   isNodeHealthy,
   shardsWithoutLeader,
 } from './cluster.js';
 export {
   type AllComparisons,
   type BucketReplicas,
+  bucketComparisonSummary,
   type ComparisonKind,
   fetchComparisons,
   type ReportedComparisons,
-  replicasOfBucket,
 } from './comparisons.js';
 export { checkCredentialExpiry } from './credentials.js';
 export { checkDiskSpeed, checkFreeSpace } from './disks.js';
@@ -37,14 +37,14 @@ export { checkLeafPorts } from './leaf-ports.js';
 export { lastContactsOf } from './links.js';
 export { checkClock, checkDiskRollback, checkNodeHealth } from './nodes.js';
 export { type ReceiversView, receiversOf } from './receivers.js';
-export { checkMajorities, checkRecovery } from './recovery.js';
+export { checkLostMajorities, checkPostRecoveryState } from './recovery.js';
 export { replaceabilityOf } from './replacement.js';
 export {
   areLeadersBalanced,
   type NotRejoinedReason,
   notRejoinedReason,
 } from './restart.js';
-export { checkShardHealth, memberOf, type ShardReplicaReport } from './shard.js';
+export { checkShardHealth, replicaMemberOf, type ShardReplicaReport } from './shard.js';
 export { copiedFractionOf, type MoveSnapshotProgress, minCopiedFraction, snapshotProgressOf } from './snapshots.js';
 export { checkStrays, straysOf } from './strays.js';
 export {
@@ -54,6 +54,6 @@ export {
   type NodeState,
   replicaOf,
   type SurveyedNode,
-  survey,
+  surveyNodes,
 } from './survey.js';
 export { type ClusterVerdict, headlineOf, verdictOf } from './verdict.js';

@@ -2,18 +2,21 @@
 
 import type { NodeId } from '../../base/index.js';
 import type { ClusterHealth } from '../../protocol/health/index.js';
-import { areLocksHeld, type ClusterMap } from '../../protocol/wire/index.js';
+import { areLocksSuspended, type ClusterMap } from '../../protocol/wire/index.js';
 import type { RecoveryFinding } from './finding.js';
 
 /** Finds shards that have lost their majority to `silent`: the nodes that do not respond or have no usable replica. */
-export function checkMajorities({ allShards }: ClusterHealth, silent: readonly NodeId[]): readonly RecoveryFinding[] {
+export function checkLostMajorities(
+  { allShards }: ClusterHealth,
+  silent: readonly NodeId[],
+): readonly RecoveryFinding[] {
   const shards = allShards
     .filter(({ state, excluded }) => state === 'noMajority' && excluded.some(({ node }) => silent.includes(node)))
     .map(({ shard }) => shard.id);
   return shards.length === 0 ? [] : [{ type: 'majorityLost', severity: 'problem', shards, silent }];
 }
 
-export function checkRecovery(map: ClusterMap, wallMs: number): readonly RecoveryFinding[] {
+export function checkPostRecoveryState(map: ClusterMap, wallMs: number): readonly RecoveryFinding[] {
   const { recovery, replication, nodes, shards } = map;
   if (recovery === undefined) return [];
   const findings: RecoveryFinding[] = [];
@@ -21,7 +24,7 @@ export function checkRecovery(map: ClusterMap, wallMs: number): readonly Recover
   if (lostShards.length > 0) findings.push({ type: 'rangesLost', severity: 'problem', shards: lostShards });
   if (nodes.length < replication)
     findings.push({ type: 'tooFewNodes', severity: 'problem', nodes: nodes.length, replication });
-  if (areLocksHeld(map, wallMs))
+  if (areLocksSuspended(map, wallMs))
     findings.push({ type: 'locksHeld', severity: 'warning', untilMs: recovery.locksHeldUntilMs });
   return findings;
 }

@@ -13,7 +13,7 @@ export type ShardReplicaReport = {
   readonly replica: ShardStatus | undefined;
 };
 
-export const memberOf = (replicaId: ReplicaId, detail: ShardDetail | undefined): ReplicaMember => ({
+export const replicaMemberOf = (replicaId: ReplicaId, detail: ShardDetail | undefined): ReplicaMember => ({
   replicaId,
   node: detail?.nodes[replicaId],
 });
@@ -62,7 +62,7 @@ function checkQuorum(reports: readonly ShardReplicaReport[], detail: ShardDetail
 function checkMembership(detail: ShardDetail | undefined): readonly ShardFinding[] {
   if (detail === undefined) return [];
   const { voters, outgoing, learners, transferringTo } = detail;
-  const members = (ids: readonly ReplicaId[]): readonly ReplicaMember[] => ids.map((id) => memberOf(id, detail));
+  const members = (ids: readonly ReplicaId[]): readonly ReplicaMember[] => ids.map((id) => replicaMemberOf(id, detail));
   const findings: ShardFinding[] = [];
   if (outgoing.length > 0) {
     const coming = members(voters.filter((id) => !outgoing.includes(id)));
@@ -71,7 +71,7 @@ function checkMembership(detail: ShardDetail | undefined): readonly ShardFinding
   }
   for (const member of members(learners)) findings.push({ type: 'learner', severity: 'notice', member });
   if (transferringTo !== 0)
-    findings.push({ type: 'handOver', severity: 'notice', to: memberOf(transferringTo, detail) });
+    findings.push({ type: 'handOver', severity: 'notice', to: replicaMemberOf(transferringTo, detail) });
   return findings;
 }
 
@@ -100,7 +100,7 @@ function checkFollowers(
 ): readonly ShardFinding[] {
   const unreachableNodes = reports.filter(({ state }) => state !== 'up').map(({ nodeId }) => nodeId);
   const checkFollower = ({ replicaId, state, matchIndex, isActive }: FollowerStatus): readonly ShardFinding[] => {
-    const member = memberOf(replicaId, detail);
+    const member = replicaMemberOf(replicaId, detail);
     if (state === 'snapshot') return [{ type: 'sentSnapshot', severity: 'notice', member }];
     const entries = lastIndex - matchIndex > normalLagEntries ? lastIndex - matchIndex : 0;
     const isUnreachable = member.node !== undefined && unreachableNodes.includes(member.node);

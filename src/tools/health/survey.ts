@@ -14,9 +14,9 @@ import type { ShardStatus } from '../../protocol/wire/index.js';
 export type { NodeState, SurveyedNode };
 
 /** The maximum wait for a response. A healthy node is faster, and a listing should not wait for unhealthy ones. */
-const maxResponseMs = 2000;
+const responseTimeoutMs = 2000;
 /** Longer than a leader transfer takes. */
-const leaderTransferMs = 300;
+const resurveyDelayMs = 300;
 const maxSurveys = 3;
 
 async function surveyNode(
@@ -26,7 +26,7 @@ async function surveyNode(
   shardId: number | undefined,
 ): Promise<SurveyedNode> {
   try {
-    return { id, state: 'up', status: await client.nodeStatus(id, Math.min(maxResponseMs, timeoutMs), shardId) };
+    return { id, state: 'up', status: await client.nodeStatus(id, Math.min(responseTimeoutMs, timeoutMs), shardId) };
   } catch (error) {
     if (isRingraftError(error, 'UNREACHABLE')) return { id, state: 'down', status: undefined };
     if (isRingraftError(error, 'TIMEOUT')) return { id, state: 'silent', status: undefined };
@@ -35,7 +35,7 @@ async function surveyNode(
 }
 
 /** Returns the results in the order of `ids`. With `shardId`, the nodes report only that shard, in detail. */
-export const survey = (
+export const surveyNodes = (
   client: RingraftClient,
   ids: readonly NodeId[],
   timeoutMs: number,
@@ -46,7 +46,7 @@ export const survey = (
 export async function fetchHealth(client: RingraftClient, timeoutMs: number): Promise<ClusterHealth> {
   const { map } = await client.map(timeoutMs);
   const ids = map.nodes.map(({ id }) => id);
-  return new ClusterHealth(map, await survey(client, ids, timeoutMs));
+  return new ClusterHealth(map, await surveyNodes(client, ids, timeoutMs));
 }
 
 const transientReasons: readonly ReplicaReason['type'][] = ['leaderUnknown', 'missing', 'cutOff'];
@@ -65,7 +65,7 @@ export async function fetchConfirmedHealth(
 ): Promise<ClusterHealth> {
   let health = await fetchHealth(client, timeoutMs);
   for (let surveys = 1; surveys < maxSurveys && health.allShards.some(mayBeChanging); surveys++) {
-    await pause(clock, leaderTransferMs);
+    await pause(clock, resurveyDelayMs);
     const { map } = await client.map(timeoutMs);
     const silentNodes = health.nodes.filter(({ state }) => state === 'silent');
     const nodes = map.nodes.map(

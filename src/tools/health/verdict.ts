@@ -15,7 +15,7 @@ import {
 import {
   type ClusterHealth,
   isDiskFull,
-  isLag,
+  isLagReason,
   isServing,
   marginText,
   type ReplicaReason,
@@ -50,11 +50,13 @@ type VerdictContext = Pick<ClusterHealth, 'map' | 'nodes' | 'shards' | 'system'>
   readonly unreachableNodes: readonly SurveyedNode[];
 };
 
-const maxListed = 5;
+const maxListedNames = 5;
 
 const formatNames = (items: readonly string[]): string =>
   formatList(
-    items.length > maxListed ? [...items.slice(0, maxListed - 1), `${items.length - maxListed + 1} more`] : items,
+    items.length > maxListedNames
+      ? [...items.slice(0, maxListedNames - 1), `${items.length - maxListedNames + 1} more`]
+      : items,
   );
 
 /** Returns `n1 is down`, `n1 and n2 are down`, or nothing for an empty list. */
@@ -79,7 +81,7 @@ function holdsOrderedBucket({ arcStart, arcEnd }: MapShard, { ringTag }: MapBuck
 }
 
 /** The buckets whose keys depend on the leaders of these shards. */
-const bucketsIn = ({ buckets }: VerdictContext, shards: readonly ShardHealth[]): readonly MapBucket[] =>
+const bucketsDependingOn = ({ buckets }: VerdictContext, shards: readonly ShardHealth[]): readonly MapBucket[] =>
   buckets.filter((bucket) => shards.some(({ shard }) => isSharded(bucket) || holdsOrderedBucket(shard, bucket)));
 
 /** What has failed, as clauses. */
@@ -119,7 +121,7 @@ function causesOf({ map, nodes, unreachableNodes, upNodes, health }: VerdictCont
     ),
     ...clauseFor(partitionedNodes, 'is cut off from other nodes', 'are cut off from other nodes'),
     ...clauseFor([...rebuildingNodes], 'has replicas to rebuild', 'have replicas to rebuild'),
-    ...clauseFor(nodesExcludedFor(isLag), 'is catching up', 'are catching up'),
+    ...clauseFor(nodesExcludedFor(isLagReason), 'is catching up', 'are catching up'),
     ...clauseFor(nodesWithoutLeader, 'has replicas that follow no leader', 'have replicas that follow no leader'),
     ...clauseFor(nodesWithoutLeafLink, 'serves no JetStream consumers', 'serve no JetStream consumers'),
     ...clauseFor(nodeIdsWhere(isDiskFull), 'has a full disk', 'have full disks'),
@@ -151,7 +153,7 @@ const outageSentences = (context: VerdictContext): readonly string[] =>
     const shards = stoppedShards.map(({ shard }) => shard);
     const ids = shards.map(({ id }) => id).sort((a, b) => a - b);
     const shardsText = `${formatCount(ids.length)} of ${pluralize(context.shards.length, 'shard')} (${formatShortList(ids)})`;
-    const buckets = bucketsIn(context, stoppedShards);
+    const buckets = bucketsDependingOn(context, stoppedShards);
     const orderedBuckets = buckets.filter((bucket) => !isSharded(bucket));
     const keys = [
       ...(buckets.some(isSharded) ? [`the keys on ${ringShareText(shards)} of the ring`] : []),
@@ -165,8 +167,8 @@ const outageSentences = (context: VerdictContext): readonly string[] =>
 function staleReadSentences(context: VerdictContext): readonly string[] {
   const stoppedShards = context.shards.filter((item) => !isServing(item));
   const shardsWithoutVoters = stoppedShards.filter(({ hasVoter }) => !hasVoter);
-  const unreadableBuckets = bucketsIn(context, shardsWithoutVoters);
-  const readableBuckets = bucketsIn(context, stoppedShards).filter(
+  const unreadableBuckets = bucketsDependingOn(context, shardsWithoutVoters);
+  const readableBuckets = bucketsDependingOn(context, stoppedShards).filter(
     (item) => item.mode === 'available' && !unreadableBuckets.includes(item),
   );
   if (readableBuckets.length === 0) return [];
@@ -194,13 +196,13 @@ function leaderlessSentences({ map, buckets, upNodes, shards }: VerdictContext):
 }
 
 /** The worst that the failure of one more node would do. */
-function nextFailureText({ map, buckets, upNodes, shards, system, health }: VerdictContext): string {
+function nextFailureImpactText({ map, buckets, upNodes, shards, system, health }: VerdictContext): string {
   if (health.margin > 1) return `they would survive ${health.margin} more failures`;
   const wouldStop = (shardHealth: ShardHealth, node: NodeId): boolean =>
     shardHealth.margin === 0 &&
     shardHealth.voterSets.some(({ caughtUp }) => caughtUp.length === 0 || caughtUp.includes(node));
-  const counts = upNodes.map((node) => shards.filter((shardHealth) => wouldStop(shardHealth, node)).length);
-  const maxStoppedShards = highest(counts, 0);
+  const stoppedShardCounts = upNodes.map((node) => shards.filter((shardHealth) => wouldStop(shardHealth, node)).length);
+  const maxStoppedShards = highest(stoppedShardCounts, 0);
   const { refillingNodes } = health;
   const survivorsWithout = (node: NodeId): readonly NodeId[] =>
     upNodes.filter((other) => other !== node && !refillingNodes.includes(other));
@@ -213,7 +215,7 @@ function nextFailureText({ map, buckets, upNodes, shards, system, health }: Verd
     ...(leaderlessBuckets.length === 0 ? [] : [bucketsText('leaderless', leaderlessBuckets)]),
   ];
   if (affectedNames.length === 0) return 'they would survive one more failure';
-  return `one more failure ${counts.every((count) => count === maxStoppedShards) ? 'would' : 'could'} stop ${formatList(affectedNames)}`;
+  return `one more failure ${stoppedShardCounts.every((count) => count === maxStoppedShards) ? 'would' : 'could'} stop ${formatList(affectedNames)}`;
 }
 
 /** What becomes of the replicas of the nodes that are away. It announces a move only if the move can happen. */
@@ -225,15 +227,15 @@ function replacementSentences(context: VerdictContext): readonly string[] {
     return [`The system shard ${outagePhrase}, so no replica can move and no bucket or setting can change.`];
   }
   const mapShards = allShards(map);
-  const isPlaced = (id: NodeId): boolean =>
+  const hasAssignedReplica = (id: NodeId): boolean =>
     mapShards.some(({ replicas }) => replicas.some(({ nodeId }) => nodeId === id));
   const downReplicaNodes = unreachableNodes
     .map(({ id }) => id)
-    .filter((id) => isPlaced(id) || mapShards.some(({ leaving }) => leaving.includes(id)));
+    .filter((id) => hasAssignedReplica(id) || mapShards.some(({ leaving }) => leaving.includes(id)));
   const nodesWithOutcome = (replacement: string): readonly NodeId[] =>
     downReplicaNodes.filter((id) => replaceabilityOf(id, health) === replacement);
   const isInGracePeriod = (id: NodeId): boolean =>
-    isPlaced(id) && map.nodes.some((node) => node.id === id && node.condition === 'up');
+    hasAssignedReplica(id) && map.nodes.some((node) => node.id === id && node.condition === 'up');
   const sentenceAbout = (ids: readonly NodeId[], sentence: (nodeNames: string) => string): readonly string[] =>
     ids.length === 0 ? [] : [sentence(formatNames(ids))];
   return [
@@ -276,7 +278,7 @@ export function verdictOf(health: ClusterHealth, problems: readonly string[] = [
     unreachableNodes: nodes.filter(({ id, state }) => state !== 'up' && expectedNodes.includes(id)),
   };
   const stoppedShards = context.shards.filter(
-    (shardHealth) => shardHealth.state !== 'works' && bucketsIn(context, [shardHealth]).length > 0,
+    (shardHealth) => shardHealth.state !== 'works' && bucketsDependingOn(context, [shardHealth]).length > 0,
   );
   const shardsLackingQuorum = (bucket: MapBucket): readonly MapShard[] =>
     shardsWithoutQuorum(map, bucket, context.upNodes);
@@ -284,7 +286,7 @@ export function verdictOf(health: ClusterHealth, problems: readonly string[] = [
     ...stoppedShards.map(({ shard }) => shard),
     ...context.buckets.flatMap(shardsLackingQuorum),
   ]);
-  const bucketsWithoutLeader = new Set(bucketsIn(context, stoppedShards));
+  const bucketsWithoutLeader = new Set(bucketsDependingOn(context, stoppedShards));
   const commonFields = {
     margin: health.margin,
     unavailableShards: [...stoppedShardSet].map(({ id }) => id).sort((a, b) => a - b),
@@ -304,7 +306,7 @@ export function verdictOf(health: ClusterHealth, problems: readonly string[] = [
   if (cause.length + effects.length + outlook.length === 0)
     return { state: 'healthy', sentence: healthySentence(context), ...commonFields };
   const hasActiveStrays = straysOf(nodes).some(({ state }) => state !== 'withdrawn');
-  const workingSentence = `Reads and writes ${hasActiveStrays ? 'that reach this cluster ' : ''}work; ${nextFailureText(context)}.`;
+  const workingSentence = `Reads and writes ${hasActiveStrays ? 'that reach this cluster ' : ''}work; ${nextFailureImpactText(context)}.`;
   return {
     state: 'degraded',
     sentence: ['Degraded:', ...cause, workingSentence, ...effects, ...outlook].join(' '),

@@ -64,7 +64,7 @@ function ttlOf(time: number | null | undefined, nowMs: number): { readonly ttlMs
 }
 
 /** Members with the same expiry time become one change, or several if they exceed `maxEditItems`. */
-function addChangesOf(value: readonly unknown[], times: SetExpiries | undefined, nowMs: number): Change[] {
+function setAddChanges(value: readonly unknown[], times: SetExpiries | undefined, nowMs: number): Change[] {
   const membersByExpiry = new Map<number | null | undefined, Set<unknown>>();
   for (const [index, member] of value.entries()) {
     const time = typeof times === 'object' ? times?.[index] : times;
@@ -85,8 +85,8 @@ function addChangesOf(value: readonly unknown[], times: SetExpiries | undefined,
 }
 
 /** `current` is the current value in the bucket. */
-function changesFor(value: unknown, current: unknown, times: SetExpiries | undefined, nowMs: number): Change[] {
-  if (Array.isArray(value)) return addChangesOf(value, times, nowMs);
+function changesForField(value: unknown, current: unknown, times: SetExpiries | undefined, nowMs: number): Change[] {
+  if (Array.isArray(value)) return setAddChanges(value, times, nowMs);
   const ttlOption = ttlOf(times as number | undefined, nowMs);
   if (ttlOption === undefined) return [];
   if (isInteger(value)) return [{ op: 'incr', by: value - (isInteger(current) ? current : 0), ...ttlOption }];
@@ -100,12 +100,17 @@ function changesFor(value: unknown, current: unknown, times: SetExpiries | undef
   ];
 }
 
-function changesOf(value: unknown, current: unknown, { expiries }: CrdtRecord): readonly Change[] {
+function changesForRecord(value: unknown, current: unknown, { expiries }: CrdtRecord): readonly Change[] {
   const { times, nowMs = 0 } = expiries ?? {};
-  if (!isObject(value)) return changesFor(value, current, times as SetExpiries | undefined, nowMs);
+  if (!isObject(value)) return changesForField(value, current, times as SetExpiries | undefined, nowMs);
   const timesByField = new Map<string, SetExpiries>(Object.entries(times ?? {}));
   return Object.entries(value).flatMap(([field, item]) => {
-    const changes = changesFor(item, isObject(current) ? current[field] : undefined, timesByField.get(field), nowMs);
+    const changes = changesForField(
+      item,
+      isObject(current) ? current[field] : undefined,
+      timesByField.get(field),
+      nowMs,
+    );
     return changes.map((change) => ({ ...change, field }));
   });
 }
@@ -128,7 +133,7 @@ function asEdits(allChanges: readonly Change[], { key, options }: CrdtRecord): r
 }
 
 /**
- * The fallback for a cluster that does not support `edit`: one operation per member or field. Each costs a node as much
+ * The fallback for a cluster that does not support `sendEditsWithRetry`: one operation per member or field. Each costs a node as much
  * work as writing the whole key.
  */
 const asSingleOperations = (
@@ -166,7 +171,7 @@ export class CrdtWriter {
       const current = hasNumbers
         ? await this.client.get(this.bucket, record.key, { timeoutMs: this.timeoutMs })
         : undefined;
-      return await this.write(changesOf(value, tryParseJson(current?.value), record), record);
+      return await this.write(changesForRecord(value, tryParseJson(current?.value), record), record);
     } catch (error) {
       if (error instanceof RingraftError) return { ok: false, error };
       throw error;
@@ -176,11 +181,11 @@ export class CrdtWriter {
   private async write(changes: readonly Change[], record: CrdtRecord): Promise<Settled<unknown>> {
     const hasSeveralItems = changes.length > 1 || changes.some((change) => itemCountOf(change) > 1);
     if (hasSeveralItems && this.supportsEdits) {
-      const outcome = await this.edit(changes, record);
+      const outcome = await this.sendEditsWithRetry(changes, record);
       if (outcome.ok || !isRingraftError(outcome.error, 'CONFIG')) return outcome;
       this.supportsEdits = false;
     }
-    return this.run(asSingleOperations(changes, record));
+    return this.sendBatch(asSingleOperations(changes, record));
   }
 
   /**
@@ -188,17 +193,17 @@ export class CrdtWriter {
    * otherwise stop the import. An edit without increments is idempotent. If the retry fails too, the first outcome is
    * returned, since that attempt may have been applied.
    */
-  private async edit(changes: readonly Change[], record: CrdtRecord): Promise<Settled<unknown>> {
+  private async sendEditsWithRetry(changes: readonly Change[], record: CrdtRecord): Promise<Settled<unknown>> {
     const edits = asEdits(changes, record);
-    const firstOutcome = await this.run(edits);
+    const firstOutcome = await this.sendBatch(edits);
     const isOutcomeUnknown =
       !firstOutcome.ok && isRingraftError(firstOutcome.error) && firstOutcome.error.happened === 'unknown';
     if (!isOutcomeUnknown || changes.some(({ op }) => op === 'incr')) return firstOutcome;
-    const retryOutcome = await this.run(edits);
+    const retryOutcome = await this.sendBatch(edits);
     return retryOutcome.ok ? retryOutcome : firstOutcome;
   }
 
-  private async run(operations: readonly BatchOperation[]): Promise<Settled<unknown>> {
+  private async sendBatch(operations: readonly BatchOperation[]): Promise<Settled<unknown>> {
     const outcomes = await this.client.batch(this.bucket, operations);
     return outcomes.find(({ ok }) => !ok) ?? { ok: true, result: undefined };
   }

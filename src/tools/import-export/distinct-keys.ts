@@ -29,11 +29,11 @@ function sortUnique(hashes: BigUint64Array): BigUint64Array {
 const bytesOf = (hashes: BigUint64Array): Uint8Array =>
   new Uint8Array(hashes.buffer, hashes.byteOffset, hashes.byteLength);
 
-export class DistinctKeys {
+export class DistinctKeyCounter {
   /** Why the temporary file could not be written. The import goes on, and `count` can then be too high. */
   failure: string | undefined;
   private length = 0;
-  private file: number | undefined;
+  private spillFd: number | undefined;
   private readonly runs: Run[] = [];
   private unspilledCount = 0;
 
@@ -42,9 +42,9 @@ export class DistinctKeys {
     private readonly directory: string,
   ) {}
 
-  static async create(maxHashes = defaultMaxHashes, directory = tmpdir()): Promise<DistinctKeys> {
+  static async create(maxHashes = defaultMaxHashes, directory = tmpdir()): Promise<DistinctKeyCounter> {
     await initHash();
-    return new DistinctKeys(new BigUint64Array(maxHashes), directory);
+    return new DistinctKeyCounter(new BigUint64Array(maxHashes), directory);
   }
 
   add(key: Buffer): void {
@@ -54,16 +54,17 @@ export class DistinctKeys {
 
   /** Returns the number of distinct keys. Call it once, after the last key. */
   count(): number {
-    if (this.file === undefined) return this.unspilledCount + sortUnique(this.hashes.subarray(0, this.length)).length;
+    if (this.spillFd === undefined)
+      return this.unspilledCount + sortUnique(this.hashes.subarray(0, this.length)).length;
     this.spill();
     let count = this.unspilledCount;
-    while (this.runs.some(({ from, to }) => from < to)) count += this.mergeStep(this.file);
+    while (this.runs.some(({ from, to }) => from < to)) count += this.mergeStep(this.spillFd);
     return count;
   }
 
   close(): void {
-    if (this.file !== undefined) closeSync(this.file);
-    this.file = undefined;
+    if (this.spillFd !== undefined) closeSync(this.spillFd);
+    this.spillFd = undefined;
   }
 
   private spill(): void {
@@ -71,8 +72,8 @@ export class DistinctKeys {
     this.length = 0;
     if (this.failure === undefined) {
       try {
-        this.file ??= this.openUnlinkedFile();
-        writeFileSync(this.file, bytesOf(run));
+        this.spillFd ??= this.openUnlinkedFile();
+        writeFileSync(this.spillFd, bytesOf(run));
         const from = this.runs.at(-1)?.to ?? 0;
         this.runs.push({ from, to: from + run.length });
         return;
@@ -97,7 +98,7 @@ export class DistinctKeys {
    * One merge step. Reads the next block of each run, and counts the distinct hashes up to the smallest of the blocks'
    * last hashes. The unread part of every run has only larger hashes.
    */
-  private mergeStep(file: number): number {
+  private mergeStep(spillFd: number): number {
     const runs = this.runs.filter(({ from, to }) => from < to);
     const hashesPerRun = Math.floor(this.hashes.length / runs.length);
     assert(hashesPerRun > 0, 'more runs than hashes in memory');
@@ -106,7 +107,7 @@ export class DistinctKeys {
         index * hashesPerRun,
         index * hashesPerRun + Math.min(hashesPerRun, run.to - run.from),
       );
-      const bytesRead = readSync(file, bytesOf(block), 0, block.byteLength, run.from * hashBytes);
+      const bytesRead = readSync(spillFd, bytesOf(block), 0, block.byteLength, run.from * hashBytes);
       assert(bytesRead === block.byteLength, 'the file of hashes is shorter than what was written');
       return { run, block };
     });

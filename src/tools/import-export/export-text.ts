@@ -6,7 +6,7 @@
 import { isUtf8 } from 'node:buffer';
 import { type MemberExpiries, RingraftError, toJsonBytes } from '../../base/index.js';
 import type { Encoding } from '../../base/text/index.js';
-import { exportMark } from './fields.js';
+import { exportMarkerField } from './fields.js';
 import { isFormula } from './formulas.js';
 import { expiriesText } from './member-expiries.js';
 import type { ImportedRecord } from './record.js';
@@ -50,7 +50,7 @@ function exportMarkerOf({ isFirst, total }: RecordPosition): string {
 }
 
 /** The header row of a table. NDJSON has none. */
-export const headingOf = (options: ExportOptions): string =>
+export const headerRowText = (options: ExportOptions): string =>
   options.format === 'ndjson' ? '' : rowText(['key', 'value', 'encoding', ...extraColumns(options)], options.format);
 
 const extraColumns = ({
@@ -60,14 +60,14 @@ const extraColumns = ({
   ...(withSiblings ? ['siblings'] : []),
   'expiresAtMs',
   ...(withRevisions ? ['revision'] : []),
-  exportMark,
+  exportMarkerField,
 ];
 
 /**
  * Every header row that an export can write, joined with commas. A file with such a header uses CSV quoting, even if it
  * is tab-separated.
  */
-export const exportHeadings: ReadonlySet<string> = new Set(
+export const exportHeaderRows: ReadonlySet<string> = new Set(
   [false, true].flatMap((withRevisions) =>
     [false, true].map((withSiblings) =>
       ['key', 'value', 'encoding', ...extraColumns({ withRevisions, withSiblings })].join(),
@@ -85,7 +85,7 @@ function rowText(cells: readonly string[], format: ExportFormat): string {
 }
 
 export const recordText = (record: ExportedRecord, position: RecordPosition, options: ExportOptions): string =>
-  options.format === 'ndjson' ? lineOf(record, position, options) : rowOf(record, position, options);
+  options.format === 'ndjson' ? ndjsonLineOf(record, position, options) : tableRowOf(record, position, options);
 
 /** Anything but printable ASCII that JSON has as it is. */
 const needsEscaping = /[^ !#-[\]-~]/;
@@ -102,7 +102,15 @@ function jsonField(name: 'key' | 'value', bytes: Buffer, encoding: Encoding): st
 }
 
 /** The text of a record for the rejects file. Records from a binary source are written as NDJSON. */
-export function sourceOf({ key, keyInFile = key, value, siblings, expiresAtMs, source, mark }: ImportedRecord): string {
+export function rejectsFileTextOf({
+  key,
+  keyInFile = key,
+  value,
+  siblings,
+  expiresAtMs,
+  source,
+  mark,
+}: ImportedRecord): string {
   // The `begin` marker is removed. Otherwise an import would refuse the rejects file as a truncated export.
   if (source !== undefined)
     return mark === 'begin' ? source.replace(/,"export":"begin"(?=\}$)|(?<=[,\t])begin$/, '') : source;
@@ -110,7 +118,7 @@ export function sourceOf({ key, keyInFile = key, value, siblings, expiresAtMs, s
   return `{${jsonField('key', keyInFile, 'utf8')},${jsonField('value', value, 'utf8')}${extraFields === '}' ? '' : ','}${extraFields}`;
 }
 
-function lineOf(record: ExportedRecord, position: RecordPosition, options: ExportOptions): string {
+function ndjsonLineOf(record: ExportedRecord, position: RecordPosition, options: ExportOptions): string {
   const { key, value, siblings, revision } = record;
   const { keyEncoding, valueEncoding } = options;
   const expiresAtMs = record.memberExpiries ?? record.expiresAtMs;
@@ -120,10 +128,10 @@ function lineOf(record: ExportedRecord, position: RecordPosition, options: Expor
   if (siblings !== undefined) line += `,"siblings":${JSON.stringify(siblings.map(toJsonBytes))}`;
   if (expiresAtMs !== undefined) line += `,"expiresAtMs":${JSON.stringify(expiresAtMs)}`;
   if (options.withRevisions) line += `,"revision":${revision}`;
-  return mark === '' ? `${line}}\n` : `${line},"${exportMark}":"${mark}"}\n`;
+  return mark === '' ? `${line}}\n` : `${line},"${exportMarkerField}":"${mark}"}\n`;
 }
 
-function rowOf(record: ExportedRecord, position: RecordPosition, options: ExportOptions): string {
+function tableRowOf(record: ExportedRecord, position: RecordPosition, options: ExportOptions): string {
   const { key, value, siblings, revision, expiresAtMs, memberExpiries } = record;
   const { keyEncoding, valueEncoding, withRevisions, withSiblings, format } = options;
   if (siblings !== undefined && !withSiblings) {
@@ -168,7 +176,7 @@ function cellOf(bytes: Buffer, encoding: Encoding, options: ExportOptions): read
 }
 
 /** Decodes the formula cells of an exported row, which gives the row as `--bare` writes it. */
-export function withBareFormulas<Cell extends string | null>(cells: readonly Cell[]): readonly (Cell | string)[] {
+export function decodeFormulaCells<Cell extends string | null>(cells: readonly Cell[]): readonly (Cell | string)[] {
   const [keyCellEncoding = '', valueCellEncoding = keyCellEncoding] = (cells[2] ?? '').split('/');
   const decodeFormula = (cell: Cell, encoding: string): readonly [Cell | string, string] => {
     if (encoding !== 'base64') return [cell, encoding];

@@ -55,9 +55,9 @@ const untrimmedFields: ReadonlySet<string> = new Set(['key', 'value']);
 /** The metadata fields that kvctl and the NATS API return with a read. An import cannot store them and ignores them. */
 const readMetadataFields = ['revision', 'consistency', 'maybeStale', 'stale', 'stalenessMs'] as const;
 /** The field that marks the first and last record of an export. */
-export const exportMark = 'export';
+export const exportMarkerField = 'export';
 /** The fields that an import ignores. The empty name is the column of row numbers that some programs write. */
-const ignoredFields: readonly string[] = [...readMetadataFields, exportMark, ''];
+const ignoredFields: readonly string[] = [...readMetadataFields, exportMarkerField, ''];
 
 /** Converts a row to a record. Throws BAD_REQUEST with the line number. */
 export type RowReader = (row: InputRow) => ImportedRecord;
@@ -95,7 +95,7 @@ function withFirstRowAdvice(read: RowReader, { key, keyAdvice }: ColumnOptions):
 }
 
 /** Whether the options are `--key key --value value`, which name the standard fields of an export. */
-export const namesStandardColumns = ({ key, value }: Pick<ColumnOptions, 'key' | 'value'>): boolean =>
+export const usesStandardColumnNames = ({ key, value }: Pick<ColumnOptions, 'key' | 'value'>): boolean =>
   key?.trim().toLowerCase() === 'key' && value?.trim().toLowerCase() === 'value';
 
 /** Many programs write null for a missing field. */
@@ -193,7 +193,7 @@ function standardRecord(fieldValues: StandardFieldValues, row: InputRow, options
   const { keyEncoding, valueEncoding } = encodingsOf(fieldValues.encoding, options, line);
   const key = bytesOf(fieldValues, 'key', keyEncoding, line);
   const value = bytesOf(fieldValues, 'value', valueEncoding, line);
-  const { [exportMark]: mark } = row.fields;
+  const { [exportMarkerField]: mark } = row.fields;
   const expiry = expiryOf(fieldValues, options.nowMs, line);
   const record = {
     key,
@@ -276,7 +276,7 @@ function keyOf(row: InputRow, column: string): string {
  * Finds the field `requestedName`, and returns the object that holds it and its name there. `user.id` means `id` inside
  * `user`, unless a field has that whole name.
  */
-function fieldOf(row: InputRow, requestedName: string, makeError = errorAtLine): readonly [InputRow, string] {
+function resolveField(row: InputRow, requestedName: string, makeError = errorAtLine): readonly [InputRow, string] {
   const normalizedName = requestedName.trim().toLowerCase();
   const [name, ...otherMatches] = Object.hasOwn(row.fields, requestedName)
     ? [requestedName]
@@ -286,7 +286,7 @@ function fieldOf(row: InputRow, requestedName: string, makeError = errorAtLine):
   if (name !== undefined && otherMatches.length === 0) return [row, name];
   const dotIndex = requestedName.indexOf('.');
   const nested = dotIndex < 0 ? undefined : row.nestedRow?.(requestedName.slice(0, dotIndex));
-  if (nested !== undefined) return fieldOf(nested, requestedName.slice(dotIndex + 1), makeError);
+  if (nested !== undefined) return resolveField(nested, requestedName.slice(dotIndex + 1), makeError);
   throw makeError(row.line, unknownNameMessage('column', requestedName, Object.keys(row.fields)));
 }
 
@@ -302,12 +302,12 @@ function textIn(row: InputRow, column: string): string {
 export function columnReader(options: ColumnOptions): (row: InputRow, name?: string) => ImportedRecord {
   return (row, name = '') => {
     const { line, source } = row;
-    const keyText = options.key === undefined ? name : keyOf(...fieldOf(row, options.key, wrongFieldsError));
+    const keyText = options.key === undefined ? name : keyOf(...resolveField(row, options.key, wrongFieldsError));
     const key = decodeField(keyText, options.keyEncoding, 'key', line);
     const value =
       options.value === undefined
         ? Buffer.from(row.asJson())
-        : decodeField(textIn(...fieldOf(row, options.value)), options.valueEncoding, 'value', line);
+        : decodeField(textIn(...resolveField(row, options.value)), options.valueEncoding, 'value', line);
     return { key, value, line, source };
   };
 }

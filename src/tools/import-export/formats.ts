@@ -3,15 +3,15 @@
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { RingraftError } from '../../base/index.js';
-import { isDescriptor } from './files/existing-file.js';
+import { isFileDescriptorPath } from './files/existing-file.js';
 import { formatOfPath } from './files/file-name.js';
-import { decompress, encodingOf, isWebPage, textOf } from './files/input.js';
+import { decompress, detectEncoding, looksLikeMarkup, textOf } from './files/input.js';
 import { readTwice } from './files/read-twice.js';
 import { type JsonOptions, openJson, warnOfUnusedColumns } from './json/json-formats.js';
 import type { ImportSource } from './record.js';
 import { refuseAppendOnlyPath } from './redis/redis-append-only.js';
 import { isRedisFile, readRedis } from './redis/redis-file.js';
-import { refuseToOverwrite } from './redis/skipped-keys.js';
+import { refuseIfUnrelatedFile } from './redis/skipped-keys.js';
 import type { TableOptions } from './table/table-layout.js';
 import { openTable, type Rereading } from './table/table-records.js';
 import { openTypedTable, type TextPasses } from './table/typed-table.js';
@@ -24,7 +24,7 @@ export type ImportOptions = JsonOptions &
     /** If undefined, the format is detected from the file's content and name. */
     readonly format: ImportFormat | undefined;
     readonly path: string | undefined;
-    /** The character encoding. If undefined, it is detected: see `encodingOf`. */
+    /** The character encoding. If undefined, it is detected: see `detectEncoding`. */
     readonly encoding: string | undefined;
     readonly redisDatabase: number | undefined;
     readonly redisLeftOut?: string | undefined;
@@ -56,14 +56,19 @@ const rowsFlagIn = ({ rows }: JsonOptions): string | undefined => (rows === unde
 /**
  * Refuses the table and JSON options for a source that defines its own keys and values, such as a Redis dump.
  */
-export function refuseTextOptions(formatName: string, options: ImportOptions): void {
+export function refuseTableAndJsonOptions(formatName: string, options: ImportOptions): void {
   refuseFlag(tableFlagIn(options), 'tables', formatName);
   refuseFlag(rowsFlagIn(options), 'JSON', formatName);
   warnOfUnusedColumns(formatName, options);
 }
 
 async function createRereader(path: string | undefined, encoding: string): Promise<Rereading['reread']> {
-  if (path === undefined || path === '-' || isDescriptor(path) || !(await stat(path).catch(() => undefined))?.isFile())
+  if (
+    path === undefined ||
+    path === '-' ||
+    isFileDescriptorPath(path) ||
+    !(await stat(path).catch(() => undefined))?.isFile()
+  )
     return undefined;
   return async function* () {
     const input = createReadStream(path);
@@ -80,8 +85,8 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   await refuseAppendOnlyPath(options.path);
   const { head, stream } = await decompress(input);
   if (isRedisFile(head)) {
-    refuseTextOptions('a Redis dump', options);
-    if (options.redisLeftOut !== undefined) await refuseToOverwrite(options.redisLeftOut);
+    refuseTableAndJsonOptions('a Redis dump', options);
+    if (options.redisLeftOut !== undefined) await refuseIfUnrelatedFile(options.redisLeftOut);
     return { description: 'a Redis file', records: readRedis(stream, options) };
   }
   const { format } = options;
@@ -93,9 +98,9 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   }
   if (options.redisDatabase !== undefined)
     options.notify('--redis-database is ignored, because the file is not a Redis dump');
-  const encoding = encodingOf(head, options.encoding);
+  const encoding = detectEncoding(head, options.encoding);
   const headText = new TextDecoder(encoding).decode(head, { stream: true });
-  if (options.skipLines === undefined && isWebPage(headText)) {
+  if (options.skipLines === undefined && looksLikeMarkup(headText)) {
     const hint = 'A download may have returned an error page or a preview: download the raw file';
     throw new RingraftError('BAD_REQUEST', `the file is an HTML page or XML, which cannot be imported. ${hint}`);
   }
@@ -116,8 +121,11 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   // The rejects file is written in UTF-8. It starts with a byte-order mark, which overrides --encoding, so that the
   // file can be imported with the same options.
   const byteOrderMark = options.encoding === undefined ? '' : '\ufeff';
-  const frame = { ...openedSource.frame, opening: `${byteOrderMark}${openedSource.frame?.opening ?? ''}` };
-  return { ...openedSource, description: `${openedSource.description} in ${encoding}`, frame };
+  const rejectsFraming = {
+    ...openedSource.rejectsFraming,
+    opening: `${byteOrderMark}${openedSource.rejectsFraming?.opening ?? ''}`,
+  };
+  return { ...openedSource, description: `${openedSource.description} in ${encoding}`, rejectsFraming };
 }
 
 /** The text of the input. Only one of the two functions may be called. */

@@ -10,11 +10,17 @@
  * 5. A record is not refused for a unique value that an earlier write frees. A record that a later one of its
  *    batch replaces is not written, and frees nothing.
  */
-import { InFlightWindow, isRingraftError, mapKey, RingraftError, resultUnlessAborted } from '../../base/index.js';
+import {
+  bytesToMapKey,
+  InFlightWindow,
+  isRingraftError,
+  RingraftError,
+  resultUnlessAborted,
+} from '../../base/index.js';
 import type { BatchOperation, PutResult, Settled, WriteOptions } from '../../client/core/index.js';
 import { pagedWritesOf } from '../../client/routing/index.js';
 import { type CrdtKind, CrdtWriter } from './crdt-writer.js';
-import { sourceOf } from './export-text.js';
+import { rejectsFileTextOf } from './export-text.js';
 import { memberExpiriesNotSupported } from './member-expiries.js';
 import {
   type BadRecord,
@@ -36,7 +42,7 @@ const recordsPerPagedBatch = 2048;
 const maxRowsPerBatch = 8 * recordsPerBatch;
 const bytesPerBatch = 4 * 1024 * 1024;
 /** The maximum number of batches being written while the next ones are read. */
-const batchesInFlight = 4;
+const maxBatchesInFlight = 4;
 
 /** Whether the input itself is at fault, so that a retry would fail in the same way. */
 export const isInputError = (error: unknown): error is RingraftError =>
@@ -124,7 +130,7 @@ const noUniqueValues: readonly string[] = [];
 const sharesUniqueValue = (batch: Batch | undefined, uniqueValues: readonly string[]): boolean =>
   uniqueValues.length > 0 && uniqueValues.some((value) => batch?.uniqueValues.has(value));
 
-const isDuplicate = (outcome: Settled<unknown> | undefined): boolean =>
+const isUniqueViolation = (outcome: Settled<unknown> | undefined): boolean =>
   outcome?.ok === false && isRingraftError(outcome.error, 'NOT_UNIQUE');
 
 /** Never rejects: an error is returned in `failure`. */
@@ -148,7 +154,7 @@ class Importer {
     failure: undefined,
     hasUnknownWrites: false,
   };
-  private readonly inFlight = new InFlightWindow<Batch>(batchesInFlight);
+  private readonly inFlight = new InFlightWindow<Batch>(maxBatchesInFlight);
   private batch: Batch | undefined;
   private readonly startedMs = performance.now();
   private readonly crdtWriter: CrdtWriter | undefined;
@@ -174,10 +180,10 @@ class Importer {
           if (this.isStopped) break;
           if (isBadRecord(record)) this.rejectRecord(record);
           else {
-            const keyId = mapKey(record.key);
+            const keyId = bytesToMapKey(record.key);
             const uniqueValues = this.options.uniqueValuesOf?.(record) ?? noUniqueValues;
             if (sharesUniqueValue(this.batch, uniqueValues)) await this.flush();
-            if (this.isInFlight(keyId, uniqueValues)) await this.inFlight.waitForAll();
+            if (this.conflictsWithInFlight(keyId, uniqueValues)) await this.inFlight.waitForAll();
             this.add(keyId, record, uniqueValues);
             if (this.isBatchFull) await this.flush();
           }
@@ -209,13 +215,13 @@ class Importer {
    * Drops or copies a record's source text, which is a slice that would keep a whole chunk of the file in memory. Only
    * the rejects file needs the text.
    */
-  private detachSource(parsedRecord: ImportedRecord): ImportedRecord {
+  private withDetachedSourceText(parsedRecord: ImportedRecord): ImportedRecord {
     if (parsedRecord.source === undefined) return parsedRecord;
     return { ...parsedRecord, source: this.options.onRejected === undefined ? '' : detachString(parsedRecord.source) };
   }
 
   private add(keyId: string, parsedRecord: ImportedRecord, uniqueValues: readonly string[]): void {
-    const record = this.detachSource(parsedRecord);
+    const record = this.withDetachedSourceText(parsedRecord);
     const { wallMs = Date.now } = this.options;
     if (keyId === '' && this.options.onRejected === undefined) throw emptyKeyRecord(record).error;
     if (keyId !== '' && record.expiresAtMs !== undefined && record.expiresAtMs <= wallMs()) {
@@ -227,7 +233,7 @@ class Importer {
       keyless: [],
       uniqueValues: new Set(),
       firstLine: record.line,
-      maxRecords: this.isPaged ? recordsPerPagedBatch : recordsPerBatch,
+      maxRecords: this.usesPagedWrites ? recordsPerPagedBatch : recordsPerBatch,
       rows: 0,
       bytes: 0,
     };
@@ -242,7 +248,7 @@ class Importer {
   }
 
   /** With a rate limit the batches stay small, because it is enforced between them. */
-  private get isPaged(): boolean {
+  private get usesPagedWrites(): boolean {
     const { ifAbsent = false, rateLimit } = this.options;
     return !ifAbsent && rateLimit === undefined && pagedWritesOf(this.client)?.supportsPagedPuts(this.bucket) === true;
   }
@@ -253,7 +259,7 @@ class Importer {
     return batch.records.size >= batch.maxRecords || batch.rows >= maxRowsPerBatch || batch.bytes >= bytesPerBatch;
   }
 
-  private isInFlight(keyId: string, uniqueValues: readonly string[]): boolean {
+  private conflictsWithInFlight(keyId: string, uniqueValues: readonly string[]): boolean {
     return this.inFlight.some((batch) => batch.records.has(keyId) || sharesUniqueValue(batch, uniqueValues));
   }
 
@@ -264,7 +270,7 @@ class Importer {
     while (this.inFlight.isFull) await this.inFlight.waitForAny();
     await this.throttle(batch.records.size);
     const done = this.send(batch, this.inFlight.waitForAll()).catch((error: unknown) => {
-      this.stop(batch.firstLine, withLine(batch.firstLine, error));
+      this.recordFailure(batch.firstLine, withLine(batch.firstLine, error));
     });
     this.inFlight.add(done, batch);
   }
@@ -284,7 +290,7 @@ class Importer {
       const attemptedRecords = pendingByKey.map(
         (sameKeyRecords) => (ifAbsent ? sameKeyRecords.shift() : sameKeyRecords.pop()) as ImportedRecord,
       );
-      const outcomes = await this.putRetryingDuplicates(earlierBatchesDone, attemptedRecords);
+      const outcomes = await this.putRetryingUniqueViolations(earlierBatchesDone, attemptedRecords);
       const stored = attemptedRecords.filter((_, index) => outcomes[index]?.ok);
       this.result.stored += stored.length;
       for (const { line } of stored) this.result.lastStoredLine = Math.max(this.result.lastStoredLine, line);
@@ -308,24 +314,24 @@ class Importer {
    * A duplicate may have overtaken the write that frees its value, so the duplicates are sent again once the earlier
    * writes have ended. Only if one of them is then stored, which may free another value, do the rest follow one by one.
    */
-  private async putRetryingDuplicates(
+  private async putRetryingUniqueViolations(
     earlierBatchesDone: Promise<unknown>,
     records: readonly ImportedRecord[],
   ): Promise<readonly Settled<unknown>[]> {
     const outcomes = [...(await this.put(records))];
-    const duplicateIndexes = [...outcomes.keys()].filter((index) => isDuplicate(outcomes[index]));
-    if (duplicateIndexes.length === 0 || this.options.appliesInOrder) return outcomes;
+    const violationIndexes = [...outcomes.keys()].filter((index) => isUniqueViolation(outcomes[index]));
+    if (violationIndexes.length === 0 || this.options.appliesInOrder) return outcomes;
     const retry = async (indexes: readonly number[]): Promise<void> => {
       const retryOutcomes = await this.put(indexes.map((index) => records[index] as ImportedRecord));
       for (const [retryIndex, index] of indexes.entries())
         outcomes[index] = retryOutcomes[retryIndex] as Settled<unknown>;
     };
     await earlierBatchesDone;
-    await retry(duplicateIndexes);
-    if (!duplicateIndexes.some((index) => outcomes[index]?.ok)) return outcomes;
-    for (const index of duplicateIndexes) {
+    await retry(violationIndexes);
+    if (!violationIndexes.some((index) => outcomes[index]?.ok)) return outcomes;
+    for (const index of violationIndexes) {
       if (this.isStopped || outcomes.some((outcome) => !outcome.ok && !isInputError(outcome.error))) break;
-      if (isDuplicate(outcomes[index])) await retry([index]);
+      if (isUniqueViolation(outcomes[index])) await retry([index]);
     }
     return outcomes;
   }
@@ -403,22 +409,22 @@ class Importer {
     const { onRejected } = this.options;
     const errorWithLine = withLine(record.line, error);
     if (onRejected === undefined || !isInputError(error)) {
-      this.stop(Math.min(record.line, sameKeyRecords[0]?.line ?? record.line), errorWithLine);
+      this.recordFailure(Math.min(record.line, sameKeyRecords[0]?.line ?? record.line), errorWithLine);
       return false;
     }
-    onRejected(badRecord(record.line, sourceOf(record), errorWithLine));
+    onRejected(badRecord(record.line, rejectsFileTextOf(record), errorWithLine));
     return true;
   }
 
   /** Records a failure that leaves the import undone from `line` on. The failure with the lowest line is reported. */
-  private stop(line: number, failure: unknown): void {
+  private recordFailure(line: number, failure: unknown): void {
     if (line < this.firstFailedLine) [this.firstFailedLine, this.result.failure] = [line, failure];
     if (isRingraftError(failure) && failure.happened === 'unknown') this.result.hasUnknownWrites = true;
   }
 }
 
 const emptyKeyRecord = (record: ImportedRecord): BadRecord =>
-  badRecord(record.line, sourceOf(record), errorAtLine(record.line, 'the key is empty'));
+  badRecord(record.line, rejectsFileTextOf(record), errorAtLine(record.line, 'the key is empty'));
 
 function withLine(line: number, error: unknown): unknown {
   if (!(error instanceof RingraftError)) return error;

@@ -1,12 +1,18 @@
 export { crdtKinds } from './crdt-writer.js';
-export { DistinctKeys } from './distinct-keys.js';
+export { DistinctKeyCounter } from './distinct-keys.js';
 export { DryRunClient, type DryRunTarget } from './dry-run/dry-run-client.js';
-export { type ExportFormat, type ExportOptions, exportFormats, headingOf, recordText } from './export-text.js';
+export { type ExportFormat, type ExportOptions, exportFormats, headerRowText, recordText } from './export-text.js';
 export { type FileOutput, openAtomicFile } from './files/atomic-file.js';
 export { formatOfPath, hasUnsupportedExtension } from './files/file-name.js';
 export { RejectsFile } from './files/rejects-file.js';
 export { peekFirstKey } from './first-key.js';
-export { type ImportFormat, type ImportOptions, importFormats, openRecords, refuseTextOptions } from './formats.js';
+export {
+  type ImportFormat,
+  type ImportOptions,
+  importFormats,
+  openRecords,
+  refuseTableAndJsonOptions,
+} from './formats.js';
 export { isInputError, type StoreRecordsOptions, type StoreRecordsResult, storeRecords } from './importer.js';
 export type { AddedOptions } from './key-advice.js';
 export { expiriesIn } from './member-expiries.js';

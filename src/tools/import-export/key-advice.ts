@@ -1,6 +1,6 @@
 /** Chooses a key column from the first rows of a file, and gives the command that imports the file with it. */
 import { pluralize } from '../../base/text/index.js';
-import { quoted } from './record.js';
+import { quotedExcerpt } from './record.js';
 
 /** Options by their names without dashes. `true` stands for a switch. */
 export type AddedOptions = Readonly<Record<string, string | true>>;
@@ -28,7 +28,7 @@ function rankOf({ name }: SampledColumn): number {
 const isUnique = ({ name, cells }: SampledColumn): boolean =>
   name !== '' && cells.every((cell) => Boolean(cell?.trim())) && new Set(cells).size === cells.length;
 
-export const bestKey = (columns: readonly SampledColumn[]): SampledColumn | undefined =>
+export const bestKeyColumn = (columns: readonly SampledColumn[]): SampledColumn | undefined =>
   columns.filter(isUnique).sort((a, b) => rankOf(a) - rankOf(b))[0];
 
 /** A terminal would act on such a name when the command is shown or pasted. */
@@ -53,12 +53,12 @@ export function keyAdvice(
   adviceOptions: AdviceOptions,
   otherOptions: AddedOptions = {},
 ): string {
-  const bestColumn = bestKey(columns);
+  const bestColumn = bestKeyColumn(columns);
   if (bestColumn === undefined) {
     const command = commandSuggestion(adviceOptions, { ...otherOptions, key: noun.toUpperCase() });
     return `No ${noun} is filled and different in every row, and rows with the same key replace each other. After choosing one${command}`;
   }
   const rows = bestColumn.cells.length;
   const evidence = rows > 1 ? `, which is unique in the first ${pluralize(rows, 'row')}` : '';
-  return `To take the keys from ${noun} ${quoted(bestColumn.name)}${evidence}${commandSuggestion(adviceOptions, { ...otherOptions, key: bestColumn.name })}`;
+  return `To take the keys from ${noun} ${quotedExcerpt(bestColumn.name)}${evidence}${commandSuggestion(adviceOptions, { ...otherOptions, key: bestColumn.name })}`;
 }

@@ -43,9 +43,9 @@ export type ImportSource = {
   readonly description: string;
   readonly records: RecordGroups;
   /** The frame that gives the rejects file the same format as the input. */
-  readonly frame?: RecordFraming | undefined;
+  readonly rejectsFraming?: RecordFraming | undefined;
   /** Returns the additional options that an import of the rejects file needs. */
-  readonly optionsToRepeat?: () => string | undefined;
+  readonly reimportOptions?: () => string | undefined;
   /** Whether the user probably meant other keys, and was warned of that. */
   readonly mayBeMisread?: boolean;
 };
@@ -68,11 +68,11 @@ export type ImportClient = {
 export const isBadRecord = (parsed: ParsedRecord): parsed is BadRecord => 'error' in parsed;
 
 /** The maximum length of a record's text. It exceeds the longest key and value with every byte escaped as `\u0000`. */
-export const maxSourceLength = 8 * 1024 * 1024;
+export const maxRecordTextLength = 8 * 1024 * 1024;
 /** The maximum nesting depth of JSON. Real data is not deeper, and most programs could not read it. */
-export const maxDepth = 1000;
+export const maxJsonDepth = 1000;
 
-export const maxSourceSizeText = `${maxSourceLength / 1024 / 1024} MiB`;
+export const maxRecordSizeText = `${maxRecordTextLength / 1024 / 1024} MiB`;
 /** Error messages are limited, because they may quote the file and many can be in memory at once. */
 const maxMessageLength = 2000;
 
@@ -80,7 +80,8 @@ const maxMessageLength = 2000;
 export const detachString = (text: string): string => Buffer.from(text, 'utf16le').toString('utf16le');
 
 /** The start of a text from the file, in quotation marks. */
-export const quoted = (text: string): string => JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}...` : text);
+export const quotedExcerpt = (text: string): string =>
+  JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}...` : text);
 
 /** Cuts out the middle of a long message, because the end often says what to do. */
 const shortenMessage = (message: string): string =>
@@ -100,11 +101,11 @@ export const withAdvice = ({ code, message, fields }: RingraftError, advice: str
 export const recordTooLongError = (line: number, advice = ''): RingraftError =>
   errorAtLine(
     line,
-    `the record is longer than the maximum of ${maxSourceSizeText}. Check that the file has line breaks${advice}`,
+    `the record is longer than the maximum of ${maxRecordSizeText}. Check that the file has line breaks${advice}`,
   );
 
 export const jsonTooDeepError = (line: number): RingraftError =>
-  errorAtLine(line, `the JSON is nested more than ${maxDepth} levels deep`);
+  errorAtLine(line, `the JSON is nested more than ${maxJsonDepth} levels deep`);
 
 /** Wraps a `RingraftError` as a bad record. Rethrows any other error. */
 export function badRecord(line: number, source: string, error: unknown): BadRecord {

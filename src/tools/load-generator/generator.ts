@@ -30,9 +30,9 @@ export const classifyOperatingError: ErrorClassifier = (error) =>
 export type LoadDeps = {
   readonly clock: Clock;
   readonly pacer: LoadPacer;
-  readonly operate: LoadOperation;
+  readonly runOperation: LoadOperation;
   /** The default is `classifyOperatingError`. */
-  readonly failureOf?: ErrorClassifier;
+  readonly classifyError?: ErrorClassifier;
   readonly measurements: Measurements;
   readonly endMs: number;
   readonly responseTimeoutMs: number;
@@ -43,22 +43,22 @@ export class LoadGenerator {
   inFlight = 0;
   mostInFlight = 0;
   /** Operations that are due but held back by the in-flight limit. */
-  waiting = 0;
+  overdueCount = 0;
   mostWaiting = 0;
   /** Operations that were due but had not been sent when the load ended. */
   neverSent = 0;
   private slotsInBackoff = 0;
   private canSend = true;
-  private hasEnded = false;
+  private hasMeasurementEnded = false;
   private isFinished = false;
-  private finish: (failure?: unknown) => void = () => {};
+  private settleRun: (failure?: unknown) => void = () => {};
   /** The timers are cancelled at the end, because a pending timer keeps the process alive. */
   private wakeTimer: Timer | undefined;
   private deadlineTimer: Timer | undefined;
-  private readonly failureOf: ErrorClassifier;
+  private readonly classifyError: ErrorClassifier;
 
   constructor(private readonly deps: LoadDeps) {
-    this.failureOf = deps.failureOf ?? classifyOperatingError;
+    this.classifyError = deps.classifyError ?? classifyOperatingError;
   }
 
   /** Resolves after the last response or its timeout. Rejects at once on a fatal error. */
@@ -66,7 +66,7 @@ export class LoadGenerator {
     const { signal } = this.deps;
     const interrupt = (): void => this.stop(interruptTimeoutMs);
     return new Promise<void>((resolve, reject) => {
-      this.finish = (failure) => {
+      this.settleRun = (failure) => {
         if (this.isFinished) return;
         this.isFinished = true;
         if (failure === undefined) resolve();
@@ -90,7 +90,7 @@ export class LoadGenerator {
     if (this.isFinished) return;
     if (this.canSend) this.neverSent = this.countUnsent();
     this.canSend = false;
-    this.end(responseTimeoutMs);
+    this.endMeasurement(responseTimeoutMs);
   }
 
   /**
@@ -100,7 +100,7 @@ export class LoadGenerator {
   private scheduleEnd(): void {
     const { clock, endMs, responseTimeoutMs } = this.deps;
     const remainingMs = endMs - clock.nowMs();
-    if (remainingMs <= 0) this.end(responseTimeoutMs);
+    if (remainingMs <= 0) this.endMeasurement(responseTimeoutMs);
     else this.deadlineTimer = clock.after(remainingMs, () => this.scheduleEnd());
   }
 
@@ -118,20 +118,21 @@ export class LoadGenerator {
       const nowMs = clock.nowMs();
       const dueMs = pacer.next(nowMs, this.inFlight + this.slotsInBackoff);
       if (dueMs === undefined) {
-        this.waiting = pacer.overdueCount(nowMs);
-        this.mostWaiting = Math.max(this.mostWaiting, this.waiting);
+        this.overdueCount = pacer.overdueCount(nowMs);
+        this.mostWaiting = Math.max(this.mostWaiting, this.overdueCount);
         break;
       }
       this.startOperation(dueMs, nowMs);
     }
-    if (this.hasEnded && this.inFlight === 0 && (!this.canSend || this.waiting === 0)) this.conclude();
+    if (this.hasMeasurementEnded && this.inFlight === 0 && (!this.canSend || this.overdueCount === 0))
+      this.recordLeftoversAndFinish();
   }
 
   private startOperation(dueMs: number, sentMs: number): void {
-    const { clock, operate, measurements } = this.deps;
+    const { clock, runOperation, measurements } = this.deps;
     this.inFlight++;
     this.mostInFlight = Math.max(this.mostInFlight, this.inFlight);
-    operate().then(
+    runOperation().then(
       (operations) => {
         if (!this.isFinished) measurements.recordSuccess({ dueMs, sentMs, finishedMs: clock.nowMs() }, operations);
         this.onResponse();
@@ -143,9 +144,9 @@ export class LoadGenerator {
   private onFailure(error: unknown): void {
     const { clock, measurements, pacer } = this.deps;
     if (this.isFinished) return;
-    const failure = this.failureOf(error);
+    const failure = this.classifyError(error);
     if (failure === undefined) {
-      this.finish(error);
+      this.settleRun(error);
       return;
     }
     measurements.recordFailure(failure, clock.nowMs());
@@ -165,12 +166,12 @@ export class LoadGenerator {
   }
 
   /** Stops counting throughput, and starts the timeout for the remaining responses. */
-  private end(responseTimeoutMs: number): void {
+  private endMeasurement(responseTimeoutMs: number): void {
     const { clock, measurements } = this.deps;
     measurements.close(clock.nowMs());
-    this.hasEnded = true;
+    this.hasMeasurementEnded = true;
     this.deadlineTimer?.cancel();
-    this.deadlineTimer = clock.after(responseTimeoutMs, () => this.conclude());
+    this.deadlineTimer = clock.after(responseTimeoutMs, () => this.recordLeftoversAndFinish());
     this.sendDueOperations();
   }
 
@@ -178,10 +179,10 @@ export class LoadGenerator {
     return this.deps.pacer.overdueCount(this.deps.clock.nowMs());
   }
 
-  private conclude(): void {
+  private recordLeftoversAndFinish(): void {
     if (this.isFinished) return;
     if (this.canSend) this.neverSent = this.countUnsent();
     this.deps.measurements.recordUnanswered(this.inFlight, this.deps.clock.nowMs());
-    this.finish();
+    this.settleRun();
   }
 }

@@ -41,39 +41,39 @@ export class Measurements {
   unknown = 0;
   /** Operations that succeeded before the end. Throughput is computed from these. */
   okBeforeEnd = 0;
-  private readonly dueLatencies = new LatencyHistogram();
-  private readonly sentLatencies = new LatencyHistogram();
-  private readonly firstMinute = new LatencyHistogram();
+  private readonly latenciesFromDue = new LatencyHistogram();
+  private readonly latenciesFromSend = new LatencyHistogram();
+  private readonly firstMinuteLatencies = new LatencyHistogram();
   /** One histogram per second, for up to the last minute. */
-  private readonly recentSeconds: LatencyHistogram[] = [];
-  private currentSecond = new LatencyHistogram();
+  private readonly recentSecondHistograms: LatencyHistogram[] = [];
+  private currentSecondLatencies = new LatencyHistogram();
   private currentOk = 0;
   private currentFailed = 0;
   private isClosed = false;
 
   constructor(
-    readonly countFromMs: number,
+    readonly measureFromMs: number,
     private endMs: number,
   ) {}
 
   /** Counts a success as `operations` operations, with one latency sample. */
   recordSuccess({ dueMs, sentMs, finishedMs }: OperationTimes, operations = 1): void {
     if (!this.isMeasured(finishedMs)) return;
-    this.advance(finishedMs);
+    this.closeElapsedSeconds(finishedMs);
     const micros = (finishedMs - dueMs) * 1000;
     this.ok += operations;
-    this.dueLatencies.record(micros);
-    this.sentLatencies.record((finishedMs - sentMs) * 1000);
+    this.latenciesFromDue.record(micros);
+    this.latenciesFromSend.record((finishedMs - sentMs) * 1000);
     if (this.isClosed) return;
     this.okBeforeEnd += operations;
     this.currentOk += operations;
-    this.currentSecond.record(micros);
-    if (this.intervals.length < secondsPerMinute) this.firstMinute.record(micros);
+    this.currentSecondLatencies.record(micros);
+    if (this.intervals.length < secondsPerMinute) this.firstMinuteLatencies.record(micros);
   }
 
   recordFailure({ code, happened }: OperationFailure, finishedMs: number): void {
     if (!this.isMeasured(finishedMs)) return;
-    this.advance(finishedMs);
+    this.closeElapsedSeconds(finishedMs);
     this.recordErrors(code, 1, happened);
     this.currentFailed++;
   }
@@ -85,7 +85,7 @@ export class Measurements {
 
   /** A run that was interrupted in its warm-up counts nothing. */
   private isMeasured(finishedMs: number): boolean {
-    return finishedMs >= this.countFromMs && this.endMs >= this.countFromMs;
+    return finishedMs >= this.measureFromMs && this.endMs >= this.measureFromMs;
   }
 
   private recordErrors(code: string, count: number, happened: Happened): void {
@@ -95,10 +95,10 @@ export class Measurements {
   }
 
   /** Closes the seconds that have ended by `nowMs`. */
-  advance(nowMs: number): void {
+  closeElapsedSeconds(nowMs: number): void {
     if (this.isClosed) return;
     const untilMs = Math.min(nowMs, this.endMs);
-    while (untilMs >= this.countFromMs + (this.intervals.length + 1) * secondMs) this.endSecond();
+    while (untilMs >= this.measureFromMs + (this.intervals.length + 1) * secondMs) this.endSecond();
     this.isClosed = nowMs >= this.endMs;
   }
 
@@ -106,12 +106,12 @@ export class Measurements {
   close(nowMs: number): void {
     if (this.isClosed) return;
     this.endMs = Math.min(this.endMs, nowMs);
-    this.advance(nowMs);
+    this.closeElapsedSeconds(nowMs);
   }
 
   /** Closes the current second, and reuses the histogram that is now more than a minute old. */
   private endSecond(): void {
-    const { p50, p99, p999 } = this.currentSecond.latencyMs();
+    const { p50, p99, p999 } = this.currentSecondLatencies.latencyMs();
     this.intervals.push({
       second: this.intervals.length + 1,
       perSecond: this.currentOk,
@@ -120,44 +120,45 @@ export class Measurements {
       p99Ms: p99,
       p999Ms: p999,
     });
-    this.recentSeconds.push(this.currentSecond);
-    this.currentSecond =
-      (this.recentSeconds.length > secondsPerMinute ? this.recentSeconds.shift() : undefined) ?? new LatencyHistogram();
-    this.currentSecond.reset();
+    this.recentSecondHistograms.push(this.currentSecondLatencies);
+    this.currentSecondLatencies =
+      (this.recentSecondHistograms.length > secondsPerMinute ? this.recentSecondHistograms.shift() : undefined) ??
+      new LatencyHistogram();
+    this.currentSecondLatencies.reset();
     this.currentOk = 0;
     this.currentFailed = 0;
   }
 
   /** The duration over which throughput was counted. It is 0 during the warm-up. */
-  seconds(nowMs: number): number {
-    return Math.max(0, Math.min(nowMs, this.endMs) - this.countFromMs) / 1000;
+  measuredSeconds(nowMs: number): number {
+    return Math.max(0, Math.min(nowMs, this.endMs) - this.measureFromMs) / 1000;
   }
 
   perSecond(nowMs: number): number {
-    const seconds = this.seconds(nowMs);
+    const seconds = this.measuredSeconds(nowMs);
     return seconds === 0 ? 0 : this.okBeforeEnd / seconds;
   }
 
   /** Latencies measured from the time each operation was due. */
   latencyMs(): LatencyMs {
-    return this.dueLatencies.latencyMs();
+    return this.latenciesFromDue.latencyMs();
   }
 
   /** The histogram behind `latencyMs`, for merging with those of other processes. */
   latencyCounts(): HistogramCounts {
-    return this.dueLatencies.toCounts();
+    return this.latenciesFromDue.toCounts();
   }
 
   /** Latencies measured from the time each operation was sent. */
   sentLatencyMs(): LatencyMs {
-    return this.sentLatencies.latencyMs();
+    return this.latenciesFromSend.latencyMs();
   }
 
   /** Returns undefined if the run was shorter than two minutes. */
-  minutes(): Minutes | undefined {
+  firstAndLastMinute(): Minutes | undefined {
     if (this.intervals.length < 2 * secondsPerMinute) return undefined;
     const lastMinute = new LatencyHistogram();
-    for (const latencies of this.recentSeconds) lastMinute.add(latencies.toCounts());
-    return { first: this.firstMinute.latencyMs(), last: lastMinute.latencyMs() };
+    for (const latencies of this.recentSecondHistograms) lastMinute.add(latencies.toCounts());
+    return { first: this.firstMinuteLatencies.latencyMs(), last: lastMinute.latencyMs() };
   }
 }

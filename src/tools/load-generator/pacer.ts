@@ -72,8 +72,10 @@ export class OpenLoopPacer implements LoadPacer {
   }
 
   sleepMs(nowMs: number): number | undefined {
-    const nextDue = this.schedule.countDueBy(nowMs);
-    return nextDue < this.schedule.total ? Math.max(tickMs, this.schedule.dueMs(nextDue) - nowMs) : undefined;
+    const nextOperationIndex = this.schedule.countDueBy(nowMs);
+    return nextOperationIndex < this.schedule.operationCount
+      ? Math.max(tickMs, this.schedule.dueMs(nextOperationIndex) - nowMs)
+      : undefined;
   }
 }
 

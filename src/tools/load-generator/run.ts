@@ -14,49 +14,54 @@ type MeasurementEdge = 'begins' | 'ends';
 export type LoadRunDeps = {
   readonly clock: Clock;
   readonly intensity: LoadIntensity;
-  readonly operate: LoadOperation;
+  readonly runOperation: LoadOperation;
   /** The default is `classifyOperatingError`. */
-  readonly failureOf?: ErrorClassifier;
+  readonly classifyError?: ErrorClassifier;
   readonly warmupSeconds: number;
   readonly seconds: number;
   /** How long to wait for responses after the end. */
   readonly responseTimeoutMs: number;
   /** Interrupts the run: nothing more is sent, and responses are awaited only briefly. */
   readonly signal?: AbortSignal;
-  readonly onEdge?: (edge: MeasurementEdge) => void;
+  readonly onMeasurementEdge?: (edge: MeasurementEdge) => void;
 };
 
 export class LoadRun {
   readonly startMs: number;
-  readonly countFromMs: number;
+  readonly measureFromMs: number;
   readonly endMs: number;
   readonly measurements: Measurements;
   /** The generator, with its counts of operations in flight and waiting. */
-  readonly load: LoadGenerator;
-  private readonly meter = new GeneratorCpuMeter();
+  readonly generator: LoadGenerator;
+  private readonly cpuMeter = new GeneratorCpuMeter();
   private hasMeasurementEnded = false;
 
   /** The run's clock starts at construction. */
   constructor(private readonly deps: LoadRunDeps) {
     const { clock, intensity, warmupSeconds, seconds } = deps;
     this.startMs = clock.nowMs();
-    this.countFromMs = this.startMs + warmupSeconds * 1000;
-    this.endMs = this.countFromMs + seconds * 1000;
-    this.measurements = new Measurements(this.countFromMs, this.endMs);
+    this.measureFromMs = this.startMs + warmupSeconds * 1000;
+    this.endMs = this.measureFromMs + seconds * 1000;
+    this.measurements = new Measurements(this.measureFromMs, this.endMs);
     const { endMs, measurements } = this;
-    this.load = new LoadGenerator({ ...deps, pacer: createPacer(intensity, this.startMs, endMs), measurements, endMs });
+    this.generator = new LoadGenerator({
+      ...deps,
+      pacer: createPacer(intensity, this.startMs, endMs),
+      measurements,
+      endMs,
+    });
   }
 
   /** Resolves after the last response or its timeout. Rejects on a fatal error. */
   async run(): Promise<void> {
-    const { clock, onEdge } = this.deps;
-    const startTimer = clock.after(this.countFromMs - this.startMs, () => {
-      this.meter.begin();
-      onEdge?.('begins');
+    const { clock, onMeasurementEdge } = this.deps;
+    const startTimer = clock.after(this.measureFromMs - this.startMs, () => {
+      this.cpuMeter.begin();
+      onMeasurementEdge?.('begins');
     });
     const endTimer = clock.after(this.endMs - this.startMs, () => this.endMeasurement());
     try {
-      await this.load.run();
+      await this.generator.run();
     } finally {
       for (const timer of [startTimer, endTimer]) timer.cancel();
       this.endMeasurement();
@@ -67,17 +72,17 @@ export class LoadRun {
   private endMeasurement(): void {
     if (this.hasMeasurementEnded) return;
     this.hasMeasurementEnded = true;
-    this.meter.end();
-    this.deps.onEdge?.('ends');
+    this.cpuMeter.end();
+    this.deps.onMeasurementEdge?.('ends');
   }
 
   /** Stops sending. `run` then waits only for the operations in flight. */
   stop(): void {
-    this.load.stop();
+    this.generator.stop();
   }
 
   /** The generator's own CPU use during the measurement period or, after an interrupt, until the run ended. */
   get cpuUsage(): GeneratorCpuUsage {
-    return this.meter.end();
+    return this.cpuMeter.end();
   }
 }

@@ -1,14 +1,14 @@
 /** The schedule of an open-loop load: operation k is due at start + k / rate, regardless of earlier operations. */
 export class Schedule {
   /** The number of operations due before the end. Infinite if the run has no end. */
-  readonly total: number;
+  readonly operationCount: number;
 
   constructor(
     private readonly startMs: number,
     endMs: number,
     readonly perSecond: number,
   ) {
-    this.total = Number.isFinite(endMs) ? this.countWhile(endMs, (dueMs) => dueMs < endMs) : endMs;
+    this.operationCount = Number.isFinite(endMs) ? this.countWhile(endMs, (dueMs) => dueMs < endMs) : endMs;
   }
 
   dueMs(operation: number): number {
@@ -18,7 +18,7 @@ export class Schedule {
   /** Returns the number of operations due by `nowMs`. Operations are numbered from 0. */
   countDueBy(nowMs: number): number {
     return Math.min(
-      this.total,
+      this.operationCount,
       this.countWhile(nowMs, (dueMs) => dueMs <= nowMs),
     );
   }

@@ -5,5 +5,5 @@ import { configFileOf } from '../security/index.js';
 import type { LocalState } from './state.js';
 
 /** Returns undefined if the cluster is not secured, so that any user of this machine may connect. */
-export const localConfig = ({ secureDirectory }: LocalState): ClusterConfig | undefined =>
+export const localAdminConfig = ({ secureDirectory }: LocalState): ClusterConfig | undefined =>
   secureDirectory === undefined ? undefined : loadConfig(join(secureDirectory, configFileOf('admin')));

@@ -1,8 +1,8 @@
 /** The address of a local cluster. It is saved at every start, so that the next start can use the same ports. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { effectiveConfigOf } from './paths.js';
-import { type LocalState, serversOf } from './state.js';
+import { effectiveConfigPathOf } from './paths.js';
+import { type LocalState, serverUrlsOf } from './state.js';
 
 export type SavedAddress = {
   readonly servers: readonly string[];
@@ -30,7 +30,7 @@ export const portsOf = ({ servers, leafServers }: SavedAddress): PreferredPorts 
 /** Release 0.3 saves no address, but the effective configuration has that of its last start. */
 function lastAddress(stateDirectory: string): SavedAddress {
   if (existsSync(pathOf(stateDirectory))) return JSON.parse(readFileSync(pathOf(stateDirectory), 'utf8'));
-  const { nats, jetstreamLeafServers = [] } = JSON.parse(readFileSync(effectiveConfigOf(stateDirectory), 'utf8'));
+  const { nats, jetstreamLeafServers = [] } = JSON.parse(readFileSync(effectiveConfigPathOf(stateDirectory), 'utf8'));
   return { servers: nats.servers, leafServers: jetstreamLeafServers };
 }
 
@@ -46,6 +46,6 @@ export function readAddress(stateDirectory: string): SavedAddress | undefined {
 
 export function saveAddress(stateDirectory: string, state: LocalState, configuredPort: number | undefined): void {
   const leafServers = state.brokers.flatMap(({ leafUrl }) => leafUrl ?? []);
-  const address: SavedAddress = { servers: serversOf(state), leafServers, configuredPort };
+  const address: SavedAddress = { servers: serverUrlsOf(state), leafServers, configuredPort };
   writeFileSync(pathOf(stateDirectory), `${JSON.stringify(address, null, 2)}\n`);
 }

@@ -12,8 +12,8 @@ import { detectEngineType, RingraftError } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
 import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
 import { commandLineFor } from './advice.js';
-import { memberIds } from './nodes.js';
-import { dataPathOf, effectiveConfigOf } from './paths.js';
+import { memberNodeIds } from './nodes.js';
+import { dataPathOf, effectiveConfigPathOf } from './paths.js';
 
 /** The raw content of a configuration file. */
 type RawConfig = Readonly<Record<string, unknown>>;
@@ -63,12 +63,12 @@ function engineOf(directory: string, members: readonly string[]): string {
  * recorded.
  */
 export function readBootstrappedCluster(directory: string, defaultConfigPath: string): BootstrappedCluster | undefined {
-  const path = effectiveConfigOf(directory);
+  const path = effectiveConfigPathOf(directory);
   if (!hasData(directory) || !existsSync(path)) return undefined;
   const config = loadConfig(path);
   const origin = readOrigin(directory);
   const { nkeySeedFile } = config.nats;
-  const members = memberIds(directory, path);
+  const members = memberNodeIds(directory, path);
   return {
     stateDirectory: directory,
     config,
@@ -116,7 +116,7 @@ const idsOf = (nodes: ClusterConfig['nodes']): string =>
     .join();
 
 /** Whether a file was updated to list the current members, after nodes were added or removed. */
-const hasMembers = ({ config, members }: BootstrappedCluster, { nodes }: ClusterConfig): boolean =>
+const listsCurrentMembers = ({ config, members }: BootstrappedCluster, { nodes }: ClusterConfig): boolean =>
   idsOf(nodes) === [...members].sort().join() && idsOf(nodes) !== idsOf(config.nodes);
 
 const freshStartAdvice = ({ stateDirectory }: BootstrappedCluster): string =>
@@ -126,7 +126,11 @@ const freshStartAdvice = ({ stateDirectory }: BootstrappedCluster): string =>
  * Throws CONFLICT if a configuration file contradicts the bootstrap settings. `isOriginFile` means that the cluster was
  * created from this file, which options may have overridden.
  */
-export function checkConfigFile(existingCluster: BootstrappedCluster, path: string, isOriginFile: boolean): void {
+export function checkConfigMatchesCluster(
+  existingCluster: BootstrappedCluster,
+  path: string,
+  isOriginFile: boolean,
+): void {
   const fileConfig = loadConfig(path);
   const fileTexts = bootstrapTextsOf(fileConfig);
   const clusterTexts: typeof fileTexts = {
@@ -136,7 +140,7 @@ export function checkConfigFile(existingCluster: BootstrappedCluster, path: stri
   const originalTexts = isOriginFile ? (existingCluster.said ?? fileTexts) : clusterTexts;
   const conflictingSettings = Object.keys(fileTexts).filter((name) => {
     if (fileTexts[name] === clusterTexts[name] || fileTexts[name] === originalTexts[name]) return false;
-    return name !== 'nodes' || !hasMembers(existingCluster, fileConfig);
+    return name !== 'nodes' || !listsCurrentMembers(existingCluster, fileConfig);
   });
   if (conflictingSettings.length === 0) return;
   const conflictMessages = conflictingSettings.map(
@@ -154,7 +158,10 @@ export function checkConfigFile(existingCluster: BootstrappedCluster, path: stri
 export type RequestedCounts = { readonly shards?: number | undefined; readonly nodes?: number | undefined };
 
 /** Throws CONFLICT if `--shards` or `--nodes` contradicts the existing cluster. */
-export function checkCounts(existingCluster: BootstrappedCluster, { shards, nodes }: RequestedCounts): void {
+export function checkShardAndNodeCounts(
+  existingCluster: BootstrappedCluster,
+  { shards, nodes }: RequestedCounts,
+): void {
   const { config, members } = existingCluster;
   if (shards !== undefined && shards !== config.shards) {
     const explanation = `the local cluster was created with ${pluralize(config.shards, 'shard')}. To add shards, use \`kvctl cluster grow-shards\``;
@@ -170,7 +177,7 @@ export function checkCounts(existingCluster: BootstrappedCluster, { shards, node
 
 /** Returns the settings that were fixed when the cluster was bootstrapped. They override those in `fileConfig`. */
 export function bootstrapSettings(directory: string, fileConfig: RawConfig): RawConfig {
-  const { cluster, shards, replication, nodes, engine } = loadConfig(effectiveConfigOf(directory));
+  const { cluster, shards, replication, nodes, engine } = loadConfig(effectiveConfigPathOf(directory));
   return {
     cluster,
     shards,

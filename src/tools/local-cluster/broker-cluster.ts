@@ -35,14 +35,14 @@ ${maxPayloadConfig}${pingConfig}cluster {
   routes: [${routes}]
 }
 `;
-    const leaf = leafPortAt(ports[2 * count + index] as number);
+    const leaf = leafPortConfig(ports[2 * count + index] as number);
     writeFileSync(path, text + leaf.text);
     return { name, url: `nats://${host}:${port}`, command: [natsServer, '-c', path], leafUrl: leaf.url };
   });
 }
 
 /** The configuration of a leafnode port on this machine, and its URL. */
-export const leafPortAt = (port: number, address = host): { readonly text: string; readonly url: string } => ({
+export const leafPortConfig = (port: number, address = host): { readonly text: string; readonly url: string } => ({
   text: `leafnodes { listen: "${address}:${port}" }\n${defaultDomainSetting()}`,
   url: `nats://${address}:${port}`,
 });

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pause, RingraftError } from '../../base/index.js';
-import { readNodeFaultsSeen, writeNodeFaults } from '../../protocol/node-faults/index.js';
+import { readActiveFaultsReport, writeNodeFaults } from '../../protocol/node-faults/index.js';
 import {
   brokerOf,
   connectFaultControl,
@@ -12,7 +12,7 @@ import {
   Ledger,
 } from '../faults/index.js';
 import { startBroker, waitUntilAccepting } from './brokers.js';
-import { memberIds, startNode } from './nodes.js';
+import { memberNodeIds, startNode } from './nodes.js';
 import { faultFileOf, logPathOf } from './paths.js';
 import { isPaused } from './process-info.js';
 import type { LocalSystem } from './processes.js';
@@ -47,14 +47,14 @@ class LocalFaultProcesses implements FaultProcesses {
     return localProcess !== undefined && this.system.processes.signal(localProcess, signal);
   }
 
-  conditionOf(endpoint: FaultEndpoint): 'running' | 'stopped' | 'ended' {
+  runStateOf(endpoint: FaultEndpoint): 'running' | 'stopped' | 'ended' {
     const localProcess = this.find(endpoint);
     if (localProcess === undefined || !this.system.processes.isRunning(localProcess)) return 'ended';
     return isPaused(localProcess) ? 'stopped' : 'running';
   }
 
   async start(endpoint: FaultEndpoint): Promise<void> {
-    if (this.conditionOf(endpoint) !== 'ended') return;
+    if (this.runStateOf(endpoint) !== 'ended') return;
     const { stateDirectory, system } = this;
     const broker = brokerNamed(this.currentState(), endpoint);
     if (broker === undefined) {
@@ -77,10 +77,10 @@ function countLogMatches(logPath: string, pattern: RegExp): number {
 }
 
 function disconnectCountsOf(stateDirectory: string, id: string): ReturnType<FaultTarget['disconnectCountsOf']> {
-  const broker = logPathOf(stateDirectory, brokerOf(id));
+  const brokerLogPath = logPathOf(stateDirectory, brokerOf(id));
   return {
-    slow: countLogMatches(broker, /cid:\d+ - .*Slow Consumer Detected/g),
-    stale: countLogMatches(broker, /cid:\d+ - .*Stale Connection/g),
+    slow: countLogMatches(brokerLogPath, /cid:\d+ - .*Slow Consumer Detected/g),
+    stale: countLogMatches(brokerLogPath, /cid:\d+ - .*Stale Connection/g),
     givenUp: countLogMatches(logPathOf(stateDirectory, id), /"lane":"raft","msg":"lost NATS"/g),
   };
 }
@@ -88,11 +88,11 @@ function disconnectCountsOf(stateDirectory: string, id: string): ReturnType<Faul
 export function localFaultTarget(stateDirectory: string, state: LocalState, system: LocalSystem): FaultTarget {
   const { topology } = state;
   return {
-    nodes: memberIds(stateDirectory, state.configPath),
+    nodes: memberNodeIds(stateDirectory, state.configPath),
     control: topology === undefined ? undefined : connectFaultControl(topology.socketPath),
     processes: new LocalFaultProcesses(stateDirectory, system),
     setNodeFaults: (id, faults) => writeNodeFaults(faultFileOf(stateDirectory, id), faults),
-    readNodeFaultReport: (id) => readNodeFaultsSeen(faultFileOf(stateDirectory, id)),
+    readNodeFaultReport: (id) => readActiveFaultsReport(faultFileOf(stateDirectory, id)),
     disconnectCountsOf: (id) => disconnectCountsOf(stateDirectory, id),
     ledger: ledgerOf(stateDirectory),
     nowMs: () => system.clock.nowMs(),

@@ -1,26 +1,26 @@
-export { localConfig } from './access.js';
+export { localAdminConfig } from './access.js';
 export { type PreferredPorts, portOfUrl, portsOf, readAddress, type SavedAddress, saveAddress } from './address.js';
 export { commandLineFor } from './advice.js';
 export {
   type BootstrappedCluster,
-  checkConfigFile,
-  checkCounts,
+  checkConfigMatchesCluster,
+  checkShardAndNodeCounts,
   readBootstrappedCluster,
 } from './bootstrap-settings.js';
 export { localFaultTarget } from './fault-target.js';
-export { readMembership, recordAdded, recordRemoved } from './membership.js';
+export { readMembership, recordAdded, recordNodeRemoved } from './membership.js';
 export { findNatsServer, installNatsServer } from './nats-server.js';
-export { isClusterRunning, memberIds, removeNodeFromState, startMissingNodes, startNode } from './nodes.js';
+export { isClusterRunning, memberNodeIds, removeNodeFromState, startMissingNodes, startNode } from './nodes.js';
 export { localClusterAt } from './other-clusters.js';
-export { effectiveConfigOf, logTail, prepareStateDirectory } from './paths.js';
+export { effectiveConfigPathOf, logTail, prepareStateDirectory } from './paths.js';
 export { freePorts } from './ports.js';
-export { isRunning, type LocalProcess, statOf } from './process-info.js';
+export { isRunning, type LocalProcess, procStatFields } from './process-info.js';
 export {
-  allocatorSettings,
-  brokerSettings,
+  allocatorEnv,
+  brokerEnv,
   type LocalProcesses,
   realSystem,
-  smallNodeSettings,
+  smallNodeEnv,
   startDetached,
   systemProcesses,
   waitUntilStopped,
@@ -37,13 +37,21 @@ export {
   waitForNodeExit,
   waitUntilLeadersBalanced,
 } from './restart.js';
-export { type Backend, backends, type LocalNode, type LocalState, readState, serversOf, serverText } from './state.js';
+export {
+  type Backend,
+  backends,
+  type LocalNode,
+  type LocalState,
+  readState,
+  serverUrlsOf,
+  serverUrlsText,
+} from './state.js';
 export { withStartLock } from './state-lock.js';
 export {
   defaultConfigName,
   isSecuredDirectory,
   type StateSearch,
-  searchedText,
+  searchLocationText,
   searchStateDirectory,
   stateDirectoryName,
 } from './state-search.js';

@@ -36,7 +36,7 @@ export function recordAdded(directory: string, node: AddedNode): void {
   }));
 }
 
-export function recordRemoved(directory: string, removedId: string): void {
+export function recordNodeRemoved(directory: string, removedId: string): void {
   changeMembership(directory, ({ added, removed }) => ({
     added: added.filter(({ id }) => id !== removedId),
     removed: [...removed.filter((id) => id !== removedId), removedId],

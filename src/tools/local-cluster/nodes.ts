@@ -6,7 +6,7 @@ import { readMembership } from './membership.js';
 import { dataPathOf, faultFileOf, logPathOf } from './paths.js';
 import { type LocalProcesses, startCommand, systemProcesses } from './processes.js';
 import { kvdPath } from './programs.js';
-import { changeState, type LocalNode, type LocalState, readState, serverText } from './state.js';
+import { changeState, type LocalNode, type LocalState, readState, serverUrlsText } from './state.js';
 
 /** The flags for a node with its own broker: that broker's URL, and the file that enables fault injection. */
 function topologyFlags(stateDirectory: string, { topology }: LocalState, id: string): readonly string[] {
@@ -53,7 +53,7 @@ function flagsOf(stateDirectory: string, state: LocalState, id: string): readonl
   // In a secured cluster, the file provides the node's NATS credentials. A joining node ignores the file's cluster
   // settings.
   const accessFlags = state.secureDirectory === undefined ? subjectFlags(state) : ['--config', state.configPath];
-  const cluster = ['--join', '--cluster', state.cluster, '--nats', serverText(state), ...accessFlags];
+  const cluster = ['--join', '--cluster', state.cluster, '--nats', serverUrlsText(state), ...accessFlags];
   return [...cluster, '--node', id, '--zone', addedNode.zone, '--weight', String(addedNode.weight), ...commonFlags];
 }
 
@@ -85,7 +85,7 @@ export function removeNodeFromState(stateDirectory: string, id: string): void {
  * Returns the current members: the configured nodes that were not removed, and the added nodes that have a data
  * directory.
  */
-export function memberIds(stateDirectory: string, configPath: string): readonly string[] {
+export function memberNodeIds(stateDirectory: string, configPath: string): readonly string[] {
   const { added, removed } = readMembership(stateDirectory);
   const excludedIds = new Set([...removed, ...added.map(({ id }) => id)]);
   const initialNodes = loadConfig(configPath).nodes.filter(({ id }) => !excludedIds.has(id));
@@ -112,7 +112,7 @@ export function startMissingNodes(
     nodes: currentState.nodes.filter((node) => processes.isRunning(node)),
   }));
   const runningIds = new Set(state.nodes.map(({ id }) => id));
-  const started = memberIds(stateDirectory, state.configPath).filter((id) => !runningIds.has(id));
+  const started = memberNodeIds(stateDirectory, state.configPath).filter((id) => !runningIds.has(id));
   for (const id of started) state = startNode(stateDirectory, id, processes);
   return { state, started };
 }

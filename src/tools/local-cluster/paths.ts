@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { keepOutOfGit } from '../../base/index.js';
 
-const stateEntries = [
+const gitIgnoreEntries = [
   '/data/',
   '/logs/',
   '/brokers/',
@@ -17,13 +17,13 @@ const stateEntries = [
 ];
 
 /** Creates the state directory if necessary, and keeps its content out of git. */
-export const prepareStateDirectory = (directory: string): void => keepOutOfGit(directory, stateEntries);
+export const prepareStateDirectory = (directory: string): void => keepOutOfGit(directory, gitIgnoreEntries);
 
 /**
  * The effective configuration that the nodes run with. It remains after they stop, and shows that there is a cluster to
  * restart.
  */
-export const effectiveConfigOf = (directory: string): string => join(directory, 'cluster.config.json');
+export const effectiveConfigPathOf = (directory: string): string => join(directory, 'cluster.config.json');
 
 export const logPathOf = (stateDirectory: string, name: string): string => join(stateDirectory, 'logs', `${name}.log`);
 

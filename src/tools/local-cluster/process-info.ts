@@ -8,7 +8,7 @@ export type LocalProcess = {
 };
 
 /** Returns the fields of `/proc/PID/stat` from the third on, or none if the file cannot be read. */
-export function statOf(pid: number): readonly string[] {
+export function procStatFields(pid: number): readonly string[] {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
     return stat.slice(stat.lastIndexOf(')') + 2).split(' ');
@@ -18,10 +18,10 @@ export function statOf(pid: number): readonly string[] {
 }
 
 /** Returns the kernel's start time of a process, or undefined if it is not available. */
-const startTimeOf = (pid: number): string | undefined => statOf(pid)[19];
+const startTimeOf = (pid: number): string | undefined => procStatFields(pid)[19];
 
 /** Whether it was stopped by SIGSTOP and has not been continued. */
-export const isPaused = ({ pid }: LocalProcess): boolean => statOf(pid)[0] === 'T';
+export const isPaused = ({ pid }: LocalProcess): boolean => procStatFields(pid)[0] === 'T';
 
 export function isRunning({ pid, startTime }: LocalProcess): boolean {
   // A pid of 0 would address the whole process group.
@@ -33,7 +33,7 @@ export function isRunning({ pid, startTime }: LocalProcess): boolean {
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') return false;
   }
   // A zombie has ended, although its parent has not reaped it yet.
-  if (statOf(pid)[0] === 'Z') return false;
+  if (procStatFields(pid)[0] === 'Z') return false;
   return startTime === undefined || startTimeOf(pid) === startTime;
 }
 

@@ -17,7 +17,7 @@ export type LocalProcesses = {
 };
 
 /**
- * The glibc malloc settings for nodes. The user's environment overrides these and `brokerSettings`.
+ * The glibc malloc settings for nodes. The user's environment overrides these and `brokerEnv`.
  *
  * Socket buffers of 64 KiB, messages and small long-lived objects share the heap. Few arenas, and returning allocations
  * of 256 KiB or more to the system, keep fragmentation low; the 64 KiB buffers are allocated too often to be returned
@@ -26,7 +26,7 @@ export type LocalProcesses = {
  * Large allocations may use huge pages, because key lookups touch all of a node's memory. Node's own code does not
  * (`--use-largepages`), because the nodes of a machine could then no longer share it.
  */
-export const allocatorSettings: Readonly<Record<string, string>> = {
+export const allocatorEnv: Readonly<Record<string, string>> = {
   MALLOC_ARENA_MAX: '2',
   MALLOC_MMAP_THRESHOLD_: '262144',
   MALLOC_TRIM_THRESHOLD_: '1048576',
@@ -35,13 +35,13 @@ export const allocatorSettings: Readonly<Record<string, string>> = {
 };
 
 /** Gives nodes the smallest default sizes, because a local cluster shares its machine with everything else. */
-export const smallNodeSettings: Readonly<Record<string, string>> = { [availableMemoryVariable]: '512MiB' };
+export const smallNodeEnv: Readonly<Record<string, string>> = { [availableMemoryVariable]: '512MiB' };
 
 /**
  * Limits nats-server to a quarter of the cores. By default its idle threads spin on all of them, which costs 14 to 18 %
  * more CPU time per put beside busy nodes (docs/performance.md).
  */
-export const brokerSettings = (cores: number): Readonly<Record<string, string>> => ({
+export const brokerEnv = (cores: number): Readonly<Record<string, string>> => ({
   GOMAXPROCS: String(Math.max(1, Math.floor(cores / 4))),
 });
 
@@ -65,9 +65,9 @@ export function startDetached(
 export const systemProcesses: LocalProcesses = {
   start: (command, args, logPath) =>
     startDetached(command, args, logPath, {
-      ...allocatorSettings,
-      ...smallNodeSettings,
-      ...brokerSettings(availableParallelism()),
+      ...allocatorEnv,
+      ...smallNodeEnv,
+      ...brokerEnv(availableParallelism()),
       ...process.env,
       // NATS_URL names the cluster that kvctl talks to. A node would mistake it for its own server.
       NATS_URL: undefined,

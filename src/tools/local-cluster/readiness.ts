@@ -9,7 +9,7 @@ import type { RingraftClient } from '../../client/core/index.js';
 import { featureLevelOf, mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
 import { fetchHealth } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';
-import { statOf } from './process-info.js';
+import { procStatFields } from './process-info.js';
 import { type LocalSystem, realSystem } from './processes.js';
 import type { LocalNode, LocalState } from './state.js';
 
@@ -40,7 +40,7 @@ type LocalClusterReadiness = {
  * the system does not report it.
  */
 function cpuProgressOf({ pid }: LocalNode): number {
-  const fields = statOf(pid);
+  const fields = procStatFields(pid);
   const ticks = Number(fields[11]) + Number(fields[12]);
   return Number.isFinite(ticks) ? Math.floor(ticks / progressCpuTicks) : 0;
 }
@@ -55,7 +55,7 @@ async function statusOf(client: RingraftClient, id: string): Promise<NodeStatus 
 }
 
 /** Whether the manager is about to raise the feature level. Until then, it may refuse the commands of newer features. */
-async function isLevelRising(client: RingraftClient, nodes: readonly LocalNode[]): Promise<boolean> {
+async function isFeatureLevelRising(client: RingraftClient, nodes: readonly LocalNode[]): Promise<boolean> {
   try {
     const { level } = await fetchView(client, requestTimeoutMs);
     if (level === undefined || level.current >= Math.min(level.highest, level.heldAt ?? level.highest)) return false;
@@ -94,7 +94,7 @@ async function inspectCluster(client: RingraftClient, { nodes }: LocalState): Pr
   const isServing = ledShardCount + lostShardCount === shards.length && map.epoch > 0 && !statuses.includes(undefined);
   // Snapshot transfers alone do not prevent clients from using the cluster.
   if (isServing) {
-    const isRising = featureLevelOf(map) < newestFeatureLevel && (await isLevelRising(client, nodes));
+    const isRising = featureLevelOf(map) < newestFeatureLevel && (await isFeatureLevelRising(client, nodes));
     const responses = statuses.filter((status) => status !== undefined);
     return {
       unmetConditions: isRising ? ['the cluster is enabling its newest features'] : [],
@@ -128,10 +128,10 @@ async function checkReadiness(state: LocalState, connect: Connect): Promise<Loca
   }
 }
 
-const stoppedError = (stateDirectory: string, processName: string, log: string): RingraftError =>
+const stoppedError = (stateDirectory: string, processName: string, logName: string): RingraftError =>
   new RingraftError(
     'UNREACHABLE',
-    `${processName} stopped. The end of its log:\n${logTail(logPathOf(stateDirectory, log))}`,
+    `${processName} stopped. The end of its log:\n${logTail(logPathOf(stateDirectory, logName))}`,
   );
 
 /**

@@ -9,7 +9,7 @@ import type { RingraftClient } from '../../client/core/index.js';
 import type { StopBlocker } from '../../protocol/health/index.js';
 import { areLeadersBalanced, fetchHealth, type NotRejoinedReason, notRejoinedReason } from '../health/index.js';
 import { readMembership } from './membership.js';
-import { memberIds, startNode } from './nodes.js';
+import { memberNodeIds, startNode } from './nodes.js';
 import { logPathOf, logTail } from './paths.js';
 import type { LocalSystem } from './processes.js';
 import type { LocalNode, LocalState } from './state.js';
@@ -18,7 +18,7 @@ const stopPollMs = 50;
 /** How long kvctl waits after Ctrl-C for a stopping node to end, so that it can start the node again. */
 const interruptGraceMs = 1500;
 /** A preferred node may never take over, for instance if its disk is slow. */
-const maxBalancingMs = 10_000;
+const maxLeaderBalanceWaitMs = 10_000;
 
 /** The context for stopping and starting single nodes of a local cluster. */
 export type LocalControl = LocalSystem &
@@ -32,7 +32,7 @@ export type LocalControl = LocalSystem &
 
 /** Returns the node's process, if it was ever started. Throws BAD_REQUEST if the local cluster has no such node. */
 export function requireLocalNode(stateDirectory: string, state: LocalState, id: string): LocalNode | undefined {
-  const members = memberIds(stateDirectory, state.configPath);
+  const members = memberNodeIds(stateDirectory, state.configPath);
   const ids = [...new Set([...members, ...state.nodes.map((node) => node.id)])];
   if (!ids.includes(id)) {
     const wasRemoved = readMembership(stateDirectory).removed.includes(id);
@@ -191,7 +191,7 @@ async function startAndWaitForRejoin(
  * transfer, which the next command would otherwise meet.
  */
 export async function waitUntilLeadersBalanced(control: LocalControl, client: RingraftClient): Promise<void> {
-  const deadlineMs = control.clock.nowMs() + maxBalancingMs;
+  const deadlineMs = control.clock.nowMs() + maxLeaderBalanceWaitMs;
   const poll = async (): Promise<boolean> =>
     control.clock.nowMs() >= deadlineMs || areLeadersBalanced(await fetchHealth(client, control.timeoutMs));
   await waitUntil(control, { describeUnmet: () => '', timeoutMs: undefined, poll, onTransientError: () => {} });

@@ -7,7 +7,7 @@ import type { ClusterConfig } from '../../protocol/config/index.js';
 import { fileNames, leafBlockAt } from '../security/index.js';
 import type { PreferredPorts } from './address.js';
 import { commandLineFor } from './advice.js';
-import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
+import { type BrokerPlan, leafPortConfig } from './broker-cluster.js';
 import { choosePorts, isPortFree } from './ports.js';
 
 const host = '127.0.0.1';
@@ -16,7 +16,7 @@ type SingleBrokerOptions = {
   readonly stateDirectory: string;
   /** 0 chooses the preferred port, or else a free one or, in a secured cluster, the configured one. */
   readonly port: number;
-  readonly preferred?: PreferredPorts | undefined;
+  readonly preferredPorts?: PreferredPorts | undefined;
   readonly secureDirectory?: string | undefined;
 };
 
@@ -24,9 +24,9 @@ type BrokerLayout = { readonly port: number; readonly configText: string; readon
 
 const portOf = ([server = '']: readonly string[]): number => Number(new URL(server).port);
 
-async function unsecuredLayout({ port, preferred }: SingleBrokerOptions): Promise<BrokerLayout> {
-  const [freePort = 0, leafPort = 0] = await choosePorts([port || preferred?.client[0], preferred?.leaf[0]]);
-  const leaf = leafPortAt(leafPort);
+async function unsecuredLayout({ port, preferredPorts }: SingleBrokerOptions): Promise<BrokerLayout> {
+  const [freePort = 0, leafPort = 0] = await choosePorts([port || preferredPorts?.client[0], preferredPorts?.leaf[0]]);
+  const leaf = leafPortConfig(leafPort);
   return { port: port || freePort, configText: maxPayloadConfig + leaf.text, leafUrl: leaf.url };
 }
 
@@ -41,10 +41,10 @@ async function securedLayout(
 ): Promise<BrokerLayout> {
   const path = join(secureDirectory, fileNames.server);
   const configuredPort = portOf(config.nats.servers);
-  const [lastPort] = options.preferred?.client ?? [];
+  const [lastPort] = options.preferredPorts?.client ?? [];
   const port = options.port || (lastPort !== undefined && (await isPortFree(lastPort)) ? lastPort : configuredPort);
   const configuredLeafPort = config.jetstreamLeafServers && portOf(config.jetstreamLeafServers);
-  const preferredLeafPort = port === configuredPort ? configuredLeafPort : options.preferred?.leaf[0];
+  const preferredLeafPort = port === configuredPort ? configuredLeafPort : options.preferredPorts?.leaf[0];
   const [, leafPort] = await choosePorts([port, preferredLeafPort]);
   const block = leafBlockAt(readTextFile(path), `${host}:${leafPort}`);
   const usedPort = block === undefined ? configuredLeafPort : leafPort;
@@ -67,8 +67,8 @@ export async function planSingleBroker(
     secureDirectory === undefined
       ? await unsecuredLayout(options)
       : await securedLayout(options, secureDirectory, config);
-  const isRequired = options.port !== 0 || secureDirectory !== undefined;
-  if (isRequired && !(await isPortFree(port))) {
+  const isPortMandatory = options.port !== 0 || secureDirectory !== undefined;
+  if (isPortMandatory && !(await isPortFree(port))) {
     const secureFlag = secureDirectory === undefined ? '' : ` --secure ${shellQuote(secureDirectory)}`;
     const upCommand = commandLineFor(stateDirectory, `up${secureFlag} --port PORT`);
     const advice = `Stop the program that uses it, or choose another port with \`${upCommand}\``;

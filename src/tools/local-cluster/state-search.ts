@@ -42,7 +42,7 @@ export function searchStateDirectory(start: string, userId = process.geteuid?.()
 }
 
 /** Says where kvctl looked, for a message that reports no running cluster. */
-export function searchedText({ directory, lastSearched, untrustedDirectory }: StateSearch): string {
+export function searchLocationText({ directory, lastSearched, untrustedDirectory }: StateSearch): string {
   if (untrustedDirectory !== undefined)
     return `ignored ${untrustedDirectory}, which another user owns; --state-dir selects it anyway`;
   if (lastSearched === dirname(directory)) return `looked in ${directory}`;

@@ -68,10 +68,10 @@ export type LocalState = {
 
 const fileName = 'cluster.json';
 
-export const serversOf = ({ brokers }: LocalState): readonly string[] => brokers.map(({ url }) => url);
+export const serverUrlsOf = ({ brokers }: LocalState): readonly string[] => brokers.map(({ url }) => url);
 
 /** The broker URLs in the format of `--server` and NATS_URL. */
-export const serverText = (state: LocalState): string => serversOf(state).join(',');
+export const serverUrlsText = (state: LocalState): string => serverUrlsOf(state).join(',');
 
 /** Returns undefined if there is no state file. The processes that it lists may have ended. */
 export function readState(directory: string): LocalState | undefined {

@@ -16,8 +16,8 @@ import { type BrokerPlan, planBrokerCluster } from './broker-cluster.js';
 import { startBroker, waitUntilAccepting, waitUntilOwnsPort, withPortsFile } from './brokers.js';
 import { removeMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
-import { isClusterRunning, memberIds, startNode } from './nodes.js';
-import { effectiveConfigOf } from './paths.js';
+import { isClusterRunning, memberNodeIds, startNode } from './nodes.js';
+import { effectiveConfigPathOf } from './paths.js';
 import { isPaused } from './process-info.js';
 import { type LocalSystem, realSystem, waitUntilStopped } from './processes.js';
 import { planSingleBroker } from './single-broker.js';
@@ -28,7 +28,7 @@ import {
   type LocalState,
   readState,
   removeState,
-  serverText,
+  serverUrlsText,
 } from './state.js';
 import { planTopology, startFaultServer, tearDownTopology, waitForFaultServer } from './topology.js';
 
@@ -40,7 +40,7 @@ export type StartOptions = {
   /** The port of nats-server. 0 chooses a free one or, in a secured cluster, the configured one. */
   readonly port: number;
   /** Ports to use instead of arbitrary free ones, if they are free. */
-  readonly preferred?: PreferredPorts | undefined;
+  readonly preferredPorts?: PreferredPorts | undefined;
   readonly nodes?: number | undefined;
   readonly shards?: number | undefined;
   /** Whether to delete the data of an earlier cluster first. */
@@ -65,15 +65,15 @@ export type StartOptions = {
 };
 
 /** Returns the node ids of the configuration, unless `nodes` gives a count for a new cluster. */
-function nodesOf({ configPath, stateDirectory, nodes, isBootstrapped }: StartOptions): readonly string[] {
+function initialNodeIds({ configPath, stateDirectory, nodes, isBootstrapped }: StartOptions): readonly string[] {
   if (nodes !== undefined && isBootstrapped !== true)
     return Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
-  const path = isBootstrapped === true ? effectiveConfigOf(stateDirectory) : configPath;
+  const path = isBootstrapped === true ? effectiveConfigPathOf(stateDirectory) : configPath;
   return loadConfig(path).nodes.map(({ id }) => id);
 }
 
 /** Plans the brokers that all nodes share. */
-async function sharedBrokers(
+async function planSharedBrokers(
   options: StartOptions,
   natsServer: string,
   providedConfig: ClusterConfig,
@@ -96,8 +96,8 @@ function writeEffectiveConfig(
 ): { path: string; config: ClusterConfig } {
   const { stateDirectory } = options;
   const input: Record<string, unknown> = { ...JSON.parse(readTextFile(options.configPath)), ...options.addedSettings };
-  const access = options.secureDirectory === undefined ? {} : loadConfig(options.configPath).nats;
-  input.nats = { ...access, servers: brokers.map(({ url }) => url) };
+  const natsLoginSettings = options.secureDirectory === undefined ? {} : loadConfig(options.configPath).nats;
+  input.nats = { ...natsLoginSettings, servers: brokers.map(({ url }) => url) };
   const leafUrls = brokers.flatMap(({ leafUrl }) => leafUrl ?? []);
   // Release 0.3 reads this file after a rollback, and refuses leafnode ports without JetStream. Nodes also get them as a flag.
   input.jetstreamLeafServers = leafUrls.length > 0 && servesJetStream(input) ? leafUrls : undefined;
@@ -106,10 +106,10 @@ function writeEffectiveConfig(
   if (options.isBootstrapped === true) Object.assign(input, bootstrapSettings(stateDirectory, input));
   else if (options.shards !== undefined) input.shards = options.shards;
   if (options.nodes !== undefined && options.isBootstrapped !== true) {
-    input.nodes = nodesOf(options).map((id, index) => ({ id, zone: `z${index + 1}` }));
+    input.nodes = initialNodeIds(options).map((id, index) => ({ id, zone: `z${index + 1}` }));
     input.replication = options.nodes < 3 ? 1 : 3;
   }
-  const path = effectiveConfigOf(stateDirectory);
+  const path = effectiveConfigPathOf(stateDirectory);
   writeFileSync(path, `${JSON.stringify(input, null, 2)}\n`);
   return { path, config: loadConfig(path) };
 }
@@ -126,8 +126,8 @@ export async function startLocalCluster(
   const { processes } = system;
   const previousState = readState(stateDirectory);
   if (previousState !== undefined && isClusterRunning(previousState, processes)) {
-    throw new RingraftError('CONFLICT', `a local cluster is already running at ${serverText(previousState)}`, {
-      fields: { natsUrl: serverText(previousState) },
+    throw new RingraftError('CONFLICT', `a local cluster is already running at ${serverUrlsText(previousState)}`, {
+      fields: { natsUrl: serverUrlsText(previousState) },
     });
   }
   if (previousState !== undefined) await stopLocalCluster(stateDirectory, system);
@@ -138,12 +138,19 @@ export async function startLocalCluster(
     removeOrigin(stateDirectory);
   }
   mkdirSync(join(stateDirectory, 'logs'), { recursive: true });
-  const { secureDirectory, preferred } = options;
+  const { secureDirectory, preferredPorts } = options;
   const natsServer = findNatsServer(env);
   const plan =
     options.backend === undefined
-      ? { brokers: await sharedBrokers(options, natsServer, providedConfig), topology: undefined }
-      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend, secureDirectory, preferred);
+      ? { brokers: await planSharedBrokers(options, natsServer, providedConfig), topology: undefined }
+      : await planTopology(
+          stateDirectory,
+          initialNodeIds(options),
+          natsServer,
+          options.backend,
+          secureDirectory,
+          preferredPorts,
+        );
   const { path, config } = writeEffectiveConfig(options, plan.brokers);
   const { source = options.configPath } = options;
   if (options.isBootstrapped !== true) recordOrigin(stateDirectory, source, loadConfig(options.configPath));
@@ -167,13 +174,13 @@ export async function startLocalCluster(
   }
   for (const broker of plan.brokers)
     state = startBroker(stateDirectory, withPortsFile(stateDirectory, broker), processes);
-  for (const broker of preferred === undefined ? [] : state.brokers) {
+  for (const broker of preferredPorts === undefined ? [] : state.brokers) {
     if (await waitUntilOwnsPort(stateDirectory, broker, system)) continue;
     // Another program has probably taken a preferred port. No node has been started, so none has connected to it.
-    return startLocalCluster({ ...options, preferred: undefined }, env, system);
+    return startLocalCluster({ ...options, preferredPorts: undefined }, env, system);
   }
   for (const broker of state.brokers) await waitUntilAccepting(stateDirectory, broker, system);
-  for (const id of memberIds(stateDirectory, path)) state = startNode(stateDirectory, id, processes);
+  for (const id of memberNodeIds(stateDirectory, path)) state = startNode(stateDirectory, id, processes);
   return state;
 }
 

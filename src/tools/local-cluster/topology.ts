@@ -20,17 +20,17 @@ import {
   addressOf,
   brokerConfig,
   brokerOf,
-  commandPrefix,
   connectFaultControl,
   type FaultHost,
   type FaultServerConfig,
-  prepareNetns,
+  netnsExecPrefix,
+  planFreeNetns,
   setUpNetns,
   tearDownNetns,
 } from '../faults/index.js';
 import { fileNames, leafBlockAt } from '../security/index.js';
 import type { PreferredPorts } from './address.js';
-import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
+import { type BrokerPlan, leafPortConfig } from './broker-cluster.js';
 import { natsServerVersion } from './nats-server.js';
 import { logPathOf, logTail } from './paths.js';
 import { choosePorts } from './ports.js';
@@ -111,7 +111,7 @@ export async function planTopology(
       ...limits,
       ...pings,
     });
-    const leaf = leafPortAt(host.leafPort, address);
+    const leaf = leafPortConfig(host.leafPort, address);
     writeFileSync(
       path,
       secureDirectory === undefined ? text + leaf.text : securedBrokerConfig(text, host, directory, secureDirectory),
@@ -196,14 +196,14 @@ async function planProxyNetwork(
 
 /** Plans a network namespace for every host. */
 async function planNetnsNetwork(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
-  const netns = await prepareNetns(nodes, systemRandom);
+  const netns = await planFreeNetns(nodes, systemRandom);
   const hostAddresses = nodes.map((node) => ({ node, address: addressOf(netns, node), ...netnsPorts }));
   const hosts = hostAddresses.map((hostAddress, index) => ({
     ...hostAddress,
     routes: hostAddresses.slice(index + 1).map(({ address, routePort }) => `${address}:${routePort}`),
     nodeUrl: `nats://${hostAddress.address}:${hostAddress.clientPort}`,
     nodeLeafUrl: `nats://${hostAddress.address}:${hostAddress.leafPort}`,
-    prefix: commandPrefix(netns, hostAddress.node),
+    prefix: netnsExecPrefix(netns, hostAddress.node),
   }));
   return { hosts, config: { backEnd: 'netns', controlSocket, hosts: hostAddresses, netns } };
 }

@@ -5,7 +5,7 @@
  * Invariant: a version is dropped only if the source has passed its revision without having it. A version that the source
  * has is never dropped with it.
  */
-import { mapKey } from '../../base/index.js';
+import { bytesToMapKey } from '../../base/index.js';
 import { KeyChange, Mark, type OrderedKeyVersion } from '../../protocol/wire/index.js';
 import type { MoveBuckets } from './move-buckets.js';
 import type { SourceVersion } from './source-versions.js';
@@ -34,16 +34,16 @@ export type VersionComparisonDeps = {
   readonly mayDrop: () => Promise<boolean>;
   readonly onDropped: (count: number) => void;
   readonly onProgress: (revision: number) => void;
-  /** If given, it gets the keys with missing or extra versions at the end, and returns the `mapKey` of those it has repaired. */
+  /** If given, it gets the keys with missing or extra versions at the end, and returns the `bytesToMapKey` of those it has repaired. */
   readonly repair?: ((keys: readonly Buffer[]) => Promise<ReadonlySet<string>>) | undefined;
   readonly onCopied: (count: number) => void;
 };
 
 type VersionRef = Pick<OrderedKeyVersion, 'revision' | 'key'>;
 
-const maxListed = 20;
+const maxListedDifferences = 20;
 /** Any further ones are differences, which the next run repairs. */
-const maxRepairable = 500_000;
+const maxRepairableVersions = 500_000;
 
 function differenceOf(source: SourceVersion, copy: OrderedKeyVersion): VersionDifference['what'] | undefined {
   if (!source.key.equals(copy.key)) return 'key';
@@ -67,22 +67,22 @@ export class VersionComparison {
   private sourceUpTo = 0;
   private readonly repairableVersions: (VersionRef & { readonly what: 'missing' | 'extra' })[] = [];
   /** A revision means something else in each bucket, so a repair could give it to two keys. */
-  private isForked = false;
+  private haveHistoriesForked = false;
 
-  /** Both sides must have reached the revision `last`. */
+  /** Both sides must have reached the revision `lastRevision`. */
   constructor(
     private readonly deps: VersionComparisonDeps,
-    private readonly last: number,
+    private readonly lastRevision: number,
   ) {}
 
   /** Undefined if the comparison ended early. */
   async run(): Promise<VersionComparisonResult | undefined> {
-    for (let after = 0; after < this.last; ) {
+    for (let after = 0; after < this.lastRevision; ) {
       const page = await this.deps.buckets.readTarget(after);
       const { versions, upTo } = page;
       // If the source's clock is ahead, a copied marker removes a value that has not expired by the cluster's clock.
       const wallMs = Math.max(page.wallMs, page.head.writtenAtMs);
-      after = Math.min(upTo, this.last);
+      after = Math.min(upTo, this.lastRevision);
       const extraVersions: OrderedKeyVersion[] = [];
       for (const copy of versions) {
         if (copy.revision > after) break;
@@ -92,7 +92,7 @@ export class VersionComparison {
       }
       const lastVersion = await this.advanceSourceTo(after, wallMs);
       if (lastVersion !== undefined) this.recordMissing(lastVersion, wallMs);
-      if (extraVersions.length > 0 && !(await this.drop(extraVersions))) return undefined;
+      if (extraVersions.length > 0 && !(await this.dropExtraVersions(extraVersions))) return undefined;
       this.deps.onProgress(after);
     }
     if (this.repairableVersions.length > 0 && !(await this.repair())) return undefined;
@@ -120,18 +120,18 @@ export class VersionComparison {
 
   /** The two sides remove an expired version at slightly different times. */
   private recordMissing(source: SourceVersion, wallMs: number): void {
-    if (source.endMs === 0 || source.endMs > wallMs) this.recordOneSided(source, 'missing');
+    if (source.endMs === 0 || source.endMs > wallMs) this.recordUnmatchedVersion(source, 'missing');
   }
 
   private compare(source: SourceVersion, copy: OrderedKeyVersion): void {
     const difference = differenceOf(source, copy);
-    this.isForked ||= difference !== undefined && difference !== 'expiry';
+    this.haveHistoriesForked ||= difference !== undefined && difference !== 'expiry';
     if (difference !== undefined) this.recordDifference(source, difference);
     else this.result.equal++;
   }
 
-  private recordOneSided({ revision, key }: VersionRef, what: 'missing' | 'extra'): void {
-    if (this.deps.repair === undefined || this.repairableVersions.length >= maxRepairable)
+  private recordUnmatchedVersion({ revision, key }: VersionRef, what: 'missing' | 'extra'): void {
+    if (this.deps.repair === undefined || this.repairableVersions.length >= maxRepairableVersions)
       this.recordDifference({ revision, key }, what);
     else this.repairableVersions.push({ revision, key: Buffer.from(key), what });
   }
@@ -139,9 +139,11 @@ export class VersionComparison {
   private async repair(): Promise<boolean> {
     const { mayDrop, repair, onCopied, onDropped } = this.deps;
     if (!(await mayDrop())) return false;
-    const repairedKeys = this.isForked ? undefined : await repair?.(this.repairableVersions.map(({ key }) => key));
+    const repairedKeys = this.haveHistoriesForked
+      ? undefined
+      : await repair?.(this.repairableVersions.map(({ key }) => key));
     for (const version of this.repairableVersions) {
-      if (!repairedKeys?.has(mapKey(version.key))) this.recordDifference(version, version.what);
+      if (!repairedKeys?.has(bytesToMapKey(version.key))) this.recordDifference(version, version.what);
       else if (version.what === 'extra') onDropped(1);
       else {
         onCopied(1);
@@ -152,17 +154,17 @@ export class VersionComparison {
   }
 
   private recordDifference({ revision, key }: VersionRef, what: VersionDifference['what']): void {
-    if (this.result.differenceCount++ < maxListed)
+    if (this.result.differenceCount++ < maxListedDifferences)
       this.result.differences.push({ revision, key: key.toString(), what });
   }
 
   /** Only the oldest versions of a key can be dropped. Others are left to the repair, or remain as differences. */
-  private async drop(extraVersions: readonly OrderedKeyVersion[]): Promise<boolean> {
+  private async dropExtraVersions(extraVersions: readonly OrderedKeyVersion[]): Promise<boolean> {
     const { buckets, mayDrop, onDropped } = this.deps;
     if (!(await mayDrop())) return false;
     const byKey = new Map<string, OrderedKeyVersion[]>();
     for (const version of extraVersions)
-      byKey.set(mapKey(version.key), [...(byKey.get(mapKey(version.key)) ?? []), version]);
+      byKey.set(bytesToMapKey(version.key), [...(byKey.get(bytesToMapKey(version.key)) ?? []), version]);
     // A key has one trim at a time, since a retry may change their order. The first round tries all its versions at once.
     let groups = [...byKey.values()];
     while (groups.length > 0) {
@@ -175,7 +177,7 @@ export class VersionComparison {
       groups = groups.filter((group, index) => {
         const outcome = outcomes[index];
         if (outcome?.ok) onDropped(outcome.result);
-        else this.recordOneSided(group.pop() as OrderedKeyVersion, 'extra');
+        else this.recordUnmatchedVersion(group.pop() as OrderedKeyVersion, 'extra');
         return !outcome?.ok && group.length > 0;
       });
     }

@@ -24,7 +24,7 @@ import {
   type VersionPage,
 } from '../../protocol/wire/index.js';
 import { type SourceVersion, type TranslationSettings, versionOf } from './source-versions.js';
-import { checkCopy } from './target-bucket.js';
+import { checkNoLocalWrites } from './target-bucket.js';
 
 export type MoveBucketsDeps = {
   readonly client: RingraftClient;
@@ -55,10 +55,16 @@ export class MoveBuckets {
     { config }: JetStreamInfo,
     level: number,
   ) {
-    const root = `$KV.${deps.stream.name.slice('KV_'.length)}.`;
+    const keySubjectPrefix = `$KV.${deps.stream.name.slice('KV_'.length)}.`;
     const { ttlMs, markerTtlMs = defaultMarkerTtlMs(ttlMs) } = bucket;
-    const keepsTraits = supports(level, 'versionTraits');
-    this.translation = { root, allowsTtl: config.allow_msg_ttl === true, ttlMs, markerTtlMs, keepsTraits };
+    const supportsVersionTraits = supports(level, 'versionTraits');
+    this.translation = {
+      keySubjectPrefix,
+      allowsTtl: config.allow_msg_ttl === true,
+      ttlMs,
+      markerTtlMs,
+      supportsVersionTraits,
+    };
   }
 
   private async withRetries<T>(call: () => Promise<T>): Promise<T> {
@@ -80,7 +86,7 @@ export class MoveBuckets {
   }
 
   /** The page is empty if the source gets no message within `waitMs`. */
-  awaitSource(after: number, waitMs: number): Promise<JetStreamVersionPage> {
+  waitForSourcePage(after: number, waitMs: number): Promise<JetStreamVersionPage> {
     return this.sourcePage(() => this.deps.stream.read(after, waitMs));
   }
 
@@ -97,7 +103,7 @@ export class MoveBuckets {
   /** Rejects with CONFLICT once the bucket has a write of its own. */
   async readTarget(after: number, maxCount = maxPageVersions): Promise<VersionPage> {
     const page = await this.withRetries(() => orderedCallsOf(this.deps.client).versions(this.bucket, after, maxCount));
-    checkCopy(this.bucket, page.head);
+    checkNoLocalWrites(this.bucket, page.head);
     if (!page.isDiverged) return page;
     throw new RingraftError('CONFLICT', `bucket ${this.bucket.name} was rolled back during the copy. Run this again`);
   }
@@ -124,7 +130,7 @@ export class MoveBuckets {
   }
 
   /** Does nothing if the bucket's revision is not `after`. */
-  async skip(after: number, revision: number): Promise<void> {
+  async skipToRevision(after: number, revision: number): Promise<void> {
     await this.withRetries(() => orderedCallsOf(this.deps.client).skip(this.bucket, after, revision)).catch(
       (error: unknown) => {
         if (!isRingraftError(error, 'CONFLICT')) throw error;
@@ -136,7 +142,7 @@ export class MoveBuckets {
    * Replaces all versions of each key, which are given in ascending order. Does nothing, and returns false, unless the
    * bucket's newest revision is `revision`.
    */
-  replace(revision: number, keys: readonly (readonly SourceVersion[])[]): Promise<boolean> {
+  replaceKeyVersions(revision: number, keys: readonly (readonly SourceVersion[])[]): Promise<boolean> {
     const restoredKeys = keys.map((versions) => {
       const { key, kind, endMs } = versions.at(-1) as SourceVersion;
       return { key, versions: versions.toReversed(), floor: 0, expiresAtMs: kind === KeyChange.Put ? endMs : 0 };

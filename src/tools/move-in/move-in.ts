@@ -13,7 +13,7 @@ import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
 import { VersionComparison, type VersionComparisonDeps, type VersionComparisonResult } from './comparison.js';
 import { type JetStreamVersionPage, MoveBuckets, type MoveBucketsDeps } from './move-buckets.js';
-import { recopy } from './recopy.js';
+import { recopyKeys } from './recopy.js';
 import type { SourceVersion } from './source-versions.js';
 import { mismatchedSettings, prepareTarget, type TargetDeps, ttlOf } from './target-bucket.js';
 
@@ -30,7 +30,7 @@ export type MoveInDeps = TargetDeps &
   Omit<MoveBucketsDeps, 'stallMs'> & {
     readonly stallMs: number;
     /** If given, the source is followed until this is aborted. Until then, failures that may pass are retried indefinitely. */
-    readonly switchOver: AbortSignal | undefined;
+    readonly switchOverSignal: AbortSignal | undefined;
     readonly onProgress: (progress: MoveInProgress) => void;
   };
 
@@ -46,7 +46,7 @@ export type MoveInResult = Omit<VersionComparisonResult, 'withExtras' | 'deliver
   readonly dropped: number;
 };
 
-const maxComparisons = 3;
+const maxComparisonRounds = 3;
 const followWaitMs = 500;
 /** A sweep for purged versions reads both buckets, so it is followed by a pause of a multiple of its duration. */
 const sweepPauseFactor = 10;
@@ -65,9 +65,9 @@ class BucketMove {
   private revision = 0;
   private copied = 0;
   private dropped = 0;
-  private nextSweepMs = 0;
+  private nextPurgeSweepMs = 0;
   /** Whether this run may have changed the target. */
-  hasEffect = false;
+  mayHaveChangedTarget = false;
 
   constructor(
     private readonly deps: MoveInDeps,
@@ -80,22 +80,24 @@ class BucketMove {
   }
 
   private get isFollowing(): boolean {
-    return this.deps.switchOver?.aborted === false;
+    return this.deps.switchOverSignal?.aborted === false;
   }
 
   async run(): Promise<Omit<MoveInResult, 'isCreated'>> {
-    const { switchOver, onProgress, warn } = this.deps;
+    const { switchOverSignal, onProgress, warn } = this.deps;
     const { revision: resumedAfter } = await this.buckets.targetHead();
     await this.catchUp('copying');
     while (this.isFollowing) {
       const { state } = await this.catchUp('following');
       onProgress({ phase: 'following', revision: this.revision, last: this.revision });
-      await this.followPurges(state);
-      await this.copy(await this.buckets.awaitSource(this.revision, followWaitMs));
+      await this.dropPurgedVersions(state);
+      await this.copy(await this.buckets.waitForSourcePage(this.revision, followWaitMs));
     }
     let comparisonResult: VersionComparisonResult | undefined;
-    for (let round = 0; round < maxComparisons && comparisonResult === undefined; round++)
-      comparisonResult = await this.compare(await this.catchUp(switchOver === undefined ? 'copying' : 'draining'));
+    for (let round = 0; round < maxComparisonRounds && comparisonResult === undefined; round++)
+      comparisonResult = await this.compare(
+        await this.catchUp(switchOverSignal === undefined ? 'copying' : 'draining'),
+      );
     const { withExtras, delivered: _, ...comparisonFields } = comparisonResult ?? emptyComparison;
     if (withExtras > 0)
       warn(
@@ -114,7 +116,7 @@ class BucketMove {
   }
 
   /** The source's state, checked against the target's. */
-  private async checkSourceState(): Promise<JetStreamInfo> {
+  private async fetchValidatedSource(): Promise<JetStreamInfo> {
     const { bucket } = this.buckets;
     // The target is read first, because another process may be copying too.
     this.revision = (await this.buckets.targetHead()).revision;
@@ -135,7 +137,7 @@ class BucketMove {
   /** Copies at least what the source has now, and returns that state. */
   private async catchUp(phase: MoveInProgress['phase']): Promise<JetStreamInfo> {
     const { onProgress, clock } = this.deps;
-    const info = await this.checkSourceState();
+    const info = await this.fetchValidatedSource();
     const { last_seq: last } = info.state;
     while (this.revision < last) {
       const page = await this.buckets.readSource(this.revision);
@@ -153,10 +155,10 @@ class BucketMove {
     // Near the quota, versions in flight reserve more space than they need, so they go one at a time.
     let isNearQuota = false;
     while (this.revision < upTo) {
-      this.hasEffect = true;
+      this.mayHaveChangedTarget = true;
       const remainingVersions = versions.filter(({ revision }) => revision > this.revision);
       const batch = isNearQuota ? remainingVersions.slice(0, 1) : remainingVersions;
-      if (batch.length === 0) await buckets.skip(this.revision, upTo);
+      if (batch.length === 0) await buckets.skipToRevision(this.revision, upTo);
       const { count, error } = await buckets.replay(this.revision, batch);
       const previousRevision = this.revision;
       const isDone = count > 0 && count === batch.length;
@@ -169,7 +171,8 @@ class BucketMove {
       this.copied += batch.filter(({ revision }) => revision <= this.revision).length;
       if (error === undefined || isRingraftError(error, 'CONFLICT') || this.revision > previousRevision) continue;
       const isFull = isRingraftError(error, 'BUCKET_FULL');
-      if (!isFull || (isNearQuota && !(await this.freeSpace()))) throw copyError(error, batch[0] as SourceVersion);
+      if (!isFull || (isNearQuota && !(await this.dropVersionsToFreeSpace())))
+        throw copyError(error, batch[0] as SourceVersion);
       isNearQuota = true;
     }
   }
@@ -178,10 +181,10 @@ class BucketMove {
    * A purge of the stream leaves no message, so it shows only in the counts. The copy must have caught up with `state`, and
    * each later revision explains one more version at most.
    */
-  private async followPurges(state: JetStreamInfo['state']): Promise<void> {
+  private async dropPurgedVersions(state: JetStreamInfo['state']): Promise<void> {
     const { clock } = this.deps;
     const startMs = clock.nowMs();
-    if (startMs < this.nextSweepMs) return;
+    if (startMs < this.nextPurgeSweepMs) return;
     const { versions, revision } = await this.buckets.targetHead();
     if (versions <= state.messages + revision - state.last_seq) return;
     // A version may be gone because it was superseded, so its successor is copied before it is dropped.
@@ -191,11 +194,11 @@ class BucketMove {
     };
     await this.createComparison(revision, { mayDrop, onProgress() {} }).run();
     const endMs = clock.nowMs();
-    this.nextSweepMs = endMs + Math.max(minSweepPauseMs, sweepPauseFactor * (endMs - startMs));
+    this.nextPurgeSweepMs = endMs + Math.max(minSweepPauseMs, sweepPauseFactor * (endMs - startMs));
   }
 
   /** The source may have made space by a purge or an expiry. Returns whether versions were dropped. */
-  private async freeSpace(): Promise<boolean> {
+  private async dropVersionsToFreeSpace(): Promise<boolean> {
     const droppedBefore = this.dropped;
     await this.createComparison(this.revision, { mayDrop: async () => true }).run();
     return this.dropped > droppedBefore;
@@ -211,13 +214,13 @@ class BucketMove {
     };
     const onDropped = (count: number): void => {
       this.dropped += count;
-      this.hasEffect = true;
+      this.mayHaveChangedTarget = true;
     };
     return new VersionComparison({ buckets: this.buckets, onCopied, onDropped, onProgress, ...deps }, last);
   }
 
   /** Copies the markers that the server has written for expired keys. Returns how far, or undefined at any other write. */
-  private async copyExpiries(after: number, last: number): Promise<number | undefined> {
+  private async copyExpiryMarkers(after: number, last: number): Promise<number | undefined> {
     let reachedRevision = after;
     while (reachedRevision < last) {
       const page = await this.buckets.readSource(reachedRevision);
@@ -234,17 +237,17 @@ class BucketMove {
     let checkedUpTo = stateBefore.last_seq;
     // A write may have superseded a version. Dropping that before its successor is copied would make the key disappear.
     const isUnchanged = async (): Promise<boolean> => {
-      const { state } = await this.checkSourceState();
+      const { state } = await this.fetchValidatedSource();
       if (!config.subject_delete_marker_ttl)
         return state.last_seq === stateBefore.last_seq && (canExpire || state.messages === stateBefore.messages);
-      const reachedRevision = await this.copyExpiries(checkedUpTo, state.last_seq);
+      const reachedRevision = await this.copyExpiryMarkers(checkedUpTo, state.last_seq);
       checkedUpTo = reachedRevision ?? checkedUpTo;
       return reachedRevision !== undefined;
     };
     const hasHistoryWithTtls = config.allow_msg_ttl === true && (this.buckets.bucket.history ?? 1) > 1;
     const repair = (keys: readonly Buffer[]) => {
-      this.hasEffect = true;
-      return recopy(this.buckets, keys, this.revision);
+      this.mayHaveChangedTarget = true;
+      return recopyKeys(this.buckets, keys, this.revision);
     };
     if (!(await isUnchanged())) return undefined;
     const deps = { mayDrop: isUnchanged, ...(hasHistoryWithTtls && { repair }) };
@@ -275,6 +278,8 @@ export async function moveIn(deps: MoveInDeps): Promise<MoveInResult> {
     move = new BucketMove(deps, bucket, info, map.level ?? firstFeatureLevel);
     return { isCreated, ...(await move.run()) };
   } catch (error) {
-    throw isChanged || move?.hasEffect ? withUnknownOutcome(error, undefined, { isPartlyStored: true }) : error;
+    throw isChanged || move?.mayHaveChangedTarget
+      ? withUnknownOutcome(error, undefined, { isPartlyStored: true })
+      : error;
   }
 }

@@ -5,7 +5,7 @@
  * version before it is the newest again. In an ordered bucket a superseded version has no TTL, and an expired value takes its
  * history with it. Neither a replay nor a trim can make up for that.
  */
-import { mapKey } from '../../base/index.js';
+import { bytesToMapKey } from '../../base/index.js';
 import type { MoveBuckets } from './move-buckets.js';
 import type { SourceVersion } from './source-versions.js';
 
@@ -19,7 +19,7 @@ const olderVersionOverheadBytes = 17;
 const bytesOf = (versions: readonly SourceVersion[]): number =>
   versions.reduce((sum, { value }) => sum + value.length, 0);
 
-const fits = (versions: readonly SourceVersion[]): boolean =>
+const fitsVersionsLimit = (versions: readonly SourceVersion[]): boolean =>
   versions.length === 1 || bytesOf(versions) + olderVersionOverheadBytes * (versions.length - 1) <= maxVersionsBytes;
 
 /** Reads the versions up to `lastRevision` of as many of the keys as fit, and of one at least. */
@@ -35,7 +35,7 @@ async function collectVersions(
     const { versions, upTo } = await buckets.readSource(after);
     after = upTo;
     for (const version of versions) {
-      const list = version.revision > lastRevision ? undefined : versionsByKey.get(mapKey(version.key));
+      const list = version.revision > lastRevision ? undefined : versionsByKey.get(bytesToMapKey(version.key));
       // The value is copied, so that it does not retain the whole page.
       list?.push({ ...version, value: Buffer.from(version.value) });
       if (list !== undefined) bytes += version.value.length;
@@ -49,13 +49,13 @@ async function collectVersions(
   return versionsByKey;
 }
 
-/** `lastRevision` is the copy's newest revision. Returns the `mapKey` of each key that is now as in the source. */
-export async function recopy(
+/** `lastRevision` is the copy's newest revision. Returns the `bytesToMapKey` of each key that is now as in the source. */
+export async function recopyKeys(
   buckets: MoveBuckets,
   keys: readonly Buffer[],
   lastRevision: number,
 ): Promise<ReadonlySet<string>> {
-  const remainingKeys = new Map(keys.map((key) => [mapKey(key), key]));
+  const remainingKeys = new Map(keys.map((key) => [bytesToMapKey(key), key]));
   const repairedKeys = new Set<string>();
   while (remainingKeys.size > 0) {
     const versionsByKey = [...(await collectVersions(buckets, remainingKeys.keys(), lastRevision))];
@@ -64,10 +64,10 @@ export async function recopy(
       removedKeys.map((name) => ({ key: remainingKeys.get(name) as Buffer, below: lastRevision + 1 })),
     );
     for (const name of removedKeys) repairedKeys.add(name);
-    const keysToReplace = versionsByKey.filter(([, versions]) => versions.length > 0 && fits(versions));
+    const keysToReplace = versionsByKey.filter(([, versions]) => versions.length > 0 && fitsVersionsLimit(versions));
     for (let offset = 0; offset < keysToReplace.length; offset += keysPerWrite) {
       const batch = keysToReplace.slice(offset, offset + keysPerWrite);
-      const isReplaced = await buckets.replace(
+      const isReplaced = await buckets.replaceKeyVersions(
         lastRevision,
         batch.map(([, versions]) => versions),
       );

@@ -21,11 +21,11 @@ export type SourceVersion = Version & {
 
 export type TranslationSettings = StreamTtl & {
   /** The subject of a key without the key. */
-  readonly root: string;
+  readonly keySubjectPrefix: string;
   /** How long the copy keeps a transient marker. */
   readonly markerTtlMs: number;
   /** Whether the cluster's feature level keeps the TTL of a purge. */
-  readonly keepsTraits: boolean;
+  readonly supportsVersionTraits: boolean;
 };
 
 function changeOf(
@@ -38,7 +38,7 @@ function changeOf(
   if (reason === 'MaxAge') return { kind: KeyChange.Expire, mark: Mark.Transient };
   if (operation === 'DEL' || reason === 'Remove') return { kind: KeyChange.Delete, mark: Mark.Plain };
   const ownTtlMs = ownTtlMsOf(headers, translation);
-  if (ownTtlMs && translation.keepsTraits) return { kind: KeyChange.Delete, mark: Mark.Transient, ownTtlMs };
+  if (ownTtlMs && translation.supportsVersionTraits) return { kind: KeyChange.Delete, mark: Mark.Transient, ownTtlMs };
   // A marker must not go earlier than in the source.
   const isShortLived = (ownTtlMs || Number.POSITIVE_INFINITY) <= translation.markerTtlMs;
   return { kind: KeyChange.Delete, mark: isShortLived ? Mark.Transient : Mark.Purge };
@@ -46,15 +46,15 @@ function changeOf(
 
 /** Throws BAD_REQUEST for a message that is not of a key. */
 export function versionOf(message: StreamMessage, translation: TranslationSettings): SourceVersion {
-  const { root, ttlMs: bucketTtlMs, markerTtlMs } = translation;
+  const { keySubjectPrefix, ttlMs: bucketTtlMs, markerTtlMs } = translation;
   const { sequence: revision, subject, headers, payload } = message;
   const refusal = (reason: string) => new RingraftError('BAD_REQUEST', `revision ${revision} of the source ${reason}`);
-  if (!subject.startsWith(root)) {
+  if (!subject.startsWith(keySubjectPrefix)) {
     throw refusal(
-      `has the subject ${subject}, which does not begin with ${root}, so it is not a key and cannot be copied. If you do not need it, purge that subject from the stream, and run this again`,
+      `has the subject ${subject}, which does not begin with ${keySubjectPrefix}, so it is not a key and cannot be copied. If you do not need it, purge that subject from the stream, and run this again`,
     );
   }
-  const key = Buffer.from(subject.slice(root.length));
+  const key = Buffer.from(subject.slice(keySubjectPrefix.length));
   if (headers === undefined) {
     throw refusal(
       `has headers that are malformed or too long, so key ${key} cannot be copied. If you do not need its history, save its value, purge the key in JetStream, put the value back, and run this again`,

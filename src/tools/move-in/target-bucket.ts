@@ -29,11 +29,12 @@ export type TargetDeps = {
   readonly warn: (text: string) => void;
 };
 
-const maxOf = (name: string): number => bucketSettingList.find((setting) => setting.name === name)?.max as number;
+const maxSettingValue = (name: string): number =>
+  bucketSettingList.find((setting) => setting.name === name)?.max as number;
 
 /** In JetStream, 0 and -1 both mean no limit. */
-const limitOf = (value: unknown): number => (typeof value === 'number' ? Math.max(0, value) : 0);
-const millisecondsOf = (nanoseconds: unknown): number => Math.ceil(limitOf(nanoseconds) / 1e6);
+const limitOrZero = (value: unknown): number => (typeof value === 'number' ? Math.max(0, value) : 0);
+const millisecondsOf = (nanoseconds: unknown): number => Math.ceil(limitOrZero(nanoseconds) / 1e6);
 
 const isSet = (value: unknown): boolean =>
   typeof value === 'object' && value !== null ? Object.values(value).some(Boolean) : Boolean(value) && value !== -1;
@@ -49,10 +50,10 @@ function settingsOf(config: Config) {
   // nats-server keeps its own version under `_nats.`.
   const labels = Object.entries(config.metadata ?? {}).filter(([name]) => !name.startsWith('_nats.'));
   return {
-    history: limitOf(config.max_msgs_per_subject),
+    history: limitOrZero(config.max_msgs_per_subject),
     ttlMs: ttlOf(config),
-    maxBytes: limitOf(config.max_bytes),
-    maxValueBytes: Math.min(limitOf(config.max_msg_size), maxOf('maxValueBytes')),
+    maxBytes: limitOrZero(config.max_bytes),
+    maxValueBytes: Math.min(limitOrZero(config.max_msg_size), maxSettingValue('maxValueBytes')),
     markerTtlMs: millisecondsOf(config.subject_delete_marker_ttl),
     description: String(config.description ?? ''),
     metadata: visibleMetadata(Object.fromEntries(labels)) ?? {},
@@ -85,7 +86,7 @@ export function mismatchedSettings(config: Config, bucket: MapBucket): readonly 
   });
 }
 
-function checkSource({ config, state, isRingraft }: JetStreamInfo, warn: TargetDeps['warn']): void {
+function checkSourceMovable({ config, state, isRingraft }: JetStreamInfo, warn: TargetDeps['warn']): void {
   const refusal = (reason: string) =>
     new RingraftError('BAD_REQUEST', `stream ${config.name} cannot be moved in: ${reason}`);
   const { history } = settingsOf(config);
@@ -96,17 +97,17 @@ function checkSource({ config, state, isRingraft }: JetStreamInfo, warn: TargetD
     throw refusal(
       `its retention policy must be limits, not ${config.retention}. Only a key-value bucket can be moved in`,
     );
-  if (history === 0 || history > maxOf('history'))
+  if (history === 0 || history > maxSettingValue('history'))
     throw refusal(
-      `its history is ${history || 'unlimited'}, but a bucket keeps at most ${maxOf('history')} versions per key. If you do not need the older versions, lower it in JetStream, and run this again`,
+      `its history is ${history || 'unlimited'}, but a bucket keeps at most ${maxSettingValue('history')} versions per key. If you do not need the older versions, lower it in JetStream, and run this again`,
     );
   if (state.last_seq >= 2 ** 47)
     throw refusal(
       `its revision is ${state.last_seq}, but the revisions of a bucket must be below 2^47. To copy only the current values, use kvctl import --from-nats-kv`,
     );
-  if (limitOf(config.max_msg_size) > maxOf('maxValueBytes'))
+  if (limitOrZero(config.max_msg_size) > maxSettingValue('maxValueBytes'))
     warn(
-      `max_value_size is lowered from ${config.max_msg_size} to ${maxOf('maxValueBytes')}, the maximum of a bucket; larger values are refused`,
+      `max_value_size is lowered from ${config.max_msg_size} to ${maxSettingValue('maxValueBytes')}, the maximum of a bucket; larger values are refused`,
     );
   for (const field of uncopiedFields) if (isSet(config[field])) warn(`the setting ${field} is not copied`);
 }
@@ -115,7 +116,7 @@ const conflictAdvice =
   'Remove it if you do not need its data, or choose another name and give the JetStream bucket with --source';
 
 /** Throws CONFLICT unless every revision of the bucket was copied. */
-export function checkCopy({ name }: MapBucket, { revision, replayedUpTo }: BucketHead): void {
+export function checkNoLocalWrites({ name }: MapBucket, { revision, replayedUpTo }: BucketHead): void {
   if (revision === replayedUpTo) return;
   const sinceText = replayedUpTo === 0 ? '' : `, after revision ${replayedUpTo}`;
   const message = `bucket ${name} has writes that were not copied from JetStream${sinceText}. ${conflictAdvice}`;
@@ -154,7 +155,7 @@ async function adoptExistingBucket(deps: TargetDeps, bucket: MapBucket, info: Je
   if (bucket.ordered !== true) throw refusal(`already exists and is not ordered. ${conflictAdvice}`);
   if (bucket.mirror !== undefined) throw refusal(`already exists and is a mirror. ${conflictAdvice}`);
   const { head } = await orderedCallsOf(client).versions(bucket, 0, 0);
-  checkCopy(bucket, head);
+  checkNoLocalWrites(bucket, head);
   const origin = bucket.metadata?.[originMetadataKey];
   if (origin === undefined ? head.revision > 0 : origin !== originOf(info)) {
     const from = origin ?? 'a source that its metadata no longer names';
@@ -182,7 +183,7 @@ async function adoptExistingBucket(deps: TargetDeps, bucket: MapBucket, info: Je
 /** An existing bucket keeps its settings. */
 export async function prepareTarget(deps: TargetDeps, info: JetStreamInfo) {
   const { client, name, timeoutMs, warn } = deps;
-  checkSource(info, warn);
+  checkSourceMovable(info, warn);
   const existingBucket = findLiveBucket((await fetchBuckets(client, timeoutMs)).buckets, name);
   const { id } = existingBucket ?? (await createTarget(deps, info));
   const isChanged = existingBucket === undefined || (await adoptExistingBucket(deps, existingBucket, info));

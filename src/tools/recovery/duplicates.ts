@@ -14,7 +14,7 @@ export type UniqueIndexViolation = { readonly bucket: string; readonly index: st
 );
 
 /** Returns only the unique indexes that have duplicates or could not be searched. */
-export async function findDuplicates(
+export async function findUniqueIndexViolations(
   client: RingraftClient,
   map: ClusterMap,
 ): Promise<readonly UniqueIndexViolation[]> {
@@ -23,10 +23,11 @@ export async function findDuplicates(
   for (const { name: bucket, indexes = [] } of map.buckets) {
     for (const { name: index } of indexes.filter(({ unique }) => unique === 'kept')) {
       try {
-        const equalValues = hasAllShards
+        const duplicateValues = hasAllShards
           ? await findDuplicateValues(client, { name: bucket, index }, { maxListed: 100 })
           : { problem: 'some ranges are unavailable' };
-        if ('problem' in equalValues || equalValues.count > 0) duplicates.push({ bucket, index, ...equalValues });
+        if ('problem' in duplicateValues || duplicateValues.count > 0)
+          duplicates.push({ bucket, index, ...duplicateValues });
       } catch (error) {
         if (!isRingraftError(error)) throw error;
         duplicates.push({ bucket, index, problem: error.message });

@@ -1,3 +1,3 @@
-export { findDuplicates, type UniqueIndexViolation } from './duplicates.js';
+export { findUniqueIndexViolations, type UniqueIndexViolation } from './duplicates.js';
 export { hasLog, type RecoveryPlan, type ShardPlan } from './plan.js';
 export { ForcedRecovery } from './recovery.js';

@@ -4,7 +4,7 @@
  * Invariants:
  * 1. A forced shard continues from the newest surviving log, by Raft's own comparison (§5.4.1). That log has every
  *    committed entry that any survivor has. The one exception is an older replica with the last copy of a split-off
- *    half (`sourceOf`).
+ *    half (`chooseSourceReplica`).
  * 2. Every position on the ring has one source. A chosen replica that has not applied a split still has the keys of the
  *    upper half, and splits again. Its new child shard is kept only if no replica of that child shard survives;
  *    otherwise the surviving child shard is forced.
@@ -68,7 +68,7 @@ export class RecoveryPlanner {
 
   constructor(
     private readonly survey: SurvivorSurvey,
-    private readonly mayEmpty: boolean,
+    private readonly mayEmptyLostShards: boolean,
   ) {
     for (const { nodeId, replicas } of survey.survivors) {
       for (const replica of replicas)
@@ -80,7 +80,7 @@ export class RecoveryPlanner {
     const { survey } = this;
     const { map } = survey;
     // Parents are planned first: a child shard has a greater id than its parent shard.
-    for (const shard of allShards(map).toSorted((a, b) => a.id - b.id)) this.plans.set(shard.id, this.planOf(shard));
+    for (const shard of allShards(map).toSorted((a, b) => a.id - b.id)) this.plans.set(shard.id, this.planShard(shard));
     const shards = [...this.plans.values()];
     const sources = new Set(shards.flatMap((plan) => ('source' in plan ? [plan.source] : [])));
     const lost = namedLostNodes.filter((node) => map.nodes.some(({ id }) => id === node));
@@ -126,7 +126,7 @@ export class RecoveryPlanner {
    * Chooses the newest replica that still has the keys of every child shard without a survivor. A learner discards
    * the child shard when it applies a split, so an older replica may have the last copy of those keys.
    */
-  private sourceOf({ id }: MapShard, newestFirst: readonly SourceReplica[]): SourceReplica | undefined {
+  private chooseSourceReplica({ id }: MapShard, newestFirst: readonly SourceReplica[]): SourceReplica | undefined {
     const childArcStarts = this.survey.map.shards
       .filter((childShard) => childShard.split?.from === id && this.candidatesOf(childShard.id).length === 0)
       .map(({ arcStart }) => arcStart)
@@ -134,19 +134,19 @@ export class RecoveryPlanner {
     return newestFirst.find(({ arcEnd }) => childArcStarts.every((start) => arcEnd > start));
   }
 
-  private planOf(shard: MapShard): ShardPlan {
+  private planShard(shard: MapShard): ShardPlan {
     const survivingReplicas = this.replicas.get(shard.id) ?? [];
     const candidates = this.candidatesOf(shard.id);
-    const source = this.sourceOf(shard, candidates);
+    const source = this.chooseSourceReplica(shard, candidates);
     const parentPlan = shard.split && this.plans.get(shard.split.from);
-    const coveringPlan =
+    const unsplitParentPlan =
       parentPlan !== undefined && 'source' in parentPlan && parentPlan.source.arcEnd > shard.arcStart
         ? parentPlan
         : undefined;
     if (source === undefined) {
-      if (coveringPlan !== undefined) return { ...coveringPlan, shard };
+      if (unsplitParentPlan !== undefined) return { ...unsplitParentPlan, shard };
       // The system shard is rebuilt from the map, so it can always start empty.
-      return { shard, outcome: this.mayEmpty || shard.id === systemShardId ? 'emptied' : 'lost' };
+      return { shard, outcome: this.mayEmptyLostShards || shard.id === systemShardId ? 'emptied' : 'lost' };
     }
     const { voters, nodes = {} } = source.configuration;
     const votingReplicas = survivingReplicas.filter(
@@ -156,7 +156,7 @@ export class RecoveryPlanner {
     // elected leader would lack, so the shard must be forced.
     const isElectable = hasLog(source) && canElect(candidates, survivingReplicas);
     const canKeepMajority =
-      isElectable && coveringPlan?.outcome !== 'forced' && !hasLostSplit(survivingReplicas, this.survey.map);
+      isElectable && unsplitParentPlan?.outcome !== 'forced' && !hasLostSplit(survivingReplicas, this.survey.map);
     return canKeepMajority
       ? { shard, outcome: 'majority', source, voters: votingReplicas.map(({ nodeId }) => nodeId) }
       : { shard, outcome: 'forced', source, voters: [source.nodeId] };

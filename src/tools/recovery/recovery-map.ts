@@ -30,7 +30,7 @@ const epochLeap = 100_000;
 const termLeap = 2 ** 20;
 const revisionLeap = 2 ** 36;
 const bucketIdLeap = 256;
-const lockHoldMs = 24 * 3_600_000;
+const lockGrantEmbargoMs = 24 * 3_600_000;
 
 export class RecoveryMapBuilder {
   private readonly oldMap: ClusterMap;
@@ -54,12 +54,12 @@ export class RecoveryMapBuilder {
 
   build(wallMs: number): ClusterMap {
     const { oldMap, plan, random, epoch } = this;
-    for (const shardPlan of plan.shards) this.shards.set(shardPlan.shard.id, this.shardOf(shardPlan));
+    for (const shardPlan of plan.shards) this.shards.set(shardPlan.shard.id, this.buildRecoveredShard(shardPlan));
     const survivors = plan.survey.survivors.map(({ nodeId }) => nodeId);
     const rebuiltShard = (shard: MapShard): MapShard => this.shards.get(shard.id) as MapShard;
     return {
       ...oldMap,
-      ...this.buckets(),
+      ...this.recoveredBucketFields(),
       epoch,
       nodes: oldMap.nodes.filter(({ id }) => survivors.includes(id)).map((node) => ({ ...node, condition: 'up' })),
       system: rebuiltShard(oldMap.system),
@@ -75,10 +75,10 @@ export class RecoveryMapBuilder {
         lost: [...new Set([...(oldMap.recovery?.lost ?? []), ...plan.lost])],
         revision: this.firstRevision(),
         shardCount: oldMap.shards.length,
-        // No lock is granted for `lockHoldMs` from now or from the last write, whichever is later, because the
+        // No lock is granted for `lockGrantEmbargoMs` from now or from the last write, whichever is later, because the
         // operator's clock may be behind.
         locksHeldUntilMs:
-          this.replicas.reduce((max, { lastWriteMs }) => Math.max(max, lastWriteMs), wallMs) + lockHoldMs,
+          this.replicas.reduce((max, { lastWriteMs }) => Math.max(max, lastWriteMs), wallMs) + lockGrantEmbargoMs,
       },
     };
   }
@@ -93,7 +93,7 @@ export class RecoveryMapBuilder {
   }
 
   /** A bucket that any shard has dropped counts as removed, even if the map that removed it is lost. */
-  private buckets(): Pick<ClusterMap, 'buckets' | 'removedBuckets' | 'lineage'> {
+  private recoveredBucketFields(): Pick<ClusterMap, 'buckets' | 'removedBuckets' | 'lineage'> {
     const { buckets, lineage } = this.oldMap;
     const droppedIds = this.replicas.reduce(
       (merged, { droppedBuckets }) => merged.union(new IdRanges<BucketId>(droppedBuckets)),
@@ -118,16 +118,16 @@ export class RecoveryMapBuilder {
     };
   }
 
-  private shardOf(plan: ShardPlan): MapShard {
+  private buildRecoveredShard(plan: ShardPlan): MapShard {
     const { adding: _adding, evenLeader: _evenLeader, isLost: _isLost, isSplitting, ...shardFields } = plan.shard;
     const shard = { ...shardFields, epoch: this.epoch, leaving: [] };
-    if (!('source' in plan)) return this.withoutSurvivor(shard, plan.outcome);
+    if (!('source' in plan)) return this.buildShardWithoutSurvivor(shard, plan.outcome);
     const { source, voters, outcome } = plan;
     if (source.shardId !== shard.id) {
       const { replicas, forced } = this.shards.get(source.shardId) as MapShard;
       return { ...shard, replicas, isSplitting: true, ...(outcome === 'forced' && forced && { forced }) };
     }
-    if (outcome === 'forced') return this.forceOnto(shard, source);
+    if (outcome === 'forced') return this.forceSoleVoter(shard, source);
     // A replica move that was in progress is planned again. The replicas that it created are listed as leaving until
     // the leader has dropped them.
     const nodeOrder = plan.shard.replicas.map(({ nodeId }) => nodeId);
@@ -153,9 +153,9 @@ export class RecoveryMapBuilder {
    * repeat a split, because both halves inherit its voters. Nor is one assigned to the system shard, because every node
    * has the map.
    */
-  private forceOnto(shard: MapShard, source: SourceReplica): MapShard {
+  private forceSoleVoter(shard: MapShard, source: SourceReplica): MapShard {
     const { nodeId, replicaId, arcEnd } = source;
-    const term = this.termOf(shard);
+    const term = this.forcedTermOf(shard);
     const forced: ForcedReplica = hasLog(source)
       ? { nodeId, replicaId, term }
       : { nodeId, replicaId: randomReplicaId(this.random), term, isFromState: true };
@@ -171,13 +171,13 @@ export class RecoveryMapBuilder {
    * A child shard gets a greater term than its parent shard, so that if the parent repeats the split, the duplicate
    * child shard is discarded.
    */
-  private termOf({ split }: MapShard): number {
-    return split === undefined ? this.firstTerm : this.termOf(this.shards.get(split.from) as MapShard) + termLeap;
+  private forcedTermOf({ split }: MapShard): number {
+    return split === undefined ? this.firstTerm : this.forcedTermOf(this.shards.get(split.from) as MapShard) + termLeap;
   }
 
-  private withoutSurvivor(shard: MapShard, outcome: 'lost' | 'emptied'): MapShard {
-    const nodeId = this.nodeFor(shard);
-    const forced: ForcedReplica = { nodeId, replicaId: randomReplicaId(this.random), term: this.termOf(shard) };
+  private buildShardWithoutSurvivor(shard: MapShard, outcome: 'lost' | 'emptied'): MapShard {
+    const nodeId = this.chooseNodeForLostShard(shard);
+    const forced: ForcedReplica = { nodeId, replicaId: randomReplicaId(this.random), term: this.forcedTermOf(shard) };
     if (outcome === 'lost') return { ...shard, replicas: [{ nodeId }], forced, isLost: true };
     // `adding` makes this a replica move, which ends when the leader has reported. Only then does the manager clear
     // `isEmpty` and add replicas.
@@ -188,7 +188,7 @@ export class RecoveryMapBuilder {
    * Chooses the node for a shard that has no surviving replica. It avoids nodes where another shard's replica still
    * covers the range from before a split.
    */
-  private nodeFor({ id, arcStart }: MapShard): NodeId {
+  private chooseNodeForLostShard({ id, arcStart }: MapShard): NodeId {
     const startOf = (shardId: ShardId): number =>
       this.oldMap.shards.find((item) => item.id === shardId)?.arcStart ?? arcStart;
     const eligibleNodes = this.plan.survey.survivors.filter(({ replicas }) =>

@@ -25,7 +25,7 @@ export type RecoveryOptions = SurveyDeps & {
   readonly random: Random;
   readonly lost: readonly NodeId[];
   /** Whether ranges without a surviving replica start again empty. */
-  readonly mayEmpty: boolean;
+  readonly mayEmptyLostShards: boolean;
 };
 
 export class ForcedRecovery {
@@ -34,7 +34,7 @@ export class ForcedRecovery {
   /** Surveys the survivors and returns a plan, without changing anything. */
   async plan(): Promise<RecoveryPlan> {
     const { options } = this;
-    const { lost, mayEmpty } = options;
+    const { lost, mayEmptyLostShards } = options;
     await checkLostNodesDown(options, lost);
     const { map, nodeIds } = await this.findSurvivorsWithRetry();
     const knownNodes = [...map.nodes.map(({ id }) => id), ...(map.recovery?.lost ?? [])];
@@ -47,7 +47,7 @@ export class ForcedRecovery {
       );
     }
     const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node)));
-    return new RecoveryPlanner({ map, survivors }, mayEmpty).plan(lost);
+    return new RecoveryPlanner({ map, survivors }, mayEmptyLostShards).plan(lost);
   }
 
   /**
@@ -93,12 +93,12 @@ export class ForcedRecovery {
 
   private async freezeAndPlan({ survey }: RecoveryPlan, attempt: string): Promise<RecoveryPlan> {
     const { options } = this;
-    const { lost, mayEmpty } = options;
+    const { lost, mayEmptyLostShards } = options;
     const freezeRequest = { op: 'recovery', step: 'freeze', attempt, generation: generationOf(survey.map) } as const;
     await Promise.all(survey.survivors.map(({ nodeId }) => requestFromSurvivor(options, nodeId, freezeRequest)));
     const [{ map, nodeIds }] = await Promise.all([findSurvivors(options, lost), checkLostNodesDown(options, lost)]);
     const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node, attempt)));
-    return new RecoveryPlanner({ map, survivors }, mayEmpty).plan(lost);
+    return new RecoveryPlanner({ map, survivors }, mayEmptyLostShards).plan(lost);
   }
 
   /**
@@ -108,7 +108,7 @@ export class ForcedRecovery {
   async waitUntilServing(generation: number, timeoutMs: number | undefined): Promise<ClusterMap | undefined> {
     const { client } = this.options;
     let map: ClusterMap | undefined;
-    let unmet = 'the cluster has no manager';
+    let unmetCondition = 'the cluster has no manager';
     const poll = async (): Promise<boolean> => {
       map = await fetchMap(client, this.options.timeoutMs);
       if (generationOf(map) < generation) return false;
@@ -118,11 +118,11 @@ export class ForcedRecovery {
       const replicas = statuses.flatMap((status) => (status.status === 'fulfilled' ? status.value.shards : []));
       const ledShards = new Set(replicas.filter(({ role }) => role === 'leader').map(({ shardId }) => shardId));
       const waiting = map.shards.filter(({ id, isLost }) => isLost !== true && !ledShards.has(id));
-      unmet = `shards without a leader: ${waiting.map(({ id }) => id).join(', ')}`;
+      unmetCondition = `shards without a leader: ${waiting.map(({ id }) => id).join(', ')}`;
       return waiting.length === 0;
     };
     const waiting = {
-      describeUnmet: () => `${unmet}; run the command again`,
+      describeUnmet: () => `${unmetCondition}; run the command again`,
       timeoutMs,
       poll,
       onTransientError: () => {},

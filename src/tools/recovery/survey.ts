@@ -90,7 +90,7 @@ export async function checkLostNodesDown({ client }: SurveyDeps, lost: readonly 
     );
 }
 
-function checkLevel(map: ClusterMap): void {
+function checkRecoverySupported(map: ClusterMap): void {
   if (supports(featureLevelOf(map), 'forcedRecovery')) return;
   const message =
     `a forced recovery needs feature level ${levelFor('forcedRecovery')}, and the cluster has ${featureLevelOf(map)}: ` +
@@ -101,7 +101,7 @@ function checkLevel(map: ClusterMap): void {
 async function fetchNodeMap(deps: SurveyDeps, nodeId: NodeId, knownMap: ClusterMap): Promise<ClusterMap> {
   const response = await requestFromSurvivor(deps, nodeId, { op: 'recovery', step: 'map' }).catch((error: unknown) => {
     // A node of an older release does not know this request.
-    if (isRingraftError(error, 'BAD_REQUEST')) checkLevel(knownMap);
+    if (isRingraftError(error, 'BAD_REQUEST')) checkRecoverySupported(knownMap);
     throw error;
   });
   if ('newestMap' in response) return response.newestMap;
@@ -140,7 +140,7 @@ export async function findSurvivors(
         'BAD_REQUEST',
         '--lost names every node, so there is nothing to recover from. Restore a backup into a new cluster',
       );
-    checkLevel(newestMap);
+    checkRecoverySupported(newestMap);
     const laggingNodes = nodeIds.filter((id) => generationOf(maps.get(id) as ClusterMap) !== generationOf(newestMap));
     if (laggingNodes.length > 0)
       throw new RingraftError(

@@ -14,12 +14,12 @@ const emptySymbol = '·';
 /** For a cell that covers several shards, the shade shows how many of them have a replica on the node. */
 const shades = [emptySymbol, '░', '▒', '▓', '█'] as const;
 
-const ringPositions = 0x1_0000_0000;
+const ringPositionCount = 0x1_0000_0000;
 
 type Paint = (text: string) => string;
 
 /** The colours that are assigned to the nodes in rotation. */
-const paintsOf = (colors: Colors): readonly Paint[] => [
+const nodeColorsOf = (colors: Colors): readonly Paint[] => [
   colors.cyan,
   colors.yellow,
   colors.magenta,
@@ -35,7 +35,7 @@ type CellLayout = {
   readonly cellsPerSection: number;
 };
 
-function cellsFor(shardCount: number, width: number): CellLayout {
+function cellLayoutFor(shardCount: number, width: number): CellLayout {
   if (shardCount <= width) {
     const cellsPerShard = Math.floor(width / shardCount);
     return { shardsPerCell: 1, cellsPerShard, cellsPerSection: shardCount };
@@ -83,30 +83,32 @@ function symbolFor(id: string, shards: RingLayout['shards']): string {
 export function drawRing({ nodes, shards }: RingLayout, columns: number, colors: Colors): string {
   if (shards.length === 0) return '';
   const labelWidth = highest(nodes.map(({ id, zone }) => id.length + zone.length)) + 3;
-  const cells = cellsFor(shards.length, Math.max(16, columns - labelWidth - 1));
-  const shardsPerSection = cells.cellsPerSection * cells.shardsPerCell;
-  const paints = paintsOf(colors);
+  const cellLayout = cellLayoutFor(shards.length, Math.max(16, columns - labelWidth - 1));
+  const shardsPerSection = cellLayout.cellsPerSection * cellLayout.shardsPerCell;
+  const paints = nodeColorsOf(colors);
   const idAt = (index: number): number => shards[Math.min(index, shards.length - 1)]?.shardId as number;
   // If a shard is wide enough, a space separates it from the next.
-  const gap = cells.cellsPerShard > 2 ? 1 : 0;
+  const gap = cellLayout.cellsPerShard > 2 ? 1 : 0;
   const lines: string[] = [];
   for (let first = 0; first < shards.length; first += shardsPerSection) {
     const sectionShards = shards.slice(first, first + shardsPerSection);
-    const count = Math.ceil(sectionShards.length / cells.shardsPerCell);
+    const count = Math.ceil(sectionShards.length / cellLayout.shardsPerCell);
     const [from, to] = [sectionShards[0]?.start as number, sectionShards.at(-1)?.end as number];
     if (shardsPerSection < shards.length) {
       lines.push(
-        colors.dim(`${formatPercent(from / ringPositions)} to ${formatPercent(to / ringPositions)} of the ring`),
+        colors.dim(
+          `${formatPercent(from / ringPositionCount)} to ${formatPercent(to / ringPositionCount)} of the ring`,
+        ),
       );
     }
-    lines.push(`${'shard'.padEnd(labelWidth)}${colors.dim(headerLine(first, count, cells, idAt))}`);
+    lines.push(`${'shard'.padEnd(labelWidth)}${colors.dim(headerLine(first, count, cellLayout, idAt))}`);
     for (const [index, { id, zone }] of nodes.entries()) {
       let row = '';
       for (let cell = 0; cell < count; cell++) {
-        const cellShards = sectionShards.slice(cell * cells.shardsPerCell, (cell + 1) * cells.shardsPerCell);
+        const cellShards = sectionShards.slice(cell * cellLayout.shardsPerCell, (cell + 1) * cellLayout.shardsPerCell);
         row += symbolFor(id, cellShards)
-          .repeat(cells.cellsPerShard - gap)
-          .padEnd(cells.cellsPerShard);
+          .repeat(cellLayout.cellsPerShard - gap)
+          .padEnd(cellLayout.cellsPerShard);
       }
       const paint = paints[index % paints.length] as Paint;
       lines.push(`${`${id} ${zone}`.padEnd(labelWidth)}${paint(row.trimEnd())}`);
@@ -114,9 +116,9 @@ export function drawRing({ nodes, shards }: RingLayout, columns: number, colors:
     lines.push('');
   }
   lines.push(
-    cells.shardsPerCell === 1
+    cellLayout.shardsPerCell === 1
       ? `${leaderSymbol} preferred leader   ${replicaSymbol} replica   ${emptySymbol} no replica`
-      : `replicas per ${cells.shardsPerCell} shards: ${shades[0]} none ${shades.slice(1).join(' ')} all`,
+      : `replicas per ${cellLayout.shardsPerCell} shards: ${shades[0]} none ${shades.slice(1).join(' ')} all`,
   );
   return `${lines.join('\n')}\n`;
 }

@@ -1,6 +1,6 @@
 /** Each node's share of the ring and of the replicas: its fair share by weight, and its actual share. */
 import type { NodeId } from '../../base/index.js';
-import { fairShares, pointCount, ringSize } from '../../protocol/ring/index.js';
+import { fairShares, ringSize, virtualPointCount } from '../../protocol/ring/index.js';
 import type { RingLayout } from './layout.js';
 
 export type NodeShare = {
@@ -25,7 +25,7 @@ export function sharesOf({ nodes, shards, replication }: RingLayout): readonly N
       id,
       zone,
       weight,
-      virtualNodes: pointCount(weight),
+      virtualNodes: virtualPointCount(weight),
       wantedShare: shards.length === 0 ? 0 : (fairReplicaCounts[index] as number) / (shards.length * replication),
       heldShare: replicas === 0 ? 0 : nodeShards.reduce((sum, { start, end }) => sum + end - start, 0) / totalPositions,
       replicas: nodeShards.length,

@@ -37,7 +37,7 @@ function hostWarnings(map: ClusterMap, upNodes: readonly MapNode[]): readonly st
   const names = formatNames(
     colocatedShards.flatMap(({ sharedHosts }) => sharedHosts.map(([node]) => node?.host as string)),
   );
-  const isFatal = colocatedShards.some(({ replicaNodes, sharedHosts }) =>
+  const wouldLoseMajority = colocatedShards.some(({ replicaNodes, sharedHosts }) =>
     sharedHosts.some((nodes) => isAtLeastHalf(nodes, replicaNodes)),
   );
   const hosts = new Set(upNodes.map(hostOf)).size;
@@ -45,7 +45,7 @@ function hostWarnings(map: ClusterMap, upNodes: readonly MapNode[]): readonly st
     hosts < map.replication
       ? `. Separating the replicas requires ${map.replication} hosts, but the cluster has ${hosts}`
       : '';
-  const consequence = isFatal ? ', and become unavailable if it fails' : '';
+  const consequence = wouldLoseMajority ? ', and become unavailable if it fails' : '';
   return [
     `${colocatedShards.length} of ${nodesByShard.length} shards have several replicas on one host (${names})${consequence}${explanation}`,
   ];
@@ -93,7 +93,7 @@ function locationWarnings(upNodes: readonly MapNode[]): readonly string[] {
   ];
 }
 
-export function spreadWarnings(map: ClusterMap): readonly string[] {
+export function failureDomainWarnings(map: ClusterMap): readonly string[] {
   const upNodes = map.nodes.filter(({ condition }) => condition === 'up');
   const regionsWithoutNodes = (map.settings.leaderRegions ?? []).filter((name) =>
     map.nodes.every(({ region }) => region !== name),

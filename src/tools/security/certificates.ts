@@ -22,8 +22,8 @@ import {
 
 export type CertificateWithKey = { readonly certificatePem: string; readonly keyPem: string };
 
-export const authorityYears = 10;
-export const serverYears = 2;
+export const authorityValidityYears = 10;
+export const serverCertValidityYears = 2;
 
 const curve = { name: 'ECDSA', namedCurve: 'P-256' } as const;
 const signingAlgorithm = { name: 'ECDSA', hash: 'SHA-256' } as const;
@@ -57,7 +57,7 @@ export async function createAuthority(name: string, nowMs: number): Promise<Cert
   const certificate = await X509CertificateGenerator.createSelfSigned({
     serialNumber: newSerialNumber(),
     name: `CN=${name}`,
-    ...validity(nowMs, authorityYears),
+    ...validity(nowMs, authorityValidityYears),
     keys,
     signingAlgorithm,
     extensions: [
@@ -82,7 +82,7 @@ export async function issueServerCertificate(
     serialNumber: newSerialNumber(),
     subject: 'CN=nats-server',
     issuer: issuer.subject,
-    ...validity(nowMs, serverYears),
+    ...validity(nowMs, serverCertValidityYears),
     publicKey: keys.publicKey,
     signingKey: await webcrypto.subtle.importKey('pkcs8', issuerKey, curve, false, ['sign']),
     signingAlgorithm,

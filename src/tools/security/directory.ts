@@ -12,7 +12,7 @@ import { messageOf, RingraftError } from '../../base/index.js';
 import { type JetStreamSubjects, servesJetStream } from '../../protocol/config/index.js';
 import { SecureFiles } from './files.js';
 import type { Application } from './grants.js';
-import { leafPortIn, type ServerUser, serverConfigText } from './nats-config.js';
+import { leafSettingsIn, type ServerUser, serverConfigText } from './nats-config.js';
 import {
   adminPermissions,
   applicationPermissions,
@@ -22,7 +22,7 @@ import {
   type Permissions,
   type UserName,
 } from './permissions.js';
-import { readSecurityState, type SecurityState, stateFile, stateText } from './state.js';
+import { readSecurityState, type SecurityState, serializeSecurityState, stateFile } from './state.js';
 import { newSeed, publicKeyOf } from './user-keys.js';
 
 export const fileNames = {
@@ -108,8 +108,8 @@ export async function createSecureDirectory(
   const authority = await createAuthority(`Ringraft ${state.cluster}`, nowMs);
   files.write(fileNames.authority, authority.certificatePem);
   files.writeSecret(fileNames.authorityKey, authority.keyPem);
-  await writeCertificate(files, state, nowMs);
-  for (const user of usersOf(state)) writeSeed(files, user);
+  await issueAndWriteCertificate(files, state, nowMs);
+  for (const user of usersOf(state)) writeNewSeed(files, user);
   return { ...writeConfigFiles(files, state, clusterConfig, ''), needsRestart: isSecured };
 }
 
@@ -129,7 +129,7 @@ function removeUserFiles(files: SecureFiles, user: UserName): void {
   files.remove(configFileOf(user));
 }
 
-async function writeCertificate(files: SecureFiles, { hosts }: SecurityState, nowMs: number): Promise<void> {
+async function issueAndWriteCertificate(files: SecureFiles, { hosts }: SecurityState, nowMs: number): Promise<void> {
   const authority = { certificatePem: files.read(fileNames.authority), keyPem: files.read(fileNames.authorityKey) };
   const { issueServerCertificate } = await import('./certificates.js');
   const certificate = await issueServerCertificate(authority, [...new Set([...hosts, ...loopbackHosts])], nowMs);
@@ -137,7 +137,8 @@ async function writeCertificate(files: SecureFiles, { hosts }: SecurityState, no
   files.writeSecret(fileNames.certificateKey, certificate.keyPem);
 }
 
-const writeSeed = (files: SecureFiles, user: UserName): void => files.writeSecret(seedFileOf(user), `${newSeed()}\n`);
+const writeNewSeed = (files: SecureFiles, user: UserName): void =>
+  files.writeSecret(seedFileOf(user), `${newSeed()}\n`);
 
 /** Throws CONFIG if the directory is not a secured one, and NOT_FOUND for an unknown user. */
 export async function changeSecureDirectory(
@@ -148,8 +149,8 @@ export async function changeSecureDirectory(
   const files = new SecureFiles(directory);
   const previousState = readSecurityState(directory);
   const desiredState = { ...applyChange(previousState, change), hosts: change.hosts ?? previousState.hosts };
-  const serverText = files.has(fileNames.server) ? files.read(fileNames.server) : '';
-  const opensLeafPort = previousState.leafPort !== undefined && leafPortIn(serverText) === undefined;
+  const serverConfigContent = files.has(fileNames.server) ? files.read(fileNames.server) : '';
+  const opensLeafPort = previousState.leafPort !== undefined && leafSettingsIn(serverConfigContent) === undefined;
   const hasAddressChanged = listenAddressOf(previousState) !== listenAddressOf(desiredState) || opensLeafPort;
   const state = hasAddressChanged ? { ...desiredState, addressChangedMs: nowMs } : desiredState;
   const clusterConfig = JSON.parse(files.read(fileNames.nodes)) as object;
@@ -157,10 +158,10 @@ export async function changeSecureDirectory(
   const unknownName = change.rotate.find((user) => !usersOf(state).includes(user));
   if (unknownName !== undefined) throw noSuchUser(directory, unknownName);
   files.makeDirectory();
-  if (change.renewCertificate || change.hosts !== undefined) await writeCertificate(files, state, nowMs);
+  if (change.renewCertificate || change.hosts !== undefined) await issueAndWriteCertificate(files, state, nowMs);
   for (const user of usersOf(state))
-    if (!previousUsers.includes(user) || change.rotate.includes(user)) writeSeed(files, user);
-  const result = writeConfigFiles(files, state, clusterConfig, serverText);
+    if (!previousUsers.includes(user) || change.rotate.includes(user)) writeNewSeed(files, user);
+  const result = writeConfigFiles(files, state, clusterConfig, serverConfigContent);
   for (const user of previousUsers) if (!usersOf(state).includes(user)) removeUserFiles(files, user);
   return { ...result, needsRestart: hasAddressChanged };
 }
@@ -178,27 +179,31 @@ function applyChange(state: SecurityState, { add, remove }: SecureChange): Secur
 type NodeSettings = JetStreamSubjects & { readonly jetstreamLeafServers?: unknown };
 
 /**
- * Rewrites all configuration files. They contain absolute paths, and the directory may have been moved. `serverText` is
+ * Rewrites all configuration files. They contain absolute paths, and the directory may have been moved. `serverConfigContent` is
  * the server's configuration so far.
  */
 function writeConfigFiles(
   files: SecureFiles,
   state: SecurityState,
   nodeSettings: NodeSettings,
-  serverText: string,
+  serverConfigContent: string,
 ): Omit<SecuredDirectory, 'needsRestart'> {
   const { leafPort } = state;
-  const existingPort = leafPortIn(serverText);
+  const existingLeafSettings = leafSettingsIn(serverConfigContent);
   // An existing port keeps its settings, because nats-server refuses a reload that changes them.
-  const leafSettings = existingPort ?? {
+  const leafSettings = existingLeafSettings ?? {
     refusesAnonymous: true,
     hasDefaultDomain: nodeSettings.jetstreamDefault === true,
   };
   // A setting that the operator has removed stays out, because release 0.3 refuses it without JetStream.
-  const wantsLeaf =
-    existingPort === undefined || nodeSettings.jetstreamLeafServers !== undefined || servesJetStream(nodeSettings);
+  const needsLeafServersSetting =
+    existingLeafSettings === undefined ||
+    nodeSettings.jetstreamLeafServers !== undefined ||
+    servesJetStream(nodeSettings);
   const jetstreamLeafServers =
-    leafPort !== undefined && wantsLeaf ? serverUrls({ ...state, port: leafPort }) : nodeSettings.jetstreamLeafServers;
+    leafPort !== undefined && needsLeafServersSetting
+      ? serverUrls({ ...state, port: leafPort })
+      : nodeSettings.jetstreamLeafServers;
   const clusterConfig = { ...nodeSettings, jetstreamLeafServers };
   const users = serverUsers(files, state, clusterConfig);
   files.write(
@@ -215,7 +220,7 @@ function writeConfigFiles(
     }),
   );
   for (const { name } of users) writeClientConfig(files, state, clusterConfig, name);
-  files.write(stateFile, stateText(state));
+  files.write(stateFile, serializeSecurityState(state));
   const userSummaries = users.map(({ name, publicKey, permissions }) => ({
     name,
     publicKey,

@@ -19,7 +19,7 @@ const publicMode = 0o644;
 const secretMode = 0o600;
 const directoryMode = 0o700;
 /** The private keys, and the data of nodes that are started with the directory's configuration. */
-const privateEntries = ['/*.nk', '/*-key.pem', '/.ringraft/'];
+const gitIgnoreEntries = ['/*.nk', '/*-key.pem', '/.ringraft/'];
 
 export class SecureFiles {
   private readonly writtenNames: string[] = [];
@@ -38,7 +38,7 @@ export class SecureFiles {
   makeDirectory(): void {
     mkdirSync(this.directory, { recursive: true, mode: directoryMode });
     chmodSync(this.directory, directoryMode);
-    keepOutOfGit(this.directory, privateEntries);
+    keepOutOfGit(this.directory, gitIgnoreEntries);
   }
 
   has(name: string): boolean {
@@ -78,7 +78,7 @@ export class SecureFiles {
    * Atomically replaces a file's content. Keeps its mode and owner, and follows a symbolic link, since the operator may
    * have changed those.
    */
-  rewrite(name: string, text: string): void {
+  rewriteKeepingOwner(name: string, text: string): void {
     const path = realpathSync(this.pathOf(name));
     const tempPath = `${path}.new`;
     const { mode, uid, gid } = statSync(path);

@@ -8,7 +8,7 @@ export {
 } from './directory.js';
 export { type Application, grantText, parseApplications, parseGrant, parseName } from './grants.js';
 export { leafBlockAt } from './nats-config.js';
-export { applicationUser, bucketOperations, isScopeSubject, type UserName } from './permissions.js';
+export { applicationUser, bucketOperations, isMultiBucketTxnSubject, type UserName } from './permissions.js';
 export { type RefreshedUser, type RefreshResult, refreshSecureDirectory } from './refresh.js';
 export type { SecurityState } from './state.js';
 export { maxBucketsPerTransaction } from './transaction-grants.js';

@@ -38,11 +38,11 @@ const subjectListText = (subjects: readonly string[]): string =>
   ['[', ...subjects.map((subject) => `          ${quoted(subject)}`), '        ]'].join('\n');
 
 /** Only nodes may connect as leaf nodes, because some nats-servers do not check what a leaf node publishes. */
-const clientsOnly = '\n      allowed_connection_types: ["STANDARD"]';
+const clientsOnlySetting = '\n      allowed_connection_types: ["STANDARD"]';
 
 const userText = ({ name, publicKey, permissions }: ServerUser, hasLeafPort: boolean): string => `    # ${name}
     {
-      nkey: ${publicKey}${hasLeafPort && name !== 'node' ? clientsOnly : ''}
+      nkey: ${publicKey}${hasLeafPort && name !== 'node' ? clientsOnlySetting : ''}
       permissions: {
         publish: ${subjectListText(permissions.publish)}
         subscribe: ${subjectListText(permissions.subscribe)}
@@ -56,7 +56,7 @@ const tlsText = ({ certFile, keyFile, caFile }: ServerConfig): string => `tls {
   timeout: ${tlsTimeoutSeconds}
 }`;
 
-const anonymousLeaves = '\n  authorization { account: ANONYMOUS }';
+const anonymousLeafAuthorization = '\n  authorization { account: ANONYMOUS }';
 const anonymousAccount = `
   # Leaf nodes without a login are assigned to this account, which admits none.
   ANONYMOUS { limits { max_leafnodes: 0 } }`;
@@ -68,7 +68,7 @@ const leafText = (config: ServerConfig): string =>
 # This port is for the nodes' leaf links. Give any user that you add allowed_connection_types.
 # Keep all users in a named account: before 2.12, nats-server asks a leaf node for no login to the global account.
 leafnodes {
-  listen: ${quoted(config.leaf.listen)}${config.leaf.refusesAnonymous ? anonymousLeaves : ''}
+  listen: ${quoted(config.leaf.listen)}${config.leaf.refusesAnonymous ? anonymousLeafAuthorization : ''}
   ${tlsText(config).replaceAll('\n', '\n  ')}
 }
 ${config.leaf.hasDefaultDomain ? defaultDomainSetting('RINGRAFT') : ''}`;
@@ -101,10 +101,10 @@ export function leafBlockAt(configText: string, listen: string): string | undefi
 }
 
 /** What an existing configuration says of its leafnode port. */
-export const leafPortIn = (configText: string): LeafSettings | undefined =>
+export const leafSettingsIn = (configText: string): LeafSettings | undefined =>
   /^leafnodes\b/m.test(configText)
     ? {
-        refusesAnonymous: configText.includes(anonymousLeaves),
+        refusesAnonymous: configText.includes(anonymousLeafAuthorization),
         hasDefaultDomain: /^default_js_domain\b/m.test(configText),
       }
     : undefined;

@@ -57,7 +57,7 @@ const announcementRoot = (subjectPrefix: string): string => `${subjectPrefix}-ch
 
 const ownInbox = (user: UserName): string => `${inboxPrefixOf(user)}.>`;
 
-const domainSubjects = (roots: SubjectRoots, suffixes: readonly string[]): readonly string[] =>
+const jetStreamApiSubjects = (roots: SubjectRoots, suffixes: readonly string[]): readonly string[] =>
   suffixes.flatMap((suffix) => jetStreamSubjects(roots, suffix));
 
 export const nodePermissions = (roots: SubjectRoots): Permissions => ({
@@ -73,7 +73,7 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
     `${roots.subjectPrefix}.>`,
     '$SRV.>',
     ownInbox('node'),
-    ...domainSubjects(roots, ['>']),
+    ...jetStreamApiSubjects(roots, ['>']),
   ],
 });
 
@@ -83,12 +83,12 @@ export const adminPermissions = (roots: SubjectRoots): Permissions => ({
     ...['map', 'manager', 'node.*', 'scan.*', 'admin.*'].map((suffix) => `_kv.${roots.cluster}.${suffix}`),
     `${roots.subjectPrefix}.>`,
     '$SRV.>',
-    ...domainSubjects(roots, ['>']),
+    ...jetStreamApiSubjects(roots, ['>']),
   ],
   subscribe: [ownInbox('admin'), `${announcementRoot(roots.subjectPrefix)}.>`],
 });
 
-const withAllBelow = (subject: string): readonly string[] => [subject, `${subject}.>`];
+const subjectAndDescendants = (subject: string): readonly string[] => [subject, `${subject}.>`];
 
 /** The keys of a grant. A lock named `web.job` has its keys under `{web.job}/`, so a grant of `web.>` includes `{web.>`. */
 const keyPatterns = (keyTokens: readonly string[]): readonly string[] => {
@@ -98,25 +98,25 @@ const keyPatterns = (keyTokens: readonly string[]): readonly string[] => {
 
 function grantSubjects({ bucket, keyTokens }: Grant, subjectPrefix: string): readonly string[] {
   if (keyTokens === undefined) {
-    return bucketOperations.flatMap((operation) => withAllBelow(`${subjectPrefix}.${operation}.${bucket}`));
+    return bucketOperations.flatMap((operation) => subjectAndDescendants(`${subjectPrefix}.${operation}.${bucket}`));
   }
   return keyPatterns(keyTokens).flatMap((keys) =>
     keyOperations.map((operation) => `${subjectPrefix}.${operation}.${bucket}.${keys}`),
   );
 }
 
-const scopeSubject = (scope: TransactionScope, subjectPrefix: string): string =>
+const multiBucketTxnSubject = (scope: TransactionScope, subjectPrefix: string): string =>
   `${subjectPrefix}.txn.${formatScope(scope)}`;
 
 /** Whether a permission is for transactions over several buckets. */
-export const isScopeSubject = (subject: string, subjectPrefix: string): boolean =>
+export const isMultiBucketTxnSubject = (subject: string, subjectPrefix: string): boolean =>
   subject.startsWith(`${subjectPrefix}.txn.${scopeSeparator}.`);
 
 /**
  * The JetStream API subjects for a grant, relative to the domain's prefix. A bucket is a stream. A grant that is
  * limited to keys omits the requests that can name a key only in their body.
  */
-function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
+function jetStreamGrantSubjects({ bucket, keyTokens }: Grant): readonly string[] {
   const stream = `KV_${bucket}`;
   // These name no key. A pull consumer delivers only to the inboxes of the user that created it.
   const consumerSubjects = ['INFO', 'DELETE', 'FLOW', 'MSG.NEXT'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
@@ -124,12 +124,12 @@ function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
     return [
       'INFO',
       ...['INFO', 'CREATE', 'UPDATE', 'MSG.GET'].map((verb) => `STREAM.${verb}.${stream}`),
-      ...withAllBelow(`DIRECT.GET.${stream}`),
+      ...subjectAndDescendants(`DIRECT.GET.${stream}`),
       `$KV.${bucket}.>`,
       // A node refuses the purge of a sharded bucket, and without `jetstreamManagesBuckets` a deletion, with a message
       // that names the alternative. If NATS denied them, the client would only time out.
       ...['DELETE', 'PURGE'].map((verb) => `STREAM.${verb}.${stream}`),
-      ...withAllBelow(`CONSUMER.CREATE.${stream}`),
+      ...subjectAndDescendants(`CONSUMER.CREATE.${stream}`),
       ...consumerSubjects,
     ];
   }
@@ -149,19 +149,19 @@ function announcementSubjects({ bucket, keyTokens }: Grant, subjectPrefix: strin
   // A key that cannot be a subject is announced on the bucket's own subject. That may be any key, so it needs a grant
   // of the whole bucket.
   return keyTokens === undefined
-    ? withAllBelow(bucketSubject)
+    ? subjectAndDescendants(bucketSubject)
     : keyPatterns(keyTokens).map((keys) => `${bucketSubject}.${keys}`);
 }
 
 /** Service discovery excludes STATS: an endpoint's last error may mention another application's bucket. */
-const discoverySubjects = ['PING', 'INFO'].flatMap((verb) => withAllBelow(`$SRV.${verb}`));
+const discoverySubjects = ['PING', 'INFO'].flatMap((verb) => subjectAndDescendants(`$SRV.${verb}`));
 
 export const applicationPermissions = ({ name, grants }: Application, roots: SubjectRoots): Permissions => ({
   publish: [
     ...new Set(grants.flatMap((grant) => grantSubjects(grant, roots.subjectPrefix))),
-    ...transactionScopes(grants).map((scope) => scopeSubject(scope, roots.subjectPrefix)),
+    ...transactionScopes(grants).map((scope) => multiBucketTxnSubject(scope, roots.subjectPrefix)),
     ...discoverySubjects,
-    ...new Set(grants.flatMap((grant) => domainSubjects(roots, grantInDomain(grant)))),
+    ...new Set(grants.flatMap((grant) => jetStreamApiSubjects(roots, jetStreamGrantSubjects(grant)))),
   ],
   subscribe: [
     ownInbox(applicationUser(name)),
@@ -188,5 +188,6 @@ export const isObsoletePermission = (
   grants.some(
     ({ bucket, keyTokens }) =>
       keyTokens === undefined &&
-      (withAllBelow(`${subjectPrefix}.*.${bucket}`).includes(subject) || bucketOfDomainWildcard(subject) === bucket),
+      (subjectAndDescendants(`${subjectPrefix}.*.${bucket}`).includes(subject) ||
+        bucketOfDomainWildcard(subject) === bucket),
   );

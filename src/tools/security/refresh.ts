@@ -16,12 +16,12 @@ import {
   applicationUser,
   bucketOfDomainWildcard,
   inboxPrefixOf,
+  isMultiBucketTxnSubject,
   isObsoletePermission,
-  isScopeSubject,
   type Permissions,
   type UserName,
 } from './permissions.js';
-import { type ConfigMap, type ConfigValue, entryOf, mapsIn, readServerConfig } from './server-config-reader.js';
+import { type ConfigMap, type ConfigValue, entryOf, mapsIn, parseServerConfig } from './server-config-reader.js';
 import { readSecurityState, type SecurityState } from './state.js';
 import { isCovered, isOverlapping } from './subject-matching.js';
 import { publicKeyOf } from './user-keys.js';
@@ -75,7 +75,7 @@ const textsIn = (value: ConfigValue | undefined): readonly string[] => {
  * Finds a user's entry by its public key. If the seed file was handed out and removed, finds the only user that may
  * subscribe to that user's inbox.
  */
-function userIn(config: ConfigMap, name: UserName, files: SecureFiles): ConfigMap | undefined {
+function findUserEntry(config: ConfigMap, name: UserName, files: SecureFiles): ConfigMap | undefined {
   const maps = mapsIn(config);
   if (files.has(seedFileOf(name))) {
     const publicKey = publicKeyOf(files.read(seedFileOf(name)), files.pathOf(seedFileOf(name)));
@@ -87,7 +87,7 @@ function userIn(config: ConfigMap, name: UserName, files: SecureFiles): ConfigMa
 }
 
 /** Appends subjects in the style of the list: one per line if its closing bracket is on a line of its own. */
-function insertionInto(source: string, list: ConfigValue, subjects: readonly string[]): readonly Edit[] {
+function editsToAppendSubjects(configText: string, list: ConfigValue, subjects: readonly string[]): readonly Edit[] {
   if (list.type === 'text') {
     const appendedText = subjects.map((subject) => `, ${quoted(subject)}`).join('');
     return [
@@ -96,8 +96,8 @@ function insertionInto(source: string, list: ConfigValue, subjects: readonly str
     ];
   }
   const end = list.to - 1;
-  const lineStart = source.lastIndexOf('\n', end - 1) + 1;
-  const linePrefix = source.slice(lineStart, end);
+  const lineStart = configText.lastIndexOf('\n', end - 1) + 1;
+  const linePrefix = configText.slice(lineStart, end);
   if (lineStart > list.from && linePrefix.trim() === '') {
     const indent = `${linePrefix}  `;
     return [{ offset: lineStart, text: subjects.map((subject) => `${indent}${quoted(subject)}\n`).join('') }];
@@ -107,16 +107,16 @@ function insertionInto(source: string, list: ConfigValue, subjects: readonly str
 }
 
 /** Removes an item of a list with its separator, or its whole line if nothing else is on it. */
-function removalOf(source: string, { from, to }: ConfigValue): Edit {
-  const lineStart = source.lastIndexOf('\n', from) + 1;
-  const [trailingText = '', lineEnd] = /^[ \t]*,?[ \t]*(\r?\n)?/.exec(source.slice(to)) ?? [];
-  const isAloneOnLine = lineEnd !== undefined && source.slice(lineStart, from).trim() === '';
+function editToRemoveItem(configText: string, { from, to }: ConfigValue): Edit {
+  const lineStart = configText.lastIndexOf('\n', from) + 1;
+  const [trailingText = '', lineEnd] = /^[ \t]*,?[ \t]*(\r?\n)?/.exec(configText.slice(to)) ?? [];
+  const isAloneOnLine = lineEnd !== undefined && configText.slice(lineStart, from).trim() === '';
   if (isAloneOnLine) return { offset: lineStart, to: to + trailingText.length, text: '' };
   return { offset: from, to: to + trailingText.length, text: lineEnd ?? '' };
 }
 
-function applyEdits(source: string, edits: readonly Edit[]): string {
-  let text = source;
+function applyEdits(configText: string, edits: readonly Edit[]): string {
+  let text = configText;
   for (const { offset, to = offset, text: replacement } of edits.toSorted((a, b) => b.offset - a.offset)) {
     text = text.slice(0, offset) + replacement + text.slice(to);
   }
@@ -130,14 +130,14 @@ type ObsoletePermissions = {
 };
 
 function obsoletePermissionsIn(
-  source: string,
+  configText: string,
   state: SecurityState,
   files: SecureFiles,
 ): readonly ObsoletePermissions[] {
-  const config = readServerConfig(source, files.pathOf(fileNames.server));
+  const config = parseServerConfig(configText, files.pathOf(fileNames.server));
   return state.applications.flatMap((application) => {
     const name = applicationUser(application.name);
-    const user = userIn(config, name, files);
+    const user = findUserEntry(config, name, files);
     const list = user === undefined ? undefined : allowListOf(user, 'publish');
     if (list === undefined) return [];
     const items = list.type === 'list' ? list.items : [list];
@@ -145,7 +145,7 @@ function obsoletePermissionsIn(
       textsIn(item).some((subject) => isObsoletePermission(subject, application, state)),
     );
     const edits = obsoleteItems.map((item) =>
-      item === list ? { offset: item.from, to: item.to, text: '[]' } : removalOf(source, item),
+      item === list ? { offset: item.from, to: item.to, text: '[]' } : editToRemoveItem(configText, item),
     );
     return [{ name, subjects: obsoleteItems.flatMap(textsIn), edits }];
   });
@@ -158,7 +158,7 @@ function unsafeSubjectsIn(config: ConfigMap): readonly string[] {
   return [...new Set(subjects.filter((subject) => bucketOfDomainWildcard(subject) !== undefined))];
 }
 
-const missingIn = (list: ConfigValue, required: readonly string[]): readonly string[] => {
+const missingSubjectsIn = (list: ConfigValue, required: readonly string[]): readonly string[] => {
   const existingSubjects = textsIn(list);
   const existingSet = new Set(existingSubjects);
   return required.filter(
@@ -189,14 +189,15 @@ function subjectsBypassingDenyList(
     );
   return subjects.filter(
     (subject) =>
-      isScopeSubject(subject, prefix) && parseScope(subject.slice(root.length)).some(({ bucket }) => isDenied(bucket)),
+      isMultiBucketTxnSubject(subject, prefix) &&
+      parseScope(subject.slice(root.length)).some(({ bucket }) => isDenied(bucket)),
   );
 }
 
 type UserRefresh = { readonly user: Omit<RefreshedUser, 'removed'>; readonly insertions: readonly Edit[] };
 
 function refreshUser(
-  source: string,
+  configText: string,
   entry: ConfigMap | undefined,
   name: UserName,
   granted: Permissions,
@@ -210,14 +211,14 @@ function refreshUser(
   for (const direction of ['publish', 'subscribe'] as const) {
     const list = entry === undefined ? undefined : allowListOf(entry, direction);
     if (list === undefined) continue;
-    const missingSubjects = missingIn(list, required[direction]);
+    const missingSubjects = missingSubjectsIn(list, required[direction]);
     if (missingSubjects.length === 0) continue;
     if (list.type === 'map' || (list.type === 'text' && list.isVariable)) {
       problem = `its ${direction} permissions in ${fileNames.server} are not a plain list. Add these subjects yourself: ${missingSubjects.join(' ')}`;
       continue;
     }
     added[direction] = missingSubjects;
-    append(insertions, insertionInto(source, list, missingSubjects));
+    append(insertions, editsToAppendSubjects(configText, list, missingSubjects));
   }
   if (bypassingSubjects.size > 0)
     problem ??= 'some transactions over several buckets were not granted, because they could bypass its deny list';
@@ -233,17 +234,17 @@ export function refreshSecureDirectory(directory: string): RefreshResult {
   const state = readSecurityState(directory);
   const subjects = jetStreamSubjectsIn(files);
   const path = files.pathOf(fileNames.server);
-  const source = files.read(fileNames.server);
+  const configText = files.read(fileNames.server);
   const refresh = (text: string): readonly UserRefresh[] => {
-    const config = readServerConfig(text, path);
+    const config = parseServerConfig(text, path);
     return permissionsOf(state, subjects).map(({ name, permissions }) =>
-      refreshUser(text, userIn(config, name, files), name, permissions, state.subjectPrefix),
+      refreshUser(text, findUserEntry(config, name, files), name, permissions, state.subjectPrefix),
     );
   };
   // The wildcards are removed first. Otherwise they would cover their replacements, which would then not be added.
-  const obsoletePermissions = obsoletePermissionsIn(source, state, files);
+  const obsoletePermissions = obsoletePermissionsIn(configText, state, files);
   const narrowedText = applyEdits(
-    source,
+    configText,
     obsoletePermissions.flatMap(({ edits }) => edits),
   );
   const userRefreshes = refresh(narrowedText);
@@ -255,19 +256,19 @@ export function refreshSecureDirectory(directory: string): RefreshResult {
     const publish = obsoletePermissions.find(({ name }) => name === user.name)?.subjects ?? [];
     return { ...user, removed: { publish, subscribe: [] } };
   });
-  if (text !== source) {
+  if (text !== configText) {
     assert(
       refresh(text).every((userRefresh) => userRefresh.insertions.length === 0),
       'a second refresh finds no missing permissions',
     );
     try {
-      files.rewrite(fileNames.server, text);
+      files.rewriteKeepingOwner(fileNames.server, text);
     } catch (cause) {
       const outdatedUsers = users.filter(hasChanged).map(({ name }) => name);
       const message = `cannot write ${path}, nothing was changed, and permissions are outdated or missing for ${outdatedUsers.join(', ')}`;
       throw new RingraftError('CONFIG', `${message}: ${messageOf(cause)}`, { cause });
     }
   }
-  const unsafeSubjects = unsafeSubjectsIn(readServerConfig(text, path));
+  const unsafeSubjects = unsafeSubjectsIn(parseServerConfig(text, path));
   return { directory, state, files: files.writtenFiles, users, unsafeSubjects };
 }

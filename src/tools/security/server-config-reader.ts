@@ -36,7 +36,7 @@ class ServerConfigParser {
 
   /** The whole file is a map without braces. */
   parseFile(): ConfigMap {
-    return { type: 'map', from: 0, to: this.source.length, entries: this.entries(undefined) };
+    return { type: 'map', from: 0, to: this.source.length, entries: this.parseEntries(undefined) };
   }
 
   private unclosedError(from: number): RingraftError {
@@ -60,7 +60,7 @@ class ServerConfigParser {
     this.consume(/(?:[\s,;]+|#.*|\/\/.*)*/y);
   }
 
-  private entries(from: number | undefined): ConfigMap['entries'] {
+  private parseEntries(from: number | undefined): ConfigMap['entries'] {
     const parsedEntries: (readonly [string, ConfigValue])[] = [];
     for (;;) {
       this.skipSeparators();
@@ -80,7 +80,7 @@ class ServerConfigParser {
     }
   }
 
-  private items(from: number): readonly ConfigValue[] {
+  private parseItems(from: number): readonly ConfigValue[] {
     const parsedItems: ConfigValue[] = [];
     for (;;) {
       this.skipSeparators();
@@ -93,12 +93,12 @@ class ServerConfigParser {
   private value(): ConfigValue {
     const from = this.offset;
     const start = this.consume(/[[{]/y)?.[0];
-    if (start === '[') return { type: 'list', items: this.items(from), from, to: this.offset };
-    if (start === '{') return { type: 'map', entries: this.entries(from), from, to: this.offset };
-    return { type: 'text', ...this.text(from), from, to: this.offset };
+    if (start === '[') return { type: 'list', items: this.parseItems(from), from, to: this.offset };
+    if (start === '{') return { type: 'map', entries: this.parseEntries(from), from, to: this.offset };
+    return { type: 'text', ...this.parseText(from), from, to: this.offset };
   }
 
-  private text(from: number): Pick<ConfigText, 'text' | 'isVariable'> {
+  private parseText(from: number): Pick<ConfigText, 'text' | 'isVariable'> {
     const quoted = this.consume(/"((?:[^"\\]|\\.)*)"|'([^']*)'|\((.*?)\n\)(?=\n|$)/sy);
     if (quoted !== undefined) {
       const [, double, single, block] = quoted;
@@ -112,7 +112,7 @@ class ServerConfigParser {
 }
 
 /** Throws CONFIG with the line number if the file is truncated. */
-export const readServerConfig = (source: string, path: string): ConfigMap =>
+export const parseServerConfig = (source: string, path: string): ConfigMap =>
   new ServerConfigParser(source, path).parseFile();
 
 /** Returns all maps nested in a value, including the value itself. */

@@ -27,7 +27,7 @@ type StoredSecurityState = Omit<SecurityState, 'applications'> & {
   readonly applications: readonly { readonly name: string; readonly grants: readonly string[] }[];
 };
 
-export function stateText({ applications, ...otherFields }: SecurityState): string {
+export function serializeSecurityState({ applications, ...otherFields }: SecurityState): string {
   const stored: StoredSecurityState = {
     formatVersion,
     ...otherFields,

@@ -17,15 +17,15 @@ const trustMarker = `\x00${crypto.randomUUID()}`;
 /** Captures the sequence, so that `split` returns text at even indexes and sequences at odd ones. */
 const markedSequence = new RegExp(`${trustMarker}(\\x1b\\[[\\d;]*[A-Za-z])`);
 
-const terminals = new WeakMap<object, Stream>();
+const terminalByGuardedStream = new WeakMap<object, Stream>();
 
-export const isGuarded = (stream: object): boolean => terminals.has(stream);
+export const isGuarded = (stream: object): boolean => terminalByGuardedStream.has(stream);
 
 /**
  * Returns the underlying terminal, for writers that print no keys or values: progress bars, and commands that the user
  * asked to run.
  */
-export const unguardedStream = (stream: Stream): Stream => terminals.get(stream) ?? stream;
+export const unguardedStream = (stream: Stream): Stream => terminalByGuardedStream.get(stream) ?? stream;
 
 /** Marks one of kvctl's own control sequences, so that it passes the stream's guard. */
 export const markTrusted = (stream: object, sequence: string): string =>
@@ -56,7 +56,7 @@ function guardStream(terminal: Stream): Stream {
       return typeof member === 'function' ? member.bind(target) : member;
     },
   });
-  terminals.set(stream, terminal);
+  terminalByGuardedStream.set(stream, terminal);
   return stream;
 }
 

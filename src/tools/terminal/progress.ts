@@ -72,7 +72,7 @@ export type Gauge = {
   stop(): void;
 };
 
-export function startGauge(io: Pick<Io, 'err'>, label: string, unit: string): Gauge {
+export function startProgressGauge(io: Pick<Io, 'err'>, label: string, unit: string): Gauge {
   return io.err.isTTY === true
     ? barGauge(unguardedStream(io.err) as NodeJS.WriteStream, label, unit)
     : lineGauge(io, label, unit);

@@ -9,7 +9,7 @@ export type TerminalRow = readonly (string | number)[];
 
 const columnGap = 2;
 /** The number of initial rows that determine the column widths of a streamed table. */
-const defaultMeasuredRows = 50;
+const defaultRowsToMeasure = 50;
 
 /** Returns the width in terminal columns, ignoring colours. string-width is slow, so simple Latin text bypasses it. */
 const widthOf = (text: string): number =>
@@ -22,12 +22,12 @@ const widthOf = (text: string): number =>
 export class StreamingTable {
   private readonly widths: number[];
   private bufferedRows: (readonly string[])[] = [];
-  private isMeasured = false;
+  private areWidthsFixed = false;
 
   constructor(
     private readonly columns: readonly TerminalColumn[],
     private readonly colors: Colors,
-    private readonly measuredRows = defaultMeasuredRows,
+    private readonly rowsToMeasure = defaultRowsToMeasure,
   ) {
     this.widths = columns.map(({ name }) => widthOf(name));
   }
@@ -35,20 +35,20 @@ export class StreamingTable {
   /** Adds a row and returns the text that can be printed now. */
   add(row: TerminalRow): string {
     const cells = row.map((cell) => mapUntrustedText(String(cell), escapeForCell));
-    if (this.isMeasured) return this.formatLine(cells);
+    if (this.areWidthsFixed) return this.formatLine(cells);
     for (const [index, cell] of cells.entries()) this.widths[index] = Math.max(this.widths[index] ?? 0, widthOf(cell));
     this.bufferedRows.push(cells);
-    return this.bufferedRows.length < this.measuredRows ? '' : this.flushMeasuredRows();
+    return this.bufferedRows.length < this.rowsToMeasure ? '' : this.flushMeasuredRows();
   }
 
   /** Returns the text that is still buffered. */
   end(): string {
-    return this.isMeasured ? '' : this.flushMeasuredRows();
+    return this.areWidthsFixed ? '' : this.flushMeasuredRows();
   }
 
   /** Fixes the column widths, and returns the heading and the buffered rows. */
   private flushMeasuredRows(): string {
-    this.isMeasured = true;
+    this.areWidthsFixed = true;
     const heading = this.formatLine(this.columns.map(({ name }) => this.colors.bold(name)));
     const firstRows = this.bufferedRows.map((cells) => this.formatLine(cells)).join('');
     this.bufferedRows = [];

@@ -44,7 +44,7 @@ export class PlannedBuckets {
   }
 
   /** Resolves once the cluster map has the new buckets and indexes. The nodes build and enforce the indexes a moment later. */
-  async replace(buckets: readonly MapBucket[]): Promise<void> {
+  async replaceWithEmpty(buckets: readonly MapBucket[]): Promise<void> {
     const { client, plannedBuckets } = this;
     const isUnchanged = isDeepStrictEqual(buckets.map(settingsOf), this.settings);
     // Every change of the map is a durable write on every node, so one change for all buckets is much faster than two for each.

@@ -6,15 +6,15 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError } from '../../base/index.js';
-import { allocatorSettings, logTail, smallNodeSettings } from '../local-cluster/index.js';
+import { allocatorEnv, logTail, smallNodeEnv } from '../local-cluster/index.js';
 
 type Child = { readonly process: ChildProcess; readonly exited: Promise<void> };
 
 /** The variables that configure a node belong to the application's own cluster, not to this one. */
 const environment = (): NodeJS.ProcessEnv => ({
-  ...allocatorSettings,
+  ...allocatorEnv,
   ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(NATS_URL$|KVD_)/.test(name))),
-  ...smallNodeSettings,
+  ...smallNodeEnv,
 });
 
 export class ClusterProcesses {

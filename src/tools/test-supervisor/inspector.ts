@@ -21,7 +21,7 @@ import type { ShardChoice } from './messages.js';
 
 const requestTimeoutMs = 1000;
 
-export function shardIn(map: ClusterMap, choice: ShardChoice | undefined): ClusterMap['shards'][number] {
+export function resolveShardChoice(map: ClusterMap, choice: ShardChoice | undefined): ClusterMap['shards'][number] {
   if (choice === undefined) return map.shards[0] as ClusterMap['shards'][number];
   if ('shard' in choice) {
     const shard = allShards(map).find(({ id }) => id === choice.shard);
@@ -63,7 +63,7 @@ export class Inspector {
   async leaderOf(choice: ShardChoice | undefined, reachableNodes: readonly string[]): Promise<NodeId | undefined> {
     const maps = await Promise.all(reachableNodes.map((id) => this.fetchNodeMap(id)));
     const [map] = maps.sort((a, b) => b.epoch - a.epoch);
-    const shard = map && shardIn(map, choice);
+    const shard = map && resolveShardChoice(map, choice);
     const voters = shard?.replicas.filter(({ nodeId }) => reachableNodes.includes(nodeId)).length ?? 0;
     if (shard === undefined || 2 * voters <= shard.replicas.length) {
       throw new RingraftError(

@@ -55,8 +55,8 @@ export class PartitionableLink {
   /** Withholds the bytes of one direction, or lets them pass again, including those that were withheld. */
   setCut(direction: LinkDirection, isCut: boolean): void {
     this.directions[direction].setShape({ ...unshaped, cut: isCut });
-    this.proxy.reshape();
-    this.leafProxy.reshape();
+    this.proxy.onShapeChanged();
+    this.leafProxy.onShapeChanged();
   }
 
   async close(): Promise<void> {

@@ -7,16 +7,16 @@ const maxPauseMs = 25;
 
 /**
  * Polls until `poll` returns something other than undefined. The pauses grow with the time waited, so that a short wait ends promptly.
- * `check` runs before each poll, and ends the wait if it throws.
+ * `throwIfFailed` runs before each poll, and ends the wait if it throws.
  */
 export async function pollUntil<T>(
   description: string,
   poll: () => Promise<T | undefined>,
-  check = () => {},
+  throwIfFailed = () => {},
 ): Promise<T> {
   const startedMs = systemClock.nowMs();
   for (let reason = ''; ; ) {
-    check();
+    throwIfFailed();
     try {
       const result = await poll();
       if (result !== undefined) return result;

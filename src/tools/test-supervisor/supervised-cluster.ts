@@ -119,8 +119,8 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
   async reset(): Promise<void> {
     await this.heal();
     const { buckets } = this.clients;
-    const [existingBuckets] = await Promise.all([buckets.fetchExisting(), this.drain()]);
-    await buckets.replace(existingBuckets);
+    const [existingBuckets] = await Promise.all([buckets.fetchExisting(), this.waitForInFlightRequests()]);
+    await buckets.replaceWithEmpty(existingBuckets);
     await this.waitUntilReady();
   }
 
@@ -140,7 +140,7 @@ export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
    * waits at a node, which would then write it into the new bucket. Under constant load a node is never idle, so the wait ends when the
    * requests from before the reset have timed out.
    */
-  private async drain(): Promise<void> {
+  private async waitForInFlightRequests(): Promise<void> {
     const deadlineMs = systemClock.nowMs() + defaultTimeoutMs;
     const isDrained = async (node: string): Promise<true | undefined> =>
       (await this.clients.inspector.isIdle(node)) || systemClock.nowMs() > deadlineMs || undefined;

@@ -20,13 +20,13 @@ const { flag, text, textOrBytes, number } = optionKinds;
 const defaultNodes = 3;
 const defaultShards = 4;
 
-const countUpTo = (max: number): OptionKind<number> =>
+const countKindUpTo = (max: number): OptionKind<number> =>
   optionKind(
     `an integer from 1 to ${max}`,
     (value) => Number.isInteger(value) && Number(value) >= 1 && Number(value) <= max,
   );
 
-const byName = (valueKind: string): OptionKind<Readonly<Record<string, unknown>>> =>
+const recordKindOf = (valueKind: string): OptionKind<Readonly<Record<string, unknown>>> =>
   optionKind(`an object that maps names to ${valueKind}`, isRecord);
 
 const stringArray = optionKind<readonly string[]>(
@@ -35,12 +35,12 @@ const stringArray = optionKind<readonly string[]>(
 );
 
 const clusterOptions = {
-  nodes: countUpTo(9),
-  shards: countUpTo(256),
-  buckets: byName('bucket settings'),
+  nodes: countKindUpTo(9),
+  shards: countKindUpTo(256),
+  buckets: recordKindOf('bucket settings'),
   secure: optionKind<boolean | object>('true, false or an object', (value) => flag.accepts(value) || isRecord(value)),
 };
-const secureOptions = { applications: byName('lists of grants') };
+const secureOptions = { applications: recordKindOf('lists of grants') };
 const indexOptions = { on: text, unique: flag };
 const choiceOptions = { bucket: text, key: textOrBytes, shard: number };
 
@@ -52,7 +52,7 @@ const checkOptionsAgainst = <Description extends Readonly<Record<string, OptionK
 /** A list is the form of `ensureBucket`, so that a program and its tests can share one declaration. */
 function namedIndexes(bucket: string, indexes: object): readonly (readonly [string, unknown])[] {
   if (!Array.isArray(indexes)) {
-    checkArgument(`indexes of bucket ${bucket}`, indexes, byName('indexes'));
+    checkArgument(`indexes of bucket ${bucket}`, indexes, recordKindOf('indexes'));
     return Object.entries(indexes);
   }
   return indexes.map((declaration) => {
@@ -63,7 +63,7 @@ function namedIndexes(bucket: string, indexes: object): readonly (readonly [stri
   });
 }
 
-function bucketOf([name, provided]: readonly [string, unknown]): PlannedBucket {
+function parsePlannedBucket([name, provided]: readonly [string, unknown]): PlannedBucket {
   checkArgument(`bucket ${name}`, provided, optionKind('an object with its settings', isRecord));
   const { indexes = {}, ...settings } = provided as { readonly indexes?: object };
   const plannedIndexes = namedIndexes(name, indexes).map(([index, declaration]) => {
@@ -84,7 +84,7 @@ function applicationsOf(secure: boolean | object): ClusterPlan['applications'] {
   return applications as ClusterPlan['applications'];
 }
 
-export function planOf(options: object): ClusterPlan {
+export function buildClusterPlan(options: object): ClusterPlan {
   const {
     nodes = defaultNodes,
     shards = defaultShards,
@@ -95,12 +95,12 @@ export function planOf(options: object): ClusterPlan {
     directory: resolve(tmpdir(), `ringraft-test-${randomBytes(8).toString('hex')}`),
     nodes: Array.from({ length: nodes }, (_, index) => `n${index + 1}`),
     shards,
-    buckets: Object.entries({ default: {}, ...buckets }).map(bucketOf),
+    buckets: Object.entries({ default: {}, ...buckets }).map(parsePlannedBucket),
     applications: applicationsOf(secure),
   };
 }
 
-export function choiceOf(provided: object | undefined): ShardChoice | undefined {
+export function parseShardChoice(provided: object | undefined): ShardChoice | undefined {
   if (provided === undefined) return undefined;
   const { bucket, key, shard } = checkOptionsAgainst(provided, choiceOptions);
   if (shard === undefined && key !== undefined) return { bucket: bucket ?? 'default', key };

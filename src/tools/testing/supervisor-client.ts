@@ -8,14 +8,14 @@ import type { SupervisorCalls, SupervisorRequest, SupervisorResponse } from '../
 
 type PendingCall = { resolve(result: unknown): void; reject(error: Error): void };
 
-const maxOutputLength = 2000;
+const maxStderrTailLength = 2000;
 
 export class SupervisorClient {
   private readonly child: ChildProcess;
   private readonly exited: Promise<void>;
   private readonly pendingCalls: PendingCall[] = [];
   /** The end of what the supervisor has printed, which it does only when it crashes. */
-  private output = '';
+  private stderrTail = '';
   /** Why no more calls are served. */
   private closedReason: string | undefined;
 
@@ -29,13 +29,13 @@ export class SupervisorClient {
     });
     const stderr = this.child.stderr as Socket;
     stderr.unref().on('data', (text: Buffer) => {
-      this.output = `${this.output}${text}`.slice(-maxOutputLength);
+      this.stderrTail = `${this.stderrTail}${text}`.slice(-maxStderrTailLength);
     });
-    this.child.on('message', (response: SupervisorResponse) => this.settle(response));
+    this.child.on('message', (response: SupervisorResponse) => this.settleOldestCall(response));
     this.exited = new Promise((resolve) => {
       const onEnd = (cause: unknown): void => {
-        if (cause !== 0) this.cleanUp();
-        this.rejectCalls(`the supervisor of the test cluster has ended (${cause}) ${this.output}`.trim());
+        if (cause !== 0) this.killGroupAndRemoveFiles();
+        this.rejectCalls(`the supervisor of the test cluster has ended (${cause}) ${this.stderrTail}`.trim());
         resolve();
       };
       this.child.on('error', onEnd).once('exit', (code, signal) => onEnd(code ?? signal));
@@ -67,7 +67,7 @@ export class SupervisorClient {
     return this.exited;
   }
 
-  private settle(response: SupervisorResponse): void {
+  private settleOldestCall(response: SupervisorResponse): void {
     const call = this.pendingCalls.shift();
     if (call === undefined) return;
     if (this.pendingCalls.length === 0) {
@@ -89,7 +89,7 @@ export class SupervisorClient {
   }
 
   /** Does the work of a supervisor that was killed. Its children are in its process group. */
-  private cleanUp(): void {
+  private killGroupAndRemoveFiles(): void {
     const { pid } = this.child;
     try {
       if (pid !== undefined) process.kill(-pid, 'SIGKILL');

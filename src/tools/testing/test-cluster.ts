@@ -7,7 +7,7 @@ import {
   type Store,
   type StoreOptions,
 } from '../../client/sdk/index.js';
-import { choiceOf, planOf } from './plan.js';
+import { buildClusterPlan, parseShardChoice } from './plan.js';
 import { SupervisorClient } from './supervisor-client.js';
 
 /** What an index is over, such as `$.email` or `key:2`. */
@@ -97,7 +97,7 @@ function checkedNode(node: string | undefined): string {
  * Rejects with UNREACHABLE if nats-server is not installed.
  */
 export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
-  const plan = planOf(options);
+  const plan = buildClusterPlan(options);
   const supervisor = new SupervisorClient(plan.directory);
   const { url, adminConfig, applicationConfigs } = await supervisor.call('start', plan).catch(async (error) => {
     await supervisor.stop();
@@ -147,8 +147,8 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     },
     login,
     reset,
-    leaderOf: async (shard) => supervisor.call('leaderOf', choiceOf(shard)),
-    killLeader: async (shard) => supervisor.call('killLeader', choiceOf(shard)),
+    leaderOf: async (shard) => supervisor.call('leaderOf', parseShardChoice(shard)),
+    killLeader: async (shard) => supervisor.call('killLeader', parseShardChoice(shard)),
     kill: async (node) => supervisor.call('kill', checkedNode(node)),
     restart: async (node) => supervisor.call('restart', checkedNode(node)),
     partition: async (first, ...others) => supervisor.call('partition', [first, ...others].map(checkedNode)),

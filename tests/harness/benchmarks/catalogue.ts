@@ -4,7 +4,7 @@
  * `ycsb-a`, `shards-64`...) selects all workloads of that family.
  */
 import { RingraftError } from '../../../src/base/index.js';
-import { formatSize, parseSize } from '../../../src/base/text/index.js';
+import { formatExactSize, parseSize } from '../../../src/base/text/index.js';
 import type { KeyDistribution } from '../../../src/tools/load-generator/index.js';
 import {
   type BenchmarkOperationKind,
@@ -106,7 +106,7 @@ const ycsbSpecs: Readonly<Record<string, YcsbSpec>> = {
   },
 };
 
-const sizeSuffix = (bytes: number): string => (bytes === defaultValueBytes ? '' : `/${formatSize(bytes)}`);
+const sizeSuffix = (bytes: number): string => (bytes === defaultValueBytes ? '' : `/${formatExactSize(bytes)}`);
 
 function singleKeyWorkload(
   operation: string,
@@ -118,7 +118,7 @@ function singleKeyWorkload(
   return {
     name: `${operation}@${inFlight}${sizeSuffix(valueBytes)}`,
     family: operation,
-    description: `${summary}, values of ${formatSize(valueBytes)}, ${inFlight} in flight`,
+    description: `${summary}, values of ${formatExactSize(valueBytes)}, ${inFlight} in flight`,
     mix: [[kind, 1]],
     level,
     keys: 'uniform',

@@ -23,16 +23,16 @@ const maxLoadBatchKeys = 100;
 const maxLoadAttempts = 10;
 const loadBackoff = new Backoff(10, 2560);
 
-const failureOf: ErrorClassifier = (error) => (error instanceof PeerError ? error : classifyOperatingError(error));
+const classifyError: ErrorClassifier = (error) => (error instanceof PeerError ? error : classifyOperatingError(error));
 
 /**
- * Runs a closed loop with `inFlight` concurrent operations. `onEdge` is called when the measurement window begins and
+ * Runs a closed loop with `inFlight` concurrent operations. `onMeasurementEdge` is called when the measurement window begins and
  * ends.
  */
 export async function runWorkload(
   client: PeerClient,
   job: RunJob,
-  onEdge: (edge: 'begins' | 'ends') => void,
+  onMeasurementEdge: (edge: 'begins' | 'ends') => void,
 ): Promise<LoadCounts> {
   const { workload, inFlight, warmupSeconds, seconds } = job;
   await client.useRoute(job.route);
@@ -46,12 +46,12 @@ export async function runWorkload(
   const run = new LoadRun({
     clock: systemClock,
     intensity: { type: 'closed', concurrency: inFlight },
-    operate: () => operations.next(),
-    failureOf,
+    runOperation: () => operations.next(),
+    classifyError,
     warmupSeconds,
     seconds,
     responseTimeoutMs,
-    onEdge,
+    onMeasurementEdge,
   });
   await run.run();
   await watchTracker?.close();
@@ -61,7 +61,7 @@ export async function runWorkload(
 
 function countsOf(measurements: Measurements): Pick<LoadCounts, 'operations' | 'seconds' | 'latencies' | 'errors'> {
   const { okBeforeEnd: operations, errors } = measurements;
-  const seconds = measurements.seconds(systemClock.nowMs());
+  const seconds = measurements.measuredSeconds(systemClock.nowMs());
   return { operations, seconds, latencies: measurements.latencyCounts(), errors };
 }
 

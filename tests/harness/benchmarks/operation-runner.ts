@@ -1,6 +1,6 @@
 /** Draws operations from a workload's mix, runs them and checks their results. */
 import { type Random, randomBetween } from '../../../src/base/index.js';
-import { type KeyChooser, unitInterval } from '../../../src/tools/load-generator/index.js';
+import { type KeyChooser, randomFraction } from '../../../src/tools/load-generator/index.js';
 import type { RunJob } from './load-protocol.js';
 import { type PeerClient, PeerError } from './peer.js';
 import type { WatchTracker } from './watch-tracker.js';
@@ -30,7 +30,7 @@ export class OperationRunner {
     const { mix } = job.workload;
     const [firstShare] = mix;
     if (mix.length === 1 && firstShare !== undefined) return this.run(firstShare[0]);
-    let roll = unitInterval(random);
+    let roll = randomFraction(random);
     for (const [kind, share] of mix) {
       roll -= share;
       if (roll < 0) return this.run(kind);

@@ -228,7 +228,7 @@ export class ChaosCluster {
   exitedProcesses(): readonly string[] {
     const { processes } = this.faultTarget;
     const endpoints = this.faultTarget.nodes.flatMap((node) => [node, brokerOf(node)]);
-    return endpoints.filter((endpoint) => processes.conditionOf(endpoint) === 'ended');
+    return endpoints.filter((endpoint) => processes.runStateOf(endpoint) === 'ended');
   }
 
   async stop(): Promise<void> {

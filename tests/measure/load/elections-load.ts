@@ -68,8 +68,8 @@ export class ElectionsLoad {
     this.load = new LoadRun({
       clock: systemClock,
       intensity: { type: 'closed', concurrency: this.workers },
-      operate: () => this.writeNext(),
-      failureOf: toFailure,
+      runOperation: () => this.writeNext(),
+      classifyError: toFailure,
       warmupSeconds: 0,
       seconds,
       responseTimeoutMs,

@@ -51,8 +51,8 @@ export class FailoverWriter {
     this.load = new LoadRun({
       clock: systemClock,
       intensity: { type: 'open', rate: 1000 / intervalMs, maxInFlight: Number.POSITIVE_INFINITY },
-      operate: () => this.write(timeoutMs),
-      failureOf: toFailure,
+      runOperation: () => this.write(timeoutMs),
+      classifyError: toFailure,
       warmupSeconds: 0,
       seconds: Number.POSITIVE_INFINITY,
       // The client times out every write before this limit.

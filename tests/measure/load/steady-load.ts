@@ -124,7 +124,7 @@ export class SteadyLoad {
   }
 
   private endPhase(): void {
-    this.phases.at(-1)?.end(this.run?.load.waiting ?? 0);
+    this.phases.at(-1)?.end(this.run?.generator.overdueCount ?? 0);
   }
 
   /** Ends the load, and waits for the operations in flight. */
@@ -150,8 +150,8 @@ export class SteadyLoad {
     this.run = new LoadRun({
       clock: systemClock,
       intensity: { type: 'open', rate: this.perSecond, maxInFlight },
-      operate: () => this.operate(),
-      failureOf: toFailure,
+      runOperation: () => this.operate(),
+      classifyError: toFailure,
       warmupSeconds: 0,
       seconds: Number.POSITIVE_INFINITY,
       responseTimeoutMs,
@@ -231,15 +231,15 @@ export async function measurePeakRate(
   violations: ViolationLog,
 ): Promise<number> {
   const traffic = new TrafficGenerator(client, data, violations);
-  const operate: LoadOperation = async () => {
+  const runOperation: LoadOperation = async () => {
     await traffic.next().completion;
     return 1;
   };
   const load = new LoadRun({
     clock: systemClock,
     intensity: { type: 'closed', concurrency: Math.min(probeConcurrency, data.keys) },
-    operate,
-    failureOf: () => undefined,
+    runOperation,
+    classifyError: () => undefined,
     warmupSeconds: 0,
     seconds: probeSeconds,
     responseTimeoutMs,

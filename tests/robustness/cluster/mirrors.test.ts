@@ -8,7 +8,7 @@ import t from '#tap';
 import { systemClock } from '../../../src/base/index.js';
 import { fetchBucket } from '../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
-import { ClusterTarget, endMirror } from '../../../src/client/mirror/index.js';
+import { LocalMirrorTarget, markAllShardsEnded } from '../../../src/client/mirror/index.js';
 import { rulesOfBucket } from '../../../src/protocol/wire/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { readyCluster } from '../../support/cluster.js';
@@ -122,7 +122,7 @@ t.test('a mirror whose promotion was interrupted fails until the promotion is fi
   await create(oslo, 'halted', paris);
   await untilMirror(oslo, 'halted', isFollowing);
   const [bucket, { map }] = await Promise.all([bucketOf(target, 'halted'), target.map()]);
-  await endMirror(new ClusterTarget({ clock: systemClock, client: target, bucket, map }));
+  await markAllShardsEnded(new LocalMirrorTarget({ clock: systemClock, client: target, bucket, map }));
   await untilMirror(oslo, 'halted', ({ problem = '' }) => /kvctl mirror promote/.test(problem));
   t.match(await oslo.kvctl(['mirror', 'promote', 'halted']), { code: 0 });
 });

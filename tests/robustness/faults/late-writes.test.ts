@@ -15,7 +15,7 @@ import {
   type LocalState,
   localFaultTarget,
   realSystem,
-  serversOf,
+  serverUrlsOf,
   startLocalCluster,
   waitUntilReady,
 } from '../../../src/tools/local-cluster/index.js';
@@ -24,7 +24,7 @@ import { until } from '../../support/until.js';
 
 const timeoutMs = 60_000;
 const connectTo = (state: LocalState, node?: NodeId) =>
-  connect({ config: undefined, servers: serversOf(state), cluster: state.cluster, timeoutMs, node });
+  connect({ config: undefined, servers: serverUrlsOf(state), cluster: state.cluster, timeoutMs, node });
 
 /** The cluster stops before its directory is removed, because the directory records its processes. */
 const withCluster = (work: (stateDirectory: string, state: LocalState) => Promise<void>) =>

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import t from '#tap';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import {
+  type ActiveFaultsReport,
   type NodeFaults,
-  type NodeFaultsSeen,
-  readNodeFaultsSeen,
+  readActiveFaultsReport,
   writeNodeFaults,
 } from '../../../src/protocol/node-faults/index.js';
 import { TestCluster } from '../../support/cluster.js';
@@ -45,8 +45,8 @@ class FaultyCluster {
     return join(cluster.directory, `${id}.faults`);
   }
 
-  async seen(id: string): Promise<NodeFaultsSeen> {
-    const seen = await readNodeFaultsSeen(FaultyCluster.fileOf(this.cluster, id));
+  async seen(id: string): Promise<ActiveFaultsReport> {
+    const seen = await readActiveFaultsReport(FaultyCluster.fileOf(this.cluster, id));
     if (seen === undefined) throw new Error(`${id} has said nothing about faults`);
     return seen;
   }
@@ -57,7 +57,7 @@ class FaultyCluster {
     await this.untilSeen(id, ({ inForce }) => JSON.stringify(inForce) === JSON.stringify(faults));
   }
 
-  async untilSeen(id: string, isEnough: (seen: NodeFaultsSeen) => boolean): Promise<NodeFaultsSeen> {
+  async untilSeen(id: string, isEnough: (seen: ActiveFaultsReport) => boolean): Promise<ActiveFaultsReport> {
     return until(`${id} says so`, async () => {
       const seen = await this.seen(id);
       return isEnough(seen) && seen;

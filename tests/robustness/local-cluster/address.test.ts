@@ -57,8 +57,8 @@ t.test('no node starts against a server that took the preferred port at the last
         return systemProcesses.start(command, args, logPath);
       },
     };
-    const preferred = { client: [defaultPort], leaf: [] };
-    const options = { configPath, stateDirectory: join(cwd, '.ringraft'), port: 0, fresh: true, preferred };
+    const preferredPorts = { client: [defaultPort], leaf: [] };
+    const options = { configPath, stateDirectory: join(cwd, '.ringraft'), port: 0, fresh: true, preferredPorts };
     await startLocalCluster(options, process.env, { ...realSystem, processes }).finally(() => rival.close());
     t.not(ports()[0]?.[0], defaultPort);
     t.equal(connections, 0);

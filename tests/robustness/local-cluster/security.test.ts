@@ -81,7 +81,7 @@ t.test('a start does not wait for a timeout if nats-server logs to a file of its
       port: 0,
       shards: 1,
       fresh: true,
-      preferred: { client: [defaultPort], leaf: [] },
+      preferredPorts: { client: [defaultPort], leaf: [] },
     };
     // This clock stands still, so no timeout can end the wait.
     const clock = Object.assign(Object.create(systemClock) as typeof systemClock, { nowMs: () => 0 });

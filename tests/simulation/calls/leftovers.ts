@@ -21,7 +21,7 @@ export function findReaderLeak({ site }: CallsContext): string | undefined {
   for (const { id, store, services } of site.cluster.members) {
     const waitingCount = services?.running?.watches.waitingCount ?? 0;
     if (waitingCount > 0) return `${id} holds ${waitingCount} watch requests`;
-    if (store !== undefined && store.views['views'].size > 0) return `${id} holds a snapshot`;
+    if (store !== undefined && store.bucketViews['views'].size > 0) return `${id} holds a snapshot`;
   }
   return undefined;
 }

@@ -62,12 +62,12 @@ export const lifetimeMutants = {
   },
 
   'stalled-requests-fill-node'() {
-    NodeAdmission.prototype['shedStalled'] = () => {};
+    NodeAdmission.prototype['moveStalledOutOfWindow'] = () => {};
   },
 
   'stalled-transactions-fill-node'() {
-    const shedStalled = NodeAdmission.prototype['shedStalled'];
-    NodeAdmission.prototype['shedStalled'] = function (isLoopLagging) {
+    const shedStalled = NodeAdmission.prototype['moveStalledOutOfWindow'];
+    NodeAdmission.prototype['moveStalledOutOfWindow'] = function (isLoopLagging) {
       if (!this['errors'].full.message.includes('transactions')) shedStalled.call(this, isLoopLagging);
     };
   },
@@ -94,8 +94,8 @@ export const lifetimeMutants = {
   'renewals-not-urgent': () => setGetter(KeyCall.prototype, 'isUrgent', () => false),
 
   'operation-resent-into-backlog'() {
-    LinkBacklog.prototype.position = () => 0;
-    LinkBacklog.prototype.isDrained = () => true;
+    LinkBacklog.prototype.trackUplinkPosition = () => 0;
+    LinkBacklog.prototype.isDownlinkDrained = () => true;
   },
 
   'request-resent-into-backlog'() {
@@ -108,9 +108,9 @@ export const lifetimeMutants = {
 
   /** Only the store's own listener, which is the first, learns of `close`. */
   'lease-outlives-close'() {
-    const { addListener } = StoreLifetime.prototype;
-    StoreLifetime.prototype.addListener = function (listener) {
-      if (this['listeners'].size === 0) addListener.call(this, listener);
+    const { addCloseListener } = StoreLifetime.prototype;
+    StoreLifetime.prototype.addCloseListener = function (listener) {
+      if (this['listeners'].size === 0) addCloseListener.call(this, listener);
     };
   },
 
@@ -119,22 +119,22 @@ export const lifetimeMutants = {
   },
 
   'stalled-calls-keep-slots'() {
-    CallAdmission.prototype.sweep = () => {};
+    CallAdmission.prototype.freeStalledSlots = () => {};
   },
 
-  'link-not-paced': () => setGetter(LinkWindow.prototype, 'isOpen', () => true),
+  'link-not-paced': () => setGetter(LinkWindow.prototype, 'hasCapacity', () => true),
 
   /** The rate of the link is taken from one confirmation, whose bytes the one before may have waited for. */
   'link-rate-overestimated'() {
-    const confirm = LinkWindow.prototype['confirm'];
-    LinkWindow.prototype['confirm'] = function (startMs) {
+    const confirm = LinkWindow.prototype['requestConfirmation'];
+    LinkWindow.prototype['requestConfirmation'] = function (startMs) {
       this['previousSample'] = { bytes: 0, elapsedMs: 0 };
       confirm.call(this, startMs);
     };
   },
 
   'parked-writes-count-as-sent'() {
-    Exchange.prototype.untilUnparked = async () => {};
+    Exchange.prototype.waitUntilNoWriteIsHeld = async () => {};
   },
 
   /** A token from the first page of a listing lacks the mark that asks for a reset. */
@@ -151,8 +151,8 @@ export const lifetimeMutants = {
 
   /** A leaderless watch waits for a silent shard as if that had no changes. */
   'silent-shard-unnoticed'() {
-    const find = LeaderlessRequest.prototype['find'];
-    LeaderlessRequest.prototype['find'] = async function (...args) {
+    const find = LeaderlessRequest.prototype['readFromReplicas'];
+    LeaderlessRequest.prototype['readFromReplicas'] = async function (...args) {
       const changes = await find.apply(this, args);
       this['failingSinceMs'] = undefined;
       return changes;

@@ -5,7 +5,7 @@ import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { SameKeyBatch as ApiKeyBatch } from '../../../src/client/api/keys/same-key-batch.js';
 import { TransactionBatcher } from '../../../src/client/api/transactions/transaction-batcher.js';
 import { AbandonedWrites } from '../../../src/client/core/calls/abandoned-writes.js';
-import { RepeatedWrites } from '../../../src/client/core/calls/repeated-writes.js';
+import { UncertainRequestTracker } from '../../../src/client/core/calls/repeated-writes.js';
 import { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
@@ -21,7 +21,7 @@ import { ForwardedBatch } from '../../../src/client/routing/transactions/forward
 import { TransactionBatch } from '../../../src/client/routing/transactions/transaction-batch.js';
 import { TransactionCalls } from '../../../src/client/routing/transactions/transaction-calls.js';
 import { text } from '../../../src/client/sdk/codecs.js';
-import { KeyChain } from '../../../src/node/api/batches/batch-items.js';
+import { SameKeyOperationChain } from '../../../src/node/api/batches/batch-items.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { WriteRefusals } from '../../../src/node/multiraft/operations/writes/write-refusals.js';
 import { CommandKind } from '../../../src/protocol/wire/index.js';
@@ -68,11 +68,11 @@ export const orderMutants = {
   },
 
   'forwarded-batch-not-stopped'() {
-    ForwardedBatch.prototype['stopAt'] = () => {};
+    ForwardedBatch.prototype['failMembersFrom'] = () => {};
   },
 
   'abandoned-write-forgotten'() {
-    AbandonedWrites.prototype.hasWriteBefore = () => false;
+    AbandonedWrites.prototype.hasAbandonedWriteOnKeys = () => false;
   },
 
   'fence-ignored'() {
@@ -116,9 +116,9 @@ export const orderMutants = {
 
   /** A resent read of a batch is executed again, after the writes that followed it. */
   'logged-read-forgotten'() {
-    const { remember } = EntryDeduplicator.prototype;
-    EntryDeduplicator.prototype.remember = function (command, outcome) {
-      if (command.kind !== CommandKind.Get) remember.call(this, command, outcome);
+    const { rememberOutcome } = EntryDeduplicator.prototype;
+    EntryDeduplicator.prototype.rememberOutcome = function (command, outcome) {
+      if (command.kind !== CommandKind.Get) rememberOutcome.call(this, command, outcome);
     };
   },
 
@@ -133,8 +133,8 @@ export const orderMutants = {
 
   /** A node starts the operations of a key's batch independently. */
   'key-batch-unordered'() {
-    const { run } = KeyChain.prototype;
-    KeyChain.prototype.run = function (context, bucket, positions) {
+    const { run } = SameKeyOperationChain.prototype;
+    SameKeyOperationChain.prototype.run = function (context, bucket, positions) {
       return (positions ?? this.positions).flatMap((position) => run.call(this, context, bucket, [position]));
     };
   },
@@ -146,7 +146,7 @@ export const orderMutants = {
   },
 
   'repeat-refused-as-not-done'() {
-    RepeatedWrites.prototype.errorOf = (_name, error) => error;
+    UncertainRequestTracker.prototype.withUncertainOutcome = (_name, error) => error;
   },
 
   'transaction-copy-not-awaited'() {

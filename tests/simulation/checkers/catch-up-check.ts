@@ -4,7 +4,7 @@
  */
 import type { RaftGroup } from '../../../src/node/multiraft/groups/group.js';
 import type { DiskSpaceMonitor, Host } from '../../../src/node/multiraft/index.js';
-import { probationMs } from '../../../src/node/multiraft/snapshots/log-retention.js';
+import { minCaughtUpMs } from '../../../src/node/multiraft/snapshots/log-retention.js';
 import { type RaftChecks, Violation } from './raft-checks.js';
 
 /** A leader that is low on space may release its log. This is longer than any transfer of a random run. */
@@ -21,7 +21,7 @@ export class CatchUpCheck {
     if (diskSpace?.state !== 'roomy') this.lastLowSpaceMs = nowMs;
     for (const group of host.replicas()) {
       const { raft, shardId } = group;
-      if (raft.isRestoring) this.recordInstallation(node, group, nowMs);
+      if (raft.isInstallingSnapshot) this.recordInstallation(node, group, nowMs);
       else if (this.lastInstallations.has(group) && raft.lastIndex >= checks.committedIndex(shardId))
         this.lastInstallations.delete(group);
     }
@@ -34,7 +34,7 @@ export class CatchUpCheck {
     if (previous?.index === index) return;
     this.lastInstallations.set(group, { index, term, atMs });
     // The leader's clock may run fast, so only half of its shortest time limit counts.
-    if (previous?.term !== term || atMs - previous.atMs > probationMs / 2) return;
+    if (previous?.term !== term || atMs - previous.atMs > minCaughtUpMs / 2) return;
     if (atMs - this.lastLowSpaceMs < lowSpaceGraceMs) return;
     throw new Violation(
       'catch-up',

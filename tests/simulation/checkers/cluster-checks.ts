@@ -16,7 +16,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type NodeId, type ReplicaId, type ShardId, systemShardId } from '../../../src/base/index.js';
-import { applyChange, checkMap } from '../../../src/node/cluster/map/map-changes.js';
+import { applyChange, assertMapInvariants } from '../../../src/node/cluster/map/map-changes.js';
 import { foundingRecords, historyOfRecords, mapOfRecords } from '../../../src/node/cluster/map/map-records.js';
 import { stuckAfterFaultMs } from '../../../src/node/cluster/placement/move-watch.js';
 import { movesInFlight } from '../../../src/node/cluster/placement/planning.js';
@@ -133,7 +133,7 @@ export class ClusterChecks {
     if ((change.kind === 'founded') !== (previousMap === undefined)) {
       throw new Violation('map history', `epoch ${map.epoch} is ${change.kind}`);
     }
-    checkMap(map);
+    assertMapInvariants(map);
     if (previousMap !== undefined) {
       if (!isDeepStrictEqual(applyChange(previousMap, change), map)) {
         throw new Violation('map history', `change ${change.epoch} does not lead to the map of its epoch`);
@@ -278,7 +278,7 @@ export class ClusterChecks {
   /** Wraps a node's log to observe which replicas are created and removed. */
   observeLog(node: NodeId, wal: Wal): Wal {
     const replicaByShard = new Map<ShardId, ReplicaId>();
-    for (const [shardId, { replicaId, damage }] of wal.recovered) {
+    for (const [shardId, { replicaId, damage }] of wal.recoveredGroups) {
       // A damaged replica never takes part again, and the unreadable record may be that of its removal.
       if (damage !== undefined || isLeaderlessGroup(shardId)) continue;
       if (this.removedReplicas.has(replicaKeyOf(shardId, replicaId)) && !this.rolledBackNodes.has(node)) {

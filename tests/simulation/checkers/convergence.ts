@@ -3,14 +3,14 @@
  * after the faults end.
  */
 import { crc32 } from 'node:zlib';
-import { mapKey, type NodeId, newestFeatureLevel, type ShardId } from '../../../src/base/index.js';
+import { bytesToMapKey, type NodeId, newestFeatureLevel, type ShardId } from '../../../src/base/index.js';
 import { isPlacedOn } from '../../../src/node/multiraft/index.js';
 import { allShards } from '../../../src/protocol/wire/index.js';
 import type { EnginePair } from '../../../src/storage/engine/index.js';
-import { indexEntryOf } from '../../../src/storage/state-machine/records/index-entries.js';
+import { encodeOrderedIndexEntry } from '../../../src/storage/state-machine/records/index-entries.js';
 import {
   bucketOfDataKey,
-  indexKey,
+  orderedIndexKey,
   placeholderValue,
   userKeyOfDataKey,
 } from '../../../src/storage/state-machine/records/keys.js';
@@ -69,7 +69,7 @@ export function restoreMembership(world: SimWorld, nodes: readonly SimNode[]): v
         learners: learners.filter((id) => !promotable.includes(id)),
       };
       node.process?.run(() => {
-        if (typeof raft.proposeConfiguration(target) !== 'string') node.host?.wake(group);
+        if (typeof raft.proposeConfiguration(target) !== 'string') node.host?.markGroupForTurn(group);
       });
     }
   }
@@ -112,10 +112,13 @@ export function describeNodes(nodes: readonly SimNode[]): string {
  * level at which it was written.
  */
 function checkIndexEntries(nodeId: NodeId, pairs: readonly EnginePair[]): void {
-  const entries = new Map(pairs.filter(([key]) => key[0] === indexTag).map(([key, entry]) => [mapKey(key), entry]));
+  const entries = new Map(
+    pairs.filter(([key]) => key[0] === indexTag).map(([key, entry]) => [bytesToMapKey(key), entry]),
+  );
   for (const [key, value] of pairs.filter(([key]) => key[0] === dataTag)) {
-    const entry = entries.get(mapKey(indexKey(bucketOfDataKey(key), userKeyOfDataKey(key)))) ?? placeholderValue;
-    if (entry.equals(placeholderValue) || entry.equals(indexEntryOf(value, newestFeatureLevel))) continue;
+    const entry =
+      entries.get(bytesToMapKey(orderedIndexKey(bucketOfDataKey(key), userKeyOfDataKey(key)))) ?? placeholderValue;
+    if (entry.equals(placeholderValue) || entry.equals(encodeOrderedIndexEntry(value, newestFeatureLevel))) continue;
     throw new Violation('convergence', `the ordered index of ${nodeId} is wrong about ${userKeyOfDataKey(key)}`);
   }
 }

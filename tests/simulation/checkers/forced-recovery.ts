@@ -31,14 +31,17 @@ function survivingIndex(
     let index = Math.min(durableIndex, checks.committedIndex(shardId));
     while (index > raft.appliedIndex && raft.term(index) !== checks.committedTerm(shardId, index)) index--;
     // The recovery drops a split from the log if no surviving map has it.
-    const lostSplit = raft.isRestoring
+    const lostSplit = raft.isInstallingSnapshot
       ? undefined
       : raft.unappliedEntries.find((entry) => (splitRecordOf(entry)?.into ?? 0) > shardCount);
     return durableIndex === 0 ? [] : [Math.min(index, (lostSplit?.index ?? Number.POSITIVE_INFINITY) - 1)];
   });
   for (const host of hosts.values()) {
     const { store } = host['deps'];
-    if (![...host.replicasAwaitingRebuild()].some((replica) => replica.shardId === shardId) || !store.isOpen(shardId))
+    if (
+      ![...host.replicasAwaitingRebuild()].some((replica) => replica.shardId === shardId) ||
+      !store.isShardOpen(shardId)
+    )
       continue;
     const position = store.positionOf(shardId);
     if (position.appliedIndex > 0 && !position.needsSnapshot) survivingIndexes.push(position.appliedIndex);

@@ -10,9 +10,9 @@ import type { BucketIndex, ClusterMap, MapBucket } from '../../../src/protocol/w
 import type { Engine, EnginePair } from '../../../src/storage/engine/index.js';
 import type { StateMachine } from '../../../src/storage/state-machine/index.js';
 import {
-  allFieldKeys,
+  allSecondaryIndexKeys,
   entryPositionOffset,
-  indexOfFieldKey,
+  indexOfSecondaryKey,
 } from '../../../src/storage/state-machine/indexes/field-keys.js';
 import { KnownIndexes } from '../../../src/storage/state-machine/indexes/known-indexes.js';
 import type { ShardIndexes } from '../../../src/storage/state-machine/indexes/shard-indexes.js';
@@ -21,7 +21,7 @@ import {
   bucketOfDataKey,
   dataKey,
   isDataKey,
-  ringOfDataKey,
+  ringPositionOfDataKey,
   ringPositionOffset,
   SystemKind,
   userKeyOfDataKey,
@@ -32,7 +32,8 @@ import { Violation } from './raft-checks.js';
 
 const systemTag = 0x73;
 const liveIndexMark = 0x2b;
-const isFieldKey = (key: Buffer): boolean => key[0] === allFieldKeys.gte[0] && key.length > entryPositionOffset;
+const isFieldKey = (key: Buffer): boolean =>
+  key[0] === allSecondaryIndexKeys.gte[0] && key.length > entryPositionOffset;
 
 /** The backfill position of each index of a shard. Undefined means fully built. */
 type BackfillPositions = ReadonlyMap<number, Buffer | undefined>;
@@ -82,8 +83,8 @@ export class IndexChecker {
     // The entries of a dropped index are removed gradually, so they are not checked.
     const liveIndexIds = new Set(
       pairs.flatMap(([key, value]) =>
-        key[0] === allFieldKeys.gte[0] && key.length === entryPositionOffset && value[0] === liveIndexMark
-          ? [indexOfFieldKey(key).id]
+        key[0] === allSecondaryIndexKeys.gte[0] && key.length === entryPositionOffset && value[0] === liveIndexMark
+          ? [indexOfSecondaryKey(key).id]
           : [],
       ),
     );
@@ -105,9 +106,12 @@ export class IndexChecker {
     const shard = store['shards'].get(shardId);
     if (shard?.indexes === undefined || machine.engine.isDamaged) return;
     this.counts.entries++;
-    const reader = store['reader'];
+    const reader = store['valueReader'];
     const pairs = new Map(machine.engine.dump().map(([key, value]) => [key.toString('latin1'), value]));
-    const unwrittenBatches = [...shard.inFlightWrites, ...(shard.pending === undefined ? [] : [shard.pending])];
+    const unwrittenBatches = [
+      ...shard.inFlightWrites,
+      ...(shard.pendingWrites === undefined ? [] : [shard.pendingWrites]),
+    ];
     for (const { indexUpdates } of unwrittenBatches) {
       for (const [name, record] of indexUpdates?.changesInRange('', '\xff') ?? []) {
         if (record === null) pairs.delete(name);
@@ -133,7 +137,7 @@ export class IndexChecker {
       const key = Buffer.from(name, 'latin1');
       if (isDataKey(key)) yield [bucketOfDataKey(key), userKeyOfDataKey(key)];
     }
-    const { addedKeys } = store['pipeline'];
+    const { addedKeys } = store['writePipeline'];
     for (const { bucketId } of this.knownIndexes.all()) {
       for (const keySet of addedKeys) {
         for (const name of keySet.sortedKeys(bucketId)) yield [bucketId, Buffer.from(name, 'latin1')];
@@ -152,15 +156,15 @@ export class IndexChecker {
     const expected = new Map<string, string>();
     const actual = new Map<string, string>();
     for (const [key, value] of pairs) {
-      if (isDataKey(key) && isOnArc(ringOfDataKey(key))) {
+      if (isDataKey(key) && isOnArc(ringPositionOfDataKey(key))) {
         for (const [name, record] of this.knownIndexes.entriesOf(key, value)) {
-          const { id } = indexOfFieldKey(Buffer.from(name, 'latin1'));
+          const { id } = indexOfSecondaryKey(Buffer.from(name, 'latin1'));
           const upTo = backfills.get(id);
           const isBuilt =
             backfills.has(id) && (upTo === undefined || key.subarray(ringPositionOffset).compare(upTo) <= 0);
           if (isBuilt) expected.set(name, record.toString('hex'));
         }
-      } else if (isFieldKey(key) && backfills.has(indexOfFieldKey(key).id)) {
+      } else if (isFieldKey(key) && backfills.has(indexOfSecondaryKey(key).id)) {
         const position = ringHash(userKeyOfIndexKey(key.subarray(entryPositionOffset)));
         if (isOnArc(position)) actual.set(key.toString('latin1'), value.toString('hex'));
       }

@@ -2,7 +2,7 @@
  * Clock faults and time checks for runs with leaderless buckets. While only one node has ever had a wrong wall clock,
  * writes must be stamped with the true time and nothing may expire early, whichever node that is.
  */
-import { toleranceMs } from '../../../src/node/leaderless/nodes/cluster-time.js';
+import { clockToleranceMs } from '../../../src/node/leaderless/nodes/cluster-time.js';
 import { clusterTimeOf } from '../workloads/leaderless-buckets.js';
 import type { SimNode } from '../world/sim-node.js';
 import type { SimWorld } from '../world/world.js';
@@ -59,7 +59,7 @@ export class LeaderlessClocks {
   }
 
   private get slackMs(): number {
-    return 2 * toleranceMs + (this.driftedNodes.size > 0 ? maxDrift * this.world.nowMs : 0);
+    return 2 * clockToleranceMs + (this.driftedNodes.size > 0 ? maxDrift * this.world.nowMs : 0);
   }
 
   /** A value that expires before this time may be hidden from a read. */

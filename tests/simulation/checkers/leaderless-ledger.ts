@@ -138,7 +138,7 @@ ReplicaState.prototype.write = function (this: ReplicaState, key, merge, request
     after: written.object,
     entriesBeforeEviction,
     clock: this.clock,
-    seen: this.seenOf(key),
+    seen: this.seenDotsOf(key),
     actor,
     counter,
   });

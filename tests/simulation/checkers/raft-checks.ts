@@ -140,7 +140,7 @@ export class RaftChecks {
     if (raft.appliedIndex > raft.commitIndex) {
       throw new Violation('commit', `${node} shard ${shardId}: ${raft.appliedIndex} is applied, not committed`);
     }
-    if (group.dueMs > raft.nextDeadlineMs && !group.isMarked && !group.isInstalling) {
+    if (group.dueMs > raft.nextDeadlineMs && !group.isMarkedForTurn && !group.isInstallingSnapshot) {
       throw new Violation(
         'timers',
         `${node} shard ${shardId}: due at ${raft.nextDeadlineMs}, looked at ${group.dueMs}`,

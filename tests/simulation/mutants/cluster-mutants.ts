@@ -1,7 +1,7 @@
 /** Mutants of a self-managed cluster; see `mutants.ts`. */
 import { newestFeatureLevel } from '../../../src/base/index.js';
-import { FoundingStates } from '../../../src/node/cluster/bootstrap/founding-states.js';
-import { FeatureLevels } from '../../../src/node/cluster/feature-levels.js';
+import { FoundingStatePoller } from '../../../src/node/cluster/bootstrap/founding-states.js';
+import { FeatureLevelUpgrader } from '../../../src/node/cluster/feature-levels.js';
 import { Manager } from '../../../src/node/cluster/manager.js';
 import { SystemShard } from '../../../src/node/multiraft/administration/system-shard.js';
 import { MapSaver } from '../../../src/node/multiraft/map/map-saver.js';
@@ -30,7 +30,7 @@ function mapNotReadAgain(): void {
 
 /** A node without data bootstraps a cluster, whatever state the other nodes have. */
 function foundedWithoutAsking(): void {
-  FoundingStates.prototype.allMatch = () => true;
+  FoundingStatePoller.prototype.allMatch = () => true;
 }
 
 /** A replica is created before the map that places it is durable. */
@@ -40,17 +40,17 @@ function mapNotKeptFirst(): void {
 
 /** The feature level rises while nodes are down: they return with an old version or an unmarked directory. */
 function levelRaisedUnprepared(): void {
-  const end = FeatureLevels.prototype['finishRound'];
-  FeatureLevels.prototype['finishRound'] = function () {
+  const end = FeatureLevelUpgrader.prototype['finishRound'];
+  FeatureLevelUpgrader.prototype['finishRound'] = function () {
     for (const node of this['queriedNodes'])
       if (this['responses'].get(node) === undefined)
         this['responses'].set(node, { level: newestFeatureLevel, prepared: newestFeatureLevel });
     end.call(this);
   };
-  FeatureLevels.prototype['onRoundTimeout'] = function () {
+  FeatureLevelUpgrader.prototype['onRoundTimeout'] = function () {
     const round = this['round'];
     this['finishRound']();
-    if (this['round'] === round && this['confirmed'] === undefined) this.startRound();
+    if (this['round'] === round && this['confirmedRaise'] === undefined) this.startRound();
   };
 }
 

@@ -23,8 +23,8 @@ function commitsOtherEntry(): void {
 
 /** Any replica confirms any leader, whatever its own term is. */
 function anyTermConfirms(): void {
-  const indexFor = TermChecks.prototype['indexFor'];
-  TermChecks.prototype['indexFor'] = function (this: TermChecks, check) {
+  const indexFor = TermChecks.prototype['termCheckResultFor'];
+  TermChecks.prototype['termCheckResultFor'] = function (this: TermChecks, check) {
     return indexFor.call(this, check) || 1;
   };
 }

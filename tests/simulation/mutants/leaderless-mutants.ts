@@ -64,9 +64,9 @@ function contextStrippedTooEarly(): void {
 
 /** With every parcel, a replica adopts its sender's node clock without having the sender's other objects. */
 function clockWithoutObjects(): void {
-  const { receive } = ReplicaState.prototype;
-  ReplicaState.prototype.receive = function (this: ReplicaState, updateBatch) {
-    const result = receive.call(this, updateBatch);
+  const { mergeUpdateBatch } = ReplicaState.prototype;
+  ReplicaState.prototype.mergeUpdateBatch = function (this: ReplicaState, updateBatch) {
+    const result = mergeUpdateBatch.call(this, updateBatch);
     for (const [actor, number] of updateBatch.seenDots)
       for (let counter = 1; counter <= number; counter++) this.clock.add(actor, counter);
     return result;
@@ -75,11 +75,13 @@ function clockWithoutObjects(): void {
 
 /** A fallback replica deletes its data at the first response of a replica, whether or not the handoff is complete. */
 function removedBeforeGiven(): void {
-  const settle = ClockExchange.prototype['reconcile'];
-  ClockExchange.prototype['reconcile'] = function (replica) {
+  const settle = ClockExchange.prototype['actOnPeerClocks'];
+  ClockExchange.prototype['actOnPeerClocks'] = function (replica) {
     const { preferenceList, localReplicas } = this['deps'];
     const { shardId } = replica;
-    const hasResponded = preferenceList.replicasOf(shardId).some((node) => this.clockOf(node, shardId) !== undefined);
+    const hasResponded = preferenceList
+      .replicasOf(shardId)
+      .some((node) => this.peerClockOf(node, shardId) !== undefined);
     if (!preferenceList.isReplica(shardId) && hasResponded) localReplicas.remove(shardId);
     else settle.call(this, replica);
   };
@@ -145,7 +147,7 @@ export const leaderlessMutants = {
     WriteCoordinator.prototype['evictsTombstones'] = () => false;
   },
   'difference-not-announced': (): void => {
-    ReplicaState.prototype['mayDiffer'] = () => false;
+    ReplicaState.prototype['mayDivergeAfterMerge'] = () => false;
   },
   'actor-kept-over-restart': actorKeptOverRestart,
   'clock-before-disk': clockBeforeDisk,

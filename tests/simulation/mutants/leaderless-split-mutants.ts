@@ -43,11 +43,11 @@ function oldScanMissesHalves(): void {
 
 /** A write from a node that has not split yet reaches the new half as a dot without its object. */
 function halfGetsDotsOnly(): void {
-  const { receive } = StoredReplica.prototype;
-  StoredReplica.prototype.receive = function (this: StoredReplica, updateBatch, ...otherArgs) {
+  const { applyUpdateBatch } = StoredReplica.prototype;
+  StoredReplica.prototype.applyUpdateBatch = function (this: StoredReplica, updateBatch, ...otherArgs) {
     const isForChild = this['deps'].arcEnd() !== undefined && updateBatch.shardId !== this.shardId;
     const items = updateBatch.items.map((item) => (isForChild ? { ...item, object: undefined } : item));
-    receive.call(this, { ...updateBatch, items }, ...otherArgs);
+    applyUpdateBatch.call(this, { ...updateBatch, items }, ...otherArgs);
   };
 }
 

@@ -4,7 +4,7 @@
 
 import { ClusterTime } from '../../../src/node/leaderless/nodes/cluster-time.js';
 import { LeaseKeeper } from '../../../src/node/multiraft/leases/lease-keeper.js';
-import { LedLeases } from '../../../src/node/multiraft/leases/led-leases.js';
+import { LeaseTtlTracker } from '../../../src/node/multiraft/leases/led-leases.js';
 import { LeaseRules } from '../../../src/node/multiraft/operations/validation/lease-rules.js';
 import { LeaseTable } from '../../../src/storage/state-machine/leases/lease-table.js';
 import { SystemKind, systemKey } from '../../../src/storage/state-machine/records/keys.js';
@@ -22,8 +22,8 @@ const leaseByLocalClock = (): Undo =>
 
 /** A renewal is acknowledged, but the TTL still runs from the grant. */
 const renewalForgotten = (): Undo =>
-  undoable([LedLeases], () => {
-    LedLeases.prototype.renew = () => {};
+  undoable([LeaseTtlTracker], () => {
+    LeaseTtlTracker.prototype.renew = () => {};
   });
 
 export const leaseMutants = {
@@ -46,7 +46,7 @@ const restoreDropsLeases = (): Undo =>
     LeaseTable.prototype['attachmentRecordKey'] = function ({ revision }) {
       return systemKey(this['shardId'], SystemKind.LeasedKeys, revision);
     };
-    LeaseKeeper.prototype['migrate'] = () => {};
+    LeaseKeeper.prototype['migrateLegacyLeases'] = () => {};
   });
 
 /** A bucket that replaced another one grants locks that clients still hold in the old bucket. */

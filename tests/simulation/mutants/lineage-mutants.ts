@@ -4,7 +4,7 @@
  */
 
 import { LostDotDetector } from '../../../src/node/leaderless/watching/lost-dots.js';
-import { SpanOpener } from '../../../src/node/multiraft/groups/span-opener.js';
+import { FailoverStamper } from '../../../src/node/multiraft/groups/span-opener.js';
 import { IdentityCheck } from '../../../src/node/watch/identity-check.js';
 import { type PageFormat, Watches } from '../../../src/node/watch/index.js';
 import { TokenProof } from '../../../src/node/watch/sharded/token-proof.js';
@@ -31,7 +31,7 @@ function revisionAlone(): void {
 
 /** Terms recur after a rollback. */
 function termsForNumbers(): void {
-  SpanOpener.prototype.drawFailoverNumber = (term) => term;
+  FailoverStamper.prototype.drawFailoverNumber = (term) => term;
 }
 
 /** A shard keeps its span number across a restart. */
@@ -46,7 +46,7 @@ function numberKeptOverRestart(): void {
 function newestNumberInToken(): void {
   TokenProof.prototype.failoverNumberAt = function (this: TokenProof, shardIndex) {
     const { shards } = this['deps'];
-    return shards[shardIndex]?.failoverLog.numberAt(Number.MAX_SAFE_INTEGER);
+    return shards[shardIndex]?.failoverLog.failoverNumberAt(Number.MAX_SAFE_INTEGER);
   };
 }
 
@@ -66,7 +66,7 @@ export const lineageMutants = {
 
 /** Runs the function with the mutant enabled, and then undoes the mutant. */
 export async function withLineageMutant(name: keyof typeof lineageMutants, run: () => Promise<void>): Promise<void> {
-  const classes = [Watches, IdentityCheck, TokenProof, SpanOpener, FailoverLog, LostDotDetector];
+  const classes = [Watches, IdentityCheck, TokenProof, FailoverStamper, FailoverLog, LostDotDetector];
   const undo = undoable(classes, lineageMutants[name]);
   try {
     await run();

@@ -1,5 +1,5 @@
 /** Mutants of mirrors; see `mutants.ts`. Only a simulation with two clusters can find them. */
-import { ClusterTarget } from '../../../src/client/mirror/cluster-target.js';
+import { LocalMirrorTarget } from '../../../src/client/mirror/cluster-target.js';
 import { MirrorFollower } from '../../../src/client/mirror/follower.js';
 
 /** A key on a lease is copied without its lease, and is permanent once the mirror is promoted. */
@@ -9,12 +9,12 @@ function keepsLeasedKeys(): void {
 
 /** A source with another history is copied like one that has only forgotten old changes (valkey#579). */
 function followsDivergedSource(): void {
-  MirrorFollower.prototype.mustStop = () => false;
+  MirrorFollower.prototype.isSourceDiverged = () => false;
 }
 
 /** The half of a split shard that needs a new progress key starts without a record. */
 function splitLosesProgress(): void {
-  ClusterTarget.prototype.copyProgress = async () => {};
+  LocalMirrorTarget.prototype.copyProgress = async () => {};
 }
 
 export const mirrorMutants = {

@@ -20,14 +20,14 @@ import { encodeConfiguration, enterConfiguration } from '../../../src/raft/confi
 import { ElectionTimer } from '../../../src/raft/election/election-timer.js';
 import { Raft } from '../../../src/raft/index.js';
 import { RaftLog } from '../../../src/raft/log.js';
-import { quorumReached } from '../../../src/raft/quorum.js';
+import { highestReachedByQuorum } from '../../../src/raft/quorum.js';
 import { LeaderLease } from '../../../src/raft/reads/lease.js';
 import { Proposals } from '../../../src/raft/replication/proposals.js';
 import type { Replication } from '../../../src/raft/replication/replication.js';
 import { EntryType, type RaftEntry, type RaftMessage } from '../../../src/raft/types.js';
 import type { Engine, EngineBatch } from '../../../src/storage/engine/index.js';
 import { Prefetch } from '../../../src/storage/state-machine/commands/prefetch.js';
-import { allFieldKeys } from '../../../src/storage/state-machine/indexes/field-keys.js';
+import { allSecondaryIndexKeys } from '../../../src/storage/state-machine/indexes/field-keys.js';
 import { SystemKind } from '../../../src/storage/state-machine/records/keys.js';
 import { PairVerifier } from '../../../src/storage/state-machine/records/pair-verifier.js';
 import { Session } from '../../../src/storage/state-machine/sessions/sessions.js';
@@ -74,7 +74,7 @@ function commitOldTerms(): void {
   };
   Proposals.prototype.maybeCommit = function (this: Proposals) {
     const { configuration, followers, log } = this['replica'];
-    const index = quorumReached(configuration, followers.matchIndexOf);
+    const index = highestReachedByQuorum(configuration, followers.matchIndexOf);
     if (index > log.committed) this['commitTo'](index);
   };
 }
@@ -118,7 +118,7 @@ function truncatedWithoutConflict(): void {
 }
 
 function leaseKeptOverTransfer(): void {
-  LeaderLease.prototype.forbid = () => {};
+  LeaderLease.prototype.forbidForTerm = () => {};
   LeaderLease.prototype.revoke = () => {};
   LeaderLease.prototype.isValid = function (this: LeaderLease, nowMs: number) {
     return this['replica'].proposals.hasCommittedInTerm && this['covers'](nowMs);
@@ -249,8 +249,8 @@ function appliedIndexNotAtomic(): void {
 function damageTakenForTornTail(): void {
   mutationHooks.wal = (wal) => {
     const recovered = new Map<ShardId, RecoveredGroup>();
-    for (const [shardId, group] of wal.recovered) recovered.set(shardId, { ...group, damage: undefined });
-    setReadonly(wal, 'recovered', recovered);
+    for (const [shardId, group] of wal.recoveredGroups) recovered.set(shardId, { ...group, damage: undefined });
+    setReadonly(wal, 'recoveredGroups', recovered);
     setReadonly(wal, 'damage', undefined);
     return wal;
   };
@@ -285,7 +285,7 @@ function readIndexNotAskedFor(): void {
 /** The disk reserve is ignored: writes are accepted, and the engine writes, until the disk is full. */
 function reserveIgnored(): void {
   setGetter(DiskSpaceMonitor.prototype, 'isFull', () => false);
-  setGetter(DiskSpaceMonitor.prototype, 'hasEngineSpace', () => true);
+  setGetter(DiskSpaceMonitor.prototype, 'hasEngineHeadroom', () => true);
 }
 
 /** Writes the entries of secondary indexes in a batch of their own, after the data. */
@@ -294,7 +294,7 @@ const withDelayedIndexEntries = (engine: Engine): Engine => ({
   batch: (): EngineBatch => {
     const dataBatch = engine.batch();
     const indexBatch = engine.batch();
-    const batchOf = (key: Buffer): EngineBatch => (key[0] === allFieldKeys.gte[0] ? indexBatch : dataBatch);
+    const batchOf = (key: Buffer): EngineBatch => (key[0] === allSecondaryIndexKeys.gte[0] ? indexBatch : dataBatch);
     return {
       put: (key, value) => batchOf(key).put(key, value),
       delete: (key) => batchOf(key).delete(key),

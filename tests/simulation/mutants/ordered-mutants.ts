@@ -16,7 +16,7 @@ function dropTakesRevision(): void {
   const drop = OrderedWriter.prototype['dropRecord'];
   OrderedWriter.prototype['dropRecord'] = function (this: OrderedWriter, shard, keyName, before) {
     drop.call(this, shard, keyName, before);
-    shard.heads.mutableHeadOf(keyName).revision++;
+    shard.bucketHeads.mutableHeadOf(keyName).revision++;
   };
 }
 
@@ -47,7 +47,11 @@ function revisionIndexKeepsEntry(): void {
   OrderedWriter.prototype['updateIndexAndTotals'] = function (this: OrderedWriter, shard, keyName, before, after) {
     account.call(this, shard, keyName, before, after);
     if (before === undefined || after.length !== 1) return;
-    const key = revisionIndexKey(shard.heads.mutableHeadOf(keyName).ringPosition, keyName.bucketId, before.revision);
+    const key = revisionIndexKey(
+      shard.bucketHeads.mutableHeadOf(keyName).ringPosition,
+      keyName.bucketId,
+      before.revision,
+    );
     this['deps'].pipeline.pendingWritesOf(shard).put(key, Buffer.from('stale'));
   };
 }

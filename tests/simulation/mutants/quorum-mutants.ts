@@ -17,9 +17,9 @@ function readWithoutQuorum(): void {
   setGetter(Raft.prototype, 'readPartner', () => noReplica);
   Raft.prototype.readIndex = function (this: Raft, context: unknown) {
     if (!this.isLeader) return 'notLeader';
-    const { log, quiescence, reads } = this['replica'];
+    const { log, quiescence, readIndexQueue } = this['replica'];
     quiescence.recordActivity();
-    (reads as ReadIndexQueue)['confirmedReads'].push({ context, index: log.committed });
+    (readIndexQueue as ReadIndexQueue)['confirmedReads'].push({ context, index: log.committed });
     return 'queued';
   };
   Raft.prototype.tick = function (this: Raft, nowMs: number) {

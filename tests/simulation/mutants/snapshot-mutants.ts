@@ -1,17 +1,17 @@
 /** Known bugs of snapshot scans; see `mutants.ts`. */
-import { ScanPauses } from '../../../src/node/multiraft/backups/scan-pauses.js';
+import { ScanWritePauses } from '../../../src/node/multiraft/backups/scan-pauses.js';
 import { readAllOrThrow } from '../../../src/storage/state-machine/records/isolated-reads.js';
 import { PinnedRecords } from '../../../src/storage/state-machine/records/pinned-records.js';
 import { BucketView } from '../../../src/storage/state-machine/views/bucket-view.js';
 
 /** A key that a committed transaction has locked shows its old value. */
 function snapshotIgnoresDecisions(): void {
-  BucketView.prototype.settle = () => {};
+  BucketView.prototype.applyDecidedTransactions = () => {};
 }
 
 /** Each node captures its shards at its own moment. */
 function snapshotWithoutPause(): void {
-  ScanPauses.prototype.begin = () => ({ isIntact: () => true, end: () => {} });
+  ScanWritePauses.prototype.begin = () => ({ isIntact: () => true, end: () => {} });
 }
 
 /** The keys are those of the moment, but their values are the engine's current ones. */

@@ -38,10 +38,10 @@ function snapshotClearsTheOtherHalf(): void {
 
 /** A shard is split during a move, and both halves are assumed to have arrived. */
 function splitWhileMoving(): void {
-  const step = Manager.prototype['step'];
-  Manager.prototype['step'] = async function () {
+  const step = Manager.prototype['reconcile'];
+  Manager.prototype['reconcile'] = async function () {
     await step.call(this);
-    await this.keeper.change((map) => {
+    await this.mapKeeper.change((map) => {
       const shard = map.shards.find((candidate) => isMoving(candidate) && !splittingShards(map).has(candidate.id));
       if (shard === undefined || !supports(featureLevelOf(map), 'splits') || map.shards.length > 8) return undefined;
       const mapWithoutMove = {

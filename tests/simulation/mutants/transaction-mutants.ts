@@ -50,9 +50,9 @@ function writeUnderALock(): void {
 
 /** A late duplicate of a prepare request locks its keys again. */
 function prepareRepeated(): void {
-  const { recall } = EntryDeduplicator.prototype;
-  EntryDeduplicator.prototype.recall = function (this: EntryDeduplicator, command: LogCommand) {
-    const recalled = recall.call(this, command);
+  const { recallOutcome } = EntryDeduplicator.prototype;
+  EntryDeduplicator.prototype.recallOutcome = function (this: EntryDeduplicator, command: LogCommand) {
+    const recalled = recallOutcome.call(this, command);
     return isStep(command, StepKind.Prepare) ? undefined : recalled;
   };
 }
@@ -75,9 +75,9 @@ function partlyApplied(): void {
 
 /** A writer of a unique value does not notice that another key took the value meanwhile. */
 function lookedForOnce(): void {
-  const { check } = UniqueChecks.prototype;
-  UniqueChecks.prototype.check = async function (this: UniqueChecks, request, options) {
-    return { ...(await check.call(this, request, options)), comparisons: request.comparisons };
+  const { withUniquenessChecks } = UniqueChecks.prototype;
+  UniqueChecks.prototype.withUniquenessChecks = async function (this: UniqueChecks, request, options) {
+    return { ...(await withUniquenessChecks.call(this, request, options)), comparisons: request.comparisons };
   };
 }
 
@@ -88,7 +88,7 @@ function uniqueRuleForgotten(): void {
 
 /** A deposed and re-elected leader trusts its old write barrier, although other leaders have written meanwhile. */
 function barrierOfAnotherTerm(): void {
-  WriteBarrier.prototype['isHeldFor'] = (group, cut) =>
+  WriteBarrier.prototype['isPausedFor'] = (group, cut) =>
     group.writePause?.cut === cut && group.raft.isLeader && group.leaderTerm === group.raft.currentTerm;
 }
 

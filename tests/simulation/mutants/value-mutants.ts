@@ -5,7 +5,7 @@
 
 import type { EngineBatch } from '../../../src/storage/engine/index.js';
 import { ValueFileAppender } from '../../../src/storage/value-files/appender.js';
-import { FileTable } from '../../../src/storage/value-files/file-table.js';
+import { ValueFileTable } from '../../../src/storage/value-files/file-table.js';
 import { fileRecordKey } from '../../../src/storage/value-files/format.js';
 import { type MoverDeps, ValueMover } from '../../../src/storage/value-files/mover.js';
 import { ValueBatch } from '../../../src/storage/value-files/value-batch.js';
@@ -14,15 +14,15 @@ import { type Undo, undoable } from '../../support/patching.js';
 /** A file is deleted before the batches that emptied it are durable. */
 const spaceTakenTooEarly = (): Undo =>
   undoable([ValueMover], () => {
-    const { collectFile } = ValueMover.prototype;
-    ValueMover.prototype.collectFile = function (file, backOff) {
+    const { garbageCollectFile } = ValueMover.prototype;
+    ValueMover.prototype.garbageCollectFile = function (file, backOff) {
       const deps = this['deps'];
       const batch = (): EngineBatch => {
         const innerBatch = deps.tree.batch();
         const write = innerBatch.write.bind(innerBatch);
         return Object.assign(innerBatch, { write: (_: boolean, callback: () => void) => write(false, callback) });
       };
-      return collectFile.call(new ValueMover({ ...deps, tree: { ...deps.tree, batch } }), file, backOff);
+      return garbageCollectFile.call(new ValueMover({ ...deps, tree: { ...deps.tree, batch } }), file, backOff);
     };
   });
 
@@ -36,22 +36,22 @@ const pointerBeforeValue = (): Undo =>
   });
 
 const spaceTakenUnderReaders = (): Undo =>
-  undoable([FileTable], () => {
-    FileTable.prototype['readersOf'] = () => new Set();
+  undoable([ValueFileTable], () => {
+    ValueFileTable.prototype['readersOf'] = () => new Set();
   });
 
 /** A file is deleted because none of its samples is live. */
 const estimateTrusted = (): Undo =>
   undoable([ValueMover], () => {
-    const { collectFile } = ValueMover.prototype;
-    ValueMover.prototype.collectFile = async function (file, backOff) {
+    const { garbageCollectFile } = ValueMover.prototype;
+    ValueMover.prototype.garbageCollectFile = async function (file, backOff) {
       const { tree, fileTable, userAppender, gcAppender } = this['deps'];
       if (file.bytes === 0 || file.liveBytes > 0 || userAppender.isWriting(file) || gcAppender.isWriting(file))
-        return collectFile.call(this, file, backOff);
+        return garbageCollectFile.call(this, file, backOff);
       const batch = tree.batch();
       batch.delete(fileRecordKey(file.number));
       await new Promise((resolve) => batch.write(true, resolve));
-      fileTable.release(file);
+      fileTable.removeWhenUnread(file);
     };
   });
 
@@ -76,8 +76,8 @@ const pointerUndoesDelete = (): Undo =>
   });
 
 const spaceNeverTaken = (): Undo =>
-  undoable([FileTable], () => {
-    FileTable.prototype['remove'] = () => {};
+  undoable([ValueFileTable], () => {
+    ValueFileTable.prototype['remove'] = () => {};
   });
 
 export const valueMutants = {

@@ -1,6 +1,6 @@
 /** Mutants of watches, some modelled on bugs of other systems; see `mutants.ts`. */
 
-import { Cohort } from '../../../src/client/api/watch/cohort.js';
+import { LongPollCohort } from '../../../src/client/api/watch/cohort.js';
 import { WatchedReplicas } from '../../../src/node/leaderless/watching/watched-replicas.js';
 import { Backfill } from '../../../src/node/watch/sharded/backfill.js';
 import { WatchCursor } from '../../../src/node/watch/sharded/cursor.js';
@@ -13,7 +13,7 @@ import type { ShardState } from '../../../src/storage/state-machine/shards/shard
 function progressBeforeEvents(): void {
   const { buildResult } = WatchCursor.prototype;
   WatchCursor.prototype.buildResult = function (isCaughtUp) {
-    if (this.backfillProgress !== undefined) this.startLive(this.backfillProgress.targets);
+    if (this.backfillProgress !== undefined) this.switchToLiveChanges(this.backfillProgress.targets);
     return buildResult.call(this, isCaughtUp);
   };
 }
@@ -62,7 +62,7 @@ function gapTakenForNothing(): void {
   const { read } = WatchedReplicas.prototype;
   WatchedReplicas.prototype.read = async function (this: WatchedReplicas, ...args) {
     const result = await read.call(this, ...args);
-    return { ...result, shards: result.shards.map((shard) => ({ ...shard, isForgotten: false })) };
+    return { ...result, shards: result.shards.map((shard) => ({ ...shard, needsFullListing: false })) };
   };
 }
 
@@ -77,8 +77,8 @@ function streamGapIgnored(): void {
 
 /** A client does not compare the pages that it has received with the heartbeat's count. */
 function lostLastPageUnnoticed(): void {
-  const { onHeartbeat } = Cohort.prototype;
-  Cohort.prototype.onHeartbeat = function (this: Cohort<never>, node, waiting) {
+  const { onHeartbeat } = LongPollCohort.prototype;
+  LongPollCohort.prototype.onHeartbeat = function (this: LongPollCohort<never>, node, waiting) {
     onHeartbeat.call(this, node, waiting);
   };
 }

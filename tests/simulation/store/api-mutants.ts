@@ -33,8 +33,8 @@ function consumerResumesLate(): void {
 
 /** A new consumer announces one entry too few. */
 function countTooLow(): void {
-  const add = ConsumerRegistry.prototype['add'];
-  ConsumerRegistry.prototype['add'] = function (this: ConsumerRegistry, ...args) {
+  const add = ConsumerRegistry.prototype['startConsumer'];
+  ConsumerRegistry.prototype['startConsumer'] = function (this: ConsumerRegistry, ...args) {
     const info = add.apply(this, args) as { readonly num_pending: number };
     return { ...info, num_pending: info.num_pending - Number(info.num_pending > 1) };
   };
@@ -87,7 +87,7 @@ function nobodySubscribes(): void {
   const place = QueueSubscriptions.prototype['syncSubscriptions'];
   QueueSubscriptions.prototype['syncSubscriptions'] = function (this: QueueSubscriptions, entry) {
     place.call(this, entry);
-    if (this['plan'].role === 'standby') entry.standby?.unsubscribe();
+    if (this['plan'].role === 'standby') entry.standbySubscription?.unsubscribe();
   };
 }
 

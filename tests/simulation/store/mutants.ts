@@ -10,7 +10,7 @@ import { FencedBus } from '../../../src/node/cluster/fenced-bus.js';
 import { ClaimedDirectory } from '../../../src/node/daemon/data-directory/identity.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { LocalMap } from '../../../src/node/multiraft/index.js';
-import { HistoryCheck } from '../../../src/node/multiraft/map/history-check.js';
+import { MapHistoryCheck } from '../../../src/node/multiraft/map/history-check.js';
 import { ShardQuotaEnforcer } from '../../../src/node/multiraft/quotas/shard-quota-enforcer.js';
 import { LogRetention } from '../../../src/node/multiraft/snapshots/log-retention.js';
 import { ClusterHealth } from '../../../src/protocol/health/index.js';
@@ -34,7 +34,7 @@ function holderIgnoresItsKey(): void {
 
 /** A full bucket never drops the versions of removed keys. */
 function historyFillsQuota(): void {
-  ShardQuotaEnforcer.prototype.dropsVersionsFor = () => false;
+  ShardQuotaEnforcer.prototype.tryDropDeletedHistory = () => false;
 }
 
 /** The leader leaves `keepTtl` out of the log entry. */
@@ -65,17 +65,17 @@ function scopeNotStored(): void {
 
 /** A node requests maps from any cluster of its name, and ignores the cluster id in them. */
 function foreignMapAdopted(): void {
-  const { route } = FencedBus.prototype;
-  FencedBus.prototype.route = function (this: FencedBus, subject) {
-    return /\.(map|manager)$/.test(subject) ? subject : route.call(this, subject);
+  const { outgoingSubjectOf } = FencedBus.prototype;
+  FencedBus.prototype.outgoingSubjectOf = function (this: FencedBus, subject) {
+    return /\.(map|manager)$/.test(subject) ? subject : outgoingSubjectOf.call(this, subject);
   };
-  LocalMap.prototype.isForeign = () => false;
+  LocalMap.prototype.isFromOtherCluster = () => false;
   ClaimedDirectory.prototype.recordClusterId = async () => {};
 }
 
 /** The health model counts every running voter as caught up. */
 function readyWhileLagging(): void {
-  ClusterHealth.prototype.lagOf = () => undefined;
+  ClusterHealth.prototype.lagReasonOf = () => undefined;
 }
 
 /** A leader keeps only as much of the log behind a snapshot as fits in its memory. */
@@ -91,7 +91,7 @@ function logTrimmedBehindSnapshot(): void {
 
 /** Clients and nodes compare maps by their epochs alone. */
 function mapOfAnotherHistory(): void {
-  HistoryCheck.prototype.sharesHistory = () => true;
+  MapHistoryCheck.prototype.sharesHistory = () => true;
   const { update } = RoutingTable.prototype;
   RoutingTable.prototype.update = function (this: RoutingTable, { map, leaders }: ClusterMapAnswer, nowMs: number) {
     if (map.epoch >= this.map.epoch)

@@ -9,7 +9,7 @@ import type { RingraftClient } from '../../../src/client/core/index.js';
 import type { CheckpointPart, MapBucket } from '../../../src/protocol/wire/index.js';
 import { decidedTransactionsAt } from '../../../src/tools/backup/create/copy-contents.js';
 import { type ShardCheckpoint, takeCut } from '../../../src/tools/backup/create/cut.js';
-import { readAllLines, streamOf } from '../../../src/tools/backup/create/stream-copier.js';
+import { checkpointPartStream, readAllLines } from '../../../src/tools/backup/create/stream-copier.js';
 import { type BackupLine, keyIn, valueIn } from '../../../src/tools/backup/data-files/line-format.js';
 import type { TransferLedger } from '../../harness/chaos/checkers/index.js';
 import { type BackupContents, fullBackupOf, restoredLines, textOfLines } from '../../support/backup/restored-lines.js';
@@ -166,7 +166,7 @@ export class BackupLoad {
     const chains = new Map<number, readonly BackupContents[]>();
     const read = (checkpoint: ShardCheckpoint, part: CheckpointPart) =>
       readAllLines<BackupLine>(
-        streamOf({ client, clock, signal }, cut.name, checkpoint, part, {
+        checkpointPartStream({ client, clock, signal }, cut.name, checkpoint, part, {
           decided: decided.get(checkpoint.shardId),
           buckets: [this.deps.bucket.id],
         }),

@@ -18,7 +18,7 @@ import {
 } from '../../../src/protocol/wire/index.js';
 import type { BucketTally } from '../../../src/storage/state-machine/index.js';
 import { dataRange, userKeyOfDataKey } from '../../../src/storage/state-machine/records/keys.js';
-import { decodeValue, valueIn, versionsIn } from '../../../src/storage/state-machine/records/stored-values.js';
+import { decodeValue, encodedHistoryIn, valueIn } from '../../../src/storage/state-machine/records/stored-values.js';
 import { Violation } from '../checkers/raft-checks.js';
 import type { ClusterScenario, ClusterScenarioOptions } from '../scenarios/cluster-scenario.js';
 import type { SimNode } from '../world/sim-node.js';
@@ -61,14 +61,14 @@ function storedBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd }: Map
   for (const [key, encoded] of node.machine.engine.dump()) {
     if (key.compare(gte) < 0 || key.compare(lt) >= 0) continue;
     const stored = decodeValue(encoded);
-    bytes += userKeyOfDataKey(key).length + valueIn(stored).length + versionsIn(stored).length;
+    bytes += userKeyOfDataKey(key).length + valueIn(stored).length + encodedHistoryIn(stored).length;
   }
   return bytes;
 }
 
 /** Reads the private table, because the store's accessor would start a tally. */
 function tallyOf({ store }: SimNode, bucket: MapBucket, shard: MapShard): BucketTally | undefined {
-  const tally = store?.['shards'].get(shard.id)?.tallies?.get(bucket.id);
+  const tally = store?.['shards'].get(shard.id)?.quotaTallies?.get(bucket.id);
   return tally?.state === 'counted' ? tally : undefined;
 }
 

@@ -131,7 +131,7 @@ export class TransactionLoad implements Workload {
 
   /** A duplicate of a retried request may arrive after the transaction has ended. This makes that happen often. */
   private sendLateDuplicates(client: RingraftClient, { clock, name }: SimProcess): void {
-    const deps: { submit: SubmitOperation } = (client as RoutingClient)['transactionSteps'].coordinator['deps'];
+    const deps: { submit: SubmitOperation } = (client as RoutingClient)['transactionComponents'].coordinator['deps'];
     const { submit } = deps;
     deps.submit = async (operation, timeoutMs, scope) => {
       // Delay some decisions until other clients have aborted the transaction.

@@ -57,9 +57,9 @@ test('every flipped bit is detected, and an undamaged log has all its writes', a
     const log = await written(writes, writes);
     reused += log.reused;
     if (writes % 2 === 0) t.true(log.machine.flipBit(writes % 4 === 0 ? 0.999 : undefined));
-    const { recovered, damage } = await log.reopened();
+    const { recoveredGroups, damage } = await log.reopened();
     if (writes % 2 === 0) t.not(damage, undefined, `${writes} writes`);
-    else t.is(recovered.get(group)?.entries.at(-1)?.index, writes);
+    else t.is(recoveredGroups.get(group)?.entries.at(-1)?.index, writes);
   }
   t.true(reused > 80, `${reused} segments were others before`);
 });

@@ -10,10 +10,10 @@ import {
 } from '../../../src/base/index.js';
 import { type FailureDetectorOptions, foundingMap } from '../../../src/node/cluster/index.js';
 import {
-  isStranded,
-  leadersToSpread,
-  plannedShards,
+  hasReplicaOnNonUpNode,
+  planMovesIgnoringSpace,
   replicaNodesOf,
+  shardsWithNewLeaders,
   upNodesOf,
 } from '../../../src/node/cluster/placement/planning.js';
 import { isPlacedOn } from '../../../src/node/multiraft/index.js';
@@ -71,7 +71,7 @@ const placementGapByMap = new WeakMap<ClusterMap, string | undefined>();
 
 function placementUnsettledReason(map: ClusterMap): string | undefined {
   const plan = (): string | undefined => {
-    const [planned] = plannedShards(map);
+    const [planned] = planMovesIgnoringSpace(map);
     if (planned !== undefined) return `shard ${planned.shardId} should be on ${planned.replicaNodes}`;
     const leadingNode = leadingNodeOf(map);
     if (leadingNode !== undefined && !canPackLeaders(map)) return 'leaders should be spread';
@@ -79,7 +79,7 @@ function placementUnsettledReason(map: ClusterMap): string | undefined {
       return 'leaders should be packed';
     const [shard] =
       leadingNode === undefined
-        ? leadersToSpread(map)
+        ? shardsWithNewLeaders(map)
         : map.shards.filter((candidate) => replicaNodesOf(candidate)[0] !== leadingNode);
     return shard === undefined ? undefined : `shard ${shard.id} should be led elsewhere`;
   };
@@ -319,7 +319,9 @@ export class SimCluster {
         return `the feature level is ${featureLevelOf(map)}, and every node speaks ${newestFeatureLevel}`;
     }
     const usableNodes = upNodesOf(map);
-    const strandedShard = allShards(map).find((shard) => isStranded(shard, new Set(usableNodes.map(({ id }) => id))));
+    const strandedShard = allShards(map).find((shard) =>
+      hasReplicaOnNonUpNode(shard, new Set(usableNodes.map(({ id }) => id))),
+    );
     if (strandedShard !== undefined && usableNodes.length >= map.replication)
       return `shard ${strandedShard.id} is on a node that is gone`;
     const resizingShard = allShards(map).find(({ replicas }) => replicas.length !== map.replication);

@@ -29,7 +29,7 @@ import {
   LocalMap,
 } from '../../../src/node/multiraft/index.js';
 import { type ClusterMap, generationOf } from '../../../src/protocol/wire/index.js';
-import { type Engine, WaitingEngine } from '../../../src/storage/engine/index.js';
+import { DiskSpaceWaitingEngine, type Engine } from '../../../src/storage/engine/index.js';
 import {
   LeaderlessStore,
   leaderlessNamespace,
@@ -38,7 +38,7 @@ import {
   type StateMachineOptions,
   valueRules,
 } from '../../../src/storage/state-machine/index.js';
-import { loadCompression, SeparatingEngine, type ValueLimits } from '../../../src/storage/value-files/index.js';
+import { loadCompression, type ValueLimits, ValueSeparatingEngine } from '../../../src/storage/value-files/index.js';
 import { openWal, type Wal } from '../../../src/storage/wal/index.js';
 import type { IndexChecker } from '../checkers/index-checker.js';
 import { type RaftChecks, Violation } from '../checkers/raft-checks.js';
@@ -98,7 +98,7 @@ type ManagedNodeDeps = {
 
 /** The process information that a node reports. It is fixed, to keep runs deterministic. */
 const processStats = { pid: 1, memory: { residentBytes: 100_000_000, heapBytes: 50_000_000 } };
-/** 2020-01-01. Incarnations are numbered in seconds since then (`NodeMetadata.nextIncarnation`). */
+/** 2020-01-01. Incarnations are numbered in seconds since then (`NodeMetadata.allocateIncarnation`). */
 const incarnationEpochSeconds = 1_577_836_800;
 
 /** So small that shards are flushed separately, as large ones are, and seldom with all applied entries. */
@@ -125,7 +125,7 @@ export class SimNode {
   /** They run only once a test starts them. */
   services: NodeServices | undefined;
   diskSpace: DiskSpaceMonitor | undefined;
-  private engine: WaitingEngine | undefined;
+  private engine: DiskSpaceWaitingEngine | undefined;
   private wal: Wal | undefined;
   private isStopping = false;
   /** The reason that the node gave for refusing to start, or for its exit. */
@@ -242,7 +242,11 @@ export class SimNode {
     const tree = indexChecker?.observeEngine(this, this.machine.processEngine) ?? this.machine.processEngine;
     const machineEngine =
       valueLimits === undefined ? tree : await this.withValueFiles(tree, valueLimits, process, diskSpace);
-    const engine = new WaitingEngine(mutationHooks.engine(machineEngine), clock, () => diskSpace.hasEngineSpace);
+    const engine = new DiskSpaceWaitingEngine(
+      mutationHooks.engine(machineEngine),
+      clock,
+      () => diskSpace.hasEngineHeadroom,
+    );
     diskSpace.onCheck(() => engine.writeNext());
     const openedWal = mutationHooks.wal(await openWal(this.machine.disk, log));
     const wal = this.deps.managed?.observeLog(this.id, openedWal) ?? openedWal;
@@ -309,7 +313,7 @@ export class SimNode {
       cluster?.host ??
       (await Host.start(
         { ...deps, localMap: new LocalMap(map) },
-        { ...options, incarnation: await nodeMetadata.nextIncarnation(), canBootstrap: true },
+        { ...options, incarnation: await nodeMetadata.allocateIncarnation(), canBootstrap: true },
       ));
     if (process.isDead) return;
     this.cluster = cluster;
@@ -336,7 +340,7 @@ export class SimNode {
     diskSpace: DiskSpaceMonitor,
   ): Promise<Engine> {
     const { valueDisk: disk } = this.machine;
-    const engine = new SeparatingEngine({
+    const engine = new ValueSeparatingEngine({
       tree,
       disk,
       directory: valueDirectory,
@@ -346,7 +350,7 @@ export class SimNode {
       limits,
       compression,
       maySeparate: () => supports(this.machine.markedLevel, 'valueFiles'),
-      hasSpaceFor: (bytes) => diskSpace.hasSpaceFor(bytes),
+      hasSpaceFor: (bytes) => diskSpace.hasSpaceToCopy(bytes),
       isLowOnSpace: () => diskSpace.state !== 'roomy',
     });
     await engine.open();

@@ -67,7 +67,7 @@ class StoreChanges implements ChangePageReader {
     return { changes, since: this.since, isCaughtUp: true, isReset: false, confirms: this.confirms };
   }
 
-  confirm(): number {
+  requestCatchUpCheck(): number {
     return ++this.confirms;
   }
 

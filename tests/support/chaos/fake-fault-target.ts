@@ -41,7 +41,7 @@ export class FakeFaultTarget implements FaultTarget {
       this.conditions.set(endpoint, conditionBySignal[signal as keyof typeof conditionBySignal]);
       return true;
     },
-    conditionOf: (endpoint: string): ProcessRunState => this.conditions.get(endpoint) ?? 'ended',
+    runStateOf: (endpoint: string): ProcessRunState => this.conditions.get(endpoint) ?? 'ended',
     start: async (endpoint: string): Promise<void> => {
       this.actions.push(`start ${endpoint}`);
       this.conditions.set(endpoint, 'running');

@@ -28,7 +28,7 @@ import {
   encodeScanPage,
   type MapShard,
   mapSubject,
-  nodeSubject,
+  nodeOperationsSubject,
   type Operation,
   type OperationBatch,
   OperationKind,
@@ -175,7 +175,7 @@ export class FakeCluster {
     const { bus } = this;
     const { cluster } = this.map;
     this.subscriptions.set(node, [
-      bus.subscribe('client', nodeSubject(cluster, node), ({ payload, replyTo }) => {
+      bus.subscribe('client', nodeOperationsSubject(cluster, node), ({ payload, replyTo }) => {
         if (replyTo === undefined) return;
         this.serve(node, decodeOperationBatch(payload), (results) =>
           bus.publish('client', replyTo, encodeResultBatch(results)),

@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { connect, type NatsConnection, headers as natsHeaders } from 'nats';
 import type { RingraftClient } from '../../../src/client/core/index.js';
-import { allocatorSettings } from '../../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../../src/tools/local-cluster/processes.js';
 import { isAtNewestLevel, TestCluster } from '../cluster.js';
 
 export const memoryLimitBytes = 256 * 2 ** 20;
@@ -32,7 +32,7 @@ export class LimitedNode {
       nodes: 1,
       shards: 2,
       settings: { limits: { maxInflightOperations } },
-      environment: allocatorSettings,
+      environment: allocatorEnv,
       timeoutMs: hangTimeoutMs,
     });
     try {

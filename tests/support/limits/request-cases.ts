@@ -1,9 +1,9 @@
 /** The limits of one request. */
 import {
+  callOrderHeader,
   contentTypeHeader,
   decodePublicResponse,
   encodePublicRequest,
-  orderHeader,
 } from '../../../src/protocol/wire/index.js';
 import { hangTimeoutMs, type RequestFailure } from './node.js';
 import { type LimitCases, type LimitProbe, times } from './probe.js';
@@ -127,7 +127,7 @@ export const requestCases: LimitCases = {
         }));
         const headers = {
           [contentTypeHeader]: 'application/protobuf',
-          [orderHeader]: `7 ${first + 1}${' 1'.repeat(length - 1)}`,
+          [callOrderHeader]: `7 ${first + 1}${' 1'.repeat(length - 1)}`,
         };
         const { body } = await p.node.request(
           p.subject('txn'),

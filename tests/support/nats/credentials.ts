@@ -1,11 +1,11 @@
 /** Certificates and NATS logins that expire when a test wants them to. */
 import { createAccount, createOperator, createUser, type KeyPair } from 'nkeys.js';
 import {
-  authorityYears,
+  authorityValidityYears,
   type CertificateWithKey,
   createAuthority,
   issueServerCertificate,
-  serverYears,
+  serverCertValidityYears,
 } from '../../../src/tools/security/certificates.js';
 
 const dayMs = 86_400_000;
@@ -21,11 +21,11 @@ const yearsBefore = (endMs: number, years: number): number =>
   new Date(endMs).setUTCFullYear(new Date(endMs).getUTCFullYear() - years);
 
 export const authorityUntil = (name: string, endMs: number): Promise<CertificateWithKey> =>
-  createAuthority(name, yearsBefore(endMs, authorityYears));
+  createAuthority(name, yearsBefore(endMs, authorityValidityYears));
 
 /** For 127.0.0.1, as a server or a client. */
 export const certificateUntil = (authority: CertificateWithKey, endMs: number): Promise<CertificateWithKey> =>
-  issueServerCertificate(authority, ['127.0.0.1'], yearsBefore(endMs, serverYears));
+  issueServerCertificate(authority, ['127.0.0.1'], yearsBefore(endMs, serverCertValidityYears));
 
 const base64 = (value: object): string => Buffer.from(JSON.stringify(value)).toString('base64url');
 

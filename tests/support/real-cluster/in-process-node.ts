@@ -51,14 +51,14 @@ export class InProcessNode {
     const flags = parseDaemonFlags(args, env);
     if (typeof flags === 'string') throw new Error(`--${flags} needs a process`);
     const config = loadNodeConfig(flags, env);
-    const [member, ...otherMembers] = await planNodeProcesses(flags, config);
+    const [nodeSpec, ...otherMembers] = await planNodeProcesses(flags, config);
     if (otherMembers.length > 0) throw new Error('--processes needs a process');
     const output = new LogOutput((line) => {
       if (!this.isKilled) this.log.push(line.toString());
       return line.length;
     });
-    const logger = buildLogger({ level: config.log.level, format: 'json', node: member.nodeId }, output);
-    const memoryBudget = memoryPlan(config, member.memoryBytes, machineMemory(config, env));
+    const logger = buildLogger({ level: config.log.level, format: 'json', node: nodeSpec.nodeId }, output);
+    const memoryBudget = memoryPlan(config, nodeSpec.memoryBytes, machineMemory(config, env));
     const onConnection = (connection: (typeof this.connections)[number]): void => {
       this.connections.push(connection);
       if (this.isKilled) void connection.close();
@@ -68,12 +68,12 @@ export class InProcessNode {
       this.hasFailed = true;
       void this.disconnect();
     };
-    this.directory = member.directory;
+    this.directory = nodeSpec.directory;
     if (!this.isKilled)
       await runNode({
         flags,
         config,
-        member,
+        nodeSpec,
         memoryBudget,
         logger,
         onConnection,

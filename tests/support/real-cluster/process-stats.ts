@@ -1,7 +1,7 @@
 /** CPU time, disk writes and memory of other processes, from /proc. Only memory is also known without it, on macOS. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { statOf } from '../../../src/tools/local-cluster/process-info.js';
+import { procStatFields } from '../../../src/tools/local-cluster/process-info.js';
 
 export const hasProcFiles = (): boolean => existsSync('/proc/self/stat');
 
@@ -10,9 +10,9 @@ let ticksPerSecond: number | undefined;
 /** The sum of a user time and the system time that follows it. Fields are numbered as in proc(5). */
 function readCpuSeconds(pid: number, userField: number): number {
   ticksPerSecond ??= Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }));
-  const fields = statOf(pid);
+  const fields = procStatFields(pid);
   if (fields.length === 0) throw new Error(`no process ${pid}`);
-  // `statOf` starts at field 3.
+  // `procStatFields` starts at field 3.
   return (Number(fields[userField - 3]) + Number(fields[userField - 2])) / ticksPerSecond;
 }
 

@@ -96,7 +96,7 @@ export function hitRateOfMemory(policy: EvictionPolicy | undefined, requests: Ke
   if (policy !== undefined) table.setPolicies(new Map([[bucket, policy]]));
   return hitRate(requests, (key) => {
     const reference = table.find(bucket, key);
-    if (reference === 0) table.fill(dataKey(bucket, 0, key), encoded);
+    if (reference === 0) table.cacheFromEngine(dataKey(bucket, 0, key), encoded);
     else table.markUsed(reference);
     return reference !== 0;
   });

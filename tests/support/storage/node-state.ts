@@ -42,8 +42,8 @@ export async function fillState(type: EngineType, path: string): Promise<void> {
   const maps = new LocalMap(map);
   store.setArcResolver((id) => maps.arcOf(id));
   const nodeMetadata = new NodeMetadata(engine, systemClock);
-  await nodeMetadata.saveFirstStart('done');
-  await nodeMetadata.nextIncarnation();
+  await nodeMetadata.saveFirstStartStage('done');
+  await nodeMetadata.allocateIncarnation();
   await nodeMetadata.saveMap(encodeSavedMap(map));
   const allKeys = Array.from({ length: keyCount }, (_, at) => `key ${at}`);
   for (const shard of [map.system, ...map.shards]) {

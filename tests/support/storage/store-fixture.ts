@@ -11,7 +11,7 @@ import {
 import { type Configuration, EntryType, type RaftEntry } from '../../../src/raft/index.js';
 import {
   type AppliedEntry,
-  type ReadValue,
+  type PointReadResult,
   type ScanPageResult,
   type ScanQuery,
   type SnapshotFiles,
@@ -212,11 +212,11 @@ export class StoreFixture {
 
   /** Trims the removal records of the shard now. */
   async trimRemovals(): Promise<void> {
-    this.store.removals.trim(this.store['shards'].get(testShard) as ShardState);
+    this.store.removals.scheduleTrim(this.store['shards'].get(testShard) as ShardState);
     await this.store.removals.untilIdle();
   }
 
-  read(key: string, nowMs = 1000): Promise<ReadValue> {
+  read(key: string, nowMs = 1000): Promise<PointReadResult> {
     return new Promise((resolve, reject) => {
       const keys = [{ bucketId: bucket, key: Buffer.from(key, 'latin1') }];
       this.store.getMany(keys, nowMs, (error, [value]) => (error ? reject(error) : resolve(value)));

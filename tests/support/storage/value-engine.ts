@@ -5,8 +5,8 @@ import { openEngine } from '../../../src/storage/engine/index.js';
 import {
   defaultValueLimits,
   loadCompression,
-  SeparatingEngine,
   type ValueFileDeps,
+  ValueSeparatingEngine,
 } from '../../../src/storage/value-files/index.js';
 import { nodeDisk } from '../../../src/storage/wal/index.js';
 import { silentLogger } from '../silent-logger.js';
@@ -15,8 +15,8 @@ import { fullKeyRange } from './engine-calls.js';
 const compression = await loadCompression();
 const recordTag = 0x76;
 
-export const valueEngine = (directory: string, deps: Partial<ValueFileDeps> = {}): SeparatingEngine =>
-  new SeparatingEngine({
+export const valueEngine = (directory: string, deps: Partial<ValueFileDeps> = {}): ValueSeparatingEngine =>
+  new ValueSeparatingEngine({
     tree: openEngine('classic-level', directory),
     disk: nodeDisk(),
     directory: join(directory, 'values'),

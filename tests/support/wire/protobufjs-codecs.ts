@@ -3,7 +3,7 @@
  * codecs.
  */
 import { crc32 } from 'node:zlib';
-import { emptyBytes, mapKey, type NodeId, type ReplicaId, type ShardId } from '../../../src/base/index.js';
+import { bytesToMapKey, emptyBytes, type NodeId, type ReplicaId, type ShardId } from '../../../src/base/index.js';
 import { messages } from '../../../src/protocol/proto/index.js';
 import type * as wire from '../../../src/protocol/wire/index.js';
 import type { EntryType, RaftMessage } from '../../../src/raft/index.js';
@@ -94,7 +94,7 @@ const pickFieldsOfAll = (list: unknown, names: readonly string[]): Fields[] =>
   (list as unknown[]).map((message) => pickFields(message, names));
 
 const idBytes = (clientId: string): Buffer => Buffer.from(clientId, 'latin1');
-const idOf = (bytes: unknown): string => mapKey(bytes as Buffer);
+const idOf = (bytes: unknown): string => bytesToMapKey(bytes as Buffer);
 
 export const commandBatchReference = {
   encode: ({ sessions, ...batch }: wire.CommandBatch): Buffer => {

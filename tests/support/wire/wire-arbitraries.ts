@@ -1,6 +1,6 @@
 /** Random messages of the hot path, every field present, with the sizes and numbers at which their encoding changes. */
 
-import { bucketId, mapKey, nodeId, type ReplicaId, shardId } from '../../../src/base/index.js';
+import { bucketId, bytesToMapKey, nodeId, type ReplicaId, shardId } from '../../../src/base/index.js';
 import type * as wire from '../../../src/protocol/wire/index.js';
 import type { EntryType, RaftEntry, RaftMessage } from '../../../src/raft/index.js';
 import { fc } from '../fast-check.js';
@@ -31,7 +31,7 @@ const text = fc.oneof(fc.string(), fc.string({ unit: 'grapheme', maxLength: 100 
 const bucket = fc.integer({ min: 0, max: 0xffff }).map(bucketId);
 const clientId = fc
   .oneof(fc.uint8Array({ minLength: 8, maxLength: 8 }), fc.uint8Array({ maxLength: 200 }))
-  .map((array) => mapKey(Buffer.from(array)));
+  .map((array) => bytesToMapKey(Buffer.from(array)));
 const level = fc.constantFrom<wire.ConsistencyLevel>(0, 1, 2, 3, 4);
 const writeFields = {
   bucketId: bucket,

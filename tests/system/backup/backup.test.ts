@@ -134,8 +134,8 @@ t.test('one bucket, or some of its keys, can be restored into a running cluster'
 });
 
 t.test('a modified file is detected', async (t) => {
-  const { newest } = await findChainAt(openStorage(directory, { env: {} }));
-  const { id, buckets, files } = newest.manifest;
+  const { newestLayer } = await findChainAt(openStorage(directory, { env: {} }));
+  const { id, buckets, files } = newestLayer.manifest;
   const bank = buckets.find(({ name }) => name === 'bank')?.id as number;
   const name = files.find((file) => file.buckets.includes(bank))?.name as string;
   appendFileSync(join(directory, id, name), 'x');
@@ -161,7 +161,7 @@ t.test('a damaged backup is named, is not used as a base, and is not silently re
   const whole = await take();
   await kvctl(cluster, 'put', 'key-1', 'newest');
   const newest = await take();
-  const { files } = (await findChainAt(openStorage(directory, { env: {} }))).newest.manifest;
+  const { files } = (await findChainAt(openStorage(directory, { env: {} }))).newestLayer.manifest;
   for (const { name } of files) writeFileSync(join(directory, newest.id, name), 'x');
   await kvctl(cluster, 'put', 'key-2', 'live');
   const { code, stderr } = await cluster.kvctl(['backup', 'restore', directory, 'default', '--prefix', 'key-']);

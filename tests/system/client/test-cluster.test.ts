@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import t from '#tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { connect, json, type Store } from '../../../src/client/sdk/index.js';
-import { statOf } from '../../../src/tools/local-cluster/index.js';
+import { procStatFields } from '../../../src/tools/local-cluster/index.js';
 import { startTestCluster, type TestClusterOptions } from '../../../src/tools/testing/index.js';
 import { runCommand } from '../../support/deployment/installed.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
@@ -18,7 +18,7 @@ import { processesWith } from '../../support/real-cluster/process-stats.js';
 import { inDirectory } from '../../support/temporary-directory.js';
 import { until } from '../../support/until.js';
 
-const parentOf = (pid: number | undefined): number => Number(statOf(pid as number)[1]);
+const parentOf = (pid: number | undefined): number => Number(procStatFields(pid as number)[1]);
 
 const cluster = await startTestCluster({
   shards: 2,

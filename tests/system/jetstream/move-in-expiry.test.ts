@@ -32,7 +32,7 @@ async function move(stream: JetStreamStream, onProgress: (progress: MoveInProgre
     onProgress,
     timeoutMs: hangGuardMs,
     stallMs: hangGuardMs,
-    switchOver: undefined,
+    switchOverSignal: undefined,
     stopSignal: new AbortController().signal,
     onRetry() {},
     warn: (text) => notes.push(text),

@@ -361,7 +361,7 @@ t.test('a copy is not equal if the source delivers fewer messages than it counts
     name: 'damaged',
     timeoutMs: hangGuardMs,
     stallMs: hangGuardMs,
-    switchOver: undefined,
+    switchOverSignal: undefined,
     stopSignal: new AbortController().signal,
     onProgress() {},
     onRetry() {},

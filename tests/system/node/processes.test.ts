@@ -3,7 +3,7 @@
  * real processes.
  */
 import t from '#tap';
-import { allocatorSettings } from '../../../src/tools/local-cluster/processes.js';
+import { allocatorEnv } from '../../../src/tools/local-cluster/processes.js';
 import { isAtNewestLevel, readyCluster, TestCluster } from '../../support/cluster.js';
 import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../../support/real-cluster/process-fixture.js';
 import { until } from '../../support/until.js';
@@ -28,7 +28,7 @@ t.test('a node with a memory limit responds BUSY to excess load, and eventually 
     nodes: 1,
     shards: 4,
     settings: { memory: '192MiB' },
-    environment: allocatorSettings,
+    environment: allocatorEnv,
   });
   const client = await cluster.client(hangTimeoutMs);
   const value = Buffer.alloc(400_000, 'large');

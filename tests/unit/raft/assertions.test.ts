@@ -40,7 +40,7 @@ test('an entry that was never handed out does not count as durable', (t) => {
   const log = shortLog();
   log.append(entry(3, 1));
   log.persisted = 3;
-  t.throws(() => log.takeApplicable(), assertion(/handed out can be durable/));
+  t.throws(() => log.takeEntriesToApply(), assertion(/handed out can be durable/));
 });
 
 test('a leader does not commit an entry of an older term by itself', (t) => {

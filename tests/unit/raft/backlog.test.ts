@@ -41,7 +41,7 @@ function sending() {
 
 test('a follower waits for the compacted entries, and gets them again if they are lost', (t) => {
   const { raft, compacted } = sending();
-  raft.reportSnapshot(three, true);
+  raft.reportSnapshotEnded(three, true);
   accept(raft, three, 2);
   t.deepEqual(sentNext(raft), ['0 after 2']);
   raft.fillBacklog(three, compacted);
@@ -55,14 +55,14 @@ test('a follower waits for the compacted entries, and gets them again if they ar
 test('responses that a slow disk has delayed cause no second snapshot', (t) => {
   const { raft } = sending();
   reject(raft, 0);
-  raft.reportSnapshot(three, true);
+  raft.reportSnapshotEnded(three, true);
   accept(raft, three, 1);
   t.deepEqual(sentNext(raft), ['0 after 2']);
 });
 
 test('a follower that has lost its snapshot gets another', (t) => {
   const { raft } = sending();
-  raft.reportSnapshot(three, true);
+  raft.reportSnapshotEnded(three, true);
   reject(raft, 2);
   t.deepEqual(sentNext(raft), ['SnapshotRequest']);
 });

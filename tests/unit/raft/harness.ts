@@ -240,7 +240,7 @@ export class Cluster {
       if (!replica.isUp) continue;
       const { raft } = replica;
       const { currentTerm, votedFor, commitIndex } = raft.status;
-      assert(raft.contradiction === undefined, () => `no disk forgets: ${raft.contradiction?.detail}`);
+      assert(raft.rollbackContradiction === undefined, () => `no disk forgets: ${raft.rollbackContradiction?.detail}`);
       if (raft.isLeader) {
         const known = this.leaderOfTerm.get(currentTerm);
         assert(known === undefined || known === replica.id, `election safety: two leaders in term ${currentTerm}`);

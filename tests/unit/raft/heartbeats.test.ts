@@ -107,19 +107,19 @@ test('under rare writes, a heartbeat is sent in every interval without a write',
 
 test('under frequent writes and lease reads, no heartbeat is skipped without a write', (t) => {
   const raft = leaderWrittenToUntil(5300);
-  t.true(raft.checkLeaseForRead(5310));
+  t.true(raft.tryUseLeaseForRead(5310));
   t.deepEqual(silentBeats(raft, 5300, 4), [true, true, true, true]);
 });
 
 test('under frequent writes, no heartbeat is skipped while the leader reports its data age, which needs the lease', (t) => {
   const raft = leaderWrittenToUntil(5300);
-  t.is(raft.dataAgeMs(5310), 0);
+  t.is(raft.maxStalenessMs(5310), 0);
   t.deepEqual(silentBeats(raft, 5300, 4), [true, true, true, true]);
 });
 
 test('a requested lease is kept alive for a second', (t) => {
   const raft = leaderWrittenToUntil(5300);
-  raft.checkLeaseForRead(5310);
+  raft.tryUseLeaseForRead(5310);
   for (let ms = 5350; ms <= 6300; ms += beatMs) t.true(beatsAfterWrite(raft, ms, [two]), `at ${ms}`);
   t.false(beatsAfterWrite(raft, 6350, [two]));
 });
@@ -183,7 +183,7 @@ test('a follower reports for a second that it was asked for its data age', (t) =
     return flush(follower).flatMap((message) => (message.type === 'HeartbeatResponse' ? [message.asksAge] : []));
   };
   t.deepEqual(answers(100), [false]);
-  follower.dataAgeMs(110);
+  follower.maxStalenessMs(110);
   t.deepEqual(answers(120), [true]);
   t.deepEqual(answers(1100), [true]);
   t.deepEqual(answers(1111), [false]);

@@ -131,7 +131,7 @@ class TwoLogs {
       case 'write': {
         const { lastIndex, lastTerm } = plain;
         this.both((log) => {
-          if (log.takeUnwritten().length > 0) log.markPersisted(lastIndex, lastTerm);
+          if (log.takeEntriesToPersist().length > 0) log.markPersisted(lastIndex, lastTerm);
         });
         return;
       }
@@ -139,8 +139,8 @@ class TwoLogs {
         const index = between(plain.committed, plain.persisted, taken.part);
         this.both((log) => {
           log.commitTo(index);
-          log.takeApplicable();
-          log.appliedTo(log.handedToApply);
+          log.takeEntriesToApply();
+          log.appliedTo(log.handedToApplyIndex);
         });
         return;
       }
@@ -153,9 +153,9 @@ class TwoLogs {
         return;
       }
       case 'pack': {
-        const before = this.packing.packed.count;
+        const before = this.packing.packedEntries.count;
         this.packing.pack(between(plain.firstIndex - 1, plain.applied, taken.part));
-        this.packed += this.packing.packed.count - before;
+        this.packed += this.packing.packedEntries.count - before;
         return;
       }
       case 'compact': {
@@ -226,14 +226,14 @@ test('the entries that a log is opened with count towards compaction', (t) => {
 
 test('a large entry is packed like any other', (t) => {
   const log = newLog();
-  const packed = log.packed;
+  const packed = log.packedEntries;
   [100, 20_000, 100].forEach((bytes, at) => {
     log.append({ index: at + 1, term: 1, type: EntryType.Normal, data: dataOf(bytes, 1) });
   });
-  log.takeUnwritten();
+  log.takeEntriesToPersist();
   log.markPersisted(3, 1);
   log.commitTo(3);
-  log.takeApplicable();
+  log.takeEntriesToApply();
   log.appliedTo(3);
   log.pack(3);
   t.is(packed.count, 3);
@@ -291,7 +291,7 @@ test('the ring holds the records that were not dropped, in order, and reuses its
         // A record that does not fit at the end wraps around and leaves a gap, which at most doubles the need. Growth
         // adds half again.
         // @e0
-        if (ring.capacity > 3 * max) throw new Error(`${ring.capacity} bytes of memory for ${max}`);
+        if (ring.capacityBytes > 3 * max) throw new Error(`${ring.capacityBytes} bytes of memory for ${max}`);
       }
     }),
     { numRuns: 300 },

@@ -119,11 +119,11 @@ test('pitfall 20: a snapshot holds the membership of its index, not one that is 
   const restored = of([one, two, four], { learners: [three] });
   const snapshot = { index: 5, term: 1, configuration: restored };
   const raft = core(one, { snapshot, appliedIndex: 5, hardState: hardState(1, 5) });
-  t.deepEqual(raft.takeSnapshotMetadata(5), snapshot, 'a snapshot of a restored one');
+  t.deepEqual(raft.snapshotMetadataAt(5), snapshot, 'a snapshot of a restored one');
   raft.step(append(two, one, 1, [5, 1], [entry(6, 1), changeEntry(7, 1, of([one, two]))], 6), 0);
   flush(raft);
   t.deepEqual(raft.status.configuration, of([one, two]));
-  t.deepEqual(raft.takeSnapshotMetadata(6), { index: 6, term: 1, configuration: restored });
+  t.deepEqual(raft.snapshotMetadataAt(6), { index: 6, term: 1, configuration: restored });
   raft.compact(6);
   t.deepEqual(raft.status.configuration, of([one, two]), 'and compacting loses no change');
 });

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../src/base/index.js';
-import { quorumReached, quorumVotes, type VoteResult } from '../../../src/raft/quorum.js';
+import { highestReachedByQuorum, quorumVoteResult, type VoteResult } from '../../../src/raft/quorum.js';
 import type { Configuration } from '../../../src/raft/types.js';
 import { fc } from '../../support/fast-check.js';
 
@@ -55,7 +55,7 @@ test('the index a quorum has reached is the one the oracle finds among all subse
   fc.assert(
     fc.property(configurations, indexes, (configuration, values) => {
       const reached = (id: ReplicaId): number => values[id - 1] as number;
-      t.is(quorumReached(configuration, reached), oracleReached(configuration, reached));
+      t.is(highestReachedByQuorum(configuration, reached), oracleReached(configuration, reached));
     }),
     parameters,
   );
@@ -68,7 +68,7 @@ test('votes are won, lost or pending as the oracle computes', (t) => {
       const votes = new Map<ReplicaId, boolean>();
       for (const [at, response] of responses.entries())
         if (response !== undefined) votes.set(replicaId(at + 1), response);
-      t.is(quorumVotes(configuration, votes), oracleVotes(configuration, votes));
+      t.is(quorumVoteResult(configuration, votes), oracleVotes(configuration, votes));
     }),
     parameters,
   );
@@ -95,7 +95,7 @@ test('two quorums of one configuration share a replica, and so do those of two t
 
 /** Whether the code under test takes `group` for a quorum. */
 function isWon(configuration: Configuration, group: readonly ReplicaId[]): boolean {
-  return quorumVotes(configuration, new Map(group.map((id) => [id, true]))) === 'won';
+  return quorumVoteResult(configuration, new Map(group.map((id) => [id, true]))) === 'won';
 }
 
 test('learners never count', (t) => {
@@ -105,9 +105,9 @@ test('learners never count', (t) => {
     learners: [replicaId(4), replicaId(5)],
     learnersNext: [],
   };
-  t.is(quorumVotes(configuration, new Map([1, 4, 5].map((id) => [replicaId(id), true]))), 'pending');
+  t.is(quorumVoteResult(configuration, new Map([1, 4, 5].map((id) => [replicaId(id), true]))), 'pending');
   t.is(
-    quorumReached(configuration, (id) => (id === 2 || id === 3 ? 1 : 9)),
+    highestReachedByQuorum(configuration, (id) => (id === 2 || id === 3 ? 1 : 9)),
     1,
   );
 });

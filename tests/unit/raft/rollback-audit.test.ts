@@ -62,7 +62,7 @@ for (const [name, messages, type] of cases) {
   test(`${name} is ${type ?? 'no contradiction'}, and commits nothing`, (t) => {
     const raft = follower([1, 1, 2, 2], 2);
     for (const message of messages) raft.step(message, 1);
-    t.deepEqual([raft.contradiction?.type, raft.commitIndex], [type, 2]);
+    t.deepEqual([raft.rollbackContradiction?.type, raft.commitIndex], [type, 2]);
   });
 }
 

@@ -269,7 +269,7 @@ export class ScriptCluster {
   private reportSnapshot({ from, to }: RaftMessage, ok: boolean): void {
     const sender = this.replicas.get(from);
     if (sender?.isUp !== true) return;
-    sender.raft.reportSnapshot(to, ok);
+    sender.raft.reportSnapshotEnded(to, ok);
     // A host retries later, not at once.
     if (ok) sender.drain();
   }

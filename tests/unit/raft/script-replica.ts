@@ -207,7 +207,7 @@ export class ScriptReplica {
   }
 
   compact(index: number): void {
-    const snapshot = this.raft.takeSnapshotMetadata(index);
+    const snapshot = this.raft.snapshotMetadataAt(index);
     this.raft.compact(index);
     this.disk.snapshot = snapshot;
     this.disk.entries = this.disk.entries.filter((entry) => entry.index > index);

@@ -13,12 +13,12 @@ test('the age of data counts from the response that preceded the confirmed round
   const freshness = new StalenessTracker();
   freshness.onHeartbeat(1, facts(1, 0, 0), 100, 0);
   freshness.onHeartbeat(1, facts(2, 1, 0), 150, 0);
-  t.is(freshness.ageMs(10, 160), undefined, 'no round is confirmed yet');
+  t.is(freshness.maxStalenessMs(10, 160), undefined, 'no round is confirmed yet');
   freshness.onHeartbeat(1, facts(3, 2, 2), 200, 0);
-  t.is(freshness.ageMs(10, 210), 110, 'round 2 began after the answer to round 1, at 100');
-  t.is(freshness.ageMs(9, 210), undefined, 'what is applied does not reach the commit index of that round');
+  t.is(freshness.maxStalenessMs(10, 210), 110, 'round 2 began after the answer to round 1, at 100');
+  t.is(freshness.maxStalenessMs(9, 210), undefined, 'what is applied does not reach the commit index of that round');
   freshness.onHeartbeat(1, facts(4, 3, 3), 250, 0);
-  t.is(freshness.ageMs(10, 260), 110);
+  t.is(freshness.maxStalenessMs(10, 260), 110);
 });
 
 test('a duplicate or late heartbeat does not make data appear fresher', (t) => {
@@ -30,7 +30,7 @@ test('a duplicate or late heartbeat does not make data appear fresher', (t) => {
     freshness.onHeartbeat(1, facts(copy, 0, 0), 900, 0);
     freshness.onHeartbeat(1, facts(6, 5, 0), 950, 0);
     freshness.onHeartbeat(1, facts(7, 6, 6), 1000, 0);
-    t.is(freshness.ageMs(10, 1000), 900, `round ${copy} came twice`);
+    t.is(freshness.maxStalenessMs(10, 1000), 900, `round ${copy} came twice`);
   }
 });
 
@@ -39,11 +39,11 @@ test('rounds of another term are ignored, and the state is bounded', (t) => {
   freshness.onHeartbeat(1, facts(1, 0, 0), 0, 0);
   freshness.onHeartbeat(1, facts(2, 1, 0), 50, 0);
   freshness.onHeartbeat(2, facts(3, 2, 2), 100, 0);
-  t.is(freshness.ageMs(10, 100), undefined);
+  t.is(freshness.maxStalenessMs(10, 100), undefined);
   for (let round = 4; round < 2000; round++) freshness.onHeartbeat(2, facts(round, 0, 0), round, 0);
   freshness.onHeartbeat(2, facts(2000, 1999, 0), 2000, 0);
   freshness.onHeartbeat(2, facts(2001, 2000, 2000), 2001, 0);
-  t.is(freshness.ageMs(10, 2010), 11);
+  t.is(freshness.maxStalenessMs(10, 2010), 11);
   t.true(JSON.stringify(freshness).length < 10_000);
 });
 
@@ -76,7 +76,7 @@ test('pruning rounds as the applied index advances does not change the result', 
       if (point !== undefined && !points.some((known) => known.round >= point.round)) points.push(point);
       freshness.onHeartbeat(1, facts(round, answered, confirmed, committed), nowMs, applied);
       const newest = points.findLast(({ commitIndex }) => commitIndex <= applied);
-      t.is(freshness.ageMs(applied, nowMs), newest === undefined ? undefined : nowMs - newest.sinceMs);
+      t.is(freshness.maxStalenessMs(applied, nowMs), newest === undefined ? undefined : nowMs - newest.sinceMs);
     });
   });
   fc.assert(property, { numRuns: 300 });

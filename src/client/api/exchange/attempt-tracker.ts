@@ -17,8 +17,8 @@ import {
   maxHeaderBytes,
   trafficOf,
 } from '../../../protocol/transport/index.js';
-import { onceHeader } from '../../../protocol/wire/index.js';
-import { LiveList, RequestIdTable } from '../../core/index.js';
+import { atMostOnceHeader } from '../../../protocol/wire/index.js';
+import { InFlightList, RequestIdTable } from '../../core/index.js';
 import type { OutgoingMessage } from './api-call.js';
 import type { RequestAttempt } from './attempt.js';
 import { DenialTracker } from './denial-tracker.js';
@@ -35,7 +35,7 @@ const resendsPerBackoffStep = 16;
 /** Round trips are made at this interval while there is an attempt of this age. */
 const roundTripIntervalMs = 100;
 /** How long the responses to a message without requests are awaited. */
-const probeLifetimeMs = 60_000;
+const emptyAttemptLifetimeMs = 60_000;
 
 export type AttemptTrackerDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly prefix: string;
@@ -49,9 +49,9 @@ export class AttemptTracker {
   readonly denials: DenialTracker;
   readonly subscription: BusSubscription;
   private readonly inbox: string;
-  private readonly traffic: LaneTraffic;
+  private readonly laneTraffic: LaneTraffic;
   private readonly attemptsById = new RequestIdTable<RequestAttempt>();
-  private readonly openAttempts = new LiveList<RequestAttempt>();
+  private readonly openAttempts = new InFlightList<RequestAttempt>();
   /** When the last completed round trip began, and when the next may begin. */
   private lastRoundTripMs = Number.NEGATIVE_INFINITY;
   private roundTripDueMs = Number.NEGATIVE_INFINITY;
@@ -59,7 +59,7 @@ export class AttemptTracker {
   constructor(private readonly deps: AttemptTrackerDeps) {
     const { bus, clock, prefix, onRollCall, onInboxDenied } = deps;
     this.inbox = bus.newInbox();
-    this.traffic = trafficOf(bus, 'client');
+    this.laneTraffic = trafficOf(bus, 'client');
     const replyRoot = `${this.inbox}.${rollCallTokenPrefix}`;
     this.reachability = new ReachabilityProbe({ bus, clock, prefix, replyRoot, onResult: onRollCall });
     this.denials = new DenialTracker({
@@ -94,7 +94,7 @@ export class AttemptTracker {
     if (pass !== undefined && message.payload.length + maxHeaderBytes <= this.deps.bus.maxPayloadBytes) {
       const onceValue = `${pass} ${this.inbox}.${receiptTokenPrefix}${attempt.id}`;
       attempt.nodePass = pass;
-      attempt.message = { ...message, headers: { ...message.headers, [onceHeader]: onceValue } };
+      attempt.message = { ...message, headers: { ...message.headers, [atMostOnceHeader]: onceValue } };
       attempt.resendDueMs = attempt.sentMs + resendIntervalMs;
     }
     try {
@@ -106,9 +106,9 @@ export class AttemptTracker {
   }
 
   /** See invariant 3. */
-  isSilent({ confirmedMs, isDisconnected, sendCount, trafficPosition }: RequestAttempt): boolean {
-    if (sendCount > 1) return this.traffic.hasLeft(trafficPosition);
-    return isDisconnected || this.lastRoundTripMs >= confirmedMs + roundTripIntervalMs;
+  isSilent({ serverConfirmedAtMs, isDisconnected, sendCount, sentBytesOffset }: RequestAttempt): boolean {
+    if (sendCount > 1) return this.laneTraffic.hasLeft(sentBytesOffset);
+    return isDisconnected || this.lastRoundTripMs >= serverConfirmedAtMs + roundTripIntervalMs;
   }
 
   onDisconnected(): void {
@@ -120,17 +120,19 @@ export class AttemptTracker {
     let oldestSentMs = nowMs;
     this.openAttempts.forEach((attempt) => {
       const { requests, sentMs, message } = attempt;
-      if (attempt.lastSentMs < this.lastRoundTripMs) attempt.confirmedMs = Math.min(attempt.confirmedMs, nowMs);
+      if (attempt.lastSentMs < this.lastRoundTripMs)
+        attempt.serverConfirmedAtMs = Math.min(attempt.serverConfirmedAtMs, nowMs);
       if (attempt.mayYetBeDenied || requests.some((pending) => !pending.isSettled)) {
         if (!this.isSilent(attempt) || attempt.mayYetBeDenied) oldestSentMs = Math.min(oldestSentMs, sentMs);
         if (message !== undefined && nowMs >= attempt.resendDueMs) this.resend(attempt, message, nowMs);
-      } else if (requests.length > 0 || nowMs - sentMs >= probeLifetimeMs) this.remove(attempt);
+      } else if (requests.length > 0 || nowMs - sentMs >= emptyAttemptLifetimeMs) this.remove(attempt);
     });
     this.denials.sweep();
-    if (nowMs - oldestSentMs >= roundTripIntervalMs && nowMs >= this.roundTripDueMs) void this.roundTrip(nowMs);
+    if (nowMs - oldestSentMs >= roundTripIntervalMs && nowMs >= this.roundTripDueMs)
+      void this.confirmByServerRoundTrip(nowMs);
   }
 
-  private async roundTrip(startedMs: number): Promise<void> {
+  private async confirmByServerRoundTrip(startedMs: number): Promise<void> {
     this.roundTripDueMs = Number.POSITIVE_INFINITY;
     try {
       await this.deps.bus.flush('client');
@@ -143,7 +145,7 @@ export class AttemptTracker {
 
   private transmit(attempt: RequestAttempt, { subject, payload, headers }: OutgoingMessage): void {
     this.deps.bus.publish('client', subject, payload, { replyTo: `${this.inbox}.${attempt.id}`, headers });
-    attempt.trafficPosition = this.traffic.sentBytes;
+    attempt.sentBytesOffset = this.laneTraffic.sentBytes;
   }
 
   private resend(attempt: RequestAttempt, message: OutgoingMessage, nowMs: number): void {
@@ -151,12 +153,12 @@ export class AttemptTracker {
       attempt.message = undefined;
       return;
     }
-    if (!this.traffic.hasLeft(attempt.trafficPosition) || this.denials.isBlocked(attempt.subject)) return;
+    if (!this.laneTraffic.hasLeft(attempt.sentBytesOffset) || this.denials.isBlocked(attempt.subject)) return;
     if (!this.deps.bus.isConnected('client')) return;
     attempt.resendDueMs =
       nowMs + this.reachability.resendIntervalMs * (1 + attempt.sendCount++ / resendsPerBackoffStep);
     attempt.lastSentMs = nowMs;
-    attempt.confirmedMs = Number.POSITIVE_INFINITY;
+    attempt.serverConfirmedAtMs = Number.POSITIVE_INFINITY;
     attempt.isDisconnected = false;
     try {
       this.transmit(attempt, message);
@@ -170,7 +172,7 @@ export class AttemptTracker {
     const token = message.subject.slice(this.inbox.length + 1);
     const attempt = this.attemptsById.get(Number(token));
     if (attempt === undefined) {
-      this.receiveNotice(token, message.payload);
+      this.receiveRollCallOrReceipt(token, message.payload);
       return;
     }
     if (message.noResponders) {
@@ -184,21 +186,21 @@ export class AttemptTracker {
       return;
     }
     this.reachability.onResponse(this.deps.clock.nowMs());
-    this.onReceived(attempt);
+    this.markReceivedByNode(attempt);
     if (!attempt.handler.onResponse(attempt, message)) this.remove(attempt);
   }
 
-  private receiveNotice(token: string, payload: Buffer): void {
+  private receiveRollCallOrReceipt(token: string, payload: Buffer): void {
     const id = Number(token.slice(1));
     if (token.startsWith(rollCallTokenPrefix)) this.reachability.receive(id, payload);
     const attempt = token.startsWith(receiptTokenPrefix) ? this.attemptsById.get(id) : undefined;
     if (attempt?.nodePass === undefined) return;
     this.reachability.renewPass(attempt.nodePass, payload.toString());
-    this.onReceived(attempt);
+    this.markReceivedByNode(attempt);
   }
 
-  private onReceived(attempt: RequestAttempt): void {
-    attempt.isReceived = true;
+  private markReceivedByNode(attempt: RequestAttempt): void {
+    attempt.isReceivedByNode = true;
     attempt.message = undefined;
     this.denials.onPermitted(attempt);
   }

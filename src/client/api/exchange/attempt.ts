@@ -17,9 +17,9 @@ export class RequestAttempt {
   /** The last token of the reply subject. */
   id = 0;
   /** When the NATS server was known to have processed it. No denial of it arrives later. */
-  confirmedMs = Number.POSITIVE_INFINITY;
+  serverConfirmedAtMs = Number.POSITIVE_INFINITY;
   /** Whether a node has shown that it has the message. */
-  isReceived = false;
+  isReceivedByNode = false;
   /** Whether the connection that carried it was lost. */
   isDisconnected = false;
   /** The token of the one node that may execute it, if there is one. */
@@ -30,7 +30,7 @@ export class RequestAttempt {
   resendDueMs = 0;
   /** When the last copy was published, and its position in the connection's `LaneTraffic`. */
   lastSentMs: number;
-  trafficPosition = 0;
+  sentBytesOffset = 0;
 
   constructor(
     readonly subject: string,
@@ -48,6 +48,6 @@ export class RequestAttempt {
   }
 
   get mayYetBeDenied(): boolean {
-    return !this.isReceived && !this.isDisconnected && this.confirmedMs === Number.POSITIVE_INFINITY;
+    return !this.isReceivedByNode && !this.isDisconnected && this.serverConfirmedAtMs === Number.POSITIVE_INFINITY;
   }
 }

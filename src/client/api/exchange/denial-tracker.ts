@@ -12,7 +12,7 @@ const maxPermittedSubjects = 10_000;
 type DenialTally = {
   readonly subject: string;
   readonly error: RingraftError;
-  readonly suspects: Set<RequestAttempt>;
+  readonly possiblyDeniedAttempts: Set<RequestAttempt>;
   denialCount: number;
 };
 
@@ -39,9 +39,11 @@ export class DenialTracker {
   add(subject: string, error: RingraftError): void {
     let tally = this.openTallies.get(subject);
     if (tally === undefined) {
-      const suspects = this.deps.attempts().filter((attempt) => attempt.subject === subject && attempt.mayYetBeDenied);
-      tally = { subject, error, suspects: new Set(suspects), denialCount: 0 };
-      for (const attempt of suspects) this.tallyByAttempt.set(attempt, tally);
+      const possiblyDeniedAttempts = this.deps
+        .attempts()
+        .filter((attempt) => attempt.subject === subject && attempt.mayYetBeDenied);
+      tally = { subject, error, possiblyDeniedAttempts: new Set(possiblyDeniedAttempts), denialCount: 0 };
+      for (const attempt of possiblyDeniedAttempts) this.tallyByAttempt.set(attempt, tally);
       this.openTallies.set(subject, tally);
     }
     tally.denialCount++;
@@ -54,7 +56,7 @@ export class DenialTracker {
     if (tally === undefined) {
       if (this.permittedSubjects.size >= maxPermittedSubjects) this.permittedSubjects.clear();
       this.permittedSubjects.add(attempt.subject);
-    } else if (tally.suspects.delete(attempt)) {
+    } else if (tally.possiblyDeniedAttempts.delete(attempt)) {
       // Its other copies may have been denied.
       tally.denialCount -= attempt.sendCount - 1;
       this.resolveTally(tally);
@@ -64,16 +66,16 @@ export class DenialTracker {
   /** Closes the tallies whose errors have all arrived. */
   sweep(): void {
     for (const tally of [...this.openTallies.values()]) {
-      if ([...tally.suspects].some((attempt) => attempt.mayYetBeDenied)) continue;
+      if ([...tally.possiblyDeniedAttempts].some((attempt) => attempt.mayYetBeDenied)) continue;
       this.openTallies.delete(tally.subject);
       this.resolveTally(tally);
     }
   }
 
   private resolveTally(tally: DenialTally): void {
-    const { subject, error, suspects, denialCount } = tally;
-    if (denialCount < suspects.size) return;
-    const deniedAttempts = [...suspects];
+    const { subject, error, possiblyDeniedAttempts, denialCount } = tally;
+    if (denialCount < possiblyDeniedAttempts.size) return;
+    const deniedAttempts = [...possiblyDeniedAttempts];
     const isOpen = this.openTallies.get(subject) === tally;
     // If the permissions have just changed, a response may still show that the error was for a message of other code.
     const havePermissionsChanged = deniedAttempts.length > 0 && this.permittedSubjects.has(subject);
@@ -84,7 +86,7 @@ export class DenialTracker {
       return;
     if (isOpen) this.openTallies.delete(subject);
     this.permittedSubjects.delete(subject);
-    suspects.clear();
+    possiblyDeniedAttempts.clear();
     const { code, message, fields } = error;
     const denialError =
       havePermissionsChanged && this.deps.isShared

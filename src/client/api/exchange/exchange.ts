@@ -8,22 +8,22 @@
  */
 import { isRingraftError, QueueDelayEstimator, RingraftError } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { formatCallOrder, orderHeader } from '../../../protocol/wire/index.js';
+import { callOrderHeader, formatCallOrder } from '../../../protocol/wire/index.js';
 import {
   abortedError,
   addAbortListener,
   attemptsPerBackoffStep,
-  attemptTimeout,
+  attemptTimeoutBackoff,
   type Call,
   checkTimeout,
-  LiveRequests,
+  InFlightRequestList,
   refusalBackoff,
   removeAbortListener,
   type TraceSource,
   waitingSweepIntervalMs,
 } from '../../core/index.js';
 import { KeyApiCall } from '../keys/key-call.js';
-import { isTransient, marginMs, nodeTimeoutMs } from '../timeouts.js';
+import { isTransient, nodeTimeoutMs, responseMarginMs } from '../timeouts.js';
 import type { ApiCall, OutgoingMessage } from './api-call.js';
 import { type AttemptHandler, RequestAttempt } from './attempt.js';
 import { AttemptTracker } from './attempt-tracker.js';
@@ -45,14 +45,14 @@ const maxFailoverWaitMs = 2000;
 
 export class Exchange {
   private readonly attempts: AttemptTracker;
-  private readonly liveRequests: LiveRequests<PendingRequest>;
+  private readonly liveRequests: InFlightRequestList<PendingRequest>;
   private readonly rangeReadWindow: WeightedWindow;
   private readonly queueDelay = new QueueDelayEstimator();
-  private readonly unparkWaiters: (() => void)[] = [];
+  private readonly heldWriteWaiters: (() => void)[] = [];
 
   constructor(private readonly deps: ExchangeDeps) {
     const { bus, clock, prefix, maxInFlight } = deps;
-    this.liveRequests = new LiveRequests(
+    this.liveRequests = new InFlightRequestList(
       clock,
       (nowMs) => this.sweep(nowMs),
       () => this.attempts.needsSweep,
@@ -62,7 +62,7 @@ export class Exchange {
       bus,
       clock,
       prefix,
-      onRollCall: () => this.resend(({ state }) => state === RequestState.Waiting),
+      onRollCall: () => this.resendMatching(({ state }) => state === RequestState.Waiting),
       onInboxDenied: (error) => this.failAll(error),
     });
     bus.onConnectionChange((lane, isConnected) => {
@@ -78,9 +78,9 @@ export class Exchange {
   }
 
   /** Resolves when no write waits for a connection, a roll call or the attribution of a denial. */
-  async untilUnparked(): Promise<void> {
-    if (this.liveRequests.all.some(isParkedWrite))
-      await new Promise<void>((resolve) => this.unparkWaiters.push(resolve));
+  async waitUntilNoWriteIsHeld(): Promise<void> {
+    if (this.liveRequests.all.some(isHeldWrite))
+      await new Promise<void>((resolve) => this.heldWriteWaiters.push(resolve));
   }
 
   /** Sends a request that has no place in the order of calls. Rejects with its error, or with why no response came. */
@@ -104,10 +104,10 @@ export class Exchange {
   }
 
   /** Sends a request for a call, and leaves settling the call to the caller. Rejects if the call is cancelled. */
-  run<T>(apiCall: ApiCall<T>, call: Call): Promise<T> {
+  requestForCall<T>(apiCall: ApiCall<T>, call: Call): Promise<T> {
     return new Promise((succeed, fail) => {
       const pending = this.open(apiCall, call, { succeed, fail });
-      call.attempt = {
+      call.transportHandle = {
         cancel: () => {
           this.fail(pending, new RingraftError('CLOSED', 'the call was cancelled'));
           return pending.happened;
@@ -120,7 +120,7 @@ export class Exchange {
   /** Creates the request of a call, to be passed to `send`. Throws if the client cannot send. */
   open<T>(apiCall: ApiCall<T>, call: Call, outcome: OutcomeCallbacks<T>): PendingRequest {
     const pending = this.add(new PendingRequest(this, apiCall, outcome, call, call));
-    call.attempt = pending;
+    call.transportHandle = pending;
     return pending;
   }
 
@@ -145,11 +145,11 @@ export class Exchange {
       this.attempts.reachability.mustWait(pending, nowMs)
     ) {
       pending.state = RequestState.Waiting;
-      pending.dueMs = nowMs + waitingSweepIntervalMs;
+      pending.nextAttemptDueMs = nowMs + waitingSweepIntervalMs;
       return;
     }
     pending.state = RequestState.Gathered;
-    pending.dueMs = Number.POSITIVE_INFINITY;
+    pending.nextAttemptDueMs = Number.POSITIVE_INFINITY;
     if (pending.batcher === undefined) this.sendAlone(pending, nowMs);
     else pending.batcher.enqueue(pending, nowMs);
   }
@@ -183,12 +183,12 @@ export class Exchange {
     if (!this.deps.bus.isConnected('client') || attempts.denials.isBlocked(subject)) {
       for (const pending of requests) {
         pending.state = RequestState.Waiting;
-        pending.dueMs = nowMs;
+        pending.nextAttemptDueMs = nowMs;
       }
       return;
     }
     const attempt = new RequestAttempt(subject, requests, handler, timeoutFactor, nowMs);
-    attempts.publish(attempt, withContext(message, requests));
+    attempts.publish(attempt, withOrderAndTraceHeaders(message, requests));
     for (const pending of requests) {
       const { unansweredAttempts } = pending;
       const backoffSteps = attempts.reachability.isPassUnavailable
@@ -198,7 +198,7 @@ export class Exchange {
       pending.awaitedAttemptId = attempt.id;
       pending.subject = subject;
       pending.state = RequestState.Sent;
-      pending.dueMs = nowMs + timeoutFactor * attemptTimeout.delayMs(backoffSteps);
+      pending.nextAttemptDueMs = nowMs + timeoutFactor * attemptTimeoutBackoff.delayMs(backoffSteps);
     }
   }
 
@@ -243,11 +243,11 @@ export class Exchange {
       return false;
     }
     const { apiCall, call } = pending;
-    pending.isDecided = true;
+    pending.isExecutedByNode = true;
     // A revocation is not deduplicated, so another attempt could still end the next lease of that name.
     if (pending.isUncertain && call && apiCall instanceof KeyApiCall)
       call.mayApplyAgain = apiCall.request.name === 'revoke';
-    this.settle(pending);
+    this.markSettled(pending);
     pending.outcome.succeed(result);
     return true;
   }
@@ -259,17 +259,17 @@ export class Exchange {
     // The refusal of an earlier attempt says nothing about the last one, unless it is the recorded outcome.
     if (pending.isSettled || (pending.awaitedAttemptId !== attempt.id && !isConflict)) return;
     pending.awaitedAttemptId = 0;
-    pending.isDecided = isConflict;
+    pending.isExecutedByNode = isConflict;
     pending.isUncertain ||= error.happened === 'unknown';
     pending.refusal = error;
     const canRetry = isTransient(error) && (error.happened === 'no' || apiCall.isRepeatable);
     const dueMs = clock.nowMs() + refusalBackoff.equalJitterMs(random, pending.backoffCount++);
-    if (!canRetry || dueMs >= deadlineMs - marginMs(timeoutMs)) {
+    if (!canRetry || dueMs >= deadlineMs - responseMarginMs(timeoutMs)) {
       this.fail(pending, error);
       return;
     }
     pending.state = RequestState.BackingOff;
-    pending.dueMs = dueMs;
+    pending.nextAttemptDueMs = dueMs;
   }
 
   /** Sends the request again at once, because the form of its last attempt was unsuitable. */
@@ -285,12 +285,12 @@ export class Exchange {
   private onConnected(): void {
     this.deps.onConnected();
     this.attempts.reachability.reset();
-    this.resend(
+    this.resendMatching(
       ({ state, isRepeatable }) => state === RequestState.Waiting || (isRepeatable && state !== RequestState.Gathered),
     );
   }
 
-  private resend(shouldResend: (pending: PendingRequest) => boolean): void {
+  private resendMatching(shouldResend: (pending: PendingRequest) => boolean): void {
     for (const pending of this.liveRequests.all.filter(shouldResend)) if (shouldResend(pending)) this.send(pending);
   }
 
@@ -299,12 +299,12 @@ export class Exchange {
     this.liveRequests.forEach((pending) => {
       if (nowMs >= pending.deadlineMs) pending.window?.extendDeadline?.(pending);
       if (nowMs >= pending.deadlineMs) this.fail(pending, pending.timeoutError(this.deps.bus.isConnected('client')));
-      if (nowMs < pending.dueMs) return;
+      if (nowMs < pending.nextAttemptDueMs) return;
       if (pending.state === RequestState.Sent) this.onOverdue(pending, nowMs);
       else this.send(pending);
     });
-    if (this.unparkWaiters.length === 0 || this.liveRequests.all.some(isParkedWrite)) return;
-    for (const resolve of this.unparkWaiters.splice(0)) resolve();
+    if (this.heldWriteWaiters.length === 0 || this.liveRequests.all.some(isHeldWrite)) return;
+    for (const resolve of this.heldWriteWaiters.splice(0)) resolve();
   }
 
   private onOverdue(pending: PendingRequest, nowMs: number): void {
@@ -314,7 +314,8 @@ export class Exchange {
     const attempt = attempts.get(pending.awaitedAttemptId);
     if (
       attempt &&
-      (!attempts.isSilent(attempt) || queueDelay.shouldPostponeResend(attempt.timeoutFactor, pending.dueMs, nowMs))
+      (!attempts.isSilent(attempt) ||
+        queueDelay.shouldPostponeResend(attempt.timeoutFactor, pending.nextAttemptDueMs, nowMs))
     )
       return;
     pending.window?.release(pending);
@@ -330,28 +331,28 @@ export class Exchange {
     if (pending.unansweredAttempts++ === 0 || pending.isRepeatable || isBlocking)
       attempts.reachability.startRollCall(nowMs);
     if (pending.isRepeatable) this.send(pending);
-    else pending.dueMs = nowMs + attemptTimeout.delayMs(0);
+    else pending.nextAttemptDueMs = nowMs + attemptTimeoutBackoff.delayMs(0);
   }
 
   private isLost(
-    { isDisconnected, isReceived, nodePass, sentMs }: RequestAttempt,
+    { isDisconnected, isReceivedByNode, nodePass, sentMs }: RequestAttempt,
     timeoutMs: number,
     nowMs: number,
   ): boolean {
     if (!this.deps.bus.isConnected('client')) return false;
     if (isDisconnected) return true;
     if (nowMs - sentMs < Math.min(maxFailoverWaitMs, timeoutMs / 3)) return false;
-    return this.attempts.reachability.hasMissedRollCall(isReceived ? nodePass : undefined, sentMs, nowMs);
+    return this.attempts.reachability.hasMissedRollCall(isReceivedByNode ? nodePass : undefined, sentMs, nowMs);
   }
 
   /** Does nothing if the request is settled. */
   fail(pending: PendingRequest, error: Error): void {
     if (pending.isSettled) return;
-    this.settle(pending);
+    this.markSettled(pending);
     pending.outcome.fail(isRingraftError(error) ? pending.toFinalError(error) : error);
   }
 
-  settle(pending: PendingRequest): void {
+  markSettled(pending: PendingRequest): void {
     pending.state = RequestState.Settled;
     this.liveRequests.remove(pending);
     pending.window?.release(pending);
@@ -370,8 +371,7 @@ export class Exchange {
   }
 }
 
-const isParkedWrite = ({ apiCall, state }: PendingRequest): boolean =>
-  state === RequestState.Waiting && apiCall.isWrite;
+const isHeldWrite = ({ apiCall, state }: PendingRequest): boolean => state === RequestState.Waiting && apiCall.isWrite;
 
 const isOrderedWrite = ({ apiCall, call }: PendingRequest): boolean => apiCall.isWrite && Boolean(call?.writer);
 
@@ -379,12 +379,12 @@ const isOrderedWrite = ({ apiCall, call }: PendingRequest): boolean => apiCall.i
 const isSendableTrace = (value: unknown): value is string => typeof value === 'string' && /^[ -~]{1,512}$/.test(value);
 
 /** Adds the headers for the order of the calls and for their trace. */
-function withContext(message: OutgoingMessage, requests: readonly PendingRequest[]): OutgoingMessage {
+function withOrderAndTraceHeaders(message: OutgoingMessage, requests: readonly PendingRequest[]): OutgoingMessage {
   const traceparent = requests[0]?.traceparent;
   const hasOrder = requests.some(isOrderedWrite);
   if (!hasOrder && traceparent === undefined) return message;
   const headers = { ...message.headers };
-  if (hasOrder) headers[orderHeader] ??= formatCallOrder(requests.map(({ call }) => call as Call));
+  if (hasOrder) headers[callOrderHeader] ??= formatCallOrder(requests.map(({ call }) => call as Call));
   if (isSendableTrace(traceparent)) headers.traceparent = traceparent;
   return { subject: message.subject, payload: message.payload, headers };
 }

@@ -10,7 +10,7 @@ export const RequestState = {
   Waiting: 0,
   /** An attempt is outstanding. */
   Sent: 1,
-  /** The last attempt was refused; the request is resent at `dueMs`. */
+  /** The last attempt was refused; the request is resent at `nextAttemptDueMs`. */
   BackingOff: 2,
   /** Its `RequestBatcher` has it, and will send it. */
   Gathered: 3,
@@ -44,7 +44,7 @@ export class PendingRequest implements Cancellable {
   /** Position in the list of live requests. */
   slot = -1;
   /** When the next attempt is due; Infinity if none is scheduled. */
-  dueMs = Number.POSITIVE_INFINITY;
+  nextAttemptDueMs = Number.POSITIVE_INFINITY;
   /** The number of the last attempt while that lacks a response, and otherwise 0. */
   awaitedAttemptId = 0;
   /** Attempts with a lower number carried another request (`ApiCall.needsFollowUp`). */
@@ -58,11 +58,11 @@ export class PendingRequest implements Cancellable {
   unansweredAttempts = 0;
   backoffCount = 0;
   /** How often its result did not fit into the response to a batch. */
-  overflowCount = 0;
+  resultOverflowCount = 0;
   /** Whether an attempt may have been executed, or may yet be, without the client knowing. */
   isUncertain = false;
   /** Whether a node has executed it: it has succeeded, or its condition has failed. */
-  isDecided = false;
+  isExecutedByNode = false;
   /** Why the last answered attempt failed. */
   refusal: RingraftError | undefined = undefined;
   /** The JetStream stream that captured the request and acknowledged it, if any. */
@@ -72,7 +72,7 @@ export class PendingRequest implements Cancellable {
   readonly traceparent: string | undefined;
 
   constructor(
-    private readonly owner: { settle(pending: PendingRequest): void },
+    private readonly owner: { markSettled(pending: PendingRequest): void },
     readonly apiCall: ApiCall<unknown>,
     readonly outcome: OutcomeCallbacks<unknown>,
     limits: Pick<Call, 'timeoutMs' | 'deadlineMs' | 'traceparent'>,
@@ -94,7 +94,7 @@ export class PendingRequest implements Cancellable {
   }
 
   cancel(): Happened {
-    if (!this.isSettled) this.owner.settle(this);
+    if (!this.isSettled) this.owner.markSettled(this);
     return this.happened;
   }
 

@@ -10,7 +10,7 @@
  */
 import { isRingraftError } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { type PassOffer, passRequest } from '../../../protocol/wire/index.js';
+import { type PassOffer, passRequestPayload } from '../../../protocol/wire/index.js';
 import { reachableForMs } from '../../core/index.js';
 import type { PendingRequest } from './pending-request.js';
 
@@ -18,7 +18,7 @@ const subject = '$SRV.PING.ringraft';
 /**
  * How long repeatable requests wait for the first response to a roll call, and the minimum time between two roll calls.
  */
-const responseTimeoutMs = 250;
+const rollCallTimeoutMs = 250;
 const minResendIntervalMs = 30;
 
 export type ReachabilityProbeDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
@@ -48,29 +48,31 @@ export class ReachabilityProbe {
    */
   resendIntervalMs = minResendIntervalMs;
   /** The pass of each node that has responded to the last roll call, by the node's id. */
-  private readonly responders = new Map<unknown, string | undefined>();
+  private readonly passByRespondingNode = new Map<unknown, string | undefined>();
   private nodeCount = 0;
   /** The last roll call to which only some nodes responded in time. */
-  private incompleteRollCall: { readonly rollCallMs: number; readonly processes: readonly unknown[] } | undefined;
+  private incompleteRollCall:
+    | { readonly rollCallStartedMs: number; readonly processes: readonly unknown[] }
+    | undefined;
   private rollCallId = 0;
-  private rollCallMs = Number.NEGATIVE_INFINITY;
+  private rollCallStartedMs = Number.NEGATIVE_INFINITY;
   private lastResponseMs = Number.NEGATIVE_INFINITY;
   /** When the wait for a response to the roll call began; undefined once there is one. */
-  private awaitedSinceMs: number | undefined;
-  private hasPaused = true;
-  private isDenied = false;
+  private rollCallAwaitedSinceMs: number | undefined;
+  private isAfterIdlePeriod = true;
+  private isRollCallDenied = false;
 
   constructor(private readonly deps: ReachabilityProbeDeps) {}
 
   /** Whether a request has to wait for the first response to a roll call. Starts a roll call if one is due. */
   mustWait({ apiCall, deadlineMs, timeoutMs }: PendingRequest, nowMs: number): boolean {
     const needsVerifiedRoute = !apiCall.isRepeatable && this.deps.bus.hasSingleServer === false;
-    const isAfterPause = this.hasPaused || nowMs - this.lastResponseMs >= reachableForMs;
-    const isPassOld = this.pass !== undefined && nowMs - this.rollCallMs >= reachableForMs;
-    if (isPassOld || (needsVerifiedRoute && (isAfterPause || this.awaitedSinceMs !== undefined)))
+    const isAfterPause = this.isAfterIdlePeriod || nowMs - this.lastResponseMs >= reachableForMs;
+    const isPassOld = this.pass !== undefined && nowMs - this.rollCallStartedMs >= reachableForMs;
+    if (isPassOld || (needsVerifiedRoute && (isAfterPause || this.rollCallAwaitedSinceMs !== undefined)))
       this.startRollCall(nowMs);
-    if (this.awaitedSinceMs === undefined || deadlineMs - nowMs <= timeoutMs / 2) return false;
-    return needsVerifiedRoute || nowMs - this.awaitedSinceMs < responseTimeoutMs;
+    if (this.rollCallAwaitedSinceMs === undefined || deadlineMs - nowMs <= timeoutMs / 2) return false;
+    return needsVerifiedRoute || nowMs - this.rollCallAwaitedSinceMs < rollCallTimeoutMs;
   }
 
   /**
@@ -78,28 +80,29 @@ export class ReachabilityProbe {
    * chosen a reachable node by chance.
    */
   onResponse(nowMs: number): void {
-    if (nowMs - this.lastResponseMs >= reachableForMs) this.hasPaused = true;
+    if (nowMs - this.lastResponseMs >= reachableForMs) this.isAfterIdlePeriod = true;
     this.lastResponseMs = nowMs;
     // Stop waiting for the roll call if only requests get responses, as between NATS accounts that do not share service
     // discovery.
-    if (nowMs - (this.awaitedSinceMs ?? nowMs) >= reachableForMs) this.releaseWaiters();
+    if (nowMs - (this.rollCallAwaitedSinceMs ?? nowMs) >= reachableForMs) this.releaseWaiters();
   }
 
   /** Starts a roll call, unless one has just been made. */
   startRollCall(nowMs: number): void {
     const { bus, replyRoot } = this.deps;
-    if (this.isDenied || nowMs - this.rollCallMs < responseTimeoutMs || !bus.isConnected('client')) return;
+    if (this.isRollCallDenied || nowMs - this.rollCallStartedMs < rollCallTimeoutMs || !bus.isConnected('client'))
+      return;
     this.concludeRollCall(nowMs);
     // A repeated roll call keeps its number, so that late responses count.
-    if (this.awaitedSinceMs === undefined) this.rollCallId++;
-    this.awaitedSinceMs ??= nowMs;
-    this.rollCallMs = nowMs;
+    if (this.rollCallAwaitedSinceMs === undefined) this.rollCallId++;
+    this.rollCallAwaitedSinceMs ??= nowMs;
+    this.rollCallStartedMs = nowMs;
     this.lastResponseMs = nowMs;
-    this.hasPaused = false;
+    this.isAfterIdlePeriod = false;
     this.pass = undefined;
-    this.responders.clear();
+    this.passByRespondingNode.clear();
     try {
-      bus.publish('client', subject, Buffer.from(passRequest), { replyTo: `${replyRoot}${this.rollCallId}` });
+      bus.publish('client', subject, Buffer.from(passRequestPayload), { replyTo: `${replyRoot}${this.rollCallId}` });
     } catch (error) {
       // A closed bus is the same as a roll call without responses.
       if (!isRingraftError(error)) throw error;
@@ -119,12 +122,12 @@ export class ReachabilityProbe {
       if (this.isPassUnavailable) this.releaseWaiters();
       return;
     }
-    if (this.responders.size === 0) {
+    if (this.passByRespondingNode.size === 0) {
       this.pass = offer.pass;
-      this.resendIntervalMs = Math.max(minResendIntervalMs, 2 * (this.deps.clock.nowMs() - this.rollCallMs));
+      this.resendIntervalMs = Math.max(minResendIntervalMs, 2 * (this.deps.clock.nowMs() - this.rollCallStartedMs));
     }
     this.nodeCount = offer.nodes;
-    const isComplete = this.responders.set(id, offer.pass).size >= offer.nodes;
+    const isComplete = this.passByRespondingNode.set(id, offer.pass).size >= offer.nodes;
     if (isComplete) this.pass = undefined;
     this.isPassUnavailable = !isComplete && this.pass === undefined;
     this.releaseWaiters();
@@ -134,14 +137,19 @@ export class ReachabilityProbe {
   hasMissedRollCall(pass: string | undefined, sinceMs: number, nowMs: number): boolean {
     this.concludeRollCall(nowMs);
     const incompleteRollCall = this.incompleteRollCall;
-    if (incompleteRollCall === undefined || incompleteRollCall.rollCallMs < sinceMs) return false;
-    return pass === undefined || !incompleteRollCall.processes.includes(processOf(pass));
+    if (incompleteRollCall === undefined || incompleteRollCall.rollCallStartedMs < sinceMs) return false;
+    return pass === undefined || !incompleteRollCall.processes.includes(processIdOfPass(pass));
   }
 
   private concludeRollCall(nowMs: number): void {
-    const { responders, rollCallMs } = this;
-    if (nowMs - rollCallMs < responseTimeoutMs || responders.size === 0 || responders.size >= this.nodeCount) return;
-    this.incompleteRollCall = { rollCallMs, processes: [...responders.values()].map(processOf) };
+    const { passByRespondingNode, rollCallStartedMs } = this;
+    if (
+      nowMs - rollCallStartedMs < rollCallTimeoutMs ||
+      passByRespondingNode.size === 0 ||
+      passByRespondingNode.size >= this.nodeCount
+    )
+      return;
+    this.incompleteRollCall = { rollCallStartedMs, processes: [...passByRespondingNode.values()].map(processIdOfPass) };
   }
 
   /** Replaces `usedPass` with the newer pass that its node sent when it confirmed the receipt of a request. */
@@ -152,7 +160,7 @@ export class ReachabilityProbe {
   /** Called when NATS denied a message to the subject `deniedSubject`. */
   onDenied(deniedSubject: unknown): void {
     if (deniedSubject !== subject) return;
-    this.isDenied = true;
+    this.isRollCallDenied = true;
     this.releaseWaiters();
   }
 
@@ -160,22 +168,22 @@ export class ReachabilityProbe {
   reset(): void {
     this.rollCallId++;
     this.pass = undefined;
-    this.rollCallMs = Number.NEGATIVE_INFINITY;
-    this.hasPaused = true;
-    this.awaitedSinceMs = undefined;
-    this.isDenied = false;
+    this.rollCallStartedMs = Number.NEGATIVE_INFINITY;
+    this.isAfterIdlePeriod = true;
+    this.rollCallAwaitedSinceMs = undefined;
+    this.isRollCallDenied = false;
     this.isPassUnavailable = false;
   }
 
   private releaseWaiters(): void {
-    if (this.awaitedSinceMs === undefined) return;
-    this.awaitedSinceMs = undefined;
+    if (this.rollCallAwaitedSinceMs === undefined) return;
+    this.rollCallAwaitedSinceMs = undefined;
     this.deps.onResult();
   }
 }
 
 /** A pass ends in a generation, which changes while its process runs. */
-const processOf = (pass: unknown): string => String(pass).replace(/\d+$/, '');
+const processIdOfPass = (pass: unknown): string => String(pass).replace(/\d+$/, '');
 
 function parseRollCallResponse(payload: Buffer): RollCallResponse {
   try {

@@ -1,6 +1,6 @@
 /** Limits on the requests whose responses are large, which the core's admission cannot know. */
 import type { Clock } from '../../../base/index.js';
-import { LinkEstimate, minWindowBytes } from '../../core/index.js';
+import { LinkWindowEstimator, minWindowBytes } from '../../core/index.js';
 import type { PendingRequest, RequestWindow } from './pending-request.js';
 
 type SendPending = (pending: PendingRequest) => void;
@@ -10,7 +10,7 @@ export class WeightedWindow implements RequestWindow {
   private readonly admittedWeights = new Map<PendingRequest, number>();
   private readonly waitingRequests = new Set<PendingRequest>();
   private admittedWeight = 0;
-  private isDeferred = false;
+  private isAdmissionScheduled = false;
 
   constructor(
     protected readonly clock: Clock,
@@ -31,8 +31,8 @@ export class WeightedWindow implements RequestWindow {
   release(pending: PendingRequest): void {
     this.admittedWeight -= this.admittedWeights.get(pending) ?? 0;
     if (!this.admittedWeights.delete(pending)) this.waitingRequests.delete(pending);
-    if (this.isDeferred || this.waitingRequests.size === 0) return;
-    this.isDeferred = true;
+    if (this.isAdmissionScheduled || this.waitingRequests.size === 0) return;
+    this.isAdmissionScheduled = true;
     this.clock.defer(this.admitWaiting);
   }
 
@@ -49,7 +49,7 @@ export class WeightedWindow implements RequestWindow {
   }
 
   private readonly admitWaiting = (): void => {
-    this.isDeferred = false;
+    this.isAdmissionScheduled = false;
     const nowMs = this.clock.nowMs();
     for (const pending of this.waitingRequests) {
       if (this.admittedWeight >= this.limit) return;
@@ -64,12 +64,12 @@ const resultOverheadBytes = 64;
 /** The assumed size of the first results. Caution costs a round trip; it is the most that a streamed batch returns. */
 const defaultResultBytes = 1024;
 const slowLinkResultBytes = 16 * 1024;
-const slowBytesPerMs = 1000;
+const slowLinkBytesPerMs = 1000;
 
 /** What the bulk reads of a client have measured of its link. */
-export class Downlink {
+export class DownlinkMeasurements {
   windowBytes = minWindowBytes;
-  readonly estimate = new LinkEstimate(1);
+  readonly estimate = new LinkWindowEstimator(1);
   isSlow = false;
 }
 
@@ -79,58 +79,63 @@ export class Downlink {
  */
 export class ReadWindow extends WeightedWindow {
   /** The moving average of the size of a result, or a guess before the first. */
-  resultBytes: number;
+  estimatedResultBytes: number;
   private lastProgressMs = Number.NEGATIVE_INFINITY;
   /** One request at a time is timed, and the bytes that arrive meanwhile give the rate. */
-  private sample: { pending: PendingRequest; readonly startedMs: number; bytes: number } | undefined;
+  private throughputSample: { pending: PendingRequest; readonly startedMs: number; bytes: number } | undefined;
 
   constructor(
     clock: Clock,
     send: SendPending,
-    private readonly link: Downlink,
+    private readonly link: DownlinkMeasurements,
   ) {
     super(clock, send, link.windowBytes);
-    this.resultBytes = link.isSlow ? slowLinkResultBytes : defaultResultBytes;
+    this.estimatedResultBytes = link.isSlow ? slowLinkResultBytes : defaultResultBytes;
   }
 
   override release(pending: PendingRequest): void {
-    if (this.sample?.pending === pending && !pending.isDecided) this.sample = undefined;
+    if (this.throughputSample?.pending === pending && !pending.isExecutedByNode) this.throughputSample = undefined;
     // A stalled request uses no bandwidth. Otherwise keys of a shard that is down would hold up the rest, window by window.
-    if (!pending.isSettled && pending.overflowCount === 0)
-      this.resultBytes += (resultOverheadBytes - this.resultBytes) / 8;
+    if (!pending.isSettled && pending.resultOverflowCount === 0)
+      this.estimatedResultBytes += (resultOverheadBytes - this.estimatedResultBytes) / 8;
     super.release(pending);
   }
 
   protected override onAdmit(pending: PendingRequest, nowMs: number): number {
     this.extendDeadline(pending);
-    this.sample ??= { pending, startedMs: nowMs, bytes: 0 };
-    if (this.sample.bytes === 0) this.sample.pending = pending;
-    return Math.ceil(this.resultBytes);
+    this.throughputSample ??= { pending, startedMs: nowMs, bytes: 0 };
+    if (this.throughputSample.bytes === 0) this.throughputSample.pending = pending;
+    return Math.ceil(this.estimatedResultBytes);
   }
 
   /** Called after a request has succeeded. */
   onResult(valueBytes: number): void {
-    const { sample } = this;
+    const { throughputSample } = this;
     const bytes = valueBytes + resultOverheadBytes;
-    this.resultBytes += (bytes - this.resultBytes) / (bytes > this.resultBytes ? 2 : 8);
+    this.estimatedResultBytes += (bytes - this.estimatedResultBytes) / (bytes > this.estimatedResultBytes ? 2 : 8);
     this.lastProgressMs = this.clock.nowMs();
-    if (sample === undefined) return;
-    sample.bytes += bytes;
-    if (!sample.pending.isSettled) return;
-    this.sample = undefined;
-    const elapsedMs = Math.max(1, this.lastProgressMs - sample.startedMs);
-    const sustainableBytes = this.link.estimate.windowFor(sample.bytes / elapsedMs, elapsedMs, sample.bytes);
+    if (throughputSample === undefined) return;
+    throughputSample.bytes += bytes;
+    if (!throughputSample.pending.isSettled) return;
+    this.throughputSample = undefined;
+    const elapsedMs = Math.max(1, this.lastProgressMs - throughputSample.startedMs);
+    const sustainableBytes = this.link.estimate.windowFor(
+      throughputSample.bytes / elapsedMs,
+      elapsedMs,
+      throughputSample.bytes,
+    );
     this.limit = Math.min(
       maxWindowBytes,
-      Math.max(sustainableBytes < sample.bytes ? minWindowBytes : this.limit, sustainableBytes),
+      Math.max(sustainableBytes < throughputSample.bytes ? minWindowBytes : this.limit, sustainableBytes),
     );
     this.link.windowBytes = this.limit;
-    if (2 * sample.bytes >= minWindowBytes) this.link.isSlow = sample.bytes < slowBytesPerMs * elapsedMs;
+    if (2 * throughputSample.bytes >= minWindowBytes)
+      this.link.isSlow = throughputSample.bytes < slowLinkBytesPerMs * elapsedMs;
   }
 
   /** A value did not fit into the response to a batch, so its request queues again with a higher estimate. */
   onOverflow(pending: PendingRequest): void {
-    this.resultBytes = Math.max(this.resultBytes, minWindowBytes);
+    this.estimatedResultBytes = Math.max(this.estimatedResultBytes, minWindowBytes);
     this.release(pending);
   }
 

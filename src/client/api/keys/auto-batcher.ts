@@ -18,20 +18,20 @@ import type { Exchange } from '../exchange/exchange.js';
 import { type PendingKeyRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
 import { invalidResponseError } from '../responses.js';
 import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
-import type { BucketTarget } from './key-call.js';
+import type { ApiBucketTarget } from './key-call.js';
 
 /** With fewer calls in flight, each is sent at once in a message of its own. */
 const minInFlightToBatch = 8;
 /** The empty batch is sent after this many calls on the bucket could have been batched. */
-const callsBeforeProbe = 16;
+const callsBeforeStreamingProbe = 16;
 /** An empty batch without both responses is repeated after this time, since a node of release 0.2 may have answered. */
 const probeIntervalMs = 60_000;
 /** After a value did not fit into a batch, the bucket's reads are not streamed for this long. */
 const largeValueCooldownMs = 10_000;
 /** The limits for single calls. A larger request gains nothing from sharing a message. */
-const maxCalls = 128;
-const maxBytes = 32 * 1024;
-const maxCallBytes = 4096;
+const maxCallsPerBatch = 128;
+const maxBatchBytes = 32 * 1024;
+const maxBatchedCallBytes = 4096;
 const bulkTimeoutFactor = 4;
 const streamedHeaders = { ...protobufHeaders, [streamedHeader]: 'true' };
 
@@ -40,17 +40,17 @@ export type AutoBatcherDeps = Pick<BusRuntime, 'bus' | 'clock'> & { readonly exc
 export class AutoBatcher implements RequestBatcher, AttemptHandler {
   private readonly subject: string;
   private isStreamingVerified = false;
-  private batchableCalls = 0;
-  private probeDueMs = Number.NEGATIVE_INFINITY;
+  private batchableCallCount = 0;
+  private streamingProbeDueMs = Number.NEGATIVE_INFINITY;
   /** The empty batch whose first response has announced a second. */
   private streamingProbe: RequestAttempt | undefined;
-  private largeValuesUntilMs = Number.NEGATIVE_INFINITY;
+  private noStreamedReadsUntilMs = Number.NEGATIVE_INFINITY;
   /** The batches to send at the end of this turn, by their bulk call. */
   private pendingBatches = new Map<object | undefined, BatchContents[]>();
 
   constructor(
     private readonly deps: AutoBatcherDeps,
-    readonly target: BucketTarget,
+    readonly target: ApiBucketTarget,
   ) {
     this.subject = `${target.prefix}.batch.${target.bucket}`;
   }
@@ -65,25 +65,31 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
   }
 
   private mayBatch(pending: PendingKeyRequest, nowMs: number): boolean {
-    const { apiCall, call, subject, traceparent, overflowCount } = pending;
-    const { forms, bucket } = this.target;
+    const { apiCall, call, subject, traceparent, resultOverflowCount } = pending;
+    const { requestForms, bucket } = this.target;
     const isBulk = call.bulkGroup !== undefined;
     if (!isBulk) {
       if (this.deps.exchange.size < minInFlightToBatch || subject !== '' || traceparent !== undefined) return false;
       // A read without an order could meet a write of its key, and the node would chain them against their sequences.
       if (Array.isArray(call.access)) return false;
-      if (!apiCall.hasSmallResult || apiCall.bytes > maxCallBytes) return false;
+      if (!apiCall.hasSmallResult || apiCall.bytes > maxBatchedCallBytes) return false;
     }
-    if (call.isUrgent || forms.isKeyRestricted(bucket) || forms.isDenied(this.subject)) return false;
-    if (!this.isStreamingVerified && ++this.batchableCalls >= callsBeforeProbe && nowMs >= this.probeDueMs) {
-      this.probeDueMs = nowMs + probeIntervalMs;
+    if (call.isUrgent || requestForms.isKeyRestricted(bucket) || requestForms.isDenied(this.subject)) return false;
+    if (
+      !this.isStreamingVerified &&
+      ++this.batchableCallCount >= callsBeforeStreamingProbe &&
+      nowMs >= this.streamingProbeDueMs
+    ) {
+      this.streamingProbeDueMs = nowMs + probeIntervalMs;
       this.publish([], true, nowMs);
     }
-    return isBulk ? overflowCount < (apiCall.isWrite ? 1 : 2) : this.mayStream(pending, nowMs);
+    return isBulk ? resultOverflowCount < (apiCall.isWrite ? 1 : 2) : this.mayStream(pending, nowMs);
   }
 
   private mayStream({ apiCall }: PendingKeyRequest, nowMs: number): boolean {
-    return this.isStreamingVerified && apiCall.hasSmallResult && (apiCall.isWrite || nowMs >= this.largeValuesUntilMs);
+    return (
+      this.isStreamingVerified && apiCall.hasSmallResult && (apiCall.isWrite || nowMs >= this.noStreamedReadsUntilMs)
+    );
   }
 
   private addToBatch(pending: PendingKeyRequest): void {
@@ -101,7 +107,7 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     if (lastBatch?.add(pending)) return;
     const batch = bulkGroup
       ? new BatchContents(bus.maxPayloadBytes)
-      : new BatchContents(bus.maxPayloadBytes, maxCalls, maxBytes);
+      : new BatchContents(bus.maxPayloadBytes, maxCallsPerBatch, maxBatchBytes);
     batch.add(pending);
     batches.push(batch);
   }
@@ -155,22 +161,22 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
     results.forEach((result, index) => {
-      if (result.error?.code === 'TOO_LARGE') this.largeValuesUntilMs = clock.nowMs() + largeValueCooldownMs;
+      if (result.error?.code === 'TOO_LARGE') this.noStreamedReadsUntilMs = clock.nowMs() + largeValueCooldownMs;
       deliverResult(exchange, attempt, positions?.[index] ?? index, result);
     });
     return more === true;
   }
 
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
-    this.stopStreaming(this.probeDueMs);
+    this.stopStreaming(this.streamingProbeDueMs);
     if (error.code !== 'DENIED') {
       this.failBatch(attempt, error);
       return;
     }
-    const { forms, bucket } = this.target;
+    const { requestForms, bucket } = this.target;
     // Most likely the login is limited to some keys, and each call of a bulk call would be denied in the body form too.
-    if (attempt.requests[0]?.call?.bulkGroup) forms.recordBucketDenial(bucket, this.subject);
-    else forms.recordDeniedSubject(this.subject);
+    if (attempt.requests[0]?.call?.bulkGroup) requestForms.recordBucketDenial(bucket, this.subject);
+    else requestForms.recordDeniedSubject(this.subject);
     for (const pending of attempt.awaitingRequests) this.deps.exchange.resendNow(pending, error);
   }
 
@@ -185,8 +191,8 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
   }
 
   /** Also called after a reconnect, which may be to another server and with other permissions. */
-  stopStreaming(probeDueMs = Number.NEGATIVE_INFINITY): void {
+  stopStreaming(streamingProbeDueMs = Number.NEGATIVE_INFINITY): void {
     this.isStreamingVerified = false;
-    this.probeDueMs = probeDueMs;
+    this.streamingProbeDueMs = streamingProbeDueMs;
   }
 }

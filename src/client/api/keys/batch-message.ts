@@ -1,13 +1,17 @@
 /** What all messages with several single-key operations share: their size limits, and the reading of their results. */
 import { RingraftError } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import { maxPublicBatch, type PublicKeyRequest, type PublicKeyResponse } from '../../../protocol/wire/index.js';
+import {
+  maxPublicBatchOperations,
+  type PublicKeyRequest,
+  type PublicKeyResponse,
+} from '../../../protocol/wire/index.js';
 import { isProtobuf } from '../dual-form-call.js';
 import type { RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
 import type { PendingKeyRequest } from '../exchange/pending-request.js';
 import { ReadWindow } from '../exchange/request-windows.js';
-import { decodeResponse, errorOf, parseError } from '../responses.js';
+import { decodeResponse, parseError, toRingraftError } from '../responses.js';
 import { nodeTimeoutMs } from '../timeouts.js';
 
 /** The overhead of a message beyond its operations, and the space that a node reserves for each result. */
@@ -27,7 +31,7 @@ export class BatchContents {
 
   constructor(
     maxPayloadBytes: number,
-    private readonly maxRequests = maxPublicBatch,
+    private readonly maxRequests = maxPublicBatchOperations,
     private readonly maxBytes = 512 * 1024,
   ) {
     this.capacityBytes = maxPayloadBytes - messageOverheadBytes;
@@ -38,7 +42,7 @@ export class BatchContents {
     const { requests } = this;
     const { apiCall, call, window } = pending;
     this.bytes += apiCall.bytes;
-    this.resultBytes += Math.max(resultReserveBytes, window instanceof ReadWindow ? window.resultBytes : 0);
+    this.resultBytes += Math.max(resultReserveBytes, window instanceof ReadWindow ? window.estimatedResultBytes : 0);
     this.orderHeaderLength += String(call.sequence - this.lastSequence).length + 2;
     this.lastSequence = call.sequence;
     const fits =
@@ -66,7 +70,7 @@ export function parseBatchResponse(
   try {
     const refusal = isProtobuf(message) ? undefined : parseError(message);
     const response = refusal ? { error: refusal } : decodeResponse('KvBatchAnswer', message, subject, true);
-    return response.error ? errorOf(response.error, bucket) : response;
+    return response.error ? toRingraftError(response.error, bucket) : response;
   } catch (error) {
     if (!(error instanceof RingraftError)) throw error;
     return error;
@@ -86,8 +90,8 @@ export function deliverResult(
   if (result.error?.code !== 'TOO_LARGE' || !apiCall.returnsValue) {
     exchange.onResult(pending, attempt, () => apiCall.parseResult(result));
   } else if (pending.awaitedAttemptId === attempt.id) {
-    pending.overflowCount++;
+    pending.resultOverflowCount++;
     if (window instanceof ReadWindow) window.onOverflow(pending);
-    exchange.resendNow(pending, errorOf(result.error, apiCall.target.bucket));
+    exchange.resendNow(pending, toRingraftError(result.error, apiCall.target.bucket));
   }
 }

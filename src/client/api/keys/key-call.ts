@@ -25,13 +25,13 @@ import {
 } from './key-request.js';
 
 /** The destination of a request, one bucket under one subject prefix, and what responses have shown about it. */
-export type BucketTarget = {
+export type ApiBucketTarget = {
   readonly prefix: string;
   readonly bucket: string;
-  readonly forms: RequestForms;
+  readonly requestForms: RequestForms;
   isLeaderless: boolean;
   /** Before this time, nodes are expected to refuse a key's batch. */
-  keyBatchesDueMs: number;
+  keyBatchesRefusedUntilMs: number;
 };
 
 /** The frequent operations whose results are usually small. */
@@ -46,10 +46,10 @@ export class KeyApiCall extends DualFormCall implements ApiCall<OperationResult>
   private readsSiblings = false;
 
   constructor(
-    readonly target: BucketTarget,
+    readonly target: ApiBucketTarget,
     public request: SingleKeyRequest,
   ) {
-    super(target.forms, target.bucket);
+    super(target.requestForms, target.bucket);
     this.isWrite = !isReadKind(request.operation.kind);
     this.isRepeatable = isIdempotent(request);
     this.hasSmallResult = smallResultOperations.has(request.name);

@@ -15,7 +15,7 @@ import type { BusHeaders } from '../../../protocol/transport/index.js';
 import {
   ConditionKind,
   fitsHeader,
-  isLeaseKind,
+  isExistingLeaseOperation,
   isReadKind,
   type Operation,
   OperationKind,
@@ -47,7 +47,7 @@ const forwardedOptions = Object.fromEntries(
     new Map(
       requestOptionsOf(name)
         .filter(isForwarded)
-        .map((row) => [row.name as string, row]),
+        .map((optionSpec) => [optionSpec.name as string, optionSpec]),
     ),
   ]),
 ) as Readonly<Record<OperationName, Map<string, RequestOption>>>;
@@ -64,10 +64,12 @@ export function toPublicRequest(
   const argumentKind = argumentKindOf(name);
   const request: PublicKeyRequest = { key, timeoutMs };
   for (const optionName in options) {
-    const row = forwardedOptions[name].get(optionName);
-    if (row === undefined || !isOptionSet(row, options[row.name])) continue;
-    const given = options[row.name];
-    (request as Record<string, unknown>)[row.field as string] = isBinary(row) ? bytesOfKey(given as Key) : given;
+    const optionSpec = forwardedOptions[name].get(optionName);
+    if (optionSpec === undefined || !isOptionSet(optionSpec, options[optionSpec.name])) continue;
+    const optionValue = options[optionSpec.name];
+    (request as Record<string, unknown>)[optionSpec.field as string] = isBinary(optionSpec)
+      ? bytesOfKey(optionValue as Key)
+      : optionValue;
   }
   if (argumentKind === 'member') request.member = value;
   if (isRead) return request;
@@ -90,7 +92,7 @@ export function toPublicRequest(
 
 /** Whether the operation is idempotent, so that it is harmless if two attempts both arrive. */
 export const isIdempotent = ({ operation: { kind }, options }: SingleKeyRequest): boolean =>
-  isReadKind(kind) || isLeaseKind(kind) || options.requestId !== undefined;
+  isReadKind(kind) || isExistingLeaseOperation(kind) || options.requestId !== undefined;
 
 /** Estimates the operation's size in a message. */
 export function estimateBytes({ operation, options }: SingleKeyRequest): number {
@@ -131,10 +133,11 @@ export function headersOf(
 ): BusHeaders {
   const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
   for (const optionName in options) {
-    const row = forwardedOptions[name].get(optionName);
-    if (row === undefined || !isOptionSet(row, options[row.name])) continue;
-    if (isBinary(row)) headers[`${row.header}-B64`] = bytesOfKey(options[row.name] as Key).toString('base64');
-    else headers[row.header as string] = String(options[row.name]);
+    const optionSpec = forwardedOptions[name].get(optionName);
+    if (optionSpec === undefined || !isOptionSet(optionSpec, options[optionSpec.name])) continue;
+    if (isBinary(optionSpec))
+      headers[`${optionSpec.header}-B64`] = bytesOfKey(options[optionSpec.name] as Key).toString('base64');
+    else headers[optionSpec.header as string] = String(options[optionSpec.name]);
   }
   // Revision 0 means that the key must not exist.
   if (!isRead && operation.condition !== ConditionKind.None)

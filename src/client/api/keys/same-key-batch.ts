@@ -21,23 +21,23 @@ import {
 import { invalidResponseError } from '../responses.js';
 import type { AutoBatcherDeps } from './auto-batcher.js';
 import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
-import type { BucketTarget } from './key-call.js';
+import type { ApiBucketTarget } from './key-call.js';
 import { validateKeyForm } from './key-request.js';
 
 /** After a node has refused a key's batch, as nodes up to release 0.3 do, none is sent to the bucket for this long. */
-export const unsupportedCooldownMs = 10_000;
+export const keyBatchRefusalCooldownMs = 10_000;
 /** Where order is not promised, the rest of a burst is sent at once after this many round trips, or it would time out. */
-export const maxBestEffortSteps = 16;
+export const maxBestEffortRoundTrips = 16;
 /** The round trips that a batch may spend on keeping its reads repeatable. */
-const maxExtraSteps = 4;
+const maxExtraRoundTrips = 4;
 const keyBatchHeaders = { ...protobufHeaders, [keyBatchHeader]: 'true' };
 
 type KeyRequests = readonly PendingKeyRequest[];
-type BatchStep = { readonly subject: string; readonly requests: KeyRequests };
+type OrderedBatchMessage = { readonly subject: string; readonly requests: KeyRequests };
 
 const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
-export const isAbandoned = ({ isDecided, happened, call }: PendingRequest): boolean =>
-  isDecided ? call?.mayApplyAgain === true : happened === 'unknown';
+export const isAbandoned = ({ isExecutedByNode, happened, call }: PendingRequest): boolean =>
+  isExecutedByNode ? call?.mayApplyAgain === true : happened === 'unknown';
 
 /**
  * A read cannot be repeated if it shares a message with a later write. If it costs few round trips, the message ends
@@ -47,15 +47,15 @@ function limitToRepeatable(dueRequests: KeyRequests): KeyRequests {
   const splitIndexes = dueRequests.flatMap((pending, index) =>
     isWrite(pending) && dueRequests[index - 1]?.apiCall.isWrite === false ? [index] : [],
   );
-  return splitIndexes.length > maxExtraSteps ? dueRequests : dueRequests.slice(0, splitIndexes[0]);
+  return splitIndexes.length > maxExtraRoundTrips ? dueRequests : dueRequests.slice(0, splitIndexes[0]);
 }
 
 export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   /** The position of the first request that is not settled. */
   private firstUnsettled = 0;
-  private isDeferred = false;
+  private isSendScheduled = false;
   private needsFence = false;
-  private bestEffortSteps = 0;
+  private bestEffortRoundTrips = 0;
   /** The subjects that NATS has denied, or on which no node listens. */
   private readonly unusableSubjects = new Set<string>();
   /** The number of each request's attempts that a node may execute. It can still fall after the call has ended. */
@@ -63,7 +63,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
 
   constructor(
     private readonly deps: AutoBatcherDeps,
-    private readonly target: BucketTarget,
+    private readonly target: ApiBucketTarget,
     private readonly requests: KeyRequests,
   ) {}
 
@@ -72,9 +72,9 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   }
 
   enqueue(): void {
-    if (this.isDeferred) return;
-    this.isDeferred = true;
-    this.deps.clock.defer(this.advance);
+    if (this.isSendScheduled) return;
+    this.isSendScheduled = true;
+    this.deps.clock.defer(this.sendDueRequests);
   }
 
   onSettled(pending: PendingKeyRequest): void {
@@ -82,36 +82,41 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     this.enqueue();
   }
 
-  private readonly advance = (): void => {
+  private readonly sendDueRequests = (): void => {
     this.failOvertaken();
-    this.isDeferred = false;
+    this.isSendScheduled = false;
     const { clock, exchange } = this.deps;
     const dueRequests = this.dueRequests();
     if (dueRequests.length === 0) return;
     const nowMs = clock.nowMs();
-    const isSupported = nowMs >= this.target.keyBatchesDueMs;
+    const areKeyBatchesSupported = nowMs >= this.target.keyBatchesRefusedUntilMs;
     for (const pending of dueRequests) {
       pending.isRepeatable = pending.apiCall.isRepeatable;
       pending.call.needsFence ||= this.needsFence && isWrite(pending);
     }
-    const step = isSupported ? this.longestStep(limitToRepeatable(dueRequests)) : this.plainStep(dueRequests);
+    const step = areKeyBatchesSupported
+      ? this.largestPermittedMessage(limitToRepeatable(dueRequests))
+      : this.plainBatchMessage(dueRequests);
     const reads = takeWhile(dueRequests, (pending) => !isWrite(pending));
     let unbatchedRequests = reads.length > 0 ? reads : dueRequests.slice(0, 1);
-    if ((!isSupported || this.target.isLeaderless) && ++this.bestEffortSteps > maxBestEffortSteps) {
+    if (
+      (!areKeyBatchesSupported || this.target.isLeaderless) &&
+      ++this.bestEffortRoundTrips > maxBestEffortRoundTrips
+    ) {
       unbatchedRequests = dueRequests;
       for (const pending of dueRequests)
         pending.batcher = { enqueue: (_, atMs) => exchange.sendAlone(pending, atMs), onSettled: () => this.enqueue() };
     } else if (
       step !== undefined &&
       step.requests.length > unbatchedRequests.length &&
-      this.publish(step, isSupported, nowMs)
+      this.publish(step, areKeyBatchesSupported, nowMs)
     )
       return;
-    this.countAttempt(unbatchedRequests, 1);
+    this.adjustExecutableAttempts(unbatchedRequests, 1);
     for (const pending of unbatchedRequests) exchange.sendAlone(pending, nowMs);
   };
 
-  private countAttempt(requests: readonly PendingRequest[], delta: 1 | -1): void {
+  private adjustExecutableAttempts(requests: readonly PendingRequest[], delta: 1 | -1): void {
     for (const pending of requests)
       this.executableAttempts.set(pending, (this.executableAttempts.get(pending) ?? 0) + delta);
   }
@@ -132,9 +137,9 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
           'the call got no result, and was not retried because a later call on its key has overtaken it; repeat it only if it should come after that call';
         this.deps.exchange.fail(pending, pending.refusal ?? new RingraftError('BUSY', message));
       }
-      isLaterDecided ||= pending.isDecided;
+      isLaterDecided ||= pending.isExecutedByNode;
       const mayTakeEffect = pending.happened === 'unknown' && this.executableAttempts.get(pending) !== 0;
-      isLaterWritten ||= isWrite(pending) && (pending.isDecided || mayTakeEffect);
+      isLaterWritten ||= isWrite(pending) && (pending.isExecutedByNode || mayTakeEffect);
     }
   }
 
@@ -143,7 +148,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     while (this.requests[this.firstUnsettled]?.isSettled) this.firstUnsettled++;
     const head = this.requests[this.firstUnsettled];
     if (head?.state !== RequestState.Gathered) return [];
-    if (head.overflowCount > 0) return [head];
+    if (head.resultOverflowCount > 0) return [head];
     const contents = new BatchContents(this.deps.bus.maxPayloadBytes);
     let hasOpenRead = false;
     for (const pending of this.requests.slice(this.firstUnsettled)) {
@@ -159,16 +164,16 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   }
 
   /** Of the subjects that may be permitted, the one that carries the most requests. */
-  private longestStep(dueRequests: KeyRequests): BatchStep | undefined {
-    const { prefix, bucket, forms } = this.target;
+  private largestPermittedMessage(dueRequests: KeyRequests): OrderedBatchMessage | undefined {
+    const { prefix, bucket, requestForms } = this.target;
     const { name, operation } = (dueRequests[0] as PendingKeyRequest).apiCall.request;
-    const isLimited = forms.isKeyRestricted(bucket);
+    const isKeyRestricted = requestForms.isKeyRestricted(bucket);
     const sameOperation = takeWhile(dueRequests, ({ apiCall }) => apiCall.request.name === name);
-    const bodyFormStep = (operationName: string, requests: KeyRequests): BatchStep => ({
+    const bodyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => ({
       subject: `${prefix}.${operationName}.${bucket}`,
       requests,
     });
-    const keyFormStep = (operationName: string, requests: KeyRequests): BatchStep => {
+    const keyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => {
       const baseSubject = `${prefix}.${operationName}.${bucket}`;
       const fittingRequests = takeWhile(
         requests,
@@ -179,32 +184,32 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const transactionalRequests = (): KeyRequests =>
       takeWhile(dueRequests, ({ apiCall: { request } }) => isAllowedInTransaction(request.name, request.options));
     const candidates = [
-      () => (isLimited ? keyFormStep(name, sameOperation) : bodyFormStep(name, sameOperation)),
-      () => (isLimited ? bodyFormStep(name, sameOperation) : keyFormStep(name, sameOperation)),
+      () => (isKeyRestricted ? keyFormStep(name, sameOperation) : bodyFormStep(name, sameOperation)),
+      () => (isKeyRestricted ? bodyFormStep(name, sameOperation) : keyFormStep(name, sameOperation)),
       () => bodyFormStep('batch', dueRequests),
       () => keyFormStep('txn', this.target.isLeaderless ? [] : transactionalRequests()),
     ];
-    let bestStep: BatchStep | undefined;
+    let bestStep: OrderedBatchMessage | undefined;
     for (const candidate of candidates) {
       const step = candidate();
-      if (this.mayUse(step.subject) && step.requests.length > (bestStep?.requests.length ?? 0)) bestStep = step;
+      if (this.mayUseSubject(step.subject) && step.requests.length > (bestStep?.requests.length ?? 0)) bestStep = step;
       if (bestStep?.requests.length === dueRequests.length) break;
     }
     return bestStep;
   }
 
   /** A node up to release 0.3 applies the writes of a plain batch in order, unless it has to retry one. */
-  private plainStep(dueRequests: KeyRequests): BatchStep | undefined {
+  private plainBatchMessage(dueRequests: KeyRequests): OrderedBatchMessage | undefined {
     const subject = `${this.target.prefix}.batch.${this.target.bucket}`;
-    return this.mayUse(subject) ? { subject, requests: takeWhile(dueRequests, isWrite) } : undefined;
+    return this.mayUseSubject(subject) ? { subject, requests: takeWhile(dueRequests, isWrite) } : undefined;
   }
 
-  private mayUse(subject: string): boolean {
-    return !this.unusableSubjects.has(subject) && !this.target.forms.isDenied(subject);
+  private mayUseSubject(subject: string): boolean {
+    return !this.unusableSubjects.has(subject) && !this.target.requestForms.isDenied(subject);
   }
 
   /** Returns false if the bus refused the message. */
-  private publish({ subject, requests }: BatchStep, isKeyBatch: boolean, nowMs: number): boolean {
+  private publish({ subject, requests }: OrderedBatchMessage, isKeyBatch: boolean, nowMs: number): boolean {
     const ops = operationsOf(requests, nowMs);
     const payload = encodePublicRequest(isKeyBatch ? 'KvKeyBatchRequest' : 'KvBatchRequest', { ops });
     const headers = isKeyBatch ? keyBatchHeaders : protobufHeaders;
@@ -214,7 +219,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
       if (!isRingraftError(error)) throw error;
       return false;
     }
-    this.countAttempt(requests, 1);
+    this.adjustExecutableAttempts(requests, 1);
     for (const pending of requests.slice(0, requests.findLastIndex(isWrite))) pending.isRepeatable &&= isWrite(pending);
     return true;
   }
@@ -228,7 +233,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
       if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
       results.forEach((result, index) => void deliverResult(exchange, attempt, index, result));
       // The node has not executed the operations whose results might not have fitted.
-      this.countAttempt(requests.slice(results.length), -1);
+      this.adjustExecutableAttempts(requests.slice(results.length), -1);
       for (const pending of attempt.awaitingRequests) exchange.resendNow(pending);
       this.failOvertaken();
       return false;
@@ -236,8 +241,8 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const reason = `${results.length} results for ${requests.length} operations`;
     const error = response instanceof RingraftError ? response : invalidResponseError(subject, reason, true);
     const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
-    if (error.happened === 'no') this.countAttempt(requests, -1);
-    if (isUnsupported) this.target.keyBatchesDueMs = clock.nowMs() + unsupportedCooldownMs;
+    if (error.happened === 'no') this.adjustExecutableAttempts(requests, -1);
+    if (isUnsupported) this.target.keyBatchesRefusedUntilMs = clock.nowMs() + keyBatchRefusalCooldownMs;
     for (const pending of attempt.awaitingRequests) {
       if (isUnsupported) exchange.resendNow(pending);
       else exchange.onRefusal(pending, attempt, error);
@@ -247,21 +252,22 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
 
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
     const { exchange } = this.deps;
-    const { prefix, bucket, forms } = this.target;
+    const { prefix, bucket, requestForms } = this.target;
     const { subject, requests } = attempt;
     const { name, operation } = (requests[0] as PendingKeyRequest).apiCall.request;
     const operationSubject = `${prefix}.${name}.${bucket}`;
     const keySubject = `${operationSubject}.${operation.key.toString()}`;
     const isOperationSubject = subject === operationSubject || subject === keySubject;
-    if (error.happened === 'no') this.countAttempt(requests, -1);
+    if (error.happened === 'no') this.adjustExecutableAttempts(requests, -1);
     if (error.code !== 'DENIED') {
       // Nodes of release 0.1 do not listen on `txn`, and another NATS account may import only some subjects.
       if (!isOperationSubject) this.unusableSubjects.add(subject);
     } else if (subject === keySubject) this.unusableSubjects.add(subject);
-    else if (subject === operationSubject) forms.recordBucketDenial(bucket, subject);
-    else forms.recordDeniedSubject(subject);
+    else if (subject === operationSubject) requestForms.recordBucketDenial(bucket, subject);
+    else requestForms.recordDeniedSubject(subject);
     const isFinal =
-      error.code !== 'DENIED' || (isOperationSubject && !this.mayUse(operationSubject) && !this.mayUse(keySubject));
+      error.code !== 'DENIED' ||
+      (isOperationSubject && !this.mayUseSubject(operationSubject) && !this.mayUseSubject(keySubject));
     for (const pending of attempt.awaitingRequests) {
       if (isFinal) exchange.onRefusal(pending, attempt, error);
       else exchange.resendNow(pending, error);

@@ -11,7 +11,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import {
   abortSignalOf,
-  captureRange,
+  copyCheckedRangeOptions,
   type FindOptions,
   type FoundItem,
   findOptions,
@@ -25,7 +25,7 @@ import { CancellableRead } from '../cancellation.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
 import type { Exchange } from '../exchange/exchange.js';
-import type { BucketTarget } from '../keys/key-call.js';
+import type { ApiBucketTarget } from '../keys/key-call.js';
 import { subjectSuffixOf } from '../watch/watch-call.js';
 import { parseScanPage, type ScanResponsePage, withPrefixAdvice } from './scan-call.js';
 
@@ -48,11 +48,11 @@ class FindCall<T> extends DualFormCall implements ApiCall<T> {
   protected readonly subject: string;
 
   constructor(
-    { prefix, bucket, forms }: BucketTarget,
+    { prefix, bucket, requestForms }: ApiBucketTarget,
     private readonly parameters: FindParameters,
     private readonly parseResult: (message: BusMessage, subject: string, bucket: string) => T,
   ) {
-    super(forms, bucket);
+    super(requestForms, bucket);
     const { limit } = parameters;
     this.weight = limit === undefined ? countWeight : scanWeight(limit);
     this.subject = `${prefix}.find.${bucket}`;
@@ -101,7 +101,7 @@ export type FindQueryDeps = {
   readonly timeoutMs: number;
   readonly checkOpen: () => void;
   /** Throws NOT_FOUND for an invalid bucket name. */
-  readonly targetOf: () => BucketTarget;
+  readonly getBucketTarget: () => ApiBucketTarget;
 };
 
 const rethrowWithAdvice = (error: unknown): never => {
@@ -125,7 +125,7 @@ function toFindParameters(where: Where, options: FindOptions): FindParameters {
 
 export const findPages = (deps: FindQueryDeps, where: Where, rawOptions: FindOptions): AsyncGenerator<FoundItem> =>
   startEagerly(() => {
-    const options = captureRange(rawOptions, findOptions);
+    const options = copyCheckedRangeOptions(rawOptions, findOptions);
     return iterateItems(deps, toFindParameters(where, options), options);
   });
 
@@ -134,9 +134,9 @@ async function* iterateItems(
   parameters: FindParameters,
   options: FindOptions,
 ): AsyncGenerator<FoundItem> {
-  const { exchange, timeoutMs, checkOpen, targetOf } = deps;
+  const { exchange, timeoutMs, checkOpen, getBucketTarget } = deps;
   checkOpen();
-  const target = targetOf();
+  const target = getBucketTarget();
   let remainingItems = scanLimit(options);
   let { after } = options;
   for (
@@ -164,15 +164,15 @@ async function* iterateItems(
 
 /** Counts the matches, or those before the key `rank`, within the limit. */
 export async function findCountOrRank(
-  { bus, exchange, snapshots, timeoutMs, checkOpen, targetOf }: FindQueryDeps,
+  { bus, exchange, snapshots, timeoutMs, checkOpen, getBucketTarget }: FindQueryDeps,
   where: Where,
   rawOptions: FindOptions,
   aggregate: Pick<FindParameters, 'count' | 'rank'>,
 ): Promise<number | undefined> {
-  const options = captureRange(rawOptions, findOptions);
+  const options = copyCheckedRangeOptions(rawOptions, findOptions);
   const parameters = { ...toFindParameters(where, options), ...aggregate };
   checkOpen();
-  const target = targetOf();
+  const target = getBucketTarget();
   const call = new CancellableRead(bus, target.prefix, new FindCall(target, parameters, parseCountOrRank));
   const responsePromise = exchange.request(call, options.timeoutMs ?? timeoutMs, abortSignalOf(options));
   const countOrRank = await snapshots.during(responsePromise, call.end).catch(rethrowWithAdvice).finally(call.end);

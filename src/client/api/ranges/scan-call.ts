@@ -13,7 +13,7 @@ import {
 import type { ScanBounds } from '../../core/index.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
-import type { BucketTarget } from '../keys/key-call.js';
+import type { ApiBucketTarget } from '../keys/key-call.js';
 import { type decodeResponse, invalidResponseError, parseObject } from '../responses.js';
 
 export type ScanPageParameters = {
@@ -42,11 +42,11 @@ export type ScanResponsePage = {
 };
 
 /** The maximum length of the prefix in the subject. The bounds in the headers cover the rest. */
-const maxTokenBytes = 2000;
+const maxSubjectPrefixBytes = 2000;
 
 /** The leading whole tokens of a prefix that are valid in a subject, each followed by its dot. */
 export function subjectTokensOf(prefix: Buffer): string {
-  const end = prefix.subarray(0, maxTokenBytes).lastIndexOf('.');
+  const end = prefix.subarray(0, maxSubjectPrefixBytes).lastIndexOf('.');
   const completeTokens = prefix.subarray(0, end + 1);
   if (!isUtf8(completeTokens)) return subjectTokensOf(completeTokens.subarray(0, end));
   let tokens = '';
@@ -65,10 +65,10 @@ export class ScanCall extends DualFormCall implements ApiCall<ScanResponsePage> 
   protected readonly subject: string;
 
   constructor(
-    { prefix, bucket, forms }: BucketTarget,
+    { prefix, bucket, requestForms }: ApiBucketTarget,
     private readonly request: ScanPageParameters,
   ) {
-    super(forms, bucket);
+    super(requestForms, bucket);
     this.weight = scanWeight(request.limit);
     // Each copy of a request takes its own snapshot, so this one is resent only after a node's time for a page is over.
     this.timeoutFactor = request.snapshot === true ? 8 : 4;
@@ -121,14 +121,14 @@ const snapshotFields = (snapshot: ScanPageParameters['snapshot']) =>
   typeof snapshot === 'string' ? { snapshotId: snapshot } : { snapshot: snapshot ?? null };
 
 /** Renews or releases a snapshot. The subject has the scan's prefix, which a user with rights to some keys needs. */
-export class SnapshotNoticeCall implements ApiCall<ScanResponsePage> {
+export class SnapshotRenewOrReleaseCall implements ApiCall<ScanResponsePage> {
   readonly isWrite = false;
   readonly isRepeatable = true;
   readonly timeoutFactor = 1;
   private readonly subject: string;
 
   constructor(
-    private readonly target: BucketTarget,
+    private readonly target: ApiBucketTarget,
     prefix: Buffer,
     private readonly snapshotId: string,
     private readonly notice: 'renew' | 'release',

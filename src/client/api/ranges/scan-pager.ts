@@ -6,13 +6,13 @@ import {
   addAbortListener,
   addExpiries,
   boundsAfter,
-  captureRange,
   checkSnapshotLevel,
+  copyCheckedRangeOptions,
   inheritAbortSignal,
   type KeyClient,
-  noticeTimeoutMs,
   type OpenSnapshots,
   removeAbortListener,
+  renewOrReleaseTimeoutMs,
   type ScanBounds,
   type ScanItem,
   type ScanOptions,
@@ -28,12 +28,12 @@ import {
 } from '../../core/index.js';
 import { CancellableRead } from '../cancellation.js';
 import type { Exchange } from '../exchange/exchange.js';
-import type { BucketTarget } from '../keys/key-call.js';
+import type { ApiBucketTarget } from '../keys/key-call.js';
 import {
   ScanCall,
   type ScanPageParameters,
   type ScanResponsePage,
-  SnapshotNoticeCall,
+  SnapshotRenewOrReleaseCall,
   toWireSiblings,
   withPrefixAdvice,
 } from './scan-call.js';
@@ -51,7 +51,7 @@ export type ScanPagerDeps = {
   readonly client: Pick<KeyClient, 'batch' | 'get'>;
   readonly checkOpen: () => void;
   /** Throws NOT_FOUND for an invalid bucket name. */
-  readonly targetOf: () => BucketTarget;
+  readonly getBucketTarget: () => ApiBucketTarget;
 };
 
 /** The longest prefix that the options guarantee for all keys of the scan. */
@@ -65,7 +65,7 @@ function commonPrefix(options: ScanOptions, { gte, lt }: ScanBounds): Buffer {
 
 /** Yields the items in key order. Nothing is thrown or sent until the first item is requested. */
 export const scanPages = (deps: ScanPagerDeps, options: ScanOptions): AsyncGenerator<ScanItem> =>
-  startEagerly(() => scan(deps, captureRange(options, scanOptions)));
+  startEagerly(() => scan(deps, copyCheckedRangeOptions(options, scanOptions)));
 
 async function* scan(deps: ScanPagerDeps, options: ScanOptions): AsyncGenerator<ScanItem> {
   if (options.withOver === true)
@@ -79,7 +79,7 @@ async function* scan(deps: ScanPagerDeps, options: ScanOptions): AsyncGenerator<
     checkSnapshotLevel(options);
     yield* deps.snapshots.read(
       () => iterateItems(pager),
-      (notice) => pager.sendSnapshotNotice(notice),
+      (notice) => pager.renewOrReleaseSnapshot(notice),
     );
   } finally {
     removeAbortListener(signal, pager.end);
@@ -99,7 +99,7 @@ async function* iterateItems(pager: ScanPager): AsyncGenerator<ScanItem> {
 }
 
 class ScanPager {
-  private readonly target: BucketTarget;
+  private readonly target: ApiBucketTarget;
   private bounds: ScanBounds | undefined;
   private readonly prefix: Buffer;
   private readonly filter: string | undefined;
@@ -119,7 +119,7 @@ class ScanPager {
     private readonly deps: ScanPagerDeps,
     private readonly options: ScanOptions,
   ) {
-    this.target = deps.targetOf();
+    this.target = deps.getBucketTarget();
     this.bounds = scanBounds(options);
     this.remainingItems = scanLimit(options);
     this.prefix = this.bounds === undefined ? Buffer.alloc(0) : commonPrefix(options, this.bounds);
@@ -143,11 +143,14 @@ class ScanPager {
     this.abortController.abort('the scan has ended');
   };
 
-  async sendSnapshotNotice(notice: 'renew' | 'release'): Promise<void> {
+  async renewOrReleaseSnapshot(notice: 'renew' | 'release'): Promise<void> {
     if (notice === 'release') this.end();
     const { deps, target, prefix, snapshotId } = this;
     if (snapshotId === undefined) return;
-    await deps.exchange.request(new SnapshotNoticeCall(target, prefix, snapshotId, notice), noticeTimeoutMs);
+    await deps.exchange.request(
+      new SnapshotRenewOrReleaseCall(target, prefix, snapshotId, notice),
+      renewOrReleaseTimeoutMs,
+    );
   }
 
   /** Requests the next page, or returns undefined at the end. The previous page must have arrived. */

@@ -14,9 +14,9 @@ import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
 import { type PendingRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
-import type { BucketTarget } from '../keys/key-call.js';
-import { isAbandoned, maxBestEffortSteps, unsupportedCooldownMs } from '../keys/same-key-batch.js';
-import { decodeResponse, errorOf } from '../responses.js';
+import type { ApiBucketTarget } from '../keys/key-call.js';
+import { isAbandoned, keyBatchRefusalCooldownMs, maxBestEffortRoundTrips } from '../keys/same-key-batch.js';
+import { decodeResponse, toRingraftError } from '../responses.js';
 import { nodeTimeoutMs } from '../timeouts.js';
 import { TransactionApiCall } from './transaction-call.js';
 
@@ -30,9 +30,9 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   private firstUnsettled = 0;
   /** The limit for the next request: twice as many as the last one completed. */
   private maxBatchSize = maxPipelinedTransactions;
-  private isDeferred = false;
+  private isSendScheduled = false;
   private needsFence = false;
-  private stepsWithoutSupport = 0;
+  private unbatchedRoundTrips = 0;
 
   constructor(
     private readonly deps: AutoBatcherDeps,
@@ -40,31 +40,31 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   ) {}
 
   enqueue(): void {
-    if (this.isDeferred) return;
-    this.isDeferred = true;
-    this.deps.clock.defer(this.advance);
+    if (this.isSendScheduled) return;
+    this.isSendScheduled = true;
+    this.deps.clock.defer(this.sendDueTransactions);
   }
 
   onSettled(): void {
     this.enqueue();
   }
 
-  private readonly advance = (): void => {
+  private readonly sendDueTransactions = (): void => {
     const { clock, exchange } = this.deps;
-    this.isDeferred = false;
+    this.isSendScheduled = false;
     let head = this.requests[this.firstUnsettled];
     for (; head?.isSettled; head = this.requests[++this.firstUnsettled]) this.needsFence ||= isAbandoned(head);
     if (head?.state !== RequestState.Gathered) return;
     const nowMs = clock.nowMs();
-    const isSupported = nowMs >= head.apiCall.target.keyBatchesDueMs;
-    if (!isSupported && ++this.stepsWithoutSupport > maxBestEffortSteps) {
+    const areBatchesSupported = nowMs >= head.apiCall.target.keyBatchesRefusedUntilMs;
+    if (!areBatchesSupported && ++this.unbatchedRoundTrips > maxBestEffortRoundTrips) {
       for (const pending of this.requests.slice(this.firstUnsettled)) {
         pending.batcher = undefined;
         exchange.send(pending);
       }
       return;
     }
-    const dueRequests = isSupported ? this.dueRequests(head.apiCall.nextSubject) : [head];
+    const dueRequests = areBatchesSupported ? this.dueRequests(head.apiCall.nextSubject) : [head];
     for (const { call } of dueRequests) call.needsFence ||= this.needsFence;
     if (dueRequests.length > 1) this.publish(head.apiCall, dueRequests, nowMs);
     else {
@@ -103,7 +103,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     const { target } = (attempt.requests[0] as PendingTransaction).apiCall;
     try {
       const { error, batch } = decodeResponse('KvTransactionAnswer', message, attempt.subject, true);
-      if (error) throw errorOf(error, target.bucket);
+      if (error) throw toRingraftError(error, target.bucket);
       this.deliverResults(
         attempt,
         (batch ?? []).map((payload) => ({ ...message, payload: asBuffer(payload) })),
@@ -112,7 +112,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       if (!isRingraftError(error)) throw error;
       // Nodes up to release 0.3 refuse the unknown field. Later ones refuse only single transactions of a batch.
       const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
-      if (isUnsupported) target.keyBatchesDueMs = clock.nowMs() + unsupportedCooldownMs;
+      if (isUnsupported) target.keyBatchesRefusedUntilMs = clock.nowMs() + keyBatchRefusalCooldownMs;
       for (const pending of attempt.awaitingRequests) {
         if (isUnsupported) exchange.resendNow(pending);
         else exchange.onRefusal(pending, attempt, error);
@@ -151,7 +151,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
 
 export function sendTransactions(
   deps: AutoBatcherDeps,
-  targetOf: (bucket: string) => BucketTarget,
+  targetOf: (bucket: string) => ApiBucketTarget,
   calls: readonly TransactionCall[],
 ): void {
   const { exchange } = deps;
@@ -170,12 +170,16 @@ export function sendTransactions(
   }
 }
 
-function openTransactionRequest(exchange: Exchange, target: BucketTarget, call: TransactionCall): PendingTransaction {
+function openTransactionRequest(
+  exchange: Exchange,
+  target: ApiBucketTarget,
+  call: TransactionCall,
+): PendingTransaction {
   const apiCall = new TransactionApiCall(target, call.request, call.options);
-  const recover = async (error: Error) => {
+  const queryOutcomeAfterError = async (error: Error) => {
     const outcomeQuery = apiCall.outcomeQueryAfter(error);
     if (outcomeQuery === undefined) throw apiCall.withAdvice(error);
-    return exchange.run(outcomeQuery, call).catch((queryError: unknown) => {
+    return exchange.requestForCall(outcomeQuery, call).catch((queryError: unknown) => {
       // A stored refusal is the outcome. After any other failure the first attempt may still have been committed.
       throw isRingraftError(queryError) && (queryError.mayRetry || ['DENIED', 'CLOSED'].includes(queryError.code))
         ? error
@@ -183,7 +187,8 @@ function openTransactionRequest(exchange: Exchange, target: BucketTarget, call: 
     });
   };
   const succeed = call.succeed.bind(call);
-  const fail = (error: Error): void => void recover(error).then(succeed, (finalError: Error) => call.fail(finalError));
+  const fail = (error: Error): void =>
+    void queryOutcomeAfterError(error).then(succeed, (finalError: Error) => call.fail(finalError));
   const pending = exchange.open(apiCall, call, { succeed, fail });
   apiCall.isResent = () => pending.happened === 'unknown';
   return pending as PendingTransaction;

@@ -30,9 +30,9 @@ import {
 import { checkBucketName } from '../bucket-name.js';
 import { DualFormCall, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
-import type { BucketTarget } from '../keys/key-call.js';
+import type { ApiBucketTarget } from '../keys/key-call.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
-import { decodeResponse, errorOf, invalidResponseError } from '../responses.js';
+import { decodeResponse, invalidResponseError, toRingraftError } from '../responses.js';
 import { TransactionSubjects } from './transaction-subjects.js';
 
 const keyBytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');
@@ -76,12 +76,12 @@ function commonPrefix(keys: readonly Buffer[]): Buffer {
 /** Chooses the subject of a transaction in one bucket. The body is the same in both forms. */
 class SingleBucketForm extends DualFormCall<[]> {
   constructor(
-    { forms }: BucketTarget,
+    { requestForms }: ApiBucketTarget,
     bucket: string,
     protected readonly subject: string,
     private readonly keys: ReturnType<typeof referencedKeys>,
   ) {
-    super(forms, bucket);
+    super(requestForms, bucket);
   }
 
   protected buildBodyForm(): OutgoingMessage {
@@ -110,12 +110,12 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
 
   /** `scope` replaces the narrowest scope that contains the request's keys. */
   constructor(
-    readonly target: BucketTarget,
+    readonly target: ApiBucketTarget,
     private readonly transaction: TransactionRequest,
     options: TransactionOptions,
     scope?: TransactionScope,
   ) {
-    const { prefix, forms } = target;
+    const { prefix, requestForms } = target;
     this.keys = referencedKeys(transaction, target.bucket);
     const buckets = new Set(this.keys.map(({ bucket }) => bucket));
     for (const bucket of buckets) checkBucketName(bucket);
@@ -125,7 +125,7 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     this.subject = isSingleBucket ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
     this.form = isSingleBucket
       ? new SingleBucketForm(target, bucket, this.subject, this.keys)
-      : new TransactionSubjects(forms, this.subject, scope ?? scopeOfKeys(this.keys));
+      : new TransactionSubjects(requestForms, this.subject, scope ?? scopeOfKeys(this.keys));
   }
 
   get nextSubject(): string {
@@ -177,7 +177,7 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
       subject,
       true,
     );
-    if (error) throw errorOf(error, bucket);
+    if (error) throw toRingraftError(error, bucket);
     if (this.transaction.receipt !== undefined && succeeded != null) {
       return {
         succeeded,

@@ -31,11 +31,11 @@ export class TransactionSubjects {
     const { forms, txnSubject, scope, bucketsSubject } = this;
     if (this.untriedSubjects !== undefined) return this.untriedSubjects;
     const prefixesSubject = `${txnSubject}.${formatScope(scope)}`;
-    const isLimited = forms.isDenied(bucketsSubject) || scope.some(({ bucket }) => forms.isKeyRestricted(bucket));
+    const isKeyRestricted = forms.isDenied(bucketsSubject) || scope.some(({ bucket }) => forms.isKeyRestricted(bucket));
     const scopedSubjects =
       scope.length > maxScopeBuckets
         ? []
-        : isLimited
+        : isKeyRestricted
           ? [prefixesSubject, bucketsSubject]
           : [bucketsSubject, prefixesSubject];
     this.untriedSubjects = [

@@ -6,7 +6,7 @@
  * 1. `since` is the token of the last page that was returned. A failed request is retried with it.
  * 2. For each key, no change is returned that is older than one returned before.
  */
-import { mapKey, resultUnlessAborted } from '../../../base/index.js';
+import { bytesToMapKey, resultUnlessAborted } from '../../../base/index.js';
 import { abortSignal, type KeyClient } from '../../core/index.js';
 import type { RequestForms } from '../request-forms.js';
 import { WatchNodeSelector } from './node-selector.js';
@@ -20,21 +20,21 @@ export type ChangeReaderDeps = RetryDeps & {
   readonly keyClient: Pick<KeyClient, 'get'>;
 };
 
-/** `confirms` is the number of calls of `confirm` that this page satisfies, or 0. */
+/** `confirms` is the number of calls of `requestCatchUpCheck` that this page satisfies, or 0. */
 export type ReadPage = ChangePage & { readonly confirms: number };
 
 /**
- * Timeout of a request for the current state (`confirm`). It is short because a caller is waiting, and the request is
+ * Timeout of a request for the current state (`requestCatchUpCheck`). It is short because a caller is waiting, and the request is
  * retried.
  */
 const confirmTimeoutMs = 5000;
 
 /** A long poll: a request that waits for a change. */
-class Poll {
+class PendingLongPoll {
   outcome: { readonly page: ChangePage } | { readonly error: unknown } | undefined;
 
   /** Never rejects. */
-  async run(page: Promise<ChangePage>): Promise<void> {
+  async captureOutcome(page: Promise<ChangePage>): Promise<void> {
     try {
       this.outcome = { page: await page };
     } catch (error) {
@@ -47,7 +47,7 @@ export class ChangeReader {
   private readonly abortController = new AbortController();
   /** The subject prefix, once it is discovered. */
   private subjectPrefix: string | undefined;
-  private poll: Poll | undefined;
+  private poll: PendingLongPoll | undefined;
   /** Aborts `poll`. Successive polls share it, because creating a signal is slow. */
   private pollAbortController = new AbortController();
   private confirmsRequested = 0;
@@ -68,9 +68,11 @@ export class ChangeReader {
   }
 
   /** Whether the reader believes that its watch request is at a node that is in contact with the shards' leaders. */
-  get isInContact(): boolean {
+  get isInContactWithLeaders(): boolean {
     return (
-      this.retry.consecutiveFailures === 0 && !this.nodeSelector.isContactUncertain && this.deps.longPolls.isConnected
+      this.retry.consecutiveFailures === 0 &&
+      !this.nodeSelector.isLeaderContactUncertain &&
+      this.deps.longPolls.isConnected
     );
   }
 
@@ -97,9 +99,9 @@ export class ChangeReader {
     }
   }
 
-  private startPoll(): Poll {
-    const poll = new Poll();
-    void poll.run(this.requestPage(false, this.pollAbortController.signal)).then(() => this.wake());
+  private startPoll(): PendingLongPoll {
+    const poll = new PendingLongPoll();
+    void poll.captureOutcome(this.requestPage(false, this.pollAbortController.signal)).then(() => this.wake());
     return poll;
   }
 
@@ -120,7 +122,7 @@ export class ChangeReader {
   }
 
   /** Returns a number n. A page with `confirms` >= n includes everything that was committed before this call. */
-  confirm(): number {
+  requestCatchUpCheck(): number {
     this.confirmsRequested++;
     this.wake();
     return this.confirmsRequested;
@@ -134,14 +136,14 @@ export class ChangeReader {
       if (subjectPrefix === undefined) throw signal.reason;
       this.subjectPrefix = subjectPrefix;
       const createCall = () => new WatchCall(subjectPrefix, forms, watchedKeys, { since, isFresh });
-      return this.withValues(
+      return this.fetchOversizedValues(
         await this.nodeSelector.requestPage(createCall, signal, isFresh ? confirmTimeoutMs : undefined),
       );
     });
   }
 
   /** Reads the values that did not fit into the response separately. */
-  private async withValues(page: ChangePage): Promise<ChangePage> {
+  private async fetchOversizedValues(page: ChangePage): Promise<ChangePage> {
     // After a reset, the same revision may belong to another write.
     if (page.isReset) this.newerRevisions.clear();
     const hasAllValues = page.changes.every(({ op, value }) => op !== 'put' || value !== undefined);
@@ -171,7 +173,7 @@ export class ChangeReader {
     // A newer value of a key with a {tag} may be attached to a lease. A read does not show that, so wait until the
     // watch reports the newer value.
     if (current.revision > revision && key.includes('{')) return undefined;
-    if (current.revision > revision) this.newerRevisions.set(mapKey(key), current.revision);
+    if (current.revision > revision) this.newerRevisions.set(bytesToMapKey(key), current.revision);
     const { value, siblings, expiresAtMs = 0 } = current;
     return {
       op: 'put',
@@ -186,7 +188,7 @@ export class ChangeReader {
 
   private isAlreadyDelivered({ key, revision }: WatchedChange): boolean {
     if (this.newerRevisions.size === 0) return false;
-    const keyId = mapKey(key);
+    const keyId = bytesToMapKey(key);
     const deliveredRevision = this.newerRevisions.get(keyId);
     if (deliveredRevision === undefined) return false;
     if (revision >= deliveredRevision) this.newerRevisions.delete(keyId);

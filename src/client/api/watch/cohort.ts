@@ -3,12 +3,12 @@
  * many of them it holds. No request joins later, so both numbers only fall. Once the nodes account for fewer requests
  * than are waiting, one is certainly lost, whatever happens in other cohorts.
  *
- * Time is counted in calls of `tick`, not by the clock. So a client that was paused does not mistake the pause for
+ * Time is counted in calls of `tickAndDetectLoss`, not by the clock. So a client that was paused does not mistake the pause for
  * silence: it processes the heartbeats that have arrived between two calls.
  */
 import type { StreamReceiver } from '../../../protocol/wire/index.js';
 
-/** At one `tick` every 200 ms, this is about 2.5 heartbeat intervals. */
+/** At one `tickAndDetectLoss` every 200 ms, this is about 2.5 heartbeat intervals. */
 const maxSilentTicks = 6;
 const joinWindowTicks = 1;
 
@@ -16,16 +16,16 @@ export type CohortMember = { readonly stream: StreamReceiver };
 
 type HeartbeatReport = { readonly heldRequests: number; silentTicks: number };
 
-export class Cohort<Member extends CohortMember> {
+export class LongPollCohort<Member extends CohortMember> {
   readonly members = new Set<Member>();
-  private readonly reports = new Map<string, HeartbeatReport>();
+  private readonly heartbeatsByNode = new Map<string, HeartbeatReport>();
   private ticks = 0;
   private hasLostPage = false;
 
   /** `subject` is where nodes send their heartbeats for this cohort. */
   constructor(readonly subject: string) {}
 
-  get isOpen(): boolean {
+  get acceptsNewMembers(): boolean {
     return this.ticks < joinWindowTicks;
   }
 
@@ -34,19 +34,20 @@ export class Cohort<Member extends CohortMember> {
    * pages. Those were sent before the heartbeat, so any that has not arrived is lost.
    */
   onHeartbeat(node: string, heldRequests: number, pushedPages = 0): void {
-    this.reports.set(node, { heldRequests, silentTicks: 0 });
+    this.heartbeatsByNode.set(node, { heldRequests, silentTicks: 0 });
     if (pushedPages === 0) return;
     let receivedPages = 0;
-    for (const { stream } of this.members) if (stream.firstMark?.node === node) receivedPages += stream.highestNumber;
+    for (const { stream } of this.members)
+      if (stream.firstPosition?.node === node) receivedPages += stream.highestNumber;
     this.hasLostPage ||= receivedPages < pushedPages;
   }
 
   /** Advances time by one tick. Returns true if at least one request is no longer held by any node, or has lost a page. */
-  tick(): boolean {
+  tickAndDetectLoss(): boolean {
     this.ticks++;
     let accountedRequests = 0;
-    for (const [node, report] of this.reports) {
-      if (++report.silentTicks > maxSilentTicks) this.reports.delete(node);
+    for (const [node, report] of this.heartbeatsByNode) {
+      if (++report.silentTicks > maxSilentTicks) this.heartbeatsByNode.delete(node);
       else accountedRequests += report.heldRequests;
     }
     return this.hasLostPage || (this.ticks > joinWindowTicks + maxSilentTicks && accountedRequests < this.members.size);

@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { OutgoingMessage } from '../exchange/api-call.js';
 import { subjectTokensOf } from '../ranges/scan-call.js';
-import { errorOf, parseError, parseObject } from '../responses.js';
+import { parseError, parseObject, toRingraftError } from '../responses.js';
 
 export class DescribeCall {
   private isKeyForm = false;
@@ -38,7 +38,7 @@ export class DescribeCall {
   parseResponse(message: BusMessage): SourceDescription | undefined {
     const refusal = parseError(message);
     if (refusal === undefined) return decodeSourceDescription(parseObject(message.payload)?.description);
-    const error = errorOf(refusal, this.bucket);
+    const error = toRingraftError(refusal, this.bucket);
     if (error.code === 'BAD_REQUEST') return undefined;
     throw error;
   }

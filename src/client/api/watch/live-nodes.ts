@@ -3,7 +3,7 @@
  * dead node its share of a queue group's requests while its connection seems open, which lasts minutes after a power
  * loss.
  *
- * Requests are addressed to a node only after a request was lost, and only for `suspicionPeriodMs` after that.
+ * Requests are addressed to a node only after a request was lost, and only for `addressingAfterLossMs` after that.
  */
 import { randomBetween } from '../../../base/index.js';
 import { type BusMessage, type BusRuntime, gather } from '../../../protocol/transport/index.js';
@@ -11,12 +11,12 @@ import { untilOthersResponded } from '../discovery.js';
 
 const subject = '$SRV.INFO.ringraft';
 /** By default, nats-server drops a dead connection after six minutes. */
-export const suspicionPeriodMs = 400_000;
+export const addressingAfterLossMs = 400_000;
 /** The interval at which the list is refreshed, because nodes may come back. */
 const refreshIntervalMs = 5000;
 /** A list younger than this is reused, so requests that fail together share one discovery. */
-const maxListAgeMs = 500;
-const responseTimeoutMs = 250;
+const maxNodeListAgeMs = 500;
+const discoveryTimeoutMs = 250;
 /** How long to wait for the other nodes after the first response. */
 const otherNodesWaitMs = 20;
 
@@ -27,7 +27,7 @@ export type LiveNodesDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
 
 export class LiveNodes {
   private nodes: readonly string[] = [];
-  private suspectUntilMs = Number.NEGATIVE_INFINITY;
+  private addressNodesUntilMs = Number.NEGATIVE_INFINITY;
   private lastDiscoveryMs = Number.NEGATIVE_INFINITY;
   private discovery: Promise<void> | undefined;
   private isAddressingDenied = false;
@@ -38,7 +38,7 @@ export class LiveNodes {
   pickNode(): string | undefined {
     const { clock, random } = this.deps;
     const nowMs = clock.nowMs();
-    if (this.isAddressingDenied || nowMs >= this.suspectUntilMs) return undefined;
+    if (this.isAddressingDenied || nowMs >= this.addressNodesUntilMs) return undefined;
     if (nowMs - this.lastDiscoveryMs > refreshIntervalMs) void this.refresh();
     return this.nodes.length === 0 ? undefined : this.nodes[randomBetween(random, 0, this.nodes.length - 1)];
   }
@@ -49,14 +49,14 @@ export class LiveNodes {
    */
   mayFollowReferral(node: string): boolean {
     const isReachable = this.nodes.length === 0 || this.nodes.includes(node);
-    return isReachable && !this.isAddressingDenied && this.deps.clock.nowMs() >= this.suspectUntilMs;
+    return isReachable && !this.isAddressingDenied && this.deps.clock.nowMs() >= this.addressNodesUntilMs;
   }
 
   /** The nodes that respond now, starting at a random one. Empty if NATS does not let this user address a node. */
   async discoverAll(): Promise<readonly string[]> {
     const { clock, random } = this.deps;
     if (this.isAddressingDenied) return [];
-    if (this.discovery !== undefined || clock.nowMs() - this.lastDiscoveryMs > maxListAgeMs)
+    if (this.discovery !== undefined || clock.nowMs() - this.lastDiscoveryMs > maxNodeListAgeMs)
       await (this.discovery ?? this.refresh());
     const startIndex = randomBetween(random, 0, Math.max(0, this.nodes.length - 1));
     return [...this.nodes.slice(startIndex), ...this.nodes.slice(0, startIndex)];
@@ -64,7 +64,7 @@ export class LiveNodes {
 
   /** Records that a request was lost. Resolves when the discovery of live nodes has finished or timed out. */
   onRequestLost(): Promise<void> {
-    this.suspectUntilMs = this.deps.clock.nowMs() + suspicionPeriodMs;
+    this.addressNodesUntilMs = this.deps.clock.nowMs() + addressingAfterLossMs;
     return this.refresh();
   }
 
@@ -76,7 +76,7 @@ export class LiveNodes {
   /** Resets all state, for example after a reconnect. */
   reset(): void {
     this.isAddressingDenied = false;
-    this.suspectUntilMs = Number.NEGATIVE_INFINITY;
+    this.addressNodesUntilMs = Number.NEGATIVE_INFINITY;
     this.nodes = [];
   }
 
@@ -93,7 +93,7 @@ export class LiveNodes {
     const watchSubject = `${await prefix()}.watch-at.>`;
     const responses = await gather(bus, clock, {
       subject,
-      timeoutMs: responseTimeoutMs,
+      timeoutMs: discoveryTimeoutMs,
       ignoresDenial: true,
       parse: (message) => (message.noResponders ? null : parseNodeName(message, watchSubject)),
       waitMsAfter: untilOthersResponded(otherNodesWaitMs),

@@ -1,7 +1,7 @@
 /** What `LongPolls` is given for a request, and what it keeps of the request, its callers and its attempts. */
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import type { OutgoingMessage } from '../exchange/api-call.js';
-import type { Cohort, CohortMember } from './cohort.js';
+import type { CohortMember, LongPollCohort } from './cohort.js';
 
 /** A long poll, independent of its request form. */
 export type LongPollCall<T> = {
@@ -19,7 +19,7 @@ export type LongPollCall<T> = {
   /** Whether the node may push further pages in response to one request. That takes `nextCall`. */
   readonly mayStream?: boolean;
   /** The call for the page after this result. */
-  nextCall?(result: T): LongPollCall<T> & { readonly identity: string };
+  nextCall?(result: T): LongPollCall<T> & { readonly sharingKey: string };
 };
 
 export type LongPollOptions = {
@@ -33,9 +33,9 @@ export type LongPollOptions = {
    * Identifies the request's content. A caller joins the outstanding request with the same identity instead of sending
    * its own, so it may get a response that was built before its call. Only a request with an identity opens a stream.
    */
-  readonly identity?: string | undefined;
+  readonly sharingKey?: string | undefined;
   /** The caller asks for each page promptly, so that pushed pages would not be wasted on it. */
-  readonly keepsUp?: boolean;
+  readonly isReaderKeepingUp?: boolean;
 };
 
 /** One call of `ask`. It is also the listener of its own abort signal. */
@@ -59,7 +59,7 @@ export type LongPollRequest = {
   readonly callers: Set<LongPollCaller>;
   readonly cancelId: string;
   /** The number of attempts that a node may still hold. */
-  openAttempts: number;
+  openAttemptCount: number;
   isSettled: boolean;
   /** When its open attempts were cancelled. */
   cancelledMs?: number;
@@ -78,7 +78,7 @@ export type LongPollAttempt = CohortMember & {
   readonly subject: string;
   /** The node that the attempt is addressed to, if any. */
   readonly node: string | undefined;
-  readonly cohort: Cohort<LongPollAttempt>;
+  readonly cohort: LongPollCohort<LongPollAttempt>;
   readonly sentMs: number;
   /** The time at which the attempt counts as lost if it has no response. */
   readonly deadlineMs: number;
@@ -94,5 +94,14 @@ export function newLongPollRequest(
   cancelId: string,
 ): LongPollRequest {
   const callers = new Set<LongPollCaller>();
-  return { apiCall, options, isLost: false, callers, cancelId, openAttempts: 0, isSettled: false, attempt: undefined };
+  return {
+    apiCall,
+    options,
+    isLost: false,
+    callers,
+    cancelId,
+    openAttemptCount: 0,
+    isSettled: false,
+    attempt: undefined,
+  };
 }

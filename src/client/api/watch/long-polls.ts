@@ -18,13 +18,13 @@ import { ackedStreamName } from '../../../protocol/transport/index.js';
 import {
   cancelIdHeader,
   errorHeaders,
-  parseStreamMark,
+  parseStreamPosition,
   StreamReceiver,
   streamHeader,
   streamProbe,
 } from '../../../protocol/wire/index.js';
 import { cancelIdOf, sendCancellation } from '../cancellation.js';
-import { Cohort } from './cohort.js';
+import { LongPollCohort } from './cohort.js';
 import { LiveNodes, type LiveNodesDeps } from './live-nodes.js';
 import {
   isCurrentAttempt,
@@ -44,11 +44,11 @@ const tickIntervalMs = 200;
  */
 const timeoutAlignmentMs = 60_000;
 /** How late a response may be after its timeout. */
-const graceMs = 5000;
+const lateResponseGraceMs = 5000;
 /** The timeout when requests get lost and no heartbeat has ever arrived. */
 const noHeartbeatTimeoutMs = 5000;
 /** Replaces `noHeartbeatTimeoutMs` in a client with replicas, whose `isCurrent` must turn false within 3 s. */
-const replicaTimeoutMs = 2000;
+const localReplicaPollTimeoutMs = 2000;
 const maxReplicaSilenceMs = 2700;
 const maxLossesWithoutHeartbeat = 2;
 /** A node sends at least two heartbeats before a response that takes this long. */
@@ -57,7 +57,7 @@ const heartbeatExpectedAfterMs = 1200;
  * The timeout of a request that tests whether a node is in contact with the shards' leaders. A node without contact
  * says so before this timeout.
  */
-export const probeTimeoutMs = 1000;
+export const leaderContactProbeMs = 1000;
 const heartbeatTokenPrefix = 'b';
 
 export class LongPolls {
@@ -69,8 +69,8 @@ export class LongPolls {
   private readonly sharedRequests = new Map<string, LongPollRequest>();
   private readonly pushedPages: PushedPages;
   readonly nodes: LiveNodes;
-  private readonly cohorts = new Map<string, Cohort<LongPollAttempt>>();
-  private newestCohort: Cohort<LongPollAttempt> | undefined;
+  private readonly cohorts = new Map<string, LongPollCohort<LongPollAttempt>>();
+  private newestCohort: LongPollCohort<LongPollAttempt> | undefined;
   private lastAttemptId = 0;
   private lastRequestId = 0;
   private lastCohortId = 0;
@@ -83,7 +83,7 @@ export class LongPolls {
    */
   private areHeartbeatsBlocked = false;
   /** Set once the client has opened a local replica. */
-  hasReplicas = false;
+  hasLocalReplicas = false;
   isClosed = false;
 
   private readonly bus: Bus;
@@ -110,7 +110,7 @@ export class LongPolls {
       // Responses may have been lost with the old connection.
       this.cohorts.clear();
       this.newestCohort = undefined;
-      for (const { request } of this.attempts.values()) if (request.isSettled) this.cancel(request);
+      for (const { request } of this.attempts.values()) if (request.isSettled) this.cancelOpenAttempts(request);
       for (const request of [...this.requests]) {
         if (request.attempt !== undefined) this.markLost(request);
         this.send(request);
@@ -130,15 +130,15 @@ export class LongPolls {
       // NATS denies this user the reply subscription: `inboxPrefix` is missing or belongs to another user.
       const { refusal } = this.subscription;
       if (refusal !== undefined) throw refusal;
-      const { identity, onLost } = options;
-      const page = identity === undefined ? undefined : this.pushedPages.find(identity);
+      const { sharingKey, onLost } = options;
+      const page = sharingKey === undefined ? undefined : this.pushedPages.find(sharingKey);
       if (page !== undefined) return resolve(apiCall.parseResponse(copyMessage(page)));
-      const existingRequest = identity === undefined ? undefined : this.sharedRequests.get(identity);
+      const existingRequest = sharingKey === undefined ? undefined : this.sharedRequests.get(sharingKey);
       const request =
         existingRequest ?? newLongPollRequest(apiCall, options, `${cancelIdOf(this.inbox)}-${++this.lastRequestId}`);
       const handleEvent = (): void => {
         request.callers.delete(caller);
-        if (request.callers.size === 0) this.end(request);
+        if (request.callers.size === 0) this.settleAndTakeCallers(request);
         reject(signal.reason);
       };
       const caller: LongPollCaller = {
@@ -152,7 +152,7 @@ export class LongPolls {
       request.callers.add(caller);
       signal.addEventListener('abort', caller);
       if (existingRequest !== undefined) return;
-      if (identity !== undefined) this.sharedRequests.set(identity, request);
+      if (sharingKey !== undefined) this.sharedRequests.set(sharingKey, request);
       this.requests.add(request);
       this.send(request);
       this.scheduleTick();
@@ -163,7 +163,7 @@ export class LongPolls {
   private succeed(request: LongPollRequest, message: BusMessage, parsedResult?: unknown): void {
     const isShared = request.callers.size > 1 || parsedResult !== undefined;
     let spareResult = parsedResult;
-    for (const { apiCall, resolve, reject } of this.end(request)) {
+    for (const { apiCall, resolve, reject } of this.settleAndTakeCallers(request)) {
       try {
         resolve(spareResult ?? apiCall.parseResponse(isShared ? copyMessage(message) : message));
       } catch (error) {
@@ -185,9 +185,9 @@ export class LongPolls {
       return;
     }
     const nextCall = apiCall.nextCall?.(page);
-    const { identity } = options;
-    if (nextCall !== undefined && identity !== undefined && nextCall.identity !== identity) {
-      this.pushedPages.add(identity, message);
+    const { sharingKey } = options;
+    if (nextCall !== undefined && sharingKey !== undefined && nextCall.sharingKey !== sharingKey) {
+      this.pushedPages.add(sharingKey, message);
       this.continueStream(attempt, nextCall);
     }
     this.succeed(request, message, page);
@@ -196,46 +196,47 @@ export class LongPolls {
   /** Moves the attempt to the request for the next page. If it stays, it is cancelled with its request. */
   private continueStream(
     attempt: LongPollAttempt,
-    nextCall: LongPollCall<unknown> & { readonly identity: string },
+    nextCall: LongPollCall<unknown> & { readonly sharingKey: string },
   ): void {
     const { request } = attempt;
-    const { identity } = nextCall;
-    const isSoleAttempt = request.attempt === attempt && request.openAttempts === 1 && !request.isLost;
+    const { sharingKey } = nextCall;
+    const isSoleAttempt = request.attempt === attempt && request.openAttemptCount === 1 && !request.isLost;
     // Equal watchers that have come to the same token go on with one stream.
-    if (!isSoleAttempt || this.sharedRequests.has(identity)) return;
-    const nextRequest = newLongPollRequest(nextCall, { identity, keepsUp: true }, request.cancelId);
+    if (!isSoleAttempt || this.sharedRequests.has(sharingKey)) return;
+    const nextRequest = newLongPollRequest(nextCall, { sharingKey, isReaderKeepingUp: true }, request.cancelId);
     nextRequest.attempt = attempt;
-    nextRequest.openAttempts = 1;
+    nextRequest.openAttemptCount = 1;
     nextRequest.unclaimedSinceMs = request.callers.size > 0 ? this.clock.nowMs() : request.unclaimedSinceMs;
-    request.openAttempts = 0;
+    request.openAttemptCount = 0;
     attempt.request = nextRequest;
     this.requests.add(nextRequest);
-    this.sharedRequests.set(identity, nextRequest);
+    this.sharedRequests.set(sharingKey, nextRequest);
   }
 
   private fail(request: LongPollRequest, error: Error): void {
-    for (const { reject } of this.end(request)) reject(error);
+    for (const { reject } of this.settleAndTakeCallers(request)) reject(error);
   }
 
   /** Returns the callers that still wait. */
-  private end(request: LongPollRequest): ReadonlySet<LongPollCaller> {
+  private settleAndTakeCallers(request: LongPollRequest): ReadonlySet<LongPollCaller> {
     request.isSettled = true;
     this.requests.delete(request);
     this.stopSharing(request);
     for (const caller of request.callers) caller.signal.removeEventListener('abort', caller);
-    if (request.openAttempts > 0) request.cancelledMs = this.clock.nowMs();
-    this.cancel(request);
+    if (request.openAttemptCount > 0) request.cancelledMs = this.clock.nowMs();
+    this.cancelOpenAttempts(request);
     return request.callers;
   }
 
-  private cancel({ apiCall, attempt, openAttempts, cancelId }: LongPollRequest): void {
-    if (attempt === undefined || openAttempts === 0 || apiCall.cancelSubject === undefined) return;
+  private cancelOpenAttempts({ apiCall, attempt, openAttemptCount, cancelId }: LongPollRequest): void {
+    if (attempt === undefined || openAttemptCount === 0 || apiCall.cancelSubject === undefined) return;
     sendCancellation(this.bus, apiCall.cancelSubject(attempt.subject), cancelId);
   }
 
   private stopSharing(request: LongPollRequest): void {
-    const { identity } = request.options;
-    if (identity !== undefined && this.sharedRequests.get(identity) === request) this.sharedRequests.delete(identity);
+    const { sharingKey } = request.options;
+    if (sharingKey !== undefined && this.sharedRequests.get(sharingKey) === request)
+      this.sharedRequests.delete(sharingKey);
   }
 
   private markLost(request: LongPollRequest): void {
@@ -251,17 +252,17 @@ export class LongPolls {
 
   private timeoutOf({ options: { timeoutMs }, isLost }: LongPollRequest, nowMs: number): number {
     if (timeoutMs !== undefined) return timeoutMs;
-    if (isLost) return probeTimeoutMs;
+    if (isLost) return leaderContactProbeMs;
     // One delayed response makes the client deaf, and then only the timeout reveals a lost request.
     const hasNoHeartbeats =
       this.areHeartbeatsBlocked || (!this.hasSeenHeartbeat && this.lossesWithoutHeartbeat >= maxLossesWithoutHeartbeat);
-    if (hasNoHeartbeats) return this.hasReplicas ? replicaTimeoutMs : noHeartbeatTimeoutMs;
+    if (hasNoHeartbeats) return this.hasLocalReplicas ? localReplicaPollTimeoutMs : noHeartbeatTimeoutMs;
     return Math.ceil(2 * timeoutAlignmentMs - (nowMs % timeoutAlignmentMs));
   }
 
   /** Sends a new attempt. While disconnected it does nothing, and is called again after the reconnect. */
   private send(request: LongPollRequest): void {
-    if (request.callers.size === 0) this.end(request);
+    if (request.callers.size === 0) this.settleAndTakeCallers(request);
     if (request.isSettled || !this.isConnected) return;
     const cohort = this.currentCohort();
     const nowMs = this.clock.nowMs();
@@ -270,7 +271,7 @@ export class LongPolls {
     try {
       const { subject, payload, headers } = request.apiCall.buildMessage(timeoutMs, cohort.subject, node);
       const attemptId = ++this.lastAttemptId;
-      const deadlineMs = nowMs + timeoutMs + graceMs;
+      const deadlineMs = nowMs + timeoutMs + lateResponseGraceMs;
       const streamOffer = this.streamOfferFor(request);
       const [isStreamProbe, stream] = [streamOffer === streamProbe, new StreamReceiver()];
       const attempt: LongPollAttempt = {
@@ -285,7 +286,7 @@ export class LongPolls {
         stream,
       };
       request.attempt = attempt;
-      request.openAttempts++;
+      request.openAttemptCount++;
       this.attempts.set(attemptId, attempt);
       cohort.members.add(attempt);
       this.bus.publish('client', subject, payload, {
@@ -302,14 +303,14 @@ export class LongPolls {
   }
 
   private streamOfferFor({ apiCall, options, attempt }: LongPollRequest): string | undefined {
-    const wantsStream = options.identity !== undefined && options.keepsUp === true && attempt === undefined;
+    const wantsStream = options.sharingKey !== undefined && options.isReaderKeepingUp === true && attempt === undefined;
     return apiCall.mayStream === true ? this.pushedPages.streamOffer(wantsStream, this.requests.size) : undefined;
   }
 
-  private currentCohort(): Cohort<LongPollAttempt> {
-    if (this.newestCohort?.isOpen !== true) {
+  private currentCohort(): LongPollCohort<LongPollAttempt> {
+    if (this.newestCohort?.acceptsNewMembers !== true) {
       const token = `${heartbeatTokenPrefix}${++this.lastCohortId}`;
-      this.newestCohort = new Cohort(`${this.inbox}.${token}`);
+      this.newestCohort = new LongPollCohort(`${this.inbox}.${token}`);
       this.cohorts.set(token, this.newestCohort);
     }
     return this.newestCohort;
@@ -330,7 +331,7 @@ export class LongPolls {
     // Ignore the acknowledgement of a JetStream stream that captured the request, and wait for the node's response.
     if (message.headers === undefined && ackedStreamName(message.payload) !== undefined) return;
     const { request, subject, node, sentMs } = attempt;
-    const streamMark = parseStreamMark(message.headers);
+    const streamMark = parseStreamPosition(message.headers);
     const isInSequence = attempt.stream.accept(streamMark) || message.headers?.[errorHeaders.error] !== undefined;
     if (streamMark?.hasMore !== true) this.removeAttempt(attempt);
     else if (request.cancelledMs !== undefined) this.pushedPages.onPageAfterCancellation(request.cancelledMs);
@@ -371,7 +372,7 @@ export class LongPolls {
   }
 
   private removeAttempt(attempt: LongPollAttempt): void {
-    if (this.attempts.delete(attempt.id)) attempt.request.openAttempts--;
+    if (this.attempts.delete(attempt.id)) attempt.request.openAttemptCount--;
     attempt.cohort.members.delete(attempt);
   }
 
@@ -380,16 +381,16 @@ export class LongPolls {
     if (this.timer !== undefined || this.isClosed || isIdle) return;
     this.timer = this.clock.after(tickIntervalMs, () => {
       this.timer = undefined;
-      this.tick();
+      this.detectLostAttempts();
       this.scheduleTick();
     });
   }
 
-  private tick(): void {
+  private detectLostAttempts(): void {
     const lostAttempts: LongPollAttempt[] = [];
     for (const [token, cohort] of this.cohorts) {
-      const hasLostRequest = cohort.tick();
-      if (cohort.members.size === 0 && !cohort.isOpen) this.cohorts.delete(token);
+      const hasLostRequest = cohort.tickAndDetectLoss();
+      if (cohort.members.size === 0 && !cohort.acceptsNewMembers) this.cohorts.delete(token);
       if (!hasLostRequest || this.areHeartbeatsBlocked) continue;
       // The heartbeats' counts do not show which request is lost, so all requests of the cohort are sent again.
       this.cohorts.delete(token);
@@ -399,7 +400,8 @@ export class LongPolls {
     const nowMs = this.clock.nowMs();
     this.pushedPages.dropExpired();
     for (const attempt of this.attempts.values()) {
-      if (isCurrentAttempt(attempt) && isAbandoned(attempt.request, nowMs)) this.end(attempt.request);
+      if (isCurrentAttempt(attempt) && isStreamAbandoned(attempt.request, nowMs))
+        this.settleAndTakeCallers(attempt.request);
       if (this.hasStaleTimeout(attempt)) this.send(attempt.request);
       if (this.isOverdue(attempt, nowMs)) this.markLost(attempt.request);
       if (nowMs < this.deadlineOf(attempt)) continue;
@@ -413,21 +415,21 @@ export class LongPolls {
 
   /** Whether an attempt with an earlier, longer timeout would become overdue although its node is healthy. */
   private hasStaleTimeout(attempt: LongPollAttempt): boolean {
-    if (!this.areHeartbeatsBlocked || !this.hasReplicas || attempt.request.options.timeoutMs !== undefined)
+    if (!this.areHeartbeatsBlocked || !this.hasLocalReplicas || attempt.request.options.timeoutMs !== undefined)
       return false;
-    return isCurrentAttempt(attempt) && attempt.deadlineMs - graceMs > attempt.sentMs + maxReplicaSilenceMs;
+    return isCurrentAttempt(attempt) && attempt.deadlineMs - lateResponseGraceMs > attempt.sentMs + maxReplicaSilenceMs;
   }
 
   /** An overdue attempt is reported as lost but not yet resent, because its response may be on a slow link. */
   private isOverdue({ request, sentMs }: LongPollAttempt, nowMs: number): boolean {
-    if (!this.areHeartbeatsBlocked || !this.hasReplicas || request.isLost || request.isSettled) return false;
+    if (!this.areHeartbeatsBlocked || !this.hasLocalReplicas || request.isLost || request.isSettled) return false;
     return nowMs - sentMs >= maxReplicaSilenceMs;
   }
 
   /** An attempt from before the client became deaf has a long timeout, and no heartbeat would show its loss. */
   private deadlineOf({ request, sentMs, deadlineMs }: LongPollAttempt): number {
     const isUnmonitored = this.areHeartbeatsBlocked && request.options.timeoutMs === undefined;
-    return isUnmonitored ? Math.min(deadlineMs, sentMs + noHeartbeatTimeoutMs + graceMs) : deadlineMs;
+    return isUnmonitored ? Math.min(deadlineMs, sentMs + noHeartbeatTimeoutMs + lateResponseGraceMs) : deadlineMs;
   }
 
   private resend(lostAttempts: readonly LongPollAttempt[]): void {
@@ -471,7 +473,7 @@ export class LongPolls {
 const copyMessage = (message: BusMessage): BusMessage => ({ ...message, payload: Buffer.from(message.payload) });
 
 /** Whether the readers of a stream have ended, or do not keep up with it. */
-const isAbandoned = ({ callers, unclaimedSinceMs = 0 }: LongPollRequest, nowMs: number): boolean =>
+const isStreamAbandoned = ({ callers, unclaimedSinceMs = 0 }: LongPollRequest, nowMs: number): boolean =>
   callers.size === 0 && nowMs - unclaimedSinceMs > maxPageAgeMs;
 
 const closedError = (): RingraftError => new RingraftError('CLOSED', 'the client is closed');

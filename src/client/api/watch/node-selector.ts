@@ -6,16 +6,16 @@
  * Invariant: only one response to each request is used, so its token covers exactly the changes that were returned.
  */
 import { isRingraftError, pauseUnlessAborted, RingraftError, randomBetween, type Timer } from '../../../base/index.js';
-import { suspicionPeriodMs } from './live-nodes.js';
+import { addressingAfterLossMs } from './live-nodes.js';
 import type { LongPollCall } from './long-poll-state.js';
-import { probeTimeoutMs } from './long-polls.js';
+import { leaderContactProbeMs } from './long-polls.js';
 import { maxPageAgeMs } from './pushed-pages.js';
 import type { RetryDeps } from './retry.js';
 import type { ChangePage } from './watch-call.js';
 
 const maxProbedNodes = 5;
 /** How long a response with the changes of only some shards is held back, in case another node reaches all leaders. */
-const partialTimeoutMs = 100;
+const partialPageHoldMs = 100;
 /**
  * The maximum pause between two failed searches for a node that reaches the leaders. Many watchers must not flood a
  * cluster that has lost a shard.
@@ -28,16 +28,16 @@ const maxSearchBackoffMs = 800;
 const failuresBeforeReport = 4;
 
 /** A factory, because a request object remembers the form in which it was sent and cannot be shared between nodes. */
-type CallFactory = () => LongPollCall<ChangePage> & { readonly identity: string };
+type CallFactory = () => LongPollCall<ChangePage> & { readonly sharingKey: string };
 type ProbeResponse = { readonly node: string | undefined; readonly page: ChangePage };
 
 export class WatchNodeSelector {
   /** Whether a request was lost or failed, and no node in contact with the leaders has responded since. */
-  isContactUncertain = false;
+  isLeaderContactUncertain = false;
   private pinnedNode: { readonly node: string; readonly untilMs: number } | undefined;
   /** The number of requests in a row that ended at nodes without contact to a leader. */
-  private failedSearches = 0;
-  private hadChanges = false;
+  private failedNodeSearches = 0;
+  private lastPageHadChanges = false;
   private isCaughtUp = false;
   private lastResponseMs = 0;
   private leader: string | undefined;
@@ -47,36 +47,36 @@ export class WatchNodeSelector {
   /** Rejects like `LongPolls.request`. */
   async requestPage(createCall: CallFactory, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
     try {
-      const page = await (this.failedSearches > 0
+      const page = await (this.failedNodeSearches > 0
         ? this.searchNodes(createCall, signal)
         : this.requestFromOneNode(createCall, signal, timeoutMs));
-      this.hadChanges = page.changes.length > 0;
+      this.lastPageHadChanges = page.changes.length > 0;
       this.isCaughtUp = page.isCaughtUp;
       this.lastResponseMs = this.deps.clock.nowMs();
       this.leader = page.leader;
-      this.isContactUncertain = page.isLeaderUnreachable === true;
-      if (this.isContactUncertain) this.onNoLeaderContact();
-      else this.failedSearches = 0;
+      this.isLeaderContactUncertain = page.isLeaderUnreachable === true;
+      if (this.isLeaderContactUncertain) this.onNoLeaderContact();
+      else this.failedNodeSearches = 0;
       return page;
     } catch (error) {
       if (signal.aborted) throw error;
       this.onLost();
       if (isRingraftError(error, 'NO_LEADER')) this.onNoLeaderContact();
-      else this.failedSearches = 0;
+      else this.failedNodeSearches = 0;
       throw error;
     }
   }
 
   private onNoLeaderContact(): void {
     this.pinnedNode = undefined;
-    if (++this.failedSearches !== failuresBeforeReport) return;
+    if (++this.failedNodeSearches !== failuresBeforeReport) return;
     this.deps.onFailing?.(
       new RingraftError('NO_LEADER', 'no responding node can reach the leaders of all watched shards'),
     );
   }
 
   private readonly onLost = (): void => {
-    this.isContactUncertain = true;
+    this.isLeaderContactUncertain = true;
     this.pinnedNode = undefined;
   };
 
@@ -90,27 +90,27 @@ export class WatchNodeSelector {
       this.pinnedNode !== undefined && clock.nowMs() < this.pinnedNode.untilMs ? this.pinnedNode.node : undefined;
     // Use a short timeout. Otherwise a caught-up watcher would get no response, and stay in doubt, until something
     // changes.
-    const defaultTimeoutMs = this.isContactUncertain && this.isCaughtUp ? probeTimeoutMs : undefined;
+    const defaultTimeoutMs = this.isLeaderContactUncertain && this.isCaughtUp ? leaderContactProbeMs : undefined;
     const call = createCall();
     // Caught-up watchers of the same keys get the same token from a node, and share one request from then on.
-    const isShared = this.isCaughtUp && !this.isContactUncertain && timeoutMs === undefined && node === undefined;
-    const identity = isShared ? call.identity : undefined;
-    const keepsUp = isShared && clock.nowMs() - this.lastResponseMs <= maxPageAgeMs;
-    const isReferred = keepsUp && this.leader !== undefined && longPolls.nodes.mayFollowReferral(this.leader);
+    const isShared = this.isCaughtUp && !this.isLeaderContactUncertain && timeoutMs === undefined && node === undefined;
+    const sharingKey = isShared ? call.sharingKey : undefined;
+    const isReaderKeepingUp = isShared && clock.nowMs() - this.lastResponseMs <= maxPageAgeMs;
+    const isReferred = isReaderKeepingUp && this.leader !== undefined && longPolls.nodes.mayFollowReferral(this.leader);
     const leader = isReferred ? this.leader : undefined;
     const { onLost } = this;
     return longPolls.request(call, signal, {
       timeoutMs: timeoutMs ?? defaultTimeoutMs,
       node: node ?? leader,
       onLost,
-      identity,
-      keepsUp,
+      sharingKey,
+      isReaderKeepingUp,
     });
   }
 
   private async searchNodes(createCall: CallFactory, signal: AbortSignal): Promise<ChangePage> {
     const { clock, random, longPolls } = this.deps;
-    if (this.failedSearches > 1 && !this.hadChanges) {
+    if (this.failedNodeSearches > 1 && !this.lastPageHadChanges) {
       await pauseUnlessAborted(clock, randomBetween(random, maxSearchBackoffMs / 2, maxSearchBackoffMs), signal);
     }
     signal.throwIfAborted();
@@ -125,7 +125,7 @@ export class WatchNodeSelector {
         respondingNode = undefined;
       };
       const page = await longPolls.request(createCall(), abortController.signal, {
-        timeoutMs: probeTimeoutMs,
+        timeoutMs: leaderContactProbeMs,
         node,
         onLost,
       });
@@ -133,7 +133,7 @@ export class WatchNodeSelector {
     };
     try {
       const { node, page } = await this.bestResponse((nodes.length > 0 ? nodes : [undefined]).map(probe));
-      if (node !== undefined) this.pinnedNode = { node, untilMs: clock.nowMs() + suspicionPeriodMs };
+      if (node !== undefined) this.pinnedNode = { node, untilMs: clock.nowMs() + addressingAfterLossMs };
       return page;
     } finally {
       signal.removeEventListener('abort', abort);
@@ -163,7 +163,7 @@ export class WatchNodeSelector {
         if (hasLeaderContact || bestSoFar === undefined || changes.length > bestSoFar.page.changes.length)
           bestSoFar = response;
         if (hasLeaderContact) settle();
-        else if (changes.length > 0) timer ??= this.deps.clock.after(partialTimeoutMs, settle);
+        else if (changes.length > 0) timer ??= this.deps.clock.after(partialPageHoldMs, settle);
       };
       const onError = (error: unknown): void => {
         lastError = error;

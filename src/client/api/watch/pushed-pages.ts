@@ -16,7 +16,7 @@ const sharedCreditBytes = 4 * 1024 * 1024;
 /** After this many probes without both of their messages, NATS is taken to withhold them. */
 const maxFailedProbes = 8;
 /** A stream that still pushes this long after its cancellation has not received it, or is behind a slow link. */
-const maxCancellationMs = 500;
+const maxCancellationDelayMs = 500;
 /** The client then polls for this long, because every stream that a reader abandons would run to its end. */
 const pollingFallbackMs = 600_000;
 
@@ -24,9 +24,9 @@ export class PushedPages {
   /** By the identity of the request that they answer, oldest first. */
   private readonly pages = new Map<string, { readonly message: BusMessage; readonly arrivedMs: number }>();
   /** A stream needs both: further responses carry its pages, and heartbeats reveal that its latest page was lost. */
-  private readonly isDelivered = { responses: false, heartbeats: false };
-  private answeredProbes = 0;
-  private pollsUntilMs = Number.NEGATIVE_INFINITY;
+  private readonly probeDelivery = { responses: false, heartbeats: false };
+  private answeredProbeCount = 0;
+  private noStreamingUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly clock: Clock) {}
 
@@ -36,33 +36,33 @@ export class PushedPages {
 
   /** The value of `streamHeader` for a request, if it is to have one. `openRequests` is the number of open ones. */
   streamOffer(mayStream: boolean, openRequests: number): string | undefined {
-    if (!this.isDelivered.responses || !this.isDelivered.heartbeats)
-      return this.answeredProbes < maxFailedProbes ? streamProbe : undefined;
+    if (!this.probeDelivery.responses || !this.probeDelivery.heartbeats)
+      return this.answeredProbeCount < maxFailedProbes ? streamProbe : undefined;
     // A request without credit still learns which node leads the shards.
-    if (!mayStream || this.clock.nowMs() < this.pollsUntilMs) return '0';
+    if (!mayStream || this.clock.nowMs() < this.noStreamingUntilMs) return '0';
     return String(Math.min(maxStreamCreditBytes, Math.floor(sharedCreditBytes / openRequests)));
   }
 
   onProbeAnswered(): void {
-    this.answeredProbes++;
+    this.answeredProbeCount++;
   }
 
   /** Records a page of a stream that was cancelled at this time. */
   onPageAfterCancellation(cancelledMs: number): void {
     const nowMs = this.clock.nowMs();
-    if (nowMs - cancelledMs > maxCancellationMs) this.pollsUntilMs = nowMs + pollingFallbackMs;
+    if (nowMs - cancelledMs > maxCancellationDelayMs) this.noStreamingUntilMs = nowMs + pollingFallbackMs;
   }
 
-  onProbeDelivered(kind: keyof PushedPages['isDelivered']): void {
-    this.isDelivered[kind] = true;
+  onProbeDelivered(kind: keyof PushedPages['probeDelivery']): void {
+    this.probeDelivery[kind] = true;
   }
 
   /** Called after a reconnect, which may have brought other permissions. */
   resetProbes(): void {
-    this.isDelivered.responses = false;
-    this.isDelivered.heartbeats = false;
-    this.answeredProbes = 0;
-    this.pollsUntilMs = Number.NEGATIVE_INFINITY;
+    this.probeDelivery.responses = false;
+    this.probeDelivery.heartbeats = false;
+    this.answeredProbeCount = 0;
+    this.noStreamingUntilMs = Number.NEGATIVE_INFINITY;
   }
 
   add(identity: string, message: BusMessage): void {

@@ -18,7 +18,7 @@ import {
   validateSubjectSuffix,
   versionsHeader,
   type WatchedSequence,
-  type WatchedVersions,
+  type WatchedVersionMode,
 } from '../../../protocol/wire/index.js';
 import { cancelSubjectOf } from '../cancellation.js';
 import { checkedResponse, DualFormCall, protobufHeaders } from '../dual-form-call.js';
@@ -37,7 +37,7 @@ export type WatchedKeyRange = {
   /** Return no change until every shard has confirmed that the token belongs to its history. */
   readonly isStrict?: boolean;
   /** For an ordered bucket: see `versionsHeader`. */
-  readonly versions?: WatchedVersions;
+  readonly versions?: WatchedVersionMode;
 };
 
 export type WatchedChange = {
@@ -119,7 +119,7 @@ export class WatchCall extends DualFormCall<[timeoutMs: number, beat: string, no
   }
 
   /** Equal for two calls only if they ask for the same. Tokens contain no space. */
-  get identity(): string {
+  get sharingKey(): string {
     const { since, isFresh, isForSite, settledToken } = this.parameters;
     return `${since} ${isFresh} ${isForSite} ${settledToken} ${identityOf(this.watchedKeys)}`;
   }

@@ -51,7 +51,7 @@ export class WatchClient {
 
   /** @internal A reader whose `isInContact` turns false promptly even if no heartbeats reach this client. */
   openReplicaReader(watchedKeys: WatchedKeyRange): ChangeReader {
-    this.getLongPolls().hasReplicas = true;
+    this.getLongPolls().hasLocalReplicas = true;
     return this.openReader(watchedKeys, undefined);
   }
 

@@ -56,10 +56,10 @@ export class WatchPosition {
   /** The digest of the reported version, by the digest of its key. */
   private readonly marks = new Map<string, string>();
   /** Marks of changes in the current page. */
-  private readonly marksInPage = new Set<string>();
+  private readonly markedKeysInPage = new Set<string>();
   private isCaughtUp = false;
   /** Whether all keys are being listed again. */
-  private isListing = false;
+  private isRelistingAllKeys = false;
   /** Set while the token has the restart mark. */
   private pendingRestart: WatchReset | undefined;
   /** The page mark, if the watcher has no key but those of the first page. Otherwise empty. */
@@ -89,8 +89,8 @@ export class WatchPosition {
     // Release 0.3 promises a reset after an undecodable change in the first page.
     if (dotIndex === 0 && this.marks.size > 1) this.firstPageMark = '';
     const reason = resetReasonOf(this.marks.get(restartMark)?.replaceAll('-', ''));
-    this.isListing = this.marks.delete(restartMark) || dotIndex === 0;
-    if (this.isListing) this.pendingRestart = resetFor(reason);
+    this.isRelistingAllKeys = this.marks.delete(restartMark) || dotIndex === 0;
+    if (this.isRelistingAllKeys) this.pendingRestart = resetFor(reason);
   }
 
   /** The node's token before the current page. */
@@ -100,7 +100,7 @@ export class WatchPosition {
 
   get since(): string | undefined {
     const { token, marks, pendingRestart } = this;
-    if (pendingRestart === undefined && (marks.size === 0 || (this.isCaughtUp && this.marksInPage.size === 0)))
+    if (pendingRestart === undefined && (marks.size === 0 || (this.isCaughtUp && this.markedKeysInPage.size === 0)))
       return token;
     const restartSuffix =
       pendingRestart === undefined
@@ -119,7 +119,7 @@ export class WatchPosition {
       // The old token may be valid at another node, which would not list the discarded keys again.
       this.token = undefined;
       this.pendingRestart = resetFor(resetReason);
-      this.isListing = true;
+      this.isRelistingAllKeys = true;
     }
     this.reset = isReset || !this.hasStarted ? this.pendingRestart : undefined;
     this.hasStarted = true;
@@ -139,7 +139,7 @@ export class WatchPosition {
       if (this.marks.has(key) && this.marks.get(key) === versionDigestOf(change)) reportedUpTo.set(key, index);
     }
     for (const { key } of changesWithDigest) {
-      if (reportedUpTo.has(key)) this.marksInPage.add(key);
+      if (reportedUpTo.has(key)) this.markedKeysInPage.add(key);
       else this.marks.delete(key);
     }
     return changesWithDigest.flatMap(({ change, key }, index) =>
@@ -151,7 +151,7 @@ export class WatchPosition {
   skipChange(change: WatchedChange): void {
     const key = digestOf([change.key]);
     this.marks.set(key, versionDigestOf(change));
-    this.marksInPage.add(key);
+    this.markedKeysInPage.add(key);
   }
 
   /** Advances past the current page. */
@@ -161,10 +161,10 @@ export class WatchPosition {
     this.pendingRestart = undefined;
     this.token = since;
     this.isCaughtUp = isCaughtUp;
-    for (const key of this.marksInPage) this.marks.delete(key);
-    this.marksInPage.clear();
-    if (!isCaughtUp || !this.isListing) return;
-    this.isListing = false;
+    for (const key of this.markedKeysInPage) this.marks.delete(key);
+    this.markedKeysInPage.clear();
+    if (!isCaughtUp || !this.isRelistingAllKeys) return;
+    this.isRelistingAllKeys = false;
     this.marks.clear();
   }
 }

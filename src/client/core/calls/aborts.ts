@@ -7,7 +7,7 @@ export const abortedError = (signal: AbortSignal, happened: Happened): RingraftE
   new RingraftError('CLOSED', 'the call was cancelled by its abort signal', { happened, cause: signal.reason });
 
 /** The calls of each signal, which are aborted together. */
-export class SignalListeners {
+export class CallsByAbortSignal {
   private readonly entries = new Map<AbortSignal, { readonly calls: Set<Call>; readonly listener: () => void }>();
 
   constructor(private readonly onAbort: (signal: AbortSignal, calls: readonly Call[]) => void) {}

@@ -8,7 +8,7 @@
  *    It still counts against its own bulk group, whose further calls would otherwise start their timeouts.
  */
 import type { Clock } from '../../../base/index.js';
-import { LiveList } from '../collections/live-list.js';
+import { InFlightList } from '../collections/live-list.js';
 import { type BulkGroup, type Call, type CallTurn, isReady } from './call.js';
 import { Fifo } from './fifo.js';
 import { LinkWindow } from './link-window.js';
@@ -17,7 +17,7 @@ const largeCallBytes = 16 * 1024;
 const minStallMs = 100;
 const maxStallMs = 1000;
 /** A call has stalled after this multiple of the mean response time. */
-const stallFactor = 4;
+const stallResponseTimeFactor = 4;
 /** Stalled single calls are bounded at this multiple of the limit. */
 const maxStalledPerSlot = 64;
 
@@ -33,7 +33,7 @@ export type AdmissionDeps = {
 
 class SlotPool {
   /** The admitted calls that have not stalled. */
-  readonly admittedCalls = new LiveList<Call>();
+  readonly admittedCalls = new InFlightList<Call>();
   /** The lanes with a waiting turn and a free slot of their own, in round-robin order. */
   readonly readyLanes = new Fifo<AdmissionLane>();
   /** Includes stalled calls. */
@@ -45,8 +45,8 @@ class SlotPool {
     readonly linkWindow: LinkWindow,
   ) {}
 
-  get isOpen(): boolean {
-    return this.admittedCalls.size < this.limit && this.linkWindow.isOpen;
+  get hasCapacity(): boolean {
+    return this.admittedCalls.size < this.limit && this.linkWindow.hasCapacity;
   }
 }
 
@@ -98,7 +98,7 @@ export class CallAdmission {
     return this.pools.reduce((sum, pool) => sum + pool.inFlight, 0);
   }
 
-  get hasTurns(): boolean {
+  get hasWaitingTurns(): boolean {
     return (
       this.urgentLane.pool.readyLanes.length +
         this.smallLane.pool.readyLanes.length +
@@ -122,7 +122,7 @@ export class CallAdmission {
 
   /** Whether a turn may be dispatched without queueing. */
   canDispatchNow(lane: AdmissionLane): boolean {
-    return lane.pool.readyLanes.length === 0 && lane.pool.isOpen && lane.inFlight < lane.limit;
+    return lane.pool.readyLanes.length === 0 && lane.pool.hasCapacity && lane.inFlight < lane.limit;
   }
 
   enqueue(lane: AdmissionLane, turn: CallTurn): void {
@@ -133,7 +133,7 @@ export class CallAdmission {
   /** Passes the next turn that may be dispatched to `dispatch`. Returns false if there is none. */
   admitNext(dispatch: (lane: AdmissionLane, turn: CallTurn) => void): boolean {
     for (const pool of this.pools) {
-      if (pool.readyLanes.length === 0 || !pool.isOpen) continue;
+      if (pool.readyLanes.length === 0 || !pool.hasCapacity) continue;
       const lane = pool.readyLanes.shift() as AdmissionLane;
       const turn = lane.turns.shift();
       if (turn !== undefined) dispatch(lane, turn);
@@ -167,9 +167,9 @@ export class CallAdmission {
   }
 
   /** Frees the slots of stalled calls, and drops waiting calls that have ended. Called periodically while calls wait. */
-  sweep(nowMs: number): void {
+  freeStalledSlots(nowMs: number): void {
     for (const { admittedCalls, meanResponseMs } of this.pools) {
-      const stallMs = Math.min(maxStallMs, Math.max(minStallMs, stallFactor * meanResponseMs));
+      const stallMs = Math.min(maxStallMs, Math.max(minStallMs, stallResponseTimeFactor * meanResponseMs));
       admittedCalls.forEach((call) => {
         if (nowMs - call.admittedMs >= stallMs) admittedCalls.remove(call);
       });

@@ -15,7 +15,7 @@ export const maxSubmittedInBulk = 10_000;
 
 /** The backlogs of one client, oldest first. */
 export class BulkBacklogs {
-  readonly active = new Set<BulkBacklog>();
+  readonly activeBacklogs = new Set<BulkBacklog>();
 
   constructor(
     private readonly send: (call: Call) => void,
@@ -25,9 +25,9 @@ export class BulkBacklogs {
 
   /** `source` is the backlog from which the call comes, if any. */
   submit(call: Call, source?: BulkBacklog): void {
-    for (const backlog of this.active) {
+    for (const backlog of this.activeBacklogs) {
       if (backlog === source) break;
-      for (const access of accessesOf(call)) backlog.submitCallsOn(access);
+      for (const access of accessesOf(call)) backlog.submitCallsOnKey(access);
     }
     this.send(call);
   }
@@ -36,7 +36,7 @@ export class BulkBacklogs {
 export class BulkBacklog {
   private readonly pairs: PackedPairs;
   /** For each position that is still held, a call that differs from its own only in key and value. */
-  private readonly templates: (KeyCall | undefined)[];
+  private readonly callTemplates: (KeyCall | undefined)[];
   private lastTemplate: KeyCall | undefined;
   private nextIndex = 0;
   private unsettledCount = 0;
@@ -49,52 +49,52 @@ export class BulkBacklog {
     count: number,
   ) {
     this.pairs = new PackedPairs(count);
-    this.templates = new Array(count);
+    this.callTemplates = new Array(count);
   }
 
   /** Copies the key and the value. */
   add(call: KeyCall): void {
     const previousTemplate = this.lastTemplate;
     if (previousTemplate?.method !== call.method || previousTemplate.options !== call.options) this.lastTemplate = call;
-    this.templates[call.index] = this.lastTemplate;
+    this.callTemplates[call.index] = this.lastTemplate;
     this.pairs.set(call.index, call.key, call.value);
   }
 
   start(): void {
-    this.backlogs.active.add(this);
-    this.refill();
+    this.backlogs.activeBacklogs.add(this);
+    this.submitMoreCalls();
   }
 
-  submitCallsOn({ bucket, key }: KeyAccess): void {
+  submitCallsOnKey({ bucket, key }: KeyAccess): void {
     if (bucket === this.lastTemplate?.bucket) for (const index of this.pairs.takePositionsOf(key)) this.submit(index);
   }
 
   /** Fails the calls that it still holds. */
   fail(error: Error): void {
-    this.backlogs.active.delete(this);
-    while (this.nextIndex < this.templates.length) this.submit(this.nextIndex++, error);
+    this.backlogs.activeBacklogs.delete(this);
+    while (this.nextIndex < this.callTemplates.length) this.submit(this.nextIndex++, error);
   }
 
-  private readonly refill = (): void => {
-    while (this.nextIndex < this.templates.length && this.unsettledCount < maxSubmittedInBulk)
+  private readonly submitMoreCalls = (): void => {
+    while (this.nextIndex < this.callTemplates.length && this.unsettledCount < maxSubmittedInBulk)
       this.submit(this.nextIndex++);
     this.isRefillScheduled = false;
-    if (this.nextIndex === this.templates.length) this.backlogs.active.delete(this);
+    if (this.nextIndex === this.callTemplates.length) this.backlogs.activeBacklogs.delete(this);
   };
 
   private submit(index: number, closeError?: Error): void {
-    const template = this.templates[index];
+    const template = this.callTemplates[index];
     if (template === undefined) return;
-    this.templates[index] = undefined;
+    this.callTemplates[index] = undefined;
     const { method, bucket, options, timeoutMs, signal } = template;
     if (signal?.aborted) this.abortError ??= abortedError(signal, 'no');
     const error = signal?.aborted ? this.abortError : closeError;
-    const { pairs, onResult, onError } = this;
+    const { pairs: packedPairs, onResult, onError } = this;
     const call = new KeyCall(
       method,
       bucket,
-      pairs.keyAt(index),
-      pairs.valueAt(index),
+      packedPairs.keyAt(index),
+      packedPairs.valueAt(index),
       options,
       timeoutMs,
       onResult,
@@ -124,6 +124,6 @@ export class BulkBacklog {
     this.unsettledCount--;
     if (this.isRefillScheduled) return;
     this.isRefillScheduled = true;
-    void Promise.resolve().then(this.refill);
+    void Promise.resolve().then(this.submitMoreCalls);
   }
 }

@@ -57,12 +57,12 @@ export abstract class Call {
   signal: AbortSignal | undefined = undefined;
   bulkGroup: BulkGroup | undefined = undefined;
   /** Set by the transport before it sends anything. While it is unset, the transport must check `isSettled` after a wait. */
-  attempt: Cancellable | undefined = undefined;
+  transportHandle: Cancellable | undefined = undefined;
 
   // The remaining fields belong to the scheduler.
   owner: CallOwner | undefined = undefined;
   /** The queues of its keys, as `KeyQueues` records them. */
-  queues: unknown = undefined;
+  keyQueues: unknown = undefined;
   /** The position in the list of calls that wait, or in that of admitted calls. */
   slot = -1;
   admittedMs = 0;
@@ -78,7 +78,7 @@ export abstract class Call {
   protected abstract reject(error: Error): void;
 
   /** For a write with a request id: a name that its repeats share. */
-  get requestName(): string | undefined {
+  get idempotencyKey(): string | undefined {
     return undefined;
   }
 
@@ -87,7 +87,7 @@ export abstract class Call {
     return false;
   }
 
-  /** Whether it is a read that might be served at a level that permits stale data (see `StaleReads`). */
+  /** Whether it is a read that might be served at a level that permits stale data (see `StuckReadBypass`). */
   get mayBeStale(): boolean {
     return false;
   }
@@ -124,7 +124,7 @@ export abstract class Call {
   }
 
   protected settle(error: Error | undefined): void {
-    this.attempt = undefined;
+    this.transportHandle = undefined;
     if (this.owner === undefined) this.state = CallState.Settled;
     else this.owner.onSettled(this, error);
   }
@@ -133,12 +133,13 @@ export abstract class Call {
 /** One call, or consecutive calls on one key that must take effect in this order. */
 export type CallTurn = Call | Call[];
 
-export const isMultiKey = (access: Call['access']): access is readonly KeyAccess[] => Array.isArray(access);
+export const isMultiKey = (keyAccess: Call['access']): keyAccess is readonly KeyAccess[] => Array.isArray(keyAccess);
 
-export const accessesOf = ({ access }: Call): readonly KeyAccess[] => (isMultiKey(access) ? access : [access]);
+export const accessesOf = ({ access: keyAccess }: Call): readonly KeyAccess[] =>
+  isMultiKey(keyAccess) ? keyAccess : [keyAccess];
 
-export const writesAnyKey = ({ access }: Call): boolean =>
-  isMultiKey(access) ? access.some(({ isWrite }) => isWrite) : access.isWrite;
+export const writesAnyKey = ({ access: keyAccess }: Call): boolean =>
+  isMultiKey(keyAccess) ? keyAccess.some(({ isWrite }) => isWrite) : keyAccess.isWrite;
 
 export const isReady = (turn: CallTurn): boolean =>
   Array.isArray(turn) ? turn.some(isReady) : turn.state === CallState.Ready;

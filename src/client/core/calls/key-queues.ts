@@ -27,7 +27,7 @@ class KeyQueue {
   /** The turns of bulk calls, which may wait long for admission. */
   bulkTurns: CallTurn[] | undefined = undefined;
   /** A call that is not part of a bulk group has had to wait. */
-  isAwaited = false;
+  hasWaitingSingleCall = false;
   /** The get that the next one to have its turn would overlap with. */
   private lastGet: CurrentGet<unknown> | undefined = undefined;
 
@@ -47,7 +47,7 @@ class KeyQueue {
     return this.activeCount === 0 || (!isWrite && this.exclusiveTurn === undefined);
   }
 
-  activate(call: Call, isWrite: boolean, exclusiveTurn: CallTurn | undefined): void {
+  grantTurn(call: Call, isWrite: boolean, exclusiveTurn: CallTurn | undefined): void {
     if (this.activeCount === 0 || isWrite) this.lastGet = undefined;
     if (this.activeCount++ === 0 || exclusiveTurn !== undefined) this.exclusiveTurn = exclusiveTurn;
     const currentGet = isWrite ? undefined : call.asCurrentGet;
@@ -57,26 +57,26 @@ class KeyQueue {
   }
 }
 
-function queuesOf({ queues }: Call): readonly KeyQueue[] {
-  if (queues === undefined) return [];
-  return queues instanceof KeyQueue ? [queues] : (queues as KeyQueue[]);
+function queuesOf({ keyQueues }: Call): readonly KeyQueue[] {
+  if (keyQueues === undefined) return [];
+  return keyQueues instanceof KeyQueue ? [keyQueues] : (keyQueues as KeyQueue[]);
 }
 
 export class KeyQueues {
-  private readonly table: KeyTable<KeyQueue>;
+  private readonly queuesByKey: KeyTable<KeyQueue>;
   /** The queues in which a waiting call may now have its turn. */
   private readonly changedQueues: KeyQueue[] = [];
   /** The position of the key that last held a multi-key call back. The next check starts there, to keep the work linear. */
   private readonly blockedKeyIndex = new WeakMap<Call, number>();
   private readonly unexecutedWrites = new WeakSet<Call>();
 
-  /** `onTurn` is called a second time, with `isAwaited`, if a single call starts to wait for a bulk call's turn. */
+  /** `onTurn` is called a second time, with `hasWaitingSingleCall`, if a single call starts to wait for a bulk call's turn. */
   constructor(
     seed: number,
     private readonly abandonedWrites: Pick<AbandonedWrites, 'has'>,
-    private readonly onTurn: (turn: CallTurn, isAwaited: boolean) => void,
+    private readonly onTurn: (turn: CallTurn, hasWaitingSingleCall: boolean) => void,
   ) {
-    this.table = new KeyTable(seed);
+    this.queuesByKey = new KeyTable(seed);
   }
 
   get needsAdvance(): boolean {
@@ -85,36 +85,36 @@ export class KeyQueues {
 
   /** The number of keys with calls. */
   get size(): number {
-    return this.table.size;
+    return this.queuesByKey.size;
   }
 
   add(call: Call): void {
     const { access } = call;
     if (isMultiKey(access)) {
       const queues = access.map((keyAccess) => this.queueOf(keyAccess));
-      call.queues = queues;
+      call.keyQueues = queues;
       for (const queue of queues) this.enqueue(queue, call);
-      if (this.activateOnAllKeys(call, call)) this.onTurn(call, false);
+      if (this.tryGrantTurnOnAllKeys(call, call)) this.onTurn(call, false);
       return;
     }
     const queue = this.queueOf(access);
-    call.queues = queue;
+    call.keyQueues = queue;
     const awaitsAdvance = queue.activeCount === 0 && queue.waiting !== undefined;
     if (awaitsAdvance || queue.head !== undefined || !queue.permits(access.isWrite)) this.enqueue(queue, call);
     else this.startAlone(queue, call, access.isWrite);
   }
 
-  /** Takes a call out of its queues. One that has not had its turn must be settled before the next `advance`. */
+  /** Takes a call out of its queues. One that has not had its turn must be settled before the next `startUnblockedTurns`. */
   remove(call: Call): void {
     const wasActive = call.state !== CallState.Queued;
-    if (call.queues instanceof KeyQueue) this.leaveQueue(call.queues, wasActive);
+    if (call.keyQueues instanceof KeyQueue) this.leaveQueue(call.keyQueues, wasActive);
     else for (const queue of queuesOf(call)) this.leaveQueue(queue, wasActive);
-    call.queues = undefined;
+    call.keyQueues = undefined;
   }
 
   /** Called before `remove`. A write that drops out of a batch no longer keeps the gets around it from overlapping. */
   onUnexecuted(call: Call): void {
-    const batch = call.queues instanceof KeyQueue ? call.queues.exclusiveTurn : undefined;
+    const batch = call.keyQueues instanceof KeyQueue ? call.keyQueues.exclusiveTurn : undefined;
     if (!Array.isArray(batch) || call.state === CallState.Queued || !(call.access as KeyAccess).isWrite) return;
     this.unexecutedWrites.add(call);
     const index = batch.indexOf(call);
@@ -147,21 +147,21 @@ export class KeyQueues {
   }
 
   /** Starts the turns that `remove` has made possible. */
-  advance(): void {
+  startUnblockedTurns(): void {
     while (this.changedQueues.length > 0) {
       const queue = this.changedQueues.pop() as KeyQueue;
       let { head } = queue;
       while (head !== undefined && this.start(queue, head)) head = queue.head;
-      if (head === undefined && queue.activeCount === 0) this.table.remove(queue);
+      if (head === undefined && queue.activeCount === 0) this.queuesByKey.remove(queue);
     }
   }
 
   private queueOf({ bucket, key }: KeyAccess): KeyQueue {
-    const hash = this.table.hashOf(key);
-    let queue = this.table.find(bucket, key, hash);
+    const hash = this.queuesByKey.hashOf(key);
+    let queue = this.queuesByKey.find(bucket, key, hash);
     if (queue === undefined) {
       queue = new KeyQueue(bucket, key, hash);
-      this.table.add(queue);
+      this.queuesByKey.add(queue);
     } else if (queue.waiting === undefined) {
       // The queue may outlive its first call, whose key may be borrowed from the caller.
       queue.key = Buffer.from(key);
@@ -175,14 +175,14 @@ export class KeyQueues {
     queue.waiting.push(call);
     if (call.bulkGroup !== undefined) return;
     const { bulkTurns } = queue;
-    queue.isAwaited = true;
+    queue.hasWaitingSingleCall = true;
     queue.bulkTurns = undefined;
     if (bulkTurns !== undefined) for (const turn of bulkTurns) this.onTurn(turn, true);
   }
 
   private leaveQueue(queue: KeyQueue, wasActive: boolean): void {
     if (wasActive && --queue.activeCount > 0) return;
-    if (queue.waiting === undefined) this.table.remove(queue);
+    if (queue.waiting === undefined) this.queuesByKey.remove(queue);
     else this.changedQueues.push(queue);
   }
 
@@ -198,7 +198,7 @@ export class KeyQueues {
     }
     for (const call of calls) {
       call.state = CallState.Ready;
-      queue.activate(call, (call.access as KeyAccess).isWrite, calls);
+      queue.grantTurn(call, (call.access as KeyAccess).isWrite, calls);
     }
     this.announceTurn(queue, calls, head);
     return true;
@@ -219,16 +219,16 @@ export class KeyQueues {
 
   private startAlone(queue: KeyQueue, call: Call, isWrite: boolean): void {
     call.state = CallState.Ready;
-    queue.activate(call, isWrite, isWrite ? call : undefined);
+    queue.grantTurn(call, isWrite, isWrite ? call : undefined);
     this.announceTurn(queue, call, call);
   }
 
   private announceTurn(queue: KeyQueue, turn: CallTurn, firstCall: Call): void {
-    if (firstCall.bulkGroup !== undefined && !queue.isAwaited) {
+    if (firstCall.bulkGroup !== undefined && !queue.hasWaitingSingleCall) {
       if (queue.bulkTurns === undefined) queue.bulkTurns = [turn];
       else if (queue.bulkTurns.push(turn) > 2 * queue.activeCount) queue.bulkTurns = queue.bulkTurns.filter(isReady);
     }
-    this.onTurn(turn, queue.isAwaited);
+    this.onTurn(turn, queue.hasWaitingSingleCall);
   }
 
   /** Consecutive multi-key calls that write this key form a batch, as far as their other keys permit. */
@@ -236,11 +236,11 @@ export class KeyQueues {
     const writesKey = (call: Call | undefined): call is Call =>
       call !== undefined && isMultiKey(call.access) && call.access[queuesOf(call).indexOf(queue)]?.isWrite === true;
     const batch = [head];
-    if (!this.activateOnAllKeys(head, batch)) return false;
+    if (!this.tryGrantTurnOnAllKeys(head, batch)) return false;
     let { bytes } = head;
     for (let call = writesKey(head) ? queue.head : undefined; writesKey(call); call = queue.head) {
       bytes += call.bytes;
-      if (batch.length === maxBatchCalls || bytes > maxBatchBytes || !this.activateOnAllKeys(call, batch)) break;
+      if (batch.length === maxBatchCalls || bytes > maxBatchBytes || !this.tryGrantTurnOnAllKeys(call, batch)) break;
       batch.push(call);
     }
     this.onTurn(batch.length === 1 ? head : batch, false);
@@ -248,7 +248,7 @@ export class KeyQueues {
   }
 
   /** Gives a multi-key call its turn, if it is next on all its keys. */
-  private activateOnAllKeys(call: Call, turn: CallTurn): boolean {
+  private tryGrantTurnOnAllKeys(call: Call, turn: CallTurn): boolean {
     const queues = queuesOf(call);
     const accessAt = (index: number): KeyAccess => (call.access as readonly KeyAccess[])[index] as KeyAccess;
     const isExclusive = (index: number): boolean =>
@@ -265,7 +265,7 @@ export class KeyQueues {
     call.state = CallState.Ready;
     for (const [index, queue] of queues.entries()) {
       queue.waiting?.shift();
-      queue.activate(call, accessAt(index).isWrite, isExclusive(index) ? turn : undefined);
+      queue.grantTurn(call, accessAt(index).isWrite, isExclusive(index) ? turn : undefined);
       if (queue.head !== undefined) this.changedQueues.push(queue);
     }
     return true;

@@ -3,7 +3,7 @@
  * a socket cannot be withdrawn or overtaken, so a longer backlog would delay lease renewals and outlive aborts.
  */
 import type { Clock } from '../../../base/index.js';
-import { LinkEstimate, minWindowBytes } from './link-estimate.js';
+import { LinkWindowEstimator, minWindowBytes } from './link-estimate.js';
 
 /** A server that has confirmed nothing for this long, while calls failed, is frozen and not just behind a slow link. */
 const frozenAfterMs = 4000;
@@ -15,13 +15,13 @@ export class LinkWindow {
   private sendStartedMs = 0;
   /** A confirmation also waits for bytes that are added later in its turn, so the next one alone would show too high a rate. */
   private previousSample = { bytes: 0, elapsedMs: 0 };
-  private readonly estimate = new LinkEstimate(2);
+  private readonly estimate = new LinkWindowEstimator(2);
   /** Identifies the confirmation that is awaited, if any. */
-  private confirmation: Promise<void> | undefined;
+  private pendingFlush: Promise<void> | undefined;
   /** The last calls ended without a connection. Until it returns, a limit would only make a bulk call fail slowly. */
   private isDown = false;
   /** Likewise, until the server confirms anything. */
-  private isFrozen = false;
+  private isServerFrozen = false;
   /** When the oldest unanswered confirmation was requested. */
   private silentSinceMs: number | undefined;
 
@@ -32,47 +32,48 @@ export class LinkWindow {
     private readonly onConfirmed: () => void,
   ) {}
 
-  get isOpen(): boolean {
-    return this.unconfirmedBytes < this.windowBytes || this.isFrozen || (this.isDown && !this.isConnected());
+  get hasCapacity(): boolean {
+    return this.unconfirmedBytes < this.windowBytes || this.isServerFrozen || (this.isDown && !this.isConnected());
   }
 
   add(bytes: number, nowMs: number): void {
     if (this.unconfirmedBytes === 0) this.sendStartedMs = nowMs;
     this.unconfirmedBytes += bytes;
-    if (this.confirmation === undefined && 2 * this.unconfirmedBytes >= this.windowBytes) this.confirm(nowMs);
+    if (this.pendingFlush === undefined && 2 * this.unconfirmedBytes >= this.windowBytes)
+      this.requestConfirmation(nowMs);
   }
 
   /** Called when no call is in flight. A server that confirms nothing must not keep calls from starting and failing. */
   reset(hasFailed: boolean): void {
-    if (this.confirmation !== undefined && this.unconfirmedBytes < this.windowBytes) return;
-    this.isDown = this.confirmation !== undefined && !this.isConnected();
+    if (this.pendingFlush !== undefined && this.unconfirmedBytes < this.windowBytes) return;
+    this.isDown = this.pendingFlush !== undefined && !this.isConnected();
     if (hasFailed && this.silentSinceMs !== undefined)
-      this.isFrozen = this.clock.nowMs() - this.silentSinceMs >= frozenAfterMs;
+      this.isServerFrozen = this.clock.nowMs() - this.silentSinceMs >= frozenAfterMs;
     this.unconfirmedBytes = 0;
-    this.confirmation = undefined;
+    this.pendingFlush = undefined;
   }
 
-  private confirm(startMs: number): void {
+  private requestConfirmation(startMs: number): void {
     const bytes = this.unconfirmedBytes;
-    const confirmation = this.flush();
-    this.confirmation = confirmation;
+    const pendingFlush = this.flush();
+    this.pendingFlush = pendingFlush;
     this.silentSinceMs ??= startMs;
     const onFlushed = (isMeasured: boolean): void => {
       this.silentSinceMs = undefined;
-      this.isFrozen = false;
-      if (this.confirmation !== confirmation) return;
+      this.isServerFrozen = false;
+      if (this.pendingFlush !== pendingFlush) return;
       const nowMs = this.clock.nowMs();
       const elapsedMs = nowMs - this.sendStartedMs;
       const bytesPerMs = (this.previousSample.bytes + bytes) / Math.max(1, this.previousSample.elapsedMs + elapsedMs);
       if (isMeasured) this.resize(bytesPerMs, nowMs - startMs, bytes);
       this.previousSample = { bytes, elapsedMs };
-      this.confirmation = undefined;
+      this.pendingFlush = undefined;
       this.unconfirmedBytes -= bytes;
       this.sendStartedMs = nowMs;
       this.add(0, nowMs);
       this.onConfirmed();
     };
-    confirmation.then(
+    pendingFlush.then(
       () => onFlushed(true),
       () => onFlushed(false),
     );

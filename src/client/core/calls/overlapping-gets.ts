@@ -16,11 +16,11 @@ export type CurrentGet<Result> = {
   copyOf(result: Result): Result;
   /** Does nothing if the get is settled. */
   deliver(result: Result): void;
-  readonly attempt: { cancel(): unknown } | undefined;
-  overlap: Overlap<Result> | undefined;
+  readonly transportHandle: { cancel(): unknown } | undefined;
+  overlap: GetOverlapState<Result> | undefined;
 };
 
-export type Overlap<Result> = {
+export type GetOverlapState<Result> = {
   readonly gets: OverlappingGets<Result>;
   /** The number of results that had been returned when the get was last sent, or before. */
   returnedCount: number;
@@ -45,14 +45,14 @@ export class OverlappingGets<Result> {
    * Takes the linearizable result of a pending get, with revision 0 for a missing key. Returns false if the get must be
    * sent again.
    */
-  onResult(get: CurrentGet<Result>, result: Result, revision: number): boolean {
+  tryDeliverResult(get: CurrentGet<Result>, result: Result, revision: number): boolean {
     if (this.isInBatch) {
       if (this.firstResult === undefined) this.firstResult = get.copyOf(result);
       get.deliver(get.copyOf(this.firstResult));
       return true;
     }
     const { pendingGets } = this;
-    const overlap = get.overlap as Overlap<Result>;
+    const overlap = get.overlap as GetOverlapState<Result>;
     const isNotOlder = this.lastRevision === 0 ? revision === 0 : revision >= this.lastRevision;
     if (!isNotOlder && overlap.returnedCount < this.returnedCount) {
       overlap.returnedCount = this.returnedCount;
@@ -66,7 +66,7 @@ export class OverlappingGets<Result> {
       earlierGet = pendingGets.shift()
     ) {
       if (earlierGet.isSettled) continue;
-      earlierGet.attempt?.cancel();
+      earlierGet.transportHandle?.cancel();
       earlierGet.deliver(get.copyOf(result));
     }
     get.deliver(result);

@@ -13,13 +13,13 @@ import {
 const maxUncertainRequests = 100_000;
 
 /** A transaction's keys can change between the attempts of one request, so its id alone names it. */
-export const transactionName = (requestId: string): string => ` ${requestId}`;
+export const transactionIdempotencyKey = (requestId: string): string => ` ${requestId}`;
 
 /** Any other error is the recorded outcome of the request, or would meet every copy of it. */
 const isAttemptSpecific = ({ code }: RingraftError): boolean =>
   isTransientCode(code) || code === 'CLOSED' || code === 'DENIED';
 
-export class RepeatedWrites {
+export class UncertainRequestTracker {
   /** The number of unsettled calls of each request. */
   private readonly unsettledCounts = new Map<string, number>();
   /** The requests of which a call has ended with an unknown outcome, oldest first. */
@@ -42,7 +42,11 @@ export class RepeatedWrites {
   }
 
   /** Returns the error to report. `isUnsettled` says whether the failed call itself still counts as unsettled. */
-  errorOf<Failure>(requestName: string | undefined, error: Failure, isUnsettled = false): Failure | RingraftError {
+  withUncertainOutcome<Failure>(
+    requestName: string | undefined,
+    error: Failure,
+    isUnsettled = false,
+  ): Failure | RingraftError {
     if (requestName === undefined || !isRingraftError(error) || error.happened !== 'no' || !isAttemptSpecific(error))
       return error;
     if (!this.uncertainRequests.has(requestName) && (this.unsettledCounts.get(requestName) ?? 0) <= Number(isUnsettled))

@@ -16,18 +16,18 @@ import {
   randomBetween,
   type Timer,
 } from '../../../base/index.js';
-import { LiveList } from '../collections/live-list.js';
+import { InFlightList } from '../collections/live-list.js';
 import { waitingSweepIntervalMs } from '../retry-policy.js';
 import { AbandonedWrites } from './abandoned-writes.js';
-import { abortedError, SignalListeners } from './aborts.js';
+import { abortedError, CallsByAbortSignal } from './aborts.js';
 import { type AdmissionDeps, type AdmissionLane, bytesOf, CallAdmission } from './admission.js';
 import { type Call, type CallOwner, CallState, type CallTurn } from './call.js';
 import { KeyQueues } from './key-queues.js';
-import { RepeatedWrites } from './repeated-writes.js';
-import { StaleReads } from './stale-reads.js';
+import { UncertainRequestTracker } from './repeated-writes.js';
+import { StuckReadBypass } from './stale-reads.js';
 import { UnsentWriteTracker } from './unsent-write-tracker.js';
 
-const minGatheringCalls = 16;
+const minInFlightToDeferTurns = 16;
 
 /** A failed condition has changed nothing, but it has read the key. */
 const isUnexecuted = (error: Error): boolean =>
@@ -49,22 +49,22 @@ export class CallScheduler implements CallOwner {
   private readonly keyQueues: KeyQueues;
   private readonly admission: CallAdmission;
   private readonly abandonedWrites = new AbandonedWrites();
-  readonly repeatedWrites = new RepeatedWrites();
+  readonly repeatedWrites = new UncertainRequestTracker();
   private readonly unsentWrites = new UnsentWriteTracker();
-  private readonly signals = new SignalListeners((signal, calls) => this.abort(signal, calls));
-  private readonly staleReads = new StaleReads(
+  private readonly signals = new CallsByAbortSignal((signal, calls) => this.abort(signal, calls));
+  private readonly staleReads = new StuckReadBypass(
     (read, sinceMs) => this.keyQueues.isStuck(read, sinceMs),
     (copy) => this.submit(copy),
   );
   /** The calls that are not yet dispatched. Those of bulk groups are apart, because they have no deadline to check. */
-  private readonly waiting = new LiveList<Call>();
-  private readonly waitingInBulk = new LiveList<Call>();
+  private readonly waiting = new InFlightList<Call>();
+  private readonly waitingInBulk = new InFlightList<Call>();
   private sweepTimer: Timer | undefined;
   /** The call that `submit` is adding, and its lane once it is known that it need not wait. */
   private submittingCall: Call | undefined;
-  private freeLane: AdmissionLane | undefined;
-  private isBusy = false;
-  private isGathering = false;
+  private immediateLane: AdmissionLane | undefined;
+  private isDispatching = false;
+  private areTurnsDeferred = false;
   private isClosed = false;
 
   constructor(private readonly deps: SchedulerDeps) {
@@ -88,13 +88,13 @@ export class CallScheduler implements CallOwner {
   }
 
   submit(call: Call): void {
-    const { signal, requestName } = call;
+    const { signal, idempotencyKey } = call;
     if (this.isClosed || signal?.aborted) {
       const error = signal?.aborted ? abortedError(signal, 'no') : new RingraftError('CLOSED', 'the client is closed');
-      call.fail(this.repeatedWrites.errorOf(requestName, error));
+      call.fail(this.repeatedWrites.withUncertainOutcome(idempotencyKey, error));
       return;
     }
-    if (requestName !== undefined) this.repeatedWrites.add(requestName);
+    if (idempotencyKey !== undefined) this.repeatedWrites.add(idempotencyKey);
     call.owner = this;
     call.writer = this.writer;
     call.sequence = ++this.sequence;
@@ -102,30 +102,30 @@ export class CallScheduler implements CallOwner {
     if (call.bulkGroup === undefined) call.deadlineMs = nowMs + call.timeoutMs;
     else call.bulkGroup.submittedMs ??= nowMs;
     if (signal !== undefined) this.signals.add(signal, call);
-    this.submittingCall = this.isBusy ? undefined : call;
+    this.submittingCall = this.isDispatching ? undefined : call;
     this.keyQueues.add(call);
-    const lane = this.freeLane;
+    const lane = this.immediateLane;
     this.submittingCall = undefined;
-    this.freeLane = undefined;
+    this.immediateLane = undefined;
     if (call.state === CallState.Queued && call.mayBeStale) this.staleReads.add(call, nowMs);
     this.unsentWrites.add(call, lane === undefined);
     if (lane === undefined) this.waitingListOf(call).add(call);
     else {
-      this.isBusy = true;
+      this.isDispatching = true;
       this.start(call, nowMs);
       this.dispatch(lane, call, call, nowMs);
-      this.isBusy = false;
+      this.isDispatching = false;
     }
     this.run();
   }
 
   errorOf(call: Call, error: Error): Error {
-    return this.repeatedWrites.errorOf(call.requestName, error, true);
+    return this.repeatedWrites.withUncertainOutcome(call.idempotencyKey, error, true);
   }
 
   onSettled(call: Call, error: Error | undefined): void {
-    const { requestName } = call;
-    if (requestName !== undefined) this.repeatedWrites.onSettled(requestName, error);
+    const { idempotencyKey } = call;
+    if (idempotencyKey !== undefined) this.repeatedWrites.onSettled(idempotencyKey, error);
     if (call.state !== CallState.Dispatched) this.waitingListOf(call).remove(call);
     else if (call.mayApplyAgain || (isRingraftError(error) && error.happened === 'unknown'))
       this.abandonedWrites.add(call);
@@ -137,7 +137,7 @@ export class CallScheduler implements CallOwner {
     call.state = CallState.Settled;
     this.staleReads.onSettled(call);
     this.unsentWrites.onSettled(call);
-    if (this.keyQueues.needsAdvance) this.gatherIfBusy();
+    if (this.keyQueues.needsAdvance) this.deferTurnsIfBusy();
     this.run();
   }
 
@@ -147,11 +147,11 @@ export class CallScheduler implements CallOwner {
   }
 
   resend(read: Call): void {
-    const { isBusy } = this;
-    read.attempt = undefined;
-    this.isBusy = true;
+    const { isDispatching } = this;
+    read.transportHandle = undefined;
+    this.isDispatching = true;
     this.deps.dispatch(read);
-    this.isBusy = isBusy;
+    this.isDispatching = isDispatching;
     this.run();
   }
 
@@ -160,30 +160,30 @@ export class CallScheduler implements CallOwner {
   }
 
   /** What to wait for before the connection is closed, if anything (see `UnsentWriteTracker`). */
-  finishWrites(isTransportBuffering = false): Promise<void> | undefined {
+  waitForUnsentWrites(isTransportBuffering = false): Promise<void> | undefined {
     return this.unsentWrites.waitUntilSettled(this.deps.clock, isTransportBuffering);
   }
 
   /** Fails the calls that wait. The transport fails those that it has. */
   close(): void {
     this.isClosed = true;
-    this.closeWaiting(() => true);
+    this.failWaitingCalls(() => true);
     this.sweepTimer?.cancel();
   }
 
   /** Fails the selected calls with CLOSED, unless they are dispatched. */
-  closeWaiting(isSelected: (call: Call) => boolean): void {
+  failWaitingCalls(isSelected: (call: Call) => boolean): void {
     const error = new RingraftError('CLOSED', 'the client was closed');
     this.failAll([...this.waiting.all, ...this.waitingInBulk.all].filter(isSelected), () => error);
   }
 
-  private waitingListOf(call: Call): LiveList<Call> {
+  private waitingListOf(call: Call): InFlightList<Call> {
     return call.bulkGroup === undefined ? this.waiting : this.waitingInBulk;
   }
 
   private onTurn(turn: CallTurn, isAwaited: boolean): void {
     const lane = this.admission.laneOf(turn, isAwaited);
-    if (turn === this.submittingCall && this.admission.canDispatchNow(lane)) this.freeLane = lane;
+    if (turn === this.submittingCall && this.admission.canDispatchNow(lane)) this.immediateLane = lane;
     else this.admission.enqueue(lane, turn);
   }
 
@@ -195,38 +195,38 @@ export class CallScheduler implements CallOwner {
    * Responses make a busy program issue new calls. A contended key waits for them until the end of this turn of the event
    * loop, because a call that just misses the key's batch waits a whole round trip.
    */
-  private gatherIfBusy(): void {
-    if (this.isGathering || !this.deps.gathersCalls || this.admission.inFlight < minGatheringCalls) return;
-    this.isGathering = true;
+  private deferTurnsIfBusy(): void {
+    if (this.areTurnsDeferred || !this.deps.gathersCalls || this.admission.inFlight < minInFlightToDeferTurns) return;
+    this.areTurnsDeferred = true;
     this.deps.clock.defer(() => {
-      this.isGathering = false;
+      this.areTurnsDeferred = false;
       this.run();
     });
   }
 
   /** Dispatches all that may be dispatched. */
   private run(): void {
-    if (this.isBusy || (this.isIdle && !this.keyQueues.needsAdvance && !this.admission.hasTurns)) return;
-    this.isBusy = true;
-    do if (!this.isGathering) this.keyQueues.advance();
+    if (this.isDispatching || (this.isIdle && !this.keyQueues.needsAdvance && !this.admission.hasWaitingTurns)) return;
+    this.isDispatching = true;
+    do if (!this.areTurnsDeferred) this.keyQueues.startUnblockedTurns();
     while (this.admission.admitNext(this.admit));
-    this.isBusy = false;
+    this.isDispatching = false;
     if (this.sweepTimer !== undefined || this.isClosed || this.isIdle) return;
-    this.sweepTimer = this.deps.clock.after(waitingSweepIntervalMs, this.sweep);
+    this.sweepTimer = this.deps.clock.after(waitingSweepIntervalMs, this.expireWaitingCalls);
   }
 
   private readonly admit = (lane: AdmissionLane, turn: CallTurn): void => {
     const nowMs = this.deps.clock.nowMs();
     if (!Array.isArray(turn)) {
-      if (this.startIfLive(turn, nowMs)) this.dispatch(lane, turn, turn, nowMs);
+      if (this.tryMarkDispatched(turn, nowMs)) this.dispatch(lane, turn, turn, nowMs);
       return;
     }
-    const calls = turn.filter((call) => this.startIfLive(call, nowMs));
+    const calls = turn.filter((call) => this.tryMarkDispatched(call, nowMs));
     const lastCall = calls.at(-1);
     if (lastCall !== undefined) this.dispatch(lane, calls.length === 1 ? lastCall : calls, lastCall, nowMs);
   };
 
-  private startIfLive(call: Call, nowMs: number): boolean {
+  private tryMarkDispatched(call: Call, nowMs: number): boolean {
     if (call.state !== CallState.Ready) return false;
     // An earlier listener of the signal may be what has freed the capacity.
     if (call.signal?.aborted) call.fail(abortedError(call.signal, 'no'));
@@ -240,7 +240,7 @@ export class CallScheduler implements CallOwner {
   private start(call: Call, nowMs: number): void {
     call.state = CallState.Dispatched;
     call.admittedMs = nowMs;
-    call.needsFence = this.abandonedWrites.hasWriteBefore(call);
+    call.needsFence = this.abandonedWrites.hasAbandonedWriteOnKeys(call);
     if (call.bulkGroup !== undefined) call.deadlineMs = nowMs + call.timeoutMs;
   }
 
@@ -251,13 +251,13 @@ export class CallScheduler implements CallOwner {
     if (!lastCall.isSettled) lane.pool.linkWindow.add(bytes, nowMs);
   }
 
-  private readonly sweep = (): void => {
+  private readonly expireWaitingCalls = (): void => {
     const nowMs = this.deps.clock.nowMs();
     this.sweepTimer = undefined;
-    this.admission.sweep(nowMs);
+    this.admission.freeStalledSlots(nowMs);
     const expiredCalls = this.waiting.all.filter((call) => nowMs >= call.deadlineMs);
     this.failAll(expiredCalls, (call) => this.timeoutError(call));
-    this.staleReads.sweep(nowMs);
+    this.staleReads.bypassStuckReads(nowMs);
   };
 
   private timeoutError({ timeoutMs, state }: Call): RingraftError {
@@ -274,7 +274,7 @@ export class CallScheduler implements CallOwner {
     const errors: Partial<Record<Happened, RingraftError>> = {};
     // The latest call goes first, so that cancelling one call of a batch cannot make the transport send the next.
     this.failAll(calls.toReversed(), (call) => {
-      const happened = call.attempt?.cancel() ?? 'no';
+      const happened = call.transportHandle?.cancel() ?? 'no';
       errors[happened] ??= abortedError(signal, happened);
       return errors[happened];
     });
@@ -282,10 +282,10 @@ export class CallScheduler implements CallOwner {
 
   /** Dispatches nothing until all of the calls have failed. */
   private failAll(calls: readonly Call[], errorOf: (call: Call) => RingraftError): void {
-    const { isBusy } = this;
-    this.isBusy = true;
+    const { isDispatching } = this;
+    this.isDispatching = true;
     for (const call of calls) if (!call.isSettled) call.fail(errorOf(call));
-    this.isBusy = isBusy;
+    this.isDispatching = isDispatching;
     this.run();
   }
 }

@@ -9,7 +9,7 @@ import { Fifo } from './fifo.js';
 
 const stuckAfterMs = 250;
 
-export class StaleReads {
+export class StuckReadBypass {
   private readonly waiting = new Fifo<{ readonly read: Call; readonly dueMs: number }>();
   private readonly unorderedCopies = new Map<Call, Call>();
 
@@ -26,13 +26,13 @@ export class StaleReads {
     this.waiting.push({ read, dueMs: nowMs + stuckAfterMs });
   }
 
-  sweep(nowMs: number): void {
+  bypassStuckReads(nowMs: number): void {
     for (let next = this.waiting.peek(); next !== undefined; next = this.waiting.peek()) {
       const { read, dueMs } = next;
       if (!read.isSettled && nowMs < dueMs) return;
       this.waiting.shift();
       if (read.isSettled) continue;
-      if (this.isStuck(read, nowMs - stuckAfterMs)) this.sendCopy(read);
+      if (this.isStuck(read, nowMs - stuckAfterMs)) this.sendUnorderedCopy(read);
       else this.add(read, nowMs);
     }
   }
@@ -41,11 +41,11 @@ export class StaleReads {
     const copy = this.unorderedCopies.size === 0 ? undefined : this.unorderedCopies.get(read);
     if (copy === undefined) return;
     this.unorderedCopies.delete(read);
-    copy.attempt?.cancel();
+    copy.transportHandle?.cancel();
     copy.fail(new RingraftError('CLOSED', 'the read has ended'));
   }
 
-  private sendCopy(read: Call): void {
+  private sendUnorderedCopy(read: Call): void {
     const copy = read.unorderedCopy();
     if (copy === undefined) return;
     this.unorderedCopies.set(read, copy);

@@ -2,12 +2,12 @@
  * An unordered list of in-flight items with O(1) removal: each item stores its slot, and the last item moves into a
  * freed slot. It avoids `Set` for the same garbage collection reason that `RequestIdTable` avoids `Map`.
  */
-export type LiveListItem = {
+export type InFlightListItem = {
   /** The item's index in its list; negative if it is in no list. */
   slot: number;
 };
 
-export class LiveList<Item extends LiveListItem> {
+export class InFlightList<Item extends InFlightListItem> {
   private readonly items: Item[] = [];
 
   get size(): number {

@@ -1,9 +1,9 @@
 /** The requests in flight. There is no timer per request: one sweep runs while there are any. */
 import type { Clock, Timer } from '../../../base/index.js';
 import { sweepIntervalMs } from '../retry-policy.js';
-import { LiveList, type LiveListItem } from './live-list.js';
+import { InFlightList, type InFlightListItem } from './live-list.js';
 
-export class LiveRequests<Request extends LiveListItem> extends LiveList<Request> {
+export class InFlightRequestList<Request extends InFlightListItem> extends InFlightList<Request> {
   isClosed = false;
   private timer: Timer | undefined;
 

@@ -51,14 +51,14 @@ const generalOptions = (scope: 'reads' | 'writes'): readonly RequestOption[] =>
 const ignoredReadKinds = describeOptions(generalOptions('reads'), () => unused);
 
 /** The write options in a call that only reads. */
-const writeOnlyKinds = (refusal: OptionKind): Kinds =>
+const writeOptionKindsInRead = (refusal: OptionKind): Kinds =>
   describeOptions(generalOptions('writes'), ({ isIgnoredByReads }) => (isIgnoredByReads ? unused : refusal));
 
 const scanKinds: Kinds = {
   ...scanOptionKinds,
   readQuorum: notApplicableTo('a scan'),
   maxStalenessMs: notApplicableTo('a scan'),
-  ...writeOnlyKinds(notApplicableTo('a scan')),
+  ...writeOptionKindsInRead(notApplicableTo('a scan')),
 };
 
 /** The options that an operation accepts, by kind of bucket. */
@@ -71,32 +71,39 @@ export type TakenOptions = {
 
 /** How an operation treats an option in a kind of bucket; undefined if it does not know the option. */
 function kindOfOption(
-  row: RequestOption,
+  optionSpec: RequestOption,
   name: OperationName,
   isInScope: boolean,
   bucketType: keyof TakenOptions,
 ): OptionKind | undefined {
-  if (row.isLeaderlessOnly && bucketType === 'withLeader' && (isInScope || typeof row.operations === 'string'))
+  if (
+    optionSpec.isLeaderlessOnly &&
+    bucketType === 'withLeader' &&
+    (isInScope || typeof optionSpec.operations === 'string')
+  )
     return refusedOption('is for leaderless buckets: this one has leaders');
   if (!isInScope) {
-    if (typeof row.operations !== 'string') return undefined;
+    if (typeof optionSpec.operations !== 'string') return undefined;
     // Writes are always linearizable, so they ignore the read options.
-    return row.operations === 'reads' || row.isIgnoredByReads ? unused : refusedOption('means nothing to a read');
+    return optionSpec.operations === 'reads' || optionSpec.isIgnoredByReads
+      ? unused
+      : refusedOption('means nothing to a read');
   }
-  if (row.refusedBy?.includes(name)) return refusedOption('means nothing to a deletion');
-  if (bucketType === 'leaderless' && row.leaderlessRefusal !== undefined) return refusedOption(row.leaderlessRefusal);
-  return clientOptionKinds[row.name];
+  if (optionSpec.refusedBy?.includes(name)) return refusedOption('means nothing to a deletion');
+  if (bucketType === 'leaderless' && optionSpec.leaderlessRefusal !== undefined)
+    return refusedOption(optionSpec.leaderlessRefusal);
+  return clientOptionKinds[optionSpec.name];
 }
 
 /** A lease has no value, so most options do not apply to it. */
 function leaseOptionsOf(name: OperationName): TakenOptions {
   const { ttlMs, requestId, ifRevision } = clientOptionKinds;
   const knownOptionSet = knownOptions({
-    ...writeOnlyKinds(notApplicableTo('a lease')),
+    ...writeOptionKindsInRead(notApplicableTo('a lease')),
     ...ignoredReadKinds,
     ...timeoutOptionKinds,
     ...(name === 'grant' ? { ttlMs, requestId } : { ifRevision, ttlMs: notApplicableTo('an existing lease') }),
-    ...describeOptions(requestOptionsOf(name).filter((row) => typeof row.operations !== 'string')),
+    ...describeOptions(requestOptionsOf(name).filter((optionSpec) => typeof optionSpec.operations !== 'string')),
   });
   return { withLeader: knownOptionSet, leaderless: knownOptionSet, either: knownOptionSet };
 }
@@ -107,9 +114,9 @@ function deriveOptions(name: OperationName): TakenOptions {
   const rowsInScope = requestOptionsOf(name);
   const optionsIn = (bucketType: keyof TakenOptions): KnownOptions => {
     const kinds = new Map<string, OptionKind>();
-    for (const row of requestOptions) {
-      const kind = kindOfOption(row, name, rowsInScope.includes(row), bucketType);
-      if (kind !== undefined) kinds.set(row.name, kind);
+    for (const optionSpec of requestOptions) {
+      const kind = kindOfOption(optionSpec, name, rowsInScope.includes(optionSpec), bucketType);
+      if (kind !== undefined) kinds.set(optionSpec.name, kind);
     }
     return { noun: 'option', kinds };
   };
@@ -176,8 +183,8 @@ const connectOptions = knownOptions(connectKinds);
 const sharedConnectOptions = knownOptions({ ...describeAllAs(natsOptionNames, unused), ...connectKinds });
 
 export function validateConnectOptions(options: object): RingraftError | undefined {
-  const isShared = object.accepts(options) && 'servers' in options;
-  const validationError = validateOptions(options, isShared ? sharedConnectOptions : connectOptions);
+  const hasNatsOptions = object.accepts(options) && 'servers' in options;
+  const validationError = validateOptions(options, hasNatsOptions ? sharedConnectOptions : connectOptions);
   if (validationError !== undefined) return validationError;
   const { cluster } = options as { readonly cluster?: string };
   if (cluster === undefined) return new RingraftError('BAD_REQUEST', 'the option cluster is required');

@@ -42,10 +42,14 @@ export type WriteFlagKindsOf<Name extends OperationName> = Pick<RequestOptionKin
 
 /** The SDK accepts no null. */
 const sdkKindOf = ({ type }: RequestOption): OptionKind => kindsByType[type];
-const clientKindOf = (row: RequestOption): OptionKind => (row.acceptsNull ? orNull(sdkKindOf(row)) : sdkKindOf(row));
+const clientKindOf = (optionSpec: RequestOption): OptionKind =>
+  optionSpec.acceptsNull ? orNull(sdkKindOf(optionSpec)) : sdkKindOf(optionSpec);
 
-export const describeOptions = (rows: readonly RequestOption[], kindOf = clientKindOf): Record<string, OptionKind> =>
-  Object.fromEntries(rows.map((row) => [row.name, kindOf(row)]));
+export const describeOptions = (
+  optionSpecs: readonly RequestOption[],
+  kindOf = clientKindOf,
+): Record<string, OptionKind> =>
+  Object.fromEntries(optionSpecs.map((optionSpec) => [optionSpec.name, kindOf(optionSpec)]));
 
 export const clientOptionKinds = describeOptions(requestOptions) as RequestOptionKinds;
 

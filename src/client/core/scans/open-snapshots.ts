@@ -5,7 +5,7 @@ import { addAbortListener, removeAbortListener } from '../abort-listeners.js';
 /** A sixth of a node's idle timeout. */
 const renewIntervalMs = 10_000;
 /** The timeout of a renewal or a release. A node that misses a release ends the snapshot after its idle timeout. */
-export const noticeTimeoutMs = 1000;
+export const renewOrReleaseTimeoutMs = 1000;
 
 export type Tell = (notice: 'renew' | 'release') => Promise<unknown>;
 

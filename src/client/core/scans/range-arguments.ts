@@ -5,7 +5,7 @@ import { type CaptureMode, captureFields } from '../options/capture.js';
 import { type ScanHooks, timeLeft } from './scan-hooks.js';
 
 /** Throws BAD_REQUEST. */
-export function captureRange<Options extends object>(
+export function copyCheckedRangeOptions<Options extends object>(
   options: Options,
   knownOptions: KnownOptions,
   capture: CaptureMode = 'all',

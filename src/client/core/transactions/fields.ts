@@ -2,7 +2,7 @@
 
 import {
   checkedOptions,
-  deadlineOptions,
+  deadlineOptionNames,
   describeAllAs,
   describeValue,
   isRecord,
@@ -23,7 +23,7 @@ import type { OperationName } from '../../../protocol/operations/index.js';
 import { clientWriteFlagKinds, type WriteFlagKindsOf } from '../options/request-option-kinds.js';
 
 /** The maximum number of comparisons, and of operations in each branch. */
-export const maxTransactionSteps = 128;
+export const maxItemsPerTransactionList = 128;
 
 export const comparisonOperators = ['=', '!=', '<', '<=', '>', '>='] as const;
 
@@ -102,7 +102,7 @@ export const singleKeyOptions: OptionDescription = {
   ...describeAllAs(['lease', 'leaseRevision', 'field'], unsupported),
   purge: { ...unsupported, accepts: (value) => value === false },
   requestId: refusedOption('must be set on the transaction, not on one of its operations'),
-  ...optionsIgnoredBy('an operation of a transaction', [...deadlineOptions, ...readLevelOptions]),
+  ...optionsIgnoredBy('an operation of a transaction', [...deadlineOptionNames, ...readLevelOptions]),
 };
 
 /** The fields of results. A program may build a comparison or an operation from the result of an earlier call. */
@@ -226,8 +226,8 @@ export function checkTransaction(request: OptionsOf<typeof requestFields>, reque
   checkedOptions(request, knownRequestFields);
   for (const { name, noun, check } of requestLists) {
     const parts = request[name] ?? [];
-    if (parts.length > maxTransactionSteps) {
-      const message = `a transaction can have at most ${maxTransactionSteps} ${noun}s, not ${parts.length}`;
+    if (parts.length > maxItemsPerTransactionList) {
+      const message = `a transaction can have at most ${maxItemsPerTransactionList} ${noun}s, not ${parts.length}`;
       throw new RingraftError('TOO_LARGE', message);
     }
     for (let index = 0; index < parts.length; index++) checkPart(parts[index], check, noun, index + 1);

@@ -1,5 +1,5 @@
 /** The place of a `getTogether` in the order of its keys. Its own reads have no order, and run while it holds that place. */
-import { type Clock, mapKey, RingraftError } from '../../../base/index.js';
+import { bytesToMapKey, type Clock, RingraftError } from '../../../base/index.js';
 import { Call, type KeyAccess } from '../calls/call.js';
 import type { GetResult } from '../types.js';
 
@@ -18,7 +18,7 @@ export class GetTogetherCall extends Call {
     protected readonly reject: (error: Error) => void,
   ) {
     super(timeoutMs);
-    const distinctKeys = new Map(keys.map((key) => [mapKey(key), key]));
+    const distinctKeys = new Map(keys.map((key) => [bytesToMapKey(key), key]));
     this.access = Array.from(distinctKeys.values(), (key) => ({ bucket, key, isWrite: false }));
   }
 

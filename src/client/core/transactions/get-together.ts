@@ -6,11 +6,11 @@
  */
 import { RingraftError } from '../../../base/index.js';
 import type { GetResult, Key, Settled } from '../types.js';
-import { maxTransactionSteps } from './fields.js';
+import { maxItemsPerTransactionList } from './fields.js';
 import type { TransactionOutcome, TransactionRequest, TransactionResult } from './types.js';
 
 /** Up to this size, one transaction over all keys is preferred to further rounds, each of which may find a change. */
-const maxSmallBytes = 256 * 1024;
+const maxSingleTransactionBytes = 256 * 1024;
 
 export type TogetherReader = {
   /** Linearizable reads. */
@@ -45,7 +45,8 @@ export async function getTogether(
     }
     if (stableItems.every(({ isStable }) => isStable)) return items.map(({ entry }) => entry);
     const bytes = items.reduce((sum, { entry }) => sum + (entry?.value.length ?? 0), 0);
-    if (keys.length <= maxTransactionSteps && bytes <= maxSmallBytes) return readAtomically(reader, keys);
+    if (keys.length <= maxItemsPerTransactionList && bytes <= maxSingleTransactionBytes)
+      return readAtomically(reader, keys);
     checkDeadline();
   }
 }
@@ -60,8 +61,8 @@ async function readEach(reader: TogetherReader, keys: readonly Key[]): Promise<O
 
 async function readAtomically(reader: TogetherReader, keys: readonly Key[]): Promise<OptionalEntry[]> {
   if (keys.length < 2) return readEach(reader, keys);
-  if (keys.length > maxTransactionSteps) {
-    const problem = `${keys.length} keys are missing or changing, but getTogether allows at most ${maxTransactionSteps} such keys`;
+  if (keys.length > maxItemsPerTransactionList) {
+    const problem = `${keys.length} keys are missing or changing, but getTogether allows at most ${maxItemsPerTransactionList} such keys`;
     throw new RingraftError('TOO_LARGE', `${problem}; read fewer keys, or use getMany or a snapshot scan`);
   }
   const { results } = await reader.transact({ do: keys.map((key) => ({ op: 'get', key })) });

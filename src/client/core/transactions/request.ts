@@ -133,7 +133,7 @@ function operationOf(
 const isWrite = ({ kind }: TransactionOperation): boolean => kind !== OperationKind.Get;
 
 /** Refuses two writes of one key. All operations see the state before the transaction, so they have no order. */
-function checkBranch(operations: readonly TransactionOperation[]): void {
+function refuseDuplicateWrites(operations: readonly TransactionOperation[]): void {
   if (operations.length < 2) return;
   const writtenKeys = new Set<string>();
   for (const operation of operations) {
@@ -150,8 +150,8 @@ export function resolveTransaction(request: TransactionRequest, resolveBucket: B
   const comparisons = requestedComparisons.map((comparison) => comparisonOf(comparison, resolveBucket));
   const thenDo = thenBranch.map((operation, place) => operationOf(operation, place, resolveBucket));
   const elseDo = elseBranch.map((operation, place) => operationOf(operation, place, resolveBucket));
-  checkBranch(thenDo);
-  checkBranch(elseDo);
+  refuseDuplicateWrites(thenDo);
+  refuseDuplicateWrites(elseDo);
   if (request.receipt !== undefined)
     return withReceipt({ comparisons, thenDo, elseDo }, request.receipt, resolveBucket);
   const allOperations = [...thenDo, ...elseDo];

@@ -1,8 +1,8 @@
 /** A transaction with a checked and captured request. */
-import { mapKey } from '../../../base/index.js';
+import { bytesToMapKey } from '../../../base/index.js';
 import type { TransactionScope } from '../../../protocol/wire/index.js';
 import { Call, type KeyAccess } from '../calls/call.js';
-import { transactionName } from '../calls/repeated-writes.js';
+import { transactionIdempotencyKey } from '../calls/repeated-writes.js';
 import { unorderedOption } from '../key-call.js';
 import { toBytes } from '../operation-builder.js';
 import type { Key } from '../types.js';
@@ -39,7 +39,7 @@ export class TransactionCall extends Call {
     let bytes = 0;
     const addAccess = (part: KeyedPart, isWrite: boolean): void => {
       const access = { bucket: part.bucket ?? bucket, key: toBytes(part.key, 'key'), isWrite };
-      const name = `${access.bucket} ${mapKey(access.key)}`;
+      const name = `${access.bucket} ${bytesToMapKey(access.key)}`;
       if (isWrite || !keys.has(name)) keys.set(name, access);
       bytes += access.key.length + (part.value?.length ?? 0) + partOverheadBytes;
     };
@@ -50,9 +50,9 @@ export class TransactionCall extends Call {
     this.bytes = bytes;
   }
 
-  override get requestName(): string | undefined {
+  override get idempotencyKey(): string | undefined {
     const { requestId } = this.options;
-    return requestId === undefined ? undefined : transactionName(requestId);
+    return requestId === undefined ? undefined : transactionIdempotencyKey(requestId);
   }
 
   /** Does nothing if the call is settled. */

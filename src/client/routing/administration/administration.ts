@@ -61,7 +61,7 @@ export class Administration {
     private readonly cluster: string,
     private readonly inbox: Inbox,
     private readonly clock: Clock,
-    private readonly maps: MapSource,
+    private readonly mapSource: MapSource,
     /** 8 random bytes as a latin1 string. */
     private readonly clientId: string,
   ) {}
@@ -172,14 +172,16 @@ export class Administration {
    */
   async rebuildReplica(shard: number, node: string, timeoutMs: number): Promise<void> {
     const nodeId = asNodeId(node);
-    const { map } = await this.maps.fetch(timeoutMs);
+    const { map } = await this.mapSource.fetch(timeoutMs);
     const mapShard = map.shards.find(({ id }) => id === shard);
     if (mapShard === undefined) throw notInClusterError(this.cluster, 'shard', shard);
     const { replicas } = mapShard;
     if (!replicas.some((replica) => replica.nodeId === nodeId)) {
       throw new RingraftError('WRONG_SHARD', `node ${nodeId} holds no replica of shard ${shard}`);
     }
-    const nodes = await Promise.all(replicas.map((replica) => this.surveyNode(replica.nodeId, shard, timeoutMs)));
+    const nodes = await Promise.all(
+      replicas.map((replica) => this.fetchNodeStateAndStatus(replica.nodeId, shard, timeoutMs)),
+    );
     const { excluded = [] } = new ClusterHealth({ ...map, shards: [mapShard] }, nodes).shards[0] ?? {};
     // A voter counts during an election too: the rebuild then waits for the new leader.
     const unfitNodes = excluded.filter(({ reason }) => reason.type !== 'leaderUnknown').map(({ node }) => node);
@@ -196,7 +198,7 @@ export class Administration {
     await this.requestAdmin(nodeId, { op: 'rebuildReplica', shardId: shard }, timeoutMs);
   }
 
-  private async surveyNode(id: NodeId, shard: number, timeoutMs: number): Promise<SurveyedNode> {
+  private async fetchNodeStateAndStatus(id: NodeId, shard: number, timeoutMs: number): Promise<SurveyedNode> {
     try {
       return { id, state: 'up', status: await this.nodeStatus(id, timeoutMs, shard) };
     } catch (error) {
@@ -275,7 +277,7 @@ export class Administration {
    * the map response omits its leader.
    */
   private async fetchLeader(shard: number, timeoutMs: number): Promise<NodeId | null | undefined> {
-    const { map, leaders } = await this.maps.fetch(timeoutMs);
+    const { map, leaders } = await this.mapSource.fetch(timeoutMs);
     const index = map.shards.findIndex(({ id }) => id === shard);
     if (index < 0) throw notInClusterError(this.cluster, 'shard', shard);
     return leaders[index];

@@ -21,7 +21,7 @@ import { parseResponse } from '../cluster-map/map-source.js';
 /** Time without a response after which the request is repeated. */
 const resendAfterMs = 2000;
 /** Pause before a request that found no manager is repeated. */
-const pauseMs = 100;
+const noManagerRetryDelayMs = 100;
 const maxAttemptMs = 60_000;
 
 export type ManagerCallDeps = {
@@ -51,12 +51,12 @@ export class ManagerCall {
   private readonly outcomes: ManagerAttemptOutcome[] = [];
   private onOutcome: () => void = () => {};
   /** The number of attempts whose outcome has not been processed yet. */
-  private openAttempts = 0;
+  private openAttemptCount = 0;
   /** Whether an attempt has ended with an unknown outcome. */
   private isUncertain = false;
   /** The manager's refusal, held back while other attempts are open: one of them may have succeeded and caused it. */
   private refusal: RingraftError | undefined;
-  private dueMs = 0;
+  private nextAttemptDueMs = 0;
 
   constructor(
     private readonly deps: ManagerCallDeps,
@@ -74,19 +74,19 @@ export class ManagerCall {
     for (;;) {
       const outcome = this.outcomes.shift();
       if (outcome !== undefined) {
-        this.openAttempts--;
+        this.openAttemptCount--;
         if ('answer' in outcome) return outcome.answer;
         this.onAttemptError(outcome.error, outcome.hadOrderId);
         continue;
       }
       if (this.signal?.aborted) throw this.withOutcomeUncertainty(abortedError(this.signal, 'no'));
       const nowMs = clock.nowMs();
-      const isDue = nowMs >= Math.min(this.dueMs, deadlineMs);
-      if (this.refusal !== undefined && (isDue || this.openAttempts === 0))
+      const isDue = nowMs >= Math.min(this.nextAttemptDueMs, deadlineMs);
+      if (this.refusal !== undefined && (isDue || this.openAttemptCount === 0))
         throw this.withOutcomeUncertainty(this.refusal);
       if (nowMs >= deadlineMs) throw this.deadlineError(timeoutMs);
       if (isDue) this.send(deadlineMs - nowMs);
-      await this.nextOutcome(Math.min(this.dueMs, deadlineMs) - nowMs);
+      await this.waitForNextOutcome(Math.min(this.nextAttemptDueMs, deadlineMs) - nowMs);
     }
   }
 
@@ -98,8 +98,8 @@ export class ManagerCall {
       this.outcomes.push(outcome);
       this.onOutcome();
     };
-    this.openAttempts++;
-    this.dueMs = clock.nowMs() + resendAfterMs;
+    this.openAttemptCount++;
+    this.nextAttemptDueMs = clock.nowMs() + resendAfterMs;
     inbox
       .request(inbox.route(managerSubject(cluster)), payload, Math.min(remainingMs, maxAttemptMs), !isQuery(request))
       .then((message) => parseResponse<ManagerAnswer>(message))
@@ -109,7 +109,7 @@ export class ManagerCall {
       );
   }
 
-  private nextOutcome(maxMs: number): Promise<void> {
+  private waitForNextOutcome(maxMs: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = this.deps.clock.after(maxMs, resolve);
       this.onOutcome = () => {
@@ -123,24 +123,25 @@ export class ManagerCall {
     if (!isRingraftError(error)) throw error;
     const nowMs = this.deps.clock.nowMs();
     if (hadOrderId && isOrderIdRejected(error)) {
-      if (this.orderId !== undefined) this.dueMs = nowMs;
+      if (this.orderId !== undefined) this.nextAttemptDueMs = nowMs;
       this.orderId = undefined;
       return;
     }
     const isUncertain = error.happened === 'unknown' || error.code === 'TIMEOUT';
     this.isUncertain ||= isUncertain;
     if (error.code === 'CLOSED') throw this.withOutcomeUncertainty(error);
-    if (isUncertain || isNoManagerError(error)) this.dueMs = Math.min(this.dueMs, nowMs + pauseMs);
+    if (isUncertain || isNoManagerError(error))
+      this.nextAttemptDueMs = Math.min(this.nextAttemptDueMs, nowMs + noManagerRetryDelayMs);
     else if (isQuery(this.request)) throw error;
     else {
       this.refusal ??= error;
       // Wait for the open attempts: their responses may be as far apart as the attempts were.
-      this.dueMs = nowMs + 2 * resendAfterMs;
+      this.nextAttemptDueMs = nowMs + 2 * resendAfterMs;
     }
   }
 
   private get mayHaveHappened(): boolean {
-    return !isQuery(this.request) && (this.isUncertain || this.openAttempts > 0);
+    return !isQuery(this.request) && (this.isUncertain || this.openAttemptCount > 0);
   }
 
   private withOutcomeUncertainty(refusal: RingraftError): RingraftError {

@@ -19,7 +19,7 @@ import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 
 /** A map younger than this is not fetched again to look for a leader or a bucket. */
-export const mapFreshMs = 100;
+export const minMapRefetchAgeMs = 100;
 /** Pauses between look-ups of an unknown bucket. A misspelt name fails after all of them. */
 const lookupPausesMs = [100, 200, 400];
 /** Maximum wait for a newer map before a client-side refusal is returned. */
@@ -74,7 +74,7 @@ export class BucketNames {
     for (const pauseMs of [0, ...lookupPausesMs]) {
       if (pauseMs > 0) await pause(clock, pauseMs);
       checkOpen();
-      if (maps.ageMs() >= mapFreshMs) await maps.fetch(timeoutMs);
+      if (maps.ageMs() >= minMapRefetchAgeMs) await maps.fetch(timeoutMs);
       const candidate = routes.bucket(bucket);
       if (candidate !== undefined && isExpected(candidate)) return candidate;
     }
@@ -136,10 +136,11 @@ export const effectiveReadOptions = (
   bucket: MapBucket,
   { isOfLease }: Method<unknown>,
   options: ReadOptions,
-): ReadOptions => (isOfLease ? { ...withOwnProperties(options), ...leaderReadOptions } : withDefaults(bucket, options));
+): ReadOptions =>
+  isOfLease ? { ...withOwnProperties(options), ...leaderReadOptions } : withBucketReadDefaults(bucket, options);
 
 /** Fills in the bucket's default level and mode. In the common case it returns `options` unchanged. */
-function withDefaults({ defaultLevel, mode }: MapBucket, options: ReadOptions): ReadOptions {
+function withBucketReadDefaults({ defaultLevel, mode }: MapBucket, options: ReadOptions): ReadOptions {
   const { consistency, available } = options;
   const needsNoDefaultLevel = consistency != null || defaultLevel === 'linearizable';
   if (needsNoDefaultLevel && (available != null || mode === 'consistent')) return options;

@@ -21,7 +21,7 @@ import type { RoutingTable } from './routing-table.js';
  * Maximum wait for the feature level to rise. A new cluster reaches its level shortly after it accepts writes. A
  * rolling upgrade may take indefinitely long, so a client does not wait again after one wait has failed.
  */
-const maxWaitMs = 3000;
+const maxFeatureWaitMs = 3000;
 const pollIntervalMs = 100;
 
 export type LevelParts = { readonly clock: Clock; readonly maps: MapSource; readonly routes: RoutingTable };
@@ -31,7 +31,7 @@ export type GivenOptions = (ReadOptions & WriteOptions) | null;
 const gatedOptions = requestOptions.filter(({ feature }) => feature !== undefined);
 
 /** The feature with the higher level. A cluster that supports it supports both. */
-const laterFeature = (one: Feature | undefined, other: Feature | undefined): Feature | undefined =>
+const higherLevelFeature = (one: Feature | undefined, other: Feature | undefined): Feature | undefined =>
   other === undefined || (one !== undefined && supports(levelFor(one), other)) ? one : other;
 
 function featureOfMethod({ kind, tellsOldValue }: Method<unknown>): Feature | undefined {
@@ -42,20 +42,20 @@ function featureOfMethod({ kind, tellsOldValue }: Method<unknown>): Feature | un
 }
 
 /** A cluster that supports this feature can serve every call. */
-const latestFeature = gatedOptions.map(({ feature }) => feature).reduce(laterFeature, 'edits') as Feature;
+const highestLevelFeature = gatedOptions.map(({ feature }) => feature).reduce(higherLevelFeature, 'edits') as Feature;
 
 /** The latest feature that the operation needs, if any. */
 function neededFeature(method: Method<unknown>, options: GivenOptions): Feature | undefined {
   let feature = featureOfMethod(method);
   for (const row of gatedOptions)
-    if (isOptionSet(row, options?.[row.name])) feature = laterFeature(feature, row.feature);
+    if (isOptionSet(row, options?.[row.name])) feature = higherLevelFeature(feature, row.feature);
   return feature;
 }
 
 /** The feature that the operation needs and this map lacks, if any. A newer map may have it. */
 export function missingFeature(map: ClusterMap, method: Method<unknown>, options: GivenOptions): Feature | undefined {
   const level = featureLevelOf(map);
-  if (supports(level, latestFeature)) return undefined;
+  if (supports(level, highestLevelFeature)) return undefined;
   const feature = neededFeature(method, options);
   return feature === undefined || supports(level, feature) ? undefined : feature;
 }
@@ -93,7 +93,7 @@ export class LevelWait {
   /** Resolves once the cluster supports the feature, or the wait has timed out. The caller must check which. */
   async until(feature: Feature, timeoutMs: number): Promise<void> {
     const { clock, maps, routes } = this.deps;
-    const deadlineMs = clock.nowMs() + (this.hasTimedOut ? 0 : Math.min(timeoutMs / 2, maxWaitMs));
+    const deadlineMs = clock.nowMs() + (this.hasTimedOut ? 0 : Math.min(timeoutMs / 2, maxFeatureWaitMs));
     while (!supports(featureLevelOf(routes.map), feature)) {
       await maps.fetch(timeoutMs);
       if (supports(featureLevelOf(routes.map), feature)) return;

@@ -20,13 +20,13 @@ import { type ClusterMapAnswer, type ErrorBody, mapSubject } from '../../../prot
 
 /** The first timeout is short because NATS delivers the request to one node of many, which may be unreachable. */
 const attemptTimeout = new Backoff(250, 1000);
-const pauseMs = 100;
+const retryDelayMs = 100;
 /**
  * After a timeout, the request is resent at this interval: on the minority side of a partition few copies reach a node.
  */
 const resendIntervalMs = 80;
 /** "No responders" is final only the second time, because a NATS server learns of remote subscriptions with a delay. */
-const noResponderAttempts = 2;
+const maxNoResponderAttempts = 2;
 
 export class MapSource {
   private inFlight: Promise<ClusterMapAnswer> | undefined;
@@ -42,8 +42,11 @@ export class MapSource {
     private readonly inbox: Inbox,
     private readonly clock: Clock,
     private readonly onResponse: (response: ClusterMapAnswer) => void,
-    /** See `ServingCluster.select`. */
-    private readonly select?: (response: ClusterMapAnswer, remainingMs: number) => Promise<ClusterMapAnswer>,
+    /** See `ServingCluster.selectServingCluster`. */
+    private readonly selectServingCluster?: (
+      response: ClusterMapAnswer,
+      remainingMs: number,
+    ) => Promise<ClusterMapAnswer>,
   ) {}
 
   /** Time since the last response. */
@@ -93,7 +96,8 @@ export class MapSource {
             remainingMs,
           ),
         );
-        const response = (await this.select?.(firstResponse, deadlineMs - this.clock.nowMs())) ?? firstResponse;
+        const response =
+          (await this.selectServingCluster?.(firstResponse, deadlineMs - this.clock.nowMs())) ?? firstResponse;
         this.fetchedAtMs = this.clock.nowMs();
         this.onResponse(response);
         return response;
@@ -101,11 +105,11 @@ export class MapSource {
         if (isNoResponders(error)) noResponders++;
         if (isRingraftError(error)) capturingStream ??= error.fields.stream;
         isIncomplete ||= isRingraftError(error) && error.fields.isIncomplete === true;
-        const isOutOfTime = this.clock.nowMs() + pauseMs >= deadlineMs;
-        if (noResponders >= noResponderAttempts || isOutOfTime || !isRetryable(error)) {
+        const isOutOfTime = this.clock.nowMs() + retryDelayMs >= deadlineMs;
+        if (noResponders >= maxNoResponderAttempts || isOutOfTime || !isRetryable(error)) {
           throw toMapFetchError(error, this.cluster, timeoutMs, capturingStream, isIncomplete);
         }
-        await pause(this.clock, pauseMs);
+        await pause(this.clock, retryDelayMs);
       }
     }
   }

@@ -9,7 +9,7 @@ import { type Clock, isRingraftError, RingraftError } from '../../../base/index.
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { KeyCall, Settled } from '../../core/index.js';
 import type { RoutedCall } from '../routed-call.js';
-import { type BucketNames, mapFreshMs } from './bucket-names.js';
+import { type BucketNames, minMapRefetchAgeMs } from './bucket-names.js';
 import { type LevelWait, missingFeature } from './feature-gates.js';
 import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
@@ -19,7 +19,7 @@ export type MapWaitsDeps = {
   readonly maps: MapSource;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
-  readonly levels: LevelWait;
+  readonly featureLevelWait: LevelWait;
   readonly timeoutMs: number;
   readonly isClosed: () => boolean;
 };
@@ -39,8 +39,8 @@ export const findLookupError = (outcomes: readonly Settled<unknown>[]): Error | 
   outcomes.every(hadNoEffect) ? outcomes.find(({ error }) => lookupErrors.has(error))?.error : undefined;
 
 /** A call that is made later than this after a lookup began gets its own, since a node's map may lag. */
-const joinWithinMs = 50;
-const maxLookups = 256;
+const lookupSharingWindowMs = 50;
+const maxCachedLookups = 256;
 
 type Lookup = {
   readonly outcome: Promise<MapBucket | undefined>;
@@ -62,14 +62,14 @@ export class MapWaits {
   }
 
   /** Waits for the call's bucket, and briefly for the feature level that the call needs. */
-  find(routedCall: RoutedCall, resume: ResumeCall): void {
-    const { clock, maps, routes, buckets, levels, timeoutMs } = this.deps;
+  waitForBucket(routedCall: RoutedCall, resume: ResumeCall): void {
+    const { clock, maps, routes, buckets, featureLevelWait, timeoutMs } = this.deps;
     const { call } = routedCall;
     const feature = missingFeature(routes.map, call.method, call.options);
     const startMs = clock.nowMs();
-    const hasShortDeadline = call.deadlineMs - startMs < 4 * mapFreshMs;
-    const find = async (): Promise<MapBucket> => {
-      if (feature !== undefined) await levels.until(feature, call.timeoutMs);
+    const hasShortDeadline = call.deadlineMs - startMs < 4 * minMapRefetchAgeMs;
+    const waitForBucket = async (): Promise<MapBucket> => {
+      if (feature !== undefined) await featureLevelWait.until(feature, call.timeoutMs);
       // A call with little time cannot wait until the cached map is old enough to be fetched again.
       else if (hasShortDeadline) await maps.fetch(timeoutMs);
       return buckets.find(call.bucket);
@@ -79,7 +79,7 @@ export class MapWaits {
       const message = `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`;
       return asLookupError(isMissing ? buckets.notFound(call.bucket) : new RingraftError('UNREACHABLE', message));
     };
-    const lookup = () => find().catch((error: Error) => Promise.reject(asLookupError(error)));
+    const lookup = () => waitForBucket().catch((error: Error) => Promise.reject(asLookupError(error)));
     this.wait(
       routedCall,
       `find ${feature} ${feature ? call.timeoutMs : hasShortDeadline} ${call.bucket}`,
@@ -90,13 +90,13 @@ export class MapWaits {
   }
 
   /** After a node has reported that the bucket is gone. Fails the call with that error unless the name has a new bucket. */
-  afterRemoval(routedCall: RoutedCall, removedBucket: MapBucket, error: Error, resume: ResumeCall): void {
+  resumeInSuccessorOfRemoved(routedCall: RoutedCall, removedBucket: MapBucket, error: Error, resume: ResumeCall): void {
     const lookup = () => this.deps.buckets.after(removedBucket);
     this.wait(routedCall, `removed ${removedBucket.id}`, lookup, () => error, resume);
   }
 
   /** After the client has refused the call for this kind of bucket, which no node could then report as gone. */
-  afterRefusal(routedCall: RoutedCall, bucket: MapBucket, error: Error, resume: ResumeCall): void {
+  resumeIfBucketReplaced(routedCall: RoutedCall, bucket: MapBucket, error: Error, resume: ResumeCall): void {
     const lookup = () => this.deps.buckets.successorOf(bucket);
     this.wait(routedCall, `refused ${bucket.id}`, lookup, () => error, resume);
   }
@@ -115,11 +115,11 @@ export class MapWaits {
       if (call.isSettled) return;
       if (isClosed()) routedCall.reject(asLookupError(new RingraftError('CLOSED', 'the client was closed')));
       else if (bucket === undefined) routedCall.reject(error ?? makeError());
-      else if (routes.isLost(bucket)) this.find(routedCall, resume);
+      else if (routes.isLost(bucket)) this.waitForBucket(routedCall, resume);
       else resume(bucket);
     };
     const timer = clock.after(Math.max(0, call.deadlineMs - clock.nowMs()), () => finish());
-    scope.add(() => timer.cancel());
+    scope.addCancelCallback(() => timer.cancel());
     this.shareLookup(call, `${lookupKey} ${routes.generation}`, lookup).then(finish, (error: Error) =>
       finish(undefined, error),
     );
@@ -144,9 +144,9 @@ export class MapWaits {
     const lookup: Lookup = {
       outcome: start().finally(onEnd),
       isRunning: true,
-      joinableUntilMs: clock.nowMs() + joinWithinMs,
+      joinableUntilMs: clock.nowMs() + lookupSharingWindowMs,
     };
-    if (lookups.size === maxLookups) lookups.clear();
+    if (lookups.size === maxCachedLookups) lookups.clear();
     lookups.set(lookupKey, lookup);
     return lookup.outcome;
   }

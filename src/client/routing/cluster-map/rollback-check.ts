@@ -4,7 +4,7 @@
  */
 import { isRingraftError } from '../../../base/index.js';
 import type { Inbox } from '../../../protocol/transport/index.js';
-import { type ClusterMap, isSuperseded, managerSubject } from '../../../protocol/wire/index.js';
+import { type ClusterMap, isSupersededByRecovery, managerSubject } from '../../../protocol/wire/index.js';
 import { parseResponse } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 
@@ -36,7 +36,7 @@ export class RollbackCheck {
       const { map } = parseResponse<{ readonly map?: ClusterMap }>(response);
       // A map that arrived in the meantime may be newer than the manager's response.
       if (map === undefined || this.routes.map !== cachedMap) return;
-      if (map.epoch < cachedMap.epoch && !isSuperseded(map, cachedMap)) this.routes.replace(map);
+      if (map.epoch < cachedMap.epoch && !isSupersededByRecovery(map, cachedMap)) this.routes.replace(map);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
     } finally {

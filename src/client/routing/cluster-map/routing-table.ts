@@ -17,9 +17,9 @@ import {
   compareHistories,
   encodeBranches,
   historyOf,
-  isSuperseded,
+  isSupersededByRecovery,
   type MapBucket,
-  nodeSubject,
+  nodeOperationsSubject,
   supportsLeaderlessSplits,
 } from '../../../protocol/wire/index.js';
 import { NodeLink } from '../links/node-link.js';
@@ -50,15 +50,15 @@ export class RoutingTable {
   private arcStarts: readonly number[] = [];
   private routes: readonly ShardRoute[] = [];
   /** The routes of the shards that the cluster was bootstrapped with. */
-  private foundingRoutes: readonly ShardRoute[] = [];
-  private foundingStarts: readonly number[] = [];
+  private bootstrapRoutes: readonly ShardRoute[] = [];
+  private bootstrapArcStarts: readonly number[] = [];
   private bucketsByName: ReadonlyMap<string, MapBucket> = new Map();
   /**
    * The buckets of all maps since the cluster's last rollback or new bootstrap; undefined if the client has seen
    * neither.
    */
   private generationBuckets: WeakSet<MapBucket> | undefined;
-  private coverRotation = 0;
+  private tieBreakRotation = 0;
   /** Incremented whenever a map shows that the cluster was rolled back or bootstrapped again. */
   generation = 0;
   /** The encoded history branches of the map, which requests carry. */
@@ -84,7 +84,7 @@ export class RoutingTable {
     readonly routeSubject: (subject: string) => string = (subject) => subject,
   ) {
     this.clusterMap = response.map;
-    this.install(response.map);
+    this.rebuildFromMap(response.map);
     this.learnLeaders(response, Number.NEGATIVE_INFINITY);
   }
 
@@ -100,7 +100,7 @@ export class RoutingTable {
     const { map } = response;
     for (const link of this.links) link.subject = this.subjectOf(link.id);
     // Nodes that a forced recovery removed may keep running behind a partition and serve their old map.
-    if (isSuperseded(map, this.clusterMap)) return;
+    if (isSupersededByRecovery(map, this.clusterMap)) return;
     const knownId = clusterIdOf(this.clusterMap);
     const isOtherCluster = knownId !== undefined && knownId !== (clusterIdOf(map) ?? knownId);
     const relation = isOtherCluster ? 'forked' : compareHistories(historyOf(map), historyOf(this.clusterMap));
@@ -109,7 +109,7 @@ export class RoutingTable {
       return;
     }
     if (relation !== 'related') this.replace(map);
-    else if (map.epoch > this.clusterMap.epoch) this.install(map);
+    else if (map.epoch > this.clusterMap.epoch) this.rebuildFromMap(map);
     this.learnLeaders(response, nowMs);
   }
 
@@ -122,7 +122,7 @@ export class RoutingTable {
     this.generation++;
     this.generationBuckets = new WeakSet();
     this.routes = [];
-    this.install(map);
+    this.rebuildFromMap(map);
     this.onNewHistory();
   }
 
@@ -141,7 +141,7 @@ export class RoutingTable {
     );
   }
 
-  private install(map: ClusterMap): void {
+  private rebuildFromMap(map: ClusterMap): void {
     checkShards(map);
     const knownLeaders = new Map(this.routes.map((route) => [route.id, route.leader]));
     const shards = [...map.shards].sort((a, b) => a.arcStart - b.arcStart);
@@ -172,8 +172,8 @@ export class RoutingTable {
         nextReplica: id,
       };
     });
-    this.foundingRoutes = this.routes.filter((_, index) => shards[index]?.split === undefined);
-    this.foundingStarts = this.foundingRoutes.map(({ arcStart }) => arcStart);
+    this.bootstrapRoutes = this.routes.filter((_, index) => shards[index]?.split === undefined);
+    this.bootstrapArcStarts = this.bootstrapRoutes.map(({ arcStart }) => arcStart);
     const haveSessionsMoved = oldRoutes.some(
       ({ sessionShard }, index) => sessionShard !== this.routes[index]?.sessionShard,
     );
@@ -181,7 +181,7 @@ export class RoutingTable {
       const childShards = this.routes.filter(({ id }) => !knownLeaders.has(id));
       this.onNewArcs(
         childShards.map((childShard) => [childShard.id, (parentRouteOf(childShard) as ShardRoute).id]),
-        changedSessions(oldRoutes, this.routes),
+        shardsWithMovedSessions(oldRoutes, this.routes),
       );
     }
     const liveBuckets = map.buckets.filter(({ isRemoved }) => !isRemoved);
@@ -210,7 +210,7 @@ export class RoutingTable {
   }
 
   private subjectOf(id: NodeId): string {
-    return this.routeSubject(nodeSubject(this.clusterMap.cluster, id));
+    return this.routeSubject(nodeOperationsSubject(this.clusterMap.cluster, id));
   }
 
   /** The link of a result token `<number>-<epoch>`. */
@@ -232,7 +232,7 @@ export class RoutingTable {
 
   /** The shards of the bootstrap. Below feature level 15, the keys of leaderless buckets stay in them. */
   get foundingShards(): readonly ShardRoute[] {
-    return this.foundingRoutes;
+    return this.bootstrapRoutes;
   }
 
   /** The route for a key of a leaderless bucket. */
@@ -241,7 +241,7 @@ export class RoutingTable {
   }
 
   foundingRouteAt(ringPosition: number): ShardRoute {
-    return this.foundingRoutes[arcIndexAt(this.foundingStarts, ringPosition)] as ShardRoute;
+    return this.bootstrapRoutes[arcIndexAt(this.bootstrapArcStarts, ringPosition)] as ShardRoute;
   }
 
   /** The current routes for the ring ranges of `routes`, which may be from an older map. */
@@ -271,7 +271,7 @@ export class RoutingTable {
    * that holds the most remaining shards. Ties rotate between calls.
    */
   cover(routes: readonly ShardRoute[], nowMs: number): readonly NodeShards[] {
-    const rotation = this.coverRotation++;
+    const rotation = this.tieBreakRotation++;
     const rank = ({ number }: NodeLink): number => (number + rotation) % this.links.length;
     const chosen: NodeShards[] = [];
     let uncovered = routes;
@@ -323,7 +323,10 @@ function checkShards({ shards, cluster }: ClusterMap): void {
   if (shards.length === 0) throw new RingraftError('BAD_REQUEST', `the map of cluster ${cluster} has no shards`);
 }
 
-function changedSessions(oldRoutes: readonly ShardRoute[], newRoutes: readonly ShardRoute[]): ReadonlySet<ShardId> {
+function shardsWithMovedSessions(
+  oldRoutes: readonly ShardRoute[],
+  newRoutes: readonly ShardRoute[],
+): ReadonlySet<ShardId> {
   const nameOf = ({ sessionShard, arcStart, arcEnd }: ShardRoute): string => `${sessionShard} ${arcStart} ${arcEnd}`;
   const [oldNames, newNames] = [new Set(oldRoutes.map(nameOf)), new Set(newRoutes.map(nameOf))];
   const changedRoutes = [...oldRoutes, ...newRoutes].filter(

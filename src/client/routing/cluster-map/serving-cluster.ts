@@ -21,7 +21,7 @@ import {
 import { parseResponse } from './map-source.js';
 
 const maxRequestMs = 1000;
-const maxSilentRounds = 10;
+const maxForeignOnlyResponses = 10;
 const mapRequest = Buffer.from(JSON.stringify({ op: 'map' }));
 
 const withoutLeaders = (map: ClusterMap): ClusterMapAnswer => ({ map, leaders: map.shards.map(() => null) });
@@ -30,7 +30,7 @@ export class ServingCluster {
   private knownMap: ClusterMap | undefined;
   private scopeClusterId: string | undefined;
   /** The map requests in a row that only another cluster has answered, without knowing of strays. */
-  private silentRounds = 0;
+  private foreignOnlyResponseCount = 0;
   /** The subjects that NATS has denied. It would log every further attempt. */
   private readonly deniedSubjects = new Set<string>();
 
@@ -41,7 +41,7 @@ export class ServingCluster {
   ) {}
 
   /** The subject on which a request for `subject` reaches only the chosen cluster, where that is necessary. */
-  route(subject: string): string {
+  scopeSubject(subject: string): string {
     return this.scopeClusterId === undefined ? subject : scopedSubject(subject, this.scopeClusterId);
   }
 
@@ -66,7 +66,7 @@ export class ServingCluster {
     const needsScope = this.scopeClusterId !== id && (chosenResponse !== response || response.hasStrays === true);
     const scopedResponse = needsScope ? await this.requestScopedMap(chosenResponse.map, timeoutMs) : undefined;
     this.knownMap = chosenResponse.map;
-    this.silentRounds = 0;
+    this.foreignOnlyResponseCount = 0;
     this.scopeClusterId =
       scopedResponse !== undefined || (this.scopeClusterId === id && usesScopedSubjects(chosenResponse.map))
         ? id
@@ -85,9 +85,12 @@ export class ServingCluster {
   private async resolve(response: ClusterMapAnswer, timeoutMs: number): Promise<ClusterMapAnswer> {
     const { knownMap } = this;
     // A passive subscriber suppresses "no responders". Silence then counts, once the other cluster has had the time to notice ours.
-    this.silentRounds = usesScopedSubjects(response.map) && response.hasStrays !== true ? this.silentRounds + 1 : 0;
+    this.foreignOnlyResponseCount =
+      usesScopedSubjects(response.map) && response.hasStrays !== true ? this.foreignOnlyResponseCount + 1 : 0;
     const ownClusterResponse =
-      this.silentRounds > maxSilentRounds ? undefined : knownMap && (await this.requestScopedMap(knownMap, timeoutMs));
+      this.foreignOnlyResponseCount > maxForeignOnlyResponses
+        ? undefined
+        : knownMap && (await this.requestScopedMap(knownMap, timeoutMs));
     // The nodes of a fenced cluster withdraw if it has lost its majority for long.
     if (ownClusterResponse !== undefined) return ownClusterResponse;
     const { cluster } = response.map;

@@ -6,7 +6,7 @@ import type { Clock } from '../../../base/index.js';
 import { type Bus, type LaneTraffic, trafficOf } from '../../../protocol/transport/index.js';
 
 /** How long a measured wait in the uplink predicts that of later messages. */
-const delayValidMs = 10_000;
+const uplinkDelayValidMs = 10_000;
 /** A round trip that takes longer than this while data arrives is queued behind that data. */
 const congestedAfterMs = 250;
 
@@ -16,7 +16,7 @@ export class LinkBacklog {
   private drainedMs = Number.NEGATIVE_INFINITY;
   private roundTrip: { readonly startMs: number; movedBytes: number; lastMovedMs: number } | undefined;
   /** The message whose wait in the uplink is being measured. */
-  private sample: { readonly position: number; readonly sentMs: number } | undefined;
+  private uplinkSample: { readonly position: number; readonly sentMs: number } | undefined;
   private uplinkDelay = { waitedMs: 0, validUntilMs: 0 };
 
   constructor(
@@ -31,12 +31,12 @@ export class LinkBacklog {
   }
 
   /** The position of what has just been published, or 0 if the uplink has no backlog. */
-  position(nowMs: number): number {
+  trackUplinkPosition(nowMs: number): number {
     const position = this.traffic.sentBytes;
     if (this.traffic.hasLeft(position)) return 0;
     // A sample that has left unobserved would count idle time.
-    if (this.sample === undefined || this.hasLeftUplink(this.sample.position))
-      this.sample = { position, sentMs: nowMs };
+    if (this.uplinkSample === undefined || this.hasLeftUplink(this.uplinkSample.position))
+      this.uplinkSample = { position, sentMs: nowMs };
     return position;
   }
 
@@ -45,11 +45,11 @@ export class LinkBacklog {
   }
 
   /** Called periodically while operations are in flight. */
-  measure(nowMs: number): void {
-    const { sample } = this;
-    if (sample === undefined || this.hasLeftUplink(sample.position)) return;
-    const waitedMs = nowMs - sample.sentMs;
-    if (waitedMs > this.uplinkDelayMs(nowMs)) this.uplinkDelay = { waitedMs, validUntilMs: nowMs + delayValidMs };
+  sampleUplinkDelay(nowMs: number): void {
+    const { uplinkSample } = this;
+    if (uplinkSample === undefined || this.hasLeftUplink(uplinkSample.position)) return;
+    const waitedMs = nowMs - uplinkSample.sentMs;
+    if (waitedMs > this.uplinkDelayMs(nowMs)) this.uplinkDelay = { waitedMs, validUntilMs: nowMs + uplinkDelayValidMs };
   }
 
   /** The longest recent wait of a message in the uplink. */
@@ -58,7 +58,7 @@ export class LinkBacklog {
   }
 
   /** Whether a response that reached the server by `dueMs` would have arrived. If that is not known, it finds out. */
-  isDrained(dueMs: number): boolean {
+  isDownlinkDrained(dueMs: number): boolean {
     if (this.bus.traffic === undefined || this.drainedMs >= dueMs) return true;
     if (this.roundTrip !== undefined) return false;
     const startMs = this.clock.nowMs();
@@ -73,7 +73,7 @@ export class LinkBacklog {
   }
 
   /** Whether a response that was due at `dueMs` may be queued behind data, some of which arrived within `withinMs`. */
-  isBehindData(dueMs: number, nowMs: number, withinMs: number): boolean {
+  mayBeQueuedBehindData(dueMs: number, nowMs: number, withinMs: number): boolean {
     const { roundTrip, traffic } = this;
     if (roundTrip === undefined || this.drainedMs >= dueMs) return false;
     if (traffic.movedBytes > roundTrip.movedBytes) {

@@ -12,14 +12,14 @@ const probeIntervalMs = 2000;
  * spread over these nodes.
  */
 const nearFactor = 1.5;
-const marginMs = 2;
+const nearMarginMs = 2;
 /**
  * The weight of a slower sample. A faster one replaces the estimate at once, because delays are transient and distance
  * is not.
  */
 const slowSampleWeight = 0.125;
 
-type Distance = {
+type NodeRoundTripStats = {
   /** Infinity until the node has responded. */
   roundTripMs: number;
   /** When the node last responded or was probed. */
@@ -29,31 +29,31 @@ type Distance = {
 };
 
 export class NodeLatency {
-  private readonly distances = new Map<NodeLink, Distance>();
+  private readonly statsByLink = new Map<NodeLink, NodeRoundTripStats>();
   /** Unanswered probes by request id, at most one per node. */
   private readonly probes = new Map<number, { readonly link: NodeLink; readonly sentMs: number }>();
 
-  private distanceOf(link: NodeLink): Distance {
-    let distance = this.distances.get(link);
+  private statsOf(link: NodeLink): NodeRoundTripStats {
+    let distance = this.statsByLink.get(link);
     if (distance === undefined) {
       distance = {
         roundTripMs: Number.POSITIVE_INFINITY,
         lastTriedMs: Number.NEGATIVE_INFINITY,
         probeRequestId: undefined,
       };
-      this.distances.set(link, distance);
+      this.statsByLink.set(link, distance);
     }
     return distance;
   }
 
   /** The nearest of the links, or all of them while none has responded. */
   nearest(links: readonly NodeLink[]): readonly NodeLink[] {
-    const maxMs = nearFactor * lowest(links.map((link) => this.distanceOf(link).roundTripMs)) + marginMs;
-    return links.filter((link) => this.distanceOf(link).roundTripMs <= maxMs);
+    const maxMs = nearFactor * lowest(links.map((link) => this.statsOf(link).roundTripMs)) + nearMarginMs;
+    return links.filter((link) => this.statsOf(link).roundTripMs <= maxMs);
   }
 
   record(link: NodeLink, tookMs: number, nowMs: number): void {
-    const distance = this.distanceOf(link);
+    const distance = this.statsOf(link);
     const { roundTripMs } = distance;
     distance.roundTripMs = tookMs < roundTripMs ? tookMs : roundTripMs + slowSampleWeight * (tookMs - roundTripMs);
     distance.lastTriedMs = nowMs;
@@ -61,15 +61,15 @@ export class NodeLatency {
 
   /** Another node responded first, so `waitedMs` is a lower bound of this node's round trip. */
   recordUnanswered(link: NodeLink, waitedMs: number, nowMs: number): void {
-    if (waitedMs > this.distanceOf(link).roundTripMs) this.record(link, waitedMs, nowMs);
+    if (waitedMs > this.statsOf(link).roundTripMs) this.record(link, waitedMs, nowMs);
   }
 
   isProbeDue(link: NodeLink, nowMs: number): boolean {
-    return nowMs - this.distanceOf(link).lastTriedMs >= probeIntervalMs;
+    return nowMs - this.statsOf(link).lastTriedMs >= probeIntervalMs;
   }
 
   recordProbe(link: NodeLink, requestId: number, nowMs: number): void {
-    const distance = this.distanceOf(link);
+    const distance = this.statsOf(link);
     if (distance.probeRequestId !== undefined) this.probes.delete(distance.probeRequestId);
     distance.probeRequestId = requestId;
     distance.lastTriedMs = nowMs;
@@ -81,7 +81,7 @@ export class NodeLatency {
     const probe = this.probes.get(requestId);
     if (probe === undefined) return;
     this.probes.delete(requestId);
-    this.distanceOf(probe.link).probeRequestId = undefined;
+    this.statsOf(probe.link).probeRequestId = undefined;
     this.record(probe.link, nowMs - probe.sentMs, nowMs);
   }
 }

@@ -12,7 +12,7 @@ import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import type { NodeLink } from './node-link.js';
 
 /** A node that leaves a ping unanswered for this long is skipped in favour of a node that has responded. */
-const overdueMs = 200;
+const pingOverdueMs = 200;
 /** No release knows this operation. Every node refuses it at once, which is the smallest response that a node gives. */
 const ping = '{"op":"ping"}';
 
@@ -26,34 +26,34 @@ export class NodeReachability {
   /** When the oldest unanswered ping and the latest ping were sent. */
   private readonly pings = new Map<NodeLink, { readonly firstSentMs: number; readonly lastSentMs: number }>();
 
-  private isDenied = false;
+  private isPingDenied = false;
 
   constructor(private readonly deps: NodeReachabilityDeps) {
     deps.bus.onError((_lane, { code, fields }) => {
       if (code !== 'DENIED') return;
-      this.isDenied ||= [...this.pings.keys()].some(
+      this.isPingDenied ||= [...this.pings.keys()].some(
         ({ id }) => fields.subject === deps.routes.routeSubject(adminSubject(deps.routes.map.cluster, id)),
       );
-      if (this.isDenied) this.pings.clear();
+      if (this.isPingDenied) this.pings.clear();
     });
   }
 
   /** Whether messages to a node may cross a route between NATS servers, and NATS permits this client to ping nodes. */
   get mayCrossRoutes(): boolean {
-    return !this.isDenied && this.deps.bus.hasSingleServer === false;
+    return !this.isPingDenied && this.deps.bus.hasSingleServer === false;
   }
 
   /**
    * Returns `preferredLink` if it has responded recently, and otherwise pings it. Once that ping is overdue, returns another
    * node that has responded recently. undefined: the caller must wait for the pings.
    */
-  provenReachable(preferredLink: NodeLink, route: ShardRoute, nowMs: number): NodeLink | undefined {
-    if (this.isProven(preferredLink, nowMs)) return preferredLink;
+  chooseProvenLink(preferredLink: NodeLink, route: ShardRoute, nowMs: number): NodeLink | undefined {
+    if (this.hasRespondedRecently(preferredLink, nowMs)) return preferredLink;
     this.ping(preferredLink, nowMs);
     if (!this.isOverdue(preferredLink, nowMs)) return undefined;
     const candidates = [...route.replicas, ...this.allLinks()];
     const fallbackLink = candidates.find(
-      (link) => this.isProven(link, nowMs) && !link.isDown(nowMs) && !link.isDoubtful(nowMs),
+      (link) => this.hasRespondedRecently(link, nowMs) && !link.isDown(nowMs) && !link.isDoubtful(nowMs),
     );
     if (fallbackLink === undefined) for (const link of candidates) this.ping(link, nowMs);
     return fallbackLink;
@@ -69,7 +69,7 @@ export class NodeReachability {
   }
 
   /** Takes overdue nodes out of the routing for a moment, and pings them again. */
-  avoidOverdue(nowMs: number): void {
+  markOverdueUnreachable(nowMs: number): void {
     for (const link of this.pings.keys()) {
       if (!this.isOverdue(link, nowMs)) continue;
       this.deps.routes.onUnreachable(link, nowMs + avoidDownNodeMs);
@@ -82,7 +82,7 @@ export class NodeReachability {
     return routes.map.nodes.map(({ id }) => routes.link(id));
   }
 
-  private isProven(link: NodeLink, nowMs: number): boolean {
+  private hasRespondedRecently(link: NodeLink, nowMs: number): boolean {
     return link.id === this.deps.localNodeId || nowMs - link.lastHeardMs < reachableForMs;
   }
 
@@ -91,13 +91,13 @@ export class NodeReachability {
   }
 
   private isOverdue(link: NodeLink, nowMs: number): boolean {
-    return this.isUnanswered(link) && nowMs - (this.pings.get(link)?.firstSentMs ?? nowMs) >= overdueMs;
+    return this.isUnanswered(link) && nowMs - (this.pings.get(link)?.firstSentMs ?? nowMs) >= pingOverdueMs;
   }
 
   private ping(link: NodeLink, nowMs: number): void {
     const { bus, routes, localNodeId } = this.deps;
     const unansweredPing = this.isUnanswered(link) ? this.pings.get(link) : undefined;
-    if (link.id === localNodeId || (unansweredPing !== undefined && nowMs - unansweredPing.lastSentMs < overdueMs))
+    if (link.id === localNodeId || (unansweredPing !== undefined && nowMs - unansweredPing.lastSentMs < pingOverdueMs))
       return;
     this.pings.set(link, { firstSentMs: unansweredPing?.firstSentMs ?? nowMs, lastSentMs: nowMs });
     try {

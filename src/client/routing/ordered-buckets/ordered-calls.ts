@@ -13,7 +13,7 @@ import {
   encodeCopiedRange,
   encodeRestoredKey,
   encodeRevision,
-  encodeSkip,
+  encodeRevisionSkip,
   type KeyName,
   type MapBucket,
   type Mark,
@@ -78,7 +78,7 @@ function trimOperation({ id }: MapBucket, { key, below, maxCount }: VersionTrim)
   return { ...writeOperation(OperationKind.Trim, id, key, value, {}), expectedRevision: below };
 }
 
-export const placedTrimOperation = (bucket: MapBucket, trim: VersionTrim): Operation =>
+export const prefixedTrimOperation = (bucket: MapBucket, trim: VersionTrim): Operation =>
   applyBucketPrefix(bucket, trimOperation(bucket, trim));
 
 /** See `OrderedCalls.write`. */
@@ -157,12 +157,12 @@ export class OrderedCalls {
   /** Returns the number of dropped versions for each key. */
   trim(bucket: MapBucket, trims: readonly VersionTrim[]): Promise<Settled<number>[]> {
     const build = (trim: VersionTrim): Operation => trimOperation(bucket, trim);
-    return this.deps.bulkOperations.runOn(bucket, trims, { build, convert: ({ number }) => number });
+    return this.deps.bulkOperations.runInExactBucket(bucket, trims, { build, convert: ({ number }) => number });
   }
 
   /** Like `trim`, for one key. */
   async trimKey(bucket: MapBucket, trim: VersionTrim, timeoutMs = this.deps.timeoutMs): Promise<number> {
-    return (await this.deps.submit(placedTrimOperation(bucket, trim), timeoutMs)).number;
+    return (await this.deps.submit(prefixedTrimOperation(bucket, trim), timeoutMs)).number;
   }
 
   /**
@@ -177,13 +177,13 @@ export class OrderedCalls {
       const expectedRevision = checkedRevision(versions[index - 1]?.revision ?? after, 0);
       return { ...writeOperation(OperationKind.Replay, bucket.id, key, value, {}), expectedRevision };
     };
-    return this.deps.bulkOperations.runOn(bucket, [...versions.keys()], { build, convert: () => {} });
+    return this.deps.bulkOperations.runInExactBucket(bucket, [...versions.keys()], { build, convert: () => {} });
   }
 
   /** Like `replay`, for revisions without versions: the bucket's newest revision goes from `after` to `revision`. */
   async skip(bucket: MapBucket, after: number, revision: number): Promise<void> {
     // The key only routes the operation.
-    const operation = writeOperation(OperationKind.Replay, bucket.id, 'skip', encodeSkip(revision), {});
+    const operation = writeOperation(OperationKind.Replay, bucket.id, 'skip', encodeRevisionSkip(revision), {});
     operation.expectedRevision = checkedRevision(after, 0);
     await this.deps.submit(applyBucketPrefix(bucket, operation), this.deps.timeoutMs);
   }

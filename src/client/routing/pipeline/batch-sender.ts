@@ -5,7 +5,7 @@
  * time it is encoded. So no write in a batch has a sequence below the batch's `ackedBelow`.
  */
 
-import { type RingraftError, withItem } from '../../../base/index.js';
+import { pushOrCreate, type RingraftError } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { Operation } from '../../../protocol/wire/index.js';
 import { batchOverheadBytes, operationBytes } from '../../core/index.js';
@@ -47,7 +47,7 @@ export class BatchSender {
   constructor(
     private readonly bus: Pick<Bus, 'maxPayloadBytes'>,
     private readonly batchRouter: BatchRouter,
-    private readonly sequences: SequenceWindow,
+    private readonly sequenceWindow: SequenceWindow,
     /** Called for an attempt that was not sent because it alone exceeds the message size limit. */
     private readonly onTooLarge: (requestId: number, error: RingraftError) => void,
   ) {}
@@ -59,7 +59,7 @@ export class BatchSender {
     // A node in this process gets copies, because a retry changes the request id of the original.
     const isLocal = this.batchRouter.isLocal(link);
     let operations: Operation[] = [];
-    let ackedBelow = this.sequences.nextSequence;
+    let ackedBelow = this.sequenceWindow.nextSequence;
     let bytes = batchOverheadBytes;
     let giveUpAtMs = Number.POSITIVE_INFINITY;
     link.beginBatch();
@@ -71,15 +71,15 @@ export class BatchSender {
         link.beginBatch();
         giveUpAtMs = Number.POSITIVE_INFINITY;
         operations = [];
-        ackedBelow = this.sequences.nextSequence;
+        ackedBelow = this.sequenceWindow.nextSequence;
         bytes = batchOverheadBytes;
       }
       // The failure of another operation may have cancelled it.
       if (pending.state === OperationState.Settled) continue;
       onSend(pending);
-      operations = withItem(operations, isLocal ? { ...pending.operation } : pending.operation);
+      operations = pushOrCreate(operations, isLocal ? { ...pending.operation } : pending.operation);
       if (pending.isMerging) giveUpAtMs = Math.min(giveUpAtMs, pending.dueMs);
-      if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequences.ackedBelow(pending.shard));
+      if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequenceWindow.ackedBelow(pending.shard));
       bytes += operationSize;
     }
     this.publish(link, operations, ackedBelow, giveUpAtMs);

@@ -5,7 +5,7 @@
 import type { NodeId, RingraftError } from '../../../base/index.js';
 import type { LocalChannel } from '../../../protocol/transport/index.js';
 import type { OperationResult } from '../../../protocol/wire/index.js';
-import { attemptsPerBackoffStep, attemptTimeout, maxHops } from '../../core/index.js';
+import { attemptsPerBackoffStep, attemptTimeoutBackoff, maxImmediateRetries } from '../../core/index.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
 import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
@@ -51,7 +51,7 @@ export class LeaderlessRouting implements RoutingStrategy {
     const link = nearestLink ?? this.coordinatorChooser.choose(route, pending.link, nowMs, !pending.isRepeatable);
     if (link === undefined || pending.isRepeatable || node !== undefined || !reachability.mayCrossRoutes) return link;
     const mayWait = pending.deadlineMs - nowMs > pending.timeoutMs / 2;
-    return reachability.provenReachable(link, route, nowMs) ?? (mayWait ? undefined : link);
+    return reachability.chooseProvenLink(link, route, nowMs) ?? (mayWait ? undefined : link);
   }
 
   onAttempt(pending: PendingOperation): void {
@@ -69,11 +69,11 @@ export class LeaderlessRouting implements RoutingStrategy {
     // A read that reached no replica has an empty result, which the caller gets if there is no other node to try.
     if (!pending.isWrite && result.merged.length > 0 && !this.hasOtherNode(pending, nowMs)) return 'succeed';
     // Several nodes in a row have found no quorum, which is unlikely to change soon.
-    return pending.hops >= maxHops ? 'fail' : 'retry';
+    return pending.hops >= maxImmediateRetries ? 'fail' : 'retry';
   }
 
   private hasOtherNode(pending: PendingOperation, nowMs: number): boolean {
-    if (pending.hops >= maxHops) return false;
+    if (pending.hops >= maxImmediateRetries) return false;
     const otherLink = this.choose(pending, nowMs);
     return (
       otherLink !== undefined && otherLink !== pending.link && !otherLink.isDown(nowMs) && !otherLink.isSilent(nowMs)
@@ -88,7 +88,7 @@ export class LeaderlessRouting implements RoutingStrategy {
 
   /** It does not wait for a slow node, because another node can serve it. */
   attemptTimeoutMs({ silences: timedOutAttempts }: PendingOperation): number {
-    return attemptTimeout.delayMs(timedOutAttempts);
+    return attemptTimeoutBackoff.delayMs(timedOutAttempts);
   }
 
   onAttemptTimeout(pending: PendingOperation, isNodeSilent: boolean, nowMs: number): void {
@@ -99,8 +99,9 @@ export class LeaderlessRouting implements RoutingStrategy {
   }
 
   onSweep({ sentMs, timeoutMs, attempts, backOffs, link, sink }: PendingOperation, nowMs: number): void {
-    const maxBlockingMs = Math.min(maxBlockingFraction * timeoutMs, attemptTimeout.delayMs(0));
-    if (attempts > 1 || backOffs > maxHops || (link !== undefined && nowMs - sentMs >= maxBlockingMs)) sink.onDelay?.();
+    const maxBlockingMs = Math.min(maxBlockingFraction * timeoutMs, attemptTimeoutBackoff.delayMs(0));
+    if (attempts > 1 || backOffs > maxImmediateRetries || (link !== undefined && nowMs - sentMs >= maxBlockingMs))
+      sink.onDelay?.();
   }
 
   deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {

@@ -10,19 +10,19 @@ import {
 import {
   errorCodeOf,
   heldLeaseMessage,
-  locksHeldMessage,
+  locksSuspendedMessage,
   type OperationResult,
   OrderRefusal,
   RefusalReason,
 } from '../../../protocol/wire/index.js';
-import { mergeInfoOf, toMerged } from '../../core/index.js';
+import { mergeInfoOf, toLeaderlessMetadata } from '../../core/index.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
 
 /** Whether a BUSY response will not change within a call's timeout. Nodes up to release 0.3 send only the text. */
 const isPersistentBusy = ({ reason, message }: OperationResult): boolean =>
   reason
     ? reason === RefusalReason.LeaseHeld || reason === RefusalReason.LocksHeld
-    : message.startsWith(heldLeaseMessage) || message === locksHeldMessage;
+    : message.startsWith(heldLeaseMessage) || message === locksSuspendedMessage;
 
 /** Whether the shard refused the operation because its predecessor was not decided. */
 export const isOutOfOrder = (error: unknown): error is RingraftError =>
@@ -65,7 +65,7 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
   const happened = mayHaveHappened ? 'unknown' : 'no';
   // A leaderless bucket does not recognize a repeated write, so its refusal says nothing about earlier attempts.
   if (code === 'CONFLICT' && pending.isMerging) {
-    const { context } = toMerged(mergeInfoOf(result));
+    const { context } = toLeaderlessMetadata(mergeInfoOf(result));
     return new RingraftError(code, result.message, { happened, fields: context === '' ? {} : { context } });
   }
   if (code === 'CONFLICT') {

@@ -9,7 +9,7 @@
  * 5. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
  *    submitted before.
  */
-import { type Happened, RingraftError, withItem } from '../../../base/index.js';
+import { type Happened, pushOrCreate, RingraftError } from '../../../base/index.js';
 import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
 import {
   decodeResultBatch,
@@ -21,12 +21,12 @@ import {
   type ResultBatch,
 } from '../../../protocol/wire/index.js';
 import {
-  attemptTimeout,
+  attemptTimeoutBackoff,
   avoidDownNodeMs,
-  LiveRequests,
-  maxHops,
+  InFlightRequestList,
+  maxImmediateRetries,
   maxResendSpanMs,
-  probeAfterMs,
+  probeAfterSilenceMs,
   refusalBackoff,
 } from '../../core/index.js';
 import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
@@ -55,18 +55,18 @@ export type PipelineDeps = LeaderlessRoutingDeps &
     readonly clientId: string;
     readonly seenIndexes: SeenIndexes;
     /** Called when the map or its leaders seem out of date. It is called often and must be cheap. */
-    readonly onMapDoubted: () => void;
+    readonly onMapMaybeStale: () => void;
     /** Called when a node reports a different map epoch. It is called often and must be cheap. */
     readonly onMapOutdated: () => void;
   };
 
 /** With more operations, each pauses longer, so that retries for a shard that is down do not use up the processor. */
-const maxRetriesPerBackoff = 4096;
+const operationsPerBackoffScale = 4096;
 
 export class OperationPipeline {
-  private readonly liveOperations: LiveRequests<PendingOperation>;
+  private readonly liveOperations: InFlightRequestList<PendingOperation>;
   private readonly attempts = new OperationAttempts();
-  private readonly sequences = new SequenceWindow();
+  private readonly sequenceWindow = new SequenceWindow();
   private readonly windowQueues = new WindowQueues();
   private sentListeners: (() => void)[] = [];
   private readonly sender: BatchSender;
@@ -82,9 +82,9 @@ export class OperationPipeline {
   private readonly beginAttempt = (pending: PendingOperation): void => this.attempts.begin(pending);
 
   constructor(private readonly deps: PipelineDeps) {
-    this.liveOperations = new LiveRequests(deps.clock, (nowMs) => this.sweep(nowMs));
+    this.liveOperations = new InFlightRequestList(deps.clock, (nowMs) => this.sweep(nowMs));
     deps.routes.onNewArcs = (childShards, changedShards) => {
-      this.sequences.onArcsChanged(changedShards);
+      this.sequenceWindow.onArcsChanged(changedShards);
       for (const pending of this.windowQueues.takeAll()) this.submit(pending);
       // After a split, the new shard's log indexes continue from those of its parent.
       for (const [childShard, parentShard] of childShards)
@@ -97,7 +97,9 @@ export class OperationPipeline {
       link.hear(deps.clock.nowMs());
       this.onResults(batch, link.lastHeardMs);
     });
-    this.sender = new BatchSender(deps.bus, batchRouter, this.sequences, (id, error) => this.onTooLarge(id, error));
+    this.sender = new BatchSender(deps.bus, batchRouter, this.sequenceWindow, (id, error) =>
+      this.onTooLarge(id, error),
+    );
     const load = () => ({ toSend: this.outgoing.length, inFlight: this.liveOperations.size });
     this.pacing = new SendPacing(deps.clock, load, () => this.flush(), deps.localChannel);
   }
@@ -106,7 +108,7 @@ export class OperationPipeline {
   submit(pending: PendingOperation): void {
     if (pending.state === OperationState.Settled) return;
     if (pending.takesSequence) pending.shard = this.deps.routes.routeAt(pending.ringPosition).sessionShard;
-    if ((this.windowQueues.has(pending.shard) && needsCapacity(pending)) || !this.tryAdmit(pending))
+    if ((this.windowQueues.has(pending.shard) && needsSequenceWindowSlot(pending)) || !this.tryAdmit(pending))
       this.windowQueues.add(pending);
   }
 
@@ -128,8 +130,8 @@ export class OperationPipeline {
 
   private readonly tryAdmit = (pending: PendingOperation): boolean => {
     if (pending.takesSequence) {
-      if (!this.sequences.hasCapacity(pending.shard) && needsCapacity(pending)) return false;
-      pending.operation.sequence = this.sequences.allocate(pending.shard);
+      if (!this.sequenceWindow.hasCapacity(pending.shard) && needsSequenceWindowSlot(pending)) return false;
+      pending.operation.sequence = this.sequenceWindow.allocate(pending.shard);
     }
     this.liveOperations.add(pending);
     this.liveOperations.scheduleSweep();
@@ -147,8 +149,8 @@ export class OperationPipeline {
       return;
     }
     pending.state = OperationState.Outgoing;
-    this.outgoing = withItem(this.outgoing, pending);
-    this.pacing.request(this.strategyOf(pending).isLocal(pending));
+    this.outgoing = pushOrCreate(this.outgoing, pending);
+    this.pacing.scheduleSend(this.strategyOf(pending).isLocal(pending));
   }
 
   private readonly resume = (pending: PendingOperation | undefined): void => {
@@ -166,46 +168,47 @@ export class OperationPipeline {
     for (let index = 0; index < outgoing.length; index++) {
       const pending = outgoing[index] as PendingOperation;
       if (pending.state !== OperationState.Outgoing) continue;
-      const error = this.sendBlocker(pending, wallMs);
+      const error = this.reasonNotToSend(pending, wallMs);
       if (error !== undefined) this.fail(pending, error);
       else if (pending.chain?.awaitsFence(pending, this.resume)) waitForChain(pending);
       else {
         const link = isConnected ? this.strategyOf(pending).choose(pending, nowMs) : undefined;
         if (link === undefined) this.backOff(pending);
-        else if (pending.chain === undefined) this.assign(pending, link, nowMs, wallMs);
-        else this.assignChain(pending, link, nowMs, wallMs);
+        else if (pending.chain === undefined) this.assignToLink(pending, link, nowMs, wallMs);
+        else this.assignChainToLink(pending, link, nowMs, wallMs);
       }
     }
     for (const link of routes.allLinks) if (link.outgoing.length > 0) this.sendTo(link, nowMs);
     while (this.sentListeners.length > 0) this.sentListeners.pop()?.();
   }
 
-  private sendBlocker(pending: PendingOperation, wallMs: number): RingraftError | undefined {
+  private reasonNotToSend(pending: PendingOperation, wallMs: number): RingraftError | undefined {
     if (this.preRollbackOperations?.has(pending)) return lostHistoryError(happenedSoFar(pending));
     const isTooOld = pending.isUncertain && pending.isRemembered && wallMs - pending.firstSentWallMs > maxResendSpanMs;
     return isTooOld ? tooOldToRetryError(pending) : undefined;
   }
 
-  private assign(pending: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
+  private assignToLink(pending: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
     if (pending.attempts === 0) pending.firstSentWallMs = wallMs;
     pending.state = OperationState.Outgoing;
     pending.link = link;
     pending.sentMs = nowMs;
-    pending.dueMs = nowMs + attemptTimeout.delayMs(pending.silences);
-    link.outgoing = withItem(link.outgoing, pending);
+    pending.dueMs = nowMs + attemptTimeoutBackoff.delayMs(pending.silences);
+    link.outgoing = pushOrCreate(link.outgoing, pending);
     this.strategyOf(pending).onAttempt(pending);
   }
 
-  private assignChain(head: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
-    const successors = head.chain?.takeSuccessors(head, (next) => this.sendBlocker(next, wallMs) === undefined) ?? [];
-    this.assign(head, link, nowMs, wallMs);
-    for (const successor of successors) this.assign(successor, link, nowMs, wallMs);
+  private assignChainToLink(head: PendingOperation, link: NodeLink, nowMs: number, wallMs: number): void {
+    const successors =
+      head.chain?.takeSuccessors(head, (next) => this.reasonNotToSend(next, wallMs) === undefined) ?? [];
+    this.assignToLink(head, link, nowMs, wallMs);
+    for (const successor of successors) this.assignToLink(successor, link, nowMs, wallMs);
   }
 
   private sendTo(link: NodeLink<PendingOperation>, nowMs: number): void {
     const { outgoing } = link;
     this.sender.send(link, this.beginAttempt);
-    const position = link.id === this.deps.localChannel?.nodeId ? 0 : this.deps.backlog.position(nowMs);
+    const position = link.id === this.deps.localChannel?.nodeId ? 0 : this.deps.backlog.trackUplinkPosition(nowMs);
     if (position > 0) for (const pending of outgoing) pending.backlog = { position };
   }
 
@@ -291,14 +294,14 @@ export class OperationPipeline {
       pending.refusal = refusal;
       pending.refusalMessage = result.message;
       if (!isCurrent) return;
-      if (refusal === 'wrongShard') this.deps.onMapDoubted();
-      this.sendElsewhere(pending, strategy.shouldRedirect(pending, refusal, result.leaderHint, nowMs));
+      if (refusal === 'wrongShard') this.deps.onMapMaybeStale();
+      this.retryOrBackOff(pending, strategy.shouldRedirect(pending, refusal, result.leaderHint, nowMs));
     }
   }
 
   /** Retries at once if `mayRetryAtOnce` and the hop limit allow it, and otherwise after a backoff. */
-  private sendElsewhere(pending: PendingOperation, mayRetryAtOnce: boolean): void {
-    if (!mayRetryAtOnce || pending.hops >= maxHops) {
+  private retryOrBackOff(pending: PendingOperation, mayRetryAtOnce: boolean): void {
+    if (!mayRetryAtOnce || pending.hops >= maxImmediateRetries) {
       this.backOff(pending);
       return;
     }
@@ -310,7 +313,7 @@ export class OperationPipeline {
     const { random, clock } = this.deps;
     pending.hops = 0;
     pending.state = OperationState.BackingOff;
-    const backoffScale = Math.max(1, this.liveOperations.size / maxRetriesPerBackoff);
+    const backoffScale = Math.max(1, this.liveOperations.size / operationsPerBackoffScale);
     pending.dueMs = clock.nowMs() + backoffScale * refusalBackoff.equalJitterMs(random, pending.backOffs++);
   }
 
@@ -324,10 +327,10 @@ export class OperationPipeline {
 
   /** The node's subject has no responders, so its outstanding attempts are retried elsewhere at once. */
   private onNoResponders(link: NodeLink, allRefused: boolean): void {
-    const { routes, clock, onMapDoubted } = this.deps;
+    const { routes, clock, onMapMaybeStale } = this.deps;
     const nowMs = clock.nowMs();
     routes.onUnreachable(link, nowMs + avoidDownNodeMs);
-    onMapDoubted();
+    onMapMaybeStale();
     for (const pending of this.liveOperations.all) {
       if (allRefused) this.attempts.endLostAttempts(pending, link);
       if (pending.state !== OperationState.Sent || pending.link !== link) continue;
@@ -336,7 +339,7 @@ export class OperationPipeline {
       else this.attempts.markLost(pending);
       pending.refusal = 'unreachable';
       const nextLink = this.strategyOf(pending).choose(pending, nowMs);
-      this.sendElsewhere(pending, nextLink !== undefined && !nextLink.isDown(nowMs));
+      this.retryOrBackOff(pending, nextLink !== undefined && !nextLink.isDown(nowMs));
     }
   }
 
@@ -345,7 +348,7 @@ export class OperationPipeline {
     const isConnected = bus.isConnected('client');
     const expire = (pending: PendingOperation): void =>
       this.fail(pending, this.strategyOf(pending).deadlineError(pending, isConnected));
-    backlog.measure(nowMs);
+    backlog.sampleUplinkDelay(nowMs);
     this.liveOperations.forEach((pending) => {
       if (nowMs >= pending.deadlineMs && !this.mayExceedDeadline(pending, nowMs)) {
         expire(pending);
@@ -363,7 +366,7 @@ export class OperationPipeline {
   /** The size of responses is not known in advance, so a bulk read may request more than the link carries in time. */
   private mayExceedDeadline({ sink, state, isWrite, dueMs, timeoutMs }: PendingOperation, nowMs: number): boolean {
     const isBulkRead = sink.isBulk === true && !isWrite && state === OperationState.Sent;
-    return isBulkRead && this.deps.backlog.isBehindData(dueMs, nowMs, timeoutMs);
+    return isBulkRead && this.deps.backlog.mayBeQueuedBehindData(dueMs, nowMs, timeoutMs);
   }
 
   /** The timeout of an attempt starts when it has left the uplink. */
@@ -371,15 +374,15 @@ export class OperationPipeline {
     if (pending.state !== OperationState.Sent || this.deps.backlog.hasLeftUplink(position)) pending.backlog = undefined;
     else {
       pending.sentMs = nowMs;
-      pending.dueMs = Math.max(pending.dueMs, nowMs + attemptTimeout.delayMs(pending.silences));
+      pending.dueMs = Math.max(pending.dueMs, nowMs + attemptTimeoutBackoff.delayMs(pending.silences));
     }
   }
 
   /** Probes the nodes that have outstanding attempts and have been silent. */
   private probeSilentNodes(nowMs: number): void {
     for (const link of this.deps.routes.allLinks) {
-      if (link.outstanding === 0 || nowMs - link.lastHeardMs < probeAfterMs) continue;
-      if (nowMs - link.lastProbedMs < probeAfterMs) continue;
+      if (link.outstanding === 0 || nowMs - link.lastHeardMs < probeAfterSilenceMs) continue;
+      if (nowMs - link.lastProbedMs < probeAfterSilenceMs) continue;
       link.lastProbedMs = nowMs;
       this.sender.probe(link);
     }
@@ -395,7 +398,7 @@ export class OperationPipeline {
 
   private onAttemptOverdue(pending: PendingOperation, nowMs: number): void {
     const link = pending.link as NodeLink;
-    if (!this.deps.backlog.isDrained(pending.dueMs)) return;
+    if (!this.deps.backlog.isDownlinkDrained(pending.dueMs)) return;
     if (!pending.isRepeatable) {
       pending.dueMs = Number.POSITIVE_INFINITY;
       if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + avoidSilentNodeMs;
@@ -405,12 +408,13 @@ export class OperationPipeline {
     const strategy = this.strategyOf(pending);
     const timeoutMs = strategy.attemptTimeoutMs(pending);
     // A slow node may have frozen after its last response. It would otherwise get three of its long timeouts.
-    const hasFrozen = timeoutMs > attemptTimeout.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
+    const hasFrozen =
+      timeoutMs > attemptTimeoutBackoff.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
     const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
     // A node that answers other requests is busy rather than down, so it gets twice the time.
     if (ageMs < (hasResponded ? 2 : 1) * timeoutMs) return;
     strategy.onAttemptTimeout(pending, !hasResponded, nowMs);
-    if (!hasResponded) this.deps.onMapDoubted();
+    if (!hasResponded) this.deps.onMapMaybeStale();
     this.attempts.markLost(pending);
     pending.refusal = 'none';
     this.sendSoon(pending);
@@ -431,7 +435,7 @@ export class OperationPipeline {
    */
   onNewHistory(): void {
     this.preRollbackOperations = new WeakSet(this.liveOperations.all);
-    this.sequences.onArcsChanged();
+    this.sequenceWindow.onArcsChanged();
     for (const pending of this.windowQueues.takeAll()) this.fail(pending, lostHistoryError('no'));
     for (const pending of this.liveOperations.all)
       if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
@@ -457,7 +461,7 @@ export class OperationPipeline {
     pending.state = OperationState.Settled;
     if (pending.chain !== undefined) this.resume(pending.chain.onSettled(pending, lateEffect === 'unknown'));
     if (!isLive) return;
-    if (operation.sequence > 0 && pending.takesSequence) this.sequences.settle(pending.shard, operation.sequence);
+    if (operation.sequence > 0 && pending.takesSequence) this.sequenceWindow.settle(pending.shard, operation.sequence);
     this.liveOperations.remove(pending);
   }
 
@@ -475,7 +479,7 @@ export class OperationPipeline {
 }
 
 /** A lease renewal does not go through the log, so no session keeps its response. */
-const needsCapacity = (pending: PendingOperation): boolean =>
+const needsSequenceWindowSlot = (pending: PendingOperation): boolean =>
   pending.takesSequence && pending.operation.kind !== OperationKind.RenewLease;
 
 /** The operation waits for its chain. */

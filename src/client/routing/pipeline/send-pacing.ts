@@ -19,11 +19,11 @@ const minLocalStreak = 8;
 /** Send once this share of the in-flight operations is queued, since there are few left to wait for. */
 const sendThresholdFraction = 2 / 3;
 /** The maximum interval between sends, as a multiple of the response time, clamped to the bounds below. */
-const gatherFactor = 3 / 2;
-const minGatherMs = 1;
-const maxGatherMs = 10;
+const batchDelayFactor = 3 / 2;
+const minBatchDelayMs = 1;
+const maxBatchDelayMs = 10;
 /** The maximum for a node's own client while the node paces its proposals, since a write would otherwise wait twice. */
-const maxPacedGatherMs = 3;
+const maxPacedBatchDelayMs = 3;
 /** The weight of a new sample in the moving average of the response time. */
 const responseTimeWeight = 1 / 64;
 
@@ -50,7 +50,7 @@ export class SendPacing {
   ) {}
 
   /** Schedules a call of `send`. All requests until then share that call. */
-  request(isLeaderLocal = false): void {
+  scheduleSend(isLeaderLocal = false): void {
     const { localChannel } = this;
     this.localStreak = isLeaderLocal ? Math.min(this.localStreak + 1, minLocalStreak) : 0;
     if (
@@ -89,11 +89,11 @@ export class SendPacing {
     const { toSend, inFlight } = this.load();
     if (toSend === 0) return;
     const sinceLastSendMs = this.clock.nowMs() - this.lastSentMs;
-    const maxMs = this.localChannel?.pacesWrites?.() === true ? maxPacedGatherMs : maxGatherMs;
-    const gatherMs = Math.min(Math.max(this.meanResponseMs * gatherFactor, minGatherMs), maxMs);
-    if (inFlight < minInFlightToBatch || toSend >= inFlight * sendThresholdFraction || sinceLastSendMs >= gatherMs)
+    const maxMs = this.localChannel?.pacesWrites?.() === true ? maxPacedBatchDelayMs : maxBatchDelayMs;
+    const batchDelayMs = Math.min(Math.max(this.meanResponseMs * batchDelayFactor, minBatchDelayMs), maxMs);
+    if (inFlight < minInFlightToBatch || toSend >= inFlight * sendThresholdFraction || sinceLastSendMs >= batchDelayMs)
       this.sendNow();
-    else this.timer ??= this.clock.after(gatherMs - sinceLastSendMs, this.sendNow);
+    else this.timer ??= this.clock.after(batchDelayMs - sinceLastSendMs, this.sendNow);
   };
 
   private readonly sendNow = (): void => {

@@ -7,15 +7,15 @@
  * 1. Sequences start at 1 and are never reused.
  * 2. `ackedBelow(shard)` never decreases, and no write to that shard with a lower sequence is ever sent again. Nodes
  *    forget the responses below it and permanently refuse such writes.
- * 3. A shard's window, from its lowest unsettled sequence on, has at most `maxSpan` logged writes. A node keeps at
+ * 3. A shard's window, from its lowest unsettled sequence on, has at most `maxSequenceWindowSize` logged writes. A node keeps at
  *    least that many responses per session, so it never forgets one that a retry may need.
  * 4. A split may move a write to another shard than the one it was numbered for, and the new shard inherits the
  *    sessions of its parent. So `ackedBelow` of the shards involved waits for their writes that were unsettled then.
  */
-import { assert, type Random, randomId, type ShardId, withItem } from '../../../base/index.js';
+import { assert, pushOrCreate, type Random, randomId, type ShardId } from '../../../base/index.js';
 
 /** Must be less than the number of responses that a node keeps per session. */
-export const maxSpan = 4000;
+export const maxSequenceWindowSize = 4000;
 const compactionThreshold = 1024;
 
 /**
@@ -43,7 +43,7 @@ class ShardWindow {
   }
 
   add(sequence: number): void {
-    this.sequences = withItem(this.sequences, sequence);
+    this.sequences = pushOrCreate(this.sequences, sequence);
   }
 
   settle(sequence: number): void {
@@ -81,7 +81,7 @@ export class SequenceWindow {
 
   hasCapacity(shard: ShardId): boolean {
     const preSplitSpan = this.waitsForPreSplit(shard) ? this.preSplitSpan : 0;
-    return (this.shards.get(shard)?.span ?? 0) + preSplitSpan < maxSpan;
+    return (this.shards.get(shard)?.span ?? 0) + preSplitSpan < maxSequenceWindowSize;
   }
 
   allocate(shard: ShardId): number {

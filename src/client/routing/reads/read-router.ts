@@ -9,7 +9,7 @@
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import { ConsistencyLevel, type Operation, type OperationResult } from '../../../protocol/wire/index.js';
 import type { ReadOptions } from '../../core/index.js';
-import { checkReadNumbers } from '../../core/index.js';
+import { checkQuorumAndStaleness } from '../../core/index.js';
 import type { CallScope } from '../call-scope.js';
 import { prepareForLevel } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
@@ -18,7 +18,7 @@ import type { SubmitOperation } from '../transactions/steps.js';
 import type { ReplicaReads } from './replica-reads.js';
 
 /** The share of the remaining time that a level gets before the next weaker level is tried. */
-const strongerLevelFraction = 0.4;
+const strongerLevelTimeFraction = 0.4;
 const maxStrongerLevelMs = 1000;
 /** Interval between checks of whether a shard can be read at a stronger level again. */
 const probeIntervalMs = 500;
@@ -76,11 +76,11 @@ export class ReadRouter {
       if (level === levels.at(-1)) return tryRead(remainingMs);
       const shardLevelKey = `${shard} ${level}`;
       if (this.nextProbeMsByLevel.has(shardLevelKey)) {
-        this.probe(shardLevelKey, tryRead);
+        this.probeUnavailableLevel(shardLevelKey, tryRead);
         continue;
       }
       try {
-        return await tryRead(Math.min(strongerLevelFraction * remainingMs, maxStrongerLevelMs));
+        return await tryRead(Math.min(strongerLevelTimeFraction * remainingMs, maxStrongerLevelMs));
       } catch (error) {
         if (!isUnavailable(error)) throw error;
         this.nextProbeMsByLevel.set(shardLevelKey, clock.nowMs() + probeIntervalMs);
@@ -90,7 +90,10 @@ export class ReadRouter {
   }
 
   /** Checks in the background whether an unavailable level works again. Reads do not wait for the check. */
-  private probe(shardLevelKey: string, tryRead: (attemptTimeoutMs: number) => Promise<OperationResult>): void {
+  private probeUnavailableLevel(
+    shardLevelKey: string,
+    tryRead: (attemptTimeoutMs: number) => Promise<OperationResult>,
+  ): void {
     const nowMs = this.deps.clock.nowMs();
     if (nowMs < (this.nextProbeMsByLevel.get(shardLevelKey) ?? nowMs)) return;
     this.nextProbeMsByLevel.set(shardLevelKey, nowMs + probeIntervalMs);
@@ -115,7 +118,7 @@ export class ReadRouter {
 }
 
 export function checkReplicaOptions({ level }: Operation, options: ReadOptions): void {
-  checkReadNumbers(options);
+  checkQuorumAndStaleness(options);
   if (options.available === true) return;
   if (options.readQuorum !== undefined && level !== ConsistencyLevel.Quorum) {
     throw new RingraftError('BAD_REQUEST', 'a read quorum requires consistency quorum');

@@ -20,8 +20,8 @@ import {
   okCode,
   type ResultBatch,
 } from '../../../protocol/wire/index.js';
-import type { LiveListItem } from '../../core/index.js';
-import { LiveRequests, RequestIdTable, sweepIntervalMs } from '../../core/index.js';
+import type { InFlightListItem } from '../../core/index.js';
+import { InFlightRequestList, RequestIdTable, sweepIntervalMs } from '../../core/index.js';
 import { type CallScope, cancelledError } from '../call-scope.js';
 import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import type { LinkBacklog } from '../links/link-backlog.js';
@@ -40,11 +40,11 @@ const hedgeSweepMs = 2;
  * Delay of the next round of a quorum read when a majority has responded, but has yet to apply log entries that touch
  * the key.
  */
-const nextRoundMs = 10;
+const unprovenRetryDelayMs = 10;
 /** Delay of the next round when the replicas were unreachable or refused. */
-const retryMs = 40;
+const refusedRetryDelayMs = 40;
 /** Timeout of a round. At level `one` the next replica is tried after it. */
-const responseTimeoutMs = 250;
+const roundTimeoutMs = 250;
 /** How long a replica is avoided after a timeout, if other replicas respond. */
 const avoidSilentNodeMs = 2000;
 /** The maximum of tracked requests per read, since a read may retry for days. Older requests count as lost. */
@@ -64,7 +64,7 @@ export type ReplicaReadsDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   /** The reply subject for a token. */
   readonly replySubject: (token: string) => string;
   /** Called when the map seems out of date. Must be cheap. */
-  readonly onMapDoubted: () => void;
+  readonly onMapMaybeStale: () => void;
   /** Called when a node has an older map, because it lags or the cluster was rolled back. Must be cheap. */
   readonly onMapOutdated: () => void;
 };
@@ -78,13 +78,13 @@ export type ReplicaRead = {
   readonly scope: CallScope;
 };
 
-type LiveRead = LiveListItem & {
+type LiveRead = InFlightListItem & {
   readonly read: ReplicaRead;
   readonly deadlineMs: number;
   readonly resolve: (result: OperationResult) => void;
   readonly reject: (error: RingraftError) => void;
   /** The responses of this round; `null` while a response is outstanding. */
-  readonly round: Map<NodeLink, OperationResult | null>;
+  readonly roundResponses: Map<NodeLink, OperationResult | null>;
   /** The request ids of recent rounds, because a response may take longer than a round. */
   readonly requestIds: number[];
   /** Level `one`: the round-robin counter that selects the next replica. */
@@ -110,22 +110,22 @@ type ReadAttempt = {
 };
 
 export class ReplicaReads {
-  private readonly live: LiveRequests<LiveRead>;
+  private readonly liveReads: InFlightRequestList<LiveRead>;
   /**
    * Requests by request id. Only those of live reads are kept, because a request retains its read and its responses.
    */
   private readonly attempts = new RequestIdTable<ReadAttempt>();
-  private outgoing = new Map<NodeLink, Operation[]>();
-  private toSend: ReadAttempt[] = [];
+  private operationsByLink = new Map<NodeLink, Operation[]>();
+  private queuedAttempts: ReadAttempt[] = [];
   private readonly batchRouter: BatchRouter;
   private readonly pacing: SendPacing;
   private readonly nodeLatency = new NodeLatency();
   private roundRobinCounter = 0;
 
   constructor(private readonly deps: ReplicaReadsDeps) {
-    this.live = new LiveRequests(deps.clock, (nowMs) => this.sweep(nowMs));
+    this.liveReads = new InFlightRequestList(deps.clock, (nowMs) => this.sweep(nowMs));
     this.batchRouter = new BatchRouter(deps, (_, batch) => this.onResults(batch));
-    const load = () => ({ toSend: this.toSend.length, inFlight: this.attempts.size });
+    const load = () => ({ toSend: this.queuedAttempts.length, inFlight: this.attempts.size });
     this.pacing = new SendPacing(deps.clock, load, () => this.flush());
   }
 
@@ -134,7 +134,7 @@ export class ReplicaReads {
    * BAD_REQUEST or another final error from a node.
    */
   read(read: ReplicaRead): Promise<OperationResult> {
-    if (this.live.isClosed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
+    if (this.liveReads.isClosed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
     return new Promise((resolve, reject) => {
       read.scope.throwIfCancelled();
       const deadlineMs = this.deps.clock.nowMs() + read.timeoutMs;
@@ -143,7 +143,7 @@ export class ReplicaReads {
         deadlineMs,
         resolve,
         reject,
-        round: new Map(),
+        roundResponses: new Map(),
         requestIds: [],
         roundRobinIndex: this.roundRobinCounter++,
         triedLinks: noLinks,
@@ -153,12 +153,12 @@ export class ReplicaReads {
         corruptLinks: emptyLinkSet,
         slot: -1,
       };
-      this.live.add(liveRead);
-      read.scope.add(() => {
-        if (this.live.has(liveRead)) this.fail(liveRead, cancelledError('no'));
+      this.liveReads.add(liveRead);
+      read.scope.addCancelCallback(() => {
+        if (this.liveReads.has(liveRead)) this.fail(liveRead, cancelledError('no'));
       });
       this.beginRound(liveRead);
-      this.live.scheduleSweep();
+      this.liveReads.scheduleSweep();
     });
   }
 
@@ -171,27 +171,27 @@ export class ReplicaReads {
     liveRead.dueMs = Number.POSITIVE_INFINITY;
     const { replicas } = this.routeOf(liveRead);
     if (liveRead.read.operation.level === ConsistencyLevel.Quorum) {
-      liveRead.round.clear();
+      liveRead.roundResponses.clear();
       for (const link of replicas) this.sendToReplica(liveRead, link);
       // If the read is undecided by then, all replicas are asked again.
-      liveRead.dueMs = nowMs + responseTimeoutMs;
+      liveRead.dueMs = nowMs + roundTimeoutMs;
       return;
     }
-    for (const [link, response] of liveRead.round)
+    for (const [link, response] of liveRead.roundResponses)
       if (response === null) link.silentUntilMs = nowMs + avoidSilentNodeMs;
     const reachable = replicas.filter((link) => !link.isDown(nowMs));
     const responsive = reachable.filter((link) => !link.isSilent(nowMs));
     const candidates = [responsive, reachable].find((links) => links.length > 0) ?? replicas;
     const link = this.chooseReplica(liveRead, candidates);
-    liveRead.round.clear();
+    liveRead.roundResponses.clear();
     this.sendToReplica(liveRead, link);
     if (this.deps.routes.hasRegions)
-      this.probe(
+      this.sendLatencyProbes(
         liveRead.read.operation,
         responsive.filter((otherLink) => otherLink !== link),
         nowMs,
       );
-    liveRead.dueMs = nowMs + responseTimeoutMs;
+    liveRead.dueMs = nowMs + roundTimeoutMs;
     // Hedge after the usual latency of the fastest replica, so that a replica that is always slow does not set the
     // standard.
     liveRead.hedgeDueMs =
@@ -211,7 +211,7 @@ export class ReplicaReads {
   }
 
   /** Sends a copy of the read to the nodes whose latency is unknown or outdated. Returns whether there were any. */
-  private probe(operation: Operation, links: readonly NodeLink[], nowMs: number): boolean {
+  private sendLatencyProbes(operation: Operation, links: readonly NodeLink[], nowMs: number): boolean {
     const dueLinks = links.filter((link) => this.nodeLatency.isProbeDue(link, nowMs));
     for (const link of dueLinks) {
       const requestId = this.attempts.nextId();
@@ -225,7 +225,7 @@ export class ReplicaReads {
   nearestFor(operation: Operation, { replicas }: ShardRoute): readonly NodeLink[] {
     const nowMs = this.deps.clock.nowMs();
     const reachable = replicas.filter((link) => !link.isDown(nowMs) && !link.isSilent(nowMs));
-    if (this.probe(operation, reachable, nowMs)) this.flush();
+    if (this.sendLatencyProbes(operation, reachable, nowMs)) this.flush();
     return this.nodeLatency.nearest(reachable);
   }
 
@@ -233,15 +233,15 @@ export class ReplicaReads {
   private sendHedgedRequest(liveRead: LiveRead, nowMs: number): void {
     liveRead.hedgeDueMs = Number.POSITIVE_INFINITY;
     const untriedLinks = this.routeOf(liveRead).replicas.filter(
-      (link) => !liveRead.round.has(link) && !link.isDown(nowMs) && !link.isSilent(nowMs),
+      (link) => !liveRead.roundResponses.has(link) && !link.isDown(nowMs) && !link.isSilent(nowMs),
     );
     if (untriedLinks.length === 0) return;
     this.sendToReplica(liveRead, this.chooseReplica(liveRead, untriedLinks));
-    liveRead.dueMs = nowMs + responseTimeoutMs;
+    liveRead.dueMs = nowMs + roundTimeoutMs;
   }
 
   private sendToReplica(liveRead: LiveRead, link: NodeLink): void {
-    liveRead.round.set(link, null);
+    liveRead.roundResponses.set(link, null);
     const operation = {
       ...liveRead.read.operation,
       atLeastIndex: this.deps.seenIndexes.get(this.routeOf(liveRead).id),
@@ -250,25 +250,26 @@ export class ReplicaReads {
     operation.requestId = this.attempts.add(attempt);
     liveRead.requestIds.push(operation.requestId);
     if (liveRead.requestIds.length > maxTrackedRequests) this.attempts.delete(liveRead.requestIds.shift() as number);
-    this.toSend.push(attempt);
-    this.pacing.request();
+    this.queuedAttempts.push(attempt);
+    this.pacing.scheduleSend();
   }
 
   private enqueue(link: NodeLink, operation: Operation): void {
-    const batch = this.outgoing.get(link) ?? [];
+    const batch = this.operationsByLink.get(link) ?? [];
     batch.push(operation);
-    this.outgoing.set(link, batch);
+    this.operationsByLink.set(link, batch);
   }
 
   private flush(): void {
-    const { outgoing, toSend } = this;
-    for (const { liveRead, link, operation } of toSend) if (this.live.has(liveRead)) this.enqueue(link, operation);
-    this.outgoing = new Map();
-    this.toSend = [];
-    if (this.live.isClosed) return;
+    const { operationsByLink, queuedAttempts } = this;
+    for (const { liveRead, link, operation } of queuedAttempts)
+      if (this.liveReads.has(liveRead)) this.enqueue(link, operation);
+    this.operationsByLink = new Map();
+    this.queuedAttempts = [];
+    if (this.liveReads.isClosed) return;
     const nowMs = this.deps.clock.nowMs();
-    for (const attempt of toSend) attempt.sentMs = nowMs;
-    for (const [link, operations] of outgoing) {
+    for (const attempt of queuedAttempts) attempt.sentMs = nowMs;
+    for (const [link, operations] of operationsByLink) {
       for (const batch of splitIntoBatches(operations, this.deps.bus.maxPayloadBytes)) this.publish(link, batch);
     }
   }
@@ -290,7 +291,7 @@ export class ReplicaReads {
   }
 
   onMessage(token: string, message: BusMessage): void {
-    if (this.live.isClosed) return;
+    if (this.liveReads.isClosed) return;
     if (message.noResponders) {
       this.onNoResponders(token);
       return;
@@ -305,7 +306,7 @@ export class ReplicaReads {
   }
 
   private onResults({ results, mapEpoch }: ResultBatch): void {
-    if (this.live.isClosed) return;
+    if (this.liveReads.isClosed) return;
     if (mapEpoch < this.deps.routes.map.epoch) this.deps.onMapOutdated();
     for (const result of results) this.onResult(result);
   }
@@ -315,13 +316,14 @@ export class ReplicaReads {
     const link = this.deps.routes.linkOfToken(token.slice(replicaTokenPrefix.length));
     if (link === undefined) return;
     const nowMs = this.deps.clock.nowMs();
-    this.deps.routes.onUnreachable(link, nowMs + responseTimeoutMs);
-    this.deps.onMapDoubted();
-    this.live.forEach((liveRead) => {
-      if (liveRead.round.get(link) !== null) return;
-      liveRead.round.delete(link);
+    this.deps.routes.onUnreachable(link, nowMs + roundTimeoutMs);
+    this.deps.onMapMaybeStale();
+    this.liveReads.forEach((liveRead) => {
+      if (liveRead.roundResponses.get(link) !== null) return;
+      liveRead.roundResponses.delete(link);
       if (liveRead.read.operation.level === ConsistencyLevel.Quorum) this.evaluateRound(liveRead);
-      else if (liveRead.round.size === 0) liveRead.dueMs = nowMs + (this.hasTriedAll(liveRead) ? retryMs : 0);
+      else if (liveRead.roundResponses.size === 0)
+        liveRead.dueMs = nowMs + (this.hasTriedAll(liveRead) ? refusedRetryDelayMs : 0);
     });
   }
 
@@ -344,7 +346,7 @@ export class ReplicaReads {
     const { liveRead, link, sentMs } = attempt;
     const isLevelOne = liveRead.read.operation.level === ConsistencyLevel.One;
     // At level `one` the value of any attempt will do. An overloaded replica may never respond within its round.
-    if (liveRead.round.get(link) !== null && !(isLevelOne && result.code === okCode)) return;
+    if (liveRead.roundResponses.get(link) !== null && !(isLevelOne && result.code === okCode)) return;
     link.lastHeardMs = this.deps.clock.nowMs();
     link.silentUntilMs = Number.NEGATIVE_INFINITY;
     this.pacing.recordResponseTime(link.lastHeardMs - sentMs);
@@ -352,7 +354,7 @@ export class ReplicaReads {
       this.onRefusal(liveRead, link, result);
       return;
     }
-    liveRead.round.set(link, result);
+    liveRead.roundResponses.set(link, result);
     if (isLevelOne) {
       link.readTime.note(link.lastHeardMs - sentMs);
       if (this.deps.routes.hasRegions) this.nodeLatency.record(link, link.lastHeardMs - sentMs, link.lastHeardMs);
@@ -362,7 +364,7 @@ export class ReplicaReads {
 
   private onRefusal(liveRead: LiveRead, link: NodeLink, result: OperationResult): void {
     const code = errorCodeOf(result.code);
-    liveRead.round.delete(link);
+    liveRead.roundResponses.delete(link);
     if (code === 'CORRUPT') liveRead.corruptLinks = new Set([...liveRead.corruptLinks, link]);
     const isCorruptOnAll =
       code === 'CORRUPT' && this.routeOf(liveRead).replicas.every((replica) => liveRead.corruptLinks.has(replica));
@@ -374,22 +376,22 @@ export class ReplicaReads {
       return;
     }
     liveRead.refusal = result;
-    if (code === 'WRONG_SHARD') this.deps.onMapDoubted();
+    if (code === 'WRONG_SHARD') this.deps.onMapMaybeStale();
     if (liveRead.read.operation.level === ConsistencyLevel.Quorum) {
       this.evaluateRound(liveRead);
       return;
     }
     // A request to another replica is still outstanding and may succeed.
-    if (liveRead.round.size > 0) return;
-    liveRead.dueMs = this.deps.clock.nowMs() + (this.hasTriedAll(liveRead) ? retryMs : 0);
-    this.live.scheduleSweep(0);
+    if (liveRead.roundResponses.size > 0) return;
+    liveRead.dueMs = this.deps.clock.nowMs() + (this.hasTriedAll(liveRead) ? refusedRetryDelayMs : 0);
+    this.liveReads.scheduleSweep(0);
   }
 
   /** Evaluates the responses of a quorum read, and settles it or schedules another round. */
   private evaluateRound(liveRead: LiveRead): void {
-    const responses = [...liveRead.round.values()].filter((response) => response !== null);
+    const responses = [...liveRead.roundResponses.values()].filter((response) => response !== null);
     const requiredCount = this.requiredResponses(liveRead);
-    const outstandingCount = liveRead.round.size - responses.length;
+    const outstandingCount = liveRead.roundResponses.size - responses.length;
     if (responses.length >= requiredCount && responses.length > 0) {
       const verdict = evaluateQuorum(responses);
       if (verdict.isProven) {
@@ -406,13 +408,14 @@ export class ReplicaReads {
       }
       // Refresh the map if the shard has more replicas than this client knows of.
       const knownReplicaCount = this.routeOf(liveRead).replicas.length;
-      if (responses.some(({ replica }) => (replica?.voters.length ?? 0) > knownReplicaCount)) this.deps.onMapDoubted();
+      if (responses.some(({ replica }) => (replica?.voters.length ?? 0) > knownReplicaCount))
+        this.deps.onMapMaybeStale();
       if (verdict.hasMajority || outstandingCount === 0) {
-        liveRead.dueMs = this.deps.clock.nowMs() + (verdict.hasMajority ? nextRoundMs : retryMs);
+        liveRead.dueMs = this.deps.clock.nowMs() + (verdict.hasMajority ? unprovenRetryDelayMs : refusedRetryDelayMs);
       }
       return;
     }
-    if (outstandingCount === 0) liveRead.dueMs = this.deps.clock.nowMs() + retryMs;
+    if (outstandingCount === 0) liveRead.dueMs = this.deps.clock.nowMs() + refusedRetryDelayMs;
   }
 
   private requiredResponses(liveRead: LiveRead): number {
@@ -422,28 +425,28 @@ export class ReplicaReads {
 
   private sweep(nowMs: number): void {
     let isHedgeDue = false;
-    this.live.forEach((liveRead) => {
-      if (nowMs >= liveRead.deadlineMs) this.expire(liveRead);
+    this.liveReads.forEach((liveRead) => {
+      if (nowMs >= liveRead.deadlineMs) this.settleAtDeadline(liveRead);
       else if (nowMs >= liveRead.dueMs) this.onDue(liveRead);
       else if (nowMs >= liveRead.hedgeDueMs) this.sendHedgedRequest(liveRead, nowMs);
       else if (nowMs + sweepIntervalMs > liveRead.hedgeDueMs) isHedgeDue = true;
     });
-    if (isHedgeDue) this.live.scheduleSweep(hedgeSweepMs);
+    if (isHedgeDue) this.liveReads.scheduleSweep(hedgeSweepMs);
   }
 
   /** A response that may be queued on a slow link is not requested again. */
   private onDue(liveRead: LiveRead): void {
-    const responses = [...liveRead.round.values()];
+    const responses = [...liveRead.roundResponses.values()];
     const isSilent = responses.includes(null) && responses.filter(Boolean).length < this.requiredResponses(liveRead);
-    if (!isSilent || this.deps.backlog.isDrained(liveRead.dueMs)) this.beginRound(liveRead);
+    if (!isSilent || this.deps.backlog.isDownlinkDrained(liveRead.dueMs)) this.beginRound(liveRead);
   }
 
   /**
    * At the deadline, returns the newest unproven response if enough replicas responded, and otherwise fails the read.
    */
-  private expire(liveRead: LiveRead): void {
+  private settleAtDeadline(liveRead: LiveRead): void {
     const { operation, timeoutMs } = liveRead.read;
-    const responses = [...liveRead.round.values()].filter((response) => response !== null);
+    const responses = [...liveRead.roundResponses.values()].filter((response) => response !== null);
     if (operation.level === ConsistencyLevel.Quorum) {
       const requiredCount = this.requiredResponses(liveRead);
       if (responses.length >= requiredCount) {
@@ -490,22 +493,22 @@ export class ReplicaReads {
 
   /** Forgets the read, so that late responses are ignored. */
   private end(liveRead: LiveRead): void {
-    this.live.remove(liveRead);
+    this.liveReads.remove(liveRead);
     for (const requestId of liveRead.requestIds) this.attempts.delete(requestId);
   }
 
   onNewHistory(): void {
-    this.outgoing = new Map();
-    this.toSend = [];
-    this.live.forEach((liveRead) => {
+    this.operationsByLink = new Map();
+    this.queuedAttempts = [];
+    this.liveReads.forEach((liveRead) => {
       this.fail(liveRead, lostHistoryError('no'));
     });
   }
 
   close(): void {
-    this.live.close();
+    this.liveReads.close();
     this.pacing.stop();
-    this.live.forEach((liveRead) => {
+    this.liveReads.forEach((liveRead) => {
       this.fail(liveRead, new RingraftError('CLOSED', 'the client was closed'));
     });
   }

@@ -13,7 +13,7 @@ import {
 import type { BucketIndex, IndexQuery, MapBucket, ScanPair } from '../../../protocol/wire/index.js';
 import type { FindOptions, FoundItem, Key, ReadOptions, RingraftClient } from '../../core/index.js';
 import {
-  captureRange,
+  copyCheckedRangeOptions,
   copyIfBytes,
   findOptions,
   inheritAbortSignal,
@@ -51,20 +51,20 @@ export class BucketFinds {
   constructor(private readonly deps: BucketFindsDeps) {}
 
   readonly find: RingraftClient['find'] = (name, where, options = {}) =>
-    startEagerly(() => this.findItems(name, captureRange(options, findOptions), parseWhere(where)));
+    startEagerly(() => this.findItems(name, copyCheckedRangeOptions(options, findOptions), parseWhere(where)));
 
   private async *findItems(name: string, options: FindOptions, selection: IndexSelection): AsyncGenerator<FoundItem> {
     this.deps.checkOpen();
     const limit = scanLimit(options);
     if (limit === 0) return;
-    let resolved = await this.resolveIndex(name, selection);
+    let queryPlan = await this.resolveIndex(name, selection);
     let yieldedCount = 0;
     let lastPosition = emptyBytes;
     for (;;) {
       try {
-        for await (const item of this.read(resolved, options, limit + 1, toFoundItem)) {
+        for await (const item of this.read(queryPlan, options, limit + 1, toFoundItem)) {
           if (yieldedCount++ === limit) {
-            options.onMore?.(tokenOf(lastPosition));
+            options.onMore?.(continuationTokenOf(lastPosition));
             return;
           }
           lastPosition = item.place as Buffer;
@@ -73,20 +73,20 @@ export class BucketFinds {
         return;
       } catch (error) {
         if (yieldedCount > 0 || !isBucketGone(error)) throw error;
-        resolved = await this.resolveIndex(name, selection, resolved);
+        queryPlan = await this.resolveIndex(name, selection, queryPlan);
       }
     }
   }
 
   readonly findCount: RingraftClient['findCount'] = async (name, where, callOptions = {}) => {
-    const options = captureRange(callOptions, findOptions);
+    const options = copyCheckedRangeOptions(callOptions, findOptions);
     this.deps.checkOpen();
     const selection = parseWhere(where);
     const limit = scanLimit(options);
-    const resolved = await this.resolveIndex(name, selection);
-    const count = await this.countMatches(resolved, options).catch(async (error: unknown) => {
+    const queryPlan = await this.resolveIndex(name, selection);
+    const count = await this.countMatches(queryPlan, options).catch(async (error: unknown) => {
       if (!isBucketGone(error)) throw error;
-      return this.countMatches(await this.resolveIndex(name, selection, resolved), options);
+      return this.countMatches(await this.resolveIndex(name, selection, queryPlan), options);
     });
     return Math.min(count, limit);
   };
@@ -94,54 +94,54 @@ export class BucketFinds {
   /** The number of results before the key; undefined if the key is not among the results. */
   readonly findRank: RingraftClient['findRank'] = async (name, where, keyArgument, callOptions = {}) => {
     const key = copyIfBytes(keyArgument);
-    const options = captureRange(callOptions, findOptions);
+    const options = copyCheckedRangeOptions(callOptions, findOptions);
     this.deps.checkOpen();
     const selection = parseWhere(where);
-    const resolved = await this.resolveIndex(name, selection);
-    const rank = await this.computeRank(resolved, key, options).catch((error: unknown) => {
+    const queryPlan = await this.resolveIndex(name, selection);
+    const rank = await this.computeRank(queryPlan, key, options).catch((error: unknown) => {
       if (!isBucketGone(error)) throw error;
       return 'gone' as const;
     });
     if (typeof rank === 'number') return rank;
     // A missing key is detected without querying the index, so check that the index has not been dropped.
     if (rank === undefined) await this.deps.buckets.renew();
-    const current = await this.resolveIndex(name, selection, rank === undefined ? undefined : resolved);
-    return this.isSameIndex(resolved, current.index) ? undefined : this.computeRank(current, key, options);
+    const current = await this.resolveIndex(name, selection, rank === undefined ? undefined : queryPlan);
+    return this.isSameIndex(queryPlan, current.index) ? undefined : this.computeRank(current, key, options);
   };
 
-  private async computeRank(resolved: IndexQueryPlan, key: Key, options: FindOptions): Promise<number | undefined> {
+  private async computeRank(queryPlan: IndexQueryPlan, key: Key, options: FindOptions): Promise<number | undefined> {
     const limit = scanLimit(options);
-    const { indexRange } = resolved;
+    const { indexRange } = queryPlan;
     const bytes = toBytes(key, 'key');
     const prefix = asBuffer(options.prefix ?? emptyBytes);
     if (indexRange === undefined || !bytes.subarray(0, prefix.length).equals(prefix)) return undefined;
     const { timeoutMs, consistency, available } = options;
     const readOptions = { timeoutMs, consistency, available, ...inheritAbortSignal(options) } as ReadOptions;
-    const storedEntry = await this.deps.get(resolved.bucket.name, bytes, readOptions);
+    const storedEntry = await this.deps.get(queryPlan.bucket.name, bytes, readOptions);
     if (storedEntry === undefined) return undefined;
-    const storedKey = toStoredKey(resolved.bucket, bytes);
-    const [entries = []] = entriesOf([parseIndexSource(resolved.index.on)], storedKey, storedEntry.value);
+    const storedKey = toStoredKey(queryPlan.bucket, bytes);
+    const [entries = []] = entriesOf([parseIndexSource(queryPlan.index.on)], storedKey, storedEntry.value);
     const matchingEntries = entries.filter(
       (entry) => entry.compare(indexRange.gte) >= 0 && entry.compare(indexRange.lt) < 0,
     );
     const entry = matchingEntries.at(options.reverse === true ? -1 : 0);
     if (entry === undefined) return undefined;
     const position = Buffer.concat([entry, storedKey]);
-    const { gte, lt } = remainingRange(withKeyPrefix(indexRange, resolved, options), options);
+    const { gte, lt } = remainingRange(withKeyPrefix(indexRange, queryPlan, options), options);
     if (position.compare(gte) < 0 || position.compare(lt) >= 0) return undefined;
     const precedingRange = options.reverse === true ? { gte: keyAfter(position), lt } : { gte, lt: position };
-    const rank = await this.countMatches(resolved, options, precedingRange);
+    const rank = await this.countMatches(queryPlan, options, precedingRange);
     return rank < limit ? rank : undefined;
   }
 
   private async countMatches(
-    resolved: IndexQueryPlan,
+    queryPlan: IndexQueryPlan,
     options: FindOptions,
     subrange?: IndexKeyRange,
   ): Promise<number> {
     let sum = 0;
     const countOf = ({ count = 0 }: ScanPair): number => count;
-    for await (const count of this.read(resolved, options, Number.POSITIVE_INFINITY, countOf, true, subrange))
+    for await (const count of this.read(queryPlan, options, Number.POSITIVE_INFINITY, countOf, true, subrange))
       sum += count;
     return sum;
   }
@@ -169,11 +169,11 @@ export class BucketFinds {
   }
 
   /**
-   * Whether `resolved` is this index. Equal ids are not enough, because a rollback or a new bootstrap of the cluster
+   * Whether `queryPlan` is this index. Equal ids are not enough, because a rollback or a new bootstrap of the cluster
    * reuses index ids.
    */
-  private isSameIndex(resolved: IndexQueryPlan | undefined, { id }: BucketIndex): boolean {
-    return resolved?.index.id === id && !this.deps.buckets.isLost(resolved.bucket);
+  private isSameIndex(queryPlan: IndexQueryPlan | undefined, { id }: BucketIndex): boolean {
+    return queryPlan?.index.id === id && !this.deps.buckets.isLost(queryPlan.bucket);
   }
 
   /** Rejects with NOT_FOUND if a fresh map has no such index either. `droppedIndex` is an index known to be dropped. */
@@ -184,10 +184,10 @@ export class BucketFinds {
   ): Promise<IndexQueryPlan> {
     // A query that is invalid or can match nothing reaches no node, so no node would report a stale map. Refresh it
     // here.
-    const resolved = await this.resolveIndexFromMap(name, selection, droppedIndex).catch((error: unknown) => {
+    const queryPlan = await this.resolveIndexFromMap(name, selection, droppedIndex).catch((error: unknown) => {
       if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
     });
-    if (resolved?.indexRange !== undefined) return resolved;
+    if (queryPlan?.indexRange !== undefined) return queryPlan;
     await this.deps.buckets.renew();
     return this.resolveIndexFromMap(name, selection, droppedIndex);
   }
@@ -222,7 +222,7 @@ export class BucketFinds {
 }
 
 /** Encodes an index position as a continuation token. */
-const tokenOf = (position: Buffer): string => position.toString('base64url');
+const continuationTokenOf = (position: Buffer): string => position.toString('base64url');
 
 /**
  * For one indexed value, the keys with the prefix are adjacent, so the range is narrowed. For a range of values the
@@ -230,11 +230,11 @@ const tokenOf = (position: Buffer): string => position.toString('base64url');
  */
 function withKeyPrefix(
   indexRange: IndexKeyRange,
-  resolved: Pick<IndexQueryPlan, 'bucket' | 'isOneValue'>,
+  queryPlan: Pick<IndexQueryPlan, 'bucket' | 'isOneValue'>,
   { prefix }: FindOptions,
 ): IndexKeyRange {
-  if (!resolved.isOneValue || prefix == null) return indexRange;
-  return rangeOfEntry(Buffer.concat([indexRange.gte, toStoredKey(resolved.bucket, asBuffer(prefix))]));
+  if (!queryPlan.isOneValue || prefix == null) return indexRange;
+  return rangeOfEntry(Buffer.concat([indexRange.gte, toStoredKey(queryPlan.bucket, asBuffer(prefix))]));
 }
 
 function remainingRange({ gte, lt }: IndexKeyRange, { after, reverse }: FindOptions): IndexKeyRange {

@@ -24,9 +24,9 @@ import type { CaptureMode, RingRange, RingraftClient, ScanItem, ScanOptions } fr
 import {
   abortSignalOf,
   addExpiries,
-  captureRange,
   checkSnapshotLevel,
   commonRingKey,
+  copyCheckedRangeOptions,
   inBulk,
   inSnapshot,
   isBucketGone,
@@ -56,7 +56,7 @@ import { type Snapshots, snapshotUnsupportedError } from './snapshots.js';
 const pageItems = 5000;
 const pageBytes = 256 * 1024;
 /** The share of the timeout in which a refused snapshot is retried. The rest is for the last attempt and the first page. */
-const retryFraction = 0.8;
+const snapshotRetryFraction = 0.8;
 
 export type BucketScansDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly cluster: string;
@@ -88,7 +88,7 @@ export class BucketScans {
   constructor(private readonly deps: BucketScansDeps) {}
 
   scan(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
-    return startEagerly(() => this.scanItems(bucket, captureRange(options, scanOptions, this.deps.capture)));
+    return startEagerly(() => this.scanItems(bucket, copyCheckedRangeOptions(options, scanOptions, this.deps.capture)));
   }
 
   private async *scanItems(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
@@ -139,7 +139,10 @@ export class BucketScans {
     const timeoutMs = options.timeoutMs ?? this.deps.timeoutMs;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const remainingMs = (): number => Math.min(deadlineMs - clock.nowMs(), options[timeLeft]?.() ?? timeoutMs);
-    const snapshot = await snapshots.takeIn(bucket, { leftMs: remainingMs, retryForMs: retryFraction * timeoutMs });
+    const snapshot = await snapshots.takeIn(bucket, {
+      leftMs: remainingMs,
+      retryForMs: snapshotRetryFraction * timeoutMs,
+    });
     const timeouts = {
       timeoutMs: Math.max(1, Math.ceil(remainingMs())),
       stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs,
@@ -154,7 +157,7 @@ export class BucketScans {
   scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
     return startEagerly(() => {
       const copiedRanges = ranges.map(({ arcStart, arcEnd }) => ({ arcStart, arcEnd }));
-      return this.itemsOfReplicas(bucket, nodeId, copiedRanges, captureRange(options, replicaScanOptions));
+      return this.itemsOfReplicas(bucket, nodeId, copiedRanges, copyCheckedRangeOptions(options, replicaScanOptions));
     });
   }
 
@@ -222,7 +225,7 @@ export class BucketScans {
       replicas === undefined
         ? candidateShards
         : candidateShards.filter((route) => startsInRanges(route, replicas.ranges));
-    if (isLevelOne) reachability.avoidOverdue(clock.nowMs());
+    if (isLevelOne) reachability.markOverdueUnreachable(clock.nowMs());
     return mergedScan(
       {
         cluster,

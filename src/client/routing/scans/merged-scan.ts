@@ -22,12 +22,12 @@ export async function* mergedScan<T>(
   const addSource = (part: ScanPart): void => {
     sources.push(new ScanSource(context, part, (parts) => parts.forEach(addSource)));
   };
-  const { routes: table, shards, level } = context;
+  const { routes: routingTable, shards, level } = context;
   // If one shard holds the whole range, read from its leader, which saves a follower's ReadIndex round trip.
-  const readsFromLeader = shards.length < table.shards.length && level !== ConsistencyLevel.One;
+  const readsFromLeader = shards.length < routingTable.shards.length && level !== ConsistencyLevel.One;
   const snapshotNodes = context.snapshot?.nodes;
   if (snapshotNodes !== undefined)
-    for (const node of snapshotNodes) addSource({ routes: [], bounds, replica: table.link(node) });
+    for (const node of snapshotNodes) addSource({ routes: [], bounds, replica: routingTable.link(node) });
   else if (readsFromLeader || context.node !== undefined) addSource({ routes: shards, bounds });
   else for (const { link, routes } of coveringNodes(context)) addSource({ routes, bounds, replica: link });
   let isReady = false;
@@ -39,7 +39,7 @@ export async function* mergedScan<T>(
         await fillAll(sources);
         filledCount = sources.length;
       }
-      const source = firstSource(sources, context.reverse);
+      const source = sourceWithNextKey(sources, context.reverse);
       const item = source?.peek();
       if (source === undefined || item === undefined) return;
       source.shift();
@@ -60,12 +60,12 @@ export async function* mergedScan<T>(
  * A source has one page in flight, and its node reads the keys and then the values of that page. A bulk scan therefore
  * gets two sources even if one node has all shards. More would each walk the whole index for ever fewer keys.
  */
-function coveringNodes({ routes: table, shards, clock, isBulk }: ScanContext): readonly NodeShards[] {
-  const nodes = table.cover(shards, clock.nowMs());
+function coveringNodes({ routes: routingTable, shards, clock, isBulk }: ScanContext): readonly NodeShards[] {
+  const nodes = routingTable.cover(shards, clock.nowMs());
   if (isBulk !== true || nodes.length > 1) return nodes;
   // Ties rotate between calls, so the halves go to different nodes if there are several.
   return [0, 1].flatMap((parity) =>
-    table.cover(
+    routingTable.cover(
       shards.filter((_, index) => index % 2 === parity),
       clock.nowMs(),
     ),
@@ -77,13 +77,13 @@ async function fillAll(sources: ScanSource[]): Promise<void> {
   for (;;) {
     const emptySources = sources.filter((source) => source.peek() === undefined && !source.isDone);
     if (emptySources.length === 0) break;
-    for (const source of emptySources) source.fetch();
-    for (const source of emptySources) await source.fill();
+    for (const source of emptySources) source.startFetch();
+    for (const source of emptySources) await source.waitForItems();
   }
   for (let index = sources.length - 1; index >= 0; index--) if (sources[index]?.isDone) sources.splice(index, 1);
 }
 
-function firstSource(sources: readonly ScanSource[], reverse: boolean): ScanSource | undefined {
+function sourceWithNextKey(sources: readonly ScanSource[], reverse: boolean): ScanSource | undefined {
   let bestSource: ScanSource | undefined;
   let bestItem: SourceItem | undefined;
   for (const source of sources) {

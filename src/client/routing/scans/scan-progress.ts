@@ -3,17 +3,17 @@
  * during which this process did not run is not counted against a node.
  */
 import type { Clock } from '../../../base/index.js';
-import { attemptTimeout } from '../../core/index.js';
+import { attemptTimeoutBackoff } from '../../core/index.js';
 
 /** The timeout of a page request. A page is more work than an operation, so it gets more time. */
-const pageTimeoutMs = (timedOutAttempts: number): number => 4 * attemptTimeout.delayMs(timedOutAttempts);
+const pageTimeoutMs = (timedOutAttempts: number): number => 4 * attemptTimeoutBackoff.delayMs(timedOutAttempts);
 /**
  * The timeout of the first request for a page. A node never queues a request this long, so the client tells the node
  * its timeout only if that is shorter.
  */
 export const firstPageTimeoutMs = pageTimeoutMs(0);
 /** The share of a page's time limit that caps its first request, which leaves time to retry a lost message. */
-const firstRequestFraction = 1 / 3;
+const firstRequestTimeFraction = 1 / 3;
 
 export type ScanTimeouts = {
   /** Timeout for the first page. */
@@ -54,14 +54,14 @@ export class ScanProgress {
     return this.hasEnded ? 0 : (this.timeouts.remainingMs?.() ?? Number.POSITIVE_INFINITY);
   }
 
-  get hasBegun(): boolean {
+  get hasReceivedPage(): boolean {
     return this.lastPageMs !== Number.NEGATIVE_INFINITY;
   }
 
   /** The current time limit without a page. */
   get limitMs(): number {
     const { timeoutMs, stallTimeoutMs } = this.timeouts;
-    return this.hasBegun ? stallTimeoutMs : timeoutMs;
+    return this.hasReceivedPage ? stallTimeoutMs : timeoutMs;
   }
 
   /** The start of the current stall, for a wait that began at `startedMs`. */
@@ -74,7 +74,7 @@ export class ScanProgress {
 export class PageDeadline {
   private readonly startedMs: number;
   private readonly priorTimeouts: number;
-  private pausedMs = 0;
+  private processPausedMs = 0;
   /** The number of requests that timed out. */
   timedOutAttempts = 0;
 
@@ -88,7 +88,7 @@ export class PageDeadline {
 
   get remainingMs(): number {
     const silentMs = this.progress.clock.nowMs() - this.progress.stalledSinceMs(this.startedMs);
-    return Math.min(this.limitMs + this.pausedMs - silentMs, this.progress.remainingMs);
+    return Math.min(this.limitMs + this.processPausedMs - silentMs, this.progress.remainingMs);
   }
 
   get isExpired(): boolean {
@@ -98,7 +98,7 @@ export class PageDeadline {
   /** The timeout of the next request. */
   get requestTimeoutMs(): number {
     const { timedOutAttempts, limitMs, remainingMs } = this;
-    const maxMs = timedOutAttempts === 0 ? Math.max(pageTimeoutMs(0), limitMs * firstRequestFraction) : remainingMs;
+    const maxMs = timedOutAttempts === 0 ? Math.max(pageTimeoutMs(0), limitMs * firstRequestTimeFraction) : remainingMs;
     return Math.max(1, Math.min(remainingMs, maxMs, pageTimeoutMs(timedOutAttempts + this.priorTimeouts)));
   }
 
@@ -107,6 +107,6 @@ export class PageDeadline {
    */
   recordTimeout(allowedMs: number, tookMs: number): void {
     this.timedOutAttempts++;
-    this.pausedMs += Math.max(0, tookMs - allowedMs);
+    this.processPausedMs += Math.max(0, tookMs - allowedMs);
   }
 }

@@ -32,7 +32,7 @@ import {
   avoidDownNodeMs,
   boundsAfter,
   type inSnapshot,
-  maxHops,
+  maxImmediateRetries,
   refusalBackoff,
   type ScanBounds,
   type ScanHooks,
@@ -131,7 +131,7 @@ function groupByLeaders(
   routes: readonly ShardRoute[],
   avoidedLink: NodeLink | undefined,
 ): readonly NodeShards[] {
-  if (prefersPingedNodes(context)) context.reachability.avoidOverdue(context.clock.nowMs());
+  if (prefersPingedNodes(context)) context.reachability.markOverdueUnreachable(context.clock.nowMs());
   const groups = new Map<NodeLink, ShardRoute[]>();
   for (const route of routes) {
     const link = context.node ?? context.routes.choose(route, avoidedLink, context.clock.nowMs());
@@ -159,12 +159,12 @@ export class ScanSource {
     private readonly context: ScanContext,
     part: ScanPart,
     /** Called with the parts that another node must serve, before the page that lacks them is used. */
-    private readonly onSplit: (parts: readonly ScanPart[]) => void,
+    private readonly handOffToOtherSources: (parts: readonly ScanPart[]) => void,
   ) {
     this.part = part;
   }
 
-  /** The next item; undefined when `fill` has to be awaited first, or nothing is left. */
+  /** The next item; undefined when `waitForItems` has to be awaited first, or nothing is left. */
   peek(): SourceItem | undefined {
     return this.items[this.nextIndex];
   }
@@ -180,12 +180,12 @@ export class ScanSource {
   /** Starts to fetch the next page before it is needed. */
   prefetch(): void {
     if (this.part === undefined || this.pendingFetch !== undefined) return;
-    this.fetch();
+    this.startFetch();
     this.isPrefetch = true;
   }
 
   /** Starts to fetch the page after this one, if there is one and nothing was started yet. Never rejects. */
-  fetch(): void {
+  startFetch(): void {
     const { part } = this;
     if (part === undefined || this.pendingFetch !== undefined) return;
     this.isPrefetch = false;
@@ -202,9 +202,9 @@ export class ScanSource {
   }
 
   /** Requires that `peek` has no item. Resolves when it has one or the source is done. Rejects as operations do. */
-  async fill(): Promise<void> {
+  async waitForItems(): Promise<void> {
     while (this.nextIndex >= this.items.length && !this.isDone) {
-      this.fetch();
+      this.startFetch();
       await this.pendingFetch;
       this.pendingFetch = undefined;
       if (this.failure !== undefined) {
@@ -228,10 +228,10 @@ export class ScanSource {
     const { limitMs } = progress;
     if (progress.remainingMs <= 0) throw scanTimeoutError();
     if (context.snapshot !== undefined) return this.fetchFromSnapshot(part, part.replica as NodeLink, limitMs);
-    if (onFallback === undefined || context.level === ConsistencyLevel.One) return this.fetchWithin(part, limitMs);
+    if (onFallback === undefined || context.level === ConsistencyLevel.One) return this.fetchPageWithin(part, limitMs);
     const leaderWaitMs = Math.min(leaderTimeFraction * limitMs, maxLeaderWaitMs);
     try {
-      return await this.fetchWithin(part, leaderWaitMs);
+      return await this.fetchPageWithin(part, leaderWaitMs);
     } catch (error) {
       if (!isRingraftError(error, 'NO_LEADER') && !isRingraftError(error, 'TIMEOUT')) throw error;
       // If the caller's deadline has passed, that is no evidence against the leaders.
@@ -240,24 +240,26 @@ export class ScanSource {
       context.level = ConsistencyLevel.One;
     }
     // Shards that were split off in the meantime are separate sources now.
-    return this.fetchWithin({ routes: this.remainingRoutes, bounds: part.bounds }, limitMs - leaderWaitMs);
+    return this.fetchPageWithin({ routes: this.remainingRoutes, bounds: part.bounds }, limitMs - leaderWaitMs);
   }
 
-  private async fetchWithin(part: ScanPart, limitMs: number): Promise<PageOutcome> {
-    const { clock, random, progress, ignoresSplits, routes: table } = this.context;
+  private async fetchPageWithin(part: ScanPart, limitMs: number): Promise<PageOutcome> {
+    const { clock, random, progress, ignoresSplits, routes: routingTable } = this.context;
     const attempt = new PageAttempt(this.context, part, new PageDeadline(progress, limitMs));
     for (let backOffs = 0; ; ) {
       // The map may change during a scan.
       this.context.checkHistory();
       attempt.routes = ignoresSplits
-        ? attempt.routes.map(({ arcStart }) => table.foundingRouteAt(arcStart))
-        : table.present(attempt.routes);
+        ? attempt.routes.map(({ arcStart }) => routingTable.foundingRouteAt(arcStart))
+        : routingTable.present(attempt.routes);
       const { replica, routes } = attempt;
       const [group, ...otherGroups] =
         replica === undefined ? groupByLeaders(this.context, routes, attempt.avoidedLink) : [{ link: replica, routes }];
       if (group === undefined) return { items: [], next: undefined };
       if (otherGroups.length > 0) {
-        this.onSplit(otherGroups.map((otherGroup) => ({ routes: otherGroup.routes, bounds: part.bounds })));
+        this.handOffToOtherSources(
+          otherGroups.map((otherGroup) => ({ routes: otherGroup.routes, bounds: part.bounds })),
+        );
         attempt.routes = group.routes;
         this.remainingRoutes = group.routes;
       }
@@ -268,7 +270,7 @@ export class ScanSource {
         for (const route of notLedRoutes) this.context.routes.onSilent(route, group.link);
         if (ledRoutes.length > 0) {
           progress.recordPage(attempt.deadline.timedOutAttempts);
-          if (notLedRoutes.length > 0) this.onSplit([{ routes: notLedRoutes, bounds: part.bounds }]);
+          if (notLedRoutes.length > 0) this.handOffToOtherSources([{ routes: notLedRoutes, bounds: part.bounds }]);
           const next = page.more ? { routes: ledRoutes, bounds: this.boundsAfterPage(part, page), replica } : undefined;
           if (!page.tellsExpiry) await this.context.addExpiries?.(page.pairs);
           return { items: itemsOf(page), next };
@@ -278,9 +280,9 @@ export class ScanSource {
       }
       attempt.throwIfExpired();
       if (replica !== undefined) attempt.replica = undefined;
-      else if (attempt.hops++ >= maxHops || page !== undefined) {
+      else if (attempt.immediateRetries++ >= maxImmediateRetries || page !== undefined) {
         await pause(clock, refusalBackoff.equalJitterMs(random, backOffs++));
-        attempt.hops = 0;
+        attempt.immediateRetries = 0;
       }
     }
   }
@@ -322,7 +324,7 @@ export class ScanSource {
 /** The requests for one page, until one succeeds. */
 class PageAttempt {
   avoidedLink: NodeLink | undefined;
-  hops = 0;
+  immediateRetries = 0;
   routes: readonly ShardRoute[];
   replica: NodeLink | undefined;
   /** Whether NATS has reported that the node does not listen, and the node has not responded since. */
@@ -364,7 +366,7 @@ class PageAttempt {
     let allowedMs = requestTimeoutMs;
     // On a slow link, a second copy of the page would only queue behind the first.
     const graceMs = (): number => {
-      const ms = this.deadline.isExpired || backlog.isDrained(sentMs + requestTimeoutMs) ? 0 : sweepIntervalMs;
+      const ms = this.deadline.isExpired || backlog.isDownlinkDrained(sentMs + requestTimeoutMs) ? 0 : sweepIntervalMs;
       allowedMs += ms;
       return ms;
     };
@@ -390,7 +392,7 @@ class PageAttempt {
     } catch (error) {
       // The caller's deadline passed while pages were arriving, so the node is not at fault. A timer may fire slightly
       // early.
-      if (isRingraftError(error, 'TIMEOUT') && progress.hasBegun && progress.remainingMs < 1) return undefined;
+      if (isRingraftError(error, 'TIMEOUT') && progress.hasReceivedPage && progress.remainingMs < 1) return undefined;
       if (isRingraftError(error, 'TIMEOUT')) this.deadline.recordTimeout(allowedMs, clock.nowMs() - sentMs);
       this.onFailure(link, error);
       if (isRingraftError(error, 'TIMEOUT') && prefersPingedNodes(this.context))
@@ -455,13 +457,13 @@ class PageAttempt {
       onMapDoubted();
     } else if (error.code === 'BUSY' || error.code === 'NO_QUORUM') {
       this.lastError = error;
-      this.hops = maxHops;
+      this.immediateRetries = maxImmediateRetries;
       // After a rollback, a node returns BUSY forever for a bucket or index that only this client's map has.
       if (error.code === 'BUSY') onMapDoubted();
     } else if (error.code === 'NOT_LEADER' || error.code === 'WRONG_SHARD') {
       for (const route of this.routes) routes.onSilent(route, link);
       this.recordNoLeader(link);
-      this.hops = maxHops;
+      this.immediateRetries = maxImmediateRetries;
       onMapDoubted();
     } else {
       throw error;
@@ -480,8 +482,8 @@ class PageAttempt {
   throwIfExpired(): void {
     if (!this.deadline.isExpired) return;
     const { limitMs } = this.deadline;
-    const { hasBegun, remainingMs } = this.context.progress;
-    if (this.lastError === undefined && hasBegun && remainingMs <= 0) throw scanTimeoutError();
+    const { hasReceivedPage, remainingMs } = this.context.progress;
+    if (this.lastError === undefined && hasReceivedPage && remainingMs <= 0) throw scanTimeoutError();
     if (this.lastError === undefined || this.lastError.code === 'TIMEOUT') {
       throw new RingraftError('TIMEOUT', `the scan received no page within ${limitMs} ms`, { cause: this.lastError });
     }

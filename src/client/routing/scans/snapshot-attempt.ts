@@ -33,7 +33,7 @@ export type SnapshotAttemptDeps = {
   readonly remainingMs: () => number;
 };
 
-type NodeShard = LedShard & { readonly nodeId: string };
+type ShardWithLeader = LedShard & { readonly nodeId: string };
 
 /** The first ring position that the shards do not cover exactly once, if there is one. */
 function firstGap(shards: Iterable<LedShard>): number | undefined {
@@ -60,11 +60,14 @@ export class SnapshotAttempt {
   async run(): Promise<string> {
     this.checkDeadline();
     try {
-      const ledShards = await this.prepare();
+      const ledShards = await this.findShardLeaders();
       this.checkDeadline();
       const leaders = [...new Set(ledShards.map(({ nodeId }) => nodeId))].sort();
       this.releaseAllBut(leaders);
-      return await this.resume(leaders, await Promise.all(leaders.map((nodeId) => this.hold(nodeId, ledShards))));
+      return await this.resume(
+        leaders,
+        await Promise.all(leaders.map((nodeId) => this.pauseWritesAndCapture(nodeId, ledShards))),
+      );
     } catch (error) {
       this.releaseAllBut([]);
       throw error;
@@ -92,9 +95,9 @@ export class SnapshotAttempt {
   }
 
   /** Resolves as soon as every shard has a leader, so that a dead node does not delay the snapshot. */
-  private prepare(): Promise<readonly NodeShard[]> {
+  private findShardLeaders(): Promise<readonly ShardWithLeader[]> {
     const { map } = this.deps;
-    const leaders = new Map<number, NodeShard>();
+    const leaders = new Map<number, ShardWithLeader>();
     let refusal: unknown;
     return new Promise((resolve, reject) => {
       const prepareNode = async (nodeId: string): Promise<void> => {
@@ -122,7 +125,7 @@ export class SnapshotAttempt {
     );
   }
 
-  private async hold(nodeId: string, ledShards: readonly NodeShard[]): Promise<CapturedShards> {
+  private async pauseWritesAndCapture(nodeId: string, ledShards: readonly ShardWithLeader[]): Promise<CapturedShards> {
     const shards = ledShards.filter((shard) => shard.nodeId === nodeId).map(({ shardId, term }) => ({ shardId, term }));
     const response = await this.sendStep(nodeId, { step: 'hold', shards });
     if ('captured' in response) return response.captured;

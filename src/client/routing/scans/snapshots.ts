@@ -19,7 +19,7 @@ import {
   nodesOfSnapshot,
   type ScanSnapshotNotice,
 } from '../../../protocol/wire/index.js';
-import { noticeTimeoutMs, OpenSnapshots } from '../../core/index.js';
+import { OpenSnapshots, renewOrReleaseTimeoutMs } from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
 import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
@@ -128,7 +128,9 @@ export class Snapshots {
   private snapshotOf({ id: bucket }: MapBucket, id: string, nodes: readonly NodeId[]): Snapshot {
     const notifyNodes = async (step: ScanSnapshotNotice): Promise<void> => {
       const request = { op: 'scanSnapshot', snapshot: id, bucket, step } as const;
-      const outcomes = await Promise.allSettled(nodes.map((node) => this.deps.ask(node, request, noticeTimeoutMs)));
+      const outcomes = await Promise.allSettled(
+        nodes.map((node) => this.deps.ask(node, request, renewOrReleaseTimeoutMs)),
+      );
       for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
     };
     return { id, nodes, tell: notifyNodes };

@@ -46,14 +46,14 @@ export function createTransactionComponents(deps: TransactionComponentsDeps): Tr
   const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
   const uniqueChecks = new UniqueChecks({
     routes,
-    lookUps: new ValueLookups({ clock, routes, scans, submit }),
+    valueLookups: new ValueLookups({ clock, routes, scans, submit }),
     submit,
   });
   const uniqueWrites = new UniqueWrites({
     clock,
     random,
     maps,
-    checks: uniqueChecks,
+    uniqueChecks,
     coordinator,
     checkHistory,
     checkOpen,

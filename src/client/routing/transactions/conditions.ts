@@ -62,14 +62,14 @@ const conflictOf = ({ place, foundRevision }: FailedCondition): OperationOutcome
   expiresAtMs: 0,
 });
 
-/** The transaction for the assumption that the conditions in `failedList` do not hold, and that all others do. */
+/** The transaction for the assumption that the conditions in `assumedFailures` do not hold, and that all others do. */
 export function withAssumedConditions(
   transaction: RefusableTransaction,
   conditions: readonly WriteCondition[],
-  failedList: readonly FailedCondition[],
+  assumedFailures: readonly FailedCondition[],
 ): RefusableTransaction {
-  const failedInThen = failedList.find(({ branch }) => branch === 'then');
-  const failedInElse = failedList.find(({ branch }) => branch === 'else');
+  const failedInThen = assumedFailures.find(({ branch }) => branch === 'then');
+  const failedInElse = assumedFailures.find(({ branch }) => branch === 'else');
   const requiredComparisons = [
     ...(failedInThen === undefined ? conditions.filter(({ branch }) => branch === 'then') : [negationOf(failedInThen)]),
     ...(failedInElse === undefined ? conditions.filter(({ branch }) => branch === 'else') : [negationOf(failedInElse)]),

@@ -8,18 +8,18 @@
  * 2. A waiting transaction holds no lock, and correctness never depends on a queue.
  */
 import type { Clock } from '../../../base/index.js';
-import { keysByName } from '../../../protocol/wire/index.js';
+import { distinctKeysById } from '../../../protocol/wire/index.js';
 import type { TransactionExecution } from './execution.js';
 import type { ShardPart } from './steps.js';
 
 /** The running transaction then lets the next one start, because it may be waiting for a shard that is down. */
-const maxHoldMs = 500;
+const maxQueueHoldMs = 500;
 
 type ContentionQueue = { readonly keyNames: readonly string[]; readonly waiters: Set<() => void> };
 
 /** The first part is that of the primary shard, which applies it in one step and locks nothing. */
 export const lockedKeyNames = (parts: readonly ShardPart[]): string[] =>
-  parts.slice(1).flatMap((part) => [...keysByName(part).keys()]);
+  parts.slice(1).flatMap((part) => [...distinctKeysById(part).keys()]);
 
 export class ContentionQueues {
   private readonly queuesByKey = new Map<string, ContentionQueue>();
@@ -56,7 +56,7 @@ export class ContentionQueues {
       if (wakeNext === undefined || hasStalled) this.close(queue);
       wakeNext?.();
     };
-    const timer = this.clock.after(maxHoldMs, () => leave(true));
+    const timer = this.clock.after(maxQueueHoldMs, () => leave(true));
     return () => leave(false);
   }
 

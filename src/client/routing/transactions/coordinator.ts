@@ -89,16 +89,16 @@ const keysLockedError = (): RingraftError =>
 
 export class Coordinator {
   /** The attempts and turns that may still hold locks. */
-  readonly pendingReleases = new Set<Promise<unknown>>();
+  readonly pendingLockReleases = new Set<Promise<unknown>>();
   /** The attempts that all shards have finished, by primary shard. They wait for a Forget step. */
   private readonly finishedByShard = new Map<ShardId, FinishedAttempts>();
   private readonly gateReleases: GateReleases;
-  private readonly contention: ContentionQueues;
+  private readonly contentionQueues: ContentionQueues;
   private readonly stepWindow: StepWindow;
   private readonly deps: CoordinatorDeps;
 
   constructor(deps: CoordinatorDeps) {
-    this.contention = new ContentionQueues(deps.clock);
+    this.contentionQueues = new ContentionQueues(deps.clock);
     this.stepWindow = new StepWindow(deps.clock, deps.routes);
     this.deps = { ...deps, submit: this.stepWindow.trackSteps(deps.submit) };
     this.gateReleases = new GateReleases(deps.clock);
@@ -158,29 +158,30 @@ export class Coordinator {
     const { clock, random, routes } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const remainingMs = (): number => deadlineMs - clock.nowMs();
-    const { primaryKey, execution, member } = transaction;
+    const { primaryKey, execution, batchMember } = transaction;
     const turns = new TransactionTurns(this.deps);
     let leaveQueue: (() => void) | undefined;
     try {
       for (let retries = 0; ; retries++) {
         let parts = partsByShard(transaction, routes);
-        const isContended = leaveQueue !== undefined || turns.isNeeded || this.contention.isContended(parts);
-        if (member !== undefined)
-          await member.beginAttempt({
+        const isContended = leaveQueue !== undefined || turns.isNeeded || this.contentionQueues.isContended(parts);
+        if (batchMember !== undefined)
+          await batchMember.beginAttempt({
             primary: shardOf(routes, primaryKey),
             lockedKeys: lockedKeyNames(parts),
             isContended,
           });
         if (leaveQueue === undefined && isContended) {
-          leaveQueue = await this.contention.enter(parts, execution, remainingMs());
+          leaveQueue = await this.contentionQueues.enter(parts, execution, remainingMs());
           if (leaveQueue === undefined) throw keysLockedError();
           parts = partsByShard(transaction, routes);
         }
         const roundMs = remainingMs();
         const shards = parts.map((part, index) => shardOf(routes, index === 0 ? primaryKey : anyKeyOf(part)));
-        const runRound = (remainingMs: number) => this.round(transaction, parts, identity, turns, remainingMs);
-        const response = roundMs > 0 ? await this.stepWindow.run(shards, execution, roundMs, runRound) : 'late';
-        member?.endAttempt();
+        const runRound = (remainingMs: number) => this.runOneRound(transaction, parts, identity, turns, remainingMs);
+        const response =
+          roundMs > 0 ? await this.stepWindow.runWhenCapacity(shards, execution, roundMs, runRound) : 'late';
+        batchMember?.endAttempt();
         if (response === 'late') throw retries === 0 && !isContended ? notStartedError() : keysLockedError();
         if (response === 'outOfOrder') retries--;
         else if (response !== undefined) return response;
@@ -191,28 +192,34 @@ export class Coordinator {
     }
   }
 
-  private async round(
+  private async runOneRound(
     transaction: RefusableTransaction,
     parts: readonly ShardPart[],
     identity: RequestIdentity | undefined,
     turns: TransactionTurns,
     timeoutMs: number,
   ): Promise<RoundResult> {
-    const { primaryKey, maxJsonBytes = 0, commit = this.deps.submit, execution, member } = transaction;
+    const { primaryKey, maxJsonBytes = 0, commit = this.deps.submit, execution, batchMember } = transaction;
     const [primaryPart, ...otherParts] = parts as [ShardPart, ...ShardPart[]];
     const deadline = new CallDeadline(this.deps.clock, timeoutMs);
-    if (otherParts.length > 0 || needsDecision(transaction, identity)) {
+    if (otherParts.length > 0 || needsDecideStep(transaction, identity)) {
       const attempt = (remainingMs: number) =>
         this.trackForClose(this.attempt(transaction, primaryPart, otherParts, identity, turns, remainingMs));
       if (turns.isNeeded)
         return this.trackForClose(this.attemptInTurn(transaction, identity, turns, timeoutMs, attempt));
-      if (identity === undefined || !execution.isRepeat || otherParts.length === 0) return attempt(timeoutMs);
+      if (identity === undefined || !execution.mayBeRepeatedRequest || otherParts.length === 0)
+        return attempt(timeoutMs);
       return (await this.fetchRecordedOutcome(transaction, identity, timeoutMs)) ?? attempt(deadline.remainingMs());
     }
     const step = { kind: StepKind.Transact, ...primaryPart, ...transaction.digests, maxJsonBytes };
     const operation = stepOperation(primaryKey, step, identity ?? this.identityFor(primaryPart));
-    if (member !== undefined && !(await member.mayCommit())) return 'outOfOrder';
-    const response = await execution.commit(commit, operation, deadline.remainingMs(), member?.predecessor);
+    if (batchMember !== undefined && !(await batchMember.waitForCommitTurn())) return 'outOfOrder';
+    const response = await execution.sendCommitStep(
+      commit,
+      operation,
+      deadline.remainingMs(),
+      batchMember?.predecessor,
+    );
     if (response === undefined) return 'outOfOrder';
     // Aborted means that a split has put the keys into different shards.
     return response.status === TransactionStatus.Aborted ? undefined : response;
@@ -276,9 +283,9 @@ export class Coordinator {
 
   /** Makes the client's `close` wait for work that holds or releases locks. */
   private trackForClose<T>(work: Promise<T>): Promise<T> {
-    const remove = (): boolean => this.pendingReleases.delete(trackedWork);
+    const remove = (): boolean => this.pendingLockReleases.delete(trackedWork);
     const trackedWork = work.then(remove, remove);
-    this.pendingReleases.add(trackedWork);
+    this.pendingLockReleases.add(trackedWork);
     return work;
   }
 
@@ -301,7 +308,7 @@ export class Coordinator {
   ): Promise<RoundResult> {
     const { primaryKey, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt } = transaction;
     const { clock, submit } = this.deps;
-    const { commit = submit, execution, member } = transaction;
+    const { commit = submit, execution, batchMember } = transaction;
     execution.scope.throwIfCancelled();
     const attempt = Buffer.from(this.deps.newIdentity(), 'latin1');
     const keys = otherParts.flatMap(distinctKeysOf);
@@ -312,7 +319,11 @@ export class Coordinator {
       const prepared = await prepareAll(otherParts, (part) => {
         const { comparisons, thenDo, elseDo } = part;
         const step = { kind: StepKind.Prepare, attempt, home: primaryKey, comparisons, thenDo, elseDo };
-        return execution.prepare(submit, stepOperation(anyKeyOf(part), step, this.identityFor(part)), timeoutMs);
+        return execution.sendPrepareStep(
+          submit,
+          stepOperation(anyKeyOf(part), step, this.identityFor(part)),
+          timeoutMs,
+        );
       });
       if (prepared === 'outdated') {
         // With a receipt this ends the call, although the key may have been changed by a copy of the same request.
@@ -321,7 +332,7 @@ export class Coordinator {
           outdatedResponse
         );
       }
-      if ('blocked' in prepared) return turns.recordLoss(prepared.blocked);
+      if ('blocked' in prepared) return turns.recordLostConflict(prepared.blocked);
       if (clock.nowMs() >= deadline.deadlineMs) return undefined;
       const forwardedOutcomes =
         identity === undefined && !hasValues(prepared) ? onlyFailedOutcomes(prepared) : prepared;
@@ -346,17 +357,22 @@ export class Coordinator {
         maxJsonBytes,
       };
       const operation = stepOperation(primaryKey, step, this.identityFor(primaryPart));
-      if (member !== undefined && !(await member.mayCommit())) return 'outOfOrder';
+      if (batchMember !== undefined && !(await batchMember.waitForCommitTurn())) return 'outOfOrder';
       branch = unknownBranch;
-      const response = await execution.commit(commit, operation, deadline.remainingMs(), member?.predecessor);
+      const response = await execution.sendCommitStep(
+        commit,
+        operation,
+        deadline.remainingMs(),
+        batchMember?.predecessor,
+      );
       if (response === undefined) {
         // A copy of the step may still commit. The next attempt must wait for the abort, or it would meet these locks.
-        branch = await this.settle(primaryKey, attempt, deadline.remainingMs());
+        branch = await this.abortUnlessDecided(primaryKey, attempt, deadline.remainingMs());
         return 'outOfOrder';
       }
       branch =
         response.status === TransactionStatus.Done && response.attempt.equals(attempt) ? response.branch : Branch.None;
-      if (response.status === TransactionStatus.Aborted) return turns.recordLoss([primaryKey]);
+      if (response.status === TransactionStatus.Aborted) return turns.recordLostConflict([primaryKey]);
       return forwardedOutcomes === prepared ? response : withParticipantOutcomes(response, prepared);
     } finally {
       void this.trackForClose(this.endAttempt(primaryKey, attempt, keys, branch));
@@ -370,24 +386,30 @@ export class Coordinator {
     branch: Branch,
   ): Promise<void> {
     try {
-      const decidedBranch = branch === unknownBranch ? await this.settle(primaryKey, attempt, finishTimeoutMs) : branch;
+      const decidedBranch =
+        branch === unknownBranch ? await this.abortUnlessDecided(primaryKey, attempt, finishTimeoutMs) : branch;
       const releaseDelay = branch === Branch.Then ? this.gateReleases.releaseDelayFor(keys) : undefined;
       if (releaseDelay !== undefined) await releaseDelay;
-      await this.finish(primaryKey, attempt, keys, decidedBranch);
+      await this.sendDecisionToShards(primaryKey, attempt, keys, decidedBranch);
     } catch {
       // The shards resolve the locks themselves.
     }
   }
 
   /** Returns the primary shard's decision, and aborts the attempt if it is undecided. The result is final. */
-  async settle(primaryKey: KeyName, attempt: Buffer, timeoutMs: number): Promise<Branch> {
+  async abortUnlessDecided(primaryKey: KeyName, attempt: Buffer, timeoutMs: number): Promise<Branch> {
     const step = stepOperation(primaryKey, { kind: StepKind.Abort, attempt });
     const { status, branch } = decodeStepResponse(await this.deps.submit(step, timeoutMs));
     return status === TransactionStatus.Done ? branch : Branch.None;
   }
 
   /** Sends the decision to the other shards, and later lets the primary shard forget it. */
-  async finish(primaryKey: KeyName, attempt: Buffer, keys: readonly KeyName[], branch: Branch): Promise<void> {
+  async sendDecisionToShards(
+    primaryKey: KeyName,
+    attempt: Buffer,
+    keys: readonly KeyName[],
+    branch: Branch,
+  ): Promise<void> {
     const { submit, routes } = this.deps;
     await Promise.all(
       keysByShard(keys, routes).map((shardKeys) => {
@@ -398,11 +420,11 @@ export class Coordinator {
         );
       }),
     );
-    if (branch !== Branch.None) this.forgetLater(primaryKey, attempt);
+    if (branch !== Branch.None) this.scheduleForgetStep(primaryKey, attempt);
   }
 
   /** Best effort: without a Forget step, the primary shard checks with the other shards itself. */
-  private forgetLater(primaryKey: KeyName, attempt: Buffer): void {
+  private scheduleForgetStep(primaryKey: KeyName, attempt: Buffer): void {
     const { clock, routes } = this.deps;
     const shard = routes.routeAt(ringHash(primaryKey.key)).id;
     const existing = this.finishedByShard.get(shard);
@@ -410,13 +432,13 @@ export class Coordinator {
       const entry: FinishedAttempts = {
         primaryKey,
         attempts: [attempt],
-        timer: clock.after(forgetAfterMs, () => this.forget(shard)),
+        timer: clock.after(forgetAfterMs, () => this.sendForgetStep(shard)),
       };
       this.finishedByShard.set(shard, entry);
-    } else if (existing.attempts.push(attempt) >= forgetBatchSize) this.forget(shard);
+    } else if (existing.attempts.push(attempt) >= forgetBatchSize) this.sendForgetStep(shard);
   }
 
-  private forget(shard: ShardId): void {
+  private sendForgetStep(shard: ShardId): void {
     const { primaryKey, attempts, timer } = this.finishedByShard.get(shard) as FinishedAttempts;
     timer.cancel();
     this.finishedByShard.delete(shard);
@@ -429,7 +451,7 @@ export class Coordinator {
  * refusals, receipt or scope, and its outcome is always recorded under the request id, even if it is only that a required
  * (`isNeeded`) comparison is outdated.
  */
-function needsDecision(transaction: RefusableTransaction, identity: RequestIdentity | undefined): boolean {
+function needsDecideStep(transaction: RefusableTransaction, identity: RequestIdentity | undefined): boolean {
   const { comparisons, thenRefusals = [], elseRefusals = [] } = transaction;
   if (thenRefusals.length + elseRefusals.length > 0 || transaction.receipt !== undefined) return true;
   return identity !== undefined && (transaction.scope !== undefined || comparisons.some(({ isNeeded }) => isNeeded));

@@ -37,16 +37,16 @@ export class TransactionExecution {
   /** Whether the primary shard has returned the outcome that it stores, which no copy of the request can change. */
   isDecided = false;
   /** Whether another copy of the request may have been executed. */
-  isRepeat = false;
+  mayBeRepeatedRequest = false;
 
-  /** `stamp` adds the call's writer and sequence to a step. */
+  /** `addCallOrder` adds the call's writer and sequence to a step. */
   constructor(
     private readonly clock: Clock,
     readonly scope = new CallScope(),
-    private readonly stamp: (step: Operation) => void = () => {},
+    private readonly addCallOrder: (step: Operation) => void = () => {},
   ) {
     if (scope.isCancelled) this.preparationScope.cancel();
-    else scope.add(() => this.preparationScope.cancel());
+    else scope.addCancelCallback(() => this.preparationScope.cancel());
   }
 
   /** Resolves with false if the timeout passes first. */
@@ -57,13 +57,13 @@ export class TransactionExecution {
       const finish = (isWoken = false): void => {
         timer.cancel();
         unsubscribe?.();
-        preparationScope.remove(finish);
+        preparationScope.removeCancelCallback(finish);
         if (preparationScope.isCancelled) reject(cancelledError('no'));
         else resolve(isWoken);
       };
       const timer = this.clock.after(Math.max(0, timeoutMs), () => finish());
       const unsubscribe = subscribe?.(() => finish(true));
-      preparationScope.add(finish);
+      preparationScope.addCancelCallback(finish);
     });
   }
 
@@ -76,13 +76,13 @@ export class TransactionExecution {
     });
   }
 
-  async prepare(submit: SubmitOperation, step: Operation, timeoutMs: number): Promise<TransactionStepResponse> {
-    this.stamp(step);
+  async sendPrepareStep(submit: SubmitOperation, step: Operation, timeoutMs: number): Promise<TransactionStepResponse> {
+    this.addCallOrder(step);
     return decodeStepResponse(await submit(step, timeoutMs, this.preparationScope));
   }
 
   /** Sends a step that may commit. Returns undefined if it was refused because its predecessor was not decided. */
-  async commit(
+  async sendCommitStep(
     submit: SubmitOperation,
     step: Operation,
     timeoutMs: number,
@@ -91,7 +91,7 @@ export class TransactionExecution {
     const { scope } = this;
     const { happened } = scope;
     scope.throwIfCancelled();
-    this.stamp(step);
+    this.addCallOrder(step);
     if (predecessor > 0 && step.callSequence) step.predecessor = predecessor;
     try {
       const response = decodeStepResponse(await submit(step, timeoutMs, scope));

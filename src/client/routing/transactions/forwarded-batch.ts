@@ -13,7 +13,7 @@ import type { TransactionBatchMember } from './transaction-batch.js';
 /** After this time, only the attempts that have begun are completed. */
 const timeSliceMs = 200;
 /** The maximum time from the first outcome to the response. */
-const maxHoldMs = 500;
+const maxResponseDelayMs = 500;
 
 const stoppedBeforeMessage = 'the node stopped before it ran this transaction of the batch; send it again';
 const stoppedDuringMessage =
@@ -23,7 +23,7 @@ export class ForwardedBatch {
   private readonly members: TransactionBatchMember[] = [];
   private readonly startedMs: number;
   private openCount = 0;
-  private dueMs = Number.POSITIVE_INFINITY;
+  private responseDueMs = Number.POSITIVE_INFINITY;
   private timer: Timer | undefined;
   private isStopping = false;
 
@@ -32,35 +32,35 @@ export class ForwardedBatch {
   }
 
   /** Returns the function to call when the member has ended. */
-  add(member: TransactionBatchMember): (isStored: boolean) => void {
+  add(member: TransactionBatchMember): (isOutcomeStored: boolean) => void {
     const nextIndex = this.members.push(member);
     this.openCount++;
-    return (isStored) => {
+    return (isOutcomeStored) => {
       if (--this.openCount === 0) this.timer?.cancel();
-      else if (!this.isStopping) this.onEnded(member, nextIndex, isStored);
+      else if (!this.isStopping) this.onEnded(member, nextIndex, isOutcomeStored);
     };
   }
 
-  private onEnded({ call }: TransactionBatchMember, nextIndex: number, isStored: boolean): void {
+  private onEnded({ call }: TransactionBatchMember, nextIndex: number, isOutcomeStored: boolean): void {
     const nowMs = this.clock.nowMs();
-    const dueMs = Math.min(nowMs + maxHoldMs, call.deadlineMs);
-    if (dueMs < this.dueMs) {
-      this.dueMs = dueMs;
+    const responseDueMs = Math.min(nowMs + maxResponseDelayMs, call.deadlineMs);
+    if (responseDueMs < this.responseDueMs) {
+      this.responseDueMs = responseDueMs;
       this.timer?.cancel();
-      this.timer = this.clock.after(Math.max(0, dueMs - nowMs), () => this.stopAt(0));
+      this.timer = this.clock.after(Math.max(0, responseDueMs - nowMs), () => this.failMembersFrom(0));
     }
-    if (!isStored || (nowMs - this.startedMs >= timeSliceMs && this.members[nextIndex]?.phase === 'planned'))
-      this.stopAt(nextIndex);
+    if (!isOutcomeStored || (nowMs - this.startedMs >= timeSliceMs && this.members[nextIndex]?.phase === 'planned'))
+      this.failMembersFrom(nextIndex);
   }
 
-  private stopAt(firstIndex: number): void {
+  private failMembersFrom(firstIndex: number): void {
     const errors = {
       no: new RingraftError('BUSY', stoppedBeforeMessage),
       unknown: new RingraftError('BUSY', stoppedDuringMessage, { happened: 'unknown' }),
     };
     this.isStopping = true;
     for (const { call, phase } of this.members.slice(firstIndex)) {
-      if (phase !== 'ended') call.fail(errors[call.attempt?.cancel() ?? 'no']);
+      if (phase !== 'ended') call.fail(errors[call.transportHandle?.cancel() ?? 'no']);
     }
     this.isStopping = false;
   }

@@ -3,13 +3,13 @@
  * value. No reader waits for a gate, so during a run of unique writes their Finish steps are delayed and sent together.
  * A step that is sent alone costs as much as a put.
  *
- * Invariant: no step is delayed for more than `maxWaitMs`, which is far less than a shard waits before it resolves a
+ * Invariant: no step is delayed for more than `maxGateReleaseDelayMs`, which is far less than a shard waits before it resolves a
  * lock.
  */
-import { type Clock, mapKey, type Timer } from '../../../base/index.js';
+import { bytesToMapKey, type Clock, type Timer } from '../../../base/index.js';
 import { gatesBucketId, type KeyName } from '../../../protocol/wire/index.js';
 
-const maxWaitMs = 50;
+const maxGateReleaseDelayMs = 50;
 /**
  * Once this many gate keys wait to be unlocked, their Finish steps are sent with the next Prepare steps, so that they
  * share log entries.
@@ -35,11 +35,11 @@ export class GateReleases {
   releaseDelayFor(keys: readonly KeyName[]): Promise<void> | undefined {
     if (keys.length === 0 || keys.length >= gateBatchSize || !keys.every(isGate)) return undefined;
     const nowMs = this.clock.nowMs();
-    const isAlone = nowMs - this.lastReleaseMs > maxWaitMs;
+    const isAlone = nowMs - this.lastReleaseMs > maxGateReleaseDelayMs;
     this.lastReleaseMs = nowMs;
     if (isAlone) return undefined;
     this.pendingRelease ??= this.startBatch();
-    for (const { key } of keys) this.pendingRelease.gates.add(mapKey(key));
+    for (const { key } of keys) this.pendingRelease.gates.add(bytesToMapKey(key));
     return this.pendingRelease.released;
   }
 
@@ -50,7 +50,7 @@ export class GateReleases {
   onPrepare(keys: readonly KeyName[]): void {
     const gates = this.pendingRelease?.gates;
     if (gates === undefined) return;
-    if (gates.size >= gateBatchSize || keys.some((keyName) => isGate(keyName) && gates.has(mapKey(keyName.key))))
+    if (gates.size >= gateBatchSize || keys.some((keyName) => isGate(keyName) && gates.has(bytesToMapKey(keyName.key))))
       this.release();
   }
 
@@ -59,7 +59,12 @@ export class GateReleases {
     const released = new Promise<void>((resolve) => {
       release = resolve;
     });
-    return { gates: new Set(), timer: this.clock.after(maxWaitMs, () => this.release()), released, release };
+    return {
+      gates: new Set(),
+      timer: this.clock.after(maxGateReleaseDelayMs, () => this.release()),
+      released,
+      release,
+    };
   }
 
   private release(): void {

@@ -15,7 +15,7 @@ export class PrimaryClient {
   /** @internal */
   constructor(
     private readonly submit: SubmitOperation,
-    private readonly coordinator: Pick<Coordinator, 'finish' | 'settle'>,
+    private readonly coordinator: Pick<Coordinator, 'sendDecisionToShards' | 'abortUnlessDecided'>,
   ) {}
 
   /** Reads the primary shard's decision for the attempt; `None` if it has not committed so far. */
@@ -32,11 +32,11 @@ export class PrimaryClient {
 
   /** Like `decisionFor`, but aborts an undecided attempt, so the result is final. */
   async settle({ home, attempt }: KeyLock): Promise<Branch> {
-    return this.coordinator.settle(home, attempt, requestTimeoutMs);
+    return this.coordinator.abortUnlessDecided(home, attempt, requestTimeoutMs);
   }
 
   /** Sends the decision to the other shards, and resolves once they have applied it. */
   async finish({ home, attempt, keys, branch }: Decision & { readonly attempt: Buffer }): Promise<void> {
-    await this.coordinator.finish(home, attempt, keys, branch);
+    await this.coordinator.sendDecisionToShards(home, attempt, keys, branch);
   }
 }

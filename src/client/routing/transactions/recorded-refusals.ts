@@ -26,7 +26,7 @@ export type RefusableTransaction = ResolvedTransaction &
     readonly commit?: SubmitOperation | undefined;
     readonly execution: TransactionExecution;
     /** Its place in a batch, if it is in one. */
-    readonly member?: TransactionBatchMember | undefined;
+    readonly batchMember?: TransactionBatchMember | undefined;
   };
 
 /** `place` is the position of the refused operation in its branch. */

@@ -50,10 +50,13 @@ function recordedScopeOf({ status, outcomes }: TransactionStepResponse): string 
 }
 
 /** Throws DENIED if the response is that of an earlier transaction with keys that this request may not use. */
-export function checkRecordedScope(response: TransactionStepResponse, { allowed }: ScopedTransaction): void {
-  if (allowed === undefined) return;
+export function checkRecordedScope(
+  response: TransactionStepResponse,
+  { allowed: allowedScope }: ScopedTransaction,
+): void {
+  if (allowedScope === undefined) return;
   const scope = recordedScopeOf(response);
-  if (scope === undefined || scopeContains(allowed, parseScope(scope))) return;
+  if (scope === undefined || scopeContains(allowedScope, parseScope(scope))) return;
   const message = `the request id belongs to a transaction with keys that the subject does not allow: ${scope}`;
   throw new RingraftError('DENIED', message, { happened: 'unknown', fields: { scope } });
 }

@@ -13,16 +13,16 @@ import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { TransactionExecution } from './execution.js';
 import { type SubmitOperation, shardOf } from './steps.js';
 
-const maxSteps = 512;
+const maxStepsInFlight = 512;
 /** A shard counts as down if another has made progress for this long while it has made none. */
 const stalledAfterMs = 250;
 
 /** `lastProgressMs` is when a step last succeeded, or when the shard ceased to be idle. */
-type ShardSteps = { stepsInFlight: number; lastProgressMs: number; readonly waiting: Set<WaitingAttempt> };
-type WaitingAttempt = { readonly shards: readonly ShardSteps[]; readonly start: () => void };
+type ShardStepLoad = { stepsInFlight: number; lastProgressMs: number; readonly waiting: Set<WaitingAttempt> };
+type WaitingAttempt = { readonly shards: readonly ShardStepLoad[]; readonly start: () => void };
 
 export class StepWindow {
-  private readonly shards = new Map<ShardId, ShardSteps>();
+  private readonly shards = new Map<ShardId, ShardStepLoad>();
   private stepsInFlight = 0;
 
   constructor(
@@ -34,7 +34,7 @@ export class StepWindow {
   trackSteps(submit: SubmitOperation): SubmitOperation {
     return (operation, timeoutMs, scope) => {
       const result = submit(operation, timeoutMs, scope);
-      const shard = this.stateOf(shardOf(this.routes, operation));
+      const shard = this.shardStepsOf(shardOf(this.routes, operation));
       this.stepsInFlight++;
       if (shard.stepsInFlight++ === 0) shard.lastProgressMs = this.clock.nowMs();
       const onStepEnded = (): void => {
@@ -54,14 +54,14 @@ export class StepWindow {
    * Calls `attempt` with the remaining time once its shards have capacity. It must submit its first steps before it
    * returns. Resolves with `late` if the timeout passes first.
    */
-  run<T>(
+  runWhenCapacity<T>(
     shardIds: readonly ShardId[],
     execution: TransactionExecution,
     timeoutMs: number,
     attempt: (remainingMs: number) => Promise<T>,
   ): Promise<T | 'late'> {
     const clock = this.clock;
-    const shards = shardIds.map((id) => this.stateOf(id));
+    const shards = shardIds.map((id) => this.shardStepsOf(id));
     const fullShard = shards.find((shard) => shard.waiting.size > 0 || this.isFull(shard, 1));
     if (fullShard === undefined) return attempt(timeoutMs);
     const deadlineMs = clock.nowMs() + timeoutMs;
@@ -81,7 +81,7 @@ export class StepWindow {
     return execution.wait(timeoutMs, join).then<T | 'late'>(() => result);
   }
 
-  private wake(shard: ShardSteps): void {
+  private wake(shard: ShardStepLoad): void {
     if (this.isFull(shard, 1)) return;
     for (const waiting of shard.waiting) {
       shard.waiting.delete(waiting);
@@ -93,15 +93,19 @@ export class StepWindow {
     }
   }
 
-  private isFull({ stepsInFlight, lastProgressMs }: ShardSteps, shares: number): boolean {
-    if (this.stepsInFlight < maxSteps || stepsInFlight < (shares * maxSteps) / this.routes.shards.length) return false;
+  private isFull({ stepsInFlight, lastProgressMs }: ShardStepLoad, shares: number): boolean {
+    if (
+      this.stepsInFlight < maxStepsInFlight ||
+      stepsInFlight < (shares * maxStepsInFlight) / this.routes.shards.length
+    )
+      return false;
     let progressingSteps = 0;
     for (const otherShard of this.shards.values())
       if (lastProgressMs - otherShard.lastProgressMs < stalledAfterMs) progressingSteps += otherShard.stepsInFlight;
-    return progressingSteps >= maxSteps;
+    return progressingSteps >= maxStepsInFlight;
   }
 
-  private stateOf(id: ShardId): ShardSteps {
+  private shardStepsOf(id: ShardId): ShardStepLoad {
     let shard = this.shards.get(id);
     if (shard === undefined) {
       shard = { stepsInFlight: 0, lastProgressMs: 0, waiting: new Set() };

@@ -5,9 +5,9 @@ import {
   ComparedPart,
   ComparisonOperator,
   decodeTransactionResponse,
+  distinctKeysById,
   encodeTransactionStep,
   type KeyName,
-  keysByName,
   type Operation,
   OperationKind,
   type OperationResult,
@@ -75,7 +75,7 @@ export const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => rout
 /**
  * The distinct keys of a part. They are deduplicated because every replica receives them and keeps them for a while.
  */
-export const distinctKeysOf = (part: ShardPart): readonly KeyName[] => [...keysByName(part).values()];
+export const distinctKeysOf = (part: ShardPart): readonly KeyName[] => [...distinctKeysById(part).values()];
 
 /** Any one key of a part. */
 export const anyKeyOf = ({ comparisons, thenDo, elseDo }: ShardPart): KeyName =>

@@ -56,7 +56,7 @@ export class TransactionBatchMember {
   }
 
   /** Resolves with true when it must send its commit step, and with false if it must give up the attempt. */
-  async mayCommit(): Promise<boolean> {
+  async waitForCommitTurn(): Promise<boolean> {
     await this.waitInPhase('prepared');
     return this.phase === 'committing';
   }
@@ -139,7 +139,7 @@ export class TransactionBatch {
     this.isAdvanceDue = true;
     this.clock.defer(() => {
       this.isAdvanceDue = false;
-      this.advance();
+      this.advanceMemberPhases();
     });
   }
 
@@ -148,7 +148,7 @@ export class TransactionBatch {
     return writtenKeys.filter((key) => !(this.fencedKeys.get(keyIdOf(key)) ?? !call.needsFence));
   }
 
-  private advance(): void {
+  private advanceMemberPhases(): void {
     const { members } = this;
     for (
       let frontMember = members[this.frontIndex];
@@ -178,7 +178,8 @@ export class TransactionBatch {
     const runningMembers: TransactionBatchMember[] = [];
     const lockedKeys = new Set<string>();
     for (const member of frontMembers) {
-      if (member.phase === 'planned' && this.mayJoin(member, runningMembers, lockedKeys)) member.resume('preparing');
+      if (member.phase === 'planned' && this.mayJoinPipeline(member, runningMembers, lockedKeys))
+        member.resume('preparing');
       const { phase, plan } = member;
       if (phase === 'prepared' ? this.unfencedKeys(member).length > 0 : phase !== 'preparing' && phase !== 'committing')
         break;
@@ -188,7 +189,7 @@ export class TransactionBatch {
     return runningMembers;
   }
 
-  private mayJoin(
+  private mayJoinPipeline(
     member: TransactionBatchMember,
     runningMembers: readonly TransactionBatchMember[],
     lockedKeys: ReadonlySet<string>,

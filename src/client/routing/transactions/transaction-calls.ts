@@ -5,7 +5,7 @@
  * 1. Calls with one request id run one after the other, so that a resent request does not compete with its first copy.
  * 2. An error has `happened: 'no'` only if neither this call nor such an earlier one may commit.
  */
-import { type Clock, type Happened, isRingraftError, mapKey, RingraftError } from '../../../base/index.js';
+import { bytesToMapKey, type Clock, type Happened, isRingraftError, RingraftError } from '../../../base/index.js';
 import { forwardedOption, type TransactionCall, toBytes } from '../../core/index.js';
 import type { CallOrdering } from '../call-order.js';
 import { CallScope, cancelledError } from '../call-scope.js';
@@ -16,21 +16,21 @@ import type { TransactionRunner } from './transaction-runner.js';
 
 export type TransactionCallsDeps = {
   readonly clock: Clock;
-  readonly transactions: TransactionRunner;
+  readonly transactionRunner: TransactionRunner;
   readonly callOrdering: CallOrdering;
 };
 
 type RequestExecution = { readonly execution: TransactionExecution; readonly ended: Promise<unknown> };
 
 /** A request id is stored with one key, so the same id with another key is another request. */
-function requestNameOf({ bucket, request, options }: TransactionCall): string | undefined {
+function idempotencyKeyOf({ bucket, request, options }: TransactionCall): string | undefined {
   if (options.requestId === undefined) return undefined;
   const allOperations = [...(request.do ?? []), ...(request.else ?? [])];
   const primaryKey =
     request.receipt ?? allOperations.find(({ op }) => op !== 'get') ?? allOperations[0] ?? request.if?.[0];
   return (
     primaryKey &&
-    JSON.stringify([options.requestId, primaryKey.bucket ?? bucket, mapKey(toBytes(primaryKey.key, 'key'))])
+    JSON.stringify([options.requestId, primaryKey.bucket ?? bucket, bytesToMapKey(toBytes(primaryKey.key, 'key'))])
   );
 }
 
@@ -57,7 +57,9 @@ export class TransactionCalls {
     for (const call of calls) {
       if (this.isClosed) call.fail(closedError('no'));
       if (call.isSettled) continue;
-      const execution = new TransactionExecution(clock, new CallScope(), (step) => callOrdering.stamp(step, call));
+      const execution = new TransactionExecution(clock, new CallScope(), (step) =>
+        callOrdering.addCallOrder(step, call),
+      );
       const member = batch?.add(call, execution);
       const onEnded = member && forwardedBatch?.add(member);
       this.start(call, execution, member, (error) => {
@@ -71,7 +73,7 @@ export class TransactionCalls {
   /** Fails the running calls. Their locks are released in the background. */
   close(): void {
     this.isClosed = true;
-    for (const call of this.runningCalls) call.fail(closedError(call.attempt?.cancel() ?? 'no'));
+    for (const call of this.runningCalls) call.fail(closedError(call.transportHandle?.cancel() ?? 'no'));
   }
 
   private start(
@@ -80,11 +82,11 @@ export class TransactionCalls {
     member: TransactionBatchMember | undefined,
     end: (error?: Error) => void,
   ): void {
-    const requestName = requestNameOf(call);
+    const requestName = idempotencyKeyOf(call);
     const earlierExecution = requestName === undefined ? undefined : this.executionsByRequest.get(requestName);
     this.runningCalls.add(call);
-    execution.isRepeat = earlierExecution !== undefined || call.options[forwardedOption]?.isResent === true;
-    call.attempt = {
+    execution.mayBeRepeatedRequest = earlierExecution !== undefined || call.options[forwardedOption]?.isResent === true;
+    call.transportHandle = {
       cancel() {
         const happened = execution.scope.cancel();
         end(cancelledError(happened));
@@ -95,7 +97,7 @@ export class TransactionCalls {
       try {
         if (earlierExecution !== undefined) await this.waitForEarlierExecution(earlierExecution, call, execution);
         if (member !== undefined) await member.waitUntilNearFront();
-        const result = await this.deps.transactions.run(call, execution, member);
+        const result = await this.deps.transactionRunner.run(call, execution, member);
         end();
         call.succeed(result);
       } catch (cause) {

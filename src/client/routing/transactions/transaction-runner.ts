@@ -28,7 +28,7 @@ import {
   type WriteCondition,
 } from '../../core/index.js';
 import type { CallOrdering } from '../call-order.js';
-import { type BucketNames, mapFreshMs } from '../cluster-map/bucket-names.js';
+import { type BucketNames, minMapRefetchAgeMs } from '../cluster-map/bucket-names.js';
 import { featureLevelError, type LevelWait } from '../cluster-map/feature-gates.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { newClientId } from '../pipeline/sequence-window.js';
@@ -40,7 +40,7 @@ import type { RequestIdentity } from './steps.js';
 import type { TransactionBatchMember } from './transaction-batch.js';
 
 export type TransactionRunnerDeps = Pick<Runtime, 'clock' | 'random'> & {
-  readonly levels: LevelWait;
+  readonly featureLevelWait: LevelWait;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
   /**
@@ -52,9 +52,9 @@ export type TransactionRunnerDeps = Pick<Runtime, 'clock' | 'random'> & {
 };
 
 type BucketsByName = ReadonlyMap<string, MapBucket>;
-type TransactionRunContext = Pick<RefusableTransaction, 'scope' | 'digests' | 'execution' | 'member'>;
+type TransactionRunContext = Pick<RefusableTransaction, 'scope' | 'digests' | 'execution' | 'batchMember'>;
 
-const scopeWaitMs = 500;
+const scopeFeatureWaitMs = 500;
 
 const usesFlag = (request: TransactionCall['request'], name: RequestOptionName): boolean =>
   [...(request.do ?? []), ...(request.else ?? [])].some((operation: OptionValues) => operation[name] === true);
@@ -65,7 +65,7 @@ export class TransactionRunner {
   async run(
     call: TransactionCall,
     execution: TransactionExecution,
-    member: TransactionBatchMember | undefined,
+    batchMember: TransactionBatchMember | undefined,
   ): Promise<TransactionResult> {
     const { bucket, request, allowedScope } = call;
     const { requestId } = call.options;
@@ -79,7 +79,7 @@ export class TransactionRunner {
     if (allowedScope !== undefined && allowedScope.length > 1 && !this.supports('scopedTransactions')) {
       // After a long wait the application would have resent its request, and could not tell that nothing has happened.
       const purpose = "for an application's transaction over several buckets";
-      await this.requireFeature(purpose, 'scopedTransactions', Math.min(timeoutMs, scopeWaitMs));
+      await this.requireFeature(purpose, 'scopedTransactions', Math.min(timeoutMs, scopeFeatureWaitMs));
     }
     const bucketsByName = await this.resolveBucketsInTime(call, execution);
     const hasScope = bucketsByName.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
@@ -87,17 +87,18 @@ export class TransactionRunner {
     const digests = requestId === undefined || request.receipt ? undefined : digestsOf(call);
     const context = {
       execution,
-      member,
+      batchMember,
       digests: this.supports('branchDigests') ? digests : undefined,
       scope: hasScope ? formatScope(scopeOfKeys(referencedKeys(request, bucket))) : undefined,
     };
     try {
       return transactionResultOf(await this.runInBuckets(bucketsByName, call, context), call, digests);
     } catch (error) {
-      if (!isBucketGone(error) || !(await this.isAnyBucketRecreated(bucketsByName))) return deadline.rethrow(error);
+      if (!isBucketGone(error) || !(await this.isAnyBucketRecreated(bucketsByName)))
+        return deadline.rethrowWithCallTimeout(error);
       const refreshedBuckets = await this.resolveBucketsInTime(call, execution);
       return transactionResultOf(
-        await this.runInBuckets(refreshedBuckets, call, context).catch(deadline.rethrow),
+        await this.runInBuckets(refreshedBuckets, call, context).catch(deadline.rethrowWithCallTimeout),
         call,
         digests,
       );
@@ -116,7 +117,7 @@ export class TransactionRunner {
     context: TransactionRunContext,
   ): Promise<TransactionStepResponse> {
     const { request, allowedScope } = call;
-    const { execution, member, digests, scope } = context;
+    const { execution, batchMember, digests, scope } = context;
     for (const mapBucket of bucketsByName.values()) this.deps.buckets.checkHistory(mapBucket);
     const resolveBucket: BucketResolver = (name = call.bucket) => bucketsByName.get(name) as MapBucket;
     const remainingMs = (): number => call.deadlineMs - this.deps.clock.nowMs();
@@ -140,24 +141,24 @@ export class TransactionRunner {
       scope,
       allowed: allowedScope,
       execution,
-      member,
+      batchMember,
     };
     const writes = thenDo.concat(elseDo).filter(({ kind }) => kind !== OperationKind.Get);
-    if (member !== undefined) member.writtenKeys = writes;
+    if (batchMember !== undefined) batchMember.writtenKeys = writes;
     else if (call.needsFence)
       await this.deps.callOrdering.fence(writes, call, Math.max(1, remainingMs()), execution.preparationScope);
     const { requestId } = call.options;
-    const identity = requestId === undefined ? member && this.newIdentity() : sessionOfRequestId(requestId);
+    const identity = requestId === undefined ? batchMember && this.newIdentity() : sessionOfRequestId(requestId);
     return conditions.length === 0
-      ? this.decide(components, transaction, identity, remainingMs())
-      : this.decideWithConditions(components, conditions, transaction, identity, remainingMs());
+      ? this.runWithUniqueChecks(components, transaction, identity, remainingMs())
+      : this.runWithConditions(components, conditions, transaction, identity, remainingMs());
   }
 
   private newIdentity(): RequestIdentity {
     return { clientId: Buffer.from(newClientId(this.deps.random), 'latin1'), sequence: 1 };
   }
 
-  private async decide(
+  private async runWithUniqueChecks(
     { coordinator, uniqueWrites }: TransactionComponents,
     transaction: RefusableTransaction,
     identity: RequestIdentity | undefined,
@@ -166,11 +167,11 @@ export class TransactionRunner {
     const { clock } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const speculativeResponse =
-      transaction.member && (await uniqueWrites.runSpeculatively(transaction, identity, deadlineMs));
+      transaction.batchMember && (await uniqueWrites.runSpeculatively(transaction, identity, deadlineMs));
     const firstResponse =
       speculativeResponse ?? (await coordinator.run(transaction, identity, deadlineMs - clock.nowMs()));
     return isUniqueCheckMissingIn(firstResponse)
-      ? uniqueWrites.run(transaction, identity, deadlineMs - clock.nowMs())
+      ? uniqueWrites.runWithUniqueChecks(transaction, identity, deadlineMs - clock.nowMs())
       : firstResponse;
   }
 
@@ -178,7 +179,7 @@ export class TransactionRunner {
    * The first round assumes that all conditions hold, so a transaction that succeeds needs no prior reads. In a batch
    * the keys are read first, because a wrong assumption would delay all later members.
    */
-  private async decideWithConditions(
+  private async runWithConditions(
     components: TransactionComponents,
     conditions: readonly WriteCondition[],
     transaction: RefusableTransaction,
@@ -195,16 +196,16 @@ export class TransactionRunner {
         'the keys in the conditions kept changing until the timeout; nothing was changed. Retry, or raise the timeout',
       );
     };
-    const { execution, member } = transaction;
+    const { execution, batchMember } = transaction;
     const read = async ({ bucketId, key }: KeyName) =>
       components.submit(
         readOperation(bucketId, key, { consistency: 'linearizable' }),
         remainingMs(),
         execution.preparationScope,
       );
-    let failures = member === undefined ? [] : await failedConditions(conditions, read);
+    let failures = batchMember === undefined ? [] : await failedConditions(conditions, read);
     for (let retries = 0; ; retries++) {
-      const response = await this.decide(
+      const response = await this.runWithUniqueChecks(
         components,
         withAssumedConditions(transaction, conditions, failures),
         identity,
@@ -212,7 +213,8 @@ export class TransactionRunner {
       );
       if (response.status !== TransactionStatus.Outdated) return response;
       const assumedFailures = failures;
-      if (member === undefined || retries > 0) await execution.wait(contentionBackoff.fullJitterMs(random, retries));
+      if (batchMember === undefined || retries > 0)
+        await execution.wait(contentionBackoff.fullJitterMs(random, retries));
       failures = await failedConditions(conditions, read);
       // With a receipt, the caller's own comparisons are required too. If the assumptions about the conditions still
       // hold, one of the caller's comparisons has failed.
@@ -226,7 +228,7 @@ export class TransactionRunner {
 
   /** Waits briefly for the feature, and throws CONFIG if the cluster still does not support it. */
   private async requireFeature(purpose: string, feature: Feature, timeoutMs: number): Promise<void> {
-    await this.deps.levels.until(feature, timeoutMs);
+    await this.deps.featureLevelWait.until(feature, timeoutMs);
     if (!this.supports(feature)) throw featureLevelError(purpose, feature, featureLevelOf(this.deps.routes.map));
   }
 
@@ -237,7 +239,7 @@ export class TransactionRunner {
     const bucketsByName = this.findBuckets(names);
     if (names.every((name) => buckets.known(name) !== undefined)) return bucketsByName;
     return execution
-      .waitFor(bucketsByName, Math.max(4 * mapFreshMs, call.deadlineMs - clock.nowMs()))
+      .waitFor(bucketsByName, Math.max(4 * minMapRefetchAgeMs, call.deadlineMs - clock.nowMs()))
       .then((isInTime) => {
         if (isInTime) return bucketsByName;
         throw new RingraftError('UNREACHABLE', `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`);

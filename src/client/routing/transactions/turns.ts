@@ -31,7 +31,7 @@ import {
 /** A turn costs two more log entries, which an occasional conflict does not justify. */
 const lossesBeforeTurns = 2;
 /** Bounds the search for a key in a very small shard. A key in another shard serves too. */
-const maxCandidates = 16_384;
+const maxTurnKeyCandidates = 16_384;
 
 export type TransactionTurnsDeps = {
   readonly routes: RoutingTable;
@@ -41,7 +41,7 @@ export type TransactionTurnsDeps = {
 
 /** The turns of one transaction. */
 export class TransactionTurns {
-  private lossCount = 0;
+  private lostConflictCount = 0;
   private contendedShard: { readonly shard: ShardId; key?: KeyName } | undefined;
   private heldTurn: { readonly key: KeyName; readonly attempt: Buffer } | undefined;
   private isSupported = true;
@@ -49,8 +49,8 @@ export class TransactionTurns {
   constructor(private readonly deps: TransactionTurnsDeps) {}
 
   /** Records that an attempt was aborted, and keys of the shards that refused it. */
-  recordLoss(keys: readonly KeyName[]): undefined {
-    this.lossCount++;
+  recordLostConflict(keys: readonly KeyName[]): undefined {
+    this.lostConflictCount++;
     for (const key of keys) {
       const shard = shardOf(this.deps.routes, key);
       if (this.contendedShard === undefined || shard < this.contendedShard.shard) this.contendedShard = { shard };
@@ -58,7 +58,7 @@ export class TransactionTurns {
   }
 
   get isNeeded(): boolean {
-    if (this.lossCount < lossesBeforeTurns || this.contendedShard === undefined) return false;
+    if (this.lostConflictCount < lossesBeforeTurns || this.contendedShard === undefined) return false;
     return this.isSupported && supports(featureLevelOf(this.deps.routes.map), 'uniqueIndexes');
   }
 
@@ -100,6 +100,6 @@ export class TransactionTurns {
 function turnKeyOf(routes: RoutingTable, shard: ShardId): KeyName {
   for (let candidate = 1; ; candidate++) {
     const keyName = { bucketId: gatesBucketId, key: Buffer.from(`turn${candidate}`) };
-    if (candidate === maxCandidates || shardOf(routes, keyName) === shard) return keyName;
+    if (candidate === maxTurnKeyCandidates || shardOf(routes, keyName) === shard) return keyName;
   }
 }

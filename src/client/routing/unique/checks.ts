@@ -6,7 +6,7 @@
  * Invariant: a value's gate is read before the value is looked up. A concurrent writer of the same value changes the
  * gate, so the comparison of the gate's revision fails and the check is repeated.
  */
-import { type BucketId, emptyBytes, mapKey, RingraftError } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, emptyBytes, RingraftError } from '../../../base/index.js';
 import {
   addsNoElement,
   type IndexedEntries,
@@ -31,7 +31,7 @@ import {
   type StepComparison,
   type TransactionOperation,
 } from '../../../protocol/wire/index.js';
-import { maxTransactionSteps, readOperation } from '../../core/index.js';
+import { maxItemsPerTransactionList, readOperation } from '../../core/index.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { type RefusableTransaction, recordedRefusal } from '../transactions/recorded-refusals.js';
 import type { SubmitOperation } from '../transactions/steps.js';
@@ -42,7 +42,7 @@ type UniqueIndexRules = {
   readonly bucket: MapBucket;
   readonly indexes: readonly BucketIndex[];
   readonly sources: readonly IndexSource[];
-  readonly ids: Buffer;
+  readonly encodedIndexIds: Buffer;
 };
 
 /** A value of a unique index, with the result of its look-up. */
@@ -71,7 +71,7 @@ export type UniqueCheckOptions = { readonly timeoutMs: number; readonly mayBeSta
 
 export type UniqueChecksDeps = {
   readonly routes: RoutingTable;
-  readonly lookUps: Pick<ValueLookups, 'lookUp'>;
+  readonly valueLookups: Pick<ValueLookups, 'lookUp'>;
   readonly submit: SubmitOperation;
 };
 
@@ -98,7 +98,10 @@ export class UniqueChecks {
 
   constructor(private readonly deps: UniqueChecksDeps) {}
 
-  async check(transaction: RefusableTransaction, options: UniqueCheckOptions): Promise<CheckedTransaction> {
+  async withUniquenessChecks(
+    transaction: RefusableTransaction,
+    options: UniqueCheckOptions,
+  ): Promise<CheckedTransaction> {
     const requiredComparisons: StepComparison[] = [];
     const { thenDo, elseDo } = transaction;
     // Each operation can remove a value from at most one key. If more keys hold the value than a branch has operations,
@@ -146,16 +149,16 @@ export class UniqueChecks {
     let previousValue = isPut ? undefined : await this.readCurrentValue(operation, requiredComparisons, timeoutMs);
     const value = previousValue === undefined ? operation.value : valueAfter(operation, previousValue);
     const indexedValues = uniqueValuesOf(sources, operation.key, value);
-    for (const [at, index] of indexes.entries()) {
-      if (indexedValues[at]?.isTruncated !== true) continue;
+    for (const [indexPosition, index] of indexes.entries()) {
+      if (indexedValues[indexPosition]?.isTruncated !== true) continue;
       // A key whose list is already too long may keep its elements, but not add any.
       previousValue ??= await this.readCurrentValue(operation, requiredComparisons, timeoutMs);
-      if (!addsNoElement(sources[at] as IndexSource, previousValue, value))
+      if (!addsNoElement(sources[indexPosition] as IndexSource, previousValue, value))
         return { operation, values: [], overflowingIndex: index };
     }
-    const values = indexes.map(async (index, at) => {
-      const { entries } = indexedValues[at] as IndexedEntries;
-      const valueHolders = await this.deps.lookUps.lookUp({
+    const values = indexes.map(async (index, indexPosition) => {
+      const { entries } = indexedValues[indexPosition] as IndexedEntries;
+      const valueHolders = await this.deps.valueLookups.lookUp({
         bucket,
         index,
         entries,
@@ -193,7 +196,7 @@ function uniqueRulesOf({ buckets }: ClusterMap): ReadonlyMap<BucketId, UniqueInd
     const indexes = (bucket.indexes ?? []).filter(enforcesUniqueness);
     if (indexes.length === 0) continue;
     const sources = indexes.map(({ on }) => parseIndexSource(on));
-    rules.set(bucket.id, { bucket, indexes, sources, ids: encodeIndexIds(indexes) });
+    rules.set(bucket.id, { bucket, indexes, sources, encodedIndexIds: encodeIndexIds(indexes) });
   }
   return rules;
 }
@@ -205,7 +208,7 @@ function uniqueRulesOf({ buckets }: ClusterMap): ReadonlyMap<BucketId, UniqueInd
 function gateComparisons(values: readonly UniqueValue[]): readonly StepComparison[] {
   const earliestByGate = new Map<string, UniqueValue>();
   for (const value of values) {
-    const name = mapKey(value.gate);
+    const name = bytesToMapKey(value.gate);
     if (value.gateRevision < (earliestByGate.get(name)?.gateRevision ?? Number.POSITIVE_INFINITY))
       earliestByGate.set(name, value);
   }
@@ -228,14 +231,14 @@ function checkedBranch(branch: readonly OperationWithValues[]): CheckedBranch {
       refusals.push(recordedRefusal(operation.place, notUniqueError(takenValue.index)));
     else if (rules === undefined || values.length === 0) operations.push(operation);
     else {
-      operations.push({ ...operation, isUnique: true, checkedIndexes: rules.ids });
-      for (const { gate } of values) gates.set(mapKey(gate), gate);
+      operations.push({ ...operation, isUnique: true, checkedIndexes: rules.encodedIndexIds });
+      for (const { gate } of values) gates.set(bytesToMapKey(gate), gate);
     }
   }
   return { operations: [...operations, ...Array.from(gates.values(), gatePut)], refusals };
 }
 
-const nameOfValue = ({ index, entry }: UniqueValue): string => `${index.id} ${mapKey(entry)}`;
+const nameOfValue = ({ index, entry }: UniqueValue): string => `${index.id} ${bytesToMapKey(entry)}`;
 
 /**
  * Returns a test of whether another key holds a value or gets it in the same branch. A key that the branch overwrites
@@ -264,7 +267,7 @@ const gatePut = (key: Buffer, index: number): TransactionOperation => ({
   key,
   value: gateValue,
   ttlMs: 0,
-  place: maxTransactionSteps + index,
+  place: maxItemsPerTransactionList + index,
   maxValueBytes: 0,
   maxVersions: 0,
 });

@@ -6,14 +6,22 @@
  * 1. A value is looked up only after the read of its gate has returned, and both begin after the call.
  * 2. An index has at most one batch in flight, unless that batch is overdue.
  */
-import { asBuffer, type Clock, emptyBytes, mapKey, RingraftError, supports, type Timer } from '../../../base/index.js';
+import {
+  asBuffer,
+  bytesToMapKey,
+  type Clock,
+  emptyBytes,
+  RingraftError,
+  supports,
+  type Timer,
+} from '../../../base/index.js';
 import { rangeOfEntry, userKeyOfIndexKey } from '../../../protocol/indexes/index.js';
 import {
   type BucketIndex,
   featureLevelOf,
-  gateOf,
   gatesBucketId,
   type MapBucket,
+  uniqueGateKeyOf,
 } from '../../../protocol/wire/index.js';
 import { readOperation } from '../../core/index.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
@@ -66,12 +74,12 @@ const maxRequestBytes = 32 * 1024;
  * With more gate keys than this, linearizable reads are cheaper than reads at level `one`, because a leader serves all
  * those of one event loop turn together.
  */
-const maxStaleGates = 8;
+const maxGatesForStaleReads = 8;
 /**
  * A batch is overdue after this time, for example after a lost message. A caller also waits at most this long past its
  * deadline.
  */
-const overdueMs = 100;
+const batchOverdueMs = 100;
 
 export class ValueLookups {
   /** The waiting queries by index id. An index has an entry while a batch is in flight or about to start. */
@@ -100,7 +108,7 @@ export class ValueLookups {
     while (queue.length > 0) {
       const batch = queue.splice(0);
       await new Promise<void>((proceed) => {
-        const timer = this.deps.clock.after(overdueMs, proceed);
+        const timer = this.deps.clock.after(batchOverdueMs, proceed);
         void this.runBatch(batch).then(() => {
           timer.cancel();
           proceed();
@@ -115,7 +123,7 @@ export class ValueLookups {
     const { clock } = this.deps;
     const deadlineMs = batch.reduce((latestMs, queued) => Math.max(latestMs, queued.deadlineMs), 0);
     const timers: Timer[] = batch
-      .filter((queued) => queued.deadlineMs < deadlineMs - overdueMs)
+      .filter((queued) => queued.deadlineMs < deadlineMs - batchOverdueMs)
       .map((queued) =>
         clock.after(Math.max(0, queued.deadlineMs - clock.nowMs()), () =>
           queued.reject(lookupTimeoutError(queued.query)),
@@ -123,7 +131,7 @@ export class ValueLookups {
       );
     // A scan's timeout limits each of its waits, and not their sum.
     const giveUp = (): void => batch.forEach((queued) => void queued.reject(lookupTimeoutError(queued.query)));
-    timers.push(clock.after(Math.max(0, deadlineMs - clock.nowMs()) + overdueMs, giveUp));
+    timers.push(clock.after(Math.max(0, deadlineMs - clock.nowMs()) + batchOverdueMs, giveUp));
     try {
       const queries = batch.map(({ query }) => query);
       const results = await this.lookUpValues(queries, () => Math.max(1, deadlineMs - clock.nowMs()));
@@ -141,10 +149,10 @@ export class ValueLookups {
     const [firstQuery] = queries as readonly [ValueQuery];
     const pendingValues = new Map<string, PendingValue>();
     const pendingValueFor = (entry: Buffer): PendingValue => {
-      const name = mapKey(entry);
+      const name = bytesToMapKey(entry);
       const pendingValue = pendingValues.get(name) ?? {
         entry,
-        gate: gateOf(firstQuery.index.id, entry),
+        gate: uniqueGateKeyOf(firstQuery.index.id, entry),
         gateRevision: 0,
         holders: [],
       };
@@ -152,7 +160,7 @@ export class ValueLookups {
       return pendingValue;
     };
     const results = queries.map(({ entries }) => entries.map(pendingValueFor));
-    const isStaleCheaper = pendingValues.size <= maxStaleGates && queries.every(({ mayBeStale }) => mayBeStale);
+    const isStaleCheaper = pendingValues.size <= maxGatesForStaleReads && queries.every(({ mayBeStale }) => mayBeStale);
     const consistency = isStaleCheaper ? 'one' : 'linearizable';
     const readGate = async (pendingValue: PendingValue): Promise<void> => {
       const read = readOperation(gatesBucketId, pendingValue.gate, { consistency });
@@ -178,10 +186,12 @@ export class ValueLookups {
       // A value has at most one holder, except in an index that has duplicates or is still being checked for them.
       const positions = await this.scanPositions(query, chunk, chunk.length + 1, remainingMs());
       if (positions.length <= chunk.length) {
-        const byEntry = new Map(chunk.map((pendingValue) => [mapKey(pendingValue.entry), pendingValue]));
+        const byEntry = new Map(chunk.map((pendingValue) => [bytesToMapKey(pendingValue.entry), pendingValue]));
         for (const position of positions) {
           const key = userKeyOfIndexKey(position);
-          (byEntry.get(mapKey(position.subarray(0, position.length - key.length))) as PendingValue).holders.push(key);
+          (byEntry.get(bytesToMapKey(position.subarray(0, position.length - key.length))) as PendingValue).holders.push(
+            key,
+          );
         }
         return;
       }

@@ -60,7 +60,7 @@ const maxBatchCheckMs = 1000;
 
 export type UniqueWritesDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly maps: MapSource;
-  readonly checks: UniqueChecks;
+  readonly uniqueChecks: UniqueChecks;
   readonly coordinator: Pick<Coordinator, 'run'>;
   /** Throws once the client learns that the cluster was rolled back or bootstrapped again. */
   readonly checkHistory: () => void;
@@ -74,7 +74,7 @@ export const isUniqueCheckMissing = (error: unknown): error is RingraftError =>
 type SubmittingPipeline = Pick<OperationPipeline, 'submit'>;
 
 export class UniqueWrites {
-  private readonly forecast = new NewValueForecast();
+  private readonly newValueForecast = new NewValueForecast();
   /** The puts in a speculative check, by bucket and key. */
   private readonly speculativePuts = new Map<string, PendingOperation>();
   /** The buckets in which the last speculative check of a transaction was wasted. */
@@ -87,18 +87,18 @@ export class UniqueWrites {
    * refusal under `identity`, so this uses `nextIdentity`. The outcome always comes from the primary shard, never from
    * the current index contents, so a repeated request gets its first response.
    */
-  async run(
+  async runWithUniqueChecks(
     transaction: RefusableTransaction,
     identity: RequestIdentity | undefined,
     timeoutMs: number,
   ): Promise<TransactionStepResponse> {
     const { clock, random, maps, coordinator } = this.deps;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    let blocker = 'other clients are writing the same unique values concurrently';
+    let busyReason = 'other clients are writing the same unique values concurrently';
     const remainingMs = (): number => {
       const timeLeftMs = deadlineMs - clock.nowMs();
       if (timeLeftMs > 0) return timeLeftMs;
-      throw new RingraftError('BUSY', `${blocker}; nothing was changed. Retry, or raise the timeout`);
+      throw new RingraftError('BUSY', `${busyReason}; nothing was changed. Retry, or raise the timeout`);
     };
     if (!this.knowsUniqueIndex(transaction)) await maps.fetch(remainingMs());
     for (const { bucketId } of this.indexedWrites(transaction)) this.bucketsWithoutNewValues.delete(bucketId);
@@ -118,7 +118,7 @@ export class UniqueWrites {
       if (response === undefined || isUniqueCheckMissingIn(response)) {
         // The shards and the cached map disagree about the indexes. A shard records its refusal under the identity, so
         // the retry needs the next identity.
-        blocker = 'the unique indexes of the bucket are being changed';
+        busyReason = 'the unique indexes of the bucket are being changed';
         if (response !== undefined) currentIdentity &&= nextIdentity(currentIdentity);
         await maps.fetch(remainingMs());
       } else if (response.status !== TransactionStatus.Outdated || hasRequiredComparisons) return response;
@@ -135,13 +135,15 @@ export class UniqueWrites {
     identity: RequestIdentity | undefined,
     deadlineMs: number,
   ): Promise<TransactionStepResponse | undefined> {
-    const { clock, checks, coordinator } = this.deps;
+    const { clock, uniqueChecks, coordinator } = this.deps;
     const writes = this.indexedWrites(transaction);
     // The check of an increment or append depends on its key's value, which earlier transactions are about to change.
     if (writes.some(({ kind }) => kind !== OperationKind.Put)) return undefined;
     if (writes.every(({ bucketId }) => this.bucketsWithoutNewValues.has(bucketId))) return undefined;
     const timeoutMs = Math.min(maxBatchCheckMs, speculativeCheckFraction * (deadlineMs - clock.nowMs()));
-    const checkedTransaction = await checks.check(transaction, { timeoutMs, mayBeStale: false }).catch(() => undefined);
+    const checkedTransaction = await uniqueChecks
+      .withUniquenessChecks(transaction, { timeoutMs, mayBeStale: false })
+      .catch(() => undefined);
     // An earlier transaction may yet free a value that is taken now.
     if (checkedTransaction?.thenRefusals?.length || checkedTransaction?.elseRefusals?.length) return undefined;
     if (checkedTransaction?.hasNewValues !== true) {
@@ -154,7 +156,9 @@ export class UniqueWrites {
   }
 
   private indexedWrites({ thenDo, elseDo }: ResolvedTransaction): readonly TransactionOperation[] {
-    return [...thenDo, ...elseDo].filter((write) => setsValue(write) && this.deps.checks.rulesOf(write) !== undefined);
+    return [...thenDo, ...elseDo].filter(
+      (write) => setsValue(write) && this.deps.uniqueChecks.rulesOf(write) !== undefined,
+    );
   }
 
   /** Returns undefined if an index or a bucket of the cached map no longer exists. */
@@ -163,7 +167,7 @@ export class UniqueWrites {
     options: UniqueCheckOptions,
   ): Promise<CheckedTransaction | undefined> {
     try {
-      return await this.deps.checks.check(transaction, options);
+      return await this.deps.uniqueChecks.withUniquenessChecks(transaction, options);
     } catch (error) {
       if (isRingraftError(error, 'NOT_FOUND')) return undefined;
       throw error;
@@ -171,7 +175,7 @@ export class UniqueWrites {
   }
 
   private knowsUniqueIndex({ thenDo, elseDo }: ResolvedTransaction): boolean {
-    return [...thenDo, ...elseDo].some((operation) => this.deps.checks.rulesOf(operation) !== undefined);
+    return [...thenDo, ...elseDo].some((operation) => this.deps.uniqueChecks.rulesOf(operation) !== undefined);
   }
 
   /** Runs a refused put, increment or append as a transaction with a uniqueness check. */
@@ -188,8 +192,10 @@ export class UniqueWrites {
     }
     const identity = clientId.length === 0 ? undefined : { clientId, sequence };
     const transaction = { ...transactionOf(operation, this.deps.clock, scope), commit };
-    const result = resultOf(await this.run(transaction, identity, deadlineMs - this.deps.clock.nowMs()));
-    if (kind === OperationKind.Put) this.forecast.recordNewValue(bucketId);
+    const result = resultOf(
+      await this.runWithUniqueChecks(transaction, identity, deadlineMs - this.deps.clock.nowMs()),
+    );
+    if (kind === OperationKind.Put) this.newValueForecast.recordNewValue(bucketId);
     return result;
   }
 
@@ -216,9 +222,12 @@ export class UniqueWrites {
    * every client starts there to find the first response for that id.
    */
   private expectsRefusal(operation: Operation): boolean {
-    if (this.forecast.isEmpty || operation.kind !== OperationKind.Put || operation.stamp !== undefined) return false;
+    if (this.newValueForecast.isEmpty || operation.kind !== OperationKind.Put || operation.stamp !== undefined)
+      return false;
     const { bucketId, clientId, lease, trace } = operation;
-    return this.forecast.recordPut(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined;
+    return (
+      this.newValueForecast.recordPut(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined
+    );
   }
 
   /**
@@ -233,8 +242,10 @@ export class UniqueWrites {
     const transaction = transactionOf(operation, this.deps.clock, pending.sink.scope);
     // The speculative check changes nothing, so its error is ignored. If the put needs a check, the shard refuses it,
     // and the regular check reports a lasting failure.
-    const checkedTransaction = await this.deps.checks.check(transaction, options).catch(() => undefined);
-    if (checkedTransaction?.hasNewValues !== true) this.forecast.recordMiss(operation.bucketId);
+    const checkedTransaction = await this.deps.uniqueChecks
+      .withUniquenessChecks(transaction, options)
+      .catch(() => undefined);
+    if (checkedTransaction?.hasNewValues !== true) this.newValueForecast.recordMiss(operation.bucketId);
     if (this.speculativePuts.get(name) !== pending) return;
     this.speculativePuts.delete(name);
     try {
@@ -266,7 +277,7 @@ export class UniqueWrites {
     }
     if (response?.status === TransactionStatus.Done) return resultOf(response);
     if (response?.status !== TransactionStatus.Outdated)
-      this.forecast.recordMiss(checkedTransaction.primaryKey.bucketId);
+      this.newValueForecast.recordMiss(checkedTransaction.primaryKey.bucketId);
     return undefined;
   }
 }
@@ -280,7 +291,7 @@ function transactionOf(operation: Operation, clock: Clock, scope: CallScope | un
     if (writer !== undefined) step.writer = writer;
   });
   const write: TransactionOperation = { kind, bucketId, key, value, ttlMs, place: 0, maxValueBytes: 0, maxVersions: 0 };
-  const comparisons = conditionOf(operation);
+  const comparisons = comparisonsOfCondition(operation);
   const read = { ...write, kind: OperationKind.Get, value: emptyBytes, ttlMs: 0, place: readPosition };
   const thenDo = [copyWriteFlags(operation, write)];
   return {
@@ -305,7 +316,7 @@ function resultOf({ status, branch, outcomes }: TransactionStepResponse): Operat
   return { ...blankResult(), found: true, revision, number };
 }
 
-function conditionOf(operation: Operation): readonly StepComparison[] {
+function comparisonsOfCondition(operation: Operation): readonly StepComparison[] {
   const { condition, expectedRevision, expectedValue } = operation;
   if (condition === ConditionKind.None) return [];
   if (condition === ConditionKind.LastRevision)

@@ -37,13 +37,13 @@ export type BulkRequest<Item, Result> = {
 export class OperationCall<Result = unknown> extends KeyCall {
   constructor(
     method: Method<Result>,
-    readonly target: MapBucket,
+    readonly targetBucket: MapBucket,
     readonly operation: Operation,
     timeoutMs: number,
     outcomes: Pick<BulkOutcomes<Result>, 'onResult' | 'onError'>,
   ) {
     const { onResult, onError } = outcomes;
-    super(method, target.name, operation.key, operation.value, noOptions, timeoutMs, onResult, onError);
+    super(method, targetBucket.name, operation.key, operation.value, noOptions, timeoutMs, onResult, onError);
     if (outcomes instanceof BulkOutcomes) this.bulkGroup = outcomes;
   }
 
@@ -75,7 +75,7 @@ export class BulkOperations {
     const { buckets, checkOpen } = this.deps;
     checkOpen();
     const bucket = await buckets.find(name);
-    const outcomes = await this.runOn(bucket, items, request);
+    const outcomes = await this.runInExactBucket(bucket, items, request);
     const goneIndexes = outcomes.flatMap((outcome, index) =>
       !outcome.ok && isBucketGone(outcome.error) ? [index] : [],
     );
@@ -84,7 +84,7 @@ export class BulkOperations {
       const successor = await buckets.after(bucket);
       if (successor === undefined) return outcomes;
       const retryItems = goneIndexes.map((index) => items[index] as Item);
-      const retryOutcomes = await this.runOn(successor, retryItems, request);
+      const retryOutcomes = await this.runInExactBucket(successor, retryItems, request);
       for (const [index, position] of goneIndexes.entries())
         outcomes[position] = retryOutcomes[index] as Settled<Result>;
     } catch (error) {
@@ -95,7 +95,7 @@ export class BulkOperations {
   }
 
   /** Like `run`, but for exactly this bucket: nothing is retried in another one that has its name. */
-  async runOn<Item, Result>(
+  async runInExactBucket<Item, Result>(
     bucket: MapBucket,
     items: readonly Item[],
     { build, convert, timeoutMs = this.deps.timeoutMs }: BulkRequest<Item, Result>,

@@ -24,12 +24,12 @@ import {
 import {
   checkedRevision,
   checkedTimeoutMs,
+  mergeFromSiteOperation,
   noOptions,
   type PutResult,
   type RingraftClient,
   restoreOperation,
   type Settled,
-  takeOverOperation,
   toPutResult,
   type WriteOptions,
   writeOperation,
@@ -39,7 +39,7 @@ import type { RoutingTable, ShardRoute } from '../cluster-map/routing-table.js';
 import type { BulkOperations } from './bulk-operations.js';
 
 /** A larger record gains nothing from a page. */
-const maxRecordBytes = 16 * 1024;
+const maxPagedRecordBytes = 16 * 1024;
 
 export type PagedWritesDeps = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
@@ -102,7 +102,7 @@ export class PagedWrites {
         results[indexes[index] as number] = isUnknown ? withUnknownOutcome(outcome) : outcome;
     };
     const writePages = async (): Promise<void> => {
-      const outcomes = await this.deps.bulkOperations.runOn(bucket, pages, {
+      const outcomes = await this.deps.bulkOperations.runInExactBucket(bucket, pages, {
         build: (page) => pageOperation(bucket, page, floor),
         convert: ({ revision }) => revision,
         timeoutMs: options.timeoutMs,
@@ -133,7 +133,7 @@ export class PagedWrites {
     const unpagedIndexes: number[] = [];
     records.forEach((record, recordIndex) => {
       const bytes = record === undefined ? Number.POSITIVE_INFINITY : pageRecordBytes(record, isRestore);
-      if (record === undefined || bytes > maxRecordBytes) {
+      if (record === undefined || bytes > maxPagedRecordBytes) {
         unpagedIndexes.push(recordIndex);
         return;
       }
@@ -166,7 +166,7 @@ export const pagedWritesOf = (client: object): PagedWrites | undefined =>
   (client as { readonly paged?: PagedWrites }).paged;
 
 /** Undefined unless the key has a single value, without history or lease. */
-function plainRecord({ key, versions, expiresAtMs, lease }: RestoredKey): PageRecord | undefined {
+function toPageRecordIfPlain({ key, versions, expiresAtMs, lease }: RestoredKey): PageRecord | undefined {
   const [onlyVersion] = versions;
   if (onlyVersion === undefined || versions.length > 1 || lease !== undefined) return undefined;
   const { kind, writtenAtMs, value, revision } = onlyVersion;
@@ -187,12 +187,16 @@ export const createRestoreMethods = (
         timeoutMs,
       });
     const floor = keys[0]?.floor ?? 0;
-    const records = keys.map((key) => (key.floor === floor ? plainRecord(key) : undefined));
+    const records = keys.map((key) => (key.floor === floor ? toPageRecordIfPlain(key) : undefined));
     return pagedWrites.write(bucket, { records, floor, options, writeSingly });
   },
 
   async takeOverMany(bucket, keys, timeoutMs) {
     checkedTimeoutMs(timeoutMs);
-    return bulk.run(bucket, keys, { build: (key, { id }) => takeOverOperation(id, key), convert: () => {}, timeoutMs });
+    return bulk.run(bucket, keys, {
+      build: (key, { id }) => mergeFromSiteOperation(id, key),
+      convert: () => {},
+      timeoutMs,
+    });
   },
 });

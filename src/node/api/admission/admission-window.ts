@@ -24,7 +24,7 @@ export class AdmissionWindow {
   private completedCount = 0;
   private totalDurationMs = 0;
   /** The lowest mean duration during the current backlog. */
-  private baselineMs = Number.POSITIVE_INFINITY;
+  private lowestMeanDurationMs = Number.POSITIVE_INFINITY;
   private resizeFactor = growthFactor;
   private idleResizes = 0;
   private completedSinceStall = 0;
@@ -54,8 +54,8 @@ export class AdmissionWindow {
   resize(isLoopLagging: boolean): void {
     if (this.completedCount > 0) {
       const meanMs = this.totalDurationMs / this.completedCount;
-      this.baselineMs = Math.min(this.baselineMs, meanMs);
-      const isSlow = meanMs > Math.min(this.baselineMs + maxExtraDelayMs, maxMeanDurationMs);
+      this.lowestMeanDurationMs = Math.min(this.lowestMeanDurationMs, meanMs);
+      const isSlow = meanMs > Math.min(this.lowestMeanDurationMs + maxExtraDelayMs, maxMeanDurationMs);
       this.resizeFactor = isSlow ? shrinkFactor : growthFactor;
       this.idleResizes = 0;
     } else if (++this.idleResizes > maxIdleResizes) this.resizeFactor = growthFactor;
@@ -84,7 +84,7 @@ export class AdmissionWindow {
   /** Called when the queue has drained. The next backlog may be of another kind of request. */
   resetDurations(): void {
     this.resizeFactor = growthFactor;
-    this.baselineMs = Number.POSITIVE_INFINITY;
+    this.lowestMeanDurationMs = Number.POSITIVE_INFINITY;
     this.completedSinceStall = 0;
     this.completedCount = 0;
     this.totalDurationMs = 0;

@@ -68,15 +68,15 @@ const maxRefusalsPerTick = 2048;
 const maxStartsPerTurn = 512;
 const flowOverheadBytes = 160;
 /** The weight of the stalled requests is limited to about this multiple of the largest window. */
-const maxStalledFactor = 8;
+const maxStalledWindowMultiple = 8;
 
 /** The weight in progress in the window, or in the reserve. */
-type Pool = { load: number };
+type LoadPool = { load: number };
 
 /** The requests that entered the window in one period. They stall together, which saves a list of all tickets. */
-type Generation = { load: number; isStalled: boolean };
+type AdmissionGeneration = { load: number; isStalled: boolean };
 
-const newGeneration = (): Generation => ({ load: 0, isStalled: false });
+const newGeneration = (): AdmissionGeneration => ({ load: 0, isStalled: false });
 
 /** One admitted request. */
 export class AdmissionTicket {
@@ -84,21 +84,21 @@ export class AdmissionTicket {
 
   constructor(
     private readonly admission: AdmissionController,
-    readonly pool: Pool,
-    readonly generation: Generation | undefined,
+    readonly pool: LoadPool,
+    readonly generation: AdmissionGeneration | undefined,
     readonly bytes: number,
     /** Set only for a request that has waited, so that the others read no clock. */
     readonly dequeuedMs: number | undefined,
   ) {}
 
   /** Sets the request's weight once it has been parsed. It may exceed the window, which then admits no other. */
-  grow(weight: number): void {
+  raiseWeight(weight: number): void {
     this.admission.addLoad(this, weight - this.weight);
     this.weight = weight;
   }
 
   /** Lowers the weight of a request that is partly answered. */
-  shrink(weight: number): void {
+  lowerWeight(weight: number): void {
     this.admission.release(this, this.weight - weight, 0);
     this.weight = weight;
   }
@@ -116,14 +116,14 @@ const flowOf = ({ isOrdered }: AdmittedRequestHandler, { replyTo }: BusMessage):
 export class AdmissionController {
   private readonly queue = new FairQueue<QueuedRequest<AdmissionTicket>>();
   private readonly window: AdmissionWindow;
-  private readonly reserve: Pool = { load: 0 };
-  private readonly stalled: Pool = { load: 0 };
+  private readonly bypassReserve: LoadPool = { load: 0 };
+  private readonly stalledPool: LoadPool = { load: 0 };
   private youngGeneration = newGeneration();
   private oldGeneration = newGeneration();
   private bytes = 0;
-  private detector = new OverloadDetector();
+  private overloadDetector = new OverloadDetector();
   private timer: Timer | undefined;
-  private tickDueMs = 0;
+  private nextTickAtMs = 0;
   private ticks = 0;
   private isStartDeferred = false;
   /** No waiting request expires before this time. */
@@ -151,7 +151,7 @@ export class AdmissionController {
 
   /** The weight of the requests in progress. */
   get load(): number {
-    return this.window.load + this.reserve.load + this.stalled.load;
+    return this.window.load + this.bypassReserve.load + this.stalledPool.load;
   }
 
   /** `waiting` is a gauge. `refused` counts BUSY, and `dropped` TIMEOUT. */
@@ -163,27 +163,27 @@ export class AdmissionController {
   submit(handler: AdmittedRequestHandler, message: BusMessage): void {
     const bytes = message.payload.length;
     const { queue } = this;
-    if (queue.length === 0 && this.window.load < this.window.size && this.fits(bytes)) {
+    if (queue.length === 0 && this.window.load < this.window.size && this.fitsByteLimit(bytes)) {
       handler.start(message, this.admit(this.window, bytes, undefined), 0);
       return;
     }
     const flow = flowOf(handler, message);
     const queuedAhead = queue.lengthOf(flow);
     if (queuedAhead === 0 && this.canBypassQueue(bytes))
-      handler.start(message, this.admit(this.reserve, bytes, undefined), 0);
+      handler.start(message, this.admit(this.bypassReserve, bytes, undefined), 0);
     else this.enqueue(handler, message, flow, queuedAhead);
   }
 
   /** Moves an admitted request into this window if there is room, and returns its new ticket. */
   transfer(ticket: AdmissionTicket): AdmissionTicket | undefined {
     const { window } = this;
-    if (ticket.pool === window || window.load >= window.size || !this.fits(ticket.bytes)) return undefined;
+    if (ticket.pool === window || window.load >= window.size || !this.fitsByteLimit(ticket.bytes)) return undefined;
     ticket.release();
     return this.admit(window, ticket.bytes, undefined);
   }
 
   /** A request of any size is admitted if no other has a body. */
-  private fits(bytes: number): boolean {
+  private fitsByteLimit(bytes: number): boolean {
     return this.bytes + bytes <= this.limits.maxBytes || this.bytes === 0;
   }
 
@@ -192,11 +192,11 @@ export class AdmissionController {
     const nextRequest = this.queue.peek();
     const { size, minSize } = this.window;
     // The request that begins a backlog is most likely part of a burst, which must not use up the reserve.
-    if ((nextRequest === undefined && size === minSize) || this.reserve.load + 1 > minSize / 4) return false;
-    return bytes === 0 || this.fits(bytes + (nextRequest?.payloadBytes ?? 0));
+    if ((nextRequest === undefined && size === minSize) || this.bypassReserve.load + 1 > minSize / 4) return false;
+    return bytes === 0 || this.fitsByteLimit(bytes + (nextRequest?.payloadBytes ?? 0));
   }
 
-  private admit(pool: Pool, bytes: number, dequeuedMs: number | undefined): AdmissionTicket {
+  private admit(pool: LoadPool, bytes: number, dequeuedMs: number | undefined): AdmissionTicket {
     const ticket = new AdmissionTicket(
       this,
       pool,
@@ -212,16 +212,19 @@ export class AdmissionController {
   /** Called only here and by `AdmissionTicket`. */
   addLoad({ pool, generation }: AdmissionTicket, weight: number): void {
     if (generation !== undefined) generation.load += weight;
-    (generation?.isStalled ? this.stalled : pool).load += weight;
+    (generation?.isStalled ? this.stalledPool : pool).load += weight;
   }
 
   /** Called once a tick, so the older generation has been in progress for at least that long. */
-  private shedStalled(isLoopLagging: boolean): void {
-    const [oldGeneration, stalled] = [this.oldGeneration, this.stalled];
-    if (oldGeneration.load > 0 && (stalled.load >= maxStalledFactor * this.limits.maxRequests || !this.isShardDown()))
+  private moveStalledOutOfWindow(isLoopLagging: boolean): void {
+    const [oldGeneration, stalledPool] = [this.oldGeneration, this.stalledPool];
+    if (
+      oldGeneration.load > 0 &&
+      (stalledPool.load >= maxStalledWindowMultiple * this.limits.maxRequests || !this.isShardDown())
+    )
       return;
     oldGeneration.isStalled = true;
-    stalled.load += oldGeneration.load;
+    stalledPool.load += oldGeneration.load;
     this.window.removeStalled(oldGeneration.load, isLoopLagging);
     this.oldGeneration = this.youngGeneration;
     this.youngGeneration = newGeneration();
@@ -230,7 +233,7 @@ export class AdmissionController {
   private enqueue(handler: AdmittedRequestHandler, message: BusMessage, flow: string, queuedAhead: number): void {
     const { budget, clock } = this;
     const bytes = queuedBytesOf(message) + (queuedAhead === 0 ? flowOverheadBytes : 0);
-    if (this.timer !== undefined) this.detector.interval.arrived++;
+    if (this.timer !== undefined) this.overloadDetector.intervalCounts.arrived++;
     const isFull = budget.bytes + bytes > budget.maxBytes;
     if (isFull || this.wouldWaitTooLong(flow, queuedAhead)) {
       this.refuse(handler, message, isFull ? this.errors.full : this.errors.overloaded, 0);
@@ -246,20 +249,20 @@ export class AdmissionController {
   }
 
   private scheduleTick(nowMs: number): void {
-    this.tickDueMs = nowMs + tickMs;
+    this.nextTickAtMs = nowMs + tickMs;
     this.timer = this.clock.after(tickMs, this.tick);
   }
 
   /** Under overload, a flow may hold its share of the requests that start within `overloadWaitMs`. */
   private wouldWaitTooLong(flow: string, queuedAhead: number): boolean {
-    const { isOverloaded, drainRate } = this.detector;
+    const { isOverloaded, drainRate } = this.overloadDetector;
     if (!isOverloaded) return false;
     const maxWaiting = Math.max((drainRate * overloadWaitMs) / targetWaitMs, this.window.minSize / 4);
-    return queuedAhead + 1 > maxWaiting * this.queue.shareOf(flow);
+    return queuedAhead + 1 > maxWaiting * this.queue.turnShareOf(flow);
   }
 
   private refuse(handler: AdmittedRequestHandler, message: BusMessage, error: RingraftError, waitedMs: number): void {
-    this.detector.interval.refused++;
+    this.overloadDetector.intervalCounts.refused++;
     if (error === queueTimeoutError) {
       this.dropped++;
       this.budget.timeouts++;
@@ -276,14 +279,14 @@ export class AdmissionController {
       if (this.window.load === 0) this.window.reset();
       return;
     }
-    if (pool === this.window) this.detector.interval.completedWeight += weight;
+    if (pool === this.window) this.overloadDetector.intervalCounts.completedWeight += weight;
     if (dequeuedMs !== undefined) this.window.recordDuration(this.clock.nowMs() - dequeuedMs);
     else if (pool === this.window) this.window.recordUntimed();
-    this.startSoon();
+    this.deferStartWaiting();
   }
 
   /** Requests that end without I/O would otherwise drain the whole queue in one turn of the event loop. */
-  private startSoon(): void {
+  private deferStartWaiting(): void {
     if (this.isStartDeferred) return;
     this.isStartDeferred = true;
     this.clock.defer(this.startWaiting);
@@ -293,24 +296,24 @@ export class AdmissionController {
     this.isStartDeferred = false;
     for (let remainingStarts = maxStartsPerTurn; this.window.load < this.window.size; remainingStarts--) {
       const request = this.queue.peek();
-      if (request === undefined || !this.fits(request.payloadBytes)) break;
+      if (request === undefined || !this.fitsByteLimit(request.payloadBytes)) break;
       if (remainingStarts === 0) {
-        this.startSoon();
+        this.deferStartWaiting();
         break;
       }
       this.queue.shift();
-      this.dispatch(request, undefined);
+      this.startOrRefuse(request, undefined);
     }
-    if (this.queue.length > 0 || this.detector.isOverloaded) return;
+    if (this.queue.length > 0 || this.overloadDetector.isOverloaded) return;
     this.timer?.cancel();
     this.timer = undefined;
     this.ticks = 0;
     this.window.resetDurations();
-    this.detector = new OverloadDetector();
+    this.overloadDetector = new OverloadDetector();
   };
 
   /** Starts a request that has left the queue, unless it has expired or there is a `refusal`. */
-  private dispatch(request: QueuedRequest<AdmissionTicket>, refusal: RingraftError | undefined): void {
+  private startOrRefuse(request: QueuedRequest<AdmissionTicket>, refusal: RingraftError | undefined): void {
     const { handler, arrivedMs } = request;
     const nowMs = this.clock.nowMs();
     this.budget.requests--;
@@ -320,33 +323,34 @@ export class AdmissionController {
       this.refuse(handler, request.toMessage(), error, nowMs - arrivedMs);
       return;
     }
-    this.detector.interval.started++;
+    this.overloadDetector.intervalCounts.started++;
     handler.start(request.toMessage(), this.admit(this.window, request.payloadBytes, nowMs), nowMs - arrivedMs);
   }
 
   /** Intervals are counted in ticks, so that a pause of the whole process does not look like overload. */
   private readonly tick = (): void => {
     const nowMs = this.clock.nowMs();
-    const isLoopLagging = nowMs - this.tickDueMs > maxTickLagMs;
+    const isLoopLagging = nowMs - this.nextTickAtMs > maxTickLagMs;
     this.scheduleTick(nowMs);
     let longestWaitMs = 0;
-    for (const { arrivedMs } of this.queue.heads()) longestWaitMs = Math.max(longestWaitMs, nowMs - arrivedMs);
-    if (++this.ticks % (targetWaitMs / tickMs) === 0) this.detector.endInterval(longestWaitMs);
-    const normalMaxWaitMs = this.detector.isOverloaded ? maxOverloadWaitMs : maxTimeoutMs;
+    for (const { arrivedMs } of this.queue.oldestItemPerFlow())
+      longestWaitMs = Math.max(longestWaitMs, nowMs - arrivedMs);
+    if (++this.ticks % (targetWaitMs / tickMs) === 0) this.overloadDetector.endInterval(longestWaitMs);
+    const normalMaxWaitMs = this.overloadDetector.isOverloaded ? maxOverloadWaitMs : maxTimeoutMs;
     const maxWaitMs = nowMs - this.budget.stoppingSinceMs >= maxStoppingMs ? 0 : normalMaxWaitMs;
-    if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.shed(nowMs, maxWaitMs);
+    if (longestWaitMs > maxWaitMs || nowMs >= this.nextExpiryMs) this.refuseOverdueRequests(nowMs, maxWaitMs);
     if (this.queue.length > 0) this.window.resize(isLoopLagging);
-    this.shedStalled(isLoopLagging);
-    this.startSoon();
+    this.moveStalledOutOfWindow(isLoopLagging);
+    this.deferStartWaiting();
   };
 
-  private shed(nowMs: number, maxWaitMs: number): void {
+  private refuseOverdueRequests(nowMs: number, maxWaitMs: number): void {
     let nextExpiryMs = Number.POSITIVE_INFINITY;
     const shedRequests = this.queue.remove((request) => {
       nextExpiryMs = Math.min(nextExpiryMs, request.arrivedMs + request.timeoutMs);
       return request.isExpired(nowMs) || nowMs - request.arrivedMs > maxWaitMs;
     }, maxRefusalsPerTick);
     this.nextExpiryMs = shedRequests.length === maxRefusalsPerTick ? nowMs : nextExpiryMs;
-    for (const request of shedRequests) this.dispatch(request, this.errors.overloaded);
+    for (const request of shedRequests) this.startOrRefuse(request, this.errors.overloaded);
   }
 }

@@ -22,7 +22,7 @@ export class FairQueue<Item extends Linked<Item>> {
   length = 0;
 
   /** The fraction of all turns that a flow gets. */
-  shareOf(name: string): number {
+  turnShareOf(name: string): number {
     const hasShared = this.flows.has(sharedFlow);
     const otherFlowCount = this.flows.size - Number(hasShared);
     if (name === sharedFlow) return otherFlowCount === 0 ? 1 : 0.5;
@@ -34,7 +34,7 @@ export class FairQueue<Item extends Linked<Item>> {
   }
 
   /** The oldest item of each flow. */
-  *heads(): Iterable<Item> {
+  *oldestItemPerFlow(): Iterable<Item> {
     for (const { first } of this.flows.values()) yield first;
   }
 
@@ -45,7 +45,7 @@ export class FairQueue<Item extends Linked<Item>> {
     if (flow === undefined) {
       const newFlow = { name, first: item, last: item, length: 1, next: undefined };
       this.flows.set(name, newFlow);
-      this.schedule(newFlow);
+      this.enqueueFlow(newFlow);
       return;
     }
     flow.last.next = item;
@@ -73,7 +73,7 @@ export class FairQueue<Item extends Linked<Item>> {
     this.first = flow.next;
     if (this.first === undefined) this.last = undefined;
     if (next === undefined) this.flows.delete(flow.name);
-    else this.schedule(flow);
+    else this.enqueueFlow(flow);
   }
 
   /** Removes and returns up to `maxCount` matching items. The others keep their order. */
@@ -95,7 +95,7 @@ export class FairQueue<Item extends Linked<Item>> {
     return removed;
   }
 
-  private schedule(flow: Flow<Item>): void {
+  private enqueueFlow(flow: Flow<Item>): void {
     flow.next = undefined;
     if (this.last === undefined) this.first = flow;
     else this.last.next = flow;

@@ -1,6 +1,6 @@
 /** Tells from a subject alone whether a request is for a leaderless bucket. */
 import type { ClusterMap } from '../../../protocol/wire/index.js';
-import { targetOf } from '../requests/request.js';
+import { parseSubjectTarget } from '../requests/request.js';
 
 export class LeaderlessSubjects {
   private cachedMap: ClusterMap | undefined;
@@ -15,6 +15,6 @@ export class LeaderlessSubjects {
       const buckets = latestMap?.buckets.filter(({ merging, isRemoved }) => merging !== undefined && !isRemoved);
       this.bucketNames = new Set(buckets?.map(({ name }) => name));
     }
-    return this.bucketNames.size > 0 && this.bucketNames.has(targetOf(subject, subjectRoot).bucket);
+    return this.bucketNames.size > 0 && this.bucketNames.has(parseSubjectTarget(subject, subjectRoot).bucket);
   }
 }

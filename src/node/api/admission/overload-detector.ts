@@ -15,11 +15,11 @@ const minCompletedWeight = 16;
 /** These end before the default timeout does, whose failures would look like progress. */
 const maxStalledIntervals = 4;
 
-const newInterval = () => ({ arrived: 0, started: 0, completedWeight: 0, refused: 0 });
+const newIntervalCounts = () => ({ arrived: 0, started: 0, completedWeight: 0, refused: 0 });
 
 export class OverloadDetector {
   /** The events of the current interval, which the queue counts here. */
-  interval = newInterval();
+  intervalCounts = newIntervalCounts();
   isOverloaded = false;
   /** How many requests leave the queue within the target wait. */
   drainRate = 0;
@@ -29,8 +29,8 @@ export class OverloadDetector {
 
   /** `longestWaitMs` is the age of the oldest waiting request, or 0. */
   endInterval(longestWaitMs: number): void {
-    const { arrived, started, completedWeight, refused } = this.interval;
-    this.interval = newInterval();
+    const { arrived, started, completedWeight, refused } = this.intervalCounts;
+    this.intervalCounts = newIntervalCounts();
     this.drainRate = started;
     if (longestWaitMs < targetWaitMs) {
       this.backlogArrivals = 0;

@@ -14,7 +14,7 @@ export type QueueHandler<Ticket> = {
 };
 
 /** A smaller payload is copied into a string, because as a slice it would keep a whole read of the socket alive. */
-const minKeptPayloadBytes = 32 * 1024;
+const minUncopiedPayloadBytes = 32 * 1024;
 /** The memory of the objects of a request, and of each header, without their text. */
 const requestOverheadBytes = 256;
 const headerOverheadBytes = 64;
@@ -38,7 +38,7 @@ export class QueuedRequest<Ticket> {
     readonly timeoutMs: number,
   ) {
     const { payload } = message;
-    this.payloadText = payload.length < minKeptPayloadBytes ? payload.toString('latin1') : '';
+    this.payloadText = payload.length < minUncopiedPayloadBytes ? payload.toString('latin1') : '';
     this.retainedMessage = this.payloadText === '' ? message : { ...message, payload: emptyBytes };
   }
 

@@ -32,15 +32,15 @@ export type RangeReadBudget = {
   /** The time until the page must end, if it has a position to resume from. */
   readonly pageRemainingMs: () => number;
   /** The size at which a page takes no further item. It shrinks as more requests run. */
-  readonly shareBytes: () => number;
+  readonly memoryShareBytes: () => number;
 };
 
 type CancellableRequest = { readonly cancellations: Cancellations; readonly cancelKey: string | undefined };
 type RangeRead<T> = (budget: RangeReadBudget) => Promise<T>;
 
 export class RangeReadAdmission {
-  readonly pages: AdmissionController;
-  readonly counts: AdmissionController;
+  readonly pageAdmission: AdmissionController;
+  readonly countAdmission: AdmissionController;
 
   constructor(
     private readonly clock: Clock,
@@ -48,17 +48,25 @@ export class RangeReadAdmission {
     queueBudget: QueueBudget,
   ) {
     const maxBytes = limits.maxBytes / 8;
-    const pages = Math.min(maxRunningPages, Math.max(minRunningPages, Math.floor(limits.maxBytes / bytesPerPage)));
-    this.pages = new AdmissionController(clock, 'scans', { maxRequests: pages, maxBytes }, queueBudget);
-    this.counts = new AdmissionController(clock, 'counts', { maxRequests: maxRunningCounts, maxBytes }, queueBudget);
+    const pageAdmission = Math.min(
+      maxRunningPages,
+      Math.max(minRunningPages, Math.floor(limits.maxBytes / bytesPerPage)),
+    );
+    this.pageAdmission = new AdmissionController(clock, 'scans', { maxRequests: pageAdmission, maxBytes }, queueBudget);
+    this.countAdmission = new AdmissionController(
+      clock,
+      'counts',
+      { maxRequests: maxRunningCounts, maxBytes },
+      queueBudget,
+    );
   }
 
   get counters(): Readonly<Record<string, number>> {
-    const [pages, counts] = [this.pages.stats, this.counts.stats];
+    const [pageStats, countStats] = [this.pageAdmission.stats, this.countAdmission.stats];
     return {
-      apiScansWaiting: pages.waiting + counts.waiting,
-      apiScansRefused: pages.refused + counts.refused,
-      apiScansDropped: pages.dropped + counts.dropped,
+      apiScansWaiting: pageStats.waiting + countStats.waiting,
+      apiScansRefused: pageStats.refused + countStats.refused,
+      apiScansDropped: pageStats.dropped + countStats.dropped,
     };
   }
 
@@ -77,7 +85,7 @@ export class RangeReadAdmission {
     return {
       remainingMs: () => startedMs + maxRunMs - this.clock.nowMs(),
       pageRemainingMs: () => startedMs + Math.min(maxRunMs, maxPageMs) - this.clock.nowMs(),
-      shareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pages.load),
+      memoryShareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pageAdmission.load),
     };
   }
 }

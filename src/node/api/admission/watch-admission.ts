@@ -28,11 +28,11 @@ export class WatchAdmission {
 
   admissionFor(binding: EndpointBinding, message: BusMessage): AdmissionController {
     if (message.headers?.[updatesOnlyHeader] === 'true') return this.longPolls;
-    return peekFields(binding, message, this.choose) ?? this.longPolls;
+    return peekFields(binding, message, this.admissionForFields) ?? this.longPolls;
   }
 
   /** A queued request gets no heartbeats, so a client that expects them would take the node for dead. */
-  private readonly choose = (fields: RequestFieldReader): AdmissionController => {
+  private readonly admissionForFields = (fields: RequestFieldReader): AdmissionController => {
     const isListing = fields.string('since') === undefined && fields.boolean('describe') !== true;
     if (!isListing || fields.string('beat') !== undefined) return this.longPolls;
     return fields.boolean('exact') === true ? this.keyListings : this.prefixListings;

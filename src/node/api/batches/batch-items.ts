@@ -1,10 +1,10 @@
 /** The operations of every kind of batch: how they are parsed, and how those on one key are run in order. */
-import { isRingraftError, mapKey, RingraftError } from '../../../base/index.js';
+import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
 import { type BatchOperation, type BatchResult, type CallOrder, callOrder } from '../../../client/core/index.js';
 import { inOrder } from '../../../client/routing/index.js';
 import { type OperationName, operationNames } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import { maxPublicBatch, orderHeader, parseCallOrder } from '../../../protocol/wire/index.js';
+import { callOrderHeader, maxPublicBatchOperations, parseCallOrder } from '../../../protocol/wire/index.js';
 import type { RequestContext } from '../endpoint.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
@@ -14,7 +14,7 @@ export type BatchItem = { readonly operation: KeyOperationHandler; readonly requ
 /** An invalid operation is an error in its position. */
 export type BatchItems = readonly (BatchItem | RingraftError)[];
 
-export const isItem = (item: BatchItem | RingraftError): item is BatchItem => !(item instanceof RingraftError);
+export const isValidItem = (item: BatchItem | RingraftError): item is BatchItem => !(item instanceof RingraftError);
 
 /** Parsing gives each operation options of its own, which may therefore be changed. */
 export const optionsOf = ({ request }: BatchItem): { timeoutMs?: number; [callOrder]?: CallOrder } =>
@@ -39,13 +39,13 @@ function parseItem(openFields: () => RequestFieldReader, timeoutMs: number | und
 }
 
 /** Gives the operations of a request the order that its header states. Throws BAD_REQUEST. */
-export function applyOrder(items: BatchItems, headers: BusMessage['headers']): void {
-  const orderText = headers?.[orderHeader];
+export function applyCallOrderHeader(items: BatchItems, headers: BusMessage['headers']): void {
+  const orderText = headers?.[callOrderHeader];
   if (orderText === undefined) return;
   parseCallOrder(orderText, items.length).forEach((order, index) => {
     const item = items[index] as BatchItem | RingraftError;
     // A fence refuses writes, so the right to read must not suffice for one.
-    if (isItem(item)) optionsOf(item)[callOrder] = item.operation.isRead ? { ...order, needsFence: false } : order;
+    if (isValidItem(item)) optionsOf(item)[callOrder] = item.operation.isRead ? { ...order, needsFence: false } : order;
   });
 }
 
@@ -55,19 +55,19 @@ export function parseItems(fields: RequestFieldReader, headers: BusMessage['head
   const openers = fields.list('ops');
   fields.finish();
   if (openers === undefined) throw badRequest(`${fields.nameOf('ops')} is missing`);
-  if (openers.length > maxPublicBatch) {
+  if (openers.length > maxPublicBatchOperations) {
     throw new RingraftError(
       'TOO_LARGE',
-      `a batch can have at most ${maxPublicBatch} operations, not ${openers.length}`,
+      `a batch can have at most ${maxPublicBatchOperations} operations, not ${openers.length}`,
     );
   }
   const items = openers.map((openFields) => parseItem(openFields, timeoutMs));
-  applyOrder(items, headers);
+  applyCallOrderHeader(items, headers);
   return items;
 }
 
 /** The operations of a batch on one key, of which at least one writes. */
-export class KeyChain {
+export class SameKeyOperationChain {
   private needsFence = false;
   private writer: number | undefined;
 
@@ -77,40 +77,41 @@ export class KeyChain {
   ) {}
 
   /** Runs some of the operations. The earlier ones must have ended. */
-  run({ client, newWriter }: RequestContext, bucket: string, positions = this.positions): Promise<BatchResult>[] {
+  run({ client, newWriterId }: RequestContext, bucket: string, positions = this.positions): Promise<BatchResult>[] {
     const start = (index: number): Promise<BatchResult> => {
       const item = this.items[index] as BatchItem;
       const options = optionsOf(item);
       if (options[callOrder] === undefined) {
-        this.writer ??= newWriter();
+        this.writer ??= newWriterId();
         options[callOrder] = { writer: this.writer, sequence: index + 1, needsFence: false };
       }
       if (this.needsFence && !item.operation.isRead) options[callOrder] = { ...options[callOrder], needsFence: true };
-      return client.run(bucket, item.request).catch(this.onError);
+      return client.run(bucket, item.request).catch(this.recordUnknownAndRethrow);
     };
     return inOrder(client, () => positions.map(start));
   }
 
-  private readonly onError = (error: unknown): never => {
+  private readonly recordUnknownAndRethrow = (error: unknown): never => {
     this.needsFence ||= isRingraftError(error) && error.happened === 'unknown';
     throw error;
   };
 }
 
 /** The chain of each position that is part of one. */
-export function chainsOf(items: BatchItems): ReadonlyMap<number, KeyChain> {
-  const chains = new Map<number, KeyChain>();
-  const isWrite = (item: BatchItems[number] | undefined): boolean => !!item && isItem(item) && !item.operation.isRead;
+export function sameKeyChainsOf(items: BatchItems): ReadonlyMap<number, SameKeyOperationChain> {
+  const chains = new Map<number, SameKeyOperationChain>();
+  const isWrite = (item: BatchItems[number] | undefined): boolean =>
+    !!item && isValidItem(item) && !item.operation.isRead;
   if (!items.some(isWrite)) return chains;
   const byKey = new Map<string, number[]>();
   items.forEach((item, index) => {
-    if (!isItem(item)) return;
-    const key = mapKey(item.request.key as Buffer);
+    if (!isValidItem(item)) return;
+    const key = bytesToMapKey(item.request.key as Buffer);
     if (byKey.get(key)?.push(index) === undefined) byKey.set(key, [index]);
   });
   for (const positions of byKey.values()) {
     if (positions.length === 1 || !positions.some((index) => isWrite(items[index]))) continue;
-    const chain = new KeyChain(items, positions);
+    const chain = new SameKeyOperationChain(items, positions);
     for (const index of positions) chains.set(index, chain);
   }
   return chains;

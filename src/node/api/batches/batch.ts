@@ -26,10 +26,17 @@ import {
   responseOverheadBytes,
   type WireForm,
 } from '../responses/response.js';
-import { type BatchItem, type BatchItems, chainsOf, isItem, type KeyChain, parseItems } from './batch-items.js';
+import {
+  type BatchItem,
+  type BatchItems,
+  isValidItem,
+  parseItems,
+  type SameKeyOperationChain,
+  sameKeyChainsOf,
+} from './batch-items.js';
 
 /** The maximum size of an outcome's short form, which has no key, value or error message. */
-export const shortFormBytes = 256;
+export const maxShortOutcomeBytes = 256;
 /**
  * The number of value reads in the first round, which also runs all other operations that need not wait for a later
  * read. Each further round is twice as large.
@@ -47,7 +54,7 @@ const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 
 const valueBytesOf = ({ value, versions = [] }: ResponseFields): number =>
   versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
 
-export const noSpaceError = new RingraftError(
+export const resultTooLargeError = new RingraftError(
   'TOO_LARGE',
   'the result does not fit into the response of the batch; request it separately',
 );
@@ -55,7 +62,7 @@ export const noSpaceError = new RingraftError(
  * The error for a write that was done but whose result does not fit. The result may have a long causal context, or, for
  * a retry, an old value that was sized for an earlier attempt with more space.
  */
-export const doneWithoutSpaceError = new RingraftError(
+export const writeResultTooLargeError = new RingraftError(
   'TOO_LARGE',
   'the write succeeded, but its result does not fit into the response of the batch; use smaller batches',
   { happened: 'unknown' },
@@ -65,9 +72,9 @@ export const doneWithoutSpaceError = new RingraftError(
  * The number of batched operations that weigh as much as one request. They cost a node much less than separate
  * requests.
  */
-export const operationsPerRequest = 4;
+export const operationsPerWeightUnit = 4;
 
-export const batchWeight = (operations: number): number => Math.max(1, Math.ceil(operations / operationsPerRequest));
+export const batchWeight = (operations: number): number => Math.max(1, Math.ceil(operations / operationsPerWeightUnit));
 
 export function prepareBatch(
   fields: RequestFieldReader,
@@ -83,13 +90,13 @@ type OnSettled = (position: number, settled: Settled<BatchResult>) => void;
 
 export class BatchRun {
   private readonly items: BatchItems;
-  private readonly chains: ReadonlyMap<number, KeyChain>;
-  private readonly chunks: Buffer[] = [];
+  private readonly chains: ReadonlyMap<number, SameKeyOperationChain>;
+  private readonly encodedOutcomes: Buffer[] = [];
   private freeBytes: number;
   /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
   private readonly overflowedOps = new Set<BatchOperation['op']>();
   /** The space reserved for each write that returns an old value. */
-  private readonly reservedBytes: number;
+  private readonly bytesPerOldValue: number;
 
   constructor(
     private readonly context: RequestContext,
@@ -97,23 +104,23 @@ export class BatchRun {
     private readonly form: WireForm,
     items: BatchItems,
   ) {
-    this.freeBytes = context.maxPayloadBytes - responseOverheadBytes - items.length * shortFormBytes;
+    this.freeBytes = context.maxPayloadBytes - responseOverheadBytes - items.length * maxShortOutcomeBytes;
     if (this.freeBytes < 0) {
-      const maxOperations = Math.floor((context.maxPayloadBytes - responseOverheadBytes) / shortFormBytes);
+      const maxOperations = Math.floor((context.maxPayloadBytes - responseOverheadBytes) / maxShortOutcomeBytes);
       throw new RingraftError(
         'TOO_LARGE',
         `a response can hold the results of at most ${maxOperations} operations, not ${items.length}; split the batch`,
       );
     }
     const oldValueWrites = items.filter(returnsOldValue).length;
-    this.reservedBytes = oldValueWrites === 0 ? 0 : Math.floor(this.freeBytes / (2 * oldValueWrites));
-    this.freeBytes -= oldValueWrites * this.reservedBytes;
+    this.bytesPerOldValue = oldValueWrites === 0 ? 0 : Math.floor(this.freeBytes / (2 * oldValueWrites));
+    this.freeBytes -= oldValueWrites * this.bytesPerOldValue;
     this.items = items.map((item) =>
-      isItem(item) && returnsOldValue(item)
-        ? { ...item, request: limitOldValue(this.reservedBytes, form, item.request) }
+      isValidItem(item) && returnsOldValue(item)
+        ? { ...item, request: limitOldValue(this.bytesPerOldValue, form, item.request) }
         : item,
     );
-    this.chains = chainsOf(this.items);
+    this.chains = sameKeyChainsOf(this.items);
   }
 
   async run(): Promise<EncodedResponse> {
@@ -137,10 +144,12 @@ export class BatchRun {
       !settled.ok && isBucketGone(settled.error) ? [settled.error] : [],
     );
     if (bucketGoneErrors[0] !== undefined && bucketGoneErrors.length === firstRound.length) throw bucketGoneErrors[0];
-    results.forEach((settled, position) => void this.settle(position, this.toOutcome(position, settled)));
+    results.forEach((settled, position) => void this.storeEncodedOutcome(position, this.toOutcome(position, settled)));
     // These results are encoded on arrival, so that a large round retains no values.
     for (const round of laterRounds)
-      await this.runRound(round, (position, settled) => this.settle(position, this.toOutcome(position, settled)));
+      await this.runRound(round, (position, settled) =>
+        this.storeEncodedOutcome(position, this.toOutcome(position, settled)),
+      );
     return this.buildResponse();
   }
 
@@ -160,7 +169,7 @@ export class BatchRun {
       (position, settled) => {
         const outcome = this.toOutcome(position, settled, false);
         onEnd(position, isRingraftError(outcome) ? outcome : undefined);
-        this.settle(position, outcome);
+        this.storeEncodedOutcome(position, outcome);
       },
     );
     return this.buildResponse();
@@ -169,11 +178,11 @@ export class BatchRun {
   /** Settles the invalid operations, and returns the positions of the others. */
   private planRounds(): number[][] {
     const rounds: number[][] = [[]];
-    const lastRounds = new Map<KeyChain | undefined, number[]>();
+    const lastRounds = new Map<SameKeyOperationChain | undefined, number[]>();
     let freeGets = firstRoundGets;
     for (const [position, item] of this.items.entries()) {
-      if (!isItem(item)) {
-        this.settle(position, item);
+      if (!isValidItem(item)) {
+        this.storeEncodedOutcome(position, item);
         continue;
       }
       const chain = this.chains.get(position);
@@ -189,12 +198,12 @@ export class BatchRun {
   /** An error becomes the outcome of its operation, so that the outcomes of writes are not lost. */
   private async runRound(positions: readonly number[], onSettled: OnSettled): Promise<void> {
     const { context, bucket } = this;
-    const groups = new Map<KeyChain | undefined, number[]>();
+    const groups = new Map<SameKeyOperationChain | undefined, number[]>();
     for (const position of positions) {
       const { operation, request } = this.items[position] as BatchItem;
       const chain = this.chains.get(position);
       if (operation.isRead && this.overflowedOps.has(request.op))
-        onSettled(position, { ok: false, error: noSpaceError });
+        onSettled(position, { ok: false, error: resultTooLargeError });
       else if (groups.get(chain)?.push(position) === undefined) groups.set(chain, [position]);
     }
     const completions = [...groups].flatMap(([chain, group]) => {
@@ -223,22 +232,22 @@ export class BatchRun {
     }
   }
 
-  private settle(position: number, outcome: BatchItemOutcome): void {
+  private storeEncodedOutcome(position: number, outcome: BatchItemOutcome): void {
     const item = this.items[position] as BatchItem | RingraftError;
     if (isRingraftError(outcome) && (isRingraftError(item) || !item.operation.isRead))
       this.context.onLostWrite?.(outcome);
-    if (returnsOldValue(item)) this.freeBytes += this.reservedBytes;
+    if (returnsOldValue(item)) this.freeBytes += this.bytesPerOldValue;
     const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
-    const fullForm = valueBytes - shortFormBytes > this.freeBytes ? undefined : this.encode(outcome);
-    const extraBytes = Math.max(0, (fullForm?.length ?? valueBytes) - shortFormBytes);
+    const fullForm = valueBytes - maxShortOutcomeBytes > this.freeBytes ? undefined : this.encode(outcome);
+    const extraBytes = Math.max(0, (fullForm?.length ?? valueBytes) - maxShortOutcomeBytes);
     if (fullForm !== undefined && extraBytes <= this.freeBytes) {
       this.freeBytes -= extraBytes;
-      this.chunks[position] = fullForm;
+      this.encodedOutcomes[position] = fullForm;
     } else {
       if (valueBytes > 0 && !isRingraftError(item)) this.overflowedOps.add(item.request.op);
       const chunk = this.encodeShortened(item, outcome);
-      this.freeBytes -= Math.max(0, chunk.length - shortFormBytes);
-      this.chunks[position] = chunk;
+      this.freeBytes -= Math.max(0, chunk.length - maxShortOutcomeBytes);
+      this.encodedOutcomes[position] = chunk;
     }
   }
 
@@ -251,10 +260,10 @@ export class BatchRun {
     const isValueRead =
       isRead &&
       !isRingraftError(outcome) &&
-      (outcome.value !== undefined || valueBytesOf(outcome) > this.freeBytes + shortFormBytes);
+      (outcome.value !== undefined || valueBytesOf(outcome) > this.freeBytes + maxShortOutcomeBytes);
     const shortForm = isValueRead ? undefined : this.encode(outcome, true);
-    if (shortForm !== undefined && shortForm.length - shortFormBytes <= this.freeBytes) return shortForm;
-    if (!isRingraftError(outcome)) return this.encode(isRead ? noSpaceError : doneWithoutSpaceError);
+    if (shortForm !== undefined && shortForm.length - maxShortOutcomeBytes <= this.freeBytes) return shortForm;
+    if (!isRingraftError(outcome)) return this.encode(isRead ? resultTooLargeError : writeResultTooLargeError);
     return this.encode(new RingraftError(outcome.code, '', { happened: outcome.happened }));
   }
 
@@ -275,8 +284,8 @@ export class BatchRun {
 
   private buildResponse(): EncodedResponse {
     const headers = headersOf(this.form);
-    if (this.form === 'protobuf') return { payload: Buffer.concat(this.chunks), headers };
-    const results = Buffer.concat(this.chunks);
+    if (this.form === 'protobuf') return { payload: Buffer.concat(this.encodedOutcomes), headers };
+    const results = Buffer.concat(this.encodedOutcomes);
     const list = results.subarray(0, Math.max(0, results.length - 1));
     return { payload: Buffer.concat([Buffer.from('{"results":['), list, Buffer.from(']}')]), headers };
   }

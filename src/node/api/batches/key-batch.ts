@@ -21,13 +21,13 @@ import { badRequest } from '../requests/fields.js';
 import { ProtobufBody } from '../requests/protobuf-body.js';
 import { keyInSubject } from '../requests/subject-key.js';
 import { type EncodedResponse, responseOverheadBytes } from '../responses/response.js';
-import { BatchRun, batchWeight, shortFormBytes } from './batch.js';
-import { type BatchItem, type BatchItems, isItem, optionsOf, parseItems } from './batch-items.js';
+import { BatchRun, batchWeight, maxShortOutcomeBytes } from './batch.js';
+import { type BatchItem, type BatchItems, isValidItem, optionsOf, parseItems } from './batch-items.js';
 
 /** This many reads after the last write run whatever the size of the value. */
 const maxUnmeasuredReads = 16;
 const measureTimeoutMs = 1000;
-const memberOverheadBytes = 4;
+const setMemberOverheadBytes = 4;
 
 /** `subjectOperation` is the subject's operation. Throws BAD_REQUEST or DENIED. */
 export function prepareKeyBatch(
@@ -49,7 +49,7 @@ export function prepareKeyBatch(
   if (conflictingHeader !== undefined)
     throw badRequest(`header ${keyBatchHeader} cannot be combined with header ${conflictingHeader}`);
   const items = parseItems(deductQueueTime(ProtobufBody.parse('KvKeyBatchRequest', payload), waitedMs), headers);
-  const validItems = items.filter(isItem);
+  const validItems = items.filter(isValidItem);
   const key = target.key === undefined ? (validItems[0]?.request.key as Buffer) : keyInSubject(target.key, subject);
   for (const item of validItems) {
     if (!key.equals(item.request.key as Buffer)) {
@@ -89,7 +89,7 @@ async function runKeyBatch(
   const isLeaderless = (await client.bucketNamed(bucket)).merging !== undefined;
   if (isLeaderless && subjectOperation === 'txn')
     throw badRequest(`bucket ${bucket} is leaderless and does not support transactions`);
-  const validItems = items.filter(isItem);
+  const validItems = items.filter(isValidItem);
   const valueReads = validItems.filter(returnsValue);
   const indexAfterWrites = validItems.findLastIndex(({ operation }) => !operation.isRead) + 1;
   const canSkipMeasuring =
@@ -99,10 +99,10 @@ async function runKeyBatch(
     : await measureValueBytes(context, bucket, (valueReads[0] as BatchItem).request.key as Buffer, isLeaderless);
   const spentMs = Math.floor(clock.nowMs() - startedMs);
   for (const options of validItems.map(optionsOf)) options.timeoutMs &&= Math.max(1, options.timeoutMs - spentMs);
-  const fittingItems = items.slice(0, countFitting(items, valueBytes, maxPayloadBytes - responseOverheadBytes));
+  const fittingItems = items.slice(0, countFittingItems(items, valueBytes, maxPayloadBytes - responseOverheadBytes));
   return new BatchRun(context, bucket, 'protobuf', fittingItems).runOnKey((index, error) => {
     const item = items[index] as BatchItems[number];
-    const name = isItem(item) ? item.operation.name : undefined;
+    const name = isValidItem(item) ? item.operation.name : undefined;
     // The request itself counts as one operation of its endpoint.
     if (index > 0 || name !== subjectOperation) context.countOperation(name, clock.nowMs() - startedMs, error);
   });
@@ -131,20 +131,20 @@ async function measureValueBytes(
 }
 
 /** Values get half of the space, because other clients may enlarge them meanwhile. The first operation always fits. */
-function countFitting(items: BatchItems, valueBytes: number, capacityBytes: number): number {
+function countFittingItems(items: BatchItems, valueBytes: number, capacityBytes: number): number {
   let largestBytes = valueBytes;
   let valueCount = 0;
   const firstUnfitIndex = items.findIndex((item, index) => {
-    if (!isItem(item)) return false;
+    if (!isValidItem(item)) return false;
     if (isRingraftError(items[index - 1], 'TIMEOUT')) return true;
     const { request } = item;
     const readsOldVersion = request.op === 'history' || (request.options as ReadOptions).revision !== undefined;
     if (readsOldVersion || request.op === 'lease') largestBytes = Number.POSITIVE_INFINITY;
     else if (request.op === 'put') largestBytes = Math.max(largestBytes, request.value.length);
     else if (request.op === 'append') largestBytes += request.value.length;
-    else if (request.op === 'add') largestBytes += request.member.length + memberOverheadBytes;
+    else if (request.op === 'add') largestBytes += request.member.length + setMemberOverheadBytes;
     if (returnsValue(item)) valueCount++;
-    return (index + 1) * shortFormBytes + (valueCount === 0 ? 0 : 2 * valueCount * largestBytes) > capacityBytes;
+    return (index + 1) * maxShortOutcomeBytes + (valueCount === 0 ? 0 : 2 * valueCount * largestBytes) > capacityBytes;
   });
   return firstUnfitIndex < 0 ? items.length : Math.max(1, firstUnfitIndex);
 }

@@ -9,11 +9,11 @@ import { callOrder, type PutResult, type RingraftClient, withBucket } from '../.
 import { inOrder } from '../../../client/routing/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
+  callOrderHeader,
   contentTypeHeader,
   decodeRawBatch,
   isAllowedInTransaction,
   type MapBucket,
-  orderHeader,
   parseCallOrder,
   type RawWrite,
   type RawWriteResult,
@@ -21,12 +21,12 @@ import {
 } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
-import { parseMarkerOptions, writeMarked } from '../marked-keys.js';
+import { parseMarkerOptions, writeValueOrMarker } from '../marked-keys.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { RawRequest } from '../requests/raw-request.js';
 import { type EncodedResponse, errorFields } from '../responses/response.js';
-import { operationsPerRequest } from './batch.js';
+import { operationsPerWeightUnit } from './batch.js';
 
 /** Submits the write before it returns. */
 type StartWrite = (client: RingraftClient, bucket: MapBucket) => Promise<RawWriteResult>;
@@ -40,16 +40,22 @@ function prepareWrite(endpoint: string, { op, headers, payload }: RawWrite, fiel
   const isPermitted = endpoint === 'txn' ? isAllowedInTransaction(op, parsedOptions) : endpoint === op;
   if (!isPermitted || markerOptions?.dropBelow !== undefined)
     throw badRequest(`a batch sent to a ${endpoint} subject cannot contain this ${op}; send it separately`);
-  const options = { ...parsedOptions, [callOrder]: parseCallOrder(headers[orderHeader] ?? '', 1)[0] };
+  const options = { ...parsedOptions, [callOrder]: parseCallOrder(headers[callOrderHeader] ?? '', 1)[0] };
   return async (client, bucket) => {
     if (markerOptions === undefined || bucket.ordered !== true)
       return { revision: ((await client.run(bucket.name, { ...parsed, options })).result as PutResult).revision };
     const value = op === 'put' ? payload : undefined;
-    return writeMarked(client, bucket, { ...markerOptions, name: op, key: parsed.key as Buffer, value, options });
+    return writeValueOrMarker(client, bucket, {
+      ...markerOptions,
+      name: op,
+      key: parsed.key as Buffer,
+      value,
+      options,
+    });
   };
 }
 
-function asOperatingError(error: unknown): RingraftError {
+function ringraftErrorOrRethrow(error: unknown): RingraftError {
   if (isRingraftError(error)) return error;
   throw error;
 }
@@ -63,7 +69,9 @@ async function runRawBatch(
     if (bucket.merging !== undefined)
       throw badRequest(`bucket ${bucketName} is leaderless and does not support header ${rawBatchHeader}`);
     const writeOutcomes = await Promise.all(
-      inOrder(client, () => writeStarters.map((startWrite) => startWrite(client, bucket).catch(asOperatingError))),
+      inOrder(client, () =>
+        writeStarters.map((startWrite) => startWrite(client, bucket).catch(ringraftErrorOrRethrow)),
+      ),
     );
     // The bucket was removed, and another may have its name.
     if (writeOutcomes.every((outcome) => isRingraftError(outcome, 'NOT_FOUND') && outcome.happened === 'no'))
@@ -106,7 +114,7 @@ export function prepareRawBatch(
     }
   });
   return {
-    weight: Math.ceil(writeStarters.length / operationsPerRequest),
+    weight: Math.ceil(writeStarters.length / operationsPerWeightUnit),
     run: (context) => runRawBatch(context, bucket, writeStarters),
   };
 }

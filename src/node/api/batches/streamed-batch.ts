@@ -21,22 +21,22 @@ import {
   type ResponseFields,
   type WireForm,
 } from '../responses/response.js';
-import { batchWeight, doneWithoutSpaceError, noSpaceError } from './batch.js';
-import { type BatchItem, type BatchItems, chainsOf, isItem, parseItems } from './batch-items.js';
+import { batchWeight, resultTooLargeError, writeResultTooLargeError } from './batch.js';
+import { type BatchItem, type BatchItems, isValidItem, parseItems, sameKeyChainsOf } from './batch-items.js';
 
 const lingerMs = 10;
 /** The size of a result without its value and lists. */
-const maxScalarBytes = 64;
+const resultOverheadBytes = 64;
 /** A larger result is replaced by TOO_LARGE. A response is sent once it holds twice as much. */
 const maxResultBytes = 16 * 1024;
 /** A client's single calls come in batches up to this size, and weigh as they would alone. A larger batch is a bulk call. */
-const maxSingleCalls = 128;
+const maxFullWeightOperations = 128;
 
 const weightOf = (operations: number): number =>
-  Math.max(Math.min(operations, maxSingleCalls), batchWeight(operations));
+  Math.max(Math.min(operations, maxFullWeightOperations), batchWeight(operations));
 
 const rejectOldValueWrite = (item: BatchItems[number]): BatchItems[number] =>
-  isItem(item) && item.operation.returnsOldValue
+  isValidItem(item) && item.operation.returnsOldValue
     ? badRequest(`a streamed batch cannot return the value of ${item.operation.name}; send it separately`)
     : item;
 
@@ -62,7 +62,7 @@ class StreamedBatch {
   private bytes = 0;
   private pendingCount = 0;
   private timer: Timer | undefined;
-  private finish: (lastResponse: EncodedResponse) => void = () => {};
+  private resolveLastResponse: (lastResponse: EncodedResponse) => void = () => {};
   private readonly startedMs: number;
   private readonly maxResultBytes: number;
 
@@ -84,11 +84,11 @@ class StreamedBatch {
     }
     this.pendingCount = items.length;
     return new Promise((resolve) => {
-      this.finish = resolve;
+      this.resolveLastResponse = resolve;
       const { context } = this;
-      const chains = chainsOf(items);
+      const chains = sameKeyChainsOf(items);
       items.forEach((item, position) => {
-        if (!isItem(item)) this.refuse(position, item);
+        if (!isValidItem(item)) this.refuse(position, item);
         else if (!chains.has(position)) this.trackResult(position, item, context.client.run(this.bucket, item.request));
       });
       for (const chain of new Set(chains.values())) {
@@ -108,7 +108,7 @@ class StreamedBatch {
   private trackResult(position: number, item: BatchItem, resultPromise: Promise<BatchResult>): void {
     const fail = (error: unknown): void => {
       if (!isRingraftError(error)) throw error;
-      this.settle(position, item, error);
+      this.addOutcome(position, item, error);
     };
     void resultPromise.then((result) => {
       let responseFields: ResponseFields;
@@ -118,11 +118,11 @@ class StreamedBatch {
         fail(error);
         return;
       }
-      this.settle(position, item, responseFields);
+      this.addOutcome(position, item, responseFields);
     }, fail);
   }
 
-  private settle(position: number, { operation }: BatchItem, outcome: ResponseFields | RingraftError): void {
+  private addOutcome(position: number, { operation }: BatchItem, outcome: ResponseFields | RingraftError): void {
     const { clock, countOperation } = this.context;
     const isError = outcome instanceof RingraftError;
     if (isError && !operation.isRead) this.context.onLostWrite?.(outcome);
@@ -133,7 +133,7 @@ class StreamedBatch {
       countOperation(operation.name, clock.nowMs() - this.startedMs, isError ? outcome : undefined);
     if (isError) this.addError(position, outcome);
     else if (fits) this.add(position, outcome, bytes);
-    else this.addError(position, operation.isRead ? noSpaceError : doneWithoutSpaceError);
+    else this.addError(position, operation.isRead ? resultTooLargeError : writeResultTooLargeError);
   }
 
   private addError(position: number, error: RingraftError): void {
@@ -145,7 +145,7 @@ class StreamedBatch {
     this.results.push(result);
     this.positions.push(position);
     this.bytes += bytes;
-    if (--this.pendingCount === 0) this.finish(this.takeResponse());
+    if (--this.pendingCount === 0) this.resolveLastResponse(this.takeResponse());
     else if (this.bytes >= 2 * this.maxResultBytes) this.sendPartialResults();
     else this.timer ??= this.context.clock.after(lingerMs, () => this.sendPartialResults());
   }
@@ -174,5 +174,5 @@ const encodedSize = (result: object): number => encodePublicResponse('KvBatchAns
 function sizeOf(fields: ResponseFields): number {
   const valueBytes = fields.value?.length ?? 0;
   const isSimple = valueBytes < 1024 && (fields.context ?? fields.versions ?? fields.keys) === undefined;
-  return isSimple || valueBytes > maxResultBytes ? valueBytes + maxScalarBytes : encodedSize(fields);
+  return isSimple || valueBytes > maxResultBytes ? valueBytes + resultOverheadBytes : encodedSize(fields);
 }

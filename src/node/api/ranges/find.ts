@@ -26,12 +26,12 @@ export function prepareFind(fields: RequestFieldReader, bucket: string, form: Wi
     const { rangeReads } = context;
     const { timeoutMs } = options;
     if (isCount)
-      return rangeReads.runCount(context, (turn) =>
-        count(context, target, { ...options, [timeLeft]: turn.remainingMs }),
+      return rangeReads.runCount(context, (budget) =>
+        count(context, target, { ...options, [timeLeft]: budget.remainingMs }),
       );
-    if (rankKey === undefined) return rangeReads.runPage(timeoutMs, (turn) => find(context, turn, target, options));
-    return rangeReads.runCount(context, (turn) =>
-      rank(context, target, rankKey, { ...options, [timeLeft]: turn.remainingMs }),
+    if (rankKey === undefined) return rangeReads.runPage(timeoutMs, (budget) => find(context, budget, target, options));
+    return rangeReads.runCount(context, (budget) =>
+      rank(context, target, rankKey, { ...options, [timeLeft]: budget.remainingMs }),
     );
   };
   return { weight: 1, run };
@@ -48,9 +48,9 @@ async function count(
   { bucket, form, where }: FindTarget,
   options: FindOptions,
 ): Promise<EncodedResponse> {
-  const level = new ScanLevelTracker();
-  const matchCount = await client.findCount(bucket, where, { ...options, onLevel: level.record });
-  return keyResponse(form, { count: matchCount, ...level.responseFields }, 'count');
+  const levelTracker = new ScanLevelTracker();
+  const matchCount = await client.findCount(bucket, where, { ...options, onLevel: levelTracker.record });
+  return keyResponse(form, { count: matchCount, ...levelTracker.responseFields }, 'count');
 }
 
 async function rank(
@@ -59,17 +59,17 @@ async function rank(
   key: Buffer,
   options: FindOptions,
 ): Promise<EncodedResponse> {
-  const level = new ScanLevelTracker();
-  const position = await client.findRank(bucket, where, key, { ...options, onLevel: level.record });
+  const levelTracker = new ScanLevelTracker();
+  const position = await client.findRank(bucket, where, key, { ...options, onLevel: levelTracker.record });
   const fields = position === undefined ? { found: false } : { found: true, rank: position };
-  return keyResponse(form, { key, ...fields, ...level.responseFields }, 'rank');
+  return keyResponse(form, { key, ...fields, ...levelTracker.responseFields }, 'rank');
 }
 
 const tokenOf = (position: Buffer): Buffer => Buffer.from(position.toString('base64url'));
 
 async function find(
   { client, maxPayloadBytes }: RequestContext,
-  turn: RangeReadBudget,
+  budget: RangeReadBudget,
   { bucket, form, where }: FindTarget,
   options: FindOptions,
 ): Promise<EncodedResponse> {
@@ -77,10 +77,10 @@ async function find(
     form,
     maxPayloadBytes - responseOverheadBytes,
     options.keysOnly === true,
-    turn,
+    budget,
     tokenOf,
   );
-  const level = new ScanLevelTracker();
+  const levelTracker = new ScanLevelTracker();
   let hasMore = false;
   const onMore = (): void => {
     hasMore = true;
@@ -88,8 +88,8 @@ async function find(
   // A resume position reveals a key and its indexed value. With a prefix in the subject, the client may have no
   // permission to see those of keys outside it.
   const canRevealAnyPosition = form !== 'raw' || (options.prefix?.length ?? 0) === 0;
-  const hooks = canRevealAnyPosition ? page.hooks : { ...page.hooks, [onPassed]: () => {} };
-  const items = client.find(bucket, where, { ...options, ...hooks, onLevel: level.record, onMore });
+  const hooks = canRevealAnyPosition ? page.scanHooks : { ...page.scanHooks, [onPassed]: () => {} };
+  const items = client.find(bucket, where, { ...options, ...hooks, onLevel: levelTracker.record, onMore });
   const isTruncated = await page.fill(items, Number.POSITIVE_INFINITY, ({ place: position }) => position as Buffer);
-  return page.finish(isTruncated || hasMore, level.responseFields);
+  return page.finish(isTruncated || hasMore, levelTracker.responseFields);
 }

@@ -59,7 +59,7 @@ const releaserOf = (sendNotice: (notice: 'release') => Promise<void>) => ({
 });
 
 /** The work of a scan request that only renews or releases its snapshot. Undefined for any other request. */
-export function prepareSnapshotNotice(
+export function prepareRenewOrRelease(
   fields: RequestFieldReader,
   bucket: string,
   emptyResponse: () => EncodedResponse,

@@ -20,16 +20,16 @@ import {
   formatByteList,
   headersOf,
   keyResponse,
-  maxEscapedBytes,
+  maxJsonBytesPerByte,
   responseOverheadBytes,
   type WireForm,
 } from '../responses/response.js';
-import { parseSnapshotRequest, prepareSnapshotNotice, type RequestedSnapshot, withSnapshot } from './scan-snapshot.js';
+import { parseSnapshotRequest, prepareRenewOrRelease, type RequestedSnapshot, withSnapshot } from './scan-snapshot.js';
 
 const defaultScanLimit = 100;
 export const maxScanLimit = 10_000;
 /** Memory pressure never shortens a page below this size. */
-const minShareBytes = 64 * 1024;
+const minPageBytes = 64 * 1024;
 
 function boundsOf(fields: RequestFieldReader): ScanOptions {
   const bounds = { gte: fields.bytes('gte'), lt: fields.bytes('lt'), filter: fields.string('filter')?.split(' ') };
@@ -69,7 +69,7 @@ function scanOptions(fields: RequestFieldReader): ScanOptions & { readonly limit
 }
 
 export function prepareScan(fields: RequestFieldReader, bucket: string, form: WireForm): PreparedRequest {
-  const noticeRequest = prepareSnapshotNotice(fields, bucket, () => pageResponse(form, [], undefined, {}));
+  const noticeRequest = prepareRenewOrRelease(fields, bucket, () => pageResponse(form, [], undefined, {}));
   if (noticeRequest !== undefined) return noticeRequest;
   const options = scanOptions(fields);
   const snapshotRequest = parseSnapshotRequest(fields, options);
@@ -111,7 +111,7 @@ async function scan(
     const items = client.scan(bucket, {
       ...options,
       ...snapshot,
-      ...page.hooks,
+      ...page.scanHooks,
       limit: limit + 1,
       onLevel: level.record,
     });
@@ -159,10 +159,10 @@ export class ScanPageBuilder {
   ) {}
 
   /** The options for the scan or find whose items are passed to `fill`. */
-  get hooks(): ScanOptions {
+  get scanHooks(): ScanOptions {
     return {
       [timeLeft]: () => this.remainingMs,
-      [onPassed]: (position) => this.onPassedPosition(position),
+      [onPassed]: (position) => this.advanceResumeToken(position),
     };
   }
 
@@ -170,9 +170,9 @@ export class ScanPageBuilder {
     return this.resumeToken === undefined ? this.budget.remainingMs() : this.budget.pageRemainingMs();
   }
 
-  private onPassedPosition(position: Buffer): void {
+  private advanceResumeToken(position: Buffer): void {
     const token = this.tokenOf(position);
-    if (this.bytes + maxEscapedBytes * token.length <= this.maxBytes) this.resumeToken = token;
+    if (this.bytes + maxJsonBytesPerByte * token.length <= this.maxBytes) this.resumeToken = token;
   }
 
   /**
@@ -189,7 +189,7 @@ export class ScanPageBuilder {
       for await (const item of items) {
         const isAdded = chunks.length < limit && this.add(item, this.tokenOf(positionOf(item)));
         if (!isAdded && chunks.length === 0) throw itemTooLargeError();
-        if (!isAdded || this.hasUsedShare) return true;
+        if (!isAdded || this.hasUsedMemoryShare) return true;
       }
       return false;
     } catch (error) {
@@ -199,14 +199,14 @@ export class ScanPageBuilder {
     }
   }
 
-  private get hasUsedShare(): boolean {
-    return this.bytes >= minShareBytes && this.bytes >= this.budget.shareBytes();
+  private get hasUsedMemoryShare(): boolean {
+    return this.bytes >= minPageBytes && this.bytes >= this.budget.memoryShareBytes();
   }
 
   /** Returns false if the item and its resume token do not fit. */
   private add(item: ScanItem, resumeAfter: Buffer): boolean {
     const chunk = this.encode(item);
-    const resumeBytes = maxEscapedBytes * resumeAfter.length;
+    const resumeBytes = maxJsonBytesPerByte * resumeAfter.length;
     if (this.bytes + chunk.length + resumeBytes > this.maxBytes) return false;
     this.chunks.push(chunk);
     this.bytes += chunk.length;

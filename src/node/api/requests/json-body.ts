@@ -10,14 +10,14 @@ function parsedBody(payload: Buffer): unknown {
   return parsedJson(payload.toString(), 'the body');
 }
 
-function checkedText(text: string, name: string): string {
+function requireValidUnicode(text: string, name: string): string {
   // A lone surrogate has no UTF-8 encoding, and would be stored as another character.
   if (!/^\P{Surrogate}*$/u.test(text)) throw badRequest(`"${name}" is not valid Unicode: it has an unpaired surrogate`);
   return text;
 }
 
 export class JsonBody implements RequestFieldReader {
-  private readonly readNames = new Set<string>();
+  private readonly consumedFieldNames = new Set<string>();
 
   private constructor(private readonly fields: Readonly<Record<string, unknown>>) {}
 
@@ -43,7 +43,7 @@ export class JsonBody implements RequestFieldReader {
   }
 
   private readField(name: string): unknown {
-    this.readNames.add(name);
+    this.consumedFieldNames.add(name);
     return Object.hasOwn(this.fields, name) ? this.fields[name] : undefined;
   }
 
@@ -51,7 +51,7 @@ export class JsonBody implements RequestFieldReader {
     const value = this.readField(name);
     if (value === undefined) return undefined;
     if (typeof value !== 'string') throw badRequest(`"${name}" must be a string`);
-    return checkedText(value, name);
+    return requireValidUnicode(value, name);
   }
 
   boolean(name: string): boolean | undefined {
@@ -81,7 +81,7 @@ export class JsonBody implements RequestFieldReader {
     if (!Array.isArray(list)) throw badRequest(`"${name}" must be an array`);
     checkEditItems(list.length);
     return list.map((item: unknown) => {
-      if (typeof item === 'string') return Buffer.from(checkedText(item, name));
+      if (typeof item === 'string') return Buffer.from(requireValidUnicode(item, name));
       const base64 = isRecord(item) && Object.keys(item).length === 1 ? item.base64 : undefined;
       if (typeof base64 === 'string') return fromBase64(base64, `an item of "${name}"`);
       throw badRequest(`an item of "${name}" must be a string or {"base64":"..."}`);
@@ -100,7 +100,7 @@ export class JsonBody implements RequestFieldReader {
   }
 
   private firstUnreadField(): string | undefined {
-    return Object.keys(this.fields).find((name) => !this.readNames.has(name));
+    return Object.keys(this.fields).find((name) => !this.consumedFieldNames.has(name));
   }
 
   hasUnreadFields(): boolean {
@@ -110,6 +110,6 @@ export class JsonBody implements RequestFieldReader {
   finish(): void {
     const name = this.firstUnreadField();
     if (name === undefined) return;
-    throw badRequest(`unknown field ${quoted(name)}; valid fields: ${[...this.readNames].join(', ')}`);
+    throw badRequest(`unknown field ${quoted(name)}; valid fields: ${[...this.consumedFieldNames].join(', ')}`);
   }
 }

@@ -11,7 +11,7 @@ const isEmptyList = (value: unknown): boolean => Array.isArray(value) && value.l
 
 /** The casts are safe because the decoder has checked the types. It treats a field of another type as unknown. */
 export class ProtobufBody implements RequestFieldReader {
-  private readonly readNames: string[] = [];
+  private readonly consumedFieldNames: string[] = [];
   /** The number of fields that were sent and have not been read. */
   private unreadCount = 0;
 
@@ -30,8 +30,8 @@ export class ProtobufBody implements RequestFieldReader {
 
   private readField(name: string): unknown {
     const value = Object.hasOwn(this.message, name) ? this.message[name] : undefined;
-    if (value !== undefined && !isEmptyList(value) && !this.readNames.includes(name)) this.unreadCount--;
-    this.readNames.push(name);
+    if (value !== undefined && !isEmptyList(value) && !this.consumedFieldNames.includes(name)) this.unreadCount--;
+    this.consumedFieldNames.push(name);
     return value;
   }
 
@@ -74,9 +74,9 @@ export class ProtobufBody implements RequestFieldReader {
   }
 
   private firstUnreadField(): string | undefined {
-    const { message, readNames } = this;
+    const { message, consumedFieldNames } = this;
     return Object.keys(message).find(
-      (name) => !readNames.includes(name) && !isDecoderInternal(name) && !isEmptyList(message[name]),
+      (name) => !consumedFieldNames.includes(name) && !isDecoderInternal(name) && !isEmptyList(message[name]),
     );
   }
 
@@ -86,7 +86,8 @@ export class ProtobufBody implements RequestFieldReader {
 
   hasOnlyTimeout(): boolean {
     return (
-      this.unreadCount === Number(Object.hasOwn(this.message, 'timeoutMs') && !this.readNames.includes('timeoutMs'))
+      this.unreadCount ===
+      Number(Object.hasOwn(this.message, 'timeoutMs') && !this.consumedFieldNames.includes('timeoutMs'))
     );
   }
 
@@ -97,7 +98,7 @@ export class ProtobufBody implements RequestFieldReader {
       );
     const name = this.unreadCount > 0 ? this.firstUnreadField() : undefined;
     if (name === undefined) return;
-    const validNames = [...new Set(this.readNames)].map((fieldName) => this.nameOf(fieldName));
+    const validNames = [...new Set(this.consumedFieldNames)].map((fieldName) => this.nameOf(fieldName));
     throw badRequest(
       `field ${this.nameOf(name)} does not apply to this operation; valid fields: ${validNames.join(', ')}`,
     );

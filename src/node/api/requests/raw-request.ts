@@ -23,9 +23,9 @@ export type RawShape = {
 };
 
 export class RawRequest implements RequestFieldReader {
-  private readonly readHeaders = new Set<string>();
+  private readonly consumedHeaders = new Set<string>();
   private readonly headers: Readonly<Record<string, string>>;
-  private readonly subjectBytes: Buffer;
+  private readonly subjectKeyOrPrefix: Buffer;
   private isBodyRead = false;
 
   constructor(
@@ -35,7 +35,7 @@ export class RawRequest implements RequestFieldReader {
   ) {
     this.headers = message.headers ?? {};
     const parseSubject = shape.subject === 'key' ? keyInSubject : prefixInSubject;
-    this.subjectBytes = parseSubject(subjectRest, message.subject);
+    this.subjectKeyOrPrefix = parseSubject(subjectRest, message.subject);
   }
 
   nameOf(name: string): string {
@@ -43,7 +43,7 @@ export class RawRequest implements RequestFieldReader {
   }
 
   private readHeader(header: string): string | undefined {
-    this.readHeaders.add(header);
+    this.consumedHeaders.add(header);
     const text = Object.hasOwn(this.headers, header) ? this.headers[header] : undefined;
     if (text?.includes(replacementCharacter))
       throw badRequest(
@@ -80,7 +80,7 @@ export class RawRequest implements RequestFieldReader {
   }
 
   bytes(name: string): Buffer | undefined {
-    if (name === this.shape.subject) return this.subjectBytes;
+    if (name === this.shape.subject) return this.subjectKeyOrPrefix;
     if (name === this.shape.body) {
       this.isBodyRead = true;
       return this.message.payload;
@@ -107,7 +107,7 @@ export class RawRequest implements RequestFieldReader {
 
   /** Finds an unread `Kv-` header. Other headers, such as those for tracing, are ignored. */
   private firstUnreadHeader(): string | undefined {
-    return Object.keys(this.headers).find((header) => !this.readHeaders.has(header) && /^kv-/i.test(header));
+    return Object.keys(this.headers).find((header) => !this.consumedHeaders.has(header) && /^kv-/i.test(header));
   }
 
   hasUnreadFields(): boolean {
@@ -118,7 +118,7 @@ export class RawRequest implements RequestFieldReader {
   finish(): void {
     const header = this.firstUnreadHeader();
     if (header !== undefined) {
-      throw badRequest(`unknown header ${quoted(header)}; valid headers: ${[...this.readHeaders].join(', ')}`);
+      throw badRequest(`unknown header ${quoted(header)}; valid headers: ${[...this.consumedHeaders].join(', ')}`);
     }
     if (this.message.payload.length > 0 && !this.isBodyRead) {
       throw badRequest('the body must be empty for this operation when the key is in the subject');

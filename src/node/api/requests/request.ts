@@ -21,7 +21,7 @@ import { prefixInSubject } from './subject-key.js';
 /** The part of the subject after `<prefix>.<op>.`: the bucket, and the key if there is one. */
 export type SubjectTarget = { readonly bucket: string; readonly key: string | undefined };
 
-export function targetOf(subject: string, subjectRoot: string): SubjectTarget {
+export function parseSubjectTarget(subject: string, subjectRoot: string): SubjectTarget {
   const subjectRest = subject.slice(subjectRoot.length);
   const dotIndex = subjectRest.indexOf('.');
   return dotIndex < 0
@@ -33,9 +33,9 @@ const contentTypeOf = ({ headers }: BusMessage): string | undefined =>
   headers?.[contentTypeHeader]?.split(';')[0]?.trim().toLowerCase();
 
 /** The form of the response. It is determined before any parsing, because an error response needs it too. */
-export function formOf(endpoint: ApiEndpoint, { key }: SubjectTarget, message: BusMessage): WireForm {
+export function wireFormOf(endpoint: ApiEndpoint, { key }: SubjectTarget, message: BusMessage): WireForm {
   if (message.headers?.[keyBatchHeader] !== undefined) return 'protobuf';
-  if (key !== undefined && endpoint.limitsKeys !== true) return 'raw';
+  if (key !== undefined && endpoint.subjectLimitsKeys !== true) return 'raw';
   return contentTypeOf(message) === 'application/protobuf' ? 'protobuf' : 'json';
 }
 
@@ -44,7 +44,7 @@ export function formOf(endpoint: ApiEndpoint, { key }: SubjectTarget, message: B
  * buckets. Throws BAD_REQUEST.
  */
 function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subject }: BusMessage): Buffer {
-  if (key === undefined || endpoint.limitsKeys !== true) return emptyBytes;
+  if (key === undefined || endpoint.subjectLimitsKeys !== true) return emptyBytes;
   return bucket === scopeSeparator ? Buffer.from(key) : prefixInSubject(key, subject);
 }
 
@@ -54,9 +54,9 @@ export function peekFields<T>(
   message: BusMessage,
   read: (fields: RequestFieldReader) => T,
 ): T | undefined {
-  const target = targetOf(message.subject, subjectRoot);
+  const target = parseSubjectTarget(message.subject, subjectRoot);
   try {
-    return read(fieldsOf(endpoint, target, formOf(endpoint, target, message), message));
+    return read(fieldsOf(endpoint, target, wireFormOf(endpoint, target, message), message));
   } catch (error) {
     if (!isRingraftError(error)) throw error;
     return undefined;
@@ -96,7 +96,7 @@ function fieldsOf(
           `unsupported Content-Type ${quoted(contentType)}; it must be application/json or application/protobuf`,
         );
       }
-      const body = payload.length === 0 && endpoint.mayBeEmpty ? Buffer.from('{}') : payload;
+      const body = payload.length === 0 && endpoint.allowsEmptyBody ? Buffer.from('{}') : payload;
       const fields = JsonBody.parse(body);
       const duplicateField = endpoint.refusesRepeatedFields === true ? findDuplicateField(body.toString()) : undefined;
       if (duplicateField !== undefined) throw badRequest(`the field ${quoted(duplicateField)} is given twice`);

@@ -185,14 +185,16 @@ export function headerBytes(headers: BusHeaders): number {
   return bytes;
 }
 
-const maxMessageLength = 512;
+const maxErrorMessageLength = 512;
 
 /** A header value must be one line of printable ASCII. */
-const toHeaderValue = (text: string): string => text.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, maxMessageLength);
+const toHeaderValue = (text: string): string => text.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, maxErrorMessageLength);
 
 /** The round trip through a Buffer replaces half of a surrogate pair that the truncation may leave. */
 const truncateMessage = (text: string): string =>
-  text.length <= maxMessageLength ? text : `${Buffer.from(text.slice(0, maxMessageLength - 3)).toString()}...`;
+  text.length <= maxErrorMessageLength
+    ? text
+    : `${Buffer.from(text.slice(0, maxErrorMessageLength - 3)).toString()}...`;
 
 /**
  * The fields of an error, in every form. The message is truncated, because it may quote a request as long as a NATS
@@ -249,14 +251,14 @@ export function errorResponse(form: WireForm, error: RingraftError): EncodedResp
 /** The space reserved for the headers, and for the body's fields around a list of items. */
 export const responseOverheadBytes = 1024;
 /** The worst-case size of one byte of text in JSON, as in `\u0001`. */
-export const maxEscapedBytes = 6;
+export const maxJsonBytesPerByte = 6;
 
 /**
  * Limits a write that returns the old value to values that fit into the response. With a larger value the write does
  * nothing, because a removed value could not be fetched again.
  */
 export function limitOldValue(freeBytes: number, form: WireForm, operation: BatchOperation): BatchOperation {
-  const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? freeBytes / maxEscapedBytes : freeBytes));
+  const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? freeBytes / maxJsonBytesPerByte : freeBytes));
   return { ...operation, options: { ...operation.options, maxOldValueBytes } } as BatchOperation;
 }
 

@@ -24,8 +24,8 @@ import { inOrder } from '../../../client/routing/index.js';
 import { requestOptions } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
+  callOrderHeader,
   checkScopeSize,
-  orderHeader,
   parseCallOrder,
   parseScope,
   prefixOfTokens,
@@ -42,7 +42,7 @@ import { maxJsonBytesOf, transactionBatchResponse, transactionResponse } from '.
 /** The key prefix that the subject allows in each bucket. It is empty if the subject allows all buckets. */
 type AllowedPrefixes = ReadonlyMap<string, Buffer>;
 
-const stepsPerRequest = 4;
+const stepsPerWeightUnit = 4;
 
 /** Reads the key and bucket of one step. Throws DENIED if the subject does not allow them. */
 function parseStepKey(
@@ -161,11 +161,11 @@ export function prepareTransaction(
 ): PreparedRequest {
   const context = { ...subjectLimitsOf(bucket, prefix), bucket, form, isResent: headers?.[resentHeader] !== undefined };
   const batch = (form === 'protobuf' && fields.list('batch')) || [];
-  const orderText = headers?.[orderHeader];
+  const orderText = headers?.[callOrderHeader];
   const orders = orderText === undefined ? undefined : parseCallOrder(orderText, Math.max(1, batch.length));
   if (batch.length === 0) return parseTransaction(fields, context, orders?.[0]);
   fields.finish();
-  if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${orderHeader}`);
+  if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${callOrderHeader}`);
   if (batch.length > maxPipelinedTransactions) {
     throw new RingraftError(
       'TOO_LARGE',
@@ -227,7 +227,7 @@ function parseTransaction(
   fields.finish();
   const steps = [request.if, request.do, request.else].reduce((sum, list) => sum + (list?.length ?? 0), 0);
   return {
-    weight: 1 + Math.ceil(steps / stepsPerRequest),
+    weight: 1 + Math.ceil(steps / stepsPerWeightUnit),
     run: async ({ client, maxPayloadBytes }) => {
       const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
       const result = await client.transact(bucket, request, options, maxJsonBytes, scope);

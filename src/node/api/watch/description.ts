@@ -4,7 +4,7 @@
  */
 import type { RingraftClient } from '../../../client/core/index.js';
 import {
-  areLocksHeld,
+  areLocksSuspended,
   type BucketRules,
   decodeSourceLink,
   decodeStoredRules,
@@ -44,7 +44,7 @@ async function describeBucket(client: Client, name: string, nowMs: number): Prom
     ...(map.lineage && { cluster: map.lineage.cluster }),
     nowMs,
     replication: map.replication,
-    ...(areLocksHeld(map, nowMs) && { areLocksHeld: true as const }),
+    ...(areLocksSuspended(map, nowMs) && { areLocksHeld: true as const }),
   };
   const mapBucket = findLiveBucket(map.buckets, name);
   if (mapBucket === undefined) return baseDescription;
@@ -66,7 +66,7 @@ async function describeBucket(client: Client, name: string, nowMs: number): Prom
   };
 }
 
-export const descriptionWork = (bucket: string, form: WireForm): PreparedRequest => ({
+export const prepareDescribe = (bucket: string, form: WireForm): PreparedRequest => ({
   weight: 1,
   async run({ client, clock }) {
     const description = await describeBucket(client, bucket, clock.wallMs());

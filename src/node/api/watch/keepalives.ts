@@ -32,7 +32,7 @@ export class KeepaliveSubject {
 
 export class Keepalives {
   private readonly bySubject = new Map<string, KeepaliveSubject>();
-  private isScheduled = false;
+  private isEchoScheduled = false;
   private readonly echoInbox: string;
   private readonly subscription: BusSubscription;
   private lastEchoNumber = 0;
@@ -64,13 +64,13 @@ export class Keepalives {
       this.bySubject.set(subject, keepalive);
     }
     keepalive.waiting++;
-    if (!this.isScheduled) this.scheduleEcho();
+    if (!this.isEchoScheduled) this.scheduleEcho();
     return keepalive;
   }
 
   private scheduleEcho(): void {
-    this.isScheduled = this.bySubject.size > 0;
-    if (!this.isScheduled) return;
+    this.isEchoScheduled = this.bySubject.size > 0;
+    if (!this.isEchoScheduled) return;
     this.clock.after(keepaliveIntervalMs, () => {
       this.bus.publish('client', `${this.echoInbox}.${++this.lastEchoNumber}`, emptyBytes);
       this.scheduleEcho();

@@ -69,30 +69,30 @@ export class LongPollRequestState implements LongPollHandle {
   }
 
   /** A waiting request must not keep the slot of a new watch. */
-  onWaiting(): void {
+  moveToLongPollWindow(): void {
     if (!this.isSettled) this.ticket = this.deps.longPolls.transfer(this.ticket) ?? this.ticket;
   }
 
   push(response: EncodedResponse): boolean {
     if (this.stream?.push(response) !== true) return false;
     if (this.keepalive !== undefined) this.keepalive.pushed++;
-    this.onWaiting();
+    this.moveToLongPollWindow();
     return true;
   }
 
   respond(response: EncodedResponse, leader?: NodeId): Promise<void> {
     const { stream, keepalive } = this;
-    if (stream === undefined) return this.settle(Promise.resolve(response));
-    return this.settle(Promise.resolve(stream.lastResponse(response, leader))).then(() =>
+    if (stream === undefined) return this.releaseAndRespond(Promise.resolve(response));
+    return this.releaseAndRespond(Promise.resolve(stream.lastResponse(response, leader))).then(() =>
       stream.sendProbes(keepalive?.subject),
     );
   }
 
   fail(reason: unknown): void {
-    void this.settle(Promise.reject(reason));
+    void this.releaseAndRespond(Promise.reject(reason));
   }
 
-  private settle(responsePromise: Promise<EncodedResponse>): Promise<void> {
+  private releaseAndRespond(responsePromise: Promise<EncodedResponse>): Promise<void> {
     const { cancellations, onSettled } = this.deps;
     this.keepalive?.release(this.stream?.pushedPages ?? 0);
     if (this.cancelKey !== undefined) cancellations.remove(this.cancelKey, this);

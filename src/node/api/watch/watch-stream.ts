@@ -22,7 +22,7 @@ const sharedCreditBytes = 32 * 1024 * 1024;
  * A node that holds more watch requests than this refers no watcher to the leader, even if it is the leader. So a few
  * watchers get their events one hop sooner, and many stay spread over all nodes.
  */
-export const maxReferringWatches = 64;
+export const maxWatchesForLeaderHint = 64;
 
 const probeOptions = { headers: { [streamHeader]: streamProbe } };
 
@@ -65,15 +65,15 @@ export class WatchStream {
   /** Returns false for a page that exceeds the credit, or is so large that it has to queue. */
   push({ payload, headers }: EncodedResponse): boolean {
     const { responder } = this.deps;
-    const streamMark =
+    const streamHeaderValue =
       responder.canSendImmediately(payload.length + responseOverheadBytes) && this.sender.nextHeader(payload.length);
-    if (!streamMark) return false;
-    responder.sendSmall(this.replyTo, payload, { headers: { ...headers, [streamHeader]: streamMark } });
+    if (!streamHeaderValue) return false;
+    responder.sendSmall(this.replyTo, payload, { headers: { ...headers, [streamHeader]: streamHeaderValue } });
     return true;
   }
 
   lastResponse({ payload, headers }: EncodedResponse, leader: NodeId | undefined): EncodedResponse {
-    const shouldReferToLeader = leader !== undefined && this.deps.longPolls.load <= maxReferringWatches;
+    const shouldReferToLeader = leader !== undefined && this.deps.longPolls.load <= maxWatchesForLeaderHint;
     return {
       payload,
       headers: {

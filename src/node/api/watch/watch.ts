@@ -13,7 +13,7 @@ import {
   tokenBytesPerShard,
   updatesOnlyHeader,
   versionsHeader,
-  type WatchedVersions,
+  type WatchedVersionMode,
   WildcardFilter,
   watchedVersionModes,
 } from '../../../protocol/wire/index.js';
@@ -35,13 +35,13 @@ import {
   responseOverheadBytes,
   type WireForm,
 } from '../responses/response.js';
-import { descriptionWork } from './description.js';
+import { prepareDescribe } from './description.js';
 import { EncodedEventCache } from './encoded-event-cache.js';
 import { parseStreamOffer } from './watch-stream.js';
 
 const defaultTimeoutMs = 30_000;
 /** The minimum share of a message that is reserved for the resume token, which takes a few bytes per shard. */
-const tokenShare = 0.1;
+const minResumeTokenShare = 0.1;
 const maxHeartbeatSubjectLength = 200;
 /**
  * The maximum length of a resume token in a header, unless the request asks for lineage. The `ringraft/kv` client of
@@ -88,7 +88,7 @@ function parseUpdatesOnly(headers: BusMessage['headers'], since: string | undefi
   return header === 'true';
 }
 
-function parseVersions(headers: BusMessage['headers']): WatchedVersions | undefined {
+function parseVersions(headers: BusMessage['headers']): WatchedVersionMode | undefined {
   const header = headers?.[versionsHeader];
   const versions = watchedVersionModes.find((candidate) => candidate === header);
   if (versions === header) return versions;
@@ -107,7 +107,7 @@ export function prepareWatch(
     timeoutOf(fields);
     parseHeartbeatSubject(fields);
     fields.finish();
-    return descriptionWork(bucketName, form);
+    return prepareDescribe(bucketName, form);
   }
   const patterns = fields.string('filter');
   const filter = patterns === undefined ? undefined : WildcardFilter.parse(patterns);
@@ -142,7 +142,7 @@ export function prepareWatch(
   const wait = ({ client, watches, keepalives, maxPayloadBytes }: RequestContext, request: LongPollHandle): void => {
     if (heartbeatSubject !== undefined) request.attachKeepalive(keepalives.acquire(heartbeatSubject));
     if (streamOffer !== undefined) request.openStream(streamOffer);
-    const tokenBytes = Math.max(maxPayloadBytes * tokenShare, watches.shardCount * tokenBytesPerShard);
+    const tokenBytes = Math.max(maxPayloadBytes * minResumeTokenShare, watches.shardCount * tokenBytesPerShard);
     const maxBytes = maxPayloadBytes - tokenBytes - responseOverheadBytes;
     const pageFormat = pageFormatOf(form, maxBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
     const query = {

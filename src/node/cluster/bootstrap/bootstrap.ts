@@ -50,9 +50,9 @@ import { withInitialLeaders } from '../leaders/packing.js';
 import { validateShardCount } from '../map/map-size.js';
 import { clusterIdOrNone } from '../strays/census.js';
 import { ClusterChooser } from '../strays/cluster-chooser.js';
-import { type DirectoryMarks, foreignDirectoryMessage, scopeOf, subjectInScope } from './directory-marks.js';
-import { FoundingId } from './founding-id.js';
-import { FoundingStates } from './founding-states.js';
+import { type DirectoryMarks, foreignDirectoryMessage, subjectInScope, subjectScopeOf } from './directory-marks.js';
+import { ClusterIdAgreement } from './founding-id.js';
+import { FoundingStatePoller } from './founding-states.js';
 
 const requestIntervalMs = 100;
 const firstLogDelayMs = 3000;
@@ -84,15 +84,18 @@ export type BootstrapDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
 export async function decideBootstrap(deps: BootstrapDeps): Promise<BootstrapResult> {
   const { firstStartPhase, foundingMap } = deps;
   if (firstStartPhase !== 'none')
-    return { map: withFoundingId(foundingMap, scopeOf(deps.directory)), mayBootstrap: firstStartPhase === 'begun' };
+    return {
+      map: withFoundingId(foundingMap, subjectScopeOf(deps.directory)),
+      mayBootstrap: firstStartPhase === 'begun',
+    };
   const discovery = new ClusterDiscovery(deps);
   try {
     const result = await discovery.run();
-    const overflow = result.mayBootstrap
+    const shardCountError = result.mayBootstrap
       ? validateShardCount(foundingMap.shards.length, deps.bus.maxPayloadBytes)
       : undefined;
-    if (overflow === undefined) return result;
-    throw new RingraftError('CONFIG', `${overflow.message}, or configure fewer shards`);
+    if (shardCountError === undefined) return result;
+    throw new RingraftError('CONFIG', `${shardCountError.message}, or configure fewer shards`);
   } finally {
     discovery.close();
   }
@@ -102,9 +105,9 @@ const withFoundingId = (map: ClusterMap, foundingId: string | undefined): Cluste
   foundingId === undefined ? map : withInitialLeaders({ ...map, foundingId });
 
 class ClusterDiscovery {
-  private readonly id: FoundingId;
-  private readonly foundingStates: FoundingStates;
-  private readonly clusterChoice: ClusterChooser;
+  private readonly id: ClusterIdAgreement;
+  private readonly foundingStates: FoundingStatePoller;
+  private readonly clusterChooser: ClusterChooser;
   private readonly inbox: string;
   private readonly subscriptions;
   /** A map of the cluster that this node knows to be its own. */
@@ -115,16 +118,23 @@ class ClusterDiscovery {
   constructor(private readonly deps: BootstrapDeps) {
     const { bus, foundingMap, nodeId, random, highestLevel = newestFeatureLevel } = deps;
     const mayHaveId = supports(Math.min(highestLevel, foundingMap.settings.level || highestLevel), 'scopedSubjects');
-    if (this.isReplacing && !mayHaveId) {
+    if (this.isReplacingCluster && !mayHaveId) {
       const problem = `--replace-cluster requires feature level ${levelFor('scopedSubjects')}`;
       throw new RingraftError(
         'CONFIG',
         `${problem}: unset RINGRAFT_MAX_LEVEL, or stop the old nodes and omit the flag`,
       );
     }
-    this.clusterChoice = new ClusterChooser(deps, foundingMap.cluster);
-    this.foundingStates = new FoundingStates(bus, foundingMap, nodeId, (response) => this.isForeignResponse(response));
-    this.id = new FoundingId(foundingMap, nodeId, this.foundingStates.responses, mayHaveId ? random : undefined);
+    this.clusterChooser = new ClusterChooser(deps, foundingMap.cluster);
+    this.foundingStates = new FoundingStatePoller(bus, foundingMap, nodeId, (response) =>
+      this.isForeignResponse(response),
+    );
+    this.id = new ClusterIdAgreement(
+      foundingMap,
+      nodeId,
+      this.foundingStates.responses,
+      mayHaveId ? random : undefined,
+    );
     this.inbox = bus.newInbox();
     this.subscriptions = [
       bus.subscribe('client', adminSubject(foundingMap.cluster, nodeId), (message) => this.respondToFounder(message)),
@@ -137,7 +147,7 @@ class ClusterDiscovery {
   }
 
   close(): void {
-    this.clusterChoice.close();
+    this.clusterChooser.close();
     this.foundingStates.close();
     for (const subscription of this.subscriptions) subscription.unsubscribe();
   }
@@ -150,7 +160,7 @@ class ClusterDiscovery {
       if (result !== undefined) return result;
       waitLogger.logIfDue('waiting for the other founding nodes to confirm that no cluster exists yet');
       this.foundingStates.poll();
-      if (!this.knowsCluster) this.clusterChoice.startRound(foundingMap.nodes.map(({ id }) => id));
+      if (!this.knowsOwnCluster) this.clusterChooser.startRound(foundingMap.nodes.map(({ id }) => id));
       bus.publish('client', subjectInScope(mapSubject(foundingMap.cluster), this.scope), emptyBytes, {
         replyTo: this.inbox,
       });
@@ -162,7 +172,7 @@ class ClusterDiscovery {
 
   private decide(): BootstrapResult | undefined {
     const { foundingMap, nodeId, logger, directory, hasData = false } = this.deps;
-    const map = this.knowsCluster ? this.map : this.clusterChoice.chosenMap;
+    const map = this.knowsOwnCluster ? this.map : this.clusterChooser.chosenMap;
     if (map !== undefined) {
       logger.warn(
         { epoch: map.epoch },
@@ -173,11 +183,12 @@ class ClusterDiscovery {
     if (hasData) {
       const haveAllResponded = this.isMapMissing && this.foundingStates.allMatch((state) => state !== 'new');
       return haveAllResponded
-        ? { map: withFoundingId(foundingMap, scopeOf(directory)), mayBootstrap: false }
+        ? { map: withFoundingId(foundingMap, subjectScopeOf(directory)), mayBootstrap: false }
         : undefined;
     }
-    const isVacant = this.knowsCluster || this.clusterChoice.hasSeenNoCluster;
-    const isNew = isVacant && this.isMapMissing && this.foundingStates.allMatch((state) => state !== 'established');
+    const isClusterNameFree = this.knowsOwnCluster || this.clusterChooser.hasSeenNoCluster;
+    const isNew =
+      isClusterNameFree && this.isMapMissing && this.foundingStates.allMatch((state) => state !== 'established');
     const id = isNew ? this.id.decide() : null;
     if (id === null) return undefined;
     if (directory?.clusterId !== undefined && directory.clusterId !== id)
@@ -187,26 +198,26 @@ class ClusterDiscovery {
 
   /** The id of this node's cluster, if that is known to use scoped subjects. */
   private get scope(): string | undefined {
-    return scopeOf(this.deps.directory);
+    return subjectScopeOf(this.deps.directory);
   }
 
   private isForeignResponse({ founding, clusterId }: FoundingResponse): boolean {
     // Release 0.3 names no id. If its cluster is not the replaced one, its map prevents the bootstrap.
-    if (clusterId === undefined ? this.isReplacing : this.deps.replaces?.includes(clusterId ?? '')) return true;
+    if (clusterId === undefined ? this.isReplacingCluster : this.deps.replaces?.includes(clusterId ?? '')) return true;
     return founding === 'established' && this.scope !== undefined && clusterId !== this.scope;
   }
 
-  private get isReplacing(): boolean {
+  private get isReplacingCluster(): boolean {
     return (this.deps.replaces?.length ?? 0) > 0;
   }
 
-  private get ownId(): string | undefined {
+  private get ownClusterId(): string | undefined {
     return this.deps.directory?.clusterId;
   }
 
   /** An empty node that knows no id has to choose a cluster. */
-  private get knowsCluster(): boolean {
-    return this.ownId !== undefined || this.deps.hasData === true;
+  private get knowsOwnCluster(): boolean {
+    return this.ownClusterId !== undefined || this.deps.hasData === true;
   }
 
   /** Responds to the same inquiry from another founding node. */
@@ -228,8 +239,8 @@ class ClusterDiscovery {
       const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
       if (map === undefined || !(map.epoch > 0) || this.deps.replaces?.includes(clusterIdOrNone(map)))
         this.isMapMissing = true;
-      else if (!this.knowsCluster) this.clusterChoice.recordMap(withNormalizedBuckets(map));
-      else if (!isForeignMap(map, this.ownId)) this.map = withNormalizedBuckets(map);
+      else if (!this.knowsOwnCluster) this.clusterChooser.recordMap(withNormalizedBuckets(map));
+      else if (!isForeignMap(map, this.ownClusterId)) this.map = withNormalizedBuckets(map);
     } catch {
       // The request is repeated soon.
     }
@@ -253,7 +264,7 @@ export async function awaitAllFounders({
   foundingMap,
   shouldContinue,
 }: AwaitFoundersDeps): Promise<boolean> {
-  const foundingStates = new FoundingStates(bus, foundingMap, nodeId);
+  const foundingStates = new FoundingStatePoller(bus, foundingMap, nodeId);
   const waitLogger = new WaitLogger({ clock, logger }, () => foundingStates.heard);
   try {
     while (shouldContinue()) {
@@ -277,7 +288,7 @@ class WaitLogger {
 
   constructor(
     private readonly deps: { readonly clock: Clock; readonly logger: Logger },
-    private readonly progressFields: () => FoundingStates['heard'],
+    private readonly progressFields: () => FoundingStatePoller['heard'],
   ) {
     this.startedMs = deps.clock.nowMs();
     this.nextLogMs = this.startedMs + firstLogDelayMs;

@@ -12,7 +12,7 @@ import type { DirectoryLevel } from '../../multiraft/index.js';
 export type DirectoryMarks = Pick<DirectoryLevel, 'current' | 'clusterId'>;
 
 /** The directory's cluster id, if the nodes of that cluster listen on scoped subjects. */
-export const scopeOf = (directory: DirectoryMarks | undefined): string | undefined =>
+export const subjectScopeOf = (directory: DirectoryMarks | undefined): string | undefined =>
   directory !== undefined && supports(directory.current, 'scopedSubjects') ? directory.clusterId : undefined;
 
 /** The subject on which a node without a map asks its cluster. */
@@ -28,7 +28,7 @@ export const foreignDirectoryMessage = (cluster: string, ownClusterId: string): 
  * id comes last, so that a founder that crashes in between is not bound to an id that it never reported. Throws CONFIG
  * if the map has another id than the directory, or a level that this node does not support.
  */
-export async function admitMap(
+export async function markDirectoryForMap(
   map: ClusterMap,
   directory: DirectoryLevel,
   { highestLevel = newestFeatureLevel }: { readonly highestLevel?: number | undefined },

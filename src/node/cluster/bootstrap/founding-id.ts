@@ -12,7 +12,7 @@ import type { ClusterMap, FoundingResponse } from '../../../protocol/wire/index.
 
 type ClusterIdDecision = FoundingResponse['clusterId'];
 
-export class FoundingId {
+export class ClusterIdAgreement {
   private readonly firstFounder: NodeId;
 
   /** `random` is undefined if this node must stay below the feature level of scoped subjects. */

@@ -15,7 +15,7 @@ import { equalArcs, placeShards, ringSize } from '../../../protocol/ring/index.j
 import {
   type ClusterMap,
   type ClusterSettings,
-  checkLabels,
+  checkTotalLabelBytes,
   foundingShards,
   isLegacyBucketName,
   type MapNode,
@@ -24,8 +24,8 @@ import {
   type RaftTimings,
   type RequestedBucketSettings,
 } from '../../../protocol/wire/index.js';
-import { featureOfBucket } from '../commands/bucket-commands.js';
-import { requestedSettings } from '../commands/bucket-settings.js';
+import { featureRequiredByBucket } from '../commands/bucket-commands.js';
+import { resolveBucketSettings } from '../commands/bucket-settings.js';
 
 export type FoundingInput = {
   readonly cluster: string;
@@ -47,14 +47,14 @@ export function foundingMap(input: FoundingInput): ClusterMap {
   const system = placeShards([{ shardId: systemShardId, start: 0, end: ringSize }], input.nodes, replication);
   const buckets = input.buckets
     .map(({ id, name, ...requested }) =>
-      normalizeBucket({ ...requestedSettings(requested, replication), id: bucketId(id), name }),
+      normalizeBucket({ ...resolveBucketSettings(requested, replication), id: bucketId(id), name }),
     )
     .sort((a, b) => a.id - b.id);
-  checkLabels(buckets);
+  checkTotalLabelBytes(buckets);
   // The map can start at the feature level that the configured buckets, hosts and regions need. Every founding node
   // supports that level, because an older version could not have read this configuration.
   const hasLocations = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
-  const features = buckets.flatMap((bucket) => featureOfBucket(bucket) ?? []);
+  const features = buckets.flatMap((bucket) => featureRequiredByBucket(bucket) ?? []);
   if (hasLocations) features.push('hostsAndRegions');
   if (!buckets.every(({ name }) => isLegacyBucketName(name))) features.push('wideBucketNames');
   return {
@@ -98,7 +98,7 @@ export function foundingMap(input: FoundingInput): ClusterMap {
  * management settings and buckets may differ, since they change at run time. So may `replication`, once an admin
  * command has set it.
  */
-export function checkConfiguration(configuredMap: ClusterMap, existingMap: ClusterMap): void {
+export function checkConfigMatchesCluster(configuredMap: ClusterMap, existingMap: ClusterMap): void {
   // Until the bootstrap completes the buckets are fixed too, because the other founding nodes have the same list.
   const comparedSettings = (map: ClusterMap) => [
     ...immutableSettings(map),

@@ -10,7 +10,7 @@ import {
   isClusterId,
 } from '../../../protocol/wire/index.js';
 
-export class FoundingStates {
+export class FoundingStatePoller {
   /** The latest response of each node. */
   readonly responses = new Map<NodeId, FoundingResponse>();
   private readonly otherFounders: readonly NodeId[];

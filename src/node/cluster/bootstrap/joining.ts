@@ -20,7 +20,7 @@ import {
   withPartJoining,
 } from '../../../protocol/wire/index.js';
 import type { NameClaim } from '../node-names/name-claim.js';
-import { type DirectoryMarks, scopeOf, subjectInScope } from './directory-marks.js';
+import { type DirectoryMarks, subjectInScope, subjectScopeOf } from './directory-marks.js';
 
 const requestIntervalMs = 250;
 const firstLogDelayMs = 2000;
@@ -52,7 +52,7 @@ export async function joinCluster({
   node,
   nameClaim,
   directory,
-  scope = scopeOf(directory),
+  scope = subjectScopeOf(directory),
   stopSignal,
 }: JoiningDeps): Promise<ClusterMap> {
   const inbox = bus.newInbox();

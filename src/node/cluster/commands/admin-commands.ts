@@ -36,7 +36,7 @@ import { holdsNoReplicas, replicaNodesOf, upNodesOf, withTargetNodes } from '../
 import { maxMembers } from '../swim/index.js';
 import { levelTooLowError } from './level-refusal.js';
 
-const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
+const namePattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
 export const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
@@ -56,11 +56,11 @@ export function shardOf(map: ClusterMap, id: number): MapShard {
   throw notInClusterError(map.cluster, 'shard', id);
 }
 
-const nameRule = 'use up to 63 lower-case letters, digits, - and _, starting with a letter or digit';
-const isToken = (name: unknown): boolean => typeof name === 'string' && tokenPattern.test(name);
+const nameRuleMessage = 'use up to 63 lower-case letters, digits, - and _, starting with a letter or digit';
+const isValidName = (name: unknown): boolean => typeof name === 'string' && namePattern.test(name);
 
 const checkName = (kind: 'zone' | 'host' | 'region', name: unknown): void => {
-  if (!isToken(name)) throw badRequest(`invalid ${kind} ${JSON.stringify(name)}: ${nameRule}`);
+  if (!isValidName(name)) throw badRequest(`invalid ${kind} ${JSON.stringify(name)}: ${nameRuleMessage}`);
 };
 
 type NodeLocation = Pick<MapNode, 'host' | 'region'>;
@@ -84,7 +84,7 @@ const checkWeight = (weight: unknown): void => {
 };
 
 /** The feature that these settings or node attributes require, if any. */
-export const featureOfCommand = ({
+export const requiredFeatureOf = ({
   replication,
   leaderRegions,
   host,
@@ -108,7 +108,7 @@ export function joinNode(
   { node }: Extract<ManagerRequest, { op: 'join' }>,
   minLevel = firstFeatureLevel,
 ): ChangeDraft | undefined {
-  if (!isNodeId(node.id)) throw badRequest(`invalid node id ${JSON.stringify(node.id)}: ${nameRule}`);
+  if (!isNodeId(node.id)) throw badRequest(`invalid node id ${JSON.stringify(node.id)}: ${nameRuleMessage}`);
   checkName('zone', node.zone);
   checkWeight(node.weight);
   const [supportedLevel, requiredLevel] = [node.level ?? firstFeatureLevel, Math.max(featureLevelOf(map), minLevel)];
@@ -150,11 +150,11 @@ export function releaseLocks({ recovery }: ClusterMap): ChangeDraft | undefined 
 export function drainNode(map: ClusterMap, id: string): ChangeDraft | undefined {
   const node = nodeOf(map, id);
   if (isDrainingOrDrained(node.condition)) return undefined;
-  checkCapacityWithout(map, node);
+  checkEnoughNodesWithout(map, node);
   return { kind: 'nodeChanged', summary: `${id} is being drained`, nodes: [{ ...node, condition: 'draining' }] };
 }
 
-function checkCapacityWithout(map: ClusterMap, node: MapNode): void {
+function checkEnoughNodesWithout(map: ClusterMap, node: MapNode): void {
   const remainingNodeCount = upNodesOf(map).filter(({ id }) => id !== node.id).length;
   if (remainingNodeCount >= map.replication || holdsNoReplicas(map, node.id)) return;
   const message = `that would leave ${pluralize(remainingNodeCount, 'node')} up, fewer than the replication factor of ${map.replication}`;
@@ -178,7 +178,10 @@ export function decommission(map: ClusterMap, id: string): ChangeDraft | undefin
   return { kind: 'nodeRemoved', summary: `${id} was decommissioned`, removedNodes: [node.id] };
 }
 
-export function setNode(map: ClusterMap, command: Extract<ManagerRequest, { op: 'setNode' }>): ChangeDraft | undefined {
+export function setNodeAttributes(
+  map: ClusterMap,
+  command: Extract<ManagerRequest, { op: 'setNode' }>,
+): ChangeDraft | undefined {
   const node = nodeOf(map, command.node);
   const { zone = node.zone, weight = node.weight, host = node.host, region = node.region } = command;
   checkName('zone', zone);
@@ -267,8 +270,8 @@ const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => 
   maxMoves: isIntegerAtLeast(1),
   snapshotBytesPerSecond: isIntegerAtLeast(65_536),
   leaderZones: (value) =>
-    Array.isArray(value) && value.every((zone) => typeof zone === 'string' && tokenPattern.test(zone)),
-  leaderRegions: (value) => Array.isArray(value) && value.every(isToken),
+    Array.isArray(value) && value.every((zone) => typeof zone === 'string' && namePattern.test(zone)),
+  leaderRegions: (value) => Array.isArray(value) && value.every(isValidName),
   rebalance: (value) => typeof value === 'boolean',
   replication: (value) => validReplicationFactors.includes(value),
   leadersByLoad: (value) => typeof value === 'boolean',

@@ -17,8 +17,8 @@ import {
   bucketKindAdvice,
   bucketSettingList,
   type ClusterMap,
-  checkLabels,
   checkNewBucketName,
+  checkTotalLabelBytes,
   featureLevelOf,
   findLiveBucket,
   type ManagerRequest,
@@ -36,7 +36,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { ChangeDraft } from '../map/map-keeper.js';
 import { badRequest } from './admin-commands.js';
-import { requestedSettings } from './bucket-settings.js';
+import { resolveBucketSettings } from './bucket-settings.js';
 import { levelTooLowError, upgradeAdvice } from './level-refusal.js';
 
 type ManagerBucketRequest<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
@@ -68,12 +68,12 @@ export function createBucket(
     throw new RingraftError('CONFLICT', `bucket ${name} already exists${advice}`);
   }
   checkBucketCount(map);
-  const settings = requestedSettings(requested, map.replication, undefined, map.epoch + 1);
+  const settings = resolveBucketSettings(requested, map.replication, undefined, map.epoch + 1);
   const createdAtMs = settings.ordered === true ? wallMs : undefined;
   const bucket = normalizeBucket({ ...settings, id: nextBucketId(map), name, ringTag, createdAtMs });
-  checkLevel(map, bucket);
-  checkLabels([...map.buckets, bucket]);
-  checkOrigin(map, bucket);
+  checkFeatureLevel(map, bucket);
+  checkTotalLabelBytes([...map.buckets, bucket]);
+  checkMoveInSource(map, bucket);
   const details = formatSettings(requested);
   return {
     kind: 'bucketCreated',
@@ -94,7 +94,7 @@ function checkBucketCount(map: ClusterMap): void {
 }
 
 /** The newest feature that a bucket needs, if any. */
-export function featureOfBucket(bucket: RequestedBucketSettings): Feature | undefined {
+export function featureRequiredByBucket(bucket: RequestedBucketSettings): Feature | undefined {
   const features = bucketSettingList.flatMap((setting) => (usesSetting(bucket, setting) && setting.feature) || []);
   if ((bucket.maxValueBytes ?? 0) > maxOrdinaryValueBytes) features.push('largeValues');
   if (bucket.mode === 'leaderless') features.push(bucket.mirror ? 'sharedBuckets' : 'leaderlessBuckets');
@@ -114,8 +114,8 @@ const requirementMessages: Partial<Record<Feature, string>> = {
   announcements: 'change announcements require',
 };
 
-function checkLevel(map: ClusterMap, bucket: MapBucket): void {
-  const feature = featureOfBucket(bucket);
+function checkFeatureLevel(map: ClusterMap, bucket: MapBucket): void {
+  const feature = featureRequiredByBucket(bucket);
   if (feature === undefined || supports(featureLevelOf(map), feature)) return;
   throw levelTooLowError(map, feature, requirementMessages[feature] ?? 'these settings require');
 }
@@ -141,12 +141,12 @@ export function configureBucket(
 ): ChangeDraft | undefined {
   const { op: _op, name, ...requested } = command;
   const existingBucket = bucketOf(map, name);
-  const settings = requestedSettings(requested, map.replication, existingBucket, map.epoch + 1);
+  const settings = resolveBucketSettings(requested, map.replication, existingBucket, map.epoch + 1);
   const bucket = normalizeBucket({ ...settings, id: existingBucket.id, name });
   if (JSON.stringify(bucket) === JSON.stringify(normalizeBucket(existingBucket))) return undefined;
-  checkLevel(map, bucket);
-  checkLabels(map.buckets.map((otherBucket) => (otherBucket === existingBucket ? bucket : otherBucket)));
-  checkOrigin(map, bucket, existingBucket);
+  checkFeatureLevel(map, bucket);
+  checkTotalLabelBytes(map.buckets.map((otherBucket) => (otherBucket === existingBucket ? bucket : otherBucket)));
+  checkMoveInSource(map, bucket, existingBucket);
   return {
     kind: 'bucketChanged',
     summary: `bucket ${name} (${existingBucket.id}): ${formatSettings(requested)}`,
@@ -155,11 +155,11 @@ export function configureBucket(
 }
 
 /** A rename can replace the bucket that had the name. The renamed bucket lists at most this many such predecessors. */
-const maxReplaced = 16;
+const maxReplacedBucketIds = 16;
 
 function replacesField(map: ClusterMap, otherBucket: MapBucket | undefined): Pick<MapBucket, 'replaces'> {
   if (otherBucket === undefined || !supports(featureLevelOf(map), 'orphanedLeases')) return {};
-  return { replaces: [otherBucket.id, ...(otherBucket.replaces ?? [])].slice(0, maxReplaced) };
+  return { replaces: [otherBucket.id, ...(otherBucket.replaces ?? [])].slice(0, maxReplacedBucketIds) };
 }
 
 export function renameBucket(map: ClusterMap, command: ManagerBucketRequest<'renameBucket'>): ChangeDraft | undefined {
@@ -181,7 +181,7 @@ export function renameBucket(map: ClusterMap, command: ManagerBucketRequest<'ren
   };
 }
 
-export function renewMirror(
+export function recreateMirror(
   map: ClusterMap,
   { name, id }: ManagerBucketRequest<'renewMirror'>,
   wallMs: number,
@@ -210,7 +210,7 @@ const newLeaderlessSettings = (since: number, { sharedSince: _, ...merging }: Me
   since,
 });
 
-export function renewBuckets(
+export function replaceWithEmptyBuckets(
   map: ClusterMap,
   { ids }: Extract<ManagerRequest, { readonly op: 'renewBuckets' }>,
   wallMs: number,
@@ -261,7 +261,7 @@ const placeholderCreatedAtMs = 1000;
  * of a sharded one, and report that the buckets are equal. It records the origin before it copies anything.
  * `existingBucket` is the bucket before the change, if it exists.
  */
-function checkOrigin(map: ClusterMap, bucket: MapBucket, existingBucket?: MapBucket): void {
+function checkMoveInSource(map: ClusterMap, bucket: MapBucket, existingBucket?: MapBucket): void {
   const origin = bucket.metadata?.[originMetadataKey];
   if (origin === undefined || origin === existingBucket?.metadata?.[originMetadataKey]) return;
   const [stream = ''] = origin.split(' ');

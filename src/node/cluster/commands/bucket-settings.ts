@@ -14,14 +14,14 @@ import { badRequest } from './admin-commands.js';
  * Returns the bucket after the change, for `normalizeBucket`. `existing` is the existing bucket, if any. `epoch` is that of the
  * first map with these settings.
  */
-export function requestedSettings(
+export function resolveBucketSettings(
   requested: RequestedBucketSettings,
   replication: number,
   existing?: MapBucket,
   epoch = 1,
 ): PartialBucket {
-  if (existing !== undefined) checkImmutable(requested, existing);
-  checkQuota(requested, existing);
+  if (existing !== undefined) checkImmutableSettings(requested, existing);
+  checkQuotaSettings(requested, existing);
   const combined = { ...existing, ...requested };
   const conflict = validateOrderedSettings(combined);
   if (conflict !== undefined) throw badRequest(conflict);
@@ -64,7 +64,7 @@ export function requestedSettings(
  * A bucket cannot become or stop being leaderless or ordered, or change its merge kind, because its stored values could not be
  * read as another kind.
  */
-function checkImmutable({ mode, merge, ordered }: RequestedBucketSettings, existing: MapBucket): void {
+function checkImmutableSettings({ mode, merge, ordered }: RequestedBucketSettings, existing: MapBucket): void {
   const { name, mode: currentMode, merging } = existing;
   if (ordered !== undefined && ordered !== (existing.ordered === true)) {
     throw badRequest(
@@ -83,7 +83,7 @@ function checkImmutable({ mode, merge, ordered }: RequestedBucketSettings, exist
   }
 }
 
-function checkQuota(requested: RequestedBucketSettings, existing: MapBucket | undefined): void {
+function checkQuotaSettings(requested: RequestedBucketSettings, existing: MapBucket | undefined): void {
   const { maxBytes = existing?.maxBytes, cacheShare = existing?.cacheShare } = requested;
   const requestedEviction = policyOf(requested.evict);
   if ((maxBytes || requestedEviction) && (requested.mode ?? existing?.mode) === 'leaderless') {

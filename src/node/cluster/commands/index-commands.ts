@@ -13,7 +13,7 @@ import {
   type ManagerRequest,
   type MapBucket,
   maxClusterIndexes,
-  maxIndexes,
+  maxIndexesPerBucket,
   normalizeBucket,
   removedBucketsOf,
 } from '../../../protocol/wire/index.js';
@@ -48,7 +48,7 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
   const { indexes = [] } = bucket;
   const unique = command.unique === true ? { unique: 'building' as const } : {};
   if (command.unique === true) {
-    checkLevel(map, 'unique indexes', 'uniqueIndexes');
+    checkFeatureLevel(map, 'unique indexes', 'uniqueIndexes');
     const isGatesIdTaken =
       removedBucketsOf(map).has(gatesBucketId) || map.buckets.some(({ id }) => id === gatesBucketId);
     if (isGatesIdTaken)
@@ -69,9 +69,9 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
     const message = `bucket ${bucket.name} already has an index ${existingIndex.name} on ${existingIndex.on}. Drop it first, or choose another name`;
     throw new RingraftError('CONFLICT', message);
   }
-  checkLevel(map, 'indexes', 'indexes');
-  if (indexes.length >= maxIndexes)
-    throw badRequest(`bucket ${bucket.name} already has the maximum of ${maxIndexes} indexes. Drop one first`);
+  checkFeatureLevel(map, 'indexes', 'indexes');
+  if (indexes.length >= maxIndexesPerBucket)
+    throw badRequest(`bucket ${bucket.name} already has the maximum of ${maxIndexesPerBucket} indexes. Drop one first`);
   const totalIndexes = map.buckets.reduce((sum, otherBucket) => sum + (otherBucket.indexes?.length ?? 0), 0);
   if (totalIndexes >= maxClusterIndexes)
     throw badRequest(`the cluster already has the maximum of ${maxClusterIndexes} indexes. Drop one first`);
@@ -83,7 +83,7 @@ export function createIndex(map: ClusterMap, command: IndexCommand<'createIndex'
   );
 }
 
-function checkLevel(map: ClusterMap, subject: string, feature: Feature): void {
+function checkFeatureLevel(map: ClusterMap, subject: string, feature: Feature): void {
   if (supports(featureLevelOf(map), feature)) return;
   throw levelTooLowError(map, feature, `${subject} require`);
 }

@@ -13,9 +13,9 @@ import { type ClusterMap, leadingNodeOf, raftRendezvousSubject } from '../../../
 import { ServerWatch, ticksPerElectionTimeout } from './server-watch.js';
 
 /** With packed leaders, all Raft traffic passes one server anyway. Gossip and leaderless traffic set this limit. */
-const maxPackedNodes = 5;
+const maxNodesIfLeadersPacked = 5;
 /** Wherever three nodes connect, one server carries at least two thirds of their traffic, and usually all of it. */
-const maxSpreadNodes = 3;
+const maxNodesIfLeadersSpread = 3;
 const announceIntervalMs = 500;
 const inactiveTickMs = 1000;
 /** How long a server that was left for its silence is avoided, so that a struggling one does not make the lane flap. */
@@ -25,31 +25,35 @@ const quickAttempts = 16;
 const backoff = new Backoff(100, 60_000);
 
 /** The node at whose server the lanes meet, or undefined if they do not meet. */
-function anchorOf(map: ClusterMap): NodeId | undefined {
+function anchorNodeOf(map: ClusterMap): NodeId | undefined {
   const { nodes } = map;
   const leadingNode = leadingNodeOf(map);
-  if (nodes.length < 2 || nodes.length > (leadingNode === undefined ? maxSpreadNodes : maxPackedNodes))
+  if (
+    nodes.length < 2 ||
+    nodes.length > (leadingNode === undefined ? maxNodesIfLeadersSpread : maxNodesIfLeadersPacked)
+  )
     return undefined;
   return nodes.every(({ region }) => region === nodes[0]?.region) ? (leadingNode ?? nodes[0]?.id) : undefined;
 }
 
 /** Runs one attempt at a time, with growing pauses until `reset`. */
 class RetryPacer {
-  private count = 0;
-  private endedMs = Number.NEGATIVE_INFINITY;
+  private attemptCount = 0;
+  private lastAttemptEndedMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly clock: Clock) {}
 
   async runIfDue(attempt: () => Promise<unknown>): Promise<void> {
-    if (this.clock.nowMs() < this.endedMs + backoff.delayMs(Math.max(0, this.count - quickAttempts))) return;
-    this.count++;
-    this.endedMs = Number.POSITIVE_INFINITY;
+    if (this.clock.nowMs() < this.lastAttemptEndedMs + backoff.delayMs(Math.max(0, this.attemptCount - quickAttempts)))
+      return;
+    this.attemptCount++;
+    this.lastAttemptEndedMs = Number.POSITIVE_INFINITY;
     await attempt();
-    this.endedMs = this.clock.nowMs();
+    this.lastAttemptEndedMs = this.clock.nowMs();
   }
 
   reset(): void {
-    this.count = 0;
+    this.attemptCount = 0;
   }
 }
 
@@ -64,8 +68,8 @@ export class LaneColocator {
   private readonly subject: string;
   private readonly subscription: BusSubscription;
   private readonly serverWatch: ServerWatch;
-  private readonly moveAttempts: RetryPacer;
-  private readonly spareAttempts: Readonly<Record<'raft' | 'client', RetryPacer>>;
+  private readonly moveRetryPacer: RetryPacer;
+  private readonly spareRetryPacers: Readonly<Record<'raft' | 'client', RetryPacer>>;
   private timer: Timer | undefined;
   private nextAnnounceMs = Number.NEGATIVE_INFINITY;
   /** The server that was announced last. */
@@ -74,8 +78,8 @@ export class LaneColocator {
 
   constructor(private readonly deps: LaneColocatorDeps) {
     const { bus, lanes, clock, logger } = deps;
-    this.moveAttempts = new RetryPacer(clock);
-    this.spareAttempts = { raft: new RetryPacer(clock), client: new RetryPacer(clock) };
+    this.moveRetryPacer = new RetryPacer(clock);
+    this.spareRetryPacers = { raft: new RetryPacer(clock), client: new RetryPacer(clock) };
     this.serverWatch = new ServerWatch(lanes.raft, (server) => {
       logger.warn(
         { server },
@@ -96,25 +100,25 @@ export class LaneColocator {
   private tick(): void {
     const { bus, clock, nodeId } = this.deps;
     const map = this.deps.map();
-    const anchor = bus.hasSingleServer === true ? undefined : anchorOf(map);
+    const anchor = bus.hasSingleServer === true ? undefined : anchorNodeOf(map);
     const tickMs = anchor === undefined ? inactiveTickMs : map.raft.electionTimeoutMs / ticksPerElectionTimeout;
     this.timer = clock.after(tickMs, () => this.tick());
-    this.maintainSpare('raft', anchor !== undefined);
+    this.maintainSpareConnection('raft', anchor !== undefined);
     // All requests may depend on the anchor's client lane, and would fail or wait while it logs in again.
-    this.maintainSpare('client', anchor === nodeId);
+    this.maintainSpareConnection('client', anchor === nodeId);
     if (anchor === undefined) {
-      this.disperse();
+      this.moveLaneToRandomServer();
       return;
     }
     this.serverWatch.tick();
     if (anchor === nodeId) this.announce();
   }
 
-  private maintainSpare(name: 'raft' | 'client', isNeeded: boolean): void {
+  private maintainSpareConnection(name: 'raft' | 'client', isNeeded: boolean): void {
     const lane = this.deps.lanes[name];
     if (!isNeeded) lane.closeSpare();
-    else if (lane.spareConnection !== undefined || lane.connection === undefined) this.spareAttempts[name].reset();
-    else void this.spareAttempts[name].runIfDue(() => lane.openSpare());
+    else if (lane.spareConnection !== undefined || lane.connection === undefined) this.spareRetryPacers[name].reset();
+    else void this.spareRetryPacers[name].runIfDue(() => lane.openSpare());
   }
 
   private announce(): void {
@@ -128,22 +132,22 @@ export class LaneColocator {
   private onAnnouncement(server: string): void {
     const { clock, lanes, logger } = this.deps;
     const { raft } = lanes;
-    if (server !== this.announcedServer || server === raft.server) this.moveAttempts.reset();
+    if (server !== this.announcedServer || server === raft.server) this.moveRetryPacer.reset();
     if (raft.spareConnection === undefined) return;
     this.announcedServer = server;
     if (server === raft.server || (server === this.avoidedServer?.server && clock.nowMs() < this.avoidedServer.untilMs))
       return;
-    void this.moveAttempts.runIfDue(async () => {
+    void this.moveRetryPacer.runIfDue(async () => {
       if (await raft.moveTo(server))
         logger.info({ server }, 'moved the Raft connection to the nats-server that the other nodes use');
     });
   }
 
   /** Lanes must not stay together once nothing watches their server. */
-  private disperse(): void {
+  private moveLaneToRandomServer(): void {
     const { raft } = this.deps.lanes;
     if (this.announcedServer === undefined) return;
-    void this.moveAttempts.runIfDue(() => {
+    void this.moveRetryPacer.runIfDue(() => {
       this.announcedServer = undefined;
       return raft.moveToRandomServer();
     });

@@ -13,7 +13,7 @@ import type { MovableLane, WatchedConnection } from '../../../protocol/transport
 export const ticksPerElectionTimeout = 20;
 /** With the default timing, the keepalives of idle peers arrive every two ticks. */
 const pingAfterTicks = 3;
-const leaveAfterTicks = 5;
+const disconnectAfterTicks = 5;
 
 /** A connection, and its `reads` at some earlier time. */
 type ReadCountSample = { readonly connection: WatchedConnection; readonly reads: number };
@@ -28,11 +28,11 @@ function ping(connection: WatchedConnection): ReadCountSample {
 export class ServerWatch {
   private lastSample: ReadCountSample | undefined;
   private silentTicks = 0;
-  private spare: ReadCountSample | undefined;
+  private spareSample: ReadCountSample | undefined;
 
   constructor(
     private readonly lane: MovableLane,
-    private readonly onLeave: (server: string) => void,
+    private readonly onUnresponsiveServer: (server: string) => void,
   ) {}
 
   tick(): void {
@@ -41,17 +41,17 @@ export class ServerWatch {
     if (connection !== this.lastSample?.connection || !isSilent(this.lastSample)) {
       this.lastSample = { connection, reads: connection.reads };
       this.silentTicks = 0;
-      this.spare = undefined;
+      this.spareSample = undefined;
       return;
     }
     if (++this.silentTicks < pingAfterTicks || spareConnection === undefined) return;
-    if (spareConnection !== this.spare?.connection) {
+    if (spareConnection !== this.spareSample?.connection) {
       ping(connection);
-      this.spare = ping(spareConnection);
+      this.spareSample = ping(spareConnection);
       this.silentTicks = pingAfterTicks;
-    } else if (isSilent(this.spare)) this.silentTicks = pingAfterTicks;
-    else if (this.silentTicks >= leaveAfterTicks) {
-      this.onLeave(server);
+    } else if (isSilent(this.spareSample)) this.silentTicks = pingAfterTicks;
+    else if (this.silentTicks >= disconnectAfterTicks) {
+      this.onUnresponsiveServer(server);
       connection.destroy();
     }
   }

@@ -7,7 +7,7 @@
  */
 import { type NodeId, supports } from '../../../base/index.js';
 import { type ClusterMap, featureLevelOf, type MapShard } from '../../../protocol/wire/index.js';
-import { leadersToSpread, replicaNodesOf, upNodesOf } from '../placement/planning.js';
+import { replicaNodesOf, shardsWithNewLeaders, upNodesOf } from '../placement/planning.js';
 
 export const leaderOf = (shard: MapShard): NodeId => replicaNodesOf(shard)[0] as NodeId;
 
@@ -29,7 +29,7 @@ export const withLoadChosenLeader = (shard: MapShard, leader: NodeId): MapShard 
   withLeader(shard, leader, evenLeaderOf(shard));
 
 /**
- * The replicas that the settings allow to lead: those that `leadersToSpread` would keep as leader if this were the only
+ * The replicas that the settings allow to lead: those that `shardsWithNewLeaders` would keep as leader if this were the only
  * shard.
  */
 export function possibleLeaders(map: ClusterMap, shard: MapShard): readonly NodeId[] {
@@ -37,14 +37,14 @@ export function possibleLeaders(map: ClusterMap, shard: MapShard): readonly Node
   const nodes = upNodesOf(map).filter(({ id }) => replicaNodes.includes(id));
   return nodes
     .map(({ id }) => id)
-    .filter((id) => leadersToSpread({ ...map, nodes, shards: [withLeader(shard, id)] }).length === 0);
+    .filter((id) => shardsWithNewLeaders({ ...map, nodes, shards: [withLeader(shard, id)] }).length === 0);
 }
 
-/** Like `leadersToSpread`, but leaders that were chosen by load stay as long as the settings allow them. */
+/** Like `shardsWithNewLeaders`, but leaders that were chosen by load stay as long as the settings allow them. */
 export function spreadLeadersKeepingLoadChoices(map: ClusterMap): readonly MapShard[] {
   const evenShards = map.shards.map((shard) => withLeader(shard, evenLeaderOf(shard)));
   const spreadLeaders = new Map(
-    leadersToSpread({ ...map, shards: evenShards }).map((shard) => [shard.id, leaderOf(shard)]),
+    shardsWithNewLeaders({ ...map, shards: evenShards }).map((shard) => [shard.id, leaderOf(shard)]),
   );
   return map.shards.flatMap((shard) => {
     const leader = leaderOf(shard);

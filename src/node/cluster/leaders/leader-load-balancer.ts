@@ -81,23 +81,23 @@ function fairLoads(map: ClusterMap, components: readonly (readonly NodeId[])[], 
 
 export class LeaderLoadBalancer {
   private samples: LoadSample[] = [];
-  private sampledMs = Number.NEGATIVE_INFINITY;
+  private lastSampleMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: LeaderLoadBalancerDeps) {}
 
   /** Discards the samples, which are obsolete once replicas or leaders move. */
   discardSamples(): void {
     this.samples = [];
-    this.sampledMs = this.deps.clock.nowMs();
+    this.lastSampleMs = this.deps.clock.nowMs();
   }
 
-  get isDue(): boolean {
-    return this.deps.clock.nowMs() - this.sampledMs >= loadWindowMs;
+  get isSampleDue(): boolean {
+    return this.deps.clock.nowMs() - this.lastSampleMs >= loadWindowMs;
   }
 
   /** Takes the sample that is due, and drafts a leader move if one is needed. */
   draftChange(map: ClusterMap): ChangeDraft | undefined {
-    this.sampledMs = this.deps.clock.nowMs();
+    this.lastSampleMs = this.deps.clock.nowMs();
     const sample = this.sampleOf(map);
     this.samples = sample === undefined ? [] : [...this.samples, sample].slice(-requiredSamples);
     const draft = this.samples.length < requiredSamples ? undefined : this.draftLeaderMove(map);
@@ -137,7 +137,7 @@ export class LeaderLoadBalancer {
           const shardLoad = meanSample.get(shard.id) as number;
           if (shardLoad < minMovedShare * (fairLoadByNode.get(from) as number)) return [];
           return (candidates.get(shard.id) ?? [])
-            .filter((to) => this.hasCapacity(to) && relativeLoad(to, shardLoad) <= relativeLoad(from) - minGain)
+            .filter((to) => this.hasDiskSpace(to) && relativeLoad(to, shardLoad) <= relativeLoad(from) - minGain)
             .map((to) => ({
               shard,
               to,
@@ -167,7 +167,7 @@ export class LeaderLoadBalancer {
     return nodes;
   }
 
-  private hasCapacity(node: NodeId): boolean {
+  private hasDiskSpace(node: NodeId): boolean {
     return this.deps.nodeWatch.livenessOf(node).metadata?.diskRoom === undefined;
   }
 }

@@ -13,9 +13,9 @@ import {
   leadingNodeOf,
   successorOf,
 } from '../../../protocol/wire/index.js';
-import { type ChangeDraft, shardsPerChange } from '../map/map-keeper.js';
+import { type ChangeDraft, maxShardsPerChange } from '../map/map-keeper.js';
 import type { NodeWatch } from '../node-watch.js';
-import { leadersToSpread, upNodesOf } from '../placement/planning.js';
+import { shardsWithNewLeaders, upNodesOf } from '../placement/planning.js';
 import type { ShardLoads } from '../shard-loads.js';
 import { choosePacking, type LeaderFitness, replicaHoldersOf, withPackedLeader } from './packing.js';
 import { SaturationDetector } from './saturation.js';
@@ -30,7 +30,7 @@ export type RaftLivenessView = {
   /** The time since the last message from the node; 0 for this node. */
   silenceMsOf(node: NodeId): number;
   /** Whether other nodes are known to lead most of the data shards that have a replica here. */
-  isDisplaced(node: NodeId): boolean;
+  hasLostMostLeaderships(node: NodeId): boolean;
   /** Whether the node's disk is slow or full. */
   hasUnfitDisk(node: NodeId): boolean;
 };
@@ -42,17 +42,17 @@ export type LeaderModeDeps = {
   readonly loads: ShardLoads;
 };
 
-export class LeaderMode {
-  private readonly saturation: SaturationDetector;
+export class LeaderModeController {
+  private readonly saturationDetector: SaturationDetector;
   private displacedLeader: { readonly node: NodeId; readonly sinceMs: number } | undefined;
   private readonly probationEndsMs = new Map<NodeId, number>();
 
   constructor(private readonly deps: LeaderModeDeps) {
-    this.saturation = new SaturationDetector(deps.clock, deps.loads);
+    this.saturationDetector = new SaturationDetector(deps.clock, deps.loads);
   }
 
   /** Whether the leading node has failed, so that `draftChange` should not wait for the manager's next step. */
-  isUrgent(map: ClusterMap): boolean {
+  hasLeadingNodeFailed(map: ClusterMap): boolean {
     const node = leadingNodeOf(map);
     const fitness = node && this.fitnessOf(map, node, 'leader');
     return fitness === 'gone' || fitness === 'silent';
@@ -61,18 +61,18 @@ export class LeaderMode {
   /** Drafts the next change, if one is needed. `isIdle`: no replica is moving or waits to. */
   draftChange(map: ClusterMap, isIdle: boolean): ChangeDraft | undefined {
     if (map.leadership === undefined && !canPackLeaders(map)) return undefined;
-    this.checkProgress(leadingNodeOf(map));
+    this.trackDisplacedLeader(leadingNodeOf(map));
     const leadership = this.desiredLeadership(map, isIdle);
     if (leadership === undefined) return undefined;
     const isPacked = leadership.mode === 'packed';
-    const shards = changedShards(map, leadership).slice(0, shardsPerChange);
+    const shards = changedShards(map, leadership).slice(0, maxShardsPerChange);
     if (shards.length === 0 && isDeepStrictEqual(leadership, map.leadership)) return undefined;
     const summary = `leaders are ${leadersViewOf({ ...map, leadership }).message}`;
     return { kind: isPacked ? 'leadersPacked' : 'leadersSpread', summary, leadership, shards };
   }
 
   private desiredLeadership(map: ClusterMap, isIdle: boolean): Leadership | undefined {
-    const loadDecision = this.saturation.check(map);
+    const loadDecision = this.saturationDetector.decideSpreadByLoad(map);
     if (!canPackLeaders(map)) return { mode: 'spread', reason: 'setting' };
     if (loadDecision !== undefined) return loadDecision;
     const packing = choosePacking(map, (node, role) => this.fitnessOf(map, node, role));
@@ -85,10 +85,10 @@ export class LeaderMode {
   }
 
   /** Notices a leading node that runs but cannot lead, for example because its disk hangs or was emptied. */
-  private checkProgress(node: NodeId | undefined): void {
+  private trackDisplacedLeader(node: NodeId | undefined): void {
     const nowMs = this.deps.clock.nowMs();
     for (const [id, endsMs] of this.probationEndsMs) if (nowMs >= endsMs) this.probationEndsMs.delete(id);
-    if (node === undefined || !this.deps.raftView.isDisplaced(node)) this.displacedLeader = undefined;
+    if (node === undefined || !this.deps.raftView.hasLostMostLeaderships(node)) this.displacedLeader = undefined;
     else if (this.displacedLeader?.node !== node) this.displacedLeader = { node, sinceMs: nowMs };
     else if (nowMs - this.displacedLeader.sinceMs >= maxDisplacedMs)
       this.probationEndsMs.set(node, nowMs + probationMs);
@@ -101,7 +101,9 @@ export class LeaderMode {
     if (state !== 'alive' || raftView.silenceMsOf(node) > 2 * map.raft.voteHoldMs) {
       // A short pause costs no node its role, unless elections have already taken its shards.
       const keepsRole =
-        role === 'leader' ? node === leadingNodeOf(map) && !raftView.isDisplaced(node) : node === successorOf(map);
+        role === 'leader'
+          ? node === leadingNodeOf(map) && !raftView.hasLostMostLeaderships(node)
+          : node === successorOf(map);
       if (!keepsRole) return 'silent';
     }
     return raftView.hasUnfitDisk(node) || this.probationEndsMs.has(node) ? 'impaired' : 'fit';
@@ -116,6 +118,6 @@ function changedShards(map: ClusterMap, leadership: Leadership): ClusterMap['sha
       .filter((shard, index) => shard !== shards[index]);
   // The usual balancing waits until no replica moves, which may take hours.
   return map.leadership?.mode === 'packed'
-    ? leadersToSpread({ ...map, shards: shards.filter((shard) => !isMoving(shard)) })
+    ? shardsWithNewLeaders({ ...map, shards: shards.filter((shard) => !isMoving(shard)) })
     : [];
 }

@@ -15,7 +15,7 @@ import { replicaHoldersOf } from './packing.js';
 
 const spreadAfterMs = 120_000;
 const packAfterMs = 600_000;
-const saturatedShare = 0.9;
+const saturatedBusyShare = 0.9;
 /** A loop that is never idle but has short turns is not saturated: more load only makes its batches larger. */
 const saturatedLagMs = 3;
 const repackLoadShare = 0.5;
@@ -32,7 +32,7 @@ export class SaturationDetector {
   ) {}
 
   /** Returns the spread state if the load calls for it. Call it about once a second. */
-  check(map: ClusterMap): Leadership | undefined {
+  decideSpreadByLoad(map: ClusterMap): Leadership | undefined {
     const { leadership, settings, nodes } = map;
     const { operationsPerSecond } = this.loads;
     const isAuto = settings.leaders === 'auto';
@@ -57,7 +57,7 @@ export class SaturationDetector {
 
   private isSaturated(node: NodeId): boolean {
     const { busyShare, lagMs } = this.loads.eventLoopOf(node);
-    return busyShare >= saturatedShare && lagMs >= saturatedLagMs;
+    return busyShare >= saturatedBusyShare && lagMs >= saturatedLagMs;
   }
 
   private canBeRelieved(map: ClusterMap, leadingNode: NodeId): boolean {

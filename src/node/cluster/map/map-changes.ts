@@ -44,7 +44,7 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
     settings: change.settings ?? map.settings,
     buckets: bucketsAfter(map.buckets, change.buckets ?? []),
   });
-  checkMap(nextMap);
+  assertMapInvariants(nextMap);
   return nextMap;
 }
 
@@ -62,11 +62,11 @@ function bucketsAfter(buckets: readonly MapBucket[], changedBuckets: readonly Ma
 }
 
 /** Asserts the invariants of a cluster map. */
-export function checkMap(map: ClusterMap): void {
+export function assertMapInvariants(map: ClusterMap): void {
   const nodes = new Set(map.nodes.map(({ id }) => id));
   assert(nodes.size === map.nodes.length, 'a node is in the map twice');
-  checkBuckets(map);
-  checkChildShards(map);
+  assertBucketInvariants(map);
+  assertChildShardInvariants(map);
   for (const { id, replicas, leaving } of allShards(map)) {
     const replicaNodes = replicas.map(({ nodeId }) => nodeId);
     assert(replicaNodes.length > 0, () => `shard ${id} has no replica`);
@@ -79,7 +79,7 @@ export function checkMap(map: ClusterMap): void {
   }
 }
 
-function checkChildShards({ shards }: ClusterMap): void {
+function assertChildShardInvariants({ shards }: ClusterMap): void {
   for (const [index, { id, split, arcStart, arcEnd }] of shards.entries()) {
     if (split === undefined) continue;
     assert(id <= shards.length && split.from < id, () => `shard ${id} has an invalid id for a child of a split`);
@@ -90,7 +90,7 @@ function checkChildShards({ shards }: ClusterMap): void {
   }
 }
 
-function checkBuckets(map: ClusterMap): void {
+function assertBucketInvariants(map: ClusterMap): void {
   const { buckets } = map;
   const removedIds = removedBucketsOf(map);
   const liveBuckets = buckets.filter(({ isRemoved }) => !isRemoved);

@@ -19,7 +19,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { SystemShard } from '../../multiraft/index.js';
 import { generateIdentities } from './identities.js';
-import { applyChange, checkMap } from './map-changes.js';
+import { applyChange, assertMapInvariants } from './map-changes.js';
 import {
   foundingRecords,
   historyOfRecords,
@@ -30,7 +30,7 @@ import {
 } from './map-records.js';
 
 /** The maximum number of shard records in one log entry. */
-export const shardsPerChange = 256;
+export const maxShardsPerChange = 256;
 
 export type ChangeDraft = Omit<MapChange, 'epoch' | 'atMs'>;
 
@@ -47,7 +47,7 @@ export class MapKeeper {
   private pendingWork: Promise<unknown> = Promise.resolve();
   private failure: unknown;
   /** Whether this keeper has added its `MapBranch` to the map: a random mark that identifies the maps of this term. */
-  private hasBranch = false;
+  private hasAddedBranchMark = false;
 
   private constructor(
     private readonly deps: MapKeeperDeps,
@@ -65,20 +65,20 @@ export class MapKeeper {
     const storedMap = mapOfRecords(records);
     const ownMap = deps.ownMap?.();
     if (ownMap !== undefined && generationOf(ownMap) > generationOf(storedMap ?? {}))
-      return MapKeeper.recover(deps, ownMap, records);
+      return MapKeeper.openFromRecoveredMap(deps, ownMap, records);
     if (storedMap !== undefined) {
-      checkMap(storedMap);
+      assertMapInvariants(storedMap);
       return new MapKeeper(deps, storedMap, historyOfRecords(records).slice(-maxHistoryLength));
     }
     const foundingMap = await awaitFoundingMap();
     if (foundingMap === undefined) throw new RingraftError('NOT_FOUND', 'the system shard holds no cluster map');
     const foundingFields = foundingMap.foundingId === undefined ? {} : { foundedAtMs: Math.floor(clock.wallMs()) };
     const map: ClusterMap = { ...foundingMap, ...foundingFields, epoch: 1 };
-    checkMap(map);
+    assertMapInvariants(map);
     const { nodes, shards } = map;
     const summary = `${pluralize(shards.length, 'shard')} of ${pluralize(map.replication, 'replica')} on ${nodes.map(({ id }) => id).join(', ')}`;
     const change: MapChange = { epoch: 1, atMs: clock.wallMs(), kind: 'founded', summary };
-    const batches = foundingRecords(map, change, shardsPerChange, [...records.keys()]);
+    const batches = foundingRecords(map, change, maxShardsPerChange, [...records.keys()]);
     for (const batch of batches) await system.write(batch, term);
     deps.onChange(change, map);
     return new MapKeeper(deps, map, [change]);
@@ -88,7 +88,7 @@ export class MapKeeper {
    * Writes a recovered map to the system shard. A forced recovery gives its map to the nodes and leaves that shard
    * unchanged. The record with the generation is written last.
    */
-  private static async recover(
+  private static async openFromRecoveredMap(
     deps: MapKeeperDeps,
     map: ClusterMap,
     records: ReadonlyMap<string, string>,
@@ -99,7 +99,7 @@ export class MapKeeper {
     const earlierChanges = historyOfRecords(records)
       .filter(({ epoch }) => epoch <= fromEpoch)
       .slice(1 - maxHistoryLength);
-    for (const batch of recoveryRecords(map, change, shardsPerChange, records, earlierChanges))
+    for (const batch of recoveryRecords(map, change, maxShardsPerChange, records, earlierChanges))
       await deps.system.write(batch, deps.term);
     deps.onChange(change, map);
     return new MapKeeper(deps, map, [...earlierChanges, change]);
@@ -118,7 +118,7 @@ export class MapKeeper {
   }
 
   /** Returns the change that the admin command with this id made, if it is still in the history. */
-  changeOf(orderId: string): MapChange | undefined {
+  findChangeByCommandId(orderId: string): MapChange | undefined {
     return this.changes.find((change) => change.orderId === orderId);
   }
 
@@ -152,7 +152,7 @@ export class MapKeeper {
     const draftedMap = applyChange(this.map, draftedChange);
     const identities = generateIdentities(draftedMap, random);
     const changeWithIdentities = identities === undefined ? draftedChange : { ...draftedChange, identities };
-    const beginsBranch = !this.hasBranch && supports(featureLevelOf(draftedMap), 'lineage');
+    const beginsBranch = !this.hasAddedBranchMark && supports(featureLevelOf(draftedMap), 'lineage');
     const change = beginsBranch ? { ...changeWithIdentities, branchMark: random.nextU32() || 1 } : changeWithIdentities;
     const map = change === draftedChange ? draftedMap : applyChange(this.map, change);
     // Below the level of `orderIds`, the command id is kept only in this manager's memory.
@@ -166,7 +166,7 @@ export class MapKeeper {
       throw error;
     }
     this.map = map;
-    this.hasBranch ||= beginsBranch;
+    this.hasAddedBranchMark ||= beginsBranch;
     this.changes.push(change);
     if (this.changes.length > maxHistoryLength) this.changes.shift();
     onChange(storedChange, map);

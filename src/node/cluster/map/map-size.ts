@@ -29,14 +29,14 @@ const nodeReserveBytes = 1024;
 const branchBytes = '[999999,4294967295],'.length;
 const smallChangeBytes = 32;
 /** How much larger the record of a split-off shard is than its parent's: it names its origin and has longer numbers. */
-const splitBytes = 40;
+const childShardExtraBytes = 40;
 /** The size of a replica in a shard's record, excluding the name of its node. */
-const replicaBytes = 30;
+const replicaRecordBytes = 30;
 
 /** Half the limit of a message in parts, which leaves space for what the cluster adds by itself. */
 export const maxMapBytes = maxMultipartBytes / 2;
 /** A page of a watch has a resume token, which grows with the shards. It may take this share of a message. */
-const maxTokenShare = 3 / 8;
+const maxResumeTokenShare = 3 / 8;
 
 const growingChangeKinds: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
   'nodeJoined',
@@ -55,15 +55,15 @@ const jsonBytes = (value: unknown): number => Buffer.byteLength(JSON.stringify(v
 function projectedMapBytes(map: ClusterMap): number {
   const { shards, nodes, settings } = map;
   const { minShards = 0, replication = map.replication } = settings;
-  const nameBytes = nodes.reduce((longest, { id }) => Math.max(longest, id.length), 0);
+  const longestNodeIdBytes = nodes.reduce((longest, { id }) => Math.max(longest, id.length), 0);
   const totalShards = Math.max(shards.length, minShards);
   const newShards = totalShards - shards.length;
   const missingReplicas = shards.reduce((sum, { replicas }) => sum + Math.max(0, replication - replicas.length), 0);
   return Math.ceil(
     jsonBytes({ map, leaders: [] }) +
-      totalShards * (nameBytes + '"",'.length) +
-      (newShards === 0 ? 0 : newShards * (jsonBytes(shards) / shards.length + splitBytes)) +
-      ((missingReplicas * totalShards) / shards.length) * (replicaBytes + nameBytes),
+      totalShards * (longestNodeIdBytes + '"",'.length) +
+      (newShards === 0 ? 0 : newShards * (jsonBytes(shards) / shards.length + childShardExtraBytes)) +
+      ((missingReplicas * totalShards) / shards.length) * (replicaRecordBytes + longestNodeIdBytes),
   );
 }
 
@@ -82,7 +82,7 @@ const projectedShardCount = ({ shards, settings }: ClusterMap): number =>
 
 /** Returns TOO_LARGE if a cluster with this many shards needs larger messages. */
 export function validateShardCount(shards: number, maxPayloadBytes: number): RingraftError | undefined {
-  const neededBytes = (shards * tokenBytesPerShard) / maxTokenShare;
+  const neededBytes = (shards * tokenBytesPerShard) / maxResumeTokenShare;
   if (neededBytes <= maxPayloadBytes) return undefined;
   const message = `watches of ${shards} shards need a max_payload of ${neededBytes} bytes, but this NATS server has ${maxPayloadBytes}: raise max_payload`;
   return new RingraftError('TOO_LARGE', message, { fields: { bytes: neededBytes, limitBytes: maxPayloadBytes } });

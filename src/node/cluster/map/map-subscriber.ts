@@ -24,10 +24,10 @@ import {
   withPartJoining,
 } from '../../../protocol/wire/index.js';
 import type { Host } from '../../multiraft/index.js';
-import { applyChange, checkMap } from './map-changes.js';
+import { applyChange, assertMapInvariants } from './map-changes.js';
 
 const fetchIntervalMs = 500;
-const requestIntervalMs = 500;
+const managerPollIntervalMs = 500;
 const maxEarlyChanges = 64;
 
 export type MapSubscriberDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
@@ -57,7 +57,7 @@ export class MapSubscriber {
   /** Changes that arrived too early, keyed by epoch, in arrival order. */
   private readonly earlyChanges = new Map<number, MapChange>();
   /** The manager has sent its map in this incarnation. */
-  isConfirmed = false;
+  hasMapFromManager = false;
   private retryTimer: Timer | undefined;
   private nextFetchMs = Number.NEGATIVE_INFINITY;
   private stopped = false;
@@ -99,11 +99,11 @@ export class MapSubscriber {
 
   /** Requests the manager's map until it arrives. A saved map may be stale, and a founding map is not committed yet. */
   private pollManager(): void {
-    if (this.stopped || this.isConfirmed) return;
+    if (this.stopped || this.hasMapFromManager) return;
     this.fetchFromManager();
-    this.retryTimer = this.deps.clock.after(requestIntervalMs, () => {
+    this.retryTimer = this.deps.clock.after(managerPollIntervalMs, () => {
       // A node from before the cluster had an id cannot hear its peers, which may need it to elect a manager.
-      if (!this.isConfirmed && this.deps.host.localMap.clusterId === undefined) this.fetchFromAnyNode();
+      if (!this.hasMapFromManager && this.deps.host.localMap.clusterId === undefined) this.fetchFromAnyNode();
       this.pollManager();
     });
   }
@@ -200,9 +200,9 @@ export class MapSubscriber {
       const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
       // Ignore a map of epoch 0, which the other node merely computed from its configuration.
       if (map === undefined || !Number.isSafeInteger(map.epoch) || map.epoch <= 0) return;
-      if (this.deps.host.localMap.isForeign(map)) return;
+      if (this.deps.host.localMap.isFromOtherCluster(map)) return;
       const completeMap = withNormalizedBuckets(map);
-      checkMap(completeMap);
+      assertMapInvariants(completeMap);
       this.adopt(completeMap, subject.endsWith('.manager'));
       this.applyBuffered();
     } catch (error) {
@@ -218,7 +218,7 @@ export class MapSubscriber {
     try {
       if (isFromManager) {
         host.confirmMap(map);
-        this.isConfirmed = true;
+        this.hasMapFromManager = true;
       } else host.adoptMap(map);
     } catch (error) {
       this.deps.onFatal(error);

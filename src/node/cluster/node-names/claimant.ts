@@ -3,8 +3,8 @@ import {
   type ClusterMap,
   clusterIdOf,
   generationOf,
-  isCount,
-  isFlag,
+  isBoolean,
+  isNonNegativeInteger,
   isText,
   optional,
   parseRequest,
@@ -14,7 +14,7 @@ import {
 /** Where an operator finds a process. Releases before 0.4 report only the pid. */
 export type ProcessLocation = { readonly host?: string; readonly pid?: number; readonly directory?: string };
 
-export type ClusterPosition = {
+export type ClusterMapVersion = {
   /** Undefined while the cluster has no identity. */
   readonly clusterId: string | undefined;
   readonly generation: number;
@@ -22,7 +22,7 @@ export type ClusterPosition = {
 };
 
 export type Claimant = ProcessLocation &
-  ClusterPosition & {
+  ClusterMapVersion & {
     /** Random, and new at every start. */
     readonly startId: string;
     /** Copies of a data directory share it. Undefined before the first incarnation. */
@@ -38,8 +38,8 @@ export type Claimant = ProcessLocation &
 export type NameClaimMessage = Claimant & { readonly inResponseTo?: string | undefined };
 
 const optionalText = optional('a string', isText);
-const requiredCount = required('a whole number', isCount);
-const requiredFlag = required('true or false', isFlag);
+const requiredCount = required('a whole number', isNonNegativeInteger);
+const requiredFlag = required('true or false', isBoolean);
 const claimChecks = {
   claim: {
     startId: required('a string', isText),
@@ -53,7 +53,7 @@ const claimChecks = {
     epoch: requiredCount,
     incarnation: requiredCount,
     isStopping: requiredFlag,
-    pid: optional('a process id', isCount),
+    pid: optional('a process id', isNonNegativeInteger),
   },
 };
 
@@ -68,7 +68,7 @@ export function decodeClaim(payload: Buffer): NameClaimMessage | undefined {
   }
 }
 
-export const clusterPositionOf = (map: ClusterMap): ClusterPosition => ({
+export const clusterMapVersionOf = (map: ClusterMap): ClusterMapVersion => ({
   clusterId: clusterIdOf(map),
   generation: generationOf(map),
   epoch: map.epoch,
@@ -78,7 +78,7 @@ export const clusterPositionOf = (map: ClusterMap): ClusterPosition => ({
  * Whether a starting process must assume that the other one is in its cluster. Two processes that are both about to
  * bootstrap compete, whatever ids they have drawn. A committed map without an id may be an old copy of any cluster's.
  */
-export const mayShareCluster = (self: ClusterPosition, other: ClusterPosition): boolean =>
+export const mayShareCluster = (self: ClusterMapVersion, other: ClusterMapVersion): boolean =>
   self.clusterId === other.clusterId || (self.epoch === 0 ? other.epoch === 0 : self.clusterId === undefined);
 
 /**

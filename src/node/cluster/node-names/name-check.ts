@@ -18,16 +18,16 @@ import {
   type NodeStatus,
   withPartJoining,
 } from '../../../protocol/wire/index.js';
-import { type Claimant, clusterPositionOf, describeProcess, mayShareCluster, outranks } from './claimant.js';
+import { type Claimant, clusterMapVersionOf, describeProcess, mayShareCluster, outranks } from './claimant.js';
 
 const tickMs = 50;
 const probeIntervalMs = 200;
 /** A NATS server learns of subscriptions on other servers with a delay, so one "no responders" is not trusted. */
 const minNoResponders = 2;
 /** How long a subscriber may be silent before it counts as dead. NATS keeps subscriptions for a while after a power loss. */
-const silenceMs = 1000;
+const rivalTimeoutMs = 1000;
 /** A process with an empty directory waits longer, because its takeover discards the other one's replicas. */
-const silenceIfEmptyMs = 3000;
+const emptyNodeRivalTimeoutMs = 3000;
 /** A release before 0.4 does not report that it is stopping, so it gets the time of a graceful stop. */
 const oldReleaseStopMs = 5000;
 
@@ -44,7 +44,7 @@ export class NameCheck {
   /** A process of this cluster has responded to a claim, so its admin responses add nothing. */
   private hasClaimResponse = false;
   private oldReleaseRival: Partial<Claimant> = {};
-  private winner: Partial<Claimant> | undefined;
+  private winningRival: Partial<Claimant> | undefined;
   private wake = (): void => {};
 
   constructor(
@@ -64,7 +64,7 @@ export class NameCheck {
     const probe = (request: AdminRequest): void =>
       bus.publish('client', adminSubject(cluster, nodeId), Buffer.from(JSON.stringify(request)), { replyTo });
     try {
-      while (this.winner === undefined && !this.isNameFree) {
+      while (this.winningRival === undefined && !this.isNameFree) {
         if (this.elapsedMs < minNoResponders * tickMs || this.elapsedMs % probeIntervalMs === 0) {
           sendClaim();
           if (this.rivalLastSeenMs !== undefined && !this.hasClaimResponse)
@@ -82,8 +82,8 @@ export class NameCheck {
     } finally {
       subscription.unsubscribe();
     }
-    if (this.winner === undefined) return;
-    const rivalDescription = describeProcess(this.winner, this.self);
+    if (this.winningRival === undefined) return;
+    const rivalDescription = describeProcess(this.winningRival, this.self);
     throw new RingraftError(
       'LOCKED',
       `node ${nodeId} of cluster ${cluster} is already running as ${rivalDescription}. Stop that process first, or start this one with another name, an empty directory and --join`,
@@ -102,7 +102,7 @@ export class NameCheck {
   private get isNameFree(): boolean {
     if (this.rivalLastSeenMs === undefined && this.noResponders >= minNoResponders) return true;
     const mayDisplaceData = this.self.incarnation === 0 && this.noResponders < minNoResponders;
-    return this.elapsedMs - (this.rivalLastSeenMs ?? 0) >= (mayDisplaceData ? silenceIfEmptyMs : silenceMs);
+    return this.elapsedMs - (this.rivalLastSeenMs ?? 0) >= (mayDisplaceData ? emptyNodeRivalTimeoutMs : rivalTimeoutMs);
   }
 
   /** Such a process must not succeed a rival, because it would create the initial replicas under the same ids again. */
@@ -111,7 +111,7 @@ export class NameCheck {
   }
 
   private onRival(rival: Partial<Claimant>, keepsName: boolean): void {
-    if (keepsName) this.winner ??= rival;
+    if (keepsName) this.winningRival ??= rival;
     else if (this.rivalLastSeenMs === undefined)
       this.deps.logger.warn(
         {},
@@ -127,7 +127,7 @@ export class NameCheck {
     try {
       const { map, status } = JSON.parse(payload.toString()) as { map?: ClusterMap; status?: NodeStatus };
       if (status !== undefined) this.oldReleaseRival = { pid: status.pid };
-      if (map !== undefined && mayShareCluster(this.self, clusterPositionOf(map)))
+      if (map !== undefined && mayShareCluster(this.self, clusterMapVersionOf(map)))
         this.onRival(this.oldReleaseRival, this.isBootstrapping || this.elapsedMs >= oldReleaseStopMs);
     } catch {
       // A malformed response counts as silence.

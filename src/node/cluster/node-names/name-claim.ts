@@ -16,7 +16,7 @@ import type { NodeMetadata } from '../../../storage/state-machine/index.js';
 import { SupersededError } from '../../multiraft/index.js';
 import {
   type Claimant,
-  clusterPositionOf,
+  clusterMapVersionOf,
   decodeClaim,
   describeProcess,
   encodeClaim,
@@ -32,7 +32,7 @@ const duplicateWithinMs = 25;
 
 export type NameClaimDeps = NameCheckDeps & {
   readonly random: Random;
-  readonly nodeMetadata: Pick<NodeMetadata, 'lastIncarnation' | 'nextIncarnation'>;
+  readonly nodeMetadata: Pick<NodeMetadata, 'lastIncarnation' | 'allocateIncarnation'>;
   readonly location: ProcessLocation;
   /** Called with a `SupersededError`. The node must stop at once. */
   readonly onFatal: (error: unknown) => void;
@@ -40,7 +40,7 @@ export type NameClaimDeps = NameCheckDeps & {
 
 export class NameClaim {
   /** Undefined while this process neither has the name nor checks it. */
-  private self: Claimant | undefined;
+  private ownClaim: Claimant | undefined;
   private nameCheck: NameCheck | undefined;
   private readonly subscriptions: BusSubscription[] = [];
   private timer: Timer | undefined;
@@ -55,9 +55,9 @@ export class NameClaim {
   async acquire(map: ClusterMap): Promise<void> {
     const { bus, cluster, nodeId, nodeMetadata, random, location } = this.deps;
     const { incarnation, directoryId } = await nodeMetadata.lastIncarnation();
-    this.self = {
+    this.ownClaim = {
       ...location,
-      ...clusterPositionOf(map),
+      ...clusterMapVersionOf(map),
       startId: randomId(random).toString('hex'),
       directoryId,
       incarnation,
@@ -67,10 +67,10 @@ export class NameClaim {
     this.subscriptions.push(
       bus.subscribe('client', nameClaimSubject(cluster, nodeId), (message) => this.receive(message)),
     );
-    this.nameCheck = new NameCheck(this.deps, this.self);
+    this.nameCheck = new NameCheck(this.deps, this.ownClaim);
     try {
       await this.nameCheck.run(() => this.send([nameClaimSubject, nameRelaySubject]));
-      this.update({ phase: 'opening' });
+      this.updateOwnClaim({ phase: 'opening' });
     } catch (error) {
       this.release();
       throw error;
@@ -82,10 +82,10 @@ export class NameClaim {
   /** Allocates this start's incarnation, and announces it from now on. Requires `acquire`. */
   async beginIncarnation(): Promise<number> {
     const { bus, cluster, nodeMetadata } = this.deps;
-    assert(this.self?.phase === 'opening', 'a node acquires its name before it starts');
-    const { startId, directoryId = startId } = this.self;
-    const incarnation = await nodeMetadata.nextIncarnation(directoryId);
-    this.update({ phase: 'running', incarnation, directoryId });
+    assert(this.ownClaim?.phase === 'opening', 'a node acquires its name before it starts');
+    const { startId, directoryId = startId } = this.ownClaim;
+    const incarnation = await nodeMetadata.allocateIncarnation(directoryId);
+    this.updateOwnClaim({ phase: 'running', incarnation, directoryId });
     this.subscriptions.push(bus.subscribe('client', nameRelaySubject(cluster, '*'), (message) => this.relay(message)));
     bus.onConnectionChange((lane, isConnected) => {
       if (lane === 'client' && isConnected) this.send([nameClaimSubject]);
@@ -95,17 +95,17 @@ export class NameClaim {
   }
 
   onMap(map: ClusterMap): void {
-    this.update(clusterPositionOf(map));
+    this.updateOwnClaim(clusterMapVersionOf(map));
   }
 
   release(): void {
-    this.self = undefined;
+    this.ownClaim = undefined;
     this.timer?.cancel();
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
-  private update(fields: Partial<Claimant>): void {
-    this.self &&= { ...this.self, ...fields };
+  private updateOwnClaim(fields: Partial<Claimant>): void {
+    this.ownClaim &&= { ...this.ownClaim, ...fields };
   }
 
   private announce(): void {
@@ -115,8 +115,8 @@ export class NameClaim {
 
   private send(subjects: readonly (typeof nameClaimSubject)[], inResponseTo?: string): void {
     const { bus, cluster, nodeId, stopping } = this.deps;
-    if (this.self === undefined || !bus.isConnected('client')) return;
-    const claim = { ...this.self, isStopping: stopping?.aborted === true, inResponseTo };
+    if (this.ownClaim === undefined || !bus.isConnected('client')) return;
+    const claim = { ...this.ownClaim, isStopping: stopping?.aborted === true, inResponseTo };
     for (const subject of subjects) bus.publish('client', subject(cluster, nodeId), encodeClaim(claim));
   }
 
@@ -128,14 +128,14 @@ export class NameClaim {
   }
 
   private receive({ payload }: BusMessage): void {
-    const { self } = this;
+    const { ownClaim } = this;
     const rival = decodeClaim(payload);
-    if (self === undefined || rival === undefined || rival.startId === self.startId) return;
-    if (supersedes(rival, self)) {
+    if (ownClaim === undefined || rival === undefined || rival.startId === ownClaim.startId) return;
+    if (supersedes(rival, ownClaim)) {
       this.release();
-      this.deps.onFatal(new SupersededError(this.deps.nodeId, describeProcess(rival, self)));
-    } else if (rival.inResponseTo === self.startId) this.nameCheck?.onResponse(rival);
-    else if (rival.inResponseTo === undefined && mayShareCluster(rival, self)) this.respondTo(rival.startId);
+      this.deps.onFatal(new SupersededError(this.deps.nodeId, describeProcess(rival, ownClaim)));
+    } else if (rival.inResponseTo === ownClaim.startId) this.nameCheck?.onResponse(rival);
+    else if (rival.inResponseTo === undefined && mayShareCluster(rival, ownClaim)) this.respondTo(rival.startId);
   }
 
   private respondTo(to: string): void {
@@ -147,8 +147,8 @@ export class NameClaim {
 }
 
 /** A node of an earlier generation is left to `generations.ts`, which also records its exclusion on disk. */
-function supersedes(rival: Claimant, self: Claimant): boolean {
-  if (self.phase !== 'running' || rival.phase !== 'running') return false;
-  if (rival.clusterId !== self.clusterId || rival.generation !== self.generation) return false;
-  return outranks(rival, self);
+function supersedes(rival: Claimant, ownClaim: Claimant): boolean {
+  if (ownClaim.phase !== 'running' || rival.phase !== 'running') return false;
+  if (rival.clusterId !== ownClaim.clusterId || rival.generation !== ownClaim.generation) return false;
+  return outranks(rival, ownClaim);
 }

@@ -8,7 +8,7 @@ import type { FollowerStatus, NodeStatus, ShardReport } from '../../../protocol/
 /** A transfer that has started over this often makes progress only by getting further than before. */
 const maxRestarts = 3;
 /** Further means by this factor, because a shard may grow between attempts. */
-const minGainFactor = 1.25;
+const minSnapshotGainFactor = 1.25;
 const lagSampleIntervalMs = 10_000;
 /** Older nodes do not show how the installation of a snapshot advances. It is given the time that it takes at this rate. */
 const minInstalledBytesPerMs = 1024;
@@ -25,12 +25,12 @@ export class MoveProgressTracker {
   /** Why the last snapshot failed, if the move has not advanced since. */
   failure: string | undefined;
   private lastProgressMs: number;
-  private installMs = 0;
+  private installAllowanceMs = 0;
   private lagSample: { readonly entries: number; readonly atMs: number } | undefined;
   private snapshotBytes = 0;
   private maxSnapshotBytes = 0;
   /** The failed transfers according to the bytes sent, which miss short ones, and to the failures named. */
-  private restarts = 0;
+  private snapshotRestarts = 0;
   private failures = 0;
   private leaderSentBytes = Number.POSITIVE_INFINITY;
 
@@ -43,11 +43,11 @@ export class MoveProgressTracker {
 
   /** The time without progress. */
   stalledMs(nowMs: number): number {
-    return nowMs - this.lastProgressMs - this.installMs;
+    return nowMs - this.lastProgressMs - this.installAllowanceMs;
   }
 
   get keepsRestarting(): boolean {
-    return Math.max(this.restarts, this.failures) > maxRestarts;
+    return Math.max(this.snapshotRestarts, this.failures) > maxRestarts;
   }
 
   recordReport(report: ShardReport, leader: NodeId | undefined, nowMs: number): void {
@@ -108,19 +108,19 @@ export class MoveProgressTracker {
   private recordSnapshotBytes(bytes: number, nowMs: number): void {
     const previousBytes = this.snapshotBytes;
     if (bytes < previousBytes) {
-      this.restarts++;
+      this.snapshotRestarts++;
       this.maxSnapshotBytes = Math.max(this.maxSnapshotBytes, previousBytes);
     }
-    if (bytes > Math.max(previousBytes, this.keepsRestarting ? minGainFactor * this.maxSnapshotBytes : 0))
+    if (bytes > Math.max(previousBytes, this.keepsRestarting ? minSnapshotGainFactor * this.maxSnapshotBytes : 0))
       this.markProgress(nowMs);
     if (bytes === 0 && previousBytes > 0 && !this.keepsRestarting)
-      this.installMs = previousBytes / minInstalledBytesPerMs;
+      this.installAllowanceMs = previousBytes / minInstalledBytesPerMs;
     this.snapshotBytes = bytes;
   }
 
   private markProgress(nowMs: number): void {
     this.lastProgressMs = nowMs;
-    this.installMs = 0;
+    this.installAllowanceMs = 0;
     this.failure = undefined;
   }
 }

@@ -17,12 +17,12 @@ import {
   pendingMoveCount,
   splittingShards,
 } from '../../../protocol/wire/index.js';
-import { type ChangeDraft, shardsPerChange } from '../map/map-keeper.js';
+import { type ChangeDraft, maxShardsPerChange } from '../map/map-keeper.js';
 import type { NodeWatch } from '../node-watch.js';
 import { isReachable, type MoveTargets } from './move-targets.js';
 import type { MoveWatch } from './move-watch.js';
 import {
-  isStranded,
+  hasReplicaOnNonUpNode,
   type MovePlan,
   movesInFlight,
   type PlannedShard,
@@ -79,9 +79,9 @@ export class MoveQueue {
   /** The shards that an administrator has placed. They are not balanced until the inputs of the plan change. */
   private readonly overriddenShards = new Set<ShardId>();
   /** The plan skipped shards that were moving when it was made, or part of it was discarded. */
-  private isPartial = false;
+  private isPlanPartial = false;
   /** A planned move waits for a target that can no longer receive it. */
-  private isBlocked = false;
+  private isBlockedBySpace = false;
 
   constructor(private readonly deps: MoveQueueDeps) {}
 
@@ -101,16 +101,16 @@ export class MoveQueue {
    * Drops a shard from the plan after an administrator moved it or cancelled a move, so that the plan does not undo
    * that. A shard that still needs a different number of replicas is planned again.
    */
-  dropShard(map: ClusterMap, shardId: ShardId): void {
+  dropShardFromPlan(map: ClusterMap, shardId: ShardId): void {
     const shard = allShards(map).find(({ id }) => id === shardId);
     const upNodes = new Set(upNodesOf(map).map(({ id }) => id));
-    if (shard?.replicas.length !== map.replication) this.isPartial = true;
-    else if (!isStranded(shard, upNodes)) this.overriddenShards.add(shardId);
+    if (shard?.replicas.length !== map.replication) this.isPlanPartial = true;
+    else if (!hasReplicaOnNonUpNode(shard, upNodes)) this.overriddenShards.add(shardId);
     this.planned = this.planned.filter((planned) => planned.shardId !== shardId);
   }
 
   /** Plans again if the nodes or settings have changed, or if the last plan has left something undone. */
-  plan(map: ClusterMap): void {
+  replanIfNeeded(map: ClusterMap): void {
     const { clock, logger, moveWatch, moveTargets } = this.deps;
     const hasNewStuck = moveWatch.stuck.size > this.stuckCount;
     this.stuckCount = moveWatch.stuck.size;
@@ -120,9 +120,9 @@ export class MoveQueue {
       if (stuck.fallbackNodes !== undefined) fallbacks.set(shardId, stuck.fallbackNodes);
     }
     const key = JSON.stringify([map.settings.rebalance, map.replication, map.shards.length, map.nodes]);
-    const isNew = key !== this.planKey || hasNewStuck || (this.isIdle(map) && this.isPartial);
+    const needsNewPlan = key !== this.planKey || hasNewStuck || (this.isIdle(map) && this.isPlanPartial);
     const nowMs = clock.nowMs();
-    if (!isNew && (nowMs < this.nextPlanMs || !this.mayImprove(map))) return;
+    if (!needsNewPlan && (nowMs < this.nextPlanMs || !this.mayReplanHelp(map))) return;
     if (key !== this.planKey) this.overriddenShards.clear();
     const lostNodes = this.lostNodes(map, map.settings.downAfterMs);
     const { planned: proposed, ...shortfall } = planMoves(map, {
@@ -132,15 +132,15 @@ export class MoveQueue {
       fallbacks,
     });
     const planned = proposed.filter(({ shardId }) => !this.overriddenShards.has(shardId) || fallbacks.has(shardId));
-    if (planned.length > (isNew ? 0 : this.planned.length))
+    if (planned.length > (needsNewPlan ? 0 : this.planned.length))
       logger.info({ shards: planned.length }, 'planned to move replicas');
-    if (isNew || planned.length > 0) this.revision++;
+    if (needsNewPlan || planned.length > 0) this.revision++;
     this.planned = planned;
     this.shortfall = shortfall;
     this.planKey = key;
     this.nextPlanMs = nowMs + Math.max(replanIntervalMs, (clock.nowMs() - nowMs) / maxPlanningShare);
-    this.isPartial = movesInFlight(map) > 0;
-    this.isBlocked = false;
+    this.isPlanPartial = movesInFlight(map) > 0;
+    this.isBlockedBySpace = false;
     if (this.isIdle(map) && shortfall.withheld.length === 0) moveWatch.clearWithdrawals();
   }
 
@@ -154,17 +154,17 @@ export class MoveQueue {
       .map(({ id }) => id);
   }
 
-  private mayImprove(map: ClusterMap): boolean {
+  private mayReplanHelp(map: ClusterMap): boolean {
     const { moveWatch, moveTargets } = this.deps;
     const { withheld, unplaced } = this.shortfall;
-    if (this.isBlocked || moveWatch.stuck.size > 0 || unplaced.length > 0) return true;
+    if (this.isBlockedBySpace || moveWatch.stuck.size > 0 || unplaced.length > 0) return true;
     if (withheld.some(({ node, neededBytes }) => neededBytes < moveTargets.preferredSpace.spareBytes(node)))
       return true;
     // A repair that was dropped from the plan, as during a split, does not wait for the balancing to end.
     const upNodes = new Set(upNodesOf(map).map(({ id }) => id));
     const queuedShardIds = new Set(this.planned.map(({ shardId }) => shardId));
     const isUnplannedRepair = (shard: MapShard): boolean =>
-      isStranded(shard, upNodes) && !queuedShardIds.has(shard.id) && !shard.isLost;
+      hasReplicaOnNonUpNode(shard, upNodes) && !queuedShardIds.has(shard.id) && !shard.isLost;
     return upNodes.size >= map.replication && allShards(map).some(isUnplannedRepair);
   }
 
@@ -192,7 +192,7 @@ export class MoveQueue {
       summary.push(summaryOf(shard, movedShard) + (reason === undefined ? '' : `, because ${reason}`));
     };
     const mayStart = (candidate: MoveCandidate): boolean =>
-      shards.length < shardsPerChange && this.canTargetsReceive(candidate);
+      shards.length < maxShardsPerChange && this.canTargetsReceive(candidate);
     const candidates = this.candidates(map);
     // Redirecting a move that is in flight never waits for a slot, because other moves may be waiting for it.
     for (const candidate of candidates) if (isMoving(candidate.shard) && mayStart(candidate)) start(candidate);
@@ -200,7 +200,7 @@ export class MoveQueue {
     const byPriority = (a: MoveCandidate, b: MoveCandidate): number =>
       Number(a.lacksMajority) - Number(b.lacksMajority) ||
       Number(isRepair(b.movedShard)) - Number(isRepair(a.movedShard)) ||
-      moveWatch.withdrawalsOf(a.shard.id) - moveWatch.withdrawalsOf(b.shard.id);
+      moveWatch.withdrawalCountOf(a.shard.id) - moveWatch.withdrawalCountOf(b.shard.id);
     for (const candidate of candidates.filter(({ shard }) => !isMoving(shard)).sort(byPriority)) {
       const { movedShard, lacksMajority } = candidate;
       if (!mayStart(candidate)) continue;
@@ -216,8 +216,8 @@ export class MoveQueue {
   private canTargetsReceive({ shard, newNodes }: MoveCandidate): boolean {
     const { moveTargets } = this.deps;
     const hasSpace = newNodes.every((node) => moveTargets.hasSpaceFor(node, shard.id));
-    this.isBlocked ||= !hasSpace;
-    return hasSpace && newNodes.every((node) => moveTargets.isReady(node));
+    this.isBlockedBySpace ||= !hasSpace;
+    return hasSpace && newNodes.every((node) => moveTargets.isReadyToReceive(node));
   }
 
   /** The planned moves that are still valid. The map may have changed since the plan was made. */
@@ -233,14 +233,16 @@ export class MoveQueue {
       if (replicaNodes.length !== map.replication || !replicaNodes.every((node) => upNodes.has(node))) return [];
       const fallback = shard.epoch === withdrawnEpoch ? moveWatch.stuck.get(shardId)?.fallbackNodes : undefined;
       const isValid =
-        withdrawnEpoch === undefined ? !isMoving(shard) || isStranded(shard, upNodes) : fallback !== undefined;
+        withdrawnEpoch === undefined
+          ? !isMoving(shard) || hasReplicaOnNonUpNode(shard, upNodes)
+          : fallback !== undefined;
       if (!isValid) return [];
       const currentNodes = fallback ?? replicaNodesOf(shard);
       const newNodes = replicaNodes.filter((node) => !currentNodes.includes(node));
       const lacksMajority = 2 * currentNodes.filter((node) => reachableNodes.has(node)).length <= currentNodes.length;
       return [{ shard, movedShard: withTargetNodes(shard, replicaNodes), newNodes, lacksMajority, withdrawnEpoch }];
     });
-    this.isPartial ||= candidates.length < this.planned.length;
+    this.isPlanPartial ||= candidates.length < this.planned.length;
     return candidates;
   }
 }

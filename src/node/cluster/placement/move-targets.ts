@@ -81,7 +81,7 @@ export class MoveTargets implements FreeSpace {
   }
 
   /** Whether the node runs and has reported its disk. */
-  isReady(node: NodeId): boolean {
+  isReadyToReceive(node: NodeId): boolean {
     const { metadata, durationMs } = this.deps.nodeWatch.livenessOf(node);
     return isReachable(this.deps.nodeWatch, node) && (metadata !== undefined || durationMs >= maxMetadataWaitMs);
   }

@@ -50,10 +50,10 @@ type WatchedMove = {
 };
 
 export class MoveWatch {
-  /** The result of the last `check`. */
+  /** The result of the last `detectStuckMoves`. */
   readonly stuck = new Map<ShardId, StuckMove>();
   private moves = new Map<ShardId, WatchedMove>();
-  private readonly withdrawals = new Map<ShardId, number>();
+  private readonly withdrawalCounts = new Map<ShardId, number>();
   private syncedMap: ClusterMap | undefined;
 
   constructor(
@@ -66,17 +66,17 @@ export class MoveWatch {
     return move === undefined ? 0 : this.deps.clock.nowMs() - move.progress.startedMs;
   }
 
-  withdrawalsOf(shardId: ShardId): number {
-    return this.withdrawals.get(shardId) ?? 0;
+  withdrawalCountOf(shardId: ShardId): number {
+    return this.withdrawalCounts.get(shardId) ?? 0;
   }
 
   recordWithdrawal(shardId: ShardId): void {
-    this.withdrawals.set(shardId, this.withdrawalsOf(shardId) + 1);
+    this.withdrawalCounts.set(shardId, this.withdrawalCountOf(shardId) + 1);
   }
 
   /** Called when no move is in flight, planned or held back. */
   clearWithdrawals(): void {
-    this.withdrawals.clear();
+    this.withdrawalCounts.clear();
   }
 
   recordReport(report: ShardReport, leader: NodeId | undefined): void {
@@ -91,7 +91,7 @@ export class MoveWatch {
       this.syncWithMap().get(shardId)?.progress.recordStatus(status, listsSnapshots, this.deps.clock.nowMs());
   }
 
-  check(): void {
+  detectStuckMoves(): void {
     const nowMs = this.deps.clock.nowMs();
     const moves = this.syncWithMap();
     for (const shard of allShards(this.map())) {
@@ -135,7 +135,7 @@ export class MoveWatch {
     const stalledMs = progress.stalledMs(nowMs);
     if (stalledMs < stuckAfterStallMs) return undefined;
     if (missing.length === 0) return { reason: 'the shard cannot complete its Raft membership change', targets: [] };
-    const isOverdue = stalledMs >= withdrawAfterStallMs * 2 ** this.withdrawalsOf(shard.id);
+    const isOverdue = stalledMs >= withdrawAfterStallMs * 2 ** this.withdrawalCountOf(shard.id);
     return stuckMove(missing, describeStall(progress, missing.join(', ')), isOverdue);
   }
 

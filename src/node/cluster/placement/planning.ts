@@ -8,10 +8,10 @@ import { type NodeId, type ShardId, systemShardId } from '../../../base/index.js
 import {
   DomainSpread,
   type FreeSpace,
+  FreeSpaceBudget,
   type PlacedShard,
   type PlacementPlan,
   planPlacement,
-  SpaceBudget,
   spreadLeaders,
   unlimitedSpace,
   usesHostsOrRegions,
@@ -52,7 +52,7 @@ export const upNodesOf = (map: ClusterMap): readonly MapNode[] =>
   map.nodes.filter(({ condition }) => condition === 'up');
 
 /** Whether the shard has a replica on a node that is not up. */
-export const isStranded = (shard: MapShard, upNodes: ReadonlySet<NodeId>): boolean =>
+export const hasReplicaOnNonUpNode = (shard: MapShard, upNodes: ReadonlySet<NodeId>): boolean =>
   shard.replicas.some(({ nodeId }) => !upNodes.has(nodeId));
 
 const toPlacedShard = (shard: MapShard): PlacedShard => ({
@@ -69,7 +69,7 @@ export function planMoves(map: ClusterMap, { space, lastResortSpace, lostNodes, 
     return fallback === undefined ? shard : withMoveFinished(withTargetNodes(shard, fallback));
   };
   const assumedMap = { ...map, system: withoutStuckMove(map.system), shards: map.shards.map(withoutStuckMove) };
-  const plan = planWithin(assumedMap, space);
+  const plan = planMovesWithinSpace(assumedMap, space);
   let { planned } = plan;
   const unplaced = new Set(plan.unplaced);
   const retry = (widerSpace: FreeSpace, isEligible: (shard: MapShard) => boolean): void => {
@@ -77,7 +77,10 @@ export function planMoves(map: ClusterMap, { space, lastResortSpace, lostNodes, 
       allShards(assumedMap).flatMap((shard) => (unplaced.has(shard.id) && isEligible(shard) ? [shard.id] : [])),
     );
     if (ids.size === 0) return;
-    planned = [...planWithin(assumedMap, widerSpace).planned.filter(({ shardId }) => ids.has(shardId)), ...planned];
+    planned = [
+      ...planMovesWithinSpace(assumedMap, widerSpace).planned.filter(({ shardId }) => ids.has(shardId)),
+      ...planned,
+    ];
     for (const { shardId } of planned) unplaced.delete(shardId);
   };
   // A withdrawn move has no last resort, or it would go back and forth between failing targets.
@@ -99,27 +102,29 @@ export function planMoves(map: ClusterMap, { space, lastResortSpace, lostNodes, 
 }
 
 /** The moves that the map calls for if every node has space. */
-export const plannedShards = (map: ClusterMap): readonly PlannedShard[] => planWithin(map, unlimitedSpace).planned;
+export const planMovesIgnoringSpace = (map: ClusterMap): readonly PlannedShard[] =>
+  planMovesWithinSpace(map, unlimitedSpace).planned;
 
 /**
  * Returns every shard whose replicas should move, most urgent first: those on nodes that are down, then those on
  * draining nodes, or with too few replicas, then those that even out the load. Returns nothing if there are too few
  * nodes. Shards that are already moving are skipped, unless a target node is no longer up.
  */
-function planWithin(map: ClusterMap, freeSpace: FreeSpace): MovePlan {
+function planMovesWithinSpace(map: ClusterMap, freeSpace: FreeSpace): MovePlan {
   const upNodes = upNodesOf(map);
   if (upNodes.length < map.replication) return { planned: [], withheld: [], unplaced: [] };
   const upIds = new Set(upNodes.map(({ id }) => id));
   const shardById = new Map(map.shards.map((shard) => [shard.id, shard]));
   const conditionOf = new Map(map.nodes.map(({ id, condition }) => [id, condition]));
-  const isFixed = (shard: MapShard): boolean => shard.isLost === true || (isMoving(shard) && !isStranded(shard, upIds));
+  const isFixed = (shard: MapShard): boolean =>
+    shard.isLost === true || (isMoving(shard) && !hasReplicaOnNonUpNode(shard, upIds));
   const pinnedShards = new Set(map.shards.filter(isFixed).map(({ id }) => id));
   const { target, withheld, unplaced } = planPlacement(map.shards.map(toPlacedShard), upNodes, map.replication, {
     pinnedShards,
     freeSpace,
   });
   const mayMove = (shard: MapShard): boolean =>
-    map.settings.rebalance || shard.replicas.length !== map.replication || isStranded(shard, upIds);
+    map.settings.rebalance || shard.replicas.length !== map.replication || hasReplicaOnNonUpNode(shard, upIds);
   const planned: (PlannedShard & { readonly urgency: number })[] = [];
   for (const { shardId, replicas } of target) {
     const shard = shardById.get(shardId) as MapShard;
@@ -136,7 +141,7 @@ function planWithin(map: ClusterMap, freeSpace: FreeSpace): MovePlan {
       urgency: 100 * downCount + unavailableCount + Math.max(0, replicas.length - currentNodes.length),
     });
   }
-  const budget = new SpaceBudget(upNodes, map.replication, freeSpace);
+  const budget = new FreeSpaceBudget(upNodes, map.replication, freeSpace);
   const currentSystemNodes = replicaNodesOf(map.system);
   const system = budget.fitToSpace(
     systemShardId,
@@ -164,7 +169,7 @@ function planSystemShard(
   upNodes: readonly MapNode[],
 ): readonly NodeId[] | undefined {
   const indexByNode = new Map(upNodes.map(({ id }, index) => [id, index]));
-  const isSystemStranded = isStranded(system, new Set(indexByNode.keys()));
+  const isSystemStranded = hasReplicaOnNonUpNode(system, new Set(indexByNode.keys()));
   const isResized = system.replicas.length !== replication;
   if (!isSystemStranded && (isMoving(system) || !(isResized || settings.rebalance))) return undefined;
   const spread = new DomainSpread(upNodes, replication);
@@ -219,7 +224,7 @@ export const movesInFlight = (map: ClusterMap): number =>
   allShards(map).reduce((sum, shard) => sum + pendingMoveCount(shard), 0);
 
 /** Returns updated entries for the shards whose preferred leader should change. Requires that no shard is moving. */
-export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
+export function shardsWithNewLeaders(map: ClusterMap): readonly MapShard[] {
   const upNodes = upNodesOf(map);
   const upIds = new Set(upNodes.map(({ id }) => id));
   const leadableShards = map.shards.filter((shard) => replicaNodesOf(shard).some((id) => upIds.has(id)));

@@ -8,7 +8,7 @@
 import { levelFor, RingraftError, type ShardId, shardId, supports, systemShardId } from '../../../base/index.js';
 import {
   type ClusterMap,
-  checkSplitLevel,
+  checkSplitsSupported,
   defaultSplitPosition,
   featureLevelOf,
   formatRingPosition,
@@ -20,7 +20,7 @@ import {
   splittingShards,
 } from '../../../protocol/wire/index.js';
 import { badRequest, shardOf } from '../commands/admin-commands.js';
-import { type ChangeDraft, shardsPerChange } from '../map/map-keeper.js';
+import { type ChangeDraft, maxShardsPerChange } from '../map/map-keeper.js';
 import type { ShardLoadSource } from '../shard-loads.js';
 
 /**
@@ -34,16 +34,16 @@ const maxConcurrentSplits = 8;
 const hotFactor = 2;
 const minHotOperations = 500;
 /** Above this share, one key or tag causes most of the load, which a split would not divide. */
-const maxHottestShare = 0.5;
+const maxHottestKeyShare = 0.5;
 /** A shard of this size takes about ten seconds to move. */
 const largeShardBytes = 1024 ** 3;
 /** A large shard with a narrower arc holds a single {tag}, which no split can divide. */
-const minLargeWidth = 2 ** 32 / maxShardCount;
+const minLargeShardArcWidth = 2 ** 32 / maxShardCount;
 /**
  * The minimum arc width. Backups and mirrors find a key for each shard by trial, which takes 65,536 tries on average at
  * this width.
  */
-const minWidth = 2 ** 16;
+const minArcWidth = 2 ** 16;
 /** How long a shard must stay hot or large before it is split. */
 export const splitDelayMs = 60_000;
 
@@ -78,12 +78,12 @@ export function splitShard(map: ClusterMap, id: number, position: number): Chang
   if (id === systemShardId) throw badRequest('the system shard (shard 0) cannot be split');
   const shard = shardOf(map, id);
   if (map.shards.some(({ split, arcStart }) => split?.from === id && arcStart === position)) return undefined;
-  checkSplitLevel(map);
+  checkSplitsSupported(map);
   if (map.shards.length >= maxShardCount)
     throw badRequest(`cannot split: the cluster already has the maximum of ${maxShardCount} shards`);
-  const [minPosition, maxPosition] = [shard.arcStart + minWidth, shard.arcEnd - minWidth];
+  const [minPosition, maxPosition] = [shard.arcStart + minArcWidth, shard.arcEnd - minArcWidth];
   if (minPosition > maxPosition)
-    throw badRequest(`shard ${id} is too small to split: each half needs ${minWidth} positions of the ring`);
+    throw badRequest(`shard ${id} is too small to split: each half needs ${minArcWidth} positions of the ring`);
   if (position < minPosition || position > maxPosition)
     throw badRequest(
       `shard ${id} can only be split at a ring position from ${formatRingPosition(minPosition)} to ${formatRingPosition(maxPosition)}, not at ${formatRingPosition(position)}`,
@@ -102,7 +102,7 @@ export function draftFinishedSplits(
 ): ChangeDraft | undefined {
   const finishedShards = map.shards
     .filter(({ id, isSplitting }) => isSplitting === true && reports.has(id))
-    .slice(0, shardsPerChange);
+    .slice(0, maxShardsPerChange);
   if (finishedShards.length === 0) return undefined;
   const shards = finishedShards.map(({ isSplitting: _, ...shard }) => shard);
   return { kind: 'splitDone', summary: finishedShards.map(({ id }) => `shard ${id} has a leader`).join('; '), shards };
@@ -120,7 +120,7 @@ function selectSplits(
   return candidates
     .filter(
       ({ shard }) =>
-        !isMoving(shard) && shard.isLost !== true && !splittingIds.has(shard.id) && widthOf(shard) >= 2 * minWidth,
+        !isMoving(shard) && shard.isLost !== true && !splittingIds.has(shard.id) && widthOf(shard) >= 2 * minArcWidth,
     )
     .slice(0, Math.max(0, maxNewSplits))
     .map((plannedSplit) => ({ ...plannedSplit, position: defaultSplitPosition(plannedSplit.shard) }));
@@ -170,12 +170,12 @@ export class AutoSplitter {
     const observedCount = loads.filter((load) => load !== undefined).length;
     return shards.flatMap((shard, index) => {
       const { operationsPerSecond: rate = 0, hottestShare = 0, bytes = null } = loads[index] ?? {};
-      if (bytes !== null && bytes >= largeShardBytes && widthOf(shard) >= minLargeWidth) {
+      if (bytes !== null && bytes >= largeShardBytes && widthOf(shard) >= minLargeShardArcWidth) {
         return { shard, reason: `it has ${Math.round(bytes / 1024 ** 2)} MiB` };
       }
       const otherShardsMeanRate = observedCount > 1 ? (totalRate - rate) / (observedCount - 1) : 0;
       const isHot =
-        rate >= Math.max(minHotOperations, hotFactor * otherShardsMeanRate) && hottestShare <= maxHottestShare;
+        rate >= Math.max(minHotOperations, hotFactor * otherShardsMeanRate) && hottestShare <= maxHottestKeyShare;
       return isHot ? { shard, reason: `it has ${rate} operations a second` } : [];
     });
   }

@@ -16,17 +16,17 @@ import {
   generationOf,
   generationSubject,
   isForeignMap,
-  isLowerRank,
-  isSuperseded,
+  isLowerRecoveryRank,
+  isSupersededByRecovery,
   type RecoveryRank,
   recoveryRankOf,
   splitIntoParts,
   withNormalizedBuckets,
 } from '../../../protocol/wire/index.js';
-import { checkMap } from '../map/map-changes.js';
+import { assertMapInvariants } from '../map/map-changes.js';
 
 const requestIntervalMs = 50;
-const maxForeignRanks = 64;
+const maxForeignAnnouncements = 64;
 const maxWaitMs = 1000;
 /**
  * A single "no responders" is not trusted, because a NATS server learns of subscriptions on other servers with a delay.
@@ -76,7 +76,7 @@ export async function enterGeneration(
 function parseMap(payload: Buffer): ClusterMap | undefined {
   try {
     const map = withNormalizedBuckets(JSON.parse(payload.toString()) as ClusterMap);
-    checkMap(map);
+    assertMapInvariants(map);
     return map;
   } catch {
     return undefined;
@@ -103,7 +103,7 @@ export class GenerationCheck {
         if (noResponders) return null;
         const map = parseMap(payload);
         if (map !== undefined && isForeignMap(map, clusterIdOf(ownMap))) onForeignMap?.(map);
-        return map !== undefined && isSuperseded(ownMap, map) ? map : undefined;
+        return map !== undefined && isSupersededByRecovery(ownMap, map) ? map : undefined;
       },
       waitMsAfter: (laterMap, count) => (laterMap !== null || count >= minNoResponders ? 0 : undefined),
     });
@@ -115,7 +115,7 @@ export class GenerationCheck {
  * Whether to ask for a later generation at startup. A node whose saved map predates the feature level of forced
  * recovery does not ask, and learns of a recovery from the announcements shortly after it starts.
  */
-export const mayBeRecovered = (map: ClusterMap): boolean => supports(featureLevelOf(map), 'forcedRecovery');
+export const supportsForcedRecovery = (map: ClusterMap): boolean => supports(featureLevelOf(map), 'forcedRecovery');
 
 export type GenerationWatchDeps = GenerationDeps & {
   readonly map: () => ClusterMap;
@@ -138,15 +138,15 @@ export class GenerationWatch {
     const rank = recoveryRankOf(map());
     this.subscriptions.push(
       bus.subscribe('client', generationAnnouncementSubject(cluster), ({ payload }) => {
-        if (isLowerRank(rank, decodeGeneration(payload)) && !this.foreignAnnouncements.has(payload.toString()))
-          void this.checkForLater();
+        if (isLowerRecoveryRank(rank, decodeGeneration(payload)) && !this.foreignAnnouncements.has(payload.toString()))
+          void this.checkForLaterGeneration();
       }),
     );
     if (generationOf(map()) === 0) return;
     this.subscriptions.push(
       bus.subscribe('client', generationSubject(cluster), ({ payload, replyTo }) => {
         if (replyTo === undefined) return;
-        const isBehind = isLowerRank(decodeGeneration(payload), rank);
+        const isBehind = isLowerRecoveryRank(decodeGeneration(payload), rank);
         const response = isBehind ? Buffer.from(JSON.stringify(map())) : emptyBytes;
         for (const chunk of splitIntoParts(response, bus.maxPayloadBytes, {})) bus.publish('client', replyTo, chunk);
       }),
@@ -166,11 +166,11 @@ export class GenerationWatch {
     this.timer = clock.after(intervalMs, () => this.announce());
   }
 
-  private async checkForLater(): Promise<void> {
+  private async checkForLaterGeneration(): Promise<void> {
     if (this.isChecking) return;
     this.isChecking = true;
     const onForeignMap = (map: ClusterMap): void => {
-      if (this.foreignAnnouncements.size < maxForeignRanks)
+      if (this.foreignAnnouncements.size < maxForeignAnnouncements)
         this.foreignAnnouncements.add(encodeGeneration(map).toString());
     };
     // The bus is closed if the node stops meanwhile.

@@ -31,7 +31,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Host } from '../../multiraft/index.js';
-import { checkMap } from '../map/map-changes.js';
+import { assertMapInvariants } from '../map/map-changes.js';
 import { mapOfRecords } from '../map/map-records.js';
 import { canEnterGeneration, enterGeneration, GenerationWatch } from './generations.js';
 import { surveyReplicas } from './replica-survey.js';
@@ -50,9 +50,9 @@ export type RecoveryAgentDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
 export class RecoveryAgent {
   private readonly generationWatch: GenerationWatch;
   /** The attempts that have frozen the node, oldest first. */
-  private readonly attempts: string[] = [];
+  private readonly freezeAttemptIds: string[] = [];
   private restartTimer: Timer | undefined;
-  private pendingEntry: Promise<void> | undefined;
+  private pendingGenerationSwitch: Promise<void> | undefined;
   private isRestarting = false;
 
   constructor(private readonly deps: RecoveryAgentDeps) {
@@ -76,9 +76,9 @@ export class RecoveryAgent {
 
   async respond(request: RecoveryRequest): Promise<RecoveryAnswer> {
     const { host, incarnation, nodeId } = this.deps;
-    if (this.isRestarting || this.pendingEntry !== undefined)
+    if (this.isRestarting || this.pendingGenerationSwitch !== undefined)
       throw new RingraftError('BUSY', `${nodeId} is restarting. Run the command again shortly`);
-    if (this.attempts.length === 0 && host.isReplacingState) {
+    if (this.freezeAttemptIds.length === 0 && host.isReplacingState) {
       // Removals give way to moves, and the moves of a cluster that needs a recovery may never end.
       host.hurryRemovals();
       throw new RingraftError(
@@ -90,14 +90,14 @@ export class RecoveryAgent {
       case 'map':
         return { newestMap: await this.newestMap(), incarnation };
       case 'replicas':
-        if (request.attempt !== undefined) this.checkFrozen(request.attempt, incarnation);
-        return { ...this.replicasFrom(request.from), incarnation };
+        if (request.attempt !== undefined) this.verifyAndExtendFreeze(request.attempt, incarnation);
+        return { ...this.surveyReplicaPage(request.from), incarnation };
       case 'freeze':
         this.freeze(request.attempt, request.generation);
-        await this.syncStates();
+        await this.syncLoglessReplicas();
         return { done: true };
       case 'commit':
-        this.checkFrozen(request.attempt, request.incarnation);
+        this.verifyAndExtendFreeze(request.attempt, request.incarnation);
         await this.enterNextGeneration(this.validateRecoveredMap(request.map));
         return { done: true };
       default:
@@ -112,14 +112,14 @@ export class RecoveryAgent {
   private async newestMap(): Promise<ClusterMap> {
     const ownMap = this.map;
     try {
-      const loggedMap = mapOfRecords(await this.deps.host.systemShard.readOwnLog());
+      const loggedMap = mapOfRecords(await this.deps.host.systemShard.readIncludingUnapplied());
       if (
         loggedMap === undefined ||
         loggedMap.epoch <= ownMap.epoch ||
         generationOf(loggedMap) !== generationOf(ownMap)
       )
         return ownMap;
-      checkMap(loggedMap);
+      assertMapInvariants(loggedMap);
       return loggedMap;
     } catch (error) {
       this.deps.logger.warn(
@@ -130,7 +130,7 @@ export class RecoveryAgent {
     }
   }
 
-  private replicasFrom(from: number): { readonly replicas: readonly SurveyedReplica[]; readonly more: boolean } {
+  private surveyReplicaPage(from: number): { readonly replicas: readonly SurveyedReplica[]; readonly more: boolean } {
     const { host, store, bus } = this.deps;
     const replicas: SurveyedReplica[] = [];
     const maxBytes = bus.maxPayloadBytes / 2;
@@ -155,20 +155,20 @@ export class RecoveryAgent {
         'CONFLICT',
         `${nodeId} is at recovery generation ${generationOf(this.map)}, not ${generation}. Run the recovery again`,
       );
-    if (this.attempts.length === 0)
+    if (this.freezeAttemptIds.length === 0)
       logger.warn(
         {},
         'a forced recovery (`kvctl cluster recover`) has begun: this node serves no requests until it ends',
       );
     host.freeze();
-    if (!this.attempts.includes(attempt)) this.attempts.push(attempt);
-    this.checkFrozen(attempt, incarnation);
+    if (!this.freezeAttemptIds.includes(attempt)) this.freezeAttemptIds.push(attempt);
+    this.verifyAndExtendFreeze(attempt, incarnation);
   }
 
   /**
    * Syncs the state of replicas that have no log. A crash could otherwise roll it back to before what the plan assumes.
    */
-  private async syncStates(): Promise<void> {
+  private async syncLoglessReplicas(): Promise<void> {
     const { host, store } = this.deps;
     if ([...host.replicasAwaitingRebuild()].length === 0) return;
     await new Promise<void>((resolve, reject) => {
@@ -176,9 +176,13 @@ export class RecoveryAgent {
     });
   }
 
-  private checkFrozen(attempt: string, incarnation: number): void {
+  private verifyAndExtendFreeze(attempt: string, incarnation: number): void {
     const { clock, logger, nodeId } = this.deps;
-    if (this.attempts.length === 0 || this.attempts.at(-1) !== attempt || incarnation !== this.deps.incarnation)
+    if (
+      this.freezeAttemptIds.length === 0 ||
+      this.freezeAttemptIds.at(-1) !== attempt ||
+      incarnation !== this.deps.incarnation
+    )
       throw new RingraftError(
         'CONFLICT',
         `${nodeId} has restarted, or another recovery has begun. Run the recovery again`,
@@ -193,10 +197,10 @@ export class RecoveryAgent {
   private validateRecoveredMap(map: ClusterMap): ClusterMap {
     try {
       const completeMap = withNormalizedBuckets(map);
-      checkMap(completeMap);
+      assertMapInvariants(completeMap);
       const isOwnCluster =
         completeMap.cluster === this.map.cluster &&
-        !this.deps.host.localMap.isForeign(completeMap) &&
+        !this.deps.host.localMap.isFromOtherCluster(completeMap) &&
         featureLevelOf(completeMap) <= newestFeatureLevel;
       assert(
         isOwnCluster && canEnterGeneration(this.deps.nodeId, this.map, completeMap),
@@ -227,8 +231,8 @@ export class RecoveryAgent {
       // Restart only after the response has been sent.
       this.restartTimer = this.deps.clock.after(1, () => this.restart());
     };
-    this.pendingEntry ??= enterNextGeneration().catch(onFatal);
-    return this.pendingEntry;
+    this.pendingGenerationSwitch ??= enterNextGeneration().catch(onFatal);
+    return this.pendingGenerationSwitch;
   }
 
   private restart(): void {

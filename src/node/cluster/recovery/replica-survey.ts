@@ -48,7 +48,7 @@ type ReplicaLogInfo = Pick<
 function surveyGroup(store: StateMachine, { shardId, replicaId, raft, damage }: RaftGroup): SurveyedReplica {
   const { appliedIndex, appliedTerm } = store.positionOf(shardId);
   const lastIndex = Math.max(raft.status.persistedIndex, appliedIndex);
-  return surveyReplica(store, shardId, raft.isRestoring ? [] : raft.unappliedEntries, {
+  return surveyReplica(store, shardId, raft.isInstallingSnapshot ? [] : raft.unappliedEntries, {
     replicaId,
     term: raft.currentTerm,
     lastIndex,
@@ -59,7 +59,7 @@ function surveyGroup(store: StateMachine, { shardId, replicaId, raft, damage }: 
 }
 
 /** Surveys a replica that has state but no log, as if its log ended at the last applied entry. */
-function surveyState(store: StateMachine, shardId: ShardId): SurveyedReplica {
+function surveyLoglessReplica(store: StateMachine, shardId: ShardId): SurveyedReplica {
   const { appliedIndex, appliedTerm, configuration } = store.positionOf(shardId);
   return surveyReplica(store, shardId, [], {
     replicaId: noReplica,
@@ -76,10 +76,10 @@ export function* surveyReplicas(store: StateMachine, host: Host, from: number): 
   const groups = new Map([...host.replicas()].map((group) => [group.shardId, group]));
   const stateOnlyShardIds = [...host.replicasAwaitingRebuild()]
     .map(({ shardId }) => shardId)
-    .filter((id) => store.isOpen(id) && hasUsableState(store.positionOf(id)));
+    .filter((id) => store.isShardOpen(id) && hasUsableState(store.positionOf(id)));
   for (const shardId of [...groups.keys(), ...stateOnlyShardIds].filter((id) => id >= from).sort((a, b) => a - b)) {
     const group = groups.get(shardId);
-    yield group === undefined ? surveyState(store, shardId) : surveyGroup(store, group);
+    yield group === undefined ? surveyLoglessReplica(store, shardId) : surveyGroup(store, group);
   }
 }
 
@@ -87,7 +87,7 @@ function surveyReplica(
   store: StateMachine,
   shardId: ShardId,
   entries: RaftGroup['raft']['unappliedEntries'],
-  log: ReplicaLogInfo,
+  logInfo: ReplicaLogInfo,
 ): SurveyedReplica {
   const position = store.positionOf(shardId);
   const unapplied = entries.map(prepareEntry);
@@ -101,7 +101,7 @@ function surveyReplica(
   const prepared = preparedKeys(store, shardId, unapplied);
   return {
     shardId,
-    ...log,
+    ...logInfo,
     lastWriteMs: unapplied.findLast(({ timeStampMs }) => timeStampMs > 0)?.timeStampMs ?? store.logTimeOf(shardId),
     revision: store.revisionOf(shardId),
     arcEnd: store.arcOf(shardId)?.end ?? 0,

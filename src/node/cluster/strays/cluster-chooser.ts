@@ -69,16 +69,17 @@ export class ClusterChooser {
       for (const node of new Set([...nodeIds, ...this.census.reports.map((report) => report.node)]))
         bus.publish('client', adminSubject(this.cluster, node), Buffer.from('{"op":"map"}'), { replyTo: this.inbox });
     }
-    const { candidates } = this;
-    this.hadCandidates ||= candidates.length > 0;
-    this.roundsWithCandidates = candidates.length === 0 ? 0 : this.roundsWithCandidates + 1;
-    if (this.roundsWithCandidates % logEveryRounds === discoveryRounds) logger.warn({}, this.adviceMessage(candidates));
-    if (this.hadCandidates && candidates.length === 0 && this.rounds % logEveryRounds === 0)
+    const { candidateClusterIds } = this;
+    this.hadCandidates ||= candidateClusterIds.length > 0;
+    this.roundsWithCandidates = candidateClusterIds.length === 0 ? 0 : this.roundsWithCandidates + 1;
+    if (this.roundsWithCandidates % logEveryRounds === discoveryRounds)
+      logger.warn({}, this.adviceMessage(candidateClusterIds));
+    if (this.hadCandidates && candidateClusterIds.length === 0 && this.rounds % logEveryRounds === 0)
       logger.warn({}, `cluster ${this.cluster} no longer responds: start its nodes, or restart this node to forget it`);
   }
 
   /** The map of the only cluster with a majority, once any other running cluster has had the time for an election. */
-  get servingMap(): ClusterMap | undefined {
+  get soleMajorityClusterMap(): ClusterMap | undefined {
     const [map, ...otherClusters] = this.census.mapsWithMajority.filter((candidateMap) =>
       this.isEligible(clusterIdOrNone(candidateMap)),
     );
@@ -91,15 +92,18 @@ export class ClusterChooser {
 
   /** The map of the only cluster with a majority, or else of the only cluster. */
   get chosenMap(): ClusterMap | undefined {
-    const [id, ...otherClusters] = this.candidates;
+    const [id, ...otherClusters] = this.candidateClusterIds;
     const isOnlyCluster = otherClusters.length === 0 && this.roundsWithCandidates >= discoveryRounds;
-    return this.servingMap ?? (isOnlyCluster ? this.maps.values.find((map) => clusterIdOrNone(map) === id) : undefined);
+    return (
+      this.soleMajorityClusterMap ??
+      (isOnlyCluster ? this.maps.values.find((map) => clusterIdOrNone(map) === id) : undefined)
+    );
   }
 
   /** Whether the node has never heard of a cluster. A replaced cluster may respond sooner than its successor. */
   get hasSeenNoCluster(): boolean {
     const { replaces = [] } = this.deps;
-    if (this.hadCandidates || this.candidates.length > 0) return false;
+    if (this.hadCandidates || this.candidateClusterIds.length > 0) return false;
     return replaces.length === 0 || this.rounds >= discoveryRounds;
   }
 
@@ -109,7 +113,7 @@ export class ClusterChooser {
   }
 
   /** The ids of the established clusters. A running node without a map may only be bootstrapping. */
-  private get candidates(): readonly string[] {
+  private get candidateClusterIds(): readonly string[] {
     const { mapsWithMajority, reports } = this.census;
     const withdrawnIds = reports.filter(({ isWithdrawn }) => isWithdrawn).map(({ clusterId }) => clusterId);
     const ids = new Set([
@@ -128,7 +132,7 @@ export class ClusterChooser {
     const { cluster } = this;
     if (ids.length > 1)
       return `cannot choose between the clusters named ${cluster} (ids ${ids.join(', ')}): stop the nodes of the wrong one, or name it with --replace-cluster`;
-    if (this.servingMap !== undefined)
+    if (this.soleMajorityClusterMap !== undefined)
       return `a replaced cluster named ${cluster} still has a majority: stop its nodes`;
     return `cluster ${cluster} (id ${ids[0]}) has no majority. Start its other nodes, or see \`kvctl cluster recover\`. To bootstrap a new cluster instead, start every founding node with an empty data directory and --replace-cluster ${ids[0]}`;
   }
@@ -146,10 +150,11 @@ export async function chooseClusterToJoin(deps: ClusterChooserDeps, cluster: str
       await pause(deps.clock, requestIntervalMs);
       if (deps.stopSignal?.aborted === true)
         throw new RingraftError('CLOSED', 'stopped before the node had joined the cluster');
-      const { servingMap, managerCount } = chooser;
-      if (servingMap !== undefined && usesScopedSubjects(servingMap)) return clusterIdOrNone(servingMap);
-      if (servingMap !== undefined && managerCount === 1) return undefined;
-      if (servingMap === undefined && managerCount < 2 && round % logEveryRounds === 2 * discoveryRounds)
+      const { soleMajorityClusterMap, managerCount } = chooser;
+      if (soleMajorityClusterMap !== undefined && usesScopedSubjects(soleMajorityClusterMap))
+        return clusterIdOrNone(soleMajorityClusterMap);
+      if (soleMajorityClusterMap !== undefined && managerCount === 1) return undefined;
+      if (soleMajorityClusterMap === undefined && managerCount < 2 && round % logEveryRounds === 2 * discoveryRounds)
         deps.logger[waitLogLevel(round * requestIntervalMs)](
           { cluster, obstacle: noManagerMessage },
           'not admitted to the cluster yet: retrying',

@@ -22,7 +22,7 @@ export type StrayOptions = {
 };
 
 export class ClusterPrecedence {
-  private readonly successorIds = new Set<string>();
+  private readonly successorClusterIds = new Set<string>();
 
   constructor(
     private readonly census: Census,
@@ -60,13 +60,13 @@ export class ClusterPrecedence {
   }
 
   /** A node of the cluster for which this node must withdraw now, if there is one. */
-  get winner(): CensusReport | undefined {
+  get winningRival(): CensusReport | undefined {
     return this.rivals.find((rival) => this.census.hasMajority(rival.clusterId) && !this.mayServeBeside(rival));
   }
 
   mayServeBeside(rival: CensusReport): boolean {
     if (this.hasMajority) return true;
-    return this.isYoungerThan(rival) && (this.couldElect || !this.census.hasMajority(rival.clusterId));
+    return this.isYoungerThan(rival) && (this.hasRunningMajority || !this.census.hasMajority(rival.clusterId));
   }
 
   isYoungerThan(rival: CensusReport): boolean {
@@ -76,12 +76,12 @@ export class ClusterPrecedence {
   /** One node with the flag speaks for its cluster, also after it has stopped. */
   private isReplacedBy(rival: CensusReport): boolean {
     for (const { clusterId, replaces } of [rival, ...this.strays])
-      if (replaces?.includes(clusterIdOrNone(this.map()))) this.successorIds.add(clusterId);
-    return this.successorIds.has(rival.clusterId);
+      if (replaces?.includes(clusterIdOrNone(this.map()))) this.successorClusterIds.add(clusterId);
+    return this.successorClusterIds.has(rival.clusterId);
   }
 
   /** Whether a majority of the system shard's nodes runs, withdrawn or not. */
-  private get couldElect(): boolean {
+  private get hasRunningMajority(): boolean {
     const runningNodes = new Set([this.options.nodeId, ...this.peers.map(({ node }) => node)]);
     const { replicas } = this.map().system;
     return 2 * replicas.filter(({ nodeId }) => runningNodes.has(nodeId)).length > replicas.length;

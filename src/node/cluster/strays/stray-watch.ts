@@ -69,17 +69,17 @@ export class StrayWatch {
 
   private tick(): void {
     const { clock, logger, map, restart } = this.deps;
-    const { winner } = this.precedence;
-    this.ticksWithWinner = winner === undefined ? 0 : this.ticksWithWinner + 1;
+    const { winningRival } = this.precedence;
+    this.ticksWithWinner = winningRival === undefined ? 0 : this.ticksWithWinner + 1;
     if (this.ticksWithWinner * censusIntervalMs > electionAllowanceMs(map())) {
       const message =
         'another cluster of this name has a majority, and this one has none: this node restarts, and stops serving clients. It keeps its data, and logs the next steps after the restart';
-      logger.warn({ clusterId: winner?.clusterId }, message);
+      logger.warn({ clusterId: winningRival?.clusterId }, message);
       restart();
       return;
     }
     this.sendDueMessages(this.ticks++);
-    this.logChange();
+    this.logStraysIfChanged();
     this.timer = clock.after(censusIntervalMs, () => this.tick());
   }
 
@@ -94,7 +94,7 @@ export class StrayWatch {
     if (deps.isManager()) oldReleaseProbe.probeAnyNode();
   }
 
-  private logChange(): void {
+  private logStraysIfChanged(): void {
     const strays = this.strays.map(({ node, clusterId }) => `${node} of ${clusterId}`);
     if (JSON.stringify(strays) === this.lastLoggedStrays) return;
     this.lastLoggedStrays = JSON.stringify(strays);

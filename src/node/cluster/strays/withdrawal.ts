@@ -37,8 +37,13 @@ export async function waitWhileStray(
   const census = new Census(deps.bus, deps.clock, options.cluster);
   try {
     const [map] = await Promise.all([loadMap(), findNodes(census, deps.clock)]);
-    const withdrawal = new Withdrawal(deps, map, census, new ClusterPrecedence(census, deps.clock, () => map, options));
-    const winner = await withdrawal.findWinner();
+    const withdrawal = new StrayWithdrawal(
+      deps,
+      map,
+      census,
+      new ClusterPrecedence(census, deps.clock, () => map, options),
+    );
+    const winner = await withdrawal.findWinningRival();
     if (winner === undefined) return map;
     await withdrawal.waitUntilResumable(winner);
     // The node's cluster may have got its majority from a forced recovery.
@@ -63,7 +68,7 @@ export function checkNotReplaced(clusterId: string | undefined, { replaces }: St
   throw new RingraftError('CONFIG', `${problem}: move the directory away, or start the node without the flag`);
 }
 
-class Withdrawal {
+class StrayWithdrawal {
   constructor(
     private readonly deps: WithdrawalDeps,
     private readonly map: ClusterMap,
@@ -72,7 +77,7 @@ class Withdrawal {
   ) {}
 
   /** Gives the other cluster the time to finish an election, unless that would delay its successor. */
-  async findWinner(): Promise<CensusReport | undefined> {
+  async findWinningRival(): Promise<CensusReport | undefined> {
     const { census, precedence } = this;
     const isContested = precedence.rivals.length > 0 || precedence.peers.some(({ isWithdrawn }) => isWithdrawn);
     if (!isContested) return undefined;
@@ -80,9 +85,9 @@ class Withdrawal {
       census.queryNodes();
       census.queryManagers();
       await this.sleep(managerQueryIntervalMs);
-      const { winner, rivals, hasMajority } = precedence;
+      const { winningRival, rivals, hasMajority } = precedence;
       const isYoungest = rivals.length > 0 && rivals.every((rival) => precedence.isYoungerThan(rival));
-      if (winner !== undefined || hasMajority || isYoungest) return winner;
+      if (winningRival !== undefined || hasMajority || isYoungest) return winningRival;
     }
     return undefined;
   }

@@ -13,11 +13,11 @@ import type { Roster } from './roster.js';
 /** How often a starting node repeats its `hello` broadcast until another node responds. */
 const helloEveryPeriods = 4;
 /** About this many nodes respond to a hello with their full state. */
-const helloResponders = 4;
+const targetHelloResponders = 4;
 
 export class GossipExchange {
   private nextSyncMs = 0;
-  private lastPeriod = -1;
+  private lastExchangePeriod = -1;
   /** Another node has sent its state. */
   private hasJoined = false;
 
@@ -48,8 +48,8 @@ export class GossipExchange {
 
   /** Starts an exchange with `nodeId`. If that is undefined because no member is alive, broadcasts a hello instead. */
   startWith(nodeId: NodeId | undefined): void {
-    if (this.lastPeriod === this.counters.periods) return;
-    this.lastPeriod = this.counters.periods;
+    if (this.lastExchangePeriod === this.counters.periods) return;
+    this.lastExchangePeriod = this.counters.periods;
     this.counters.syncs++;
     if (nodeId === undefined) this.gossipSender.broadcast('hello');
     else this.gossipSender.sendFullState(nodeId, 'sync');
@@ -58,7 +58,8 @@ export class GossipExchange {
   /** Only a few nodes send the newcomer their state, because many nodes may start together. */
   onHello(nodeId: NodeId): void {
     const aliveCount = this.aliveMembers().length;
-    if (randomFraction(this.random) * aliveCount < helloResponders) this.gossipSender.sendFullState(nodeId, 'state');
+    if (randomFraction(this.random) * aliveCount < targetHelloResponders)
+      this.gossipSender.sendFullState(nodeId, 'state');
   }
 
   onSync(nodeId: NodeId): void {
@@ -72,6 +73,6 @@ export class GossipExchange {
   }
 
   private aliveMembers(): readonly NodeId[] {
-    return this.roster.inState((state) => state === 'alive');
+    return this.roster.nodeIdsInState((state) => state === 'alive');
   }
 }

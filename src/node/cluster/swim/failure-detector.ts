@@ -15,7 +15,7 @@ import { GossipReceiver, type MapEpochListener } from './gossip-receiver.js';
 import { GossipSender } from './gossip-sender.js';
 import { type GossipMember, GossipMembership, type MemberListener } from './membership.js';
 import { type FailureDetectorOptions, type GossipSettings, resolveSettings } from './options.js';
-import { OwnRecord } from './own-record.js';
+import { OwnMemberRecord } from './own-record.js';
 import { Prober } from './prober.js';
 import { ProtocolPeriods } from './protocol-periods.js';
 import type { MemberState } from './record.js';
@@ -28,7 +28,7 @@ export class FailureDetector {
   private readonly settings: GossipSettings;
   private readonly bus: Bus;
   private readonly clock: Clock;
-  private readonly ownRecord: OwnRecord;
+  private readonly ownRecord: OwnMemberRecord;
   private readonly gossipSender: GossipSender;
   private readonly membership: GossipMembership;
   private readonly periods: ProtocolPeriods;
@@ -41,7 +41,7 @@ export class FailureDetector {
     const { bus, clock, random } = deps;
     const settings = resolveSettings(options);
     const roster = new Roster(counters);
-    const ownRecord = new OwnRecord(settings.nodeId, settings.incarnation, settings.factsIntervalMs);
+    const ownRecord = new OwnMemberRecord(settings.nodeId, settings.incarnation, settings.factsIntervalMs);
     const gossipSender = new GossipSender(bus, random, settings, roster, ownRecord, counters);
     this.inbox = bus.newInbox();
     const prober = new Prober(random, settings, roster, gossipSender, this.inbox, counters);
@@ -71,7 +71,7 @@ export class FailureDetector {
       this.bus.subscribe('raft', gossipSubject(cluster, nodeId), receive),
       this.bus.subscribe('raft', gossipAllSubject(cluster), receive),
       this.bus.subscribe('raft', `${this.inbox}.*`, (message) =>
-        this.runTimed(() => gossipReceiver.receiveStatus(message)),
+        this.runTimed(() => gossipReceiver.receiveNoResponders(message)),
       ),
     );
     this.expectMembers(seeds);
@@ -79,7 +79,7 @@ export class FailureDetector {
   }
 
   /** Announces a graceful shutdown. The node stops probing, but still responds until `stop`. */
-  leave(): void {
+  announceLeave(): void {
     if (this.ownRecord.record.state === 'left') return;
     this.ownRecord.leave();
     this.periods.dropProbe();
@@ -138,7 +138,7 @@ export class FailureDetector {
    * other.
    */
   expectMembers(nodeIds: readonly NodeId[]): void {
-    this.membership.expect(nodeIds);
+    this.membership.addExpectedMembers(nodeIds);
   }
 
   private runTimed(action: () => void): void {

@@ -10,7 +10,7 @@ import type { GossipExchange } from './exchange.js';
 import type { GossipSender } from './gossip-sender.js';
 import type { GossipMembership } from './membership.js';
 import { decodeMessage, type GossipMessage } from './message.js';
-import type { OwnRecord } from './own-record.js';
+import type { OwnMemberRecord } from './own-record.js';
 import type { Prober } from './prober.js';
 import type { ProtocolPeriods } from './protocol-periods.js';
 import type { Roster } from './roster.js';
@@ -18,7 +18,7 @@ import type { Roster } from './roster.js';
 export type MapEpochListener = (epoch: number, from: NodeId) => void;
 
 export type GossipReceiverDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly ownRecord: OwnRecord;
+  readonly ownRecord: OwnMemberRecord;
   readonly roster: Roster;
   readonly gossipSender: GossipSender;
   readonly prober: Prober;
@@ -39,10 +39,10 @@ export class GossipReceiver {
   }
 
   /** Handles the "no responders" status that NATS returns for a ping. */
-  receiveStatus({ subject, noResponders }: BusMessage): void {
+  receiveNoResponders({ subject, noResponders }: BusMessage): void {
     const { clock, prober, periods } = this.deps;
     if (!periods.isRunning || !noResponders) return;
-    periods.onInput(clock.nowMs());
+    periods.onMessageReceived(clock.nowMs());
     prober.onNoResponders(subject);
     periods.armTimer();
   }
@@ -51,12 +51,12 @@ export class GossipReceiver {
     const { clock, ownRecord, roster, members, exchange, periods, counters } = this.deps;
     if (!periods.isRunning) return;
     const nowMs = clock.nowMs();
-    periods.onInput(nowMs);
+    periods.onMessageReceived(nowMs);
     counters.messagesReceived++;
     const message = decodeMessage(payload);
     if (message === undefined) {
       counters.messagesMalformed++;
-      this.warnOnce(
+      this.warnOncePerPeriod(
         { subject, malformed: counters.messagesMalformed },
         'dropped a malformed gossip message: if this recurs, check what else publishes on the subjects of the cluster',
       );
@@ -112,7 +112,7 @@ export class GossipReceiver {
   }
 
   /** Logs at most once per period, so that a faulty sender cannot fill the disk. */
-  private warnOnce(fields: Readonly<Record<string, unknown>>, text: string): void {
+  private warnOncePerPeriod(fields: Readonly<Record<string, unknown>>, text: string): void {
     const { logger, counters } = this.deps;
     if (this.lastWarnedPeriod === counters.periods) return;
     this.lastWarnedPeriod = counters.periods;

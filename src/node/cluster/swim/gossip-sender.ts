@@ -12,13 +12,13 @@ import { gossipAllSubject, gossipSubject } from '../../../protocol/wire/index.js
 import type { GossipCounters } from './counters.js';
 import { encodeHeartbeat, encodeMessage, encodeRecord, type GossipHead } from './message.js';
 import { type GossipSettings, retransmitLimit } from './options.js';
-import type { OwnRecord } from './own-record.js';
+import type { OwnMemberRecord } from './own-record.js';
 import { comparePrecedence, isDeadOrLeft, type MemberRecord } from './record.js';
 import type { Roster, RosterEntry } from './roster.js';
 import { UpdateQueue } from './update-queue.js';
 
 /** The space in a message that updates leave free for heartbeats. */
-const heartbeatBytes = 400;
+const heartbeatReserveBytes = 400;
 /** The maximum size of one message of a full state exchange. */
 const maxStateBytes = 32 * 1024;
 
@@ -76,7 +76,7 @@ export class GossipSender {
     private readonly random: Random,
     private readonly settings: GossipSettings,
     private readonly roster: Roster,
-    private readonly ownRecord: OwnRecord,
+    private readonly ownRecord: OwnMemberRecord,
     private readonly counters: GossipCounters,
   ) {}
 
@@ -104,7 +104,7 @@ export class GossipSender {
     this.publish(gossipAllSubject(this.settings.cluster), head, piggyback);
   }
 
-  echo(): void {
+  sendEchoToSelf(): void {
     const subject = gossipSubject(this.settings.cluster, this.settings.nodeId);
     this.publish(subject, { type: 'echo', sequence: 0, target: undefined }, new PiggybackPayload(0));
   }
@@ -128,7 +128,7 @@ export class GossipSender {
     if (this.ownRecord.publishMetadata(nowMs)) this.metadataUpdates.add(this.settings.nodeId);
   }
 
-  forget(nodeId: NodeId): void {
+  dropQueuedUpdates(nodeId: NodeId): void {
     this.stateUpdates.remove(nodeId);
     this.metadataUpdates.remove(nodeId);
   }
@@ -149,7 +149,7 @@ export class GossipSender {
         if (nodeId === to || piggyback.has(nodeId)) continue;
         const record = nodeId === this.settings.nodeId ? this.ownRecord.record : this.roster.get(nodeId)?.record;
         if (record === undefined) continue;
-        if (!piggyback.addUpdate(record, withMetadata, heartbeatBytes)) break;
+        if (!piggyback.addUpdate(record, withMetadata, heartbeatReserveBytes)) break;
         queue.recordSent(nodeId, maxTransmissions);
       }
     }
@@ -157,10 +157,10 @@ export class GossipSender {
 
   /** Adds other members' heartbeats from a random starting point, so that a few messages cover all members. */
   private addHeartbeats(piggyback: PiggybackPayload, to: NodeId): void {
-    const rows = this.roster.all();
-    const start = rows.length === 0 ? 0 : randomBetween(this.random, 0, rows.length - 1);
-    for (let offset = 0; offset < rows.length; offset++) {
-      const record = rows[(start + offset) % rows.length]?.record;
+    const rosterEntries = this.roster.all();
+    const start = rosterEntries.length === 0 ? 0 : randomBetween(this.random, 0, rosterEntries.length - 1);
+    for (let offset = 0; offset < rosterEntries.length; offset++) {
+      const record = rosterEntries[(start + offset) % rosterEntries.length]?.record;
       if (record === undefined || record.nodeId === to || record.life === 0 || isDeadOrLeft(record.state)) continue;
       if (!piggyback.addHeartbeat(record)) return;
     }

@@ -6,7 +6,7 @@
  */
 export class LocalLinkHealth {
   /** The time of the last incoming message, including the `echo` messages that this node sends to itself. */
-  lastInputMs = Number.NEGATIVE_INFINITY;
+  lastReceivedMs = Number.NEGATIVE_INFINITY;
   private downSinceMs: number | undefined;
   private trustedFromMs = Number.NEGATIVE_INFINITY;
 
@@ -28,8 +28,8 @@ export class LocalLinkHealth {
   }
 
   /** Records an incoming message. Returns how long the link had been lost, or 0. */
-  recordInput(nowMs: number): number {
-    this.lastInputMs = nowMs;
+  recordMessageReceived(nowMs: number): number {
+    this.lastReceivedMs = nowMs;
     if (this.downSinceMs === undefined) return 0;
     const downMs = nowMs - this.downSinceMs;
     this.downSinceMs = undefined;

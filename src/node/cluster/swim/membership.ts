@@ -8,7 +8,7 @@ import type { NodeFacts } from '../../../protocol/wire/index.js';
 import type { GossipCounters } from './counters.js';
 import type { GossipSender } from './gossip-sender.js';
 import type { GossipHeartbeat, GossipType } from './message.js';
-import type { OwnRecord } from './own-record.js';
+import type { OwnMemberRecord } from './own-record.js';
 import type { Prober } from './prober.js';
 import { isDeadOrLeft, type MemberRecord, type MemberState } from './record.js';
 import type { Roster, RosterMergeResult } from './roster.js';
@@ -32,7 +32,7 @@ export type GossipMember = {
 export type MemberListener = (member: GossipMember, previousState: MemberState | undefined) => void;
 
 export type GossipMembershipDeps = Pick<Runtime, 'clock' | 'logger'> & {
-  readonly ownRecord: OwnRecord;
+  readonly ownRecord: OwnMemberRecord;
   readonly roster: Roster;
   readonly gossipSender: GossipSender;
   readonly prober: Prober;
@@ -42,7 +42,7 @@ export type GossipMembershipDeps = Pick<Runtime, 'clock' | 'logger'> & {
 export class GossipMembership {
   private readonly listeners: MemberListener[] = [];
   private readonly startedMs: number;
-  private hasRival = false;
+  private hasSeenNameConflict = false;
 
   constructor(private readonly deps: GossipMembershipDeps) {
     this.startedMs = deps.clock.nowMs();
@@ -81,13 +81,13 @@ export class GossipMembership {
   remove(nodeId: NodeId): void {
     if (this.isSelf(nodeId)) return;
     this.deps.roster.remove(nodeId);
-    this.deps.gossipSender.forget(nodeId);
+    this.deps.gossipSender.dropQueuedUpdates(nodeId);
   }
 
-  expect(nodeIds: readonly NodeId[]): void {
+  addExpectedMembers(nodeIds: readonly NodeId[]): void {
     const { roster, clock, prober } = this.deps;
     for (const nodeId of nodeIds) {
-      if (!this.isSelf(nodeId) && roster.expect(nodeId, clock.nowMs())) prober.add(nodeId);
+      if (!this.isSelf(nodeId) && roster.addExpectedMember(nodeId, clock.nowMs())) prober.addProbeTarget(nodeId);
     }
   }
 
@@ -115,7 +115,7 @@ export class GossipMembership {
     if (mergeResult.hasNewMetadata && !isWidelyKnown) gossipSender.metadataUpdates.add(record.nodeId);
     if (record.state === previousState && !isNewIncarnation) return;
     if (!isDeadOrLeft(record.state) && (previousState === undefined || isDeadOrLeft(previousState)))
-      prober.add(record.nodeId);
+      prober.addProbeTarget(record.nodeId);
     const fields = { nodeId: record.nodeId, state: record.state, before: previousState, life: record.life };
     if (record.state === 'suspect') logger.debug(fields, 'a node is suspected to have failed');
     else logger.info(fields, 'the liveness of a node changed');
@@ -126,9 +126,9 @@ export class GossipMembership {
   private handleGossipAboutSelf(update: MemberRecord): void {
     const { ownRecord, logger, counters } = this.deps;
     if (update.life > ownRecord.record.life) {
-      if (!this.hasRival)
+      if (!this.hasSeenNameConflict)
         logger.error({ life: update.life }, 'another process is using the name of this node: stop one of the two');
-      this.hasRival = true;
+      this.hasSeenNameConflict = true;
       return;
     }
     if (ownRecord.refute(update)) counters.refutations++;

@@ -42,7 +42,7 @@ export type GossipMessage = GossipHead & {
 const formatVersion = 1;
 /** The highest accepted refutation number. It is far below 2^53, so that incrementing it stays exact. */
 export const maxRefutation = 2 ** 40;
-const maxItems = 4096;
+const maxListLength = 4096;
 const maxTextLength = 128;
 const maxPayloadBytes = 1024 * 1024;
 
@@ -95,7 +95,7 @@ const isOneOf = <T extends string>(choices: readonly T[], value: unknown): value
   (choices as readonly unknown[]).includes(value);
 
 /** Returns a copy with only the known fields, in a fixed order, or undefined if a required one is invalid. */
-export function readMetadata(value: unknown): NodeFacts | undefined {
+export function parseNodeMetadata(value: unknown): NodeFacts | undefined {
   if (!isJsonObject(value)) return undefined;
   const { version, zone, weight, groups, leaders, diskFreeBytes, diskUsedBytes, mapEpoch, startedAtMs } = value;
   if (!isText(version) || !isText(zone) || !isNonNegative(weight) || !isNonNegative(startedAtMs)) return undefined;
@@ -113,7 +113,7 @@ export function readMetadata(value: unknown): NodeFacts | undefined {
   };
 }
 
-function readAccusers(value: unknown, state: MemberState): readonly NodeId[] | undefined {
+function parseAccusers(value: unknown, state: MemberState): readonly NodeId[] | undefined {
   if (value === undefined) return [];
   if (!Array.isArray(value) || value.length > maxAccusers || !value.every(isValidNodeId)) return undefined;
   return state === 'suspect' ? [...new Set(value)].sort() : [];
@@ -123,22 +123,22 @@ function readAccusers(value: unknown, state: MemberState): readonly NodeId[] | u
 const mayBeGossiped = (state: MemberState, life: number): boolean =>
   state !== 'unknown' && (life > 0 || state === 'suspect' || state === 'dead');
 
-function readRecord(value: unknown): MemberRecord | undefined {
+function parseMemberRecord(value: unknown): MemberRecord | undefined {
   if (!isJsonObject(value)) return undefined;
   const { nodeId, life, refutation, state, heartbeat, factsVersion = 0 } = value;
   if (!isValidNodeId(nodeId) || !isCount(life) || !isCount(refutation, maxRefutation) || !isCount(heartbeat)) {
     return undefined;
   }
   if (!isOneOf(memberStates, state) || !mayBeGossiped(state, life) || !isCount(factsVersion)) return undefined;
-  const accusers = readAccusers(value.accusers, state);
-  const facts = readMetadata(value.facts);
+  const accusers = parseAccusers(value.accusers, state);
+  const facts = parseNodeMetadata(value.facts);
   // Facts and their version come together or not at all.
   if (accusers === undefined || (facts === undefined) !== (factsVersion === 0)) return undefined;
   if (facts === undefined && value.facts !== undefined) return undefined;
   return { nodeId, life, refutation, state, accusers, heartbeat, factsVersion, facts };
 }
 
-function readHeartbeat(value: unknown): GossipHeartbeat | undefined {
+function parseHeartbeat(value: unknown): GossipHeartbeat | undefined {
   if (!Array.isArray(value) || value.length !== 3) return undefined;
   const [nodeId, life, heartbeat] = value as readonly unknown[];
   return isValidNodeId(nodeId) && isCount(life) && life > 0 && isCount(heartbeat)
@@ -147,8 +147,8 @@ function readHeartbeat(value: unknown): GossipHeartbeat | undefined {
 }
 
 /** Returns all items, or undefined if any is invalid. */
-function readAll<T>(value: unknown, read: (item: unknown) => T | undefined): readonly T[] | undefined {
-  if (!Array.isArray(value) || value.length > maxItems) return undefined;
+function parseList<T>(value: unknown, read: (item: unknown) => T | undefined): readonly T[] | undefined {
+  if (!Array.isArray(value) || value.length > maxListLength) return undefined;
   const items: T[] = [];
   for (const rawItem of value) {
     const item = read(rawItem);
@@ -175,12 +175,12 @@ export function decodeMessage(payload: Buffer): GossipMessage | undefined {
   if (!isOneOf(gossipTypes, type) || !isCount(sequence) || !isCount(mapEpoch)) return undefined;
   if (!(target === undefined || isValidNodeId(target))) return undefined;
   if (target === undefined && (type === 'ack' || type === 'pingRequest')) return undefined;
-  const sender = readRecord(value.sender);
+  const sender = parseMemberRecord(value.sender);
   if (sender === undefined || sender.life === 0 || !(sender.state === 'alive' || sender.state === 'left')) {
     return undefined;
   }
-  const news = readAll(value.news, readRecord);
-  const heartbeats = readAll(value.heartbeats, readHeartbeat);
+  const news = parseList(value.news, parseMemberRecord);
+  const heartbeats = parseList(value.heartbeats, parseHeartbeat);
   if (news === undefined || heartbeats === undefined) return undefined;
   return { type, sequence, target, sender, mapEpoch, news, heartbeats };
 }

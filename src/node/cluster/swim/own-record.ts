@@ -8,10 +8,10 @@
  */
 import { assert } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
-import { maxRefutation, readMetadata } from './message.js';
+import { maxRefutation, parseNodeMetadata } from './message.js';
 import { comparePrecedence, type MemberRecord } from './record.js';
 
-export class OwnRecord {
+export class OwnMemberRecord {
   record: MemberRecord;
   /** Sent in every message, without the delay that applies to facts. */
   mapEpoch = 0;
@@ -45,7 +45,7 @@ export class OwnRecord {
 
   /** The new facts take effect in `publishMetadata`. */
   setMetadata(metadata: NodeFacts): void {
-    const validated = readMetadata(metadata);
+    const validated = parseNodeMetadata(metadata);
     // Other nodes would drop every message that carries invalid facts.
     assert(validated !== undefined, () => `invalid node metadata: ${JSON.stringify(metadata)}`);
     this.mapEpoch = validated.mapEpoch;

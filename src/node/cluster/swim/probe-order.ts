@@ -6,15 +6,15 @@ import { type NodeId, type Random, randomBetween } from '../../../base/index.js'
 import { shuffled } from './random-selection.js';
 
 export class ProbeOrder {
-  private round: NodeId[] = [];
+  private nodesInRound: NodeId[] = [];
   private position = 0;
 
   constructor(private readonly random: Random) {}
 
   /** Inserts a new member at a random position in the rest of this round. */
   add(nodeId: NodeId): void {
-    if (this.round.includes(nodeId, this.position)) return;
-    this.round.splice(randomBetween(this.random, this.position, this.round.length), 0, nodeId);
+    if (this.nodesInRound.includes(nodeId, this.position)) return;
+    this.nodesInRound.splice(randomBetween(this.random, this.position, this.nodesInRound.length), 0, nodeId);
   }
 
   /**
@@ -24,14 +24,14 @@ export class ProbeOrder {
   next(candidates: () => readonly NodeId[], isCandidate: (nodeId: NodeId) => boolean): NodeId | undefined {
     const nextInRound = this.takeFromRound(isCandidate);
     if (nextInRound !== undefined) return nextInRound;
-    this.round = [...shuffled(this.random, candidates())];
+    this.nodesInRound = [...shuffled(this.random, candidates())];
     this.position = 0;
     return this.takeFromRound(isCandidate);
   }
 
   private takeFromRound(isCandidate: (nodeId: NodeId) => boolean): NodeId | undefined {
-    while (this.position < this.round.length) {
-      const nodeId = this.round[this.position++] as NodeId;
+    while (this.position < this.nodesInRound.length) {
+      const nodeId = this.nodesInRound[this.position++] as NodeId;
       if (isCandidate(nodeId)) return nodeId;
     }
     return undefined;

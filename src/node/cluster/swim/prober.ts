@@ -39,7 +39,7 @@ const sequenceRange = 2 ** 32;
 const shouldProbe = (state: MemberState): boolean => !isDeadOrLeft(state);
 
 export class Prober {
-  private probe: Probe | undefined;
+  private inflightProbe: Probe | undefined;
   private readonly probeOrder: ProbeOrder;
   private readonly relayedProbes = new Map<number, RelayedProbe>();
   private sequence: number;
@@ -58,21 +58,21 @@ export class Prober {
   }
 
   /** When to stop waiting for a direct ack. */
-  get dueMs(): number {
-    const { probe } = this;
-    if (probe === undefined || probe.isIndirect) return Number.POSITIVE_INFINITY;
-    return probe.sentMs + this.settings.pingTimeoutMs;
+  get directAckDeadlineMs(): number {
+    const { inflightProbe } = this;
+    if (inflightProbe === undefined || inflightProbe.isIndirect) return Number.POSITIVE_INFINITY;
+    return inflightProbe.sentMs + this.settings.pingTimeoutMs;
   }
 
-  add(nodeId: NodeId): void {
+  addProbeTarget(nodeId: NodeId): void {
     this.probeOrder.add(nodeId);
   }
 
   /** Ends and returns the unacknowledged probe, if there is one. */
-  takeProbe(): Probe | undefined {
-    const { probe } = this;
-    this.probe = undefined;
-    return probe;
+  takeUnackedProbe(): Probe | undefined {
+    const { inflightProbe } = this;
+    this.inflightProbe = undefined;
+    return inflightProbe;
   }
 
   /** Probes the next member. Also pings members that this node suspects, and occasionally a dead one. */
@@ -81,7 +81,7 @@ export class Prober {
       if (relayedProbe.period < this.counters.periods - 1) this.relayedProbes.delete(sequence);
     }
     const target = this.probeOrder.next(
-      () => this.roster.inState(shouldProbe),
+      () => this.roster.nodeIdsInState(shouldProbe),
       (nodeId) => shouldProbe(this.roster.get(nodeId)?.record.state ?? 'left'),
     );
     if (target !== undefined) this.startProbe(target, nowMs);
@@ -92,7 +92,7 @@ export class Prober {
       this.ping(record.nodeId, this.nextSequence());
     }
     if (this.counters.periods % pingDeadEveryPeriods !== 0) return;
-    const deadNodes = this.roster.inState((state) => state === 'dead');
+    const deadNodes = this.roster.nodeIdsInState((state) => state === 'dead');
     const deadNode = pickOne(this.random, deadNodes);
     if (deadNode !== undefined) this.ping(deadNode, this.nextSequence());
   }
@@ -100,31 +100,36 @@ export class Prober {
   private startProbe(target: NodeId, nowMs: number): void {
     const sequence = this.nextSequence();
     this.counters.probes++;
-    this.probe = { target, sequence, sentMs: nowMs, isIndirect: false };
+    this.inflightProbe = { target, sequence, sentMs: nowMs, isIndirect: false };
     this.ping(target, sequence, `${this.inbox}.${sequence}`);
   }
 
   /**
    * Probes indirectly after the direct probe failed, since other nodes may have a better link. Also sends this node an
-   * `echo`, to test its own link.
+   * `sendEchoToSelf`, to test its own link.
    */
   probeIndirectly(): void {
-    const { probe } = this;
-    if (probe === undefined || probe.isIndirect) return;
-    probe.isIndirect = true;
+    const { inflightProbe } = this;
+    if (inflightProbe === undefined || inflightProbe.isIndirect) return;
+    inflightProbe.isIndirect = true;
     this.counters.probesIndirect++;
-    const { target, sequence } = probe;
-    const relays = this.roster.inState((state) => state === 'alive').filter((nodeId) => nodeId !== target);
+    const { target, sequence } = inflightProbe;
+    const relays = this.roster.nodeIdsInState((state) => state === 'alive').filter((nodeId) => nodeId !== target);
     for (const relay of pickSome(this.random, relays, this.settings.relays)) {
       this.gossipSender.send(relay, { type: 'pingRequest', sequence, target }, { aboutNode: target });
     }
-    this.gossipSender.echo();
+    this.gossipSender.sendEchoToSelf();
   }
 
   /** Called when NATS reports no responders for a ping. */
   onNoResponders(inboxSubject: string): void {
-    const { probe } = this;
-    if (probe === undefined || probe.isIndirect || inboxSubject !== `${this.inbox}.${probe.sequence}`) return;
+    const { inflightProbe } = this;
+    if (
+      inflightProbe === undefined ||
+      inflightProbe.isIndirect ||
+      inboxSubject !== `${this.inbox}.${inflightProbe.sequence}`
+    )
+      return;
     this.counters.probesRefused++;
     this.probeIndirectly();
   }
@@ -147,7 +152,8 @@ export class Prober {
         { aboutNode: from },
       );
     }
-    if (this.probe?.sequence === sequence && this.probe.target === target) this.probe = undefined;
+    if (this.inflightProbe?.sequence === sequence && this.inflightProbe.target === target)
+      this.inflightProbe = undefined;
   }
 
   private ping(to: NodeId, sequence: number, replyTo?: string): void {

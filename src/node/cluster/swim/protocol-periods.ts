@@ -15,7 +15,7 @@ import type { GossipSender } from './gossip-sender.js';
 import { LocalLinkHealth } from './local-link-health.js';
 import type { GossipMembership } from './membership.js';
 import { defaultSuspicionMs, type GossipSettings, suspicionTimeoutMs } from './options.js';
-import type { OwnRecord } from './own-record.js';
+import type { OwnMemberRecord } from './own-record.js';
 import type { Prober } from './prober.js';
 import { randomFraction } from './random-selection.js';
 import { isDeadOrLeft } from './record.js';
@@ -23,7 +23,7 @@ import type { Roster } from './roster.js';
 
 export type ProtocolPeriodsDeps = BusRuntime & {
   readonly settings: GossipSettings;
-  readonly ownRecord: OwnRecord;
+  readonly ownRecord: OwnMemberRecord;
   readonly roster: Roster;
   readonly gossipSender: GossipSender;
   readonly prober: Prober;
@@ -67,7 +67,7 @@ export class ProtocolPeriods {
 
   /** Abandons the probe in flight without a verdict. */
   dropProbe(): void {
-    this.deps.prober.takeProbe();
+    this.deps.prober.takeUnackedProbe();
     this.armTimer();
   }
 
@@ -81,7 +81,7 @@ export class ProtocolPeriods {
     this.timer = undefined;
     if (!this.isProbing) return;
     const { clock, prober, counters } = this.deps;
-    const dueMs = Math.min(this.nextPeriodMs, prober.dueMs);
+    const dueMs = Math.min(this.nextPeriodMs, prober.directAckDeadlineMs);
     this.timer = clock.after(Math.max(0, dueMs - clock.nowMs()), () =>
       measureBusyTime(counters, clock, () => this.tick(dueMs)),
     );
@@ -99,32 +99,32 @@ export class ProtocolPeriods {
     if (nowMs >= this.nextPeriodMs) {
       this.endPeriod(nowMs);
       this.beginPeriod(nowMs);
-    } else if (nowMs >= prober.dueMs) prober.probeIndirectly();
+    } else if (nowMs >= prober.directAckDeadlineMs) prober.probeIndirectly();
     this.armTimer();
   }
 
   /** Excludes a period of local trouble from the running probe and suspicions. */
   private discountLocalStall(durationMs: number, nowMs: number): void {
     this.deps.counters.timesAway++;
-    this.deps.prober.takeProbe();
+    this.deps.prober.takeUnackedProbe();
     this.linkHealth.startSettling(nowMs);
     for (const entry of this.deps.roster.all()) entry.suspectedMs += durationMs;
   }
 
   checkConnection(nowMs: number): void {
     if (!this.deps.bus.isConnected('raft')) this.onLinkLost(nowMs);
-    else if (this.linkHealth.isDown) this.deps.gossipSender.echo();
+    else if (this.linkHealth.isDown) this.deps.gossipSender.sendEchoToSelf();
   }
 
   private onLinkLost(nowMs: number): void {
     if (!this.linkHealth.markDown(nowMs)) return;
-    this.deps.prober.takeProbe();
+    this.deps.prober.takeUnackedProbe();
     this.deps.logger.info({}, 'no heartbeats are arriving over NATS: failure detection is paused until they do');
   }
 
   /** Called for any incoming message, which proves that this node's own link works. */
-  onInput(nowMs: number): void {
-    const downMs = this.linkHealth.recordInput(nowMs);
+  onMessageReceived(nowMs: number): void {
+    const downMs = this.linkHealth.recordMessageReceived(nowMs);
     if (downMs === 0) return;
     this.discountLocalStall(downMs, nowMs);
     this.deps.exchange.startWithRandomMember();
@@ -132,10 +132,10 @@ export class ProtocolPeriods {
 
   private endPeriod(nowMs: number): void {
     const { linkHealth } = this;
-    const probe = this.deps.prober.takeProbe();
+    const probe = this.deps.prober.takeUnackedProbe();
     if (probe !== undefined) {
       this.deps.counters.probesFailed++;
-      if (linkHealth.lastInputMs < probe.sentMs) this.onLinkLost(nowMs);
+      if (linkHealth.lastReceivedMs < probe.sentMs) this.onLinkLost(nowMs);
       // Require an indirect probe: a late timer may have left no time for one.
       else if (probe.isIndirect && linkHealth.canSuspectOthers(nowMs)) this.suspect(probe.target, nowMs);
     }

@@ -67,14 +67,14 @@ export class Roster {
     return count;
   }
 
-  inState(predicate: (state: MemberState) => boolean): readonly NodeId[] {
+  nodeIdsInState(predicate: (state: MemberState) => boolean): readonly NodeId[] {
     return this.all()
       .filter(({ record }) => predicate(record.state))
       .map(({ record }) => record.nodeId);
   }
 
   /** Adds an expected member in state `unknown`. Returns false if it was already known or the roster is full. */
-  expect(nodeId: NodeId, nowMs: number): boolean {
+  addExpectedMember(nodeId: NodeId, nowMs: number): boolean {
     if (this.entries.has(nodeId)) return false;
     const emptyFields = { life: 0, refutation: 0, accusers: [], heartbeat: 0, factsVersion: 0, facts: undefined };
     return this.insert({ nodeId, state: 'unknown', ...emptyFields }, nowMs) !== undefined;

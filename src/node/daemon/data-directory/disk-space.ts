@@ -64,7 +64,7 @@ class FillerFile implements Ballast, ReserveFile {
   }
 
   /** Detects a file that was deleted or truncated by hand. */
-  async refresh(): Promise<void> {
+  async refreshAllocatedBytes(): Promise<void> {
     const { allocatedBytes } = this;
     const size = (await stat(this.path).catch(() => undefined))?.size ?? 0;
     if (allocatedBytes === this.allocatedBytes) this.allocatedBytes = Math.min(allocatedBytes, size);
@@ -96,7 +96,7 @@ export async function openDiskSpaceMonitor(
   const deleteReserveFile = await FillerFile.open(join(directory, 'delete-reserve'));
   const deleteReserve = new DeleteReserve(deleteReserveFile, async () => (await measureSpace(directory)).freeBytes);
   const readSpace = async (): Promise<DiskSpace> => {
-    await Promise.all([ballast.refresh(), deleteReserveFile.refresh()]);
+    await Promise.all([ballast.refreshAllocatedBytes(), deleteReserveFile.refreshAllocatedBytes()]);
     return measureSpace(directory);
   };
   return new DiskSpaceMonitor({ ...deps, readSpace, ballast, deleteReserve });
@@ -125,6 +125,6 @@ async function lendForSegment<T>(diskSpace: DiskSpaceMonitor, bytes: number, cre
 
 export const segmentSpace = (directory: string, diskSpace: DiskSpaceMonitor): SegmentSpace => ({
   hasFreeSpaceFor: async (bytes) =>
-    diskSpace.hasSpare(bytes, (await measureSpace(directory).catch(() => diskSpace)).freeBytes),
+    diskSpace.keepsHeadroomAfter(bytes, (await measureSpace(directory).catch(() => diskSpace)).freeBytes),
   lend: (bytes, create) => lendForSegment(diskSpace, bytes, create),
 });

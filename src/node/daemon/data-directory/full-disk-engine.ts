@@ -1,6 +1,6 @@
 /** Runs the storage engine on a disk that may be full, and reopens it after it has run out of space. */
 import { Backoff, type Runtime } from '../../../base/index.js';
-import { type Engine, WaitingEngine } from '../../../storage/engine/index.js';
+import { DiskSpaceWaitingEngine, type Engine } from '../../../storage/engine/index.js';
 import type { DiskSpaceMonitor } from '../../multiraft/index.js';
 import { engineLogBytes, hasSpaceToStart } from './start-space.js';
 
@@ -31,7 +31,7 @@ export type FullDiskEngineDeps = Pick<Runtime, 'clock' | 'logger'> & {
 async function tryRecoverEngine({ recover }: Engine, { diskSpace, directory }: FullDiskEngineDeps): Promise<boolean> {
   if (recover === undefined || (await diskSpace.lend(0, () => recover(0)))) return true;
   const logBytes = await engineLogBytes(directory);
-  const hadSpace = !diskSpace.isFull && diskSpace.hasSpare(logBytes);
+  const hadSpace = !diskSpace.isFull && diskSpace.keepsHeadroomAfter(logBytes);
   return (await diskSpace.lend(logBytes, () => recover(maxRecoveryMs), logBytes)) || hadSpace;
 }
 
@@ -39,9 +39,9 @@ async function tryRecoverEngine({ recover }: Engine, { diskSpace, directory }: F
  * Wraps the engine so that writes use free space or the delete reserve, and wait if there is neither. `stopWaiting` ends the
  * waiting.
  */
-export function withFullDiskHandling(engine: Engine, deps: FullDiskEngineDeps): WaitingEngine {
+export function withFullDiskHandling(engine: Engine, deps: FullDiskEngineDeps): DiskSpaceWaitingEngine {
   const { clock, logger, diskSpace, directory, isDamaged, restartNode } = deps;
-  const waitingEngine = new WaitingEngine(engine, clock, () => diskSpace.hasEngineSpace, diskSpace);
+  const waitingEngine = new DiskSpaceWaitingEngine(engine, clock, () => diskSpace.hasEngineHeadroom, diskSpace);
   const { separatedValues } = engine;
   // Writes that an earlier incarnation had not stored in the engine are in the log, and are applied again.
   diskSpace.backlogBytes = () => 0;
@@ -49,27 +49,27 @@ export function withFullDiskHandling(engine: Engine, deps: FullDiskEngineDeps): 
     bytes: separatedValues?.metrics().bytes ?? 0,
     largestBytes: separatedValues?.largestFileBytes() ?? 0,
   });
-  let wasBroken = false;
+  let hasLoggedFullDisk = false;
   let lastState = diskSpace.state;
   const reclaim = (): void => {
     if (!isDamaged) separatedValues?.startReclaiming();
   };
   reclaim();
-  let spaceSinceMs: number | undefined;
+  let freeSpaceSinceMs: number | undefined;
   let isReopening = false;
-  const checkEngine = (): void => {
+  const onDiskSpaceChecked = (): void => {
     waitingEngine.writeNext();
     if (diskSpace.state !== lastState && diskSpace.state !== 'roomy') reclaim();
     lastState = diskSpace.state;
     if (separatedValues?.hasRunOutOfSpace() === true) waitingEngine.hasHitFullDisk = true;
     if (waitingEngine.hasStoppedWaiting) stopChecking();
     if (!waitingEngine.hasHitFullDisk || waitingEngine.hasStoppedWaiting) return;
-    if (!wasBroken)
+    if (!hasLoggedFullDisk)
       logger.error(
         {},
         'the storage engine found the disk full: its writes wait in the log, and reads continue. Free disk space',
       );
-    wasBroken = true;
+    hasLoggedFullDisk = true;
     if (isReopening) return;
     isReopening = true;
     void reopenIfDue().finally(() => {
@@ -81,9 +81,10 @@ export function withFullDiskHandling(engine: Engine, deps: FullDiskEngineDeps): 
     const hasFreeSpace =
       (!diskSpace.isFull || separatedValues?.hasFiles() === true) && (await hasSpaceToStart(directory, diskSpace));
     const waitMs = reopenBackoff.delayMs(Math.max(0, diskSpace.startsWithoutProgress - 1));
-    spaceSinceMs = hasFreeSpace ? (spaceSinceMs ?? clock.nowMs()) : undefined;
-    if (waitingEngine.hasStoppedWaiting || spaceSinceMs === undefined || clock.nowMs() - spaceSinceMs < waitMs) return;
-    spaceSinceMs = undefined;
+    freeSpaceSinceMs = hasFreeSpace ? (freeSpaceSinceMs ?? clock.nowMs()) : undefined;
+    if (waitingEngine.hasStoppedWaiting || freeSpaceSinceMs === undefined || clock.nowMs() - freeSpaceSinceMs < waitMs)
+      return;
+    freeSpaceSinceMs = undefined;
     const canClose = await tryRecoverEngine(engine, deps).catch(() => false);
     if (!canClose || waitingEngine.hasStoppedWaiting) return;
     stopChecking();
@@ -91,6 +92,6 @@ export function withFullDiskHandling(engine: Engine, deps: FullDiskEngineDeps): 
     logger.warn({}, `${reason}: restarting briefly to reopen the storage engine; no action is needed`);
     restartNode();
   };
-  const stopChecking = diskSpace.onCheck(checkEngine);
+  const stopChecking = diskSpace.onCheck(onDiskSpaceChecked);
   return waitingEngine;
 }

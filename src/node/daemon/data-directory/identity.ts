@@ -9,11 +9,11 @@ import { setTimeout } from 'node:timers/promises';
 import {
   assert,
   firstFeatureLevel,
+  fsyncFileHandle,
   isDiskFullError,
   newestFeatureLevel,
   RingraftError,
   syncDirectory,
-  syncHandle,
 } from '../../../base/index.js';
 import { isClusterId } from '../../../protocol/wire/index.js';
 
@@ -69,7 +69,7 @@ export class ClaimedDirectory {
       const change = computeChange();
       if (change === undefined) return;
       const record = { ...this.record, ...change };
-      await writeUntilStored(() => this.file.write(JSON.stringify(record)));
+      await retryWriteWhileDiskFull(() => this.file.write(JSON.stringify(record)));
       this.record = record;
     });
     this.pendingUpdates = updateDone.catch(() => {});
@@ -127,7 +127,7 @@ export async function readClusterId(directory: string): Promise<string | undefin
 /**
  * Retries while the disk is full. Waiting is safe, because no record of the new level is written before this succeeds.
  */
-async function writeUntilStored(write: () => Promise<void>): Promise<void> {
+async function retryWriteWhileDiskFull(write: () => Promise<void>): Promise<void> {
   for (;;) {
     try {
       return await write();
@@ -166,7 +166,7 @@ async function writeIdentity(directory: string, text: string): Promise<void> {
   const file = await open(temporaryPath, 'w');
   try {
     await file.writeFile(text);
-    await syncHandle(file);
+    await fsyncFileHandle(file);
   } finally {
     await file.close();
   }

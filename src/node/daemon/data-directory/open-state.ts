@@ -21,16 +21,16 @@ import {
 import { allShards, type ClusterMap } from '../../../protocol/wire/index.js';
 import {
   type Engine,
+  engineTypeOfDirectory,
   findTableProblems,
   type KeyRange,
   unreadableRanges,
-  writtenEngineType,
 } from '../../../storage/engine/index.js';
 import {
   copyReadableShards,
   damagedLeaderlessRanges,
   leaderlessNamespace,
-  savedMapIn,
+  readSavedMapIfIntact,
 } from '../../../storage/state-machine/index.js';
 import { decodeSavedMap } from '../../cluster/index.js';
 import { salvageReplicas } from '../../leaderless/index.js';
@@ -46,7 +46,7 @@ const earlyCrashWindowMs = 60_000;
 /** The space that must remain free beside a new engine, for the log. */
 const spareBytes = 64 * 1024 * 1024;
 
-export type StateDeps = Pick<Runtime, 'clock' | 'logger'> & {
+export type OpenStateDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly stateDirectory: StateDirectory;
   /** Creates the engine for a directory, without opening it. */
   readonly engineAt: (path: string) => Engine;
@@ -71,10 +71,10 @@ type StateCheckResult = { readonly engine: Engine | undefined; readonly damage: 
  * Resolves with undefined if stopped before it is done. If the state is unusable, rejects with CORRUPT and changes
  * nothing.
  */
-export async function openState(deps: StateDeps): Promise<OpenedState | undefined> {
+export async function openState(deps: OpenStateDeps): Promise<OpenedState | undefined> {
   const { stateDirectory } = deps;
   if (await stateDirectory.isRenewing()) await withStateLock(deps, () => stateDirectory.finishRenewal());
-  const checkResult = await checkState(deps);
+  const checkResult = await openAndCheckEngine(deps);
   const { engine, damage } = checkResult;
   if (engine !== undefined && damage === undefined)
     return { engine, isDamaged: false, lostStateReason: () => undefined };
@@ -82,7 +82,7 @@ export async function openState(deps: StateDeps): Promise<OpenedState | undefine
 }
 
 /** Runs `work` while holding `state.lock`. Rejects with LOCKED if another process is renewing the state. */
-async function withStateLock<T>({ stateDirectory, engineAt }: StateDeps, work: () => Promise<T>): Promise<T> {
+async function withStateLock<T>({ stateDirectory, engineAt }: OpenStateDeps, work: () => Promise<T>): Promise<T> {
   const lock = engineAt(stateDirectory.lockPath);
   await lock.open();
   try {
@@ -92,16 +92,16 @@ async function withStateLock<T>({ stateDirectory, engineAt }: StateDeps, work: (
   }
 }
 
-async function checkState({ clock, stateDirectory, engineAt }: StateDeps): Promise<StateCheckResult> {
+async function openAndCheckEngine({ clock, stateDirectory, engineAt }: OpenStateDeps): Promise<StateCheckResult> {
   if (await stateDirectory.isCurrentFileMissing())
     return { engine: undefined, damage: `${stateDirectory.path}/CURRENT is missing` };
   const engine = engineAt(stateDirectory.path);
-  const writerEngineName = await writtenEngineType(stateDirectory.path);
+  const writerEngineName = await engineTypeOfDirectory(stateDirectory.path);
   if (writerEngineName !== undefined && writerEngineName !== engine.name) {
     const message = `${stateDirectory.path} was written by engine ${writerEngineName}, but the configuration selects ${engine.name}: set engine.type to ${writerEngineName}`;
     throw new RingraftError('CONFIG', message);
   }
-  const earlyCrashes = await stateDirectory.beginIncarnation();
+  const earlyCrashes = await stateDirectory.incrementCrashCount();
   clock.after(earlyCrashWindowMs, () => void stateDirectory.resetCrashCount().catch(() => {}));
   try {
     await engine.open();
@@ -132,7 +132,7 @@ async function checkState({ clock, stateDirectory, engineAt }: StateDeps): Promi
 }
 
 async function rebuildState(
-  deps: StateDeps,
+  deps: OpenStateDeps,
   oldEngine: Engine | undefined,
   damage: string,
 ): Promise<OpenedState | undefined> {
@@ -174,12 +174,12 @@ async function rebuildState(
 
 /** Returns why the state must not be renewed, if there is a reason. */
 async function rebuildBlocker(
-  { readLogMetadata, freeBytes }: StateDeps,
+  { readLogMetadata, freeBytes }: OpenStateDeps,
   oldEngine: Engine | undefined,
 ): Promise<string | undefined> {
-  const { hasReplicas, soleReplicas } = await readLogMetadata();
+  const { hasReplicas, soleVoterShardIds } = await readLogMetadata();
   if (!hasReplicas) return 'the log does not record which replicas this node had';
-  if (soleReplicas.length > 0) return 'no other node has a replica of its shards';
+  if (soleVoterShardIds.length > 0) return 'no other node has a replica of its shards';
   const valueFileBytes = oldEngine?.separatedValues?.metrics().bytes ?? 0;
   const requiredBytes = (oldEngine?.tables() ?? []).reduce(
     (sum, { bytes }) => sum + bytes,
@@ -196,7 +196,7 @@ async function rebuildBlocker(
  * engine or the cluster map saved in it is unreadable.
  */
 async function copyToNewEngine(
-  { clock, stateDirectory, engineAt, stopping }: StateDeps,
+  { clock, stateDirectory, engineAt, stopping }: OpenStateDeps,
   oldEngine: Engine | undefined,
 ): Promise<ReadonlyMap<ShardId, string> | undefined> {
   const throwIfStopping = (): void => stopping.throwIfAborted();
@@ -230,7 +230,7 @@ async function copyToNewEngine(
 }
 
 async function readSavedMap(engine: Engine, damagedRanges: readonly KeyRange[]): Promise<ClusterMap | undefined> {
-  const savedMapBytes = await savedMapIn(engine, damagedRanges);
+  const savedMapBytes = await readSavedMapIfIntact(engine, damagedRanges);
   try {
     return savedMapBytes === undefined ? undefined : decodeSavedMap(savedMapBytes);
   } catch {
@@ -239,7 +239,7 @@ async function readSavedMap(engine: Engine, damagedRanges: readonly KeyRange[]):
 }
 
 function useDamagedState(
-  { logger, stateDirectory }: StateDeps,
+  { logger, stateDirectory }: OpenStateDeps,
   engine: Engine | undefined,
   damage: string,
   blocker: string,

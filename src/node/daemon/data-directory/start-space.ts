@@ -12,7 +12,7 @@ const checkIntervalMs = 500;
 /** The space for a small log segment and the first batches. */
 const spareBytes = 1024 * 1024;
 
-export type WaitingDeps = Pick<Runtime, 'clock' | 'logger'> & {
+export type DiskFullRetryDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly directory: string;
   readonly stopping: AbortSignal;
 };
@@ -20,7 +20,7 @@ export type WaitingDeps = Pick<Runtime, 'clock' | 'logger'> & {
 /** Runs `work`, and retries it while the disk is too full. Resolves with undefined if stopped. */
 export async function retryWhileDiskIsFull<T>(
   work: () => Promise<T>,
-  { clock, logger, directory, stopping }: WaitingDeps,
+  { clock, logger, directory, stopping }: DiskFullRetryDeps,
 ): Promise<T | undefined> {
   let lastLoggedReason = '';
   while (!stopping.aborted) {

@@ -46,7 +46,7 @@ export class StateDirectory {
   readonly damagedPath: string;
   readonly lockPath: string;
   private readonly renewedPath: string;
-  private readonly reasonPath: string;
+  private readonly renewalReasonPath: string;
   private readonly crashCountPath: string;
 
   constructor(
@@ -57,7 +57,7 @@ export class StateDirectory {
     this.renewingPath = `${this.path}.renewing`;
     this.renewedPath = `${this.path}.renewed`;
     this.damagedPath = `${this.path}.damaged`;
-    this.reasonPath = `${this.path}.reason`;
+    this.renewalReasonPath = `${this.path}.reason`;
     this.lockPath = `${this.path}.lock`;
     this.crashCountPath = `${this.path}.lives`;
   }
@@ -79,7 +79,7 @@ export class StateDirectory {
     await this.operations.remove(this.renewingPath);
     const names = await listDirectory(this.parentPath);
     if (!names.includes('state.renewed')) return;
-    await this.operations.remove(this.reasonPath);
+    await this.operations.remove(this.renewalReasonPath);
     if (names.includes('state')) {
       await this.operations.remove(this.damagedPath);
       await this.operations.rename(this.path, this.damagedPath);
@@ -89,7 +89,7 @@ export class StateDirectory {
 
   /** Why the state must be renewed, or undefined if no renewal was requested. */
   async renewalReason(): Promise<string | undefined> {
-    return readFile(this.reasonPath, 'utf8').catch((error: NodeJS.ErrnoException) => {
+    return readFile(this.renewalReasonPath, 'utf8').catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return undefined;
       throw error;
     });
@@ -97,9 +97,9 @@ export class StateDirectory {
 
   /** Requests a renewal at the next start. It is synchronous and durable, because the process may be about to exit. */
   requestRenewal(reason: string): void {
-    const temporaryPath = `${this.reasonPath}.new`;
+    const temporaryPath = `${this.renewalReasonPath}.new`;
     writeFileSync(temporaryPath, reason, { flush: true });
-    renameSync(temporaryPath, this.reasonPath);
+    renameSync(temporaryPath, this.renewalReasonPath);
     const parentDescriptor = openSync(this.parentPath, 'r');
     try {
       fsyncSync(parentDescriptor);
@@ -112,7 +112,7 @@ export class StateDirectory {
    * Counts a start, and returns how many starts before it ended without `resetCrashCount`. The count need not survive a machine
    * crash.
    */
-  async beginIncarnation(): Promise<number> {
+  async incrementCrashCount(): Promise<number> {
     const earlierCrashes = Number(await readFile(this.crashCountPath, 'utf8').catch(() => '0')) || 0;
     await writeFile(this.crashCountPath, String(earlierCrashes + 1));
     return earlierCrashes;

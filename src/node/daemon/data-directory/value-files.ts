@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type Runtime, supports } from '../../../base/index.js';
 import type { Engine } from '../../../storage/engine/index.js';
 import { valueRules } from '../../../storage/state-machine/index.js';
-import { defaultValueLimits, loadCompression, SeparatingEngine } from '../../../storage/value-files/index.js';
+import { defaultValueLimits, loadCompression, ValueSeparatingEngine } from '../../../storage/value-files/index.js';
 import type { Disk } from '../../../storage/wal/index.js';
 import type { DiskSpaceMonitor } from '../../multiraft/index.js';
 
@@ -36,7 +36,7 @@ export async function withValueFiles(
     );
   const maxDescriptors = await descriptorLimit();
   return (path) =>
-    new SeparatingEngine({
+    new ValueSeparatingEngine({
       tree: treeAt(path),
       directory: join(path, 'values'),
       clock,
@@ -47,7 +47,7 @@ export async function withValueFiles(
       rules: valueRules,
       limits: defaultValueLimits,
       maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
-      hasSpaceFor: (bytes) => diskSpace.hasSpaceFor(bytes),
+      hasSpaceFor: (bytes) => diskSpace.hasSpaceToCopy(bytes),
       isLowOnSpace: () => diskSpace.state !== 'roomy',
       isFull: () => diskSpace.isFull,
       lender: diskSpace,

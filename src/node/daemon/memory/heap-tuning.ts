@@ -15,7 +15,7 @@ export type HeapLimits = {
   /** The headroom by which the heap may grow, in addition to half of its live size. */
   readonly headroomBytes: number;
   /** The size at which the young generation stops growing. If absent, V8 decides. */
-  readonly youngBytes?: number;
+  readonly maxYoungGenerationBytes?: number;
 };
 
 export const defaultHeapLimits: HeapLimits = { headroomBytes: 20 * 1024 * 1024 };
@@ -45,7 +45,7 @@ function exposeGarbageCollector(): (options?: { type: 'minor' }) => void {
   return runInNewContext('gc');
 }
 
-const youngPayloadBytes = 8 * 1024 * 1024;
+const payloadBytesPerMinorGc = 8 * 1024 * 1024;
 /** The bytes of messages received since the last collection. */
 let uncollectedBytes = 0;
 
@@ -58,7 +58,7 @@ export function youngBufferCollector(): (payloadBytes: number) => void {
   const collect = exposeGarbageCollector();
   return (payloadBytes) => {
     uncollectedBytes += payloadBytes;
-    if (uncollectedBytes < youngPayloadBytes) return;
+    if (uncollectedBytes < payloadBytesPerMinorGc) return;
     uncollectedBytes = 0;
     setImmediate(collect, { type: 'minor' });
   };
@@ -84,7 +84,7 @@ export function processMemoryGauge(logger: Logger): MemoryGauge {
 }
 
 /** Must be called once, before the heap grows. */
-export function keepHeapSmall({ headroomBytes, youngBytes }: HeapLimits): void {
+export function keepHeapSmall({ headroomBytes, maxYoungGenerationBytes }: HeapLimits): void {
   Buffer.poolSize = bufferPoolBytes;
   const adjustHeapGrowth = (): void => {
     setFlagsFromString(
@@ -95,6 +95,6 @@ export function keepHeapSmall({ headroomBytes, youngBytes }: HeapLimits): void {
   new PerformanceObserver((list) => {
     uncollectedBytes = 0;
     if (list.getEntries().some(isMajorCollection)) adjustHeapGrowth();
-    if (youngBytes !== undefined) capYoungGeneration(youngBytes);
+    if (maxYoungGenerationBytes !== undefined) capYoungGeneration(maxYoungGenerationBytes);
   }).observe({ entryTypes: ['gc'] });
 }

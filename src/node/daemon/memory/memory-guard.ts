@@ -39,7 +39,7 @@ export type MemoryLimits = {
    */
   readonly maxInflightBytes: number;
   /** The limit on entries that arrive while the log is writing earlier ones. */
-  readonly maxUnloggedBytes: number;
+  readonly maxWalBacklogBytes: number;
   /** The limit on applied data that waits for the engine. */
   readonly maxPendingWriteBytes: number;
 };
@@ -72,28 +72,28 @@ const checkIntervalMs = 25;
 /** Memory is also checked whenever this many bytes of writes and entries have arrived. */
 const checkEveryBytes = 1024 * 1024;
 /** The pause after a full collection, as a multiple of its duration. */
-const pauseFactors = { full: 4, tight: 1 };
+const gcPauseFactors = { full: 4, tight: 1 };
 /** The pause between full collections while memory stays full and its usage does not change. */
-const idlePauseMs = 1000;
+const idleGcIntervalMs = 1000;
 const maxSmallAppendBytes = 16 * 1024;
 const largeAppendIntervalMs = 250;
 const warnIntervalMs = 60_000;
 const engineCheckIntervalMs = 1000;
 /** The cache shrinks in steps of this fraction, so that not every flush and compaction resizes it. */
-const cacheStep = 1 / 16;
+const cacheShrinkStep = 1 / 16;
 const minCacheFraction = 0.25;
 
 export class MemoryGuard implements MemoryAdmission {
   private pressure: MemoryPressure = 'roomy';
   private bytesSinceCheck = 0;
   /** The last full collection: when it ended, how long it took, and the memory still held after it. */
-  private lastCollection = { atMs: Number.NEGATIVE_INFINITY, durationMs: 0, heldBytes: 0 };
+  private lastFullGc = { atMs: Number.NEGATIVE_INFINITY, durationMs: 0, heldBytes: 0 };
   private lastLargeAppendMs = Number.NEGATIVE_INFINITY;
   private lastWarningMs = Number.NEGATIVE_INFINITY;
   private refusedWrites = 0;
   private droppedAppends = 0;
   /** The bytes that have arrived since the log began its current write. */
-  private unloggedBacklog: { sinceMs: number | undefined; bytes: number } = { sinceMs: undefined, bytes: 0 };
+  private walBacklog: { sinceMs: number | undefined; bytes: number } = { sinceMs: undefined, bytes: 0 };
   /** The log and store of the node's current incarnation. */
   backlog: NodeMemoryBacklog | undefined;
   cacheFraction = 1;
@@ -119,12 +119,12 @@ export class MemoryGuard implements MemoryAdmission {
 
   /** Starts the periodic check, which runs for the lifetime of the process. */
   start(): void {
-    this.checkEngineMemory();
-    this.checkMemory();
+    this.updateCacheFraction();
+    this.updatePressureAndCollect();
     this.deps.clock.after(checkIntervalMs, () => this.start());
   }
 
-  private checkEngineMemory(): void {
+  private updateCacheFraction(): void {
     const nowMs = this.deps.clock.nowMs();
     if (nowMs - this.lastEngineCheckMs < engineCheckIntervalMs) return;
     const engineMemory = this.backlog?.engine.memoryUse?.();
@@ -136,8 +136,8 @@ export class MemoryGuard implements MemoryAdmission {
       Math.max(0, engineMemory.writeBufferBytes - writeBufferBytes);
     const unusedShareBytes = Math.max(0, tableIndexBytes - engineMemory.tableIndexBytes);
     const retainedBytes = Math.max(0, engineMemory.retainedIndexBytes - unusedShareBytes);
-    const steps = Math.ceil((this.engineExcessBytes + retainedBytes) / Math.max(1, cacheBytes * cacheStep));
-    const cacheFraction = Math.max(minCacheFraction, 1 - steps * cacheStep);
+    const steps = Math.ceil((this.engineExcessBytes + retainedBytes) / Math.max(1, cacheBytes * cacheShrinkStep));
+    const cacheFraction = Math.max(minCacheFraction, 1 - steps * cacheShrinkStep);
     if (cacheFraction === this.cacheFraction) return;
     this.cacheFraction = cacheFraction;
     this.onCacheFractionChange?.();
@@ -160,16 +160,16 @@ export class MemoryGuard implements MemoryAdmission {
     for (const { data } of entries) bytes += data.length;
     this.recordReceivedBytes(bytes);
     if (bytes <= maxSmallAppendBytes) return true;
-    const isAccepted = this.hasLogCapacity() && this.acceptsLargeAppend();
-    if (isAccepted) this.unloggedBacklog.bytes += bytes;
+    const isAccepted = this.hasWalBacklogCapacity() && this.acceptsLargeAppend();
+    if (isAccepted) this.walBacklog.bytes += bytes;
     else this.droppedAppends++;
     return isAccepted;
   }
 
-  private hasLogCapacity(): boolean {
+  private hasWalBacklogCapacity(): boolean {
     const sinceMs = this.backlog?.wal.writingSinceMs;
-    if (sinceMs === undefined || sinceMs !== this.unloggedBacklog.sinceMs) this.unloggedBacklog = { sinceMs, bytes: 0 };
-    return this.unloggedBacklog.bytes < this.limits.maxUnloggedBytes;
+    if (sinceMs === undefined || sinceMs !== this.walBacklog.sinceMs) this.walBacklog = { sinceMs, bytes: 0 };
+    return this.walBacklog.bytes < this.limits.maxWalBacklogBytes;
   }
 
   private acceptsLargeAppend(): boolean {
@@ -183,20 +183,20 @@ export class MemoryGuard implements MemoryAdmission {
 
   private recordReceivedBytes(bytes: number): void {
     this.bytesSinceCheck += bytes;
-    if (this.bytesSinceCheck >= checkEveryBytes) this.checkMemory();
+    if (this.bytesSinceCheck >= checkEveryBytes) this.updatePressureAndCollect();
   }
 
-  private checkMemory(): void {
+  private updatePressureAndCollect(): void {
     const { clock, gauge } = this.deps;
     const hasReceivedMuch = this.bytesSinceCheck >= checkEveryBytes;
     this.bytesSinceCheck = 0;
     this.pressure = this.currentPressure();
     if (this.pressure === 'roomy') return;
-    if (this.isCollectionDue(this.pressure)) {
+    if (this.isFullGcDue(this.pressure)) {
       const startMs = clock.nowMs();
       gauge.collectAll();
       const atMs = clock.nowMs();
-      this.lastCollection = { atMs, durationMs: atMs - startMs, heldBytes: gauge.allocatedBytes() };
+      this.lastFullGc = { atMs, durationMs: atMs - startMs, heldBytes: gauge.allocatedBytes() };
     } else if (hasReceivedMuch) gauge.collectYoung();
     this.pressure = this.currentPressure();
   }
@@ -212,11 +212,11 @@ export class MemoryGuard implements MemoryAdmission {
     return residentBytes < (highWaterBytes + boundBytes) / 2 ? 'full' : 'tight';
   }
 
-  private isCollectionDue(pressure: 'full' | 'tight'): boolean {
+  private isFullGcDue(pressure: 'full' | 'tight'): boolean {
     const { clock, gauge } = this.deps;
-    const { atMs, durationMs, heldBytes } = this.lastCollection;
+    const { atMs, durationMs, heldBytes } = this.lastFullGc;
     const hasChanged = Math.abs(gauge.allocatedBytes() - heldBytes) >= checkEveryBytes;
-    return clock.nowMs() - atMs >= Math.max(pauseFactors[pressure] * durationMs, hasChanged ? 0 : idlePauseMs);
+    return clock.nowMs() - atMs >= Math.max(gcPauseFactors[pressure] * durationMs, hasChanged ? 0 : idleGcIntervalMs);
   }
 
   private warnAtLimit(): void {

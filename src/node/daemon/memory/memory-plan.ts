@@ -6,7 +6,7 @@
  * total.
  */
 import { RingraftError } from '../../../base/index.js';
-import { formatBytes, formatSize } from '../../../base/text/index.js';
+import { formatBytes, formatExactSize } from '../../../base/text/index.js';
 import { type ClusterConfig, defaultCacheBytes } from '../../../protocol/config/index.js';
 import type { EngineMemory } from '../../../storage/engine/index.js';
 import { defaultPageLimits } from '../../../storage/state-machine/index.js';
@@ -28,11 +28,11 @@ const maxCacheBytes = 16 * 1024 * mebibyte;
  * The memory limit for the buckets' eviction orders, and separately for the cache's eviction policies. Each keeps
  * objects in a `Map`, which V8 limits to 2^24 entries and resizes in one step.
  */
-const maxOrderBytes = 768 * mebibyte;
+const maxEvictionOrderBytes = 768 * mebibyte;
 /** The live heap of a node without data, plus some garbage. */
 const idleHeapBytes = 32 * mebibyte;
 /** The memory that a busy node needs with the smallest defaults. Only what is available beyond it enlarges them. */
-const baseBytes = 512 * mebibyte;
+const busyNodeBaseBytes = 512 * mebibyte;
 const maxBlockCacheBytes = 1024 * mebibyte;
 const defaultWriteBufferBytes = 16 * mebibyte;
 /** A start replays up to two write buffers from the engine's log, so their size bounds the time that it takes. */
@@ -50,7 +50,7 @@ export type MachineMemory = {
 export type MemoryPlan = {
   readonly store: {
     readonly cacheBytes: number;
-    readonly orderBytes: number;
+    readonly evictionOrderBytes: number;
     readonly policyBytes: number;
     readonly changeBytes?: number;
   };
@@ -96,13 +96,14 @@ export function memoryLimitPerNode(
   const neededBytes = Math.max(minNodeBytes, programBytes + 2 * cacheBytes);
   const minBytes = Math.ceil((supervisorOverheadBytes + nodeCount * neededBytes) / mebibyte) * mebibyte;
   if (memory >= minBytes) return Math.floor((memory - supervisorOverheadBytes) / nodeCount);
-  const subjectText = nodeCount === 1 ? 'a node' : `${nodeCount} processes`;
-  const cacheText = neededBytes > minNodeBytes ? ` with engine.cacheBytes of ${formatSize(cacheBytes)}` : '';
-  const message = `memory: ${formatSize(memory)} is too little for ${subjectText}${cacheText}; the minimum is ${formatSize(minBytes)}`;
+  const nodeCountText = nodeCount === 1 ? 'a node' : `${nodeCount} processes`;
+  const cacheText = neededBytes > minNodeBytes ? ` with engine.cacheBytes of ${formatExactSize(cacheBytes)}` : '';
+  const message = `memory: ${formatExactSize(memory)} is too little for ${nodeCountText}${cacheText}; the minimum is ${formatExactSize(minBytes)}`;
   throw new RingraftError('CONFIG', message);
 }
 
-const maxOrderBytesFor = ({ heapBytes }: MachineMemory): number => Math.min(maxOrderBytes, Math.floor(heapBytes / 4));
+const evictionOrderLimitFor = ({ heapBytes }: MachineMemory): number =>
+  Math.min(maxEvictionOrderBytes, Math.floor(heapBytes / 4));
 
 /**
  * Caps the cache at what the machine can hold. A larger one would get the node killed, and the other replicas too,
@@ -111,8 +112,8 @@ const maxOrderBytesFor = ({ heapBytes }: MachineMemory): number => Math.min(maxO
 function cachePlan(requestedBytes: number, machine: MachineMemory): Pick<MemoryPlan, 'store' | 'warning'> {
   const halfMachineBytes = Math.max(defaultCacheBytes, Math.floor(machine.nodeBytes / 2));
   const cacheBytes = Math.min(requestedBytes, halfMachineBytes, maxCacheBytes);
-  const orderBytes = Math.min(cacheBytes, maxOrderBytesFor(machine));
-  const store = { cacheBytes, orderBytes, policyBytes: orderBytes };
+  const evictionOrderBytes = Math.min(cacheBytes, evictionOrderLimitFor(machine));
+  const store = { cacheBytes, evictionOrderBytes, policyBytes: evictionOrderBytes };
   if (cacheBytes === requestedBytes) return { store };
   const limitText =
     cacheBytes === halfMachineBytes ? "half of this node's share of the machine's memory" : 'the maximum for one node';
@@ -125,7 +126,7 @@ function cachePlan(requestedBytes: number, machine: MachineMemory): Pick<MemoryP
 function planWithoutLimit({ cacheBytes }: ClusterConfig['engine'], machine: MachineMemory): MemoryPlan {
   // The bookkeeping of a cache takes up to a quarter of its size.
   const remainingBytes = machine.nodeBytes - 1.25 * (cacheBytes ?? 0);
-  const spareBytes = Math.max(0, Math.min(machine.availableBytes, remainingBytes) - baseBytes);
+  const spareBytes = Math.max(0, Math.min(machine.availableBytes, remainingBytes) - busyNodeBaseBytes);
   const scaledBytes = (minBytes: number, percent: number, maxBytes: number): number =>
     Math.min(maxBytes, minBytes + Math.floor((spareBytes * percent) / 100));
   const plan = {
@@ -163,7 +164,7 @@ export function memoryPlan(
   const store = {
     cacheBytes: cache.store.cacheBytes,
     changeBytes: shareBytes(2, 8 * mebibyte),
-    orderBytes: shareBytes(10, maxOrderBytesFor(machine)),
+    evictionOrderBytes: shareBytes(10, evictionOrderLimitFor(machine)),
     policyBytes: shareBytes(20, cache.store.policyBytes),
   };
   const log = {
@@ -190,7 +191,10 @@ export function memoryPlan(
       limits: { ...defaultLimits, maxBytes: inFlightBytes },
       longPollLimits: { ...longPollLimits, maxBytes: inFlightBytes },
     },
-    heap: { headroomBytes: shareBytes(8, defaultHeapLimits.headroomBytes), youngBytes: shareBytes(12, 32 * mebibyte) },
+    heap: {
+      headroomBytes: shareBytes(8, defaultHeapLimits.headroomBytes),
+      maxYoungGenerationBytes: shareBytes(12, 32 * mebibyte),
+    },
     guardLimits: {
       boundBytes: limitBytes,
       highWaterBytes: limitBytes - shareBytes(30, 256 * mebibyte),
@@ -198,10 +202,15 @@ export function memoryPlan(
       tableIndexBytes: shareBytes(5, budgetBytes),
       writeBufferBytes: 2 * writeBufferBytes,
       maxInflightBytes: shareBytes(3, 64 * mebibyte),
-      maxUnloggedBytes: shareBytes(4, 128 * mebibyte),
+      maxWalBacklogBytes: shareBytes(4, 128 * mebibyte),
       maxPendingWriteBytes,
       idleBytes:
-        idleHeapBytes + store.cacheBytes + store.orderBytes + 2 * store.changeBytes + log.laggingBytes + inFlightBytes,
+        idleHeapBytes +
+        store.cacheBytes +
+        store.evictionOrderBytes +
+        2 * store.changeBytes +
+        log.laggingBytes +
+        inFlightBytes,
     },
   };
 }

@@ -8,7 +8,7 @@ import { metricsContentType, metricsText, type PageHandlers, type TextPage } fro
 import { exitCodes } from '../exit-codes.js';
 import { notReadyPage, okPage, reasonsNotReady } from '../http-endpoints.js';
 import type { NodeProcessSpec } from './node-processes.js';
-import { type ChildMessage, memberVariable, type ParentMessage } from './parent-link.js';
+import { type ChildMessage, type ParentMessage, processSpecVariable } from './parent-link.js';
 import { type ChildEvents, NodeProcessSupervisor, type SupervisedChild } from './supervisor.js';
 
 export type MultiProcessDeps = {
@@ -21,12 +21,12 @@ export type MultiProcessDeps = {
 
 /** Resolves with the overall exit code. */
 export async function runMultiProcess(
-  members: readonly NodeProcessSpec[],
+  processSpecs: readonly NodeProcessSpec[],
   { logger, cluster, stopping, startHttpServer, onHangUp }: MultiProcessDeps,
 ): Promise<number> {
-  const startChild = (member: NodeProcessSpec, events: ChildEvents): SupervisedChild =>
-    forkChild(member, events, logger);
-  const supervisor = new NodeProcessSupervisor({ clock: systemClock, logger, startChild }, members);
+  const startChild = (processSpec: NodeProcessSpec, events: ChildEvents): SupervisedChild =>
+    forkChild(processSpec, events, logger);
+  const supervisor = new NodeProcessSupervisor({ clock: systemClock, logger, startChild }, processSpecs);
   await startHttpServer(multiProcessPages(supervisor, cluster));
   if (stopping.aborted) supervisor.stop();
   stopping.addEventListener('abort', () => supervisor.stop());
@@ -36,14 +36,14 @@ export async function runMultiProcess(
 }
 
 /** The child gets this process's arguments and shares its output. */
-function forkChild(member: NodeProcessSpec, { onMessage, onExit }: ChildEvents, logger: Logger): SupervisedChild {
+function forkChild(processSpec: NodeProcessSpec, { onMessage, onExit }: ChildEvents, logger: Logger): SupervisedChild {
   const [, program = '', ...args] = process.argv;
-  const env = { ...process.env, [memberVariable]: JSON.stringify(member) };
+  const env = { ...process.env, [processSpecVariable]: JSON.stringify(processSpec) };
   const child = fork(program, args, { env, serialization: 'advanced' });
   child.on('message', (message) => onMessage(message as ChildMessage));
   child.on('error', (error) =>
     logger.error(
-      { process: member.nodeId },
+      { process: processSpec.nodeId },
       `${messageOf(error)}: could not start or reach this process. If this recurs, check the memory and process limits of the machine`,
     ),
   );

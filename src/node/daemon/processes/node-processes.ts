@@ -62,10 +62,10 @@ export async function planNodeProcesses(
     if (!isNodeId(nodeId))
       throw configError(`processes: the node id ${nodeId} would exceed 63 characters. Use a shorter --node`);
     const siblingConfig = config.nodes.find(({ id }) => id === nodeId);
-    const member = { nodeId, directory: join(rootDirectory, nodeId), first, memoryBytes };
+    const baseSpec = { nodeId, directory: join(rootDirectory, nodeId), first, memoryBytes };
     if (siblingConfig === undefined)
       return {
-        ...member,
+        ...baseSpec,
         role: siblingNumber > processes ? 'leaving' : existingNumbers.includes(siblingNumber) ? 'joined' : 'new',
       };
     if (siblingNumber > processes)
@@ -76,7 +76,7 @@ export async function planNodeProcesses(
       throw configError(
         `processes: ${nodeId} is also a node in the configuration. If it runs on this machine, give it the same "host" as ${nodeConfig.id}`,
       );
-    return { ...member, role: 'founding' };
+    return { ...baseSpec, role: 'founding' };
   });
   return [
     { nodeId: nodeConfig.id, directory: firstNodeDirectory(flags, config), role: 'first', memoryBytes },

@@ -4,7 +4,7 @@ import type { NodeHealthSource } from '../http-endpoints.js';
 import type { NodeProcessSpec } from './node-processes.js';
 
 /** The environment variable that holds the child's `NodeProcessSpec` as JSON. */
-export const memberVariable = 'RINGRAFT_MEMBER';
+export const processSpecVariable = 'RINGRAFT_MEMBER';
 
 export type ParentMessage = { readonly type: 'status' };
 
@@ -16,11 +16,11 @@ export type ChildMessage =
   | { readonly type: 'status'; readonly status: NodeStatus | undefined };
 
 export class ParentLink {
-  private constructor(readonly member: NodeProcessSpec) {}
+  private constructor(readonly processSpec: NodeProcessSpec) {}
 
   /** Returns undefined if this process was not forked by a kvd supervisor. */
   static ofThisProcess(): ParentLink | undefined {
-    const text = process.env[memberVariable];
+    const text = process.env[processSpecVariable];
     return text === undefined || process.send === undefined
       ? undefined
       : new ParentLink(JSON.parse(text) as NodeProcessSpec);

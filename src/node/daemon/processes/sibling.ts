@@ -56,15 +56,15 @@ async function fetchMap(manager: ManagerClient): Promise<ClusterMap> {
   return response.map;
 }
 
-export class Sibling {
+export class SiblingMembership {
   private readonly markers: SiblingMarkers;
   private isStopped = false;
 
   constructor(
     private readonly deps: SiblingDeps,
-    private readonly member: NodeProcessSpec,
+    private readonly processSpec: NodeProcessSpec,
   ) {
-    this.markers = new SiblingMarkers(member.directory);
+    this.markers = new SiblingMarkers(processSpec.directory);
   }
 
   /**
@@ -72,7 +72,7 @@ export class Sibling {
    * Rejects with CONFIG if its name is taken.
    */
   async resolveOrigin(foundingOrigin: () => NodeOrigin): Promise<NodeOrigin | undefined> {
-    const { role, nodeId } = this.member;
+    const { role, nodeId } = this.processSpec;
     if (role === 'founding') {
       await this.setMarker('sibling');
       return foundingOrigin();
@@ -95,10 +95,10 @@ export class Sibling {
    */
   async reconcileMembership(onLeft: () => void): Promise<void> {
     const { logger } = this.deps;
-    const { role, nodeId: node, directory } = this.member;
+    const { role, nodeId: node, directory } = this.processSpec;
     if (role === 'leaving') {
       await this.setMarker('leaving');
-      if ((await this.retryWithManager('leave', (manager) => this.leave(manager))) === undefined) return;
+      if ((await this.retryWithManager('leave', (manager) => this.requestDecommission(manager))) === undefined) return;
       await this.markers.clear('sibling');
       await this.markers.clear('leaving');
       logger.info({ directory }, 'this node has left the cluster: its directory can be deleted');
@@ -115,11 +115,11 @@ export class Sibling {
   }
 
   private async setMarker(marker: SiblingMarker): Promise<void> {
-    await retryWhileDiskIsFull(() => this.markers.set(marker), { ...this.deps, directory: this.member.directory });
+    await retryWhileDiskIsFull(() => this.markers.set(marker), { ...this.deps, directory: this.processSpec.directory });
   }
 
   private async ensureFirstNodeHost(manager: ManagerClient): Promise<MapNode> {
-    const { nodeId, first: firstSpec } = this.member;
+    const { nodeId, first: firstSpec } = this.processSpec;
     assert(firstSpec !== undefined, 'a sibling process must know the first node');
     let map = await fetchMap(manager);
     if (!supports(featureLevelOf(map), 'hostsAndRegions'))
@@ -146,8 +146,8 @@ export class Sibling {
   }
 
   /** The manager responds with BUSY while the node is being drained. */
-  private async leave(manager: ManagerClient): Promise<true> {
-    const { nodeId: node } = this.member;
+  private async requestDecommission(manager: ManagerClient): Promise<true> {
+    const { nodeId: node } = this.processSpec;
     if (findNode(await fetchMap(manager), node) !== undefined) await manager.manage({ op: 'decommission', node });
     return true;
   }

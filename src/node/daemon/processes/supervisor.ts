@@ -36,21 +36,21 @@ export type SupervisedChild = {
 
 export type SupervisorDeps = Pick<Runtime, 'clock' | 'logger'> & {
   /** Must not emit an event before it returns. */
-  readonly startChild: (member: NodeProcessSpec, events: ChildEvents) => SupervisedChild;
+  readonly startChild: (processSpec: NodeProcessSpec, events: ChildEvents) => SupervisedChild;
 };
 
 /** `status` is undefined if the node is not serving or does not respond. */
 export type ChildStatus = { readonly nodeId: NodeId; readonly status: NodeStatus | undefined };
 
 type ChildSlot = {
-  readonly member: NodeProcessSpec;
+  readonly processSpec: NodeProcessSpec;
   child: SupervisedChild | undefined;
   restartTimer: Timer | undefined;
   retries: number;
   hasServed: boolean;
   hasLeft: boolean;
   /** The node last exited because of its configuration, its directory or its name, and has not served since. */
-  isRefused: boolean;
+  wasStartRefused: boolean;
   /** The callers that wait for the node's status. They share one request. */
   readonly statusWaiters: Set<(status: NodeStatus | undefined) => void>;
 };
@@ -63,7 +63,7 @@ export class NodeProcessSupervisor {
 
   constructor(
     private readonly deps: SupervisorDeps,
-    members: readonly NodeProcessSpec[],
+    processSpecs: readonly NodeProcessSpec[],
   ) {
     const initialState = {
       child: undefined,
@@ -71,9 +71,9 @@ export class NodeProcessSupervisor {
       retries: 0,
       hasServed: false,
       hasLeft: false,
-      isRefused: false,
+      wasStartRefused: false,
     };
-    this.slots = members.map((member) => ({ ...initialState, member, statusWaiters: new Set() }));
+    this.slots = processSpecs.map((processSpec) => ({ ...initialState, processSpec, statusWaiters: new Set() }));
   }
 
   /** Resolves with the overall exit code once the supervisor has stopped and no process is left. */
@@ -81,7 +81,7 @@ export class NodeProcessSupervisor {
     return new Promise((resolve) => {
       this.onAllExited = resolve;
       if (this.isStopping) resolve(this.exitCode);
-      else for (const slot of this.slots) if (slot.member.role !== 'new') this.start(slot);
+      else for (const slot of this.slots) if (slot.processSpec.role !== 'new') this.start(slot);
     });
   }
 
@@ -109,7 +109,7 @@ export class NodeProcessSupervisor {
   childStatuses(): Promise<readonly ChildStatus[]> {
     const activeSlots = this.slots.filter(({ hasLeft }) => !hasLeft);
     return Promise.all(
-      activeSlots.map(async (slot) => ({ nodeId: slot.member.nodeId, status: await this.statusOf(slot) })),
+      activeSlots.map(async (slot) => ({ nodeId: slot.processSpec.nodeId, status: await this.statusOf(slot) })),
     );
   }
 
@@ -130,11 +130,11 @@ export class NodeProcessSupervisor {
   private start(slot: ChildSlot): void {
     const { clock, logger, startChild } = this.deps;
     const startedMs = clock.nowMs();
-    slot.child = startChild(slot.member, {
+    slot.child = startChild(slot.processSpec, {
       onMessage: (message) => this.handleMessage(slot, message),
       onExit: (exitStatus) => this.onExit(slot, exitStatus, clock.nowMs() - startedMs),
     });
-    logger.info({ process: slot.member.nodeId, processId: slot.child.pid }, 'started a process');
+    logger.info({ process: slot.processSpec.nodeId, processId: slot.child.pid }, 'started a process');
   }
 
   private handleMessage(slot: ChildSlot, message: ChildMessage): void {
@@ -147,10 +147,10 @@ export class NodeProcessSupervisor {
         slot.child?.signal('SIGTERM');
         return;
       case 'serving':
-        if (slot.member.role === 'first' && !slot.hasServed && !this.isStopping)
-          for (const siblingSlot of this.slots) if (siblingSlot.member.role === 'new') this.start(siblingSlot);
+        if (slot.processSpec.role === 'first' && !slot.hasServed && !this.isStopping)
+          for (const siblingSlot of this.slots) if (siblingSlot.processSpec.role === 'new') this.start(siblingSlot);
         slot.hasServed = true;
-        slot.isRefused = false;
+        slot.wasStartRefused = false;
         return;
       default:
         assertNever(message, 'message from a child process');
@@ -159,10 +159,10 @@ export class NodeProcessSupervisor {
 
   private onExit(slot: ChildSlot, exitStatus: ExitStatus, uptimeMs: number): void {
     const { clock, logger } = this.deps;
-    const fields = { process: slot.member.nodeId, ending: exitStatus };
+    const fields = { process: slot.processSpec.nodeId, ending: exitStatus };
     slot.child = undefined;
-    slot.isRefused = isStartRefusal(exitStatus);
-    const areAllRefused = this.slots.every(({ isRefused, hasLeft }) => isRefused || hasLeft);
+    slot.wasStartRefused = isStartRefusal(exitStatus);
+    const areAllRefused = this.slots.every(({ wasStartRefused, hasLeft }) => wasStartRefused || hasLeft);
     for (const resolveStatus of slot.statusWaiters) resolveStatus(undefined);
     if (this.isStopping) {
       // A process that has just started has no signal handler yet, and nothing to clean up.

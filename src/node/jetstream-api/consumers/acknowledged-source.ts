@@ -38,7 +38,7 @@ const maxShareOfBudget = 1 / 4;
 const maxTimerMs = 3_600_000;
 
 /** The argument of `-NAK` is a duration, or JSON with nanoseconds. As in nats-server, an invalid one means no delay. */
-const delayOf = (argument: string): number =>
+const nakDelayMsOf = (argument: string): number =>
   argument.startsWith('{')
     ? nanosToMs(Number(/"delay"\s*:\s*(\d+)/.exec(argument)?.[1] ?? 0))
     : (parseMessageTtl(argument) ?? 0);
@@ -46,7 +46,7 @@ const delayOf = (argument: string): number =>
 export class AcknowledgedSource implements ConsumerSource {
   /** In the order of their first deliveries. */
   private readonly unacknowledged = new Map<ConsumerEntry, PendingAck>();
-  private readonly bySequence = new Map<number, ConsumerEntry>();
+  private readonly entryByConsumerSequence = new Map<number, ConsumerEntry>();
   /** The rest of the source's last page. */
   private queue: readonly ConsumerEntry[] = [];
   /** The source's next page, which may take a long poll. */
@@ -105,11 +105,11 @@ export class AcknowledgedSource implements ConsumerSource {
 
   async next(): Promise<readonly ConsumerEntry[] | undefined> {
     while (!this.isClosed) {
-      const dueEntries = this.takeDue();
+      const dueEntries = this.takeDueRedeliveries();
       if (dueEntries.length > 0) return dueEntries;
       const hasSpace = this.hasSpaceAfter(0, 0);
       this.blockedSinceMs = hasSpace ? undefined : (this.blockedSinceMs ?? this.deps.clock.nowMs());
-      if (hasSpace && this.queue.length > 0) return this.takeNew();
+      if (hasSpace && this.queue.length > 0) return this.takeQueuedEntries();
       if (this.pendingFetch?.isDone) {
         const { page } = this.pendingFetch;
         this.pendingFetch = undefined;
@@ -118,7 +118,7 @@ export class AcknowledgedSource implements ConsumerSource {
         this.queue = entries;
         continue;
       }
-      if (hasSpace) this.pendingFetch ??= this.fetch();
+      if (hasSpace) this.pendingFetch ??= this.startFetch();
       await this.waitForChange();
     }
     return [];
@@ -132,7 +132,7 @@ export class AcknowledgedSource implements ConsumerSource {
     );
   }
 
-  private fetch(): NonNullable<AcknowledgedSource['pendingFetch']> {
+  private startFetch(): NonNullable<AcknowledgedSource['pendingFetch']> {
     const pendingFetch = { page: this.source.next(), isDone: false };
     const onDone = (): void => {
       pendingFetch.isDone = true;
@@ -153,7 +153,7 @@ export class AcknowledgedSource implements ConsumerSource {
     timer.cancel();
   }
 
-  private takeDue(): readonly ConsumerEntry[] {
+  private takeDueRedeliveries(): readonly ConsumerEntry[] {
     const nowMs = this.deps.clock.nowMs();
     const dueEntries: ConsumerEntry[] = [];
     for (const [entry, pendingAck] of this.unacknowledged) {
@@ -166,7 +166,7 @@ export class AcknowledgedSource implements ConsumerSource {
   }
 
   /** Throws BUSY, and then takes nothing. */
-  private takeNew(): readonly ConsumerEntry[] {
+  private takeQueuedEntries(): readonly ConsumerEntry[] {
     const { budget } = this.deps;
     const entries: ConsumerEntry[] = [];
     let bytes = 0;
@@ -197,13 +197,13 @@ export class AcknowledgedSource implements ConsumerSource {
     const pendingAck = this.unacknowledged.get(entry);
     if (pendingAck === undefined) return;
     pendingAck.deliveries++;
-    pendingAck.dueMs = this.dueMsOf(pendingAck);
-    this.bySequence.set(sequence, entry);
+    pendingAck.dueMs = this.redeliveryTimeMsOf(pendingAck);
+    this.entryByConsumerSequence.set(sequence, entry);
     if (pendingAck.sequences.push(sequence) > maxTrackedDeliveries)
-      this.bySequence.delete(pendingAck.sequences.splice(1, 1)[0] as number);
+      this.entryByConsumerSequence.delete(pendingAck.sequences.splice(1, 1)[0] as number);
   }
 
-  private dueMsOf({ deliveries }: PendingAck): number {
+  private redeliveryTimeMsOf({ deliveries }: PendingAck): number {
     const { waitsMs } = this.settings;
     return this.deps.clock.nowMs() + (waitsMs[Math.min(deliveries, waitsMs.length) - 1] as number);
   }
@@ -211,12 +211,12 @@ export class AcknowledgedSource implements ConsumerSource {
   private onAcknowledgement({ subject, payload, replyTo }: BusMessage): void {
     const { bus, clock, canReplyTo } = this.deps;
     const [, , sequence] = subject.slice(this.ackSubjectPrefix.length).split('.');
-    const entry = this.bySequence.get(Number(sequence));
+    const entry = this.entryByConsumerSequence.get(Number(sequence));
     const pendingAck = entry && this.unacknowledged.get(entry);
     const text = payload.toString('latin1', 0, 256);
     if (entry !== undefined && pendingAck !== undefined) {
-      if (text.startsWith('-NAK')) pendingAck.dueMs = clock.nowMs() + delayOf(text.slice('-NAK'.length).trim());
-      else if (text === '+WPI') pendingAck.dueMs = this.dueMsOf(pendingAck);
+      if (text.startsWith('-NAK')) pendingAck.dueMs = clock.nowMs() + nakDelayMsOf(text.slice('-NAK'.length).trim());
+      else if (text === '+WPI') pendingAck.dueMs = this.redeliveryTimeMsOf(pendingAck);
       else if (/^(?:\+ACK|\+OK|)$|^\+(?:TERM|NXT)/.test(text)) this.acknowledge(entry);
       this.wake();
     }
@@ -231,7 +231,8 @@ export class AcknowledgedSource implements ConsumerSource {
   }
 
   private removeEntry(entry: ConsumerEntry): void {
-    for (const sequence of this.unacknowledged.get(entry)?.sequences ?? []) this.bySequence.delete(sequence);
+    for (const sequence of this.unacknowledged.get(entry)?.sequences ?? [])
+      this.entryByConsumerSequence.delete(sequence);
     this.unacknowledged.delete(entry);
     this.unacknowledgedBytes -= bytesOf(entry);
     this.deps.budget.release(bytesOf(entry));

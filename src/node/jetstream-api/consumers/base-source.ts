@@ -5,13 +5,13 @@ import type { Bus } from '../../../protocol/transport/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { Watches } from '../../watch/index.js';
 import type { ConsumerMemoryBudget } from './budget.js';
-import { type ConsumerEntry, isDeliverable, totalBytesOf } from './entries.js';
+import { type ConsumerEntry, isDeliverableKey, totalBytesOf } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
 
 export type ConsumerSourceDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'newInbox'>;
   readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
-  readonly watches: Pick<Watches, 'watchOnce' | 'removals' | 'ordered'>;
+  readonly watches: Pick<Watches, 'watchOnce' | 'listRetainedRemovals' | 'ordered'>;
   /** The cluster's feature level. */
   readonly featureLevel?: () => number;
   readonly listingBudget: ConsumerMemoryBudget;
@@ -43,7 +43,7 @@ export const longPollMs = 10_000;
 export abstract class BaseSource<Bucket extends MapBucket> {
   chargedBytes = 0;
   protected isClosed = false;
-  private hasWarned = false;
+  private hasWarnedOfSkippedKey = false;
 
   constructor(
     protected readonly deps: ConsumerSourceDeps,
@@ -54,14 +54,14 @@ export abstract class BaseSource<Bucket extends MapBucket> {
   /** Warns of the first key that matches but cannot be delivered. */
   protected isSelected(key: string): boolean {
     if (!this.settings.filter.matches(key)) return false;
-    if (isDeliverable(key)) return true;
+    if (isDeliverableKey(key)) return true;
     const fields = { bucket: this.bucket.name, key: key.slice(0, 200) };
-    if (!this.hasWarned)
+    if (!this.hasWarnedOfSkippedKey)
       this.deps.logger.warn(
         fields,
         'a JetStream consumer skips a key that is not a valid subject, contains @ or is too long: rename the key, or read it through the NATS API',
       );
-    this.hasWarned = true;
+    this.hasWarnedOfSkippedKey = true;
     return false;
   }
 

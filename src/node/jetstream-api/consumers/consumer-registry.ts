@@ -14,7 +14,7 @@ import { bucketNamePattern, consumerSubject, leafAuthorization, type MapBucket }
 import { isOrdered } from '../../watch/index.js';
 import { badRequest, consumerNotFound, type JetStreamRefusal, streamNotFound, unsupported } from '../errors.js';
 import { MessageSearch } from '../message-search.js';
-import { bucketOf, leaderlessRefusal, streamOf, withBucket } from '../streams.js';
+import { bucketNameOfStream, leaderlessRefusal, streamNameOf, withBucket } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';
 import type { ConsumerSource, ConsumerSourceDeps } from './base-source.js';
 import { ConsumerMemoryBudget } from './budget.js';
@@ -60,7 +60,7 @@ type RegisteredConsumer = {
 
 const maxConsumers = 4096;
 /** The number of consumers bounds the memory of configurations up to this size. Larger ones are charged to a budget. */
-const maxFreeConfigBytes = 16 * 1024;
+const maxUnchargedConfigBytes = 16 * 1024;
 /** A configuration is kept both as it was sent and as a filter, in strings with their own overhead. */
 const memoryPerConfigByte = 8;
 /** The fields of a consumer's info besides its configuration. */
@@ -73,7 +73,7 @@ const stopGraceMs = 3000;
 const relayTimeoutMs = 1000;
 /** The subscription of a new consumer may not have reached this node's server yet. */
 const relayPausesMs = [20, 100];
-const pollMs = 20;
+const waitPollIntervalMs = 20;
 const warnIntervalMs = 60_000;
 const noResponders = { code: 503, description: 'No Responders' };
 
@@ -81,9 +81,9 @@ export class ConsumerRegistry {
   /** By their relay subjects, oldest first. */
   private readonly registered = new Map<string, RegisteredConsumer>();
   /** The relay subjects of missing consumers whose pull request this node has refused, oldest first. */
-  private readonly missingSubjects = new Set<string>();
+  private readonly refusedPullSubjects = new Set<string>();
   private readonly waitingSlots = { free: maxWaitingPulls };
-  private readonly link: Pick<ConsumerDeps, 'leaf' | 'interest'> | undefined;
+  private readonly leafLink: Pick<ConsumerDeps, 'leaf' | 'interest'> | undefined;
   private readonly budgets: Pick<ContinuingSourceDeps, 'listingBudget' | 'pageBudget' | 'knownKeys'>;
   private readonly configBudget: ConsumerMemoryBudget;
   private readonly ackBudget: ConsumerMemoryBudget;
@@ -94,27 +94,28 @@ export class ConsumerRegistry {
 
   constructor(private readonly deps: ConsumerRegistryDeps) {
     this.budgets = {
-      listingBudget: new ConsumerMemoryBudget(deps.maxBytes, () => this.endOldest('isIdle')),
-      pageBudget: new ConsumerMemoryBudget(deps.maxBytes, () => this.endOldest('isStuck')),
-      knownKeys: { members: new Set(), freeBytes: deps.maxBytes / 4 },
+      listingBudget: new ConsumerMemoryBudget(deps.maxBytes, () => this.endOldestConsumer('isIdle')),
+      pageBudget: new ConsumerMemoryBudget(deps.maxBytes, () => this.endOldestConsumer('isStuck')),
+      knownKeys: { trackers: new Set(), freeBytes: deps.maxBytes / 4 },
     };
     this.configBudget = new ConsumerMemoryBudget(deps.maxBytes, () =>
-      this.endOldest('isIdle', (registration) => registration.chargedBytes > 0),
+      this.endOldestConsumer('isIdle', (registration) => registration.chargedBytes > 0),
     );
     this.ackBudget = new ConsumerMemoryBudget(deps.maxBytes, () =>
-      this.endOldest('isIdle', (registration) => !!registration.consumer.acks),
+      this.endOldestConsumer('isIdle', (registration) => !!registration.consumer.acks),
     );
     this.inbox = new Inbox(deps.bus, deps.clock);
     this.namesSubscription =
-      deps.nodeId && serveConsumerNames(deps.bus, deps.cluster, deps.nodeId, (bucket) => this.namesIn(bucket));
-    this.link = deps.leaf && { leaf: deps.leaf, interest: new InterestTracker(deps.leaf) };
+      deps.nodeId &&
+      serveConsumerNames(deps.bus, deps.cluster, deps.nodeId, (bucket) => this.localConsumerNames(bucket));
+    this.leafLink = deps.leaf && { leaf: deps.leaf, interest: new InterestTracker(deps.leaf) };
   }
 
   private get allConsumers(): readonly Consumer[] {
     return [...this.registered.values()].map(({ consumer }) => consumer);
   }
 
-  private namesIn(bucket: string): readonly string[] {
+  private localConsumerNames(bucket: string): readonly string[] {
     const subjectPrefix = consumerSubject(this.deps.cluster, bucket, '');
     return [...this.registered.keys()].flatMap((subject) =>
       subject.startsWith(subjectPrefix) ? subject.slice(subjectPrefix.length) : [],
@@ -122,9 +123,9 @@ export class ConsumerRegistry {
   }
 
   /** The sorted names of a stream's consumers on all nodes. */
-  async names(stream: string): Promise<readonly string[] | JetStreamRefusal> {
+  async listConsumerNames(stream: string): Promise<readonly string[] | JetStreamRefusal> {
     const { client, cluster } = this.deps;
-    const name = bucketOf(stream);
+    const name = bucketNameOfStream(stream);
     if (name === undefined) return streamNotFound;
     const [{ map }] = await Promise.all([client.map(), client.bucketNamed(name)]);
     const nodes = map.nodes.filter(({ condition }) => condition !== 'down');
@@ -133,7 +134,10 @@ export class ConsumerRegistry {
   }
 
   /** Returns false if there is no such consumer. */
-  private endOldest(kind: 'isIdle' | 'isStuck', freesSpace = (_: RegisteredConsumer): boolean => true): boolean {
+  private endOldestConsumer(
+    kind: 'isIdle' | 'isStuck',
+    freesSpace = (_: RegisteredConsumer): boolean => true,
+  ): boolean {
     for (const registration of this.registered.values()) {
       const { consumer } = registration;
       if (!consumer[kind] || !freesSpace(registration)) continue;
@@ -156,11 +160,11 @@ export class ConsumerRegistry {
   ): Promise<object | JetStreamRefusal> {
     const { bus, client, canReplyTo } = this.deps;
     const [stream = '', name, ...filter] = subjectSuffix.split('.');
-    const bucketName = bucketOf(stream);
+    const bucketName = bucketNameOfStream(stream);
     if (bucketName === undefined || !bucketNamePattern.test(bucketName)) return streamNotFound;
-    const link = this.link;
-    if (link === undefined) return noLeafLinkRefusal(bucketName);
-    const { leaf } = link;
+    const leafLink = this.leafLink;
+    if (leafLink === undefined) return noLeafLinkRefusal(bucketName);
+    const { leaf } = leafLink;
     const subjectFields = { name, replyTo, filter: filter.length === 0 ? undefined : filter.join('.') };
     const settings = parseConsumerSettings(bucketName, subjectFields, config, randomBytes(8).toString('hex'));
     if ('error' in settings) return settings;
@@ -177,13 +181,13 @@ export class ConsumerRegistry {
         'deliver_policy by_start_time, or deliver_policy last for several keys, requires an ordered bucket',
       );
     await this.waitUntilDeliverable(leaf, () => isInboxHidden(leaf, settings, replyTo));
-    if (this.registered.size + this.openingCount >= maxConsumers && !this.endOldest('isIdle')) {
+    if (this.registered.size + this.openingCount >= maxConsumers && !this.endOldestConsumer('isIdle')) {
       throw new RingraftError(
         'BUSY',
         `this node has reached its limit of ${maxConsumers} consumers; stop unused watchers, or retry later`,
       );
     }
-    const chargedBytes = configBytes > maxFreeConfigBytes ? configBytes * memoryPerConfigByte : 0;
+    const chargedBytes = configBytes > maxUnchargedConfigBytes ? configBytes * memoryPerConfigByte : 0;
     this.configBudget.charge(chargedBytes);
     const source = await withBucket(client, bucketName, (currentBucket) => this.open(currentBucket, settings)).catch(
       (error) => {
@@ -191,16 +195,16 @@ export class ConsumerRegistry {
         throw error;
       },
     );
-    return this.add(link, flowControlPrefix, bucketName, settings, source, chargedBytes);
+    return this.startConsumer(leafLink, flowControlPrefix, bucketName, settings, source, chargedBytes);
   }
 
   /** Throws UNREACHABLE after a short wait. Clients retry this error, and no refusal of the request itself. */
   private async waitUntilDeliverable(leaf: LeafPort, isClientHidden: () => boolean): Promise<void> {
     const { clock, logger } = this.deps;
-    for (let waitedMs = 0; ; waitedMs += pollMs) {
+    for (let waitedMs = 0; ; waitedMs += waitPollIntervalMs) {
       if (leaf.problem === undefined && !isClientHidden()) return;
       if (waitedMs >= leafWaitMs) break;
-      await pause(clock, pollMs);
+      await pause(clock, waitPollIntervalMs);
     }
     // Some clients retry for minutes before they show the error. The link logs its own problems.
     if (leaf.problem === undefined && clock.nowMs() - this.lastWarnedMs >= warnIntervalMs) {
@@ -232,7 +236,7 @@ export class ConsumerRegistry {
         requestedSettings.seek === undefined ? requestedSettings : await this.resolveStart(bucket, requestedSettings);
       source = new ContinuingSource(deps, bucket, settings);
       if (settings.acks !== undefined) {
-        const subjectPrefix = `$JS.ACK.${streamOf(bucket.name)}.${settings.name}.`;
+        const subjectPrefix = `$JS.ACK.${streamNameOf(bucket.name)}.${settings.name}.`;
         source = new AcknowledgedSource({ ...deps, budget: this.ackBudget }, source, settings.acks, subjectPrefix);
       }
       await source.open();
@@ -246,8 +250,8 @@ export class ConsumerRegistry {
   }
 
   /** Returns the consumer's info from before its first delivery. */
-  private add(
-    link: Pick<ConsumerDeps, 'leaf' | 'interest'>,
+  private startConsumer(
+    leafLink: Pick<ConsumerDeps, 'leaf' | 'interest'>,
     flowControlPrefix: string,
     bucket: string,
     settings: PushSettings | PullSettings,
@@ -260,13 +264,13 @@ export class ConsumerRegistry {
     this.registered.get(subject)?.consumer.end('deleted');
     // That one may be on another node, and would get the pull requests too. This node subscribes only afterwards.
     if (settings.type === 'pull') bus.publish('client', subject, Buffer.from('DELETE'));
-    const deps = { ...this.deps, ...link, waitingSlots: this.waitingSlots, onEnd: () => this.remove(subject) };
+    const deps = { ...this.deps, ...leafLink, waitingSlots: this.waitingSlots, onEnd: () => this.remove(subject) };
     const consumer =
       settings.type === 'pull'
         ? new PullConsumer(deps, bucket, settings, source)
         : new PushConsumer(deps, bucket, settings, source, flowControlPrefix);
     const subscription = bus.subscribe('client', subject, ({ payload, replyTo }) => {
-      void this.execute(consumer, payload.toString()).then((response) => {
+      void this.executeLocally(consumer, payload.toString()).then((response) => {
         if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
       });
     });
@@ -285,7 +289,7 @@ export class ConsumerRegistry {
 
   /** `subjectSuffix` is `<stream>.<name>`, and for `FLOW` the rest of the flow control subject. */
   async executeCommand(verb: 'INFO' | 'DELETE' | 'FLOW', subjectSuffix: string): Promise<object | JetStreamRefusal> {
-    const subject = this.subjectOf(subjectSuffix);
+    const subject = this.relaySubjectOf(subjectSuffix);
     if (typeof subject !== 'string') return subject;
     try {
       return (await this.send(subject, verb === 'FLOW' ? `FLOW ${subjectSuffix}` : verb)) ?? consumerNotFound;
@@ -301,7 +305,7 @@ export class ConsumerRegistry {
    * a refusal.
    */
   async pull(subjectSuffix: string, replyTo: string, body: Buffer): Promise<MessageStatus | undefined> {
-    const subject = this.subjectOf(subjectSuffix);
+    const subject = this.relaySubjectOf(subjectSuffix);
     if (typeof subject !== 'string' || subjectSuffix.split('.').length !== 2) return noResponders;
     if (body.length > maxPullRequestBytes)
       return badPullStatus(`the request has more than ${maxPullRequestBytes} bytes`);
@@ -321,17 +325,17 @@ export class ConsumerRegistry {
    * and any status would keep them from missing those. So a node refuses once, and is silent from then on.
    */
   private missingConsumerStatus(subject: string): MessageStatus | undefined {
-    if (this.missingSubjects.has(subject)) return undefined;
-    this.missingSubjects.add(subject);
-    if (this.missingSubjects.size > maxConsumers)
-      this.missingSubjects.delete(this.missingSubjects.values().next().value as string);
+    if (this.refusedPullSubjects.has(subject)) return undefined;
+    this.refusedPullSubjects.add(subject);
+    if (this.refusedPullSubjects.size > maxConsumers)
+      this.refusedPullSubjects.delete(this.refusedPullSubjects.values().next().value as string);
     return noResponders;
   }
 
   /** The relay subject of the consumer that `subjectSuffix` begins with. */
-  private subjectOf(subjectSuffix: string): string | JetStreamRefusal {
+  private relaySubjectOf(subjectSuffix: string): string | JetStreamRefusal {
     const [stream = '', name = ''] = subjectSuffix.split('.');
-    const bucket = bucketOf(stream) ?? '';
+    const bucket = bucketNameOfStream(stream) ?? '';
     if (!bucketNamePattern.test(bucket)) return streamNotFound;
     return consumerNamePattern.test(name) ? consumerSubject(this.deps.cluster, bucket, name) : consumerNotFound;
   }
@@ -340,7 +344,7 @@ export class ConsumerRegistry {
   private async send(subject: string, command: string): Promise<object | undefined> {
     const { clock } = this.deps;
     const localConsumer = this.registered.get(subject);
-    if (localConsumer !== undefined) return this.execute(localConsumer.consumer, command);
+    if (localConsumer !== undefined) return this.executeLocally(localConsumer.consumer, command);
     for (const pauseMs of [0, ...relayPausesMs]) {
       if (pauseMs > 0) await pause(clock, pauseMs);
       try {
@@ -355,7 +359,7 @@ export class ConsumerRegistry {
   /**
    * `command` is `INFO`, `DELETE`, `NEXT <reply subject> <body>`, or `FLOW <subject without its root>`.
    */
-  private async execute(consumer: Consumer, command: string): Promise<object> {
+  private async executeLocally(consumer: Consumer, command: string): Promise<object> {
     if (command === 'INFO') {
       const { info } = consumer;
       // Python's client takes a bucket for empty if nothing is pending and no message has arrived before this response.
@@ -364,7 +368,7 @@ export class ConsumerRegistry {
     }
     const [, replyTo, body = ''] = /^NEXT ([^ ]+) (.*)$/s.exec(command) ?? [];
     if (replyTo !== undefined && this.deps.canReplyTo(replyTo)) {
-      if (consumer instanceof PullConsumer) return consumer.accept(replyTo, body) ?? { success: true };
+      if (consumer instanceof PullConsumer) return consumer.acceptPullRequest(replyTo, body) ?? { success: true };
       return { code: 409, description: 'Consumer is push based' };
     }
     if (command === 'DELETE') consumer.end('deleted');
@@ -376,7 +380,8 @@ export class ConsumerRegistry {
   async stop(): Promise<void> {
     const { clock } = this.deps;
     const isListing = (): boolean => this.allConsumers.some((consumer) => consumer.isListing);
-    for (let waitedMs = 0; isListing() && waitedMs < stopGraceMs; waitedMs += pollMs) await pause(clock, pollMs);
+    for (let waitedMs = 0; isListing() && waitedMs < stopGraceMs; waitedMs += waitPollIntervalMs)
+      await pause(clock, waitPollIntervalMs);
     for (const consumer of this.allConsumers) consumer.end('lost');
     this.namesSubscription?.unsubscribe();
     this.inbox.close();

@@ -8,9 +8,9 @@
  */
 import { emptyBytes, hasCode, isRingraftError, pause, type Runtime, unavailableCodes } from '../../../base/index.js';
 import type { Bus, BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
-import { exactHeaders, valueTooLargeMessage } from '../messages.js';
+import { natsServerHeaders, valueTooLargeMessage } from '../messages.js';
 import { statusLineOf } from '../responses.js';
-import { formatTime, nanosecondsAt, placeholderTime, streamOf, subjectOf } from '../streams.js';
+import { formatTime, nanosecondsAt, placeholderTime, streamNameOf, subjectOf } from '../streams.js';
 import { AcknowledgedSource } from './acknowledged-source.js';
 import type { ConsumerSource } from './base-source.js';
 import type { ConsumerEntry } from './entries.js';
@@ -34,7 +34,7 @@ const windowBytes = 256 * 1024;
 const messageOverheadBytes = 128;
 const retryMs = 250;
 /** The time that a client has to subscribe, to pull, or to answer flow control, before others come first. */
-export const graceMs = 2000;
+export const clientGraceMs = 2000;
 
 const markerHeaders: Readonly<Record<ConsumerEntry['op'], BusHeaders>> = {
   put: {},
@@ -74,7 +74,7 @@ export abstract class Consumer {
     private readonly settings: ConsumerSettings,
     protected readonly source: ConsumerSource,
   ) {
-    this.stream = streamOf(bucket);
+    this.stream = streamNameOf(bucket);
     this.unfetchedCount = source.pending;
     this.isListingDone = source.pending === 0;
     this.createdMs = deps.clock.wallMs();
@@ -90,7 +90,7 @@ export abstract class Consumer {
   /** Sends status 409 with this description to every reader. The consumer ends next. */
   protected abstract sendRefusal(description: string): void;
   /** Tells the client, and releases timers and subscriptions. Called once. */
-  protected abstract finish(endReason: ConsumerEndReason): void;
+  protected abstract onEnded(endReason: ConsumerEndReason): void;
 
   /** Whether it holds a page that its client does not take. */
   get isStuck(): boolean {
@@ -153,13 +153,13 @@ export abstract class Consumer {
 
   /** The page may still be empty afterwards. */
   protected async fetchPage(): Promise<void> {
-    const entries = await this.fetch();
+    const entries = await this.readFromSource();
     this.page = entries.toReversed();
     if (entries.length > 0 || this.source.pending === 0) this.unfetchedCount = this.source.pending;
   }
 
   /** Only operating errors end the consumer. Any other error is a bug, and stops the node. */
-  private async fetch(): Promise<readonly ConsumerEntry[]> {
+  private async readFromSource(): Promise<readonly ConsumerEntry[]> {
     try {
       const entries = await this.source.next();
       if (entries === undefined) this.end('lost');
@@ -191,7 +191,7 @@ export abstract class Consumer {
       writtenAtMs = Date.parse(placeholderTime),
       headers: entryHeaders = markerHeaders[op],
     } = entry;
-    const effectiveHeaders = this.acks === undefined ? entryHeaders : exactHeaders(entryHeaders);
+    const effectiveHeaders = this.acks === undefined ? entryHeaders : natsServerHeaders(entryHeaders);
     const { name, isHeadersOnly } = this.settings;
     const deliveries = (this.acks?.deliveriesOf(entry) ?? 0) + 1;
     const ackTokens = `${deliveries}.${revision}.${this.sequence + 1}.${nanosecondsAt(writtenAtMs)}.${this.pending - 1}`;
@@ -240,7 +240,7 @@ export abstract class Consumer {
   end(endReason: ConsumerEndReason): void {
     if (this.hasEnded) return;
     this.hasEnded = true;
-    this.finish(endReason);
+    this.onEnded(endReason);
     this.source.close();
     this.wake();
     this.deps.onEnd();

@@ -41,7 +41,8 @@ export class ContinuingSource implements ConsumerSource {
     const { start, startRevision } = settings;
     this.source = createSource(deps, bucket, settings);
     this.knownKeys = new ConsumerKnownKeys(deps.knownKeys);
-    if (start === 'nothing' || (start === 'resumed' && startRevision > 1 && isOrdered(bucket))) this.knownKeys.forget();
+    if (start === 'nothing' || (start === 'resumed' && startRevision > 1 && isOrdered(bucket)))
+      this.knownKeys.discardKeys();
   }
 
   get pending(): number {
@@ -63,11 +64,11 @@ export class ContinuingSource implements ConsumerSource {
   async next(): Promise<readonly ConsumerEntry[] | undefined> {
     if (this.pendingDeletions.length > 0) return this.nextDeletions();
     const entries = await this.source.next();
-    if (entries === undefined && !(await this.startOver())) return undefined;
+    if (entries === undefined && !(await this.tryRelist())) return undefined;
     this.knownKeys.record(entries ?? []);
     this.highestRevision = (entries ?? []).reduce((max, { revision }) => Math.max(max, revision), this.highestRevision);
     if (this.isRelisting && this.source.pending === 0) {
-      if (this.knownKeys.isForgotten) throw this.bucketReplacedError();
+      if (this.knownKeys.hasDiscardedKeys) throw this.bucketReplacedError();
       this.pendingDeletions = this.knownKeys.unlistedKeys;
       this.isRelisting = false;
     }
@@ -77,7 +78,7 @@ export class ContinuingSource implements ConsumerSource {
   private nextDeletions(): readonly ConsumerEntry[] {
     const { source } = this;
     // A client resumes after the last revision that it has got, so this must be a position in the new history.
-    const revision = source instanceof OrderedBucketSource ? source.position : this.highestRevision;
+    const revision = source instanceof OrderedBucketSource ? source.readUpToRevision : this.highestRevision;
     const deletion = { op: 'del', revision, value: undefined, valueBytes: 0 } as const;
     const writtenAtMs = Math.floor(this.deps.clock.wallMs());
     const entries = this.pendingDeletions.splice(0, deletionsPerPage).map((key) => ({ ...deletion, key, writtenAtMs }));
@@ -86,13 +87,13 @@ export class ContinuingSource implements ConsumerSource {
   }
 
   /** Returns false if the client must resume with a new consumer. Rejects with NOT_FOUND if that might not be enough. */
-  private async startOver(): Promise<boolean> {
+  private async tryRelist(): Promise<boolean> {
     const { deps, knownKeys } = this;
     let isReplaced = false;
     try {
       const bucket = await deps.client.bucketNamed(this.bucket.name);
       isReplaced = bucket.id !== this.bucket.id;
-      if (!knownKeys.isForgotten && bucket.merging === undefined) {
+      if (!knownKeys.hasDiscardedKeys && bucket.merging === undefined) {
         await this.relist(bucket);
         return true;
       }
@@ -120,6 +121,6 @@ export class ContinuingSource implements ConsumerSource {
   close(): void {
     this.isClosed = true;
     this.source.close();
-    this.knownKeys.forget();
+    this.knownKeys.discardKeys();
   }
 }

@@ -23,7 +23,7 @@ export const pageBytes = 256 * 1024;
 /** The approximate memory of an entry without its key and value. */
 const entryOverheadBytes = 160;
 /** With the other subjects, this stays below nats-server's default `max_control_line`. */
-const maxKeyBytes = 2048;
+const maxDeliverableKeyBytes = 2048;
 
 export const bytesOf = ({ key, value }: ConsumerEntry): number =>
   entryOverheadBytes + key.length + (value?.length ?? 0);
@@ -32,11 +32,11 @@ export const totalBytesOf = (entries: readonly ConsumerEntry[]): number =>
   entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
 
 /** Whether a message can be delivered under the key. Released nats-servers cut the subject at its last `@`. */
-export const isDeliverable = (key: string): boolean =>
+export const isDeliverableKey = (key: string): boolean =>
   validateSubjectSuffix(key) === undefined &&
   !hasWildcards(key) &&
   !key.includes('@') &&
-  Buffer.byteLength(key) <= maxKeyBytes;
+  Buffer.byteLength(key) <= maxDeliverableKeyBytes;
 
 export const entryOf = ({ op, key, revision, value }: WatchResponseEvent): ConsumerEntry => ({
   op,

@@ -8,7 +8,7 @@ import type { ConsumerEntry } from './entries.js';
 /** The approximate memory of a key in a map, without its characters. */
 const keyOverheadBytes = 64;
 
-export type KnownKeysPool = { readonly members: Set<ConsumerKnownKeys>; freeBytes: number };
+export type KnownKeysPool = { readonly trackers: Set<ConsumerKnownKeys>; freeBytes: number };
 
 export class ConsumerKnownKeys {
   /** For each key, the number of the listing during or after which it was last delivered. */
@@ -17,11 +17,11 @@ export class ConsumerKnownKeys {
   private bytes = 0;
 
   constructor(private readonly pool: KnownKeysPool) {
-    pool.members.add(this);
+    pool.trackers.add(this);
   }
 
-  get isForgotten(): boolean {
-    return !this.pool.members.has(this);
+  get hasDiscardedKeys(): boolean {
+    return !this.pool.trackers.has(this);
   }
 
   /** The keys that have not been delivered since `beginListing`. */
@@ -37,7 +37,7 @@ export class ConsumerKnownKeys {
 
   record(entries: readonly ConsumerEntry[]): void {
     const { listingByKey, pool } = this;
-    if (this.isForgotten) return;
+    if (this.hasDiscardedKeys) return;
     for (const { op, key } of entries) {
       const { size } = listingByKey;
       if (op === 'put') listingByKey.set(key, this.listingNumber);
@@ -45,7 +45,9 @@ export class ConsumerKnownKeys {
       this.charge((listingByKey.size - size) * (keyOverheadBytes + key.length));
     }
     while (pool.freeBytes < 0)
-      [...pool.members].reduce((largest, member) => (member.bytes > largest.bytes ? member : largest)).forget();
+      [...pool.trackers]
+        .reduce((largest, tracker) => (tracker.bytes > largest.bytes ? tracker : largest))
+        .discardKeys();
   }
 
   private charge(bytes: number): void {
@@ -54,8 +56,8 @@ export class ConsumerKnownKeys {
   }
 
   /** Idempotent. */
-  forget(): void {
-    this.pool.members.delete(this);
+  discardKeys(): void {
+    this.pool.trackers.delete(this);
     this.listingByKey.clear();
     this.charge(-this.bytes);
   }

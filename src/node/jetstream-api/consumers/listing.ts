@@ -9,9 +9,9 @@ import type { ConsumerMemoryBudget } from './budget.js';
 import { bytesOf, type ConsumerEntry, pageBytes, totalBytesOf } from './entries.js';
 
 export class Listing {
-  /** The versions of each key, oldest first, until `seal`. */
+  /** The versions of each key, oldest first, until `sortForDelivery`. */
   private readonly versions = new Map<string, readonly ConsumerEntry[]>();
-  /** The entries after `seal`, the next one last. */
+  /** The entries after `sortForDelivery`, the next one last. */
   private queue: ConsumerEntry[] = [];
   private bytes = 0;
   private valueBytesLeft: number;
@@ -23,7 +23,7 @@ export class Listing {
     this.valueBytesLeft = needsValues ? pageBytes : 0;
   }
 
-  /** The number of entries that `take` has yet to return. */
+  /** The number of entries that `takePage` has yet to return. */
   get count(): number {
     return this.queue.length;
   }
@@ -69,7 +69,7 @@ export class Listing {
    * listing was interrupted goes on counting, and names the revision after its last. This order gives it the entries
    * that it lacks first, even those that share its last revision in other shards.
    */
-  seal(startRevision: number): void {
+  sortForDelivery(startRevision: number): void {
     const allEntries = [...this.versions.values()].flat();
     allEntries.sort((a, b) => a.revision - b.revision || (a.key < b.key ? -1 : 1));
     const entriesBeforeStart = allEntries.filter(({ revision }) => revision < startRevision);
@@ -78,7 +78,7 @@ export class Listing {
   }
 
   /** Removes and returns the next entries, about one page with their values. */
-  take(): readonly ConsumerEntry[] {
+  takePage(): readonly ConsumerEntry[] {
     const entries: ConsumerEntry[] = [];
     for (let bytes = 0; bytes < pageBytes && this.queue.length > 0; ) {
       const entry = this.queue.pop() as ConsumerEntry;

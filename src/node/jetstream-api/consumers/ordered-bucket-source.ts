@@ -19,8 +19,8 @@ import {
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
-import { isLostRevision, type OrderedBucket, retainedVersions } from '../../watch/index.js';
-import { headersOf, isMessage, pagesWithoutValues, readTimeoutMs, selectionOf } from '../messages.js';
+import { isLostRevision, type OrderedBucket, retainedVersionsQuery } from '../../watch/index.js';
+import { headersOf, isVisibleAsMessage, pagesWithoutValues, readTimeoutMs, selectionOf } from '../messages.js';
 import { BaseSource, type ConsumerSource, longPollMs } from './base-source.js';
 import type { ConsumerEntry } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
@@ -28,7 +28,7 @@ import type { ConsumerSettings } from './settings.js';
 const maxCountingMs = 1500;
 
 const queryOf = ({ start, startRevision, isHeadersOnly }: ConsumerSettings): VersionQuery => ({
-  ...retainedVersions,
+  ...retainedVersionsQuery,
   isNewestOnly: start === 'newest',
   withoutValues: isHeadersOnly,
   after: start === 'resumed' ? Math.min(Math.max(0, Math.floor(startRevision) - 1), 2 ** 48) : 0,
@@ -47,7 +47,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
   private listedAtMs = 0;
 
   /** The revision up to which the bucket has been read. */
-  get position(): number {
+  get readUpToRevision(): number {
     return this.query.after;
   }
 
@@ -60,7 +60,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
     const deadlineMs = clock.nowMs() + readTimeoutMs;
     const isFromNow = this.settings.start === 'nothing';
     const firstPage = await this.readFirstPage(deadlineMs);
-    this.query = { ...this.query, retainedUpTo: firstPage.firstHead, maxCount: retainedVersions.maxCount };
+    this.query = { ...this.query, retainedUpTo: firstPage.firstHead, maxCount: retainedVersionsQuery.maxCount };
     this.listedAtMs = firstPage.wallMs;
     // As in JetStream, a start beyond the newest revision means the next one.
     this.bufferPage(isFromNow || firstPage.isDiverged ? { ...firstPage, upTo: firstPage.head.revision } : firstPage);
@@ -70,7 +70,8 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
           'TIMEOUT',
           'timed out searching for a matching key; use a filter that does not begin with a wildcard',
         );
-      if (!(await this.fetch(0))) throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
+      if (!(await this.fetchIntoBuffer(0)))
+        throw new RingraftError('BUSY', 'the bucket was rolled back during the read; retry');
     }
     if (!this.isCaughtUp)
       this.expectedCount = await this.countEntries(firstPage, Math.min(deadlineMs, clock.nowMs() + maxCountingMs));
@@ -127,7 +128,8 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
   private selectedVersions({ versions }: VersionPage): readonly OrderedKeyVersion[] {
     return versions.filter((version) => {
       const isLive = version.revision > this.query.retainedUpTo;
-      if (isLive ? version.mark === Mark.Hidden : !isMessage(version, this.bucket, this.listedAtMs)) return false;
+      if (isLive ? version.mark === Mark.Hidden : !isVisibleAsMessage(version, this.bucket, this.listedAtMs))
+        return false;
       return this.isSelected(version.key.toString());
     });
   }
@@ -149,7 +151,7 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
   }
 
   /** Returns false if the bucket has another history now, or a restore has replaced it. */
-  private async fetch(waitMs: number): Promise<boolean> {
+  private async fetchIntoBuffer(waitMs: number): Promise<boolean> {
     const { watches, client, logger } = this.deps;
     const { bucket, selection, query } = this;
     // A listing skips a key that was written again, and the feed may not have that write yet.
@@ -171,8 +173,9 @@ export class OrderedBucketSource extends BaseSource<OrderedBucket> implements Co
 
   async next(): Promise<readonly ConsumerEntry[] | undefined> {
     this.chargePage(this.buffer);
-    if (this.isCaughtUp && this.buffer.length === 0 && !(await this.fetch(longPollMs))) return undefined;
-    while (!this.isCaughtUp && this.buffer.length < 2 && !this.isClosed) if (!(await this.fetch(0))) return undefined;
+    if (this.isCaughtUp && this.buffer.length === 0 && !(await this.fetchIntoBuffer(longPollMs))) return undefined;
+    while (!this.isCaughtUp && this.buffer.length < 2 && !this.isClosed)
+      if (!(await this.fetchIntoBuffer(0))) return undefined;
     const entries = this.isCaughtUp ? this.buffer : this.buffer.slice(0, -1);
     this.buffer = this.buffer.slice(entries.length);
     this.expectedCount -= entries.length;

@@ -13,8 +13,8 @@ import {
   Consumer,
   type ConsumerDeps,
   type ConsumerMessage,
+  clientGraceMs,
   consumerDeleted,
-  graceMs,
   statusMessage,
 } from './consumer.js';
 import { type PullRequest, parsePullRequest } from './pull-request.js';
@@ -34,7 +34,7 @@ type WaitingPull = Pick<PullRequest, 'heartbeatMs' | 'isNoWait'> & {
   messagesLeft: number;
   /** 0: no limit. */
   bytesLeft: number;
-  hasMessages: boolean;
+  hasReceivedMessages: boolean;
   /** The leaf connection may learn of the subscriber after the request has arrived. */
   hasSubscriber: boolean;
   lastSentMs: number;
@@ -48,7 +48,7 @@ const maxTimerMs = 3_600_000;
  * Some clients subscribe once with a wildcard, and give each request its own last token. From 2.10 on, nats-server has one
  * subscription for all responses to other accounts.
  */
-function subscriptionsOf(replyTo: string): readonly string[] {
+function matchingSubjectsOf(replyTo: string): readonly string[] {
   const importPrefix = /^_R_\.[^.]+\./.exec(replyTo)?.[0];
   return [replyTo, importPrefix === undefined ? replyTo.replace(/[^.]+$/, '*') : `${importPrefix}>`];
 }
@@ -78,8 +78,8 @@ export class PullConsumer extends Consumer {
   /** The reply subject that got the last message. */
   private lastReader: { readonly replyTo: string; readonly stopListening: () => void } | undefined;
   private stopListening = (): void => {};
-  private isChecking = false;
-  private isCheckDue = false;
+  private isCheckingCaughtUp = false;
+  private isCaughtUpCheckDue = false;
 
   constructor(
     protected override readonly deps: PullConsumerDeps,
@@ -92,7 +92,7 @@ export class PullConsumer extends Consumer {
   }
 
   get isIdle(): boolean {
-    return this.waitingRequests.size === 0 && this.deps.clock.nowMs() - this.lastActiveMs >= graceMs;
+    return this.waitingRequests.size === 0 && this.deps.clock.nowMs() - this.lastActiveMs >= clientGraceMs;
   }
 
   /** A client that takes nothing has no waiting request, and so leaves the consumer idle. */
@@ -111,23 +111,24 @@ export class PullConsumer extends Consumer {
       if (leaf.problem !== undefined) this.end('lost');
     };
     this.stopListening = interest.listen([], endIfDisconnected);
-    this.scheduleExpiry(this.pullSettings.inactiveMs);
+    this.scheduleInactivityExpiry(this.pullSettings.inactiveMs);
     endIfDisconnected();
     void this.run();
   }
 
-  private scheduleExpiry(afterMs: number): void {
+  private scheduleInactivityExpiry(afterMs: number): void {
     const { clock } = this.deps;
     this.inactivityTimer = clock.after(Math.min(afterMs, maxTimerMs), () => {
       const remainingMs =
         this.pullSettings.inactiveMs - (this.waitingRequests.size > 0 ? 0 : clock.nowMs() - this.lastActiveMs);
-      if (remainingMs > 0) this.scheduleExpiry(Math.max(remainingMs, this.waitingRequests.size > 0 ? graceMs : 1));
+      if (remainingMs > 0)
+        this.scheduleInactivityExpiry(Math.max(remainingMs, this.waitingRequests.size > 0 ? clientGraceMs : 1));
       else this.end('deleted');
     });
   }
 
   /** `replyTo` is a subject that a response may go to. Returns the status of a refusal. */
-  accept(replyTo: string, body: string): MessageStatus | undefined {
+  acceptPullRequest(replyTo: string, body: string): MessageStatus | undefined {
     const { clock, interest, waitingSlots } = this.deps;
     const pullRequest = parsePullRequest(replyTo, body, this.pullSettings);
     if ('code' in pullRequest) return pullRequest;
@@ -144,21 +145,21 @@ export class PullConsumer extends Consumer {
       lastSentMs: arrivedMs,
       messagesLeft: batch,
       bytesLeft: maxBytes,
-      hasMessages: false,
+      hasReceivedMessages: false,
       hasSubscriber: false,
       timer: undefined,
-      stopListening: interest.listen(subscriptionsOf(replyTo), () => this.onInterest(request)),
+      stopListening: interest.listen(matchingSubjectsOf(replyTo), () => this.onInterest(request)),
     };
     waitingSlots.free--;
     this.waitingRequests.add(request);
     this.onInterest(request);
     this.scheduleTick(request);
-    if (isNoWait) void this.endIfCaughtUp();
+    if (isNoWait) void this.endNoWaitPullsIfCaughtUp();
     return undefined;
   }
 
   private hasSubscriberAt(replyTo: string): boolean {
-    return subscriptionsOf(replyTo).some((subject) => this.deps.leaf.hasSubscriber(subject));
+    return matchingSubjectsOf(replyTo).some((subject) => this.deps.leaf.hasSubscriber(subject));
   }
 
   private onInterest(request: WaitingPull): void {
@@ -173,7 +174,7 @@ export class PullConsumer extends Consumer {
   private scheduleTick(request: WaitingPull): void {
     const { clock } = this.deps;
     const expiresAtMs = (): number =>
-      Math.min(request.expiresAtMs, request.hasSubscriber ? Infinity : request.arrivedMs + graceMs);
+      Math.min(request.expiresAtMs, request.hasSubscriber ? Infinity : request.arrivedMs + clientGraceMs);
     const nextHeartbeatMs = (): number => request.lastSentMs + request.heartbeatMs;
     const afterMs = Math.max(1, Math.min(expiresAtMs(), nextHeartbeatMs()) - clock.nowMs());
     request.timer = clock.after(Math.min(afterMs, maxTimerMs), () => {
@@ -213,14 +214,14 @@ export class PullConsumer extends Consumer {
       const request = this.nextRequest;
       if (request === undefined) await this.waitUntil(() => this.nextRequest !== undefined);
       else if (this.needsPage) {
-        void this.endIfCaughtUp();
+        void this.endNoWaitPullsIfCaughtUp();
         await this.fetchPage();
       } else if (this.isWindowFull) await this.flushWindow();
-      else this.serve(request);
+      else this.deliverNextTo(request);
     }
   }
 
-  private serve(request: WaitingPull): void {
+  private deliverNextTo(request: WaitingPull): void {
     const message = this.nextMessage();
     const bytes = request.bytesLeft === 0 ? 0 : sizeOf(message);
     if (bytes > request.bytesLeft) {
@@ -228,10 +229,10 @@ export class PullConsumer extends Consumer {
       return;
     }
     if (!this.deliver(request.replyTo, message)) return;
-    this.watchReader(request.replyTo);
+    this.endOnReaderReconnect(request.replyTo);
     request.messagesLeft--;
     request.bytesLeft -= bytes;
-    request.hasMessages = true;
+    request.hasReceivedMessages = true;
     request.lastSentMs = this.deps.clock.nowMs();
     if (bytes > 0 && request.bytesLeft === 0) this.closeRequest(request, undefined);
     else if (request.messagesLeft <= 0)
@@ -246,11 +247,11 @@ export class PullConsumer extends Consumer {
    * A client notices lost messages only by the next one, which may never come. So the consumer ends if the last
    * reader's subscription returns, as it does after a reconnect.
    */
-  private watchReader(replyTo: string): void {
+  private endOnReaderReconnect(replyTo: string): void {
     if (this.lastReader?.replyTo === replyTo) return;
     let wasUnsubscribed = false;
     this.lastReader?.stopListening();
-    const stopListening = this.deps.interest.listen(subscriptionsOf(replyTo), () => {
+    const stopListening = this.deps.interest.listen(matchingSubjectsOf(replyTo), () => {
       const isSubscribed = this.hasSubscriberAt(replyTo);
       if (wasUnsubscribed && isSubscribed) this.end('lost');
       wasUnsubscribed = !isSubscribed;
@@ -259,14 +260,14 @@ export class PullConsumer extends Consumer {
   }
 
   /** Ends the requests with `no_wait` if there is nothing more. One with an expiry waits for its first message. */
-  private async endIfCaughtUp(): Promise<void> {
-    this.isCheckDue = true;
-    if (this.isChecking) return;
-    this.isChecking = true;
-    while (this.isCheckDue && this.pending === 0) {
-      this.isCheckDue = false;
+  private async endNoWaitPullsIfCaughtUp(): Promise<void> {
+    this.isCaughtUpCheckDue = true;
+    if (this.isCheckingCaughtUp) return;
+    this.isCheckingCaughtUp = true;
+    while (this.isCaughtUpCheckDue && this.pending === 0) {
+      this.isCaughtUpCheckDue = false;
       const dueRequests = [...this.waitingRequests].filter(
-        (request) => request.isNoWait && (request.hasMessages || request.expiresAtMs === Infinity),
+        (request) => request.isNoWait && (request.hasReceivedMessages || request.expiresAtMs === Infinity),
       );
       if (dueRequests.length === 0) break;
       const hasMore = await this.source.hasMore().catch((error: unknown) => {
@@ -274,11 +275,11 @@ export class PullConsumer extends Consumer {
       });
       if (hasMore === true || this.pending > 0) continue;
       for (const request of dueRequests) {
-        const isEmpty = hasMore === false && !request.hasMessages;
+        const isEmpty = hasMore === false && !request.hasReceivedMessages;
         this.closeRequest(request, isEmpty ? statusMessage(404, 'No Messages') : timeoutStatusOf(request));
       }
     }
-    this.isChecking = false;
+    this.isCheckingCaughtUp = false;
   }
 
   protected sendRefusal(description: string): void {
@@ -287,7 +288,7 @@ export class PullConsumer extends Consumer {
   }
 
   /** Clients answer this status with a new consumer if theirs is ordered, whatever the reason. */
-  protected finish(): void {
+  protected onEnded(): void {
     for (const request of [...this.waitingRequests]) this.closeRequest(request, consumerDeleted);
     this.inactivityTimer?.cancel();
     this.stopListening();

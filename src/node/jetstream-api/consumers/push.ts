@@ -10,9 +10,9 @@ import {
   type ConsumerDeps,
   type ConsumerEndReason,
   type ConsumerMessage,
+  clientGraceMs,
   consumerDeleted,
   flowControlRequest,
-  graceMs,
   statusMessage,
 } from './consumer.js';
 import type { PushSettings } from './settings.js';
@@ -52,12 +52,12 @@ export class PushConsumer extends Consumer {
 
   get isIdle(): boolean {
     if (this.probe?.isOverdue) return true;
-    return !this.hasSubscriber && (this.sequence > 0 || this.deps.clock.nowMs() - this.lastSentMs >= graceMs);
+    return !this.hasSubscriber && (this.sequence > 0 || this.deps.clock.nowMs() - this.lastSentMs >= clientGraceMs);
   }
 
   protected get isStalled(): boolean {
     const sinceMs = this.stalledSinceMs ?? this.acks?.blockedSinceMs;
-    return sinceMs !== undefined && this.deps.clock.nowMs() - sinceMs >= graceMs;
+    return sinceMs !== undefined && this.deps.clock.nowMs() - sinceMs >= clientGraceMs;
   }
 
   protected get kindSpecificInfo(): object {
@@ -72,7 +72,7 @@ export class PushConsumer extends Consumer {
         onGone: () => this.end('lost'),
       });
     }
-    this.scheduleExpiry();
+    this.scheduleInactivityExpiry();
     this.onInterest();
     void this.run();
   }
@@ -81,16 +81,16 @@ export class PushConsumer extends Consumer {
     return `${this.flowControlPrefix}${this.stream}.${this.pushSettings.name}.`;
   }
 
-  private get isReachable(): boolean {
+  private get isSubscriberReachable(): boolean {
     return this.deps.leaf.hasSubscriber(this.pushSettings.deliverSubject) || this.probe?.isReachable === true;
   }
 
   private onInterest(): void {
     if (this.deps.leaf.hasSubscriber(this.pushSettings.deliverSubject)) this.probe?.stop();
-    const hasSubscriber = this.isReachable;
+    const hasSubscriber = this.isSubscriberReachable;
     if (this.hasEnded || hasSubscriber === this.hasSubscriber) return;
     this.hasSubscriber = hasSubscriber;
-    if (!hasSubscriber) this.scheduleExpiry();
+    if (!hasSubscriber) this.scheduleInactivityExpiry();
     // One of the two connections was interrupted, and the last messages may be lost.
     else if (this.sequence > 0 && this.acks === undefined) this.end('lost');
     else {
@@ -108,7 +108,7 @@ export class PushConsumer extends Consumer {
     this.wake();
   }
 
-  private scheduleExpiry(): void {
+  private scheduleInactivityExpiry(): void {
     this.timer?.cancel();
     this.timer = this.deps.clock.after(this.pushSettings.inactiveMs, () => this.end('deleted'));
   }
@@ -140,19 +140,19 @@ export class PushConsumer extends Consumer {
     const { leaf, clock } = this.deps;
     const { deliverSubject } = this.pushSettings;
     this.lastSentMs = clock.nowMs();
-    if (this.isReachable) leaf.publish(deliverSubject, payload, options);
+    if (this.isSubscriberReachable) leaf.publish(deliverSubject, payload, options);
   }
 
   private async run(): Promise<void> {
     while (!this.hasEnded) {
       if (!this.hasSubscriber) await this.waitUntil(() => this.hasSubscriber);
       else if (this.needsPage) await this.fetchPage();
-      else if (this.isWindowFull) await this.nextWindow();
+      else if (this.isWindowFull) await this.advanceFlowWindow();
       else this.deliverNext();
     }
   }
 
-  private async nextWindow(): Promise<void> {
+  private async advanceFlowWindow(): Promise<void> {
     if (this.pendingFlowSubject !== undefined) {
       this.stalledSinceMs = this.deps.clock.nowMs();
       this.scheduleHeartbeat();
@@ -189,7 +189,7 @@ export class PushConsumer extends Consumer {
     this.send(statusMessage(409, description));
   }
 
-  protected finish(endReason: ConsumerEndReason): void {
+  protected onEnded(endReason: ConsumerEndReason): void {
     // A client that acknowledges replaces no consumer by itself, and would take a repeated message for a redelivery.
     const canRestart = this.acks === undefined;
     if (endReason === 'bucketRemoved' || (endReason === 'lost' && !canRestart)) this.send(consumerDeleted);

@@ -9,7 +9,7 @@ import {
   pushOnlyRefusals,
   unsupported,
 } from '../errors.js';
-import { type FieldTypes, firstMsFrom, parseSetFields, type RequestBody } from '../request-fields.js';
+import { type FieldTypes, firstMsFrom, parseNonEmptyFields, type RequestBody } from '../request-fields.js';
 import { keyOf } from '../streams.js';
 
 /**
@@ -145,7 +145,7 @@ const defaultMaxAckPending = 1000;
 const maxInactiveMs = 60_000;
 const maxSubjectLength = 1024;
 
-const refuseCreate = (reason: string): JetStreamRefusal => unsupported('CONSUMER.CREATE', reason);
+const unsupportedCreateRefusal = (reason: string): JetStreamRefusal => unsupported('CONSUMER.CREATE', reason);
 export const nanosToMs = (nanoseconds: unknown): number =>
   typeof nanoseconds === 'number' ? nanoseconds / nanosecondsPerMs : 0;
 
@@ -157,7 +157,7 @@ export const isLiteralSubject = (subject: unknown): subject is string =>
 
 /** Fills in the defaults of nats-server. */
 function parseConfig(rawConfig: object): { readonly config: Config } | JetStreamRefusal {
-  const parsed = parseSetFields(rawConfig as RequestBody, configFields);
+  const parsed = parseNonEmptyFields(rawConfig as RequestBody, configFields);
   if ('error' in parsed) return parsed;
   const isSet = ([name, value]: [string, unknown]): boolean =>
     !(unsetIfNegative.includes(name) && (value as number) < 0);
@@ -280,23 +280,23 @@ function pullSettingsOf(
   };
 }
 
-/** `newName` is used if the request names no consumer. */
+/** `generatedName` is used if the request names no consumer. */
 export function parseConsumerSettings(
   bucket: string,
   subjectFields: CreateSubjectFields,
   rawConfig: unknown,
-  newName: string,
+  generatedName: string,
 ): PushSettings | PullSettings | JetStreamRefusal {
   if (typeof rawConfig !== 'object' || rawConfig === null) return badRequest('config is missing');
   const parsed = parseConfig(rawConfig);
   if ('error' in parsed) return parsed;
   const { config } = parsed;
   const reason = unsupportedReason(config);
-  if (reason !== undefined) return refuseCreate(reason);
+  if (reason !== undefined) return unsupportedCreateRefusal(reason);
   // A user that is limited to some keys is held to the filter in the subject.
   const hasOtherFilter = config.filter_subject !== subjectFields.filter || config.filter_subjects !== undefined;
   if (subjectFields.filter !== undefined && hasOtherFilter) return filterMismatch;
-  const name = subjectFields.name ?? (config.name || newName);
+  const name = subjectFields.name ?? (config.name || generatedName);
   if (typeof name !== 'string' || !consumerNamePattern.test(name) || (config.name || name) !== name) {
     return badRequest(
       'invalid consumer name: it must have 1 to 255 ASCII characters other than . * > \\ / @ and spaces, and be the same in the subject and in config',

@@ -18,7 +18,7 @@ import {
   type ConsumerPage,
   consumerPageFormat,
   entryOf,
-  isDeliverable,
+  isDeliverableKey,
   pageBytes,
   totalBytesOf,
 } from './entries.js';
@@ -41,9 +41,9 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
   private readonly listing = new Listing(this.deps.listingBudget, !this.settings.isHeadersOnly);
   private resumeToken: string | undefined;
   /** The keys whose listed entry may be newer than the changes that follow `since`, with its revision. */
-  private readonly newerRevisions = new Map<string, number>();
+  private readonly listedRevisionByKey = new Map<string, number>();
   /** Listed entries that were taken, but whose values could not be read yet. */
-  private unreadEntries: readonly ConsumerEntry[] = [];
+  private entriesAwaitingValues: readonly ConsumerEntry[] = [];
   /** Undefined unless removals remain to be read. */
   private removals: RetainedRemovals | undefined;
   /** Removals that were read, but not yet compared with the current keys. */
@@ -52,12 +52,12 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
   private deadlineMs = 0;
 
   get pending(): number {
-    return this.listing.count + this.unreadEntries.length;
+    return this.listing.count + this.entriesAwaitingValues.length;
   }
 
   async open(): Promise<void> {
     const { start, startRevision } = this.settings;
-    if (start === 'resumed') this.removals = this.deps.watches.removals(this.bucket, this.selection);
+    if (start === 'resumed') this.removals = this.deps.watches.listRetainedRemovals(this.bucket, this.selection);
     this.deadlineMs = this.deps.clock.nowMs() + maxListingMs;
     for (let isCaughtUp = false; !isCaughtUp; ) {
       const page = await this.retryUntilDeadline((remainingMs) => this.fetchPage(true, remainingMs));
@@ -67,7 +67,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
       isCaughtUp = page.isCaughtUp;
     }
     if (start === 'history' && (this.bucket.history ?? 1) > 1) await this.addHistories();
-    this.listing.seal(start === 'resumed' ? startRevision : 0);
+    this.listing.sortForDelivery(start === 'resumed' ? startRevision : 0);
   }
 
   /** Repeats a step of the listing after transient errors, until its deadline. */
@@ -111,7 +111,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
   private async addHistories(): Promise<void> {
     const { prefix, isOneKey } = this.settings.filter;
     // A deleted key is not listed, so its history is found only by its exact name.
-    const keys = isOneKey && isDeliverable(prefix) ? [prefix] : this.listing.keys;
+    const keys = isOneKey && isDeliverableKey(prefix) ? [prefix] : this.listing.keys;
     for (let index = 0; index < keys.length; index += historyBatchSize) {
       const batch = keys.slice(index, index + historyBatchSize);
       const read = (timeoutMs: number) =>
@@ -121,7 +121,8 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
       for (const [batchIndex, history] of (await this.retryUntilDeadline(read)).entries()) {
         const key = batch[batchIndex] as string;
         if (history === undefined || history.versions.length === 0) continue;
-        if (history.revision !== this.listing.newestOf(key)?.revision) this.newerRevisions.set(key, history.revision);
+        if (history.revision !== this.listing.newestOf(key)?.revision)
+          this.listedRevisionByKey.set(key, history.revision);
         const versions = history.versions.map((version) => ({ ...version, key, valueBytes: version.value.length }));
         this.listing.setVersions(key, versions);
       }
@@ -131,7 +132,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
   async next(): Promise<readonly ConsumerEntry[] | undefined> {
     this.chargePage([]);
     if (!(await this.isSameBucket())) return undefined;
-    const entries = await this.nextOfPhase();
+    const entries = await this.nextEntries();
     // The place has advanced, so an error here must not lead to a retry.
     return (await this.isSameBucket().catch(falseIfTransient)) ? entries : undefined;
   }
@@ -147,7 +148,9 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
   }
 
   private unseenChanges(changes: readonly ConsumerEntry[]): readonly ConsumerEntry[] {
-    return this.selectedEntries(changes).filter(({ key, revision }) => revision > (this.newerRevisions.get(key) ?? 0));
+    return this.selectedEntries(changes).filter(
+      ({ key, revision }) => revision > (this.listedRevisionByKey.get(key) ?? 0),
+    );
   }
 
   /** Rejects with NOT_FOUND if the name has no bucket. */
@@ -155,20 +158,20 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
     return (await this.deps.client.bucketNamed(this.bucket.name)).id === this.bucket.id;
   }
 
-  private nextOfPhase(): Promise<readonly ConsumerEntry[] | undefined> {
+  private nextEntries(): Promise<readonly ConsumerEntry[] | undefined> {
     if (this.pending > 0) return this.nextListed();
     return this.removals === undefined ? this.nextChanges() : this.nextRemovals(this.removals);
   }
 
   private async nextListed(): Promise<readonly ConsumerEntry[]> {
-    if (this.unreadEntries.length === 0) this.unreadEntries = this.listing.take();
+    if (this.entriesAwaitingValues.length === 0) this.entriesAwaitingValues = this.listing.takePage();
     const entries: ConsumerEntry[] = [];
-    while (entries.length < this.unreadEntries.length && totalBytesOf(entries) < pageBytes) {
-      const batch = this.unreadEntries.slice(entries.length, entries.length + valueBatchSize);
+    while (entries.length < this.entriesAwaitingValues.length && totalBytesOf(entries) < pageBytes) {
+      const batch = this.entriesAwaitingValues.slice(entries.length, entries.length + valueBatchSize);
       append(entries, await this.withCurrentValues(batch));
     }
     this.chargePage(entries);
-    this.unreadEntries = this.unreadEntries.slice(entries.length);
+    this.entriesAwaitingValues = this.entriesAwaitingValues.slice(entries.length);
     return entries;
   }
 
@@ -190,20 +193,20 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
   }
 
   private async nextChanges(): Promise<readonly ConsumerEntry[] | undefined> {
-    // A fresh page covers everything that the listing has seen, so `newerRevisions` is obsolete after it.
+    // A fresh page covers everything that the listing has seen, so `listedRevisionByKey` is obsolete after it.
     const {
       entries,
       since: resumeToken,
       isCaughtUp,
       isReset,
-    } = await this.fetchPage(this.newerRevisions.size > 0, longPollMs);
+    } = await this.fetchPage(this.listedRevisionByKey.size > 0, longPollMs);
     if (isReset) return undefined;
     const changes = this.unseenChanges(entries).map((entry) =>
       this.settings.isHeadersOnly ? { ...entry, value: undefined } : entry,
     );
     this.chargePage(changes);
     this.resumeToken = resumeToken;
-    if (isCaughtUp) this.newerRevisions.clear();
+    if (isCaughtUp) this.listedRevisionByKey.clear();
     return changes;
   }
 
@@ -224,7 +227,7 @@ export class ShardedBucketSource extends BaseSource<MapBucket> implements Consum
       const currentEntry = currentByKey.get(key);
       if (currentEntry === undefined) return { ...entry, op: 'del', valueBytes: 0 };
       const { value, revision } = currentEntry;
-      if (revision > entry.revision) this.newerRevisions.set(key, revision);
+      if (revision > entry.revision) this.listedRevisionByKey.set(key, revision);
       return { op: 'put', key, revision, value, valueBytes: value.length };
     });
   }

@@ -10,7 +10,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import type { Timer } from '../../../base/index.js';
-import { type ConsumerDeps, flowControlRequest, graceMs } from './consumer.js';
+import { type ConsumerDeps, clientGraceMs, flowControlRequest } from './consumer.js';
 import type { PushSettings } from './settings.js';
 
 const firstPauseMs = 100;
@@ -48,7 +48,7 @@ export class SubscriberProbe {
 
   /** Whether a subscriber that was found may have left. */
   get isOverdue(): boolean {
-    return this.silenceMs >= graceMs;
+    return this.silenceMs >= clientGraceMs;
   }
 
   private get silenceMs(): number {

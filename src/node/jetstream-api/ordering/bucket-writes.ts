@@ -31,10 +31,10 @@ export class BucketWrites {
 
   add(write: SequencedWrite): void {
     this.dispatch(write);
-    this.advance();
+    this.resolveBucketOrFinish();
   }
 
-  private isStale(bucket: MapBucket): boolean {
+  private isBucketStale(bucket: MapBucket): boolean {
     const { buckets } = this.calls;
     this.hasLostName ||= !buckets.isSame(bucket, buckets.known(this.name));
     return this.hasLostName;
@@ -42,7 +42,7 @@ export class BucketWrites {
 
   private dispatch(write: SequencedWrite): void {
     const { bucket } = this;
-    if (bucket === undefined || this.isStale(bucket)) {
+    if (bucket === undefined || this.isBucketStale(bucket)) {
       this.pendingWrites.push(write);
       return;
     }
@@ -62,21 +62,21 @@ export class BucketWrites {
       calls: this.calls,
       bucket,
       position: ringHash(operation.key),
-      isStale: () => this.isStale(bucket),
+      isStale: () => this.isBucketStale(bucket),
       onBucketGone: () => {
         this.hasLostName = true;
       },
       onEnd: (unsentWrites) => {
         this.chains.delete(key);
         for (const write of unsentWrites) this.pendingWrites.push(write);
-        this.advance();
+        this.resolveBucketOrFinish();
       },
     });
     this.chains.set(key, chain);
     return chain;
   }
 
-  private advance(): void {
+  private resolveBucketOrFinish(): void {
     if (this.isResolving || this.chains.size > 0) return;
     if (this.pendingWrites.length > 0) void this.resolveBucket();
     else this.onIdle();
@@ -89,17 +89,17 @@ export class BucketWrites {
     this.hasLostName = false;
     const count = this.pendingWrites.sort((a, b) => a.arrivalIndex - b.arrivalIndex).length;
     try {
-      this.bucket = await this.lookUp(previousBucket);
+      this.bucket = await this.lookUpCurrentBucket(previousBucket);
       for (const write of this.pendingWrites.splice(0)) this.dispatch(write);
     } catch (error) {
       // A write that arrived during the look-up may follow the creation of the bucket, so it gets another look-up.
       for (const write of this.pendingWrites.splice(0, count)) write.reject(error);
     }
     this.isResolving = false;
-    this.advance();
+    this.resolveBucketOrFinish();
   }
 
-  private async lookUp(previousBucket: MapBucket | undefined): Promise<MapBucket> {
+  private async lookUpCurrentBucket(previousBucket: MapBucket | undefined): Promise<MapBucket> {
     const { buckets } = this.calls;
     if (previousBucket === undefined || !buckets.isSame(previousBucket, buckets.known(this.name)))
       return buckets.find(this.name);

@@ -54,9 +54,9 @@ export const queueTimeoutError = (): RingraftError =>
 
 export class TenureFences {
   private arcs: FencedArc[] = [];
-  private readonly inFlight = new Map<ShardId, { readonly done: Promise<void>; readonly deadlineMs: number }>();
+  private readonly pendingFences = new Map<ShardId, { readonly done: Promise<void>; readonly deadlineMs: number }>();
   /** The shards that have refused a fence. They would refuse every other. */
-  private readonly lostShards = new Set<ShardId>();
+  private readonly fencedOutShards = new Set<ShardId>();
   private readonly owner: number;
   private sequence = 0;
 
@@ -72,7 +72,7 @@ export class TenureFences {
   }
 
   /** Fences the key's shard if necessary. Concurrent calls share one fence. Its errors say that nothing has happened. */
-  async establish(key: Buffer, deadlineMs: number): Promise<FencedArc> {
+  async ensureFenced(key: Buffer, deadlineMs: number): Promise<FencedArc> {
     const { clock, routes } = this.calls;
     const position = ringHash(key);
     for (;;) {
@@ -81,12 +81,12 @@ export class TenureFences {
       const arc = this.arcAt(position);
       if (arc !== undefined) return arc;
       const { id } = routes.routeAt(position);
-      if (this.lostShards.has(id)) throw receiverChangedError();
-      const pendingFence = this.inFlight.get(id) ?? {
-        done: this.fence(id, key, remainingMs).finally(() => this.inFlight.delete(id)),
+      if (this.fencedOutShards.has(id)) throw receiverChangedError();
+      const pendingFence = this.pendingFences.get(id) ?? {
+        done: this.sendFence(id, key, remainingMs).finally(() => this.pendingFences.delete(id)),
         deadlineMs,
       };
-      this.inFlight.set(id, pendingFence);
+      this.pendingFences.set(id, pendingFence);
       try {
         await pendingFence.done;
       } catch (error) {
@@ -98,11 +98,11 @@ export class TenureFences {
     }
   }
 
-  private async fence(shardId: ShardId, key: Buffer, timeoutMs: number): Promise<void> {
+  private async sendFence(shardId: ShardId, key: Buffer, timeoutMs: number): Promise<void> {
     const operation = { ...fenceOperation(key), stamp: encodeStamp(this.nextStamp(0)) };
     const { code, value, number, ageMs } = await this.calls.submit(operation, timeoutMs);
     if (code !== okCode) {
-      this.lostShards.add(shardId);
+      this.fencedOutShards.add(shardId);
       this.tenure.onFenced(number);
       return;
     }
@@ -112,7 +112,7 @@ export class TenureFences {
   }
 
   /** Returns the error for a write that a former receiver may have overtaken. */
-  checkNotOvertaken({ fence }: FencedArc, arrivedMs: number): RingraftError | undefined {
+  errorIfOvertaken({ fence }: FencedArc, arrivedMs: number): RingraftError | undefined {
     return this.tenure.admits(arrivedMs, fence) ? undefined : receiverChangedError();
   }
 

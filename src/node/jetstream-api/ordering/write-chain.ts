@@ -53,10 +53,10 @@ export type WriteChainDeps = {
 export class WriteChain {
   private waitingWrites: PlannedWrite[] = [];
   private refusedWrites: PlannedWrite[] = [];
-  private inFlight = 0;
+  private inFlightCount = 0;
   private inFlightBytes = 0;
-  /** The limit of `inFlight`. It restarts at 1 after a refusal, or a series of refusals would cost quadratic work. */
-  private window = maxInFlight;
+  /** The limit of `inFlightCount`. It restarts at 1 after a refusal, or a series of refusals would cost quadratic work. */
+  private inFlightLimit = maxInFlight;
   /** The stamp that the next write may follow. Undefined while something runs alone. */
   private lastStamp: WriteStamp | undefined;
 
@@ -64,12 +64,12 @@ export class WriteChain {
 
   add(write: SequencedWrite, plan: WritePlan): void {
     this.waitingWrites.push({ ...plan, write });
-    this.advance();
+    this.startWaitingWrites();
   }
 
-  private advance(): void {
+  private startWaitingWrites(): void {
     if (this.refusedWrites.length > 0) {
-      if (this.inFlight > 0) return;
+      if (this.inFlightCount > 0) return;
       this.waitingWrites = this.refusedWrites
         .sort((a, b) => a.write.arrivalIndex - b.write.arrivalIndex)
         .concat(this.waitingWrites);
@@ -77,7 +77,7 @@ export class WriteChain {
     }
     while (this.waitingWrites[0] !== undefined && !this.deps.isStale() && this.tryStart(this.waitingWrites[0]))
       this.waitingWrites.shift();
-    if (this.inFlight === 0) this.deps.onEnd(this.waitingWrites.map(({ write }) => write));
+    if (this.inFlightCount === 0) this.deps.onEnd(this.waitingWrites.map(({ write }) => write));
   }
 
   /** Returns false if the write must wait for those in flight. */
@@ -86,18 +86,19 @@ export class WriteChain {
     const { fences, deadlineMs } = write;
     const remainingMs = deadlineMs - this.deps.calls.clock.nowMs();
     const arc = fences.arcAt(this.deps.position);
-    if (this.inFlight > 0 && (arc === undefined || runSteps !== undefined || !this.canPipelineIn(arc))) return false;
-    const refusal = remainingMs <= 0 ? queueTimeoutError() : arc && fences.checkNotOvertaken(arc, write.arrivedMs);
+    if (this.inFlightCount > 0 && (arc === undefined || runSteps !== undefined || !this.canPipelineIn(arc)))
+      return false;
+    const refusal = remainingMs <= 0 ? queueTimeoutError() : arc && fences.errorIfOvertaken(arc, write.arrivedMs);
     if (refusal !== undefined) {
       write.reject(refusal);
       return true;
     }
-    const afterSequence = this.inFlight === 0 ? 0 : (this.lastStamp as WriteStamp).sequence;
+    const afterSequence = this.inFlightCount === 0 ? 0 : (this.lastStamp as WriteStamp).sequence;
     this.lastStamp = undefined;
     if (arc === undefined)
       void this.trackAttempt(
         plannedWrite,
-        fences.establish(operation.key, deadlineMs).then(() => undefined),
+        fences.ensureFenced(operation.key, deadlineMs).then(() => undefined),
       );
     else if (runSteps !== undefined)
       void this.trackAttempt(
@@ -113,45 +114,45 @@ export class WriteChain {
 
   /** A shard remembers only its last executed write, so no write of another chain may come between two of this one. */
   private canPipelineIn(arc: FencedArc): boolean {
-    const hasCapacity = this.inFlight < this.window && this.inFlightBytes < maxInFlightBytes;
+    const hasCapacity = this.inFlightCount < this.inFlightLimit && this.inFlightBytes < maxInFlightBytes;
     return hasCapacity && this.lastStamp !== undefined && this.lastStamp === arc.lastStamp;
   }
 
   /** An attempt resolves with undefined if the write is to be started again. */
   private async trackAttempt(plannedWrite: PlannedWrite, attempt: Promise<OperationResult | undefined>): Promise<void> {
     const { write, operation } = plannedWrite;
-    this.inFlight++;
+    this.inFlightCount++;
     this.inFlightBytes += operation.value.length;
     try {
       const result = await attempt;
-      if (result === undefined) this.retry(plannedWrite);
+      if (result === undefined) this.queueForResend(plannedWrite);
       else write.resolve(result.revision);
     } catch (error) {
       this.onError(plannedWrite, error);
     }
     if (this.refusedWrites.length === 0 && this.lastStamp !== undefined)
-      this.window = Math.min(this.window + 1, maxInFlight);
-    this.inFlight--;
+      this.inFlightLimit = Math.min(this.inFlightLimit + 1, maxInFlight);
+    this.inFlightCount--;
     this.inFlightBytes -= operation.value.length;
-    this.advance();
+    this.startWaitingWrites();
   }
 
   private onError(plannedWrite: PlannedWrite, error: unknown): void {
     const { write, operation, runSteps } = plannedWrite;
     if (isBucketGone(error)) {
       this.deps.onBucketGone();
-      this.retry(plannedWrite);
+      this.queueForResend(plannedWrite);
     } else if (runSteps === undefined && isUniqueCheckMissing(error)) {
-      this.retry({
+      this.queueForResend({
         ...plannedWrite,
         runSteps: (submit) => this.deps.calls.uniqueWrites().write(operation, write.deadlineMs, submit),
       });
     } else write.reject(error);
   }
 
-  private retry(plannedWrite: PlannedWrite): void {
+  private queueForResend(plannedWrite: PlannedWrite): void {
     this.refusedWrites.push(plannedWrite);
-    if (this.lastStamp !== undefined) this.window = 1;
+    if (this.lastStamp !== undefined) this.inFlightLimit = 1;
   }
 
   private async sendStep(write: SequencedWrite, step: Operation, timeoutMs: number): Promise<OperationResult> {
@@ -159,9 +160,9 @@ export class WriteChain {
     const { fences, arrivedMs } = write;
     const deadlineMs = calls.clock.nowMs() + timeoutMs;
     for (;;) {
-      const arc = await fences.establish(step.key, deadlineMs);
+      const arc = await fences.ensureFenced(step.key, deadlineMs);
       calls.buckets.checkHistory(bucket);
-      const refusal = fences.checkNotOvertaken(arc, arrivedMs);
+      const refusal = fences.errorIfOvertaken(arc, arrivedMs);
       if (refusal !== undefined) throw refusal;
       const result = await fences.send(arc, step, 0, Math.max(1, deadlineMs - calls.clock.nowMs()));
       if (result !== undefined) return result;

@@ -38,12 +38,12 @@ export type ReceiverElectionDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> 
 /** The times below are counted in ticks, so that a pause of this process is not taken for another's silence. */
 const tickMs = 250;
 /** A failover fails writes, so a receiver may pause for 2 s, longer than a Raft leader. */
-const silentTicks = 9;
-const contestedTicks = 4;
+const receiverTimeoutTicks = 9;
+const rivalryTimeoutTicks = 4;
 /** The time in which all other nodes leave the queue group to the first receiver. */
-const unsharingTicks = 4;
+const queueGroupLeaveTicks = 4;
 /** A node that has replaced two receivers which cannot reach each other stays for this long. */
-const bridgingTicks = 120;
+const minTenureAfterRivalryTicks = 120;
 /** While every node receives, a node looks for the first receiver this often. */
 const firstReceiverPollMs = 20;
 const maxRank = 8;
@@ -88,7 +88,7 @@ export class ReceiverElection {
   private intake: WriteIntake | undefined;
   private pollSubscription: BusSubscription | undefined;
   /** Present while every node receives. */
-  private sharedSubscription: BusSubscription | undefined;
+  private everyNodeSubscription: BusSubscription | undefined;
   /** For the subjects that this node serves and the receiver does not, as during a change of the configuration. */
   private uncoveredSubjects: { readonly excludedSubjects: string; readonly subscription: BusSubscription } | undefined;
   /** The last report of another receiver. */
@@ -100,7 +100,7 @@ export class ReceiverElection {
   /** The receivers that have responded since the last tick. */
   private readonly responders = new Map<NodeId, ReceiverReport>();
   /** The changes of role in progress. */
-  private readonly pendingChanges = new Set<Promise<void>>();
+  private readonly pendingRoleChanges = new Set<Promise<void>>();
   private highestEpoch = 0;
   private ticks = 0;
   private lastContactTick = 0;
@@ -126,7 +126,7 @@ export class ReceiverElection {
     this.inbox = bus.newInbox();
     this.responseSubscription = bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
     bus.onConnectionChange((lane, isConnected) => {
-      if (lane === 'client' && isConnected && this.pollSubscription !== undefined) this.poll();
+      if (lane === 'client' && isConnected && this.pollSubscription !== undefined) this.pollReceivers();
     });
     this.lastTickMs = clock.nowMs();
     this.tick();
@@ -139,7 +139,8 @@ export class ReceiverElection {
   onMap(): void {
     if (this.intake === undefined && this.isLeafMoving) void this.standby.standDown();
     // A new cluster's first writes follow closely on the map that allows one receiver.
-    if (this.sharedSubscription !== undefined && !this.isStopping && allowsOneReceiver(this.deps.map())) this.poll();
+    if (this.everyNodeSubscription !== undefined && !this.isStopping && allowsOneReceiver(this.deps.map()))
+      this.pollReceivers();
   }
 
   /** The leaf link follows a new leading node. At that node's server, a standby could take writes from the receiver. */
@@ -162,12 +163,12 @@ export class ReceiverElection {
     if (this.intake === undefined && nowMs - (this.writeBuffer.oldestArrivalMs ?? nowMs) > maxBufferedMs)
       this.rejectBuffered();
     if (!allowsOneReceiver(map())) {
-      this.startSharing();
+      this.enterEveryNodeMode();
       return;
     }
-    if (this.intake === undefined) this.watchReceiver();
-    else if (this.isReceiver) this.maintain(this.intake);
-    this.poll();
+    if (this.intake === undefined) this.claimRoleIfReceiverFailed();
+    else if (this.isReceiver) this.maintainTenure(this.intake);
+    this.pollReceivers();
   }
 
   /** A message may have waited in the socket for as long as the process has paused. */
@@ -180,36 +181,36 @@ export class ReceiverElection {
   };
 
   /** No order is promised while every node receives, or may still do so. */
-  private readonly reject = ({ message }: ReceivedWrite): void => {
-    if (this.sharedSubscription === undefined && this.ticks >= this.orderedFromTick)
+  private readonly rejectOrExecuteUnordered = ({ message }: ReceivedWrite): void => {
+    if (this.everyNodeSubscription === undefined && this.ticks >= this.orderedFromTick)
       this.deps.sink.refuse(message, takeoverError);
     else this.deps.sink.execute(message, undefined);
   };
 
   private rejectBuffered(): void {
-    for (const write of this.writeBuffer.takeAll()) this.reject(write);
+    for (const write of this.writeBuffer.takeAll()) this.rejectOrExecuteUnordered(write);
   }
 
   private bufferWrite(message: BusMessage): void {
-    if (this.writeBuffer.oldestArrivalMs === undefined) this.poll();
+    if (this.writeBuffer.oldestArrivalMs === undefined) this.pollReceivers();
     this.writeBuffer.add(this.stampArrival(message));
   }
 
-  private startSharing(): void {
+  private enterEveryNodeMode(): void {
     this.lastContactTick = this.ticks;
-    if (this.sharedSubscription !== undefined) return;
-    this.sharedSubscription = receiveOnEveryNode(this.deps);
+    if (this.everyNodeSubscription !== undefined) return;
+    this.everyNodeSubscription = receiveOnEveryNode(this.deps);
     this.receiver = undefined;
-    this.receiveUncovered(undefined);
-    this.trackChange(this.standby.standDown());
+    this.subscribeUncoveredSubjects(undefined);
+    this.trackRoleChange(this.standby.standDown());
     if (this.intake !== undefined) this.resign(this.intake);
   }
 
-  private stopSharing(): void {
-    if (this.sharedSubscription === undefined || !allowsOneReceiver(this.deps.map())) return;
-    this.trackChange(this.sharedSubscription.drain());
-    this.sharedSubscription = undefined;
-    this.orderedFromTick = this.ticks + unsharingTicks;
+  private leaveEveryNodeMode(): void {
+    if (this.everyNodeSubscription === undefined || !allowsOneReceiver(this.deps.map())) return;
+    this.trackRoleChange(this.everyNodeSubscription.drain());
+    this.everyNodeSubscription = undefined;
+    this.orderedFromTick = this.ticks + queueGroupLeaveTicks;
   }
 
   private get isEligible(): boolean {
@@ -222,14 +223,14 @@ export class ReceiverElection {
   private get successors(): readonly NodeId[] {
     const map = this.deps.map();
     return nodesByPreference(map).filter(
-      (id) => this.ticks - (this.candidates.get(id)?.tick ?? -silentTicks) < silentTicks,
+      (id) => this.ticks - (this.candidates.get(id)?.tick ?? -receiverTimeoutTicks) < receiverTimeoutTicks,
     );
   }
 
   /** How many ticks this node lets others go first. */
-  private get rank(): number {
+  private get takeoverDelayTicks(): number {
     const { map, nodeId } = this.deps;
-    if (this.receiver === undefined ? this.sharedSubscription === undefined : this.receiver.successor === nodeId)
+    if (this.receiver === undefined ? this.everyNodeSubscription === undefined : this.receiver.successor === nodeId)
       return 0;
     const position = nodesByPreference(map()).indexOf(nodeId);
     if (this.receiver === undefined && position === 0) return 0;
@@ -255,11 +256,11 @@ export class ReceiverElection {
     this.deps.bus.publish('client', writeReceiverSubject(this.deps.cluster), payload, { replyTo: this.inbox });
   }
 
-  private poll(): void {
+  private pollReceivers(): void {
     this.send(encodeReceiverMessage(this.report));
   }
 
-  private announce(): void {
+  private reportToCandidates(): void {
     for (const { inbox } of this.candidates.values())
       this.deps.bus.publish('client', inbox, encodeReceiverMessage(this.report));
   }
@@ -279,8 +280,8 @@ export class ReceiverElection {
   private onResponse({ payload, noResponders }: BusMessage): void {
     const peerReport = decodeReceiverMessage(payload);
     if (peerReport?.op === 'report') this.onReport(peerReport);
-    else if (noResponders && this.ticks - this.lastContactTick >= this.rank) this.claimRole('absent');
-    else if (noResponders && this.sharedSubscription !== undefined)
+    else if (noResponders && this.ticks - this.lastContactTick >= this.takeoverDelayTicks) this.claimRole('absent');
+    else if (noResponders && this.everyNodeSubscription !== undefined)
       this.deps.clock.after(firstReceiverPollMs, () => this.onMap());
   }
 
@@ -302,37 +303,38 @@ export class ReceiverElection {
     const { nodeId, leaf, map } = this.deps;
     // The receiver is alive, and may have executed later writes.
     this.rejectBuffered();
-    const isSettled = this.pendingChanges.size === 0;
-    this.receiveUncovered(subjects);
-    if (isSettled) this.stopSharing();
+    const isSettled = this.pendingRoleChanges.size === 0;
+    this.subscribeUncoveredSubjects(subjects);
+    if (isSettled) this.leaveEveryNodeMode();
     if (successor !== nodeId || this.isStopping) {
       void this.standby.standDown();
       return;
     }
     // With packed leaders, the reception moves the link.
     if (server !== undefined && leadingNodeOf(map()) === undefined) leaf?.followServer(server);
-    this.standby.standBehind(this.isLeafMoving ? undefined : server);
+    this.standby.standByAtServer(this.isLeafMoving ? undefined : server);
   }
 
   /** `coveredSubjects` are the subjects of another receiver, if there is one. */
-  private receiveUncovered(coveredSubjects: readonly string[] | undefined): void {
+  private subscribeUncoveredSubjects(coveredSubjects: readonly string[] | undefined): void {
     if (this.uncoveredSubjects?.excludedSubjects === coveredSubjects?.join()) return;
     const previousSubscription = this.uncoveredSubjects?.subscription;
     this.uncoveredSubjects = coveredSubjects && {
       excludedSubjects: coveredSubjects.join(),
       subscription: receiveOnEveryNode(this.deps, coveredSubjects),
     };
-    if (previousSubscription !== undefined) this.trackChange(previousSubscription.drain());
+    if (previousSubscription !== undefined) this.trackRoleChange(previousSubscription.drain());
   }
 
-  private watchReceiver(): void {
+  private claimRoleIfReceiverFailed(): void {
     // Silence counts only while this node's own nats-server responds.
     if (!this.deps.bus.isConnected('client')) this.lastContactTick = this.ticks;
     else if (this.isAwaitingServer) this.lastContactTick++;
     else if (this.ticks - this.lastContactTick > 1) void this.pingServer();
     if (!this.isEligible) return;
-    if (this.ticks - this.lastContactTick >= silentTicks + this.rank) this.claimRole('silent');
-    else if (this.ticks - this.uncontestedTick >= contestedTicks + this.rank) this.claimRole('contested');
+    if (this.ticks - this.lastContactTick >= receiverTimeoutTicks + this.takeoverDelayTicks) this.claimRole('silent');
+    else if (this.ticks - this.uncontestedTick >= rivalryTimeoutTicks + this.takeoverDelayTicks)
+      this.claimRole('contested');
   }
 
   private async pingServer(): Promise<void> {
@@ -341,24 +343,24 @@ export class ReceiverElection {
     this.isAwaitingServer = false;
   }
 
-  private maintain(intake: WriteIntake): void {
+  private maintainTenure(intake: WriteIntake): void {
     const { map, nodeId, reception } = this.deps;
-    intake.maintain(reception.outvotingWeight);
+    intake.refreshWeightAndTap(reception.outvotingWeight);
     // Polls can wait in the socket for seconds behind a burst.
-    if (this.deps.sink.isBusy()) this.announce();
+    if (this.deps.sink.isBusy()) this.reportToCandidates();
     const [successor] = this.successors;
-    if (successor === undefined || this.pendingChanges.size > 0 || this.isStopping) return;
+    if (successor === undefined || this.pendingRoleChanges.size > 0 || this.isStopping) return;
     const leadingNode = leadingNodeOf(map());
     const isSuccessorBetter =
       leadingNode === undefined
         ? leaderRankOfNode(map(), successor) < leaderRankOfNode(map(), nodeId)
         : successor === leadingNode;
     if ((isSuccessorBetter && this.ticks >= this.staysUntilTick) || !this.isEligible)
-      this.trackChange(this.handOverTo(successor, intake));
+      this.trackRoleChange(this.handOverTo(successor, intake));
   }
 
   private openIntake(replaces?: number): WriteIntake {
-    const { writeBuffer, stampArrival, reject, deps } = this;
+    const { writeBuffer, stampArrival, rejectOrExecuteUnordered, deps } = this;
     // After a restart of all nodes only the shards know the last epoch. The time is almost always above it.
     this.highestEpoch = Math.max(this.highestEpoch + 1, (replaces ?? 0) + 1, Math.floor(deps.clock.wallMs()));
     const onFenced = (intake: WriteIntake, epoch: number): void => {
@@ -368,7 +370,7 @@ export class ReceiverElection {
       this.resign(intake);
     };
     this.intake = new WriteIntake(
-      { ...deps, writeBuffer, stampArrival, reject, onFenced },
+      { ...deps, writeBuffer, stampArrival, reject: rejectOrExecuteUnordered, onFenced },
       this.highestEpoch,
       replaces,
     );
@@ -378,9 +380,9 @@ export class ReceiverElection {
   private joinQueueGroup(intake: WriteIntake): void {
     const { bus, clock, cluster, reception } = this.deps;
     this.joinedMs = clock.nowMs();
-    intake.join(reception.outvotingWeight);
+    intake.joinQueueGroup(reception.outvotingWeight);
     this.pollSubscription = bus.subscribe('client', writeReceiverSubject(cluster), (message) => this.onPoll(message));
-    this.poll();
+    this.pollReceivers();
   }
 
   private claimRole(previousReceiver: 'absent' | 'silent' | 'contested'): void {
@@ -389,9 +391,9 @@ export class ReceiverElection {
     intake.isSoleReceiver = previousReceiver === 'absent';
     if (previousReceiver === 'contested') {
       intake.isEstablished = true;
-      this.staysUntilTick = this.ticks + bridgingTicks;
+      this.staysUntilTick = this.ticks + minTenureAfterRivalryTicks;
     }
-    this.trackChange(this.takeOver(intake, previousReceiver));
+    this.trackRoleChange(this.takeOver(intake, previousReceiver));
   }
 
   private async takeOver(intake: WriteIntake, previousReceiver: string): Promise<void> {
@@ -409,7 +411,7 @@ export class ReceiverElection {
     this.rejectBuffered();
     const intake = this.openIntake(epoch);
     const takeover = this.handOver.takeOverFrom(receiver, epoch, intake, () => this.joinQueueGroup(intake));
-    this.trackChange(
+    this.trackRoleChange(
       takeover.then((hasJoined) => (hasJoined ? this.beginReceiving(intake, 'leaving') : this.resign(intake))),
     );
     return true;
@@ -421,15 +423,15 @@ export class ReceiverElection {
     if (this.intake !== intake) return;
     intake.startExecuting();
     this.receiver = undefined;
-    this.receiveUncovered(undefined);
-    this.stopSharing();
+    this.subscribeUncoveredSubjects(undefined);
+    this.leaveEveryNodeMode();
     this.deps.logger.info({ epoch: intake.epoch, former: previousReceiver }, 'this node receives the JetStream writes');
   }
 
   private async handOverTo(successor: NodeId, intake: WriteIntake): Promise<void> {
     this.invitedSuccessor = successor;
     // A standby on a third node would get some of the writes in flight when this node leaves the queue group.
-    this.announce();
+    this.reportToCandidates();
     await this.handOver.handOverTo(successor, intake);
     this.invitedSuccessor = undefined;
     if (intake.phase === 'executing') this.candidates.delete(successor);
@@ -448,21 +450,21 @@ export class ReceiverElection {
     this.intake = undefined;
     this.lastContactTick = this.ticks;
     intake.close();
-    this.poll();
-    this.trackChange(intake.waitForPropagation().then(() => intake.leave()));
+    this.pollReceivers();
+    this.trackRoleChange(intake.waitForPropagation().then(() => intake.leaveQueueGroup()));
   }
 
-  private trackChange(work: Promise<void>): void {
-    const tracked = work.finally(() => this.pendingChanges.delete(tracked));
-    this.pendingChanges.add(tracked);
+  private trackRoleChange(work: Promise<void>): void {
+    const tracked = work.finally(() => this.pendingRoleChanges.delete(tracked));
+    this.pendingRoleChanges.add(tracked);
   }
 
   /** Hands the writes over to another node if there is one. Resolves when no further write can reach the sink. */
   async stop(): Promise<void> {
     const { clock, map } = this.deps;
     this.isStopping = true;
-    if (allowsOneReceiver(map())) this.poll();
-    await Promise.all(this.pendingChanges);
+    if (allowsOneReceiver(map())) this.pollReceivers();
+    await Promise.all(this.pendingRoleChanges);
     // A new receiver knows its candidates only after they have polled.
     const pollWaitMs = this.joinedMs + 2 * tickMs - clock.nowMs();
     if (this.intake !== undefined && this.successors.length === 0 && pollWaitMs > 0 && map().nodes.length > 1)
@@ -473,12 +475,12 @@ export class ReceiverElection {
     this.pollSubscription?.unsubscribe();
     this.pollSubscription = undefined;
     this.responseSubscription.unsubscribe();
-    this.receiveUncovered(undefined);
+    this.subscribeUncoveredSubjects(undefined);
     await Promise.all([
-      this.intake?.leave(),
-      this.sharedSubscription?.drain(),
+      this.intake?.leaveQueueGroup(),
+      this.everyNodeSubscription?.drain(),
       this.standby.standDown(),
-      ...this.pendingChanges,
+      ...this.pendingRoleChanges,
     ]);
     this.intake?.close();
     this.intake = undefined;

@@ -3,7 +3,7 @@
  *
  * 1. `invite`: the successor opens its tap.
  * 2. `forward`: the receiver stops executing, and forwards what it gets. The successor then joins the queue group.
- * 3. `release`: the receiver leaves the group and finishes its writes. The successor sorts what it holds, and begins.
+ * 3. `releaseToSuccessor`: the receiver leaves the group and finishes its writes. The successor sorts what it holds, and begins.
  *
  * Each step is repeated until it has a response. If a node falls silent, the other goes on as in a failover.
  */
@@ -102,21 +102,21 @@ export class HandOver {
       offer.resetTimeout();
       if (offer.intake.phase === 'executing') offer.intake.forwardTo(step.node);
       respond(step.op === 'forward' ? 'yes' : 'pending');
-      if (step.op === 'release' && offer.isReleasing === undefined) void this.release(offer, respond);
+      if (step.op === 'release' && offer.isReleasing === undefined) void this.releaseToSuccessor(offer, respond);
     }
   }
 
-  private async release(offer: HandOverOffer, respond: (response: StepResponse) => void): Promise<void> {
+  private async releaseToSuccessor(offer: HandOverOffer, respond: (response: StepResponse) => void): Promise<void> {
     offer.isReleasing = true;
-    await offer.intake.leave();
-    await this.finishWrites();
+    await offer.intake.leaveQueueGroup();
+    await this.waitForPendingWrites();
     this.releasedEpoch = offer.intake.epoch;
     respond('yes');
     offer.end(true);
   }
 
   /** Does not wait for writes that are stuck. The successor's fence makes them fail, so they overtake nothing. */
-  private async finishWrites(): Promise<void> {
+  private async waitForPendingWrites(): Promise<void> {
     const { clock, sink } = this.deps;
     for (
       let stalledChecks = 0;

@@ -38,11 +38,11 @@ export type WriteIntakeDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
 };
 
 /** The time for a change of subscriptions to reach all servers, and for the writes then in flight to arrive. */
-const settleMs = 50;
+const propagationDelayMs = 50;
 /** A write that arrives this soon after a former receiver's last one may have been sent before it. */
-const quietMs = 500;
+const overtakeWindowMs = 500;
 /** The same, if that receiver had left the queue group before this one joined. */
-const shortQuietMs = 10;
+const cleanOvertakeWindowMs = 10;
 const tapLifetimeMs = 1000;
 
 export class WriteIntake implements Tenure {
@@ -74,8 +74,8 @@ export class WriteIntake implements Tenure {
   admits(arrivedMs: number, { formerEpoch, idleMs, confirmedMs }: Fence): boolean {
     this.isEstablished = true;
     if (this.isReleased && formerEpoch === this.replaces) return true;
-    const isCleanTakeover = this.isSoleReceiver && arrivedMs < this.createdMs + 2 * quietMs;
-    return arrivedMs > confirmedMs - idleMs + (isCleanTakeover ? shortQuietMs : quietMs);
+    const isCleanTakeover = this.isSoleReceiver && arrivedMs < this.createdMs + 2 * overtakeWindowMs;
+    return arrivedMs > confirmedMs - idleMs + (isCleanTakeover ? cleanOvertakeWindowMs : overtakeWindowMs);
   }
 
   onFenced(epoch: number): void {
@@ -83,7 +83,7 @@ export class WriteIntake implements Tenure {
   }
 
   /** Joins the queue group, or changes the weight. All its subscriptions share a connection, which keeps the order. */
-  join(weight: number): void {
+  joinQueueGroup(weight: number): void {
     const { queueMembership, deps } = this;
     if (queueMembership?.weight === weight || this.pendingLeave !== undefined) return;
     const subscription = deps.subjects.subscribeAll((subject, queue) =>
@@ -109,7 +109,7 @@ export class WriteIntake implements Tenure {
 
   async waitForPropagation(): Promise<void> {
     const { bus, clock } = this.deps;
-    await pause(clock, settleMs + Math.min(2 * this.roundTripMs, quietMs));
+    await pause(clock, propagationDelayMs + Math.min(2 * this.roundTripMs, overtakeWindowMs));
     this.settledWriteCount = this.deps.writeBuffer.length;
     await bus.flush('client').catch(() => {});
   }
@@ -123,8 +123,8 @@ export class WriteIntake implements Tenure {
   }
 
   /** Called regularly while executing. A weight above 1 means that a silent node may still be in the queue group. */
-  maintain(weight: number): void {
-    this.join(weight);
+  refreshWeightAndTap(weight: number): void {
+    this.joinQueueGroup(weight);
     if (this.tap === undefined) return;
     if (weight > 1) this.ensureTap();
     else if (this.deps.clock.nowMs() >= this.tap.untilMs) this.closeTap();
@@ -143,7 +143,7 @@ export class WriteIntake implements Tenure {
       // A plain subscription would get a second copy of each rerouted write, out of order.
       const queue = `tap-${nodeId}-${this.epoch}`;
       const subscription = subjects.subscribeAll((subject) =>
-        bus.subscribe('client', subject, (tapCopy) => buffer.reserve(tapCopy), { queue }),
+        bus.subscribe('client', subject, (tapCopy) => buffer.reserveSlot(tapCopy), { queue }),
       );
       this.tap = { subscription, buffer, untilMs: 0 };
       if (this.phase === 'executing') buffer.start([]);
@@ -175,7 +175,7 @@ export class WriteIntake implements Tenure {
   }
 
   /** Leaves the queue group. The writes that NATS has already sent here are treated as the phase says. */
-  leave(): Promise<void> {
+  leaveQueueGroup(): Promise<void> {
     this.pendingLeave ??= this.queueMembership?.subscription.drain() ?? Promise.resolve();
     return this.pendingLeave;
   }

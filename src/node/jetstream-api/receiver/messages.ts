@@ -1,6 +1,13 @@
 /** What nodes tell each other about the receiver of JetStream writes (docs/internals/protocol.md). */
 import { isNodeId, type NodeId } from '../../../base/index.js';
-import { isCount, isFlag, isText, optional, parseRequest, required } from '../../../protocol/wire/index.js';
+import {
+  isBoolean,
+  isNonNegativeInteger,
+  isText,
+  optional,
+  parseRequest,
+  required,
+} from '../../../protocol/wire/index.js';
 
 /** A node's state. Every node sends it to the receivers, which respond with their own. */
 export type ReceiverReport = {
@@ -29,16 +36,16 @@ export type HandOverStep = {
 
 const node = required('a node id', (value) => isText(value) && isNodeId(value as string));
 const optionalText = optional('a string', isText);
-const epoch = optional('a non-negative integer', isCount);
-const stepChecks = { node, epoch: required('a non-negative integer', isCount) };
+const epoch = optional('a non-negative integer', isNonNegativeInteger);
+const stepChecks = { node, epoch: required('a non-negative integer', isNonNegativeInteger) };
 const messageChecks = {
   report: {
     node,
     subjects: required('a list of subjects', (value) => Array.isArray(value) && value.every(isText)),
-    isEligible: required('true or false', isFlag),
+    isEligible: required('true or false', isBoolean),
     epoch,
     replaces: epoch,
-    isEstablished: optional('true or false', isFlag),
+    isEstablished: optional('true or false', isBoolean),
     server: optionalText,
     successor: optionalText,
   },

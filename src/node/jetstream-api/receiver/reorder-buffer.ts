@@ -45,8 +45,8 @@ export class ReorderBuffer {
   ) {}
 
   /** Takes a copy from the tap. */
-  reserve(tapCopy: BusMessage): void {
-    while (this.isStarted && this.slots.size >= maxSlots) this.shift();
+  reserveSlot(tapCopy: BusMessage): void {
+    while (this.isStarted && this.slots.size >= maxSlots) this.releaseHeadSlot();
     if (this.slots.size >= maxSlots) return;
     const identity = identityOf(tapCopy);
     if (this.incompleteSlots.get(identity)?.[0]?.write === undefined) {
@@ -56,7 +56,7 @@ export class ReorderBuffer {
     const earlySlot = this.takeIncomplete(identity, 'shift');
     this.slots.set(this.headIndex + this.slots.size, { ...earlySlot });
     earlySlot.write = undefined;
-    this.advance(Number.NEGATIVE_INFINITY);
+    this.deliverReadySlots(Number.NEGATIVE_INFINITY);
   }
 
   /**
@@ -74,7 +74,7 @@ export class ReorderBuffer {
       else this.appendIncomplete(identityOf(write.message), write.message, write);
     }
     this.isStarted = true;
-    this.advance(this.clock.nowMs());
+    this.deliverReadySlots(this.clock.nowMs());
     return hasAllCopies ? [] : unmatchedWrites.map(([, write]) => write);
   }
 
@@ -85,13 +85,13 @@ export class ReorderBuffer {
       if (this.skippedIdentities.delete(identity)) return false;
       this.appendIncomplete(identity, write.message, write);
     }
-    this.advance(Number.NEGATIVE_INFINITY);
+    this.deliverReadySlots(Number.NEGATIVE_INFINITY);
     return true;
   }
 
   /** Delivers all writes that wait. */
   close(): void {
-    this.advance(Number.POSITIVE_INFINITY);
+    this.deliverReadySlots(Number.POSITIVE_INFINITY);
     this.timer?.cancel();
   }
 
@@ -126,18 +126,18 @@ export class ReorderBuffer {
    * Delivers up to the first incomplete slot that has not expired at `nowMs`. A slot that delays no write stays, because a
    * large value may take long to follow its copy.
    */
-  private advance(nowMs: number): void {
+  private deliverReadySlots(nowMs: number): void {
     while (this.writeCount > 0) {
       const { expiresAtMs } = this.slots.get(this.headIndex) as ReorderSlot;
       if (expiresAtMs !== undefined && expiresAtMs > nowMs) {
         this.scheduleExpiry();
         return;
       }
-      this.shift();
+      this.releaseHeadSlot();
     }
   }
 
-  private shift(): void {
+  private releaseHeadSlot(): void {
     const { write, identity, isRequest, expiresAtMs } = this.slots.get(this.headIndex) as ReorderSlot;
     this.slots.delete(this.headIndex++);
     if (expiresAtMs !== undefined) this.takeIncomplete(identity, 'shift');
@@ -158,7 +158,7 @@ export class ReorderBuffer {
     this.timer = clock.after(writeWaitMs, () =>
       clock.defer(() => {
         this.timer = undefined;
-        this.advance(dueMs);
+        this.deliverReadySlots(dueMs);
       }),
     );
   }

@@ -25,18 +25,18 @@ export class Standby {
   constructor(private readonly deps: StandbyDeps) {}
 
   get isSubscribed(): boolean {
-    return this.isBehindReceiver && this.subscription !== undefined && this.subscription.refusal === undefined;
+    return this.isLinkedToReceiverServer && this.subscription !== undefined && this.subscription.refusal === undefined;
   }
 
-  private get isBehindReceiver(): boolean {
+  private get isLinkedToReceiverServer(): boolean {
     return this.server !== undefined && this.deps.leaf?.isStandbyFor(this.server) === true;
   }
 
   /** Called regularly with the receiver's nats-server. */
-  standBehind(server: string | undefined): void {
+  standByAtServer(server: string | undefined): void {
     const { leaf, subjects, bufferWrite } = this.deps;
     this.server = server;
-    if (leaf === undefined || !this.isBehindReceiver) this.unsubscribe();
+    if (leaf === undefined || !this.isLinkedToReceiverServer) this.unsubscribe();
     else this.subscription ??= subjects.subscribeAll((subject, queue) => leaf.subscribe(subject, queue, bufferWrite));
     if (this.timer === undefined) this.scheduleProbe();
   }

@@ -7,22 +7,22 @@ type Handler = (message: BusMessage) => void;
 type Superset = { readonly subject: string; readonly handleOther: Handler };
 
 export class WriteSubjects {
-  private readonly queues = new Map<string, string>();
+  private readonly queueGroupBySubject = new Map<string, string>();
   private readonly supersets = new Map<string, Superset>();
   private readonly subscribers = new Map<Subscribe, Map<string, BusSubscription | undefined>>();
 
   get all(): readonly string[] {
-    return [...this.queues.keys()];
+    return [...this.queueGroupBySubject.keys()];
   }
 
   add(subject: string, queue: string, superset?: Superset): void {
     if (superset !== undefined) this.supersets.set(subject, superset);
-    this.queues.set(subject, queue);
+    this.queueGroupBySubject.set(subject, queue);
     for (const [subscribe, subscriptions] of this.subscribers) subscriptions.set(subject, subscribe(subject, queue));
   }
 
   remove(subject: string): void {
-    this.queues.delete(subject);
+    this.queueGroupBySubject.delete(subject);
     for (const subscriptions of this.subscribers.values()) {
       subscriptions.get(subject)?.unsubscribe();
       subscriptions.delete(subject);
@@ -42,7 +42,9 @@ export class WriteSubjects {
 
   /** Calls `subscribe` for each present and future subject, and returns one subscription that stands for them all. */
   subscribeAll(subscribe: Subscribe): BusSubscription {
-    const subscriptions = new Map([...this.queues].map(([subject, queue]) => [subject, subscribe(subject, queue)]));
+    const subscriptions = new Map(
+      [...this.queueGroupBySubject].map(([subject, queue]) => [subject, subscribe(subject, queue)]),
+    );
     this.subscribers.set(subscribe, subscriptions);
     const takeSubscriptions = () =>
       this.subscribers.delete(subscribe)

@@ -45,7 +45,7 @@ export class CausalStability {
     const untilUs = Math.max(0, wallMs - maxUpdateAgeMs) * 1000;
     const shardReportOf = (shardId: ShardId): StabilityReport => {
       const sinceUs =
-        Math.max(0, Math.ceil(wallMs - (clock.nowMs() - localReplicas.sinceMs(shardId))) + maxSkewMs) * 1000;
+        Math.max(0, Math.ceil(wallMs - (clock.nowMs() - localReplicas.actorSinceMs(shardId))) + maxSkewMs) * 1000;
       return { untilUs, sinceUs, clock: localReplicas.get(shardId)?.state.clock.copy() };
     };
     return { wallMs, shards: new Map(shards.map((shardId) => [shardId, shardReportOf(shardId)])) };

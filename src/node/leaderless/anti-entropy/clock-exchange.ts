@@ -24,7 +24,7 @@ import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 
 const intervalMs = 500;
-const promptDelayMs = 5;
+const sendSoonDelayMs = 5;
 /** An unchanged clock is sent again at this interval, in case a response was lost. */
 const resendMs = 20_000;
 const timeoutMs = 400;
@@ -50,10 +50,10 @@ export class ClockExchange {
   private readonly peerClocks = new Map<NodeId, Map<ShardId, NodeClock>>();
   private readonly sentClocks = new Map<NodeId, Map<ShardId, SentClock>>();
   /** The former holders of a shard (`formerHoldersOf`) that have reported that they hold nothing of it. */
-  private readonly emptyHolders = new Map<ShardId, Set<NodeId>>();
+  private readonly emptyFormerHolders = new Map<ShardId, Set<NodeId>>();
 
   constructor(private readonly deps: ClockExchangeDeps) {
-    deps.localReplicas.onCreated = () => this.sendSoon();
+    deps.localReplicas.onReplicaCreated = () => this.sendSoon();
     deps.peers.registerHandler(PeerRequest.Clocks, (...args) => this.onRequest(...args));
   }
 
@@ -64,13 +64,13 @@ export class ClockExchange {
   private schedule(afterMs: number): void {
     this.timer?.cancel();
     this.timer = this.deps.clock.after(afterMs, () => {
-      this.sendAll();
+      this.sendDueClocks();
       this.start();
     });
   }
 
   sendSoon(): void {
-    if (this.timer !== undefined) this.schedule(promptDelayMs);
+    if (this.timer !== undefined) this.schedule(sendSoonDelayMs);
   }
 
   stop(): void {
@@ -80,25 +80,25 @@ export class ClockExchange {
   onSplit(): void {
     this.peerClocks.clear();
     this.sentClocks.clear();
-    this.emptyHolders.clear();
+    this.emptyFormerHolders.clear();
     if (this.deps.localReplicas.size > 0) this.sendSoon();
   }
 
   /** The last node clock that `node` reported for the shard. */
-  clockOf(node: NodeId, shardId: ShardId): NodeClock | undefined {
+  peerClockOf(node: NodeId, shardId: ShardId): NodeClock | undefined {
     return this.peerClocks.get(node)?.get(shardId);
   }
 
-  private sendAll(): void {
+  private sendDueClocks(): void {
     const { localReplicas, preferenceList, clock } = this.deps;
     const nowMs = clock.nowMs();
     const replicasByNode = new Map<NodeId, StoredReplica[]>();
     for (const replica of localReplicas) {
-      this.reconcile(replica);
+      this.actOnPeerClocks(replica);
       const replicas = preferenceList
         .replicasOf(replica.shardId)
         .filter((node) => node !== preferenceList.nodeId && this.shouldSendClock(node, replica, nowMs));
-      for (const node of [...replicas, ...this.awaitedHolders(replica)]) {
+      for (const node of [...replicas, ...this.awaitedFormerHolders(replica)]) {
         const nodeReplicas = replicasByNode.get(node);
         if (nodeReplicas === undefined) replicasByNode.set(node, [replica]);
         else nodeReplicas.push(replica);
@@ -108,13 +108,13 @@ export class ClockExchange {
   }
 
   /** The former holders whose data an incomplete replica may still lack. */
-  private awaitedHolders({ shardId, isComplete, state }: StoredReplica): readonly NodeId[] {
+  private awaitedFormerHolders({ shardId, isComplete, state }: StoredReplica): readonly NodeId[] {
     const { preferenceList } = this.deps;
     if (isComplete || !preferenceList.isReplica(shardId)) return [];
     return preferenceList.formerHoldersOf(shardId).filter((node) => {
-      const peerClock = this.clockOf(node, shardId);
+      const peerClock = this.peerClockOf(node, shardId);
       return (
-        this.emptyHolders.get(shardId)?.has(node) !== true &&
+        this.emptyFormerHolders.get(shardId)?.has(node) !== true &&
         (peerClock === undefined || !state.clock.includes(peerClock))
       );
     });
@@ -150,7 +150,7 @@ export class ClockExchange {
           const peerShards = new Set(this.receiveClocks(node, response));
           for (const { shardId } of replicas) {
             if (peerShards.has(shardId) || !preferenceList.formerHoldersOf(shardId).includes(node)) continue;
-            this.emptyHolders.set(shardId, (this.emptyHolders.get(shardId) ?? new Set<NodeId>()).add(node));
+            this.emptyFormerHolders.set(shardId, (this.emptyFormerHolders.get(shardId) ?? new Set<NodeId>()).add(node));
           }
         },
         timeoutMs,
@@ -241,7 +241,7 @@ export class ClockExchange {
       if (!this.isSameLayout(shardCount)) continue;
       clocksByShard.set(shardId, clock);
       const replica = localReplicas.get(shardId);
-      if (replica !== undefined) this.reconcile(replica);
+      if (replica !== undefined) this.actOnPeerClocks(replica);
     }
     return shards;
   }
@@ -250,12 +250,12 @@ export class ClockExchange {
    * Acts on the peers' known clocks: ends a hinted handoff, trims the dot-key map, starts a sync, or marks the replica
    * as complete.
    */
-  private reconcile(replica: StoredReplica): void {
+  private actOnPeerClocks(replica: StoredReplica): void {
     const { preferenceList, localReplicas, peers, onBehind } = this.deps;
     const { shardId } = replica;
     const { clock } = replica.state;
     const peerNodes = preferenceList.replicasOf(shardId).filter((node) => node !== preferenceList.nodeId);
-    const clocks = peerNodes.map((node) => this.clockOf(node, shardId));
+    const clocks = peerNodes.map((node) => this.peerClockOf(node, shardId));
     const source = peerNodes.find((node) => !peers.isUnreachable(node));
     if (replica.isDamaged && source !== undefined) onBehind(replica, source);
     if (!preferenceList.isReplica(shardId)) {
@@ -263,15 +263,15 @@ export class ClockExchange {
       const peersHaveAll = peerNodes.length > 0 && clocks.every((peerClock) => peerClock?.includes(clock) === true);
       if (peersHaveAll) localReplicas.remove(shardId);
       // This node is no longer a replica of the shard and misses new writes, so its data is no longer complete.
-      else if (replica.isComplete) replica.adopt(new NodeClock(), false);
+      else if (replica.isComplete) replica.adoptClock(new NodeClock(), false);
       return;
     }
-    if (clocks.every((peerClock) => peerClock?.includes(clock) === true)) replica.dotKeyMap.release();
+    if (clocks.every((peerClock) => peerClock?.includes(clock) === true)) replica.dotKeyMap.dropAllAsReplicated();
     else if (!clocks.includes(undefined)) {
       replica.trimDots((actor, counter) => clocks.every((peerClock) => (peerClock as NodeClock).has(actor, counter)));
     }
     for (const node of preferenceList.otherNodes) {
-      const peerClock = this.clockOf(node, shardId);
+      const peerClock = this.peerClockOf(node, shardId);
       if (peerClock !== undefined && !peers.isUnreachable(node) && !clock.includes(peerClock)) onBehind(replica, node);
     }
     if (
@@ -279,7 +279,7 @@ export class ClockExchange {
       !replica.isDamaged &&
       clocks.every((peerClock) => peerClock !== undefined && clock.includes(peerClock))
     ) {
-      if (this.awaitedHolders(replica).length === 0) replica.adopt(new NodeClock(), true);
+      if (this.awaitedFormerHolders(replica).length === 0) replica.adoptClock(new NodeClock(), true);
     }
   }
 }

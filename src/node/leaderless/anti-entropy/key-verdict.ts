@@ -7,7 +7,7 @@
  * different content for one dot.
  */
 import type { NodeId } from '../../../base/index.js';
-import { hasSeenAllOf, isTimeInvariant, seenBy } from '../coordinator/contradictions.js';
+import { dotsSeenBy, hasSeenAllOf, isTimeInvariant } from '../coordinator/contradictions.js';
 import type { KeyReplicaView } from '../coordinator/reads.js';
 import { encodeObject } from '../crdt/crdt-object.js';
 import { type CrdtEntry, findEntry } from '../crdt/entry.js';
@@ -35,7 +35,7 @@ function groupByContent(targetEntry: CrdtEntry, views: readonly KeyReplicaView[]
   for (const view of views) {
     const storedEntry = findEntry(view.object.entries, targetEntry);
     const entry = storedEntry !== undefined && isTimeInvariant(storedEntry, nowMs) ? storedEntry : undefined;
-    if (entry === undefined && !covers(seenBy(view), targetEntry.actor, targetEntry.number)) continue;
+    if (entry === undefined && !covers(dotsSeenBy(view), targetEntry.actor, targetEntry.number)) continue;
     const text = entry && encodeObject({ entries: [entry], context: emptyVector }).toString('latin1');
     const content = text ?? droppedMarker;
     viewsByContent.set(content, [...(viewsByContent.get(content) ?? []), view]);
@@ -56,7 +56,7 @@ function isContradiction(currentViews: ViewsByContent, previousViews: ViewsByCon
   return holders.some((holder) => droppedViews.some((droppedView) => hasSeenAllOf(holder, droppedView)));
 }
 
-export function evaluateKey(
+export function compareKeyReplicas(
   previousViews: readonly KeyReplicaView[],
   currentViews: readonly KeyReplicaView[],
   replicaCount: number,
@@ -88,7 +88,7 @@ export function laggingNodes(
 ): readonly NodeId[] {
   const entries = previousViews.flatMap(({ object }) => object.entries);
   const isLagging = (view: KeyReplicaView): boolean => {
-    const seenDots = seenBy(view);
+    const seenDots = dotsSeenBy(view);
     return entries.some(
       (entry) => !covers(seenDots, entry.actor, entry.number) && findEntry(view.object.entries, entry) === undefined,
     );

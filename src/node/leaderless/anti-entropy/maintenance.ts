@@ -7,13 +7,13 @@ import type { ClusterMap } from '../../../protocol/wire/index.js';
 import { removedBucketsOf } from '../../../protocol/wire/index.js';
 import type { ExpiredKey, LeaderlessStore } from '../../../storage/state-machine/index.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
-import { type ClusterTime, toleranceMs } from '../nodes/cluster-time.js';
+import { type ClusterTime, clockToleranceMs } from '../nodes/cluster-time.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { HandoffBacklog } from './handoff-backlog.js';
 
 const intervalMs = 1000;
-const maxPerRound = 512;
+const maxKeysPerRound = 512;
 
 export type ReplicaMaintenanceDeps = {
   readonly clock: Clock;
@@ -58,11 +58,11 @@ export class ReplicaMaintenance {
     const removedBuckets = removedBucketsOf(map());
     for (const replica of localReplicas) {
       replica.dropBuckets(removedBuckets);
-      replica.compactContextOnlyKeys(maxPerRound);
-      if (clusterTime.isConfirmed) replica.state.dotReferences.raiseNewest(wallMs - toleranceMs);
+      replica.compactContextOnlyKeys(maxKeysPerRound);
+      if (clusterTime.isConfirmed) replica.state.dotReferences.raiseNewestTimestamp(wallMs - clockToleranceMs);
     }
-    store.expiryHints.dueHints(wallMs, this.resumeAfter, maxPerRound).then((keys) => {
-      this.resumeAfter = keys.length === maxPerRound ? keys.at(-1)?.hintKey : undefined;
+    store.expiryHints.dueHints(wallMs, this.resumeAfter, maxKeysPerRound).then((keys) => {
+      this.resumeAfter = keys.length === maxKeysPerRound ? keys.at(-1)?.hintKey : undefined;
       this.expireKeys(keys);
     }, onFatal);
   }

@@ -25,7 +25,7 @@ import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { hashOfObject } from './key-digest.js';
 
-const bytesPerSecond = 8 * 1024 * 1024;
+const scrubBytesPerSecond = 8 * 1024 * 1024;
 const timeoutMs = 15_000;
 /** The minimum size of a key and its hash in a response, apart from the key's own bytes. */
 const minItemBytes = 10;
@@ -33,9 +33,9 @@ const minItemBytes = 10;
  * With the usual thousands of keys in a range, the digests of all groups take about as much space as the keys of one
  * group.
  */
-const groupCount = 128;
-const allGroups: readonly number[] = Array.from({ length: groupCount }, (_, groupIndex) => groupIndex);
-const groupOf = (key: Buffer): number => ringHash(key) % groupCount;
+const keyGroupCount = 128;
+const allKeyGroups: readonly number[] = Array.from({ length: keyGroupCount }, (_, groupIndex) => groupIndex);
+const keyGroupOf = (key: Buffer): number => ringHash(key) % keyGroupCount;
 /** Sent in place of a bucket id to ask only whether the replica is complete. */
 const noBucket = 0 as BucketId;
 
@@ -70,7 +70,7 @@ export type RangeDigestsDeps = {
   readonly peers: LeaderlessPeers;
   readonly preferenceList: Pick<PreferenceList, 'nodeId'>;
   readonly store: LeaderlessStore;
-  readonly hybridClock: Pick<HybridClock, 'latestMs'>;
+  readonly hybridClock: Pick<HybridClock, 'fastestWallClockMs'>;
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -78,7 +78,7 @@ export class RangeDigests {
   private readonly rateLimiter: TokenBucket;
 
   constructor(private readonly deps: RangeDigestsDeps) {
-    this.rateLimiter = new TokenBucket(deps.clock, bytesPerSecond);
+    this.rateLimiter = new TokenBucket(deps.clock, scrubBytesPerSecond);
     deps.peers.registerHandler(PeerRequest.Digests, (_, request, respond) => {
       this.onRequest(request, respond).catch(deps.onFatal);
     });
@@ -94,9 +94,9 @@ export class RangeDigests {
    */
   async fullDigest(node: NodeId, keyRange: DigestRange): Promise<RangeDigest | undefined> {
     if (node === this.deps.preferenceList.nodeId) return this.localDigest(keyRange);
-    const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() as KeyHashes }));
+    const groups = allKeyGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() as KeyHashes }));
     let { upTo } = keyRange;
-    for (let remainingGroups = allGroups; remainingGroups.length > 0; ) {
+    for (let remainingGroups = allKeyGroups; remainingGroups.length > 0; ) {
       const peerDigest = await this.requestDigest(node, { ...keyRange, upTo }, remainingGroups);
       if (peerDigest === undefined || peerDigest.hashes.size === 0) return undefined;
       // The remaining groups must cover the same range as the first response.
@@ -115,11 +115,11 @@ export class RangeDigests {
     if (bucketId === noBucket) return { sum: 0n, groups: [], upTo: emptyBytes };
     try {
       const { pairs, upTo, bytes } = await store.readRingRange(shardId, bucketId, query);
-      const { latestMs } = hybridClock;
-      const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() }));
+      const { fastestWallClockMs } = hybridClock;
+      const groups = allKeyGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() }));
       for (const { key, value } of pairs) {
-        const hash = this.hashOf(replica, bucketId, key, value, latestMs);
-        const group = groups[groupOf(key)];
+        const hash = this.hashAndCompact(replica, bucketId, key, value, fastestWallClockMs);
+        const group = groups[keyGroupOf(key)];
         if (hash === 0n || group === undefined) continue;
         group.hashes.set(key.toString('latin1'), hash);
         group.sum ^= hash;
@@ -134,7 +134,13 @@ export class RangeDigests {
   }
 
   /** As a side effect, strips causal contexts that are no longer needed, such as those of deleted keys. */
-  private hashOf(replica: StoredReplica, bucketId: BucketId, key: Buffer, value: Buffer, latestMs: number): bigint {
+  private hashAndCompact(
+    replica: StoredReplica,
+    bucketId: BucketId,
+    key: Buffer,
+    value: Buffer,
+    latestMs: number,
+  ): bigint {
     const object = decodeObject(value);
     if (object.entries.length === 0 || object.context.size > 0)
       replica.compact({ bucketId, key }, beforeAnyExpiryMs, () => {});

@@ -52,7 +52,7 @@ type ScrubbedShard = ScheduledShard & {
 
 export class ScrubScheduler {
   private readonly shards = new ScrubSchedule<ScrubbedShard>();
-  private readonly digests: RangeDigests;
+  private readonly rangeDigests: RangeDigests;
   /** When a contradiction in each shard was last reported. */
   private readonly lastReportedMs = new Map<ShardId, number>();
   private timer: Timer | undefined;
@@ -60,7 +60,7 @@ export class ScrubScheduler {
   private readonly totals = { leaderlessCompared: 0, leaderlessDifferences: 0 };
 
   constructor(private readonly deps: ScrubSchedulerDeps) {
-    this.digests = new RangeDigests(deps);
+    this.rangeDigests = new RangeDigests(deps);
     deps.peers.registerHandler(PeerRequest.MarkDamaged, (_, request, respond) => {
       this.markLocalDamaged(request.varint() as ShardId);
       respond(() => {});
@@ -81,7 +81,7 @@ export class ScrubScheduler {
   stop(): void {
     this.isStopped = true;
     this.timer?.cancel();
-    this.digests.stop();
+    this.rangeDigests.stop();
   }
 
   /** `leaderlessDiffering` counts the shards whose replicas differed in this node's last scrub. */
@@ -158,7 +158,7 @@ export class ScrubScheduler {
     this.refreshShards();
     const nowMs = clock.nowMs();
     for (const [shardId, shard] of this.shards) {
-      if (shard.awaitedNodes.length > 0 && nowMs >= shard.nextPollMs) this.pollAwaited(shardId, shard, nowMs);
+      if (shard.awaitedNodes.length > 0 && nowMs >= shard.nextPollMs) this.pollAwaitedReplicas(shardId, shard, nowMs);
     }
     const { runningShards } = this.shards;
     const [nextShard] = runningShards.size > 0 ? [] : this.shards.dueShards(nowMs);
@@ -174,7 +174,7 @@ export class ScrubScheduler {
   }
 
   /** Makes the scrub due again once all awaited replicas are complete. */
-  private pollAwaited(shardId: ShardId, shard: ScrubbedShard, nowMs: number): void {
+  private pollAwaitedReplicas(shardId: ShardId, shard: ScrubbedShard, nowMs: number): void {
     const { preferenceList, peers, onFatal } = this.deps;
     shard.nextPollMs = nowMs + pollBackoff.delayMs(shard.retries);
     const { awaitedNodes } = shard;
@@ -184,7 +184,7 @@ export class ScrubScheduler {
       shard.awaitedNodes = [];
       shard.dueMs = 0;
     };
-    Promise.all(awaitedNodes.map((node) => this.digests.isReplicaComplete(node, shardId)))
+    Promise.all(awaitedNodes.map((node) => this.rangeDigests.isReplicaComplete(node, shardId)))
       .then(onResponses)
       .catch(onFatal);
   }
@@ -196,7 +196,7 @@ export class ScrubScheduler {
     // The retry time, in case this scrub ends without a result.
     shard.dueMs = clock.nowMs() + retryMs;
     const startedMs = Math.max(clock.wallMs(), (shard.lastScrub?.index ?? 0) + 1);
-    const deps = { ...this.deps, digests: this.digests, isStopped: () => this.isStopped };
+    const deps = { ...this.deps, rangeDigests: this.rangeDigests, isStopped: () => this.isStopped };
     const result = await new Scrub(deps, shardId, preferenceList.nodeId, preferenceList.replicasOf(shardId)).run();
     if (this.isStopped) return;
     // A split has interrupted the scrub.

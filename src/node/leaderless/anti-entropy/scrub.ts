@@ -9,7 +9,7 @@ import type { KeyReplicaView, ReadCoordinator } from '../coordinator/reads.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import { hashOfObject } from './key-digest.js';
-import { evaluateKey, type KeyVerdict, laggingNodes } from './key-verdict.js';
+import { compareKeyReplicas, type KeyVerdict, laggingNodes } from './key-verdict.js';
 import type { DigestDetail, DigestRange, PeerDigest, RangeDigest, RangeDigests } from './range-digests.js';
 
 /** The size of a range: large enough to need few requests, and small enough for a quick response. */
@@ -20,7 +20,7 @@ const maxRangeBytes = 2 * 1024 * 1024;
  */
 const peerRangeFactor = 2;
 /** The number of differing keys that are checked together. Most of them turn out to be equal. */
-const maxSuspects = 64;
+const suspectKeyBatchSize = 64;
 const rereadDelayMs = 400;
 /** The check gives up after this many consecutive reads that decided no key. */
 const maxUndecidedReads = 8;
@@ -29,8 +29,8 @@ const maxDamagedKeys = 8;
 
 export type ScrubDeps = {
   readonly clock: Clock;
-  readonly hybridClock: Pick<HybridClock, 'latestMs'>;
-  readonly digests: Pick<RangeDigests, 'fullDigest' | 'requestDigest' | 'isReplicaComplete'>;
+  readonly hybridClock: Pick<HybridClock, 'fastestWallClockMs'>;
+  readonly rangeDigests: Pick<RangeDigests, 'fullDigest' | 'requestDigest' | 'isReplicaComplete'>;
   readonly reads: Pick<ReadCoordinator, 'readAllReplicas'>;
   /** The existing leaderless buckets. */
   readonly buckets: () => readonly MapBucket[];
@@ -71,28 +71,29 @@ export class Scrub {
 
   async run(): Promise<LeaderlessScrubResult> {
     const { buckets } = this.deps;
-    await this.findReference();
+    await this.chooseReferenceNode();
     let suspects: ObjectKey[] = [];
     for (const { id: bucketId } of buckets()) {
       for (let after = emptyBytes; this.shouldContinue; ) {
         const comparison = await this.compareRange(bucketId, after);
         if (comparison === undefined) break;
         for (const key of comparison.differingKeySet) suspects.push({ bucketId, key: Buffer.from(key, 'latin1') });
-        while (suspects.length >= maxSuspects) await this.checkSuspects(suspects.splice(0, maxSuspects));
+        while (suspects.length >= suspectKeyBatchSize)
+          await this.rereadSuspectKeys(suspects.splice(0, suspectKeyBatchSize));
         if (comparison.upTo.length === 0) break;
         after = comparison.upTo;
       }
     }
-    for (; suspects.length > 0 && this.shouldContinue; suspects = suspects.slice(maxSuspects)) {
-      await this.checkSuspects(suspects.slice(0, maxSuspects));
+    for (; suspects.length > 0 && this.shouldContinue; suspects = suspects.slice(suspectKeyBatchSize)) {
+      await this.rereadSuspectKeys(suspects.slice(0, suspectKeyBatchSize));
     }
     return this.result();
   }
 
-  private async findReference(): Promise<void> {
+  private async chooseReferenceNode(): Promise<void> {
     for (const node of [this.referenceNode, ...this.comparedNodes]) {
       this.referenceNode = node;
-      if (await this.deps.digests.isReplicaComplete(node, this.shardId)) return;
+      if (await this.deps.rangeDigests.isReplicaComplete(node, this.shardId)) return;
       this.missing.add(node);
     }
   }
@@ -120,9 +121,9 @@ export class Scrub {
     bucketId: BucketId,
     after: Buffer,
   ): Promise<{ readonly differingKeySet: ReadonlySet<string>; readonly upTo: Buffer } | undefined> {
-    const { digests } = this.deps;
+    const { rangeDigests } = this.deps;
     const keyRange: DigestRange = { shardId: this.shardId, bucketId, after, upTo: emptyBytes, maxBytes: maxRangeBytes };
-    const referenceDigest = await digests.fullDigest(this.referenceNode, keyRange);
+    const referenceDigest = await rangeDigests.fullDigest(this.referenceNode, keyRange);
     if (referenceDigest === undefined) {
       // Every comparison is against the reference replica, so without it no replica has been compared.
       for (const node of this.replicas) this.missing.add(node);
@@ -138,16 +139,16 @@ export class Scrub {
     const differingKeySet = new Set<string>();
     if (differingNodes.length === 0) return { differingKeySet, upTo };
     const narrowRange = { ...wideRange, upTo };
-    const narrowDigest = isShortened ? await digests.fullDigest(this.referenceNode, narrowRange) : referenceDigest;
+    const narrowDigest = isShortened ? await rangeDigests.fullDigest(this.referenceNode, narrowRange) : referenceDigest;
     if (narrowDigest !== undefined) {
       for (const node of differingNodes)
-        await this.findDiffering(node, narrowRange, narrowDigest, (key) => differingKeySet.add(key));
+        await this.findDifferingKeys(node, narrowRange, narrowDigest, (key) => differingKeySet.add(key));
     }
     return { differingKeySet, upTo };
   }
 
   /** Finds the groups whose digests differ, then the differing keys in those groups. */
-  private async findDiffering(
+  private async findDifferingKeys(
     node: NodeId,
     keyRange: DigestRange,
     referenceDigest: RangeDigest,
@@ -173,7 +174,7 @@ export class Scrub {
   ): Promise<ReadonlyMap<NodeId, PeerDigest>> {
     const peerDigests = new Map<NodeId, PeerDigest>();
     const requestOne = async (node: NodeId): Promise<void> => {
-      const digest = await this.deps.digests.requestDigest(node, keyRange, detail);
+      const digest = await this.deps.rangeDigests.requestDigest(node, keyRange, detail);
       if (digest === undefined) this.missing.add(node);
       else peerDigests.set(node, digest);
     };
@@ -182,7 +183,7 @@ export class Scrub {
   }
 
   /** Reads the keys repeatedly until each is equal or certainly damaged, or the reads stop making progress. */
-  private async checkSuspects(keys: readonly ObjectKey[]): Promise<void> {
+  private async rereadSuspectKeys(keys: readonly ObjectKey[]): Promise<void> {
     const { clock, isStopped } = this.deps;
     let undecided: SuspectKey[] = keys.map((key) => ({
       key,
@@ -221,7 +222,12 @@ export class Scrub {
     const bucketExists = buckets().some(({ id }) => id === suspect.key.bucketId);
     const comparedViews = views.filter(({ node }) => nodes.includes(node));
     const previousVerdict = suspect.verdict;
-    const verdict = evaluateKey(suspect.lastViews, comparedViews, this.replicas.length, hybridClock.latestMs);
+    const verdict = compareKeyReplicas(
+      suspect.lastViews,
+      comparedViews,
+      this.replicas.length,
+      hybridClock.fastestWallClockMs,
+    );
     if (suspect.firstViews.length === 0) suspect.firstViews = comparedViews;
     suspect.lastViews = comparedViews;
     suspect.verdict = verdict;
@@ -249,7 +255,7 @@ export class Scrub {
       sides:
         outliers.length > 0
           ? [this.intactNodes.sort(), outliers]
-          : sidesOf(firstDamaged.lastViews, this.deps.hybridClock.latestMs),
+          : groupNodesByContent(firstDamaged.lastViews, this.deps.hybridClock.fastestWallClockMs),
       isDecided: outliers.length > 0,
       buckets: [...new Set(this.damagedKeys.map(({ key }) => key.bucketId))].sort((a, b) => a - b),
       arcs: this.damagedKeys.map(({ key }) => arcOf(key)).sort(([a], [b]) => a - b),
@@ -273,7 +279,7 @@ function differingKeys(
 const arcOf = ({ key }: ObjectKey): readonly [start: number, end: number] => [ringHash(key), ringHash(key) + 1];
 
 /** Groups the nodes by their version of a key, the largest group first. */
-function sidesOf(views: readonly KeyReplicaView[], nowMs: number): readonly (readonly NodeId[])[] {
+function groupNodesByContent(views: readonly KeyReplicaView[], nowMs: number): readonly (readonly NodeId[])[] {
   const sides = new Map<bigint, NodeId[]>();
   for (const { node, object } of [...views].sort((a, b) => (a.node < b.node ? -1 : 1))) {
     const hash = hashOfObject(emptyBytes, object, nowMs);

@@ -122,12 +122,12 @@ export class SharedTombstoneCollector {
       for (const key of [...replica.siteTombstones.keysOlderThan(bucketId, timeMs)]) {
         replica.schedule([key], () => {
           if (!replica.siteTombstones.isOlderThan(key, timeMs) || !replica.state.dropTombstones(key)) return;
-          replica.logMaintenance();
+          replica.appendMaintenanceEntry();
           this.counters.leaderlessDeletionsForgotten++;
         });
       }
-      if (replica.siteTombstones.isFull) this.scannedBuckets.delete(bucketId);
-      replica.siteTombstones.isFull = false;
+      if (replica.siteTombstones.hasOverflowed) this.scannedBuckets.delete(bucketId);
+      replica.siteTombstones.hasOverflowed = false;
     }
     if (this.scannedBuckets.has(bucketId)) return;
     this.scannedBuckets.add(bucketId);

@@ -22,7 +22,7 @@ import { readUpdateBatch, type UpdateBatchItem } from '../replicas/update-batch.
 import { scanKeys } from './key-ranges.js';
 
 /** The delay before a sync starts. Writes that were in flight when the peer sent its clock arrive during it. */
-const graceMs = 300;
+const syncStartDelayMs = 300;
 /** The timeout of a request doubles within these bounds, until a peer with a slow disk can finish a sync. */
 const [minTimeoutMs, maxTimeoutMs] = [5000, 320_000];
 const typicalObjectBytes = 512;
@@ -49,18 +49,18 @@ export class SyncClient {
   private readonly syncingShards = new Set<ShardId>();
   private fullSyncQueue = new Map<NodeId, Set<ShardId>>();
   /** The timeouts that were raised, by the name of the sync. Each lasts until that sync succeeds. */
-  private readonly timeoutsMs = new Map<string, number>();
+  private readonly raisedTimeoutsMs = new Map<string, number>();
   private isFullSyncing = false;
   private isStopped = false;
   /**
    * The last session number. It starts at random, because a peer remembers by session which objects it has sent, even
    * across a restart of this node.
    */
-  private lastSession: number;
+  private lastSessionId: number;
   readonly counters = { eventsCaughtUp: 0, copyBytesReceived: 0, copiesFilled: 0 };
 
   constructor(private readonly deps: SyncClientDeps) {
-    this.lastSession = deps.random.nextU32();
+    this.lastSessionId = deps.random.nextU32();
   }
 
   stop(): void {
@@ -72,7 +72,7 @@ export class SyncClient {
     const { shardId } = replica;
     if (this.syncingShards.has(shardId) || this.isStopped) return;
     this.syncingShards.add(shardId);
-    this.deps.clock.after(graceMs, () => {
+    this.deps.clock.after(syncStartDelayMs, () => {
       const peerClock = this.deps.clockOf(node, shardId);
       const isBehind = peerClock !== undefined && (replica.isDamaged || !replica.state.clock.includes(peerClock));
       if (!isBehind || replica.isRemoved || this.isStopped) this.syncingShards.delete(shardId);
@@ -82,7 +82,7 @@ export class SyncClient {
   }
 
   private async catchUp(replica: StoredReplica, node: NodeId): Promise<void> {
-    const needsFullSync = await this.fetchMissing(replica, node, () => replica.state.clock);
+    const needsFullSync = await this.fetchMissingDots(replica, node, () => replica.state.clock);
     if (needsFullSync) this.queueFullSync(node, replica.shardId);
     else this.syncingShards.delete(replica.shardId);
   }
@@ -91,9 +91,9 @@ export class SyncClient {
    * Fetches the objects of all dots that `clock` lacks. Returns true if the peer no longer knows the keys of some of
    * them.
    */
-  private async fetchMissing(replica: StoredReplica, node: NodeId, clock: () => NodeClock): Promise<boolean> {
+  private async fetchMissingDots(replica: StoredReplica, node: NodeId, clock: () => NodeClock): Promise<boolean> {
     const { shardId } = replica;
-    const session = ++this.lastSession;
+    const session = ++this.lastSessionId;
     const syncName = `${node} ${shardId}`;
     let fromChunk = 1;
     for (let step = 1; ; step++) {
@@ -112,11 +112,11 @@ export class SyncClient {
       if (encoded.length > 0) {
         const updateBatch = readUpdateBatch(new ByteReader(encoded));
         this.counters.eventsCaughtUp += updateBatch.items.reduce((sum, { dots }) => sum + dots.length / 2, 0);
-        await new Promise<void>((resolve) => replica.receive(updateBatch, encoded, resolve));
+        await new Promise<void>((resolve) => replica.applyUpdateBatch(updateBatch, encoded, resolve));
         await this.throttle(encoded.length);
       }
       if (nextChunk === 0) {
-        this.timeoutsMs.delete(syncName);
+        this.raisedTimeoutsMs.delete(syncName);
         return needsFullSync;
       }
       fromChunk = nextChunk;
@@ -130,12 +130,12 @@ export class SyncClient {
     write: Parameters<LeaderlessPeers['sendRequest']>[2],
   ): Promise<ByteReader | undefined> {
     const { peers } = this.deps;
-    const timeoutMs = this.timeoutsMs.get(syncName) ?? minTimeoutMs;
+    const timeoutMs = this.raisedTimeoutsMs.get(syncName) ?? minTimeoutMs;
     const response = await new Promise<ByteReader | PeerFailure>((resolve) =>
       peers.sendRequest(node, request, write, resolve, timeoutMs),
     );
     if (response === 'silent' && !peers.isUnreachable(node))
-      this.timeoutsMs.set(syncName, Math.min(2 * timeoutMs, maxTimeoutMs));
+      this.raisedTimeoutsMs.set(syncName, Math.min(2 * timeoutMs, maxTimeoutMs));
     return typeof response === 'string' ? undefined : response;
   }
 
@@ -154,7 +154,7 @@ export class SyncClient {
     else queuedShards.add(shardId);
     if (this.isFullSyncing) return;
     this.isFullSyncing = true;
-    this.deps.clock.after(graceMs, () => void this.runFullSyncs().catch(this.deps.onFatal));
+    this.deps.clock.after(syncStartDelayMs, () => void this.runFullSyncs().catch(this.deps.onFatal));
   }
 
   private async runFullSyncs(): Promise<void> {
@@ -183,10 +183,13 @@ export class SyncClient {
     const syncedReplicas = replicas.filter(({ shardId }) => clocks.get(shardId) !== undefined);
     const progress = new FullSyncProgress(this.deps.preferenceList.shardCount);
     for (const { state, shardId } of syncedReplicas) {
-      state.fullSync = { seenDots: (clocks.get(shardId) as NodeClock).base, isDone: (key) => progress.has(key) };
+      state.fullSync = {
+        seenDots: (clocks.get(shardId) as NodeClock).base,
+        isDone: (key) => progress.isKeySynced(key),
+      };
     }
     const isComplete = await this.syncBuckets(node, syncedReplicas, buckets(), progress);
-    if (isComplete) this.timeoutsMs.delete(fullSyncNameOf(node));
+    if (isComplete) this.raisedTimeoutsMs.delete(fullSyncNameOf(node));
     for (const replica of syncedReplicas) {
       // `fullSync`, the state of the full sync, is cleared if more damage is found during the sync. The replica then no
       // longer knows which entries its peers had replaced, so the sync does not count.
@@ -207,8 +210,8 @@ export class SyncClient {
       return mergedClock;
     };
     for (let round = 0; round < maxCatchUpRounds && !replica.isRemoved && !this.isStopped; round++) {
-      if (replica.adopt(clock, replica.isComplete)) return true;
-      await this.fetchMissing(replica, node, combinedClock);
+      if (replica.adoptClock(clock, replica.isComplete)) return true;
+      await this.fetchMissingDots(replica, node, combinedClock);
     }
     return false;
   }
@@ -267,7 +270,7 @@ export class SyncClient {
         );
         const keys: readonly ObjectKey[] = localOnlyKeys.map((key) => ({ bucketId, key }));
         this.counters.copyBytesReceived += updateBatch.items.length;
-        await replica.receiveRange(updateBatch, keys);
+        await replica.applySyncRange(updateBatch, keys);
       }
       progress.recordRange(bucketId, upTo);
     } finally {
@@ -297,7 +300,7 @@ class FullSyncProgress {
     this.finishedBuckets.add(bucketId);
   }
 
-  has({ bucketId, key }: ObjectKey): boolean {
+  isKeySynced({ bucketId, key }: ObjectKey): boolean {
     return (
       this.finishedBuckets.has(bucketId) || (bucketId === this.currentBucket && Buffer.compare(key, this.upTo) <= 0)
     );

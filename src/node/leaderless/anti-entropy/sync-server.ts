@@ -53,10 +53,10 @@ export class SyncServer {
   constructor(private readonly deps: SyncServerDeps) {
     const { peers, onFatal } = deps;
     peers.registerHandler(PeerRequest.MissingDots, (from, request, respond) => {
-      this.onMissing(from, request, respond).catch(onFatal);
+      this.serveMissingDots(from, request, respond).catch(onFatal);
     });
     peers.registerHandler(PeerRequest.FullSyncRange, (_, request, respond) => {
-      this.onRange(request, respond).catch(onFatal);
+      this.serveFullSyncRange(request, respond).catch(onFatal);
     });
   }
 
@@ -64,7 +64,7 @@ export class SyncServer {
     return Math.min(maxResponseBytes, this.deps.peers.maxBytes / 2);
   }
 
-  private async onMissing(from: NodeId, request: ByteReader, respond: Respond): Promise<void> {
+  private async serveMissingDots(from: NodeId, request: ByteReader, respond: Respond): Promise<void> {
     const shardId = request.varint() as ShardId;
     const sessionId = request.varint();
     const step = request.varint();
@@ -141,7 +141,7 @@ export class SyncServer {
     }));
     return new Promise((resolve) =>
       replica.schedule(
-        keys.flatMap(({ key }) => (this.owns(replica, key) ? key : [])),
+        keys.flatMap(({ key }) => (this.ownsKey(replica, key) ? key : [])),
         () => {
           const items = [...dotOnlyItems];
           const sentKeys: string[] = [];
@@ -149,12 +149,12 @@ export class SyncServer {
           let bytes = 0;
           for (const { name, key, dots, index } of keys) {
             // The dot is from before a split, and its key belongs to another half.
-            if (!this.owns(replica, key)) {
+            if (!this.ownsKey(replica, key)) {
               items.push({ key, dots, object: undefined });
               continue;
             }
             const object = replica.objectOf(key);
-            const size = encodedBytes(object);
+            const size = estimateEncodedBytes(object);
             if (sentKeys.length > 0 && bytes + size > this.maxBytes) {
               nextChunkIndex = Math.min(nextChunkIndex ?? index, index);
               continue;
@@ -168,18 +168,18 @@ export class SyncServer {
             encoded: encodeUpdateBatch({ shardId, seenDots: replica.state.clock.base, items }),
             sentKeys,
             nextChunkIndex,
-            openIndex: replica.dotKeyMap.openIndex,
+            openIndex: replica.dotKeyMap.openChunkIndex,
           });
         },
       ),
     );
   }
 
-  private owns({ shardId }: StoredReplica, key: ObjectKey): boolean {
+  private ownsKey({ shardId }: StoredReplica, key: ObjectKey): boolean {
     return this.deps.preferenceList.shardOf(key) === shardId;
   }
 
-  private async onRange(request: ByteReader, respond: Respond): Promise<void> {
+  private async serveFullSyncRange(request: ByteReader, respond: Respond): Promise<void> {
     const { localReplicas, preferenceList, store, journal } = this.deps;
     const shards: ShardId[] = [];
     for (let remaining = request.itemCount(1); remaining > 0; remaining--) shards.push(request.varint() as ShardId);
@@ -241,7 +241,7 @@ type PackedBatch = {
 };
 
 /** A generous estimate of the encoded size. */
-const encodedBytes = ({ entries }: CrdtObject): number =>
+const estimateEncodedBytes = ({ entries }: CrdtObject): number =>
   entries.reduce((sum, { value, field, member }) => sum + value.length + field.length + member.length + 48, 64);
 
 const typicalObjectBytes = 512;

@@ -4,7 +4,7 @@
  * Without this check, a replica that lost a value would cause its deletion everywhere.
  */
 
-import { isRenewable } from '../crdt/counts.js';
+import { isCountWithTtl } from '../crdt/counts.js';
 import type { CrdtObject } from '../crdt/crdt-object.js';
 import { type CrdtEntry, findEntry } from '../crdt/entry.js';
 import { covers, emptyVector, joinVectors, uncoveredBy, type VersionVector } from '../crdt/version-vector.js';
@@ -27,16 +27,18 @@ const clockSkewMarginMs = 60_000;
  * will do not. For `nowMs` see `HybridClock.latestMs`.
  */
 export const isTimeInvariant = (entry: CrdtEntry, nowMs: number): boolean =>
-  !entry.isDeleted && !isRenewable(entry) && (entry.expiresAtMs === 0 || entry.expiresAtMs > nowMs + clockSkewMarginMs);
+  !entry.isDeleted &&
+  !isCountWithTtl(entry) &&
+  (entry.expiresAtMs === 0 || entry.expiresAtMs > nowMs + clockSkewMarginMs);
 
-export const seenBy = ({ object, seenDots }: ReplicaObject): VersionVector => joinVectors(seenDots, object.context);
+export const dotsSeenBy = ({ object, seenDots }: ReplicaObject): VersionVector => joinVectors(seenDots, object.context);
 
 /** Whether `view` has seen every dot that `otherView` has. */
 export const hasSeenAllOf = (view: ReplicaObject, otherView: ReplicaObject): boolean =>
-  uncoveredBy(seenBy(otherView), seenBy(view)).size === 0;
+  uncoveredBy(dotsSeenBy(otherView), dotsSeenBy(view)).size === 0;
 
 function isContradicted(view: ReplicaObject, views: readonly ReplicaObject[], nowMs: number): boolean {
-  const seenDots = seenBy(view);
+  const seenDots = dotsSeenBy(view);
   const isLost = (entry: CrdtEntry): boolean =>
     isTimeInvariant(entry, nowMs) &&
     covers(seenDots, entry.actor, entry.number) &&

@@ -8,7 +8,7 @@
  *    then.
  * 3. The size of an object is known only after it is read. So while the engine returns only large objects for a bucket,
  *    a request needs a slot to read any key of that bucket from the engine.
- * 4. One pass of the event loop starts about `maxPassCost` of work, or a single request.
+ * 4. One pass of the event loop starts about `maxCostPerLoopTurn` of work, or a single request.
  */
 import { type BucketId, type Clock, WorkQueue } from '../../../base/index.js';
 import { OperationKind } from '../../../protocol/wire/index.js';
@@ -22,7 +22,7 @@ const maxSmallEntries = 64;
 /** An entry costs about as much to decode, change and encode as this many bytes of a value. */
 const entryCost = 256;
 const minEntryBytes = 16;
-const maxPassCost = 1024 * 1024;
+const maxCostPerLoopTurn = 1024 * 1024;
 const costPerMs = 256 * 1024;
 
 /**
@@ -34,7 +34,7 @@ export const largeObjectLimits = { maxRunning: 8, maxWaiting: 2048, maxWaitMs: 3
  * A slot is freed after this time at the latest, because a request whose replica is removed from this node never gets a
  * response.
  */
-const maxSlotMs = 5000;
+const maxSlotHoldMs = 5000;
 
 /**
  * After the engine has returned `minLargeStreak` large objects in a row, uncached keys of that bucket count as large for
@@ -45,7 +45,7 @@ const assumeLargeMs = 500;
 
 export type LargeObjectAdmissionDeps = {
   readonly clock: Clock;
-  readonly store: Pick<LeaderlessStore, 'reader' | 'pendingWriteBytes'>;
+  readonly store: Pick<LeaderlessStore, 'valueReader' | 'pendingWriteBytes'>;
   readonly maxPendingWriteBytes: number;
   /** Absent if the node has no memory limit. */
   readonly memory?: { writeRefusalReason(bytes: number, inflightBytes: number): string | undefined } | undefined;
@@ -69,18 +69,22 @@ export class LargeObjectAdmission {
   >();
   /** Requests whose keys are being read from the engine. */
   private readonly uncachedRequests = new WeakSet<CoordinatedRequest>();
-  private passCost = 0;
-  private smallRequests = 0;
-  private lateRequests = 0;
+  private loopTurnCost = 0;
+  private smallRequestCount = 0;
+  private timedOutRequestCount = 0;
 
   constructor(private readonly deps: LargeObjectAdmissionDeps) {
-    const limits = { ...largeObjectLimits, maxTurnMs: maxSlotMs, maxSharedTurnMs: maxSlotMs };
-    this.queue = new WorkQueue(deps.clock, 'requests for large leaderless keys', limits, () => this.smallRequests);
+    const limits = { ...largeObjectLimits, maxTurnMs: maxSlotHoldMs, maxSharedTurnMs: maxSlotHoldMs };
+    this.queue = new WorkQueue(deps.clock, 'requests for large leaderless keys', limits, () => this.smallRequestCount);
   }
 
   get counters(): Readonly<Record<string, number>> {
     const { waiting, refused, dropped } = this.queue.stats;
-    return { leaderlessWaiting: waiting, leaderlessRefused: refused, leaderlessDropped: dropped + this.lateRequests };
+    return {
+      leaderlessWaiting: waiting,
+      leaderlessRefused: refused,
+      leaderlessDropped: dropped + this.timedOutRequestCount,
+    };
   }
 
   /**
@@ -92,14 +96,14 @@ export class LargeObjectAdmission {
     if (store.pendingWriteBytes > maxPendingWriteBytes)
       return 'the disk of this node is not keeping up with writes; retry later';
     if (leaveQueue === undefined || operation.kind === OperationKind.Delete) return undefined;
-    const bytes = store.reader.cachedStoredBytes(key) ?? this.lastLargeByBucket.get(key.bucketId)?.bytes ?? 0;
+    const bytes = store.valueReader.cachedStoredBytes(key) ?? this.lastLargeByBucket.get(key.bucketId)?.bytes ?? 0;
     // The number of slots already limits how many large writes are in flight.
     return memory?.writeRefusalReason(bytes, 0);
   }
 
   /** Answers a request that was still waiting at its deadline. */
-  drop({ operation, respond }: CoordinatedRequest): void {
-    this.lateRequests++;
+  refuseAsTimedOut({ operation, respond }: CoordinatedRequest): void {
+    this.timedOutRequestCount++;
     respond(
       refusalResult(
         operation.requestId,
@@ -125,7 +129,7 @@ export class LargeObjectAdmission {
     }
     const isBehindOthers = this.queuedByKey.size > 0 && this.queuedByKey.has(keyNameOf(clientRequest.key));
     if (!isBehindOthers && !isLarge) {
-      this.smallRequests++;
+      this.smallRequestCount++;
       return false;
     }
     this.enqueue(clientRequest, bytes + entryCost * entryCount, retry);
@@ -138,7 +142,7 @@ export class LargeObjectAdmission {
    */
   deferIfCachedLarge(clientRequest: CoordinatedRequest, retry: Retry): boolean {
     if (clientRequest.leaveQueue !== undefined) return false;
-    const bytes = this.deps.store.reader.cachedStoredBytes(clientRequest.key) ?? 0;
+    const bytes = this.deps.store.valueReader.cachedStoredBytes(clientRequest.key) ?? 0;
     if (bytes <= maxSmallBytes) return false;
     this.recordSize(clientRequest, bytes);
     const { kind } = clientRequest.bucket.merging;
@@ -152,8 +156,8 @@ export class LargeObjectAdmission {
    */
   preemptRead(clientRequest: CoordinatedRequest, retry: Retry | undefined): (() => void) | undefined {
     const nowMs = this.deps.clock.nowMs();
-    if (nowMs >= clientRequest.deadlineMs) return () => this.drop(clientRequest);
-    if (retry === undefined || this.deps.store.reader.cachedStoredBytes(clientRequest.key) !== undefined)
+    if (nowMs >= clientRequest.deadlineMs) return () => this.refuseAsTimedOut(clientRequest);
+    if (retry === undefined || this.deps.store.valueReader.cachedStoredBytes(clientRequest.key) !== undefined)
       return undefined;
     const lastLarge = this.lastLargeByBucket.get(clientRequest.key.bucketId);
     const isLikelyLarge =
@@ -184,7 +188,9 @@ export class LargeObjectAdmission {
       run: (slot) => {
         const admittedRequest = this.withSlot(clientRequest, () => slot.end(cost / costPerMs), leaveQueue);
         const start = (): void =>
-          this.deps.clock.nowMs() < clientRequest.deadlineMs ? retry(admittedRequest) : this.drop(admittedRequest);
+          this.deps.clock.nowMs() < clientRequest.deadlineMs
+            ? retry(admittedRequest)
+            : this.refuseAsTimedOut(admittedRequest);
         this.pendingStarts.push({ cost, start });
         this.startPending();
       },
@@ -219,7 +225,7 @@ export class LargeObjectAdmission {
       leaveQueue();
       releaseSlot();
     };
-    const timer = this.deps.clock.after(maxSlotMs, end);
+    const timer = this.deps.clock.after(maxSlotHoldMs, end);
     return {
       ...clientRequest,
       leaveQueue,
@@ -231,17 +237,17 @@ export class LargeObjectAdmission {
   }
 
   private startPending(): void {
-    while (this.passCost < maxPassCost) {
+    while (this.loopTurnCost < maxCostPerLoopTurn) {
       const nextStart = this.pendingStarts.shift();
       if (nextStart === undefined) return;
-      if (this.passCost === 0) this.deps.clock.defer(() => this.beginPass());
-      this.passCost += Math.max(1, nextStart.cost);
+      if (this.loopTurnCost === 0) this.deps.clock.defer(() => this.beginLoopTurn());
+      this.loopTurnCost += Math.max(1, nextStart.cost);
       nextStart.start();
     }
   }
 
-  private beginPass(): void {
-    this.passCost = 0;
+  private beginLoopTurn(): void {
+    this.loopTurnCost = 0;
     this.startPending();
   }
 }

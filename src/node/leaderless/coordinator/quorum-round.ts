@@ -29,7 +29,7 @@ export class QuorumRound {
 
   constructor(
     private readonly writes: readonly PendingQuorumWrite[],
-    private readonly isFromReplica: boolean,
+    private readonly isCoordinatorReplica: boolean,
   ) {}
 
   get isDone(): boolean {
@@ -43,7 +43,7 @@ export class QuorumRound {
 
   recordLocalAck(): void {
     this.outstandingAcks--;
-    this.recordAck(this.isFromReplica);
+    this.recordAck(this.isCoordinatorReplica);
   }
 
   recordAck(isReplica: boolean): void {
@@ -53,7 +53,7 @@ export class QuorumRound {
   }
 
   /** Responds to the remaining writes when no further node can take them. */
-  giveUp(): void {
+  respondWithoutMoreAcks(): void {
     this.respondIfDecided(true);
   }
 

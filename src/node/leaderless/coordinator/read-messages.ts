@@ -18,7 +18,7 @@ import {
   readObject,
   writeObject,
 } from '../crdt/crdt-object.js';
-import { readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
+import { readVersionVector, type VersionVector, writeVersionVector } from '../crdt/version-vector.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 
 /** One replica's state of a key. */
@@ -45,7 +45,7 @@ const versionBytes = 1;
 /** Replicas with the same entries may keep different contexts, so the digest excludes the context. */
 function contextAndDigestOf(encoded: Buffer): { readonly context: VersionVector; readonly digest: bigint } {
   const reader = new ByteReader(encoded, versionBytes);
-  const context = readContext(reader);
+  const context = readVersionVector(reader);
   return { context, digest: hash64(encoded.subarray(reader.offset)) };
 }
 
@@ -120,7 +120,7 @@ export function writeReadResults(
     if (writer.length > maxBytes / 2 && result !== undefined && result.object.entries.length > 0) return;
     writer.u8(result === undefined ? 0 : flagsOf(result));
     if (result === undefined) continue;
-    writeContext(writer, result.seenDots);
+    writeVersionVector(writer, result.seenDots);
     writeObject(writer, result.object);
   }
 }
@@ -132,7 +132,7 @@ export function decodeReadResult(
 ): ReplicaKeyState | undefined {
   const flags = reader.u8();
   if (flags === 0) return undefined;
-  const seenDots = readContext(reader);
+  const seenDots = readVersionVector(reader);
   const receivedObject = readObject(reader);
   const object =
     (flags & digestMatchFlag) === 0

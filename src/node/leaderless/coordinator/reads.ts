@@ -12,7 +12,7 @@
 import { type Clock, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
 import { ConsistencyLevel, type Operation, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
-import { type CausalContext, contextOf, contextOfPart, encodeCausalContext } from '../crdt/causal-context.js';
+import { type CausalContext, contextOf, contextOfEntries, encodeCausalContext } from '../crdt/causal-context.js';
 import { type CrdtObject, decodeStored, emptyObject, hasSameEntries, mergeObjects } from '../crdt/crdt-object.js';
 import { validateOperation } from '../crdt/operation-rules.js';
 import { contains, readViewOf } from '../crdt/read-view.js';
@@ -42,11 +42,11 @@ import {
 export type ReadCoordinatorDeps = {
   readonly clock: Clock;
   readonly clusterTime: ClusterTime;
-  readonly hybridClock: Pick<HybridClock, 'latestMs'>;
+  readonly hybridClock: Pick<HybridClock, 'fastestWallClockMs'>;
   readonly localReplicas: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly preferenceList: PreferenceList;
-  readonly largeObjects: LargeObjectAdmission;
+  readonly largeObjectAdmission: LargeObjectAdmission;
 };
 
 /** The state of a key on one node. */
@@ -81,7 +81,7 @@ const maxRequestKeys = 256;
 /** The timeout of an internal read: one before a write, or for a scrub. */
 const internalReadTimeoutMs = 1000;
 /** The maximum number of read repairs in flight. Anti-entropy makes up for those that are skipped. */
-const maxRepairs = 64;
+const maxRepairsInFlight = 64;
 
 export class ReadCoordinator {
   private outgoingByNode = new Map<NodeId, PendingRead[]>();
@@ -93,7 +93,7 @@ export class ReadCoordinator {
 
   constructor(private readonly deps: ReadCoordinatorDeps) {
     deps.peers.registerHandler(PeerRequest.Read, (_, request, respond, { shardCount }) =>
-      this.onRequest(request, respond, shardCount),
+      this.servePeerRead(request, respond, shardCount),
     );
   }
 
@@ -114,7 +114,7 @@ export class ReadCoordinator {
       clientRequest.respond(refusalResult(requestId, 'BAD_REQUEST', message, false));
       return;
     }
-    if (this.deps.largeObjects.deferIfCachedLarge(clientRequest, this.retry)) return;
+    if (this.deps.largeObjectAdmission.deferIfCachedLarge(clientRequest, this.retry)) return;
     this.read(
       key,
       quorum,
@@ -132,8 +132,11 @@ export class ReadCoordinator {
       const { object, seenDots } = this.mergeViews(pendingRead, pendingRead.views);
       const dots = this.reflectedDots(pendingRead, object, pendingRead.views);
       const updateBatch: UpdateBatch = { shardId: pendingRead.shardId, seenDots, items: [{ key, dots, object }] };
-      this.deps.localReplicas.deliver(updateBatch, encodeUpdateBatch(updateBatch), pendingRead.shardCount, () =>
-        done(pendingRead.views.filter(({ isComplete }) => isComplete)),
+      this.deps.localReplicas.applyUpdateBatch(
+        updateBatch,
+        encodeUpdateBatch(updateBatch),
+        pendingRead.shardCount,
+        () => done(pendingRead.views.filter(({ isComplete }) => isComplete)),
       );
     });
   }
@@ -180,7 +183,7 @@ export class ReadCoordinator {
       isDone: false,
     };
     if (localReplicas.get(shardId) === undefined && !preferenceList.isReplica(shardId)) {
-      this.advance(pendingRead);
+      this.finishOrAskMoreNodes(pendingRead);
       return;
     }
     pendingRead.outstandingCount++;
@@ -188,7 +191,7 @@ export class ReadCoordinator {
     // Peers are asked in parallel with the disk read, unless the local digest can save them from sending all members or
     // fields.
     const kind = clientRequest?.bucket.merging.kind;
-    if (!pendingRead.wantsOutlines || (kind !== 'set' && kind !== 'map')) this.advance(pendingRead);
+    if (!pendingRead.wantsOutlines || (kind !== 'set' && kind !== 'map')) this.finishOrAskMoreNodes(pendingRead);
   }
 
   private readLocal(replica: StoredReplica, pendingRead: PendingRead): void {
@@ -198,12 +201,12 @@ export class ReadCoordinator {
       if (pendingRead.isDone) return;
       // A read that has to queue for a large object starts again from the beginning once it is admitted.
       pendingRead.isDone =
-        clientRequest !== undefined && this.deps.largeObjects.deferIfLarge(clientRequest, stored, this.retry);
+        clientRequest !== undefined && this.deps.largeObjectAdmission.deferIfLarge(clientRequest, stored, this.retry);
       if (pendingRead.isDone) return;
       const localView = this.localViewOf(replica, key, stored);
       pendingRead.localObject = localView.object;
       pendingRead.views.push({ ...localView, node: this.deps.preferenceList.nodeId });
-      this.advance(pendingRead);
+      this.finishOrAskMoreNodes(pendingRead);
     };
     replica.readEncoded(
       key,
@@ -214,17 +217,17 @@ export class ReadCoordinator {
 
   private preemptRead(pendingRead: PendingRead, clientRequest: CoordinatedRequest): (() => void) | undefined {
     if (pendingRead.isDone) return () => {};
-    const substitute = this.deps.largeObjects.preemptRead(clientRequest, this.retry);
+    const substitute = this.deps.largeObjectAdmission.preemptRead(clientRequest, this.retry);
     if (substitute !== undefined) pendingRead.isDone = true;
     return substitute;
   }
 
   private readonly retry = (admitted: CoordinatedRequest): void => this.coordinate(admitted);
 
-  private drop(pendingRead: PendingRead, clientRequest: CoordinatedRequest): void {
+  private dropTimedOutRead(pendingRead: PendingRead, clientRequest: CoordinatedRequest): void {
     if (pendingRead.isDone) return;
     pendingRead.isDone = true;
-    this.deps.largeObjects.drop(clientRequest);
+    this.deps.largeObjectAdmission.refuseAsTimedOut(clientRequest);
   }
 
   /** Must be called at the moment when `stored` was read, so that the clock matches the object. */
@@ -236,13 +239,13 @@ export class ReadCoordinator {
     const object = decodeStored(stored);
     return {
       object,
-      seenDots: state.seenOf(key),
+      seenDots: state.seenDotsOf(key),
       isComplete: isComplete && this.deps.preferenceList.isReplica(shardId),
       isDurable: isDurable && state.hasDotsOf(key, object),
     };
   }
 
-  private advance(pendingRead: PendingRead): void {
+  private finishOrAskMoreNodes(pendingRead: PendingRead): void {
     if (pendingRead.isDone) return;
     const completeCount = pendingRead.views.filter(({ isComplete }) => isComplete).length;
     if (
@@ -306,14 +309,14 @@ export class ReadCoordinator {
       undefined,
       (response) => {
         consumeResponse(response);
-        for (const pendingRead of pendingReads) this.advance(pendingRead);
+        for (const pendingRead of pendingReads) this.finishOrAskMoreNodes(pendingRead);
       },
     );
   }
 
   private finishRequests(pendingReads: readonly PendingRead[]): void {
     for (const pendingRead of pendingReads) pendingRead.outstandingCount--;
-    for (const pendingRead of pendingReads) this.advance(pendingRead);
+    for (const pendingRead of pendingReads) this.finishOrAskMoreNodes(pendingRead);
   }
 
   /** Requests the objects that did not fit into a response, `maxKeys` at a time and one request after the other. */
@@ -321,14 +324,14 @@ export class ReadCoordinator {
     const nowMs = this.deps.clock.nowMs();
     const overdueReads = pendingReads.filter(({ deadlineMs }) => nowMs >= deadlineMs);
     for (const pendingRead of overdueReads)
-      if (pendingRead.clientRequest !== undefined) this.drop(pendingRead, pendingRead.clientRequest);
+      if (pendingRead.clientRequest !== undefined) this.dropTimedOutRead(pendingRead, pendingRead.clientRequest);
     this.finishRequests(overdueReads);
     const remainingReads = pendingReads.filter(({ isDone, deadlineMs }) => !isDone && nowMs < deadlineMs);
     if (remainingReads.length > 0) this.send(node, remainingReads.slice(0, maxKeys), remainingReads.slice(maxKeys));
   }
 
   /** Serves a peer's read. Decodes only about as much as one response holds, and always the first key. */
-  private onRequest(
+  private servePeerRead(
     request: ByteReader,
     respond: (write: (writer: ByteWriter) => void) => void,
     shardCount: number,
@@ -416,7 +419,7 @@ export class ReadCoordinator {
   ): { readonly object: CrdtObject; readonly seenDots: VersionVector; readonly isConsistent: boolean } {
     const combined = mergeViews(views);
     if (views.every((view) => hasSameEntries(view.object, combined.object))) return { ...combined, isConsistent: true };
-    const consistentViews = withoutContradictions(views, this.deps.hybridClock.latestMs);
+    const consistentViews = withoutContradictions(views, this.deps.hybridClock.fastestWallClockMs);
     if (consistentViews === views) return { ...combined, isConsistent: true };
     this.onContradiction(shardId);
     return { ...mergeViews(consistentViews), isConsistent: false };
@@ -448,7 +451,7 @@ export class ReadCoordinator {
     const { object, seenDots, isConsistent } = this.mergeViews(pendingRead, durableViews);
     if (!isConsistent) return;
     const staleViews = durableViews.filter((view) => view.isComplete && !hasSameEntries(view.object, object));
-    if (staleViews.length === 0 || this.repairsInFlight >= maxRepairs) return;
+    if (staleViews.length === 0 || this.repairsInFlight >= maxRepairsInFlight) return;
     const { peers, preferenceList, localReplicas } = this.deps;
     const dots = this.reflectedDots(pendingRead, object, durableViews);
     const updateBatch: UpdateBatch = { shardId, seenDots, items: [{ key, dots, object }] };
@@ -456,7 +459,8 @@ export class ReadCoordinator {
     const sentMs = this.deps.clusterTime.localClock.wallMs();
     for (const { node } of staleViews) {
       this.counters.readRepairs++;
-      if (node === preferenceList.nodeId) localReplicas.deliver(updateBatch, encoded, pendingRead.shardCount, () => {});
+      if (node === preferenceList.nodeId)
+        localReplicas.applyUpdateBatch(updateBatch, encoded, pendingRead.shardCount, () => {});
       else {
         this.repairsInFlight++;
         peers.sendRequest(
@@ -510,7 +514,7 @@ function responseContextOf(
   const isMemberRead = kind === OperationKind.Contains;
   if (field === '' && !isMemberRead) return contextOf(object, seenDots);
   const member = value.toString('latin1');
-  return contextOfPart(
+  return contextOfEntries(
     object.entries.filter((entry) => entry.field === field && (!isMemberRead || entry.member === member)),
   );
 }

@@ -23,7 +23,7 @@ import type { ReplicaSet } from '../replicas/replica-set.js';
 
 const maxPageKeys = 10_000;
 /** The assumed fraction of keys that match a filter. */
-const filterShare = 1 / 16;
+const assumedFilterMatchRate = 1 / 16;
 
 export type LeaderlessScanDeps = {
   readonly store: LeaderlessStore;
@@ -79,7 +79,7 @@ export function scanReplicas(
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
       accept: (key) => filter?.matches(key) !== false && shards.has(preferenceList.shardOf({ key })),
-      share: (shards.size / Math.max(1, localReplicas.size)) * (filter === undefined ? 1 : filterShare),
+      share: (shards.size / Math.max(1, localReplicas.size)) * (filter === undefined ? 1 : assumedFilterMatchRate),
       nowMs: 0,
       budget,
     },

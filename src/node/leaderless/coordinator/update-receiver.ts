@@ -2,14 +2,14 @@
 import type { Clock } from '../../../base/index.js';
 import { ByteReader } from '../crdt/bytes.js';
 import { type HybridClock, maxUpdateAgeMs } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, notStored, PeerRequest, type PeerRequestHandler } from '../nodes/peers.js';
+import { type LeaderlessPeers, notStoredCode, PeerRequest, type PeerRequestHandler } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal, Urgency } from '../replicas/journal.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import { readUpdateBatch } from '../replicas/update-batch.js';
 
 /** The limits on requests that wait for this node to split. Anti-entropy makes up for those that are refused or dropped. */
-const [maxEarlyRequests, maxEarlyMs] = [256, 2000];
+const [maxRequestsAwaitingSplit, maxSplitWaitMs] = [256, 2000];
 
 export type UpdateReceiverDeps = {
   readonly clock: Clock;
@@ -27,7 +27,7 @@ export class UpdateReceiver {
    * The requests of nodes that have made a split which this node has yet to make. Their dots belong to one half, and
    * the other half would inherit them with gaps.
    */
-  private earlyRequests: { readonly atMs: number; readonly retry: () => void }[] = [];
+  private requestsAwaitingSplit: { readonly atMs: number; readonly retry: () => void }[] = [];
 
   constructor(private readonly deps: UpdateReceiverDeps) {
     deps.peers.registerHandler(PeerRequest.Store, (...request) => this.storeBatches(request, 'now'));
@@ -35,15 +35,15 @@ export class UpdateReceiver {
   }
 
   onSplit(): void {
-    for (const { retry } of this.earlyRequests.splice(0)) retry();
+    for (const { retry } of this.requestsAwaitingSplit.splice(0)) retry();
   }
 
   private deferUntilSplit(request: HandlerArgs, urgency: Urgency): void {
     const [, , , { refuse }] = request;
     const nowMs = this.deps.clock.nowMs();
-    this.earlyRequests = this.earlyRequests.filter(({ atMs }) => nowMs - atMs < maxEarlyMs);
-    if (this.earlyRequests.length >= maxEarlyRequests) refuse();
-    else this.earlyRequests.push({ atMs: nowMs, retry: () => this.storeBatches(request, urgency) });
+    this.requestsAwaitingSplit = this.requestsAwaitingSplit.filter(({ atMs }) => nowMs - atMs < maxSplitWaitMs);
+    if (this.requestsAwaitingSplit.length >= maxRequestsAwaitingSplit) refuse();
+    else this.requestsAwaitingSplit.push({ atMs: nowMs, retry: () => this.storeBatches(request, urgency) });
   }
 
   private storeBatches(request: HandlerArgs, urgency: Urgency): void {
@@ -56,10 +56,10 @@ export class UpdateReceiver {
     // A batch that was delayed this long is rejected: its sender may have lost the writes since, and tombstone
     // collection assumes that it never arrives. A time of 0 means that the writes are on the sender's disk.
     const sentMs = reader.uint53();
-    if (sentMs > 0 && hybridClock.ageMs(from, sentMs) > maxUpdateAgeMs) {
+    if (sentMs > 0 && hybridClock.messageAgeMs(from, sentMs) > maxUpdateAgeMs) {
       // The rejection is sent because the sender may still be waiting: a batch also seems old if the sender's clock
       // was set back.
-      respond((writer) => writer.u8(notStored));
+      respond((writer) => writer.u8(notStoredCode));
       return;
     }
     // One response acknowledges all batches of the message.
@@ -74,7 +74,7 @@ export class UpdateReceiver {
         for (const { timeUs } of object?.entries ?? []) if (timeUs > 0) hybridClock.observe(timeUs);
       }
       pendingCount++;
-      localReplicas.deliver(updateBatch, encoded, shardCount, finish, urgency);
+      localReplicas.applyUpdateBatch(updateBatch, encoded, shardCount, finish, urgency);
     }
     finish();
   }

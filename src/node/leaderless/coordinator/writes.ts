@@ -49,7 +49,7 @@ export type WriteCoordinatorDeps = {
   readonly clusterTime: ClusterTime;
   readonly clockPoll: ClockPoll;
   readonly reads: Pick<ReadCoordinator, 'readAndMerge'>;
-  readonly largeObjects: LargeObjectAdmission;
+  readonly largeObjectAdmission: LargeObjectAdmission;
 };
 
 /** The responses to the read before a write, and the number that make its quorum. */
@@ -64,7 +64,7 @@ const removalKinds: ReadonlySet<OperationKind> = new Set([
   OperationKind.Touch,
 ]);
 
-const actsOnExisting = ({ operation, edits }: CoordinatedRequest): boolean =>
+const actsOnExistingValue = ({ operation, edits }: CoordinatedRequest): boolean =>
   edits?.some(({ kind, members }) => removalKinds.has(kind) || [...(members?.values() ?? [])].includes(false)) ??
   removalKinds.has(operation.kind);
 
@@ -76,7 +76,7 @@ const hasRegisters = ({ bucket: { merging } }: CoordinatedRequest): boolean =>
   merging.kind === 'newest' || merging.kind === 'map';
 
 /** How long a coordinator that is no replica waits for a local fallback replica to write to. */
-const maxWaitMs = 1000;
+const fallbackReplicaWaitMs = 1000;
 
 export class WriteCoordinator {
   /** The writes applied since the last flush, by replica. */
@@ -86,7 +86,7 @@ export class WriteCoordinator {
   constructor(private readonly deps: WriteCoordinatorDeps) {}
 
   coordinate(clientRequest: CoordinatedRequest): void {
-    const { localReplicas, preferenceList, clockPoll, clusterTime, largeObjects } = this.deps;
+    const { localReplicas, preferenceList, clockPoll, clusterTime, largeObjectAdmission } = this.deps;
     if (!clockPoll.check() && this.dependsOnTime(clientRequest)) {
       clockPoll.afterPoll(() => this.coordinate(clientRequest));
       return;
@@ -98,7 +98,7 @@ export class WriteCoordinator {
       clientRequest.respond(rejection);
       return;
     }
-    const decoded = this.contextOf(clientRequest);
+    const decoded = this.decodeContextOrRefuse(clientRequest);
     if (decoded === undefined) return;
     const { context } = decoded;
     const applyWrite = this.prepareWrite(clientRequest, context);
@@ -112,7 +112,7 @@ export class WriteCoordinator {
       const hasAllVersions =
         context === undefined
           ? preferenceList.isReplica(shardId) && replica.isComplete
-          : replica.state.hasContext(clientRequest.key, context);
+          : replica.state.hasAllDotsOfContext(clientRequest.key, context);
       // While no peer has confirmed the wall clock, a write is certain to be newer than the current value only if it
       // has read that value.
       const isClockUnconfirmed = !clusterTime.isConfirmed && hasRegisters(clientRequest);
@@ -123,7 +123,10 @@ export class WriteCoordinator {
     const caller = isReplica
       ? {
           preempt: () =>
-            largeObjects.preemptRead(clientRequest, isOverwrite(clientRequest, context) ? undefined : this.retry),
+            largeObjectAdmission.preemptRead(
+              clientRequest,
+              isOverwrite(clientRequest, context) ? undefined : this.retry,
+            ),
         }
       : undefined;
     localReplicas.withReplica(shardId, (replica) => replica.schedule([clientRequest.key], () => run(replica), caller));
@@ -134,18 +137,19 @@ export class WriteCoordinator {
     clientRequest: CoordinatedRequest,
     context: CausalContext | undefined,
   ): boolean {
-    const { largeObjects } = this.deps;
-    if (isOverwrite(clientRequest, context)) return largeObjects.deferIfLarge(clientRequest, undefined, this.retry);
+    const { largeObjectAdmission } = this.deps;
+    if (isOverwrite(clientRequest, context))
+      return largeObjectAdmission.deferIfLarge(clientRequest, undefined, this.retry);
     return (
-      largeObjects.deferIfCachedLarge(clientRequest, this.retry) ||
-      largeObjects.deferIfLarge(clientRequest, replica.encodedObjectOf(clientRequest.key), this.retry)
+      largeObjectAdmission.deferIfCachedLarge(clientRequest, this.retry) ||
+      largeObjectAdmission.deferIfLarge(clientRequest, replica.encodedObjectOf(clientRequest.key), this.retry)
     );
   }
 
   private readonly retry = (admitted: CoordinatedRequest): void => this.coordinate(admitted);
 
   protected readsQuorumFirst(clientRequest: CoordinatedRequest, context: CausalContext | undefined): boolean {
-    return clientRequest.isStrict && context === undefined && actsOnExisting(clientRequest);
+    return clientRequest.isStrict && context === undefined && actsOnExistingValue(clientRequest);
   }
 
   private readThenWrite(
@@ -160,7 +164,7 @@ export class WriteCoordinator {
     const overlapQuorum = Math.max(1, preferenceList.maxQuorumOf(shardId) - writeQuorum + 1);
     const requiredCount = needsQuorum ? Math.min(readQuorum, overlapQuorum) : readQuorum;
     // A strict removal must see every write that met its quorum, however small the read quorum is.
-    const isRemoval = clientRequest.isStrict && actsOnExisting(clientRequest);
+    const isRemoval = clientRequest.isStrict && actsOnExistingValue(clientRequest);
     reads.readAndMerge(clientRequest.key, isRemoval ? Math.max(requiredCount, overlapQuorum) : requiredCount, (views) =>
       // The local replica may have been removed and created again, or split, during the read.
       localReplicas.withReplicaOfKey(clientRequest.key, (replica) =>
@@ -171,7 +175,7 @@ export class WriteCoordinator {
 
   /**
    * Needs a feature level. An evicted tombstone may have superseded a write on only some replicas, and nodes of an
-   * earlier release would not replicate the key again to repair that (`ReplicaState.announce`).
+   * earlier release would not replicate the key again to repair that (`ReplicaState.reissueWithNewDots`).
    */
   protected evictsTombstones(): boolean {
     return this.deps.preferenceList.supports('tombstoneEviction');
@@ -188,7 +192,7 @@ export class WriteCoordinator {
   }
 
   /** Decodes the request's causal context. If it is invalid, refuses the request and returns undefined. */
-  private contextOf({
+  private decodeContextOrRefuse({
     mergeRequest,
     key,
     operation,
@@ -233,11 +237,11 @@ export class WriteCoordinator {
       const message = `a TTL on a counter requires feature level ${levelFor('counterExpiry')}; upgrade all nodes`;
       return refusalResult(requestId, 'BAD_REQUEST', message, false);
     }
-    if (clusterTime.isUnknown && this.dependsOnTime(clientRequest)) {
+    if (clusterTime.isTimeUnknown && this.dependsOnTime(clientRequest)) {
       const message = `the clock of node ${preferenceList.nodeId} is behind the timestamps of its data, and it cannot get the time from another node; correct the clock, or start the other nodes`;
       return refusalResult(requestId, 'BUSY', message, false);
     }
-    const busyReason = this.deps.largeObjects.busyReason(clientRequest);
+    const busyReason = this.deps.largeObjectAdmission.busyReason(clientRequest);
     if (busyReason !== undefined) return refusalResult(requestId, 'BUSY', busyReason, false);
     if (!isStrict) return undefined;
     const reachableCount = replicas.filter(
@@ -258,7 +262,7 @@ export class WriteCoordinator {
     if (preferenceList.isReplica(this.shardOf(clientRequest)))
       return (replica, read) => this.applyLocally(replica, clientRequest, context, read);
     let isTimedOut = false;
-    const timer = clock.after(maxWaitMs, () => {
+    const timer = clock.after(fallbackReplicaWaitMs, () => {
       isTimedOut = true;
       clientRequest.respond(
         refusalResult(
@@ -283,10 +287,11 @@ export class WriteCoordinator {
   ): boolean {
     const { isStrict, key, bucket, operation } = clientRequest;
     if (context === undefined) return this.readsQuorumFirst(clientRequest, context);
-    if (!isStrict) return !state.hasContext(key, context);
+    if (!isStrict) return !state.hasAllDotsOfContext(key, context);
     // A strict write is refused only if it could remain without effect.
     return (
-      actsOnExisting(clientRequest) && !state.removalCoversContext(key, bucket.merging.kind, operation.kind, context)
+      actsOnExistingValue(clientRequest) &&
+      !state.removalCoversContext(key, bucket.merging.kind, operation.kind, context)
     );
   }
 
@@ -333,7 +338,7 @@ export class WriteCoordinator {
             beforeAnyExpiryMs,
           );
     if (isRefusal(writeResult)) {
-      const fullContext = contextOf(replica.objectOf(key), replica.state.seenOf(key));
+      const fullContext = contextOf(replica.objectOf(key), replica.state.seenDotsOf(key));
       const encodedContext = writeResult.code === 'CONFLICT' ? encodeCausalContext(fullContext, key) : undefined;
       clientRequest.respond(
         refusalResult(operation.requestId, writeResult.code, writeResult.message, false, encodedContext),
@@ -343,7 +348,7 @@ export class WriteCoordinator {
     this.counters.leaderlessWrites++;
     if (writeResult.dots.length > 0) replica.queueOutgoing(key, writeResult.object, writeResult.dots);
     else if (read !== undefined && this.readsQuorumFirst(clientRequest, context))
-      this.repeatRemoval(replica, clientRequest, writeResult.object, read);
+      this.replicateRemovalAgain(replica, clientRequest, writeResult.object, read);
     const pendingWrite = {
       clientRequest,
       existed: writeResult.existed,
@@ -363,7 +368,7 @@ export class WriteCoordinator {
    * Replicates the key again under a new dot. There was nothing left to remove locally, but the earlier removal may not
    * have reached a quorum.
    */
-  private repeatRemoval(
+  private replicateRemovalAgain(
     replica: StoredReplica,
     clientRequest: CoordinatedRequest,
     object: CrdtObject,
@@ -371,7 +376,8 @@ export class WriteCoordinator {
   ): void {
     const upToDateViews = views.filter((view) => view.isDurable && hasSameEntries(view.object, object));
     if (upToDateViews.length >= this.quorumOf(clientRequest)) return;
-    for (const { key, dots } of replica.state.announce([clientRequest.key])) replica.queueOutgoing(key, object, dots);
+    for (const { key, dots } of replica.state.reissueWithNewDots([clientRequest.key]))
+      replica.queueOutgoing(key, object, dots);
   }
 
   /** Merges the object that the other site sent. */
@@ -509,7 +515,7 @@ export class WriteCoordinator {
       .find((node) => !triedNodes.has(node) && !peers.isUnreachable(node));
     if (fallback === undefined || isEmpty || !round.wantsFallbacks) {
       this.counters.quorumsMissed++;
-      round.giveUp();
+      round.respondWithoutMoreAcks();
       return;
     }
     triedNodes.add(fallback);

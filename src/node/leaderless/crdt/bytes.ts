@@ -9,7 +9,7 @@ const twoTo28 = 2 ** 28;
 const uint53Bytes = 7;
 export const hashBytes = 8;
 /** The maximum of the upper 21 bits of a 53-bit number. */
-const maxHigh = 0x1f_ffff;
+const maxUint53HighBits = 0x1f_ffff;
 const defaultCapacityBytes = 4096;
 
 export class ByteWriter {
@@ -179,7 +179,7 @@ export class ByteReader {
     this.position = position + uint53Bytes;
     const high =
       ((bytes[position] as number) << 16) | ((bytes[position + 1] as number) << 8) | (bytes[position + 2] as number);
-    if (high > maxHigh) this.throwCorrupt('a number is too large');
+    if (high > maxUint53HighBits) this.throwCorrupt('a number is too large');
     return high * 0x1_0000_0000 + bytes.readUInt32BE(position + 3);
   }
 

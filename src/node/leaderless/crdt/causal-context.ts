@@ -40,7 +40,7 @@ const noCounts: readonly CrdtEntry[] = [];
  * With more actors than this, a context names only the actors of the entries. It has to stay small, because it travels
  * with every response and returns with a write.
  */
-const maxActors = 100;
+const maxContextActors = 100;
 
 /**
  * The context of a read of the whole key. `seenDots` is what the replicas had seen in addition to the object's context.
@@ -48,14 +48,15 @@ const maxActors = 100;
 export function contextOf(object: CrdtObject, seenDots: VersionVector): CausalContext {
   const dots = new NodeClock();
   const versionVector = joinVectors(seenDots, object.context);
-  if (versionVector.size <= maxActors) for (const [actor, counter] of versionVector) dots.addUpTo(actor, counter);
+  if (versionVector.size <= maxContextActors)
+    for (const [actor, counter] of versionVector) dots.addUpTo(actor, counter);
   // An entry implies all earlier writes of its actor to the key.
   for (const { actor, number: counter } of object.entries) dots.addUpTo(actor, counter);
   return { dots, newestUs: newestTimestampUs(object.entries), counts: countsAmong(object.entries) };
 }
 
 /** The context of a read of one field or member. */
-export function contextOfPart(entries: readonly CrdtEntry[]): CausalContext {
+export function contextOfEntries(entries: readonly CrdtEntry[]): CausalContext {
   const dots = new NodeClock();
   // In ascending order, each dot is appended at the end of the clock, which is cheap.
   for (const { actor, number: counter } of entries.toSorted((a, b) => a.number - b.number)) dots.add(actor, counter);
@@ -66,7 +67,10 @@ export function contextOfPart(entries: readonly CrdtEntry[]): CausalContext {
 type WriteOutcome = { readonly object: CrdtObject; readonly dots: readonly number[] };
 
 /** The context for the response to a write. `requestContext` is the context that the write carried, if any. */
-export function contextAfter(requestContext: CausalContext | undefined, { object, dots }: WriteOutcome): CausalContext {
+export function contextAfterWrite(
+  requestContext: CausalContext | undefined,
+  { object, dots }: WriteOutcome,
+): CausalContext {
   const allDots = requestContext?.dots.copy() ?? new NodeClock();
   for (let index = 0; index < dots.length; index += 2) allDots.add(dots[index] as number, dots[index + 1] as number);
   const counts = requestContext?.counts ?? noCounts;
@@ -81,7 +85,7 @@ export function contextAfter(requestContext: CausalContext | undefined, { object
   return { dots: allDots, newestUs, counts: [...counts.filter(({ field }) => !fields.has(field)), ...seenCounts] };
 }
 
-/** The encoded `contextAfter`. It has a fast path for the common write: one dot that leaves one value. */
+/** The encoded `contextAfterWrite`. It has a fast path for the common write: one dot that leaves one value. */
 export function encodeContextAfter(
   requestContext: CausalContext | undefined,
   outcome: WriteOutcome,
@@ -91,8 +95,8 @@ export function encodeContextAfter(
   const [entry] = object.entries;
   const isSimpleWrite = requestContext === undefined && dots.length === 2 && object.entries.length === 1;
   if (!isSimpleWrite || entry === undefined || isCount(entry))
-    return encodeCausalContext(contextAfter(requestContext, outcome), key);
-  scratch.reset().raw(noChecksum);
+    return encodeCausalContext(contextAfterWrite(requestContext, outcome), key);
+  scratch.reset().raw(checksumPlaceholder);
   scratch.varint(newestTimestampUs(object.entries));
   NodeClock.writeSingleDot(scratch, dots[0] as number, dots[1] as number);
   return withChecksum(scratch.finish(), key);
@@ -108,7 +112,7 @@ const checksumBytes = 4;
  * The checksum covers `key`, because a context applied to another key would replace values that the client never saw.
  */
 export function encodeCausalContext({ dots, newestUs, counts }: CausalContext, key: ContextKey): Buffer {
-  scratch.reset().raw(noChecksum);
+  scratch.reset().raw(checksumPlaceholder);
   scratch.varint(newestUs);
   dots.write(scratch);
   for (const { field, actor, number: counter, count } of counts) {
@@ -125,7 +129,7 @@ function withChecksum(bytes: Buffer, key: ContextKey): Buffer {
   return bytes;
 }
 
-const noChecksum = Buffer.alloc(checksumBytes);
+const checksumPlaceholder = Buffer.alloc(checksumBytes);
 const checksumOf = (bytes: Buffer, { bucketId, key }: ContextKey): number =>
   crc32(bytes.subarray(checksumBytes), crc32(key, bucketId));
 

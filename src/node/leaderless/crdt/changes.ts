@@ -5,18 +5,18 @@
 import { emptyBytes, highest } from '../../../base/index.js';
 import {
   type MergeKind,
+  maxPayloadForLeaderlessKey,
   maxSiblings,
   needsPayloadMessage,
   OperationKind,
-  payloadForLeaderlessKey,
 } from '../../../protocol/wire/index.js';
 import type { CausalContext } from './causal-context.js';
-import { findCount, ownerOf, totalOf } from './counts.js';
+import { actorNameOf, counterValueOf, findCount } from './counts.js';
 import { type CrdtObject, withoutSuperseded } from './crdt-object.js';
 import type { FieldEdit } from './edits.js';
 import { type CrdtEntry, compareEntries, EntryKind, entriesByField, startOfField } from './entry.js';
 import { isVisible } from './expiry.js';
-import { type CrdtRefusal, unknownOperation, validateFieldType, validateOperation } from './operation-rules.js';
+import { type CrdtRefusal, unsupportedWriteRefusal, validateFieldType, validateOperation } from './operation-rules.js';
 import { bytesOf, withTombstonesEvicted } from './tombstones.js';
 import { covers, type VersionVector, withDot } from './version-vector.js';
 
@@ -57,7 +57,7 @@ export type WriteDot = { readonly actor: number; readonly counter: number; reado
  * timestamps. It is accepted if a stored entry is that new: otherwise a client that read a value stamped by a wrong
  * clock could never overwrite it.
  */
-const maxAheadUs = 366 * 86_400e6;
+const maxContextAheadUs = 366 * 86_400e6;
 
 const { Value, Register, Count, Member, On } = EntryKind;
 
@@ -72,7 +72,7 @@ const growingKinds: ReadonlySet<OperationKind> = new Set([
   OperationKind.Enable,
 ]);
 
-type WriteContext = {
+type CrdtWriteInputs = {
   readonly localObject: CrdtObject;
   /** The base of the node clock. An object's context need not repeat these dots. */
   readonly clockBase: VersionVector;
@@ -85,7 +85,7 @@ type WriteContext = {
 type EntryMatcher = (entry: CrdtEntry, change: CrdtObjectChange) => boolean;
 
 /** Hot path: a single object literal gives all entries the same V8 shape. */
-const entryOf = ({ change, dot }: WriteContext, kind: EntryKind, overrides: Partial<CrdtEntry>): CrdtEntry => ({
+const newEntry = ({ change, dot }: CrdtWriteInputs, kind: EntryKind, overrides: Partial<CrdtEntry>): CrdtEntry => ({
   actor: dot.actor,
   number: dot.counter,
   kind,
@@ -136,7 +136,7 @@ const validateChange = ({
   mergeKind,
   change: { kind, field },
   nowMs,
-}: WriteContext): CrdtRefusal | undefined =>
+}: CrdtWriteInputs): CrdtRefusal | undefined =>
   validateOperation(mergeKind, kind, field) ??
   (mergeKind === 'map' ? validateFieldType(localObject.entries, kind, field, nowMs) : undefined);
 
@@ -144,7 +144,7 @@ const validateChange = ({
  * Applies an edit field by field, so the cost is the size of the object plus that of the edit. All new entries share
  * one dot.
  */
-function applyEdits(write: WriteContext, edits: readonly FieldEdit[]): CrdtChangeResult | CrdtRefusal {
+function applyEdits(write: CrdtWriteInputs, edits: readonly FieldEdit[]): CrdtChangeResult | CrdtRefusal {
   const { localObject, change } = write;
   const clientContext = change.context;
   const clientCountsByField = entriesByField(clientContext?.counts ?? []);
@@ -158,14 +158,16 @@ function applyEdits(write: WriteContext, edits: readonly FieldEdit[]): CrdtChang
       return ttlMs === undefined ? change.expiresAtMs : (change.ttlStartMs ?? write.nowMs) + ttlMs;
     };
     const fieldContext = clientContext && { ...clientContext, counts: clientCountsByField.get(field) ?? [] };
-    const fieldWrite: WriteContext = {
+    const fieldWrite: CrdtWriteInputs = {
       ...write,
       localObject: { entries: fields.get(field) ?? [], context },
       change: { ...change, kind, field, value, expiresAtMs: expiryOf(''), context: fieldContext },
     };
     const result =
       validateChange(fieldWrite) ??
-      (edit.members === undefined ? applyOperation(fieldWrite) : withMembers(fieldWrite, edit.members, expiryOf));
+      (edit.members === undefined
+        ? applyOperation(fieldWrite)
+        : applyMemberChanges(fieldWrite, edit.members, expiryOf));
     if ('code' in result) return result;
     isChanged ||= result.object !== fieldWrite.localObject;
     existed ||= result.existed;
@@ -178,15 +180,15 @@ function applyEdits(write: WriteContext, edits: readonly FieldEdit[]): CrdtChang
 }
 
 /** `members` maps each member to true to add it, or false to remove it. */
-function withMembers(
-  write: WriteContext,
+function applyMemberChanges(
+  write: CrdtWriteInputs,
   members: ReadonlyMap<string, boolean>,
   expiryOf: (member: string) => number,
 ): CrdtChangeResult {
   const { field } = write.change;
   const addedEntries: CrdtEntry[] = [];
   for (const [member, isAdded] of members)
-    if (isAdded) addedEntries.push(entryOf(write, Member, { member, expiresAtMs: expiryOf(member) }));
+    if (isAdded) addedEntries.push(newEntry(write, Member, { member, expiresAtMs: expiryOf(member) }));
   return replaceEntries(
     write,
     (entry) => entry.kind === Member && entry.field === field && members.has(entry.member),
@@ -194,14 +196,14 @@ function withMembers(
   );
 }
 
-function applyOperation(write: WriteContext): CrdtChangeResult | CrdtRefusal {
+function applyOperation(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal {
   const { change, mergeKind } = write;
   const { value, expiresAtMs } = change;
   switch (change.kind) {
     case OperationKind.Put:
       if (mergeKind === 'siblings')
-        return replaceEntries(write, isLive, [entryOf(write, Value, { value, expiresAtMs })]);
-      return replaceEntries(write, isOfField, [registerOf(write, change.field, { value, expiresAtMs })]);
+        return replaceEntries(write, isLive, [newEntry(write, Value, { value, expiresAtMs })]);
+      return replaceEntries(write, isLiveInField, [newRegisterEntry(write, change.field, { value, expiresAtMs })]);
     case OperationKind.Delete:
       return remove(write);
     case OperationKind.Increment:
@@ -210,27 +212,27 @@ function applyOperation(write: WriteContext): CrdtChangeResult | CrdtRefusal {
       return touch(write);
     case OperationKind.Add:
     case OperationKind.Remove:
-      return withMembers(
+      return applyMemberChanges(
         write,
         new Map([[value.toString('latin1'), change.kind === OperationKind.Add]]),
         () => expiresAtMs,
       );
     case OperationKind.Enable:
-      return replaceEntries(write, isOn, [entryOf(write, On, { expiresAtMs })]);
+      return replaceEntries(write, isEnabledFlagOfField, [newEntry(write, On, { expiresAtMs })]);
     case OperationKind.Disable:
-      return replaceEntries(write, isOn, []);
+      return replaceEntries(write, isEnabledFlagOfField, []);
     default:
-      return unknownOperation(mergeKind);
+      return unsupportedWriteRefusal(mergeKind);
   }
 }
 
 const isLive: EntryMatcher = ({ isDeleted }) => !isDeleted;
-const isOfField: EntryMatcher = ({ isDeleted, field }, change) => !isDeleted && field === change.field;
-const isOn: EntryMatcher = ({ kind, field }, change) => kind === On && field === change.field;
+const isLiveInField: EntryMatcher = ({ isDeleted, field }, change) => !isDeleted && field === change.field;
+const isEnabledFlagOfField: EntryMatcher = ({ kind, field }, change) => kind === On && field === change.field;
 
 /** Removes the entries that `matches` selects and the client had seen, and inserts `addedEntries`. */
 function replaceEntries(
-  write: WriteContext,
+  write: CrdtWriteInputs,
   matches: EntryMatcher,
   addedEntries: readonly CrdtEntry[],
 ): CrdtChangeResult {
@@ -254,12 +256,12 @@ function replaceEntries(
     }
     if (!covers(clockBase, actor, counter)) seenDots = withDot(seenDots, actor, counter);
     existed ||= isVisible(entry, nowMs);
-    if (entry.kind === Count) entries.push(tombstoneOf(write, entry));
+    if (entry.kind === Count) entries.push(newCountTombstone(write, entry));
   }
   for (const count of context?.counts ?? []) {
     if (!matches(count, change) || !mayCountRemain(write, count)) continue;
     existed = true;
-    entries.push(tombstoneOf(write, count));
+    entries.push(newCountTombstone(write, count));
   }
   if (!existed && addedEntries.length === 0 && seenDots === localObject.context)
     return { object: localObject, existed, total: 0 };
@@ -272,10 +274,10 @@ function replaceEntries(
  * The tombstone of a count. It records how much of the count was deleted, because the count's actor may keep
  * incrementing it.
  */
-const tombstoneOf = (write: WriteContext, entry: CrdtEntry): CrdtEntry =>
-  entryOf(write, Count, {
+const newCountTombstone = (write: CrdtWriteInputs, entry: CrdtEntry): CrdtEntry =>
+  newEntry(write, Count, {
     field: entry.field,
-    member: ownerOf(entry),
+    member: actorNameOf(entry),
     timeUs: write.dot.timeUs,
     isDeleted: true,
     count: entry.count,
@@ -286,7 +288,7 @@ const tombstoneOf = (write: WriteContext, entry: CrdtEntry): CrdtEntry =>
  * Whether part of a count that the client saw may still exist: locally, or in a write that this node has not received.
  */
 function mayCountRemain(
-  { localObject, clockBase }: WriteContext,
+  { localObject, clockBase }: CrdtWriteInputs,
   { actor, number: counter, field }: CrdtEntry,
 ): boolean {
   const isSeen = covers(clockBase, actor, counter) || covers(localObject.context, actor, counter);
@@ -324,7 +326,7 @@ export function extendedContext(
  * Creates a last-write-wins register. Its timestamp is later than those of the registers that it replaces or that the
  * client had seen, whatever this node's clock says.
  */
-function registerOf(write: WriteContext, field: string, overrides: Partial<CrdtEntry>): CrdtEntry {
+function newRegisterEntry(write: CrdtWriteInputs, field: string, overrides: Partial<CrdtEntry>): CrdtEntry {
   const { localObject, change, dot } = write;
   let timeUs = Math.max(dot.timeUs, (change.context?.newestUs ?? 0) + 1);
   for (let index = startOfField(localObject.entries, field); index < localObject.entries.length; index++) {
@@ -332,7 +334,7 @@ function registerOf(write: WriteContext, field: string, overrides: Partial<CrdtE
     if (entry.field !== field || entry.kind > Register) break;
     if (entry.kind === Register && entry.timeUs >= timeUs) timeUs = entry.timeUs + 1;
   }
-  return entryOf(write, Register, { field, timeUs, ...overrides });
+  return newEntry(write, Register, { field, timeUs, ...overrides });
 }
 
 function validateTimestamp(
@@ -340,7 +342,7 @@ function validateTimestamp(
   { context }: CrdtObjectChange,
   { timeUs }: WriteDot,
 ): CrdtRefusal | undefined {
-  if (context === undefined || context.newestUs <= timeUs + maxAheadUs) return undefined;
+  if (context === undefined || context.newestUs <= timeUs + maxContextAheadUs) return undefined;
   if (entries.some((entry) => entry.timeUs >= context.newestUs)) return undefined;
   const seconds = Math.round((context.newestUs - timeUs) / 1e6);
   return {
@@ -349,11 +351,11 @@ function validateTimestamp(
   };
 }
 
-function remove(write: WriteContext): CrdtChangeResult {
+function remove(write: CrdtWriteInputs): CrdtChangeResult {
   const { mergeKind, change, localObject } = write;
-  if (mergeKind === 'newest') return replaceEntries(write, isLive, [registerOf(write, '', { isDeleted: true })]);
+  if (mergeKind === 'newest') return replaceEntries(write, isLive, [newRegisterEntry(write, '', { isDeleted: true })]);
   if (mergeKind !== 'map') return replaceEntries(write, isLive, []);
-  const matches = change.field === '' ? isLive : isOfField;
+  const matches = change.field === '' ? isLive : isLiveInField;
   // A register is deleted by a newer tombstone, so that an older write that arrives later cannot bring it back.
   const fields = new Set<string>();
   for (const entry of localObject.entries)
@@ -361,12 +363,12 @@ function remove(write: WriteContext): CrdtChangeResult {
   return replaceEntries(
     write,
     matches,
-    [...fields].map((field) => registerOf(write, field, { isDeleted: true })),
+    [...fields].map((field) => newRegisterEntry(write, field, { isDeleted: true })),
   );
 }
 
 /** An increment adds to the current value and ignores the client's context. */
-function increment(write: WriteContext): CrdtChangeResult | CrdtRefusal {
+function increment(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal {
   const { localObject, change, dot, mergeKind, nowMs } = write;
   const isOfCounter = ({ kind, field }: CrdtEntry): boolean => kind === Count && field === change.field;
   const counts = localObject.entries.filter(
@@ -375,7 +377,7 @@ function increment(write: WriteContext): CrdtChangeResult | CrdtRefusal {
   const ownCount = counts.find(({ actor, isDeleted }) => actor === dot.actor && !isDeleted);
   const delta = Number(change.value.toString('latin1'));
   const count = (ownCount?.count ?? 0) + delta;
-  const total = totalOf(counts) + delta;
+  const total = counterValueOf(counts) + delta;
   if (!Number.isSafeInteger(count) || !Number.isSafeInteger(total)) {
     return {
       code: 'BAD_REQUEST',
@@ -385,7 +387,7 @@ function increment(write: WriteContext): CrdtChangeResult | CrdtRefusal {
   // An increment without a TTL keeps the counter's expiry.
   const expiresAtMs = change.expiresAtMs || highest([0, ...counts.map((count) => count.expiresAtMs)]);
   const timeUs = expiresAtMs > 0 ? dot.timeUs : 0;
-  const entry = entryOf(write, Count, { count, edge: ownCount?.edge ?? dot.counter, expiresAtMs, timeUs });
+  const entry = newEntry(write, Count, { count, edge: ownCount?.edge ?? dot.counter, expiresAtMs, timeUs });
   const withRenewedExpiry = (existingEntry: CrdtEntry): CrdtEntry =>
     existingEntry.expiresAtMs !== expiresAtMs && isOfCounter(existingEntry) && isVisible(existingEntry, nowMs)
       ? { ...existingEntry, expiresAtMs, timeUs: Math.max(dot.timeUs, existingEntry.timeUs + 1) }
@@ -400,7 +402,7 @@ function increment(write: WriteContext): CrdtChangeResult | CrdtRefusal {
 }
 
 /** Writes the current value again, with a new expiry. */
-function touch(write: WriteContext): CrdtChangeResult | CrdtRefusal {
+function touch(write: CrdtWriteInputs): CrdtChangeResult | CrdtRefusal {
   const { localObject, mergeKind, change, nowMs } = write;
   const { field, expiresAtMs } = change;
   const visibleEntries = localObject.entries.filter((entry) => isValue(entry, change) && isVisible(entry, nowMs));
@@ -413,12 +415,12 @@ function touch(write: WriteContext): CrdtChangeResult | CrdtRefusal {
   }
   const overrides = { value, expiresAtMs };
   return replaceEntries(write, isValue, [
-    mergeKind === 'siblings' ? entryOf(write, Value, overrides) : registerOf(write, field, overrides),
+    mergeKind === 'siblings' ? newEntry(write, Value, overrides) : newRegisterEntry(write, field, overrides),
   ]);
 }
 
 const isValue: EntryMatcher = (entry, change) =>
-  isOfField(entry, change) && (entry.kind === Value || entry.kind === Register);
+  isLiveInField(entry, change) && (entry.kind === Value || entry.kind === Register);
 
 /**
  * Refuses an object that exceeds the size or sibling limit. Expired values that await removal may take it to twice the
@@ -444,7 +446,7 @@ function validateLimits(
     const neededBytes = Math.max(bytesOf(entries), Math.ceil(totalBytes / 2));
     return {
       code: 'TOO_LARGE',
-      message: `the values of this leaderless key would exceed ${maxBytes} bytes in total: that ${needsPayloadMessage(payloadForLeaderlessKey(neededBytes))}`,
+      message: `the values of this leaderless key would exceed ${maxBytes} bytes in total: that ${needsPayloadMessage(maxPayloadForLeaderlessKey(neededBytes))}`,
     };
   }
   return {

@@ -9,7 +9,7 @@
 import { type CrdtEntry, EntryKind, startOfField } from './entry.js';
 
 /** The count's actor, in the form that a tombstone stores in `member`. */
-export const ownerOf = ({ actor }: CrdtEntry): string => actor.toString(36);
+export const actorNameOf = ({ actor }: CrdtEntry): string => actor.toString(36);
 
 export const isCountTombstone = ({ kind, isDeleted }: CrdtEntry): boolean => kind === EntryKind.Count && isDeleted;
 
@@ -17,7 +17,7 @@ export const isCountTombstone = ({ kind, isDeleted }: CrdtEntry): boolean => kin
  * Whether the entry is a count whose expiry an increment has set. Replicas may hold different expiries for the same
  * dot.
  */
-export const isRenewable = ({ kind, isDeleted, timeUs }: CrdtEntry): boolean =>
+export const isCountWithTtl = ({ kind, isDeleted, timeUs }: CrdtEntry): boolean =>
   kind === EntryKind.Count && !isDeleted && timeUs > 0;
 
 /** The first live count of the field that `matches` selects. `entries` must be sorted. */
@@ -36,7 +36,7 @@ export function findCount(
 
 /** The count that the tombstone `tombstone` applies to, if it exists. `entries` must be sorted. */
 export const countForTombstone = (tombstone: CrdtEntry, entries: readonly CrdtEntry[]): CrdtEntry | undefined =>
-  findCount(entries, tombstone.field, (count) => ownerOf(count) === tombstone.member);
+  findCount(entries, tombstone.field, (count) => actorNameOf(count) === tombstone.member);
 
 /**
  * Returns whichever is obsolete, if any: the tombstone if it belongs to an earlier count, or the count if it was
@@ -49,14 +49,16 @@ export function obsoleteEntryOf(tombstone: CrdtEntry, count: CrdtEntry | undefin
 }
 
 /** The value of a counter. `entries` are those of one field, tombstones included. */
-export function totalOf(entries: readonly CrdtEntry[]): number {
+export function counterValueOf(entries: readonly CrdtEntry[]): number {
   let total = 0;
   let owners: ReadonlySet<string> | undefined;
   for (const entry of entries) {
     if (entry.kind !== EntryKind.Count) continue;
     if (!entry.isDeleted) total += entry.count;
     else {
-      owners ??= new Set(entries.filter(({ kind, isDeleted }) => kind === EntryKind.Count && !isDeleted).map(ownerOf));
+      owners ??= new Set(
+        entries.filter(({ kind, isDeleted }) => kind === EntryKind.Count && !isDeleted).map(actorNameOf),
+      );
       if (owners.has(entry.member)) total -= entry.count;
     }
   }

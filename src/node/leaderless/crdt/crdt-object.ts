@@ -20,15 +20,15 @@
 import { emptyBytes } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from './bytes.js';
 import { countForTombstone, isCountTombstone, obsoleteEntryOf } from './counts.js';
-import { areCompeting, type CrdtEntry, compareEntries, EntryKind, isNewer } from './entry.js';
+import { areCompeting, type CrdtEntry, compareEntries, EntryKind, supersedes } from './entry.js';
 import {
   covers,
   emptyVector,
   joinVectors,
-  readContext,
+  readVersionVector,
   type VersionVector,
   withDot,
-  writeContext,
+  writeVersionVector,
 } from './version-vector.js';
 
 export type CrdtObject = {
@@ -47,7 +47,7 @@ export const emptyObject: CrdtObject = { entries: [], context: emptyVector };
 function supersededEntry(entry: CrdtEntry, precedingEntries: readonly CrdtEntry[]): CrdtEntry | undefined {
   const previousEntry = precedingEntries[precedingEntries.length - 1];
   if (previousEntry === undefined) return undefined;
-  if (areCompeting(previousEntry, entry)) return isNewer(entry, previousEntry) ? previousEntry : entry;
+  if (areCompeting(previousEntry, entry)) return supersedes(entry, previousEntry) ? previousEntry : entry;
   return isCountTombstone(entry) ? obsoleteEntryOf(entry, countForTombstone(entry, precedingEntries)) : undefined;
 }
 
@@ -144,7 +144,7 @@ export function hasSameEntries({ entries }: CrdtObject, { entries: otherEntries 
 
 const format = 1;
 const EntryFlag = { Field: 8, Member: 16, Time: 32, Expiry: 64, Deleted: 128 } as const;
-const kindBits = 7;
+const entryKindMask = 7;
 /** Every encoded entry has flags, an actor and a number. */
 const minEntryBytes = 9;
 
@@ -154,7 +154,7 @@ export function writeObject(writer: ByteWriter, { entries, context, encoded }: C
     return;
   }
   writer.u8(format);
-  writeContext(writer, context);
+  writeVersionVector(writer, context);
   writer.varint(entries.length);
   for (const entry of entries) writeEntry(writer, entry);
 }
@@ -186,7 +186,7 @@ export function readObject(reader: ByteReader): CrdtObject {
   const start = reader.offset;
   const formatVersion = reader.u8();
   if (formatVersion !== format) reader.throwCorrupt(`unknown value format ${formatVersion}`);
-  const context = readContext(reader);
+  const context = readVersionVector(reader);
   const count = reader.itemCount(minEntryBytes);
   if (count === 0) return context.size === 0 ? emptyObject : { entries: emptyObject.entries, context };
   // Hot path: allocates an array of exactly one element.
@@ -204,7 +204,7 @@ export function readObject(reader: ByteReader): CrdtObject {
 
 function readEntry(reader: ByteReader): CrdtEntry {
   const flags = reader.u8();
-  const kind = (flags & kindBits) as EntryKind;
+  const kind = (flags & entryKindMask) as EntryKind;
   if (kind < EntryKind.Value || kind > EntryKind.On) reader.throwCorrupt(`unknown entry kind ${kind}`);
   const actor = reader.uint53();
   const counter = reader.varint();
@@ -239,11 +239,11 @@ export function decodeObject(bytes: Buffer): CrdtObject {
 
 /** Caches the last large object that was stored or read, so that a busy set is not decoded for each request. */
 let cachedLargeObject = emptyObject;
-const minLargeEntries = 256;
+const minEntriesToCache = 256;
 
 /** Caches `object` if it is large. Its `encoded` must be set. */
 export function cacheIfLarge(object: CrdtObject): CrdtObject {
-  if (object.entries.length >= minLargeEntries) cachedLargeObject = object;
+  if (object.entries.length >= minEntriesToCache) cachedLargeObject = object;
   return object;
 }
 

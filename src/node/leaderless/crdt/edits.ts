@@ -22,7 +22,11 @@ const badRequest = (message: string): RingraftError => new RingraftError('BAD_RE
 const quoted = (name: string): string => JSON.stringify(Buffer.from(name.slice(0, 80), 'latin1').toString());
 const isValidIncrement = (text: string): boolean => /^-?\d{1,16}$/.test(text) && Number.isSafeInteger(Number(text));
 
-function withPart(previousEdit: FieldEdit | undefined, field: string, { kind, values, ttlMs }: EditPart): FieldEdit {
+function mergeEditPart(
+  previousEdit: FieldEdit | undefined,
+  field: string,
+  { kind, values, ttlMs }: EditPart,
+): FieldEdit {
   const isSetOperation = kind === Add || kind === Remove;
   if (previousEdit !== undefined && (!isSetOperation || previousEdit.members === undefined)) {
     throw badRequest(`an edit cannot change field ${quoted(field)} twice`);
@@ -50,7 +54,7 @@ function withPart(previousEdit: FieldEdit | undefined, field: string, { kind, va
 }
 
 /** `defaultField` is the default for parts that name no field. Throws BAD_REQUEST. */
-export function fieldEdits(
+export function groupEditsByField(
   parts: readonly EditPart[],
   mergeKind: MergeKind,
   defaultField: Buffer,
@@ -65,7 +69,7 @@ export function fieldEdits(
     if (mergeKind === 'set' && part.kind !== Add && part.kind !== Remove) {
       throw badRequest('an edit of a set supports only add and remove');
     }
-    edits.set(field, withPart(edits.get(field), field, part));
+    edits.set(field, mergeEditPart(edits.get(field), field, part));
   }
   return [...edits.values()];
 }

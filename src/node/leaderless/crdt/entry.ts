@@ -75,7 +75,7 @@ export function areCompeting(a: CrdtEntry, b: CrdtEntry): boolean {
 }
 
 /** Whether `a` supersedes `b`, given that `areCompeting` holds for them. */
-export function isNewer(a: CrdtEntry, b: CrdtEntry): boolean {
+export function supersedes(a: CrdtEntry, b: CrdtEntry): boolean {
   if (a.kind === EntryKind.Register && a.timeUs !== b.timeUs) return a.timeUs > b.timeUs;
   if (a.kind === EntryKind.Count && a.isDeleted && a.edge !== b.edge) return a.edge > b.edge;
   return a.actor > b.actor || (a.actor === b.actor && a.number > b.number);

@@ -13,7 +13,7 @@ const { Value, Register, Count, Member, On } = EntryKind;
  * The kinds of entry that a field may hold. If concurrent writes gave a field several kinds, reads show the first in
  * this list.
  */
-const fieldKinds: readonly EntryKind[] = [Register, Count, Member, On];
+const fieldKindsByPrecedence: readonly EntryKind[] = [Register, Count, Member, On];
 
 const kindNames: Readonly<Record<EntryKind, string>> = {
   [Value]: 'a value',
@@ -23,7 +23,7 @@ const kindNames: Readonly<Record<EntryKind, string>> = {
   [On]: 'a flag',
 };
 
-const entryKinds: Readonly<Record<Exclude<MergeKind, 'map'>, EntryKind>> = {
+const entryKindByMergeKind: Readonly<Record<Exclude<MergeKind, 'map'>, EntryKind>> = {
   siblings: Value,
   newest: Register,
   counter: Count,
@@ -55,7 +55,7 @@ const supportedWrites: Readonly<Record<MergeKind, string>> = {
 const badRequest = (message: string): CrdtRefusal => ({ code: 'BAD_REQUEST', message });
 
 /** The refusal of an operation that the merge kind does not support. */
-export const unknownOperation = (mergeKind: MergeKind): CrdtRefusal =>
+export const unsupportedWriteRefusal = (mergeKind: MergeKind): CrdtRefusal =>
   badRequest(
     `a leaderless bucket with the merge setting ${mergeKind} supports only these writes: ${supportedWrites[mergeKind]}`,
   );
@@ -66,11 +66,11 @@ export function validateOperation(mergeKind: MergeKind, kind: OperationKind, fie
   if (mergeKind !== 'map') {
     if (field !== '')
       return badRequest(`a field requires a bucket of maps, but the merge setting of this bucket is ${mergeKind}`);
-    return targetKinds === undefined || targetKinds.includes(entryKinds[mergeKind])
+    return targetKinds === undefined || targetKinds.includes(entryKindByMergeKind[mergeKind])
       ? undefined
-      : unknownOperation(mergeKind);
+      : unsupportedWriteRefusal(mergeKind);
   }
-  if (field === '') return targetKinds === undefined ? undefined : unknownOperation(mergeKind);
+  if (field === '') return targetKinds === undefined ? undefined : unsupportedWriteRefusal(mergeKind);
   if (field.length > maxFieldBytes) return badRequest(`a field name can have at most ${maxFieldBytes} bytes`);
   return isUtf8(Buffer.from(field, 'latin1')) ? undefined : badRequest('a field name must be valid UTF-8');
 }
@@ -94,7 +94,7 @@ export function validateFieldType(
 
 /** Returns undefined if the field has no visible entry. */
 export function kindOfField(entries: readonly CrdtEntry[], field: string, nowMs: number): EntryKind | undefined {
-  return fieldKinds.find((kind) =>
+  return fieldKindsByPrecedence.find((kind) =>
     entries.some((entry) => entry.field === field && entry.kind === kind && isVisible(entry, nowMs)),
   );
 }

@@ -1,7 +1,7 @@
 /** Renders a CRDT object as the value that a read returns. */
 import { emptyBytes, toJsonBytes } from '../../../base/index.js';
 import type { MergeKind } from '../../../protocol/wire/index.js';
-import { totalOf } from './counts.js';
+import { counterValueOf } from './counts.js';
 import type { CrdtObject } from './crdt-object.js';
 import { type CrdtEntry, EntryKind, entriesByField } from './entry.js';
 import { isVisible, lastExpiryMs } from './expiry.js';
@@ -49,7 +49,7 @@ function viewOfKind(kind: EntryKind, entries: readonly CrdtEntry[]): ReadView {
       return presentView(firstEntry.value, firstEntry.expiresAtMs);
     case EntryKind.Count:
       return presentView(
-        Buffer.from(String(totalOf(entries))),
+        Buffer.from(String(counterValueOf(entries))),
         lastExpiryMs(entries.filter(({ isDeleted }) => !isDeleted)),
       );
     case EntryKind.Member: {
@@ -91,7 +91,7 @@ function entriesOf(entries: readonly CrdtEntry[], kind: EntryKind, field: string
 const toJsonValue = (kind: EntryKind, entries: readonly CrdtEntry[]): unknown => {
   switch (kind) {
     case EntryKind.Count:
-      return totalOf(entries);
+      return counterValueOf(entries);
     case EntryKind.Member:
       return membersOf(entries).map(toJsonBytes);
     case EntryKind.On:

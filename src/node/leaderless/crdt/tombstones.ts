@@ -6,7 +6,7 @@
  */
 
 import { leaderlessEntryBytes } from '../../../protocol/wire/index.js';
-import { countForTombstone, isCountTombstone, ownerOf } from './counts.js';
+import { actorNameOf, countForTombstone, isCountTombstone } from './counts.js';
 import type { CrdtObject } from './crdt-object.js';
 import { type CrdtEntry, EntryKind } from './entry.js';
 import { withDot } from './version-vector.js';
@@ -50,10 +50,10 @@ export function withTombstonesEvicted(object: CrdtObject, maxBytes: number): Crd
 
 /** The entry's slot, which it shares with the entries that succeed it. */
 const slotOf = (entry: CrdtEntry): string =>
-  `${entry.kind} ${entry.kind === EntryKind.Count && !entry.isDeleted ? ownerOf(entry) : entry.member} ${entry.field}`;
+  `${entry.kind} ${entry.kind === EntryKind.Count && !entry.isDeleted ? actorNameOf(entry) : entry.member} ${entry.field}`;
 
 /** Whether an entry that `matches` selects is missing from the merged object, with no successor in its slot. */
-export function hasVanished(
+export function hasEntryVanished(
   source: CrdtObject,
   mergedObject: CrdtObject,
   matches: (entry: CrdtEntry) => boolean,

@@ -53,7 +53,7 @@ export function uncoveredBy(context: VersionVector, base: VersionVector): Versio
   return uncovered === undefined ? emptyVector : uncovered.size === context.size ? context : uncovered;
 }
 
-export function writeContext(writer: ByteWriter, context: VersionVector): void {
+export function writeVersionVector(writer: ByteWriter, context: VersionVector): void {
   writer.varint(context.size);
   for (const [actor, counter] of context) {
     writer.uint53(actor);
@@ -62,7 +62,7 @@ export function writeContext(writer: ByteWriter, context: VersionVector): void {
 }
 
 /** Throws CORRUPT. */
-export function readContext(reader: ByteReader): VersionVector {
+export function readVersionVector(reader: ByteReader): VersionVector {
   const count = reader.itemCount(minPairBytes);
   if (count === 0) return emptyVector;
   const context = new Map<number, number>();

@@ -7,13 +7,13 @@
  */
 import type { Logger, NodeId, Timer } from '../../../base/index.js';
 import type { ByteReader } from '../crdt/bytes.js';
-import { type ClusterTime, toleranceMs } from './cluster-time.js';
+import { type ClusterTime, clockToleranceMs } from './cluster-time.js';
 import { type LeaderlessPeers, PeerRequest } from './peers.js';
 import type { PreferenceList } from './preference-list.js';
 
 const tickMs = 1000;
 const routineIntervalMs = 30_000;
-const maxRoundTripMs = toleranceMs / 2;
+const maxRoundTripMs = clockToleranceMs / 2;
 /**
  * In a large cluster, a node polls only this many of the first nodes on the ring, and the nodes that it shares shards
  * with.
@@ -35,11 +35,11 @@ export class ClockPoll {
   private polledOffsetMs = Number.NaN;
   /** The writes that wait for the poll after a start or a clock jump; undefined if no such poll is in flight. */
   private waitingActions: (() => void)[] | undefined = [];
-  private wasWrong = false;
+  private wasClockWrong = false;
   private isCheckDue = false;
 
   constructor(private readonly deps: ClockPollDeps) {
-    deps.clusterTime.onOverruled = () => this.checkSoon();
+    deps.clusterTime.onLocalClockOverruled = () => this.pollSoonIfJumped();
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -59,15 +59,15 @@ export class ClockPoll {
   private tick(): void {
     const { clusterTime, preferenceList } = this.deps;
     this.check();
-    clusterTime.refresh(preferenceList.otherNodes);
+    clusterTime.updatePeers(preferenceList.otherNodes);
     const isDue = clusterTime.localClock.nowMs() - this.polledAtMs >= routineIntervalMs;
     if (isDue || !clusterTime.isConfirmed || clusterTime.errorMs !== 0) this.pollAll();
     this.logClockState();
   }
 
-  private get hasJumped(): boolean {
+  private get hasWallClockJumped(): boolean {
     const { localClock } = this.deps.clusterTime;
-    return !(Math.abs(localClock.wallMs() - localClock.nowMs() - this.polledOffsetMs) <= toleranceMs);
+    return !(Math.abs(localClock.wallMs() - localClock.nowMs() - this.polledOffsetMs) <= clockToleranceMs);
   }
 
   /**
@@ -75,15 +75,15 @@ export class ClockPoll {
    * while that poll or the first one is in flight; see `afterPoll`.
    */
   check(): boolean {
-    if (this.hasJumped) {
+    if (this.hasWallClockJumped) {
       this.waitingActions ??= [];
       this.pollAll();
     }
     return this.waitingActions === undefined;
   }
 
-  private checkSoon(): void {
-    if (this.isCheckDue || !this.hasJumped) return;
+  private pollSoonIfJumped(): void {
+    if (this.isCheckDue || !this.hasWallClockJumped) return;
     this.isCheckDue = true;
     this.deps.clusterTime.defer(() => {
       this.isCheckDue = false;
@@ -98,15 +98,15 @@ export class ClockPoll {
 
   /** Polls the peer if the time in its message does not match the last reading of its clock. */
   onPeerTime(node: NodeId, wallMs: number): void {
-    if (!this.deps.clusterTime.isExpected(node, wallMs)) this.poll([node]);
+    if (!this.deps.clusterTime.matchesLastReading(node, wallMs)) this.poll([node]);
   }
 
   /**
    * Called before a vote request is sent to the node. The node responds in order, so its clock is read before its vote
    * can elect a leader. A poll that is already in flight does not count, because it may have been lost.
    */
-  beforeVote(node: NodeId): void {
-    if (!this.deps.clusterTime.isConfirmed) this.readClock(node);
+  pollBeforeVoteRequest(node: NodeId): void {
+    if (!this.deps.clusterTime.isConfirmed) this.requestPeerClock(node);
   }
 
   private pollAll(): void {
@@ -115,7 +115,7 @@ export class ClockPoll {
     this.polledAtMs = clusterTime.localClock.nowMs();
     this.polledOffsetMs = clusterTime.localClock.wallMs() - this.polledAtMs;
     this.poll([...otherNodes.slice(0, maxPolledPeers), ...clusterTime.peersWithReadings]);
-    clusterTime.refresh(otherNodes);
+    clusterTime.updatePeers(otherNodes);
     this.releaseWaiting();
   }
 
@@ -124,10 +124,11 @@ export class ClockPoll {
     const { clusterTime, preferenceList } = this.deps;
     const isDue = (node: NodeId): boolean => node !== preferenceList.nodeId && !this.inFlight.has(node);
     if (!nodes.some(isDue)) return;
-    for (const node of [...nodes, ...clusterTime.takeOutliers()]) if (isDue(node)) this.readClock(node);
+    for (const node of [...nodes, ...clusterTime.discardOutlierReadings()])
+      if (isDue(node)) this.requestPeerClock(node);
   }
 
-  private readClock(node: NodeId): void {
+  private requestPeerClock(node: NodeId): void {
     const { clusterTime, peers } = this.deps;
     const requestedMs = clusterTime.localClock.nowMs();
     const recordResponse = (response: ByteReader): void => {
@@ -168,9 +169,9 @@ export class ClockPoll {
   private logClockState(): void {
     const { clusterTime, logger } = this.deps;
     const { errorMs } = clusterTime;
-    if (this.wasWrong === (errorMs !== 0)) return;
-    this.wasWrong = errorMs !== 0;
-    if (this.wasWrong)
+    if (this.wasClockWrong === (errorMs !== 0)) return;
+    this.wasClockWrong = errorMs !== 0;
+    if (this.wasClockWrong)
       logger.warn(
         { errorMs },
         'the wall clock of this node is wrong, so the node uses the time of the other nodes: correct the clock',

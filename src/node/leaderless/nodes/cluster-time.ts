@@ -4,7 +4,7 @@
  * partition. This class does no I/O; `clock-poll.ts` takes the readings.
  *
  * Invariants:
- * 1. A node uses its own wall clock while that is within `toleranceMs` of the median, and the median otherwise.
+ * 1. A node uses its own wall clock while that is within `clockToleranceMs` of the median, and the median otherwise.
  * 2. Nodes report their own wall clocks, never the median, so an error does not feed back.
  * 3. A value is removed as expired only when recent readings show that the clocks of a majority of its replicas have
  *    passed its expiry.
@@ -12,30 +12,30 @@
 import { type Clock, highest, lowest, type NodeId, type Timer } from '../../../base/index.js';
 
 /** Clocks that differ by no more than this agree. */
-export const toleranceMs = 1000;
+export const clockToleranceMs = 1000;
 /**
  * A reading older than this does not count towards the removal of a value, because that clock may have been corrected
  * since.
  */
 const maxReadingAgeMs = 3000;
 /** After its clock jumps ahead, a node without peers waits this long before it removes values by the new time. */
-const probationMs = 3_600_000;
+const clockJumpDistrustMs = 3_600_000;
 
 type ClockReading = { readonly wallMs: number; readonly atMs: number };
 
 const offsetOf = ({ wallMs, atMs }: ClockReading): number => wallMs - atMs;
-const areWithinTolerance = (aMs: number, bMs: number): boolean => Math.abs(aMs - bMs) <= toleranceMs;
+const areWithinTolerance = (aMs: number, bMs: number): boolean => Math.abs(aMs - bMs) <= clockToleranceMs;
 
 export class ClusterTime implements Clock {
   /** Called when `wallMs` returns the cluster's time because the local wall clock disagrees with it. */
-  onOverruled: () => void = () => {};
+  onLocalClockOverruled: () => void = () => {};
   private readonly readings = new Map<NodeId, ClockReading>();
   /** The offset of the median from the monotonic clock; undefined until two clocks have agreed. */
   private medianOffsetMs: number | undefined;
   private hasPeers = false;
   /**
    * A trusted reading of the local wall clock: the one at the start, and later the last one that had not jumped ahead
-   * or had outlasted `probationMs`.
+   * or had outlasted `clockJumpDistrustMs`.
    */
   private trustedReading: ClockReading;
   /** A lower bound on the current time, taken from the data that the node had at its start. */
@@ -67,7 +67,7 @@ export class ClusterTime implements Clock {
     const agreedMs =
       this.medianOffsetMs === undefined ? lowest(this.candidateTimes()) : this.medianOffsetMs + this.localClock.nowMs();
     if (areWithinTolerance(localMs, agreedMs) || !Number.isFinite(agreedMs)) return localMs;
-    this.onOverruled();
+    this.onLocalClockOverruled();
     return Math.round(agreedMs);
   }
 
@@ -86,7 +86,7 @@ export class ClusterTime implements Clock {
    * How far `ttlStartMs` is ahead of `wallMs` while the clocks disagree. A leader adds this to a TTL, since its log
    * entries are stamped with `wallMs`.
    */
-  get disputedMs(): number {
+  get ttlSkewMarginMs(): number {
     if (this.isConfirmed) return 0;
     const [wallMs, startMs] = [this.wallMs(), this.ttlStartMs()];
     return areWithinTolerance(wallMs, startMs) ? 0 : startMs - wallMs;
@@ -98,14 +98,14 @@ export class ClusterTime implements Clock {
   }
 
   /** Whether every known clock is behind the timestamps in this node's data, so that none can be right. */
-  get isUnknown(): boolean {
+  get isTimeUnknown(): boolean {
     return !this.isConfirmed && this.candidateTimes().length === 0;
   }
 
   /** How far the local wall clock is ahead of the cluster time (negative if behind), or 0 if they agree. */
   get errorMs(): number {
     const localMs = this.localClock.wallMs();
-    const correctMs = this.isUnknown ? this.floorMs : this.wallMs();
+    const correctMs = this.isTimeUnknown ? this.floorMs : this.wallMs();
     return areWithinTolerance(localMs, correctMs) ? 0 : localMs - correctMs;
   }
 
@@ -113,7 +113,7 @@ export class ClusterTime implements Clock {
   private candidateTimes(): readonly number[] {
     const nowMs = this.localClock.nowMs();
     const otherTimes = [this.trustedReading, ...this.readings.values()].map((reading) => offsetOf(reading) + nowMs);
-    return [this.localClock.wallMs(), ...otherTimes].filter((wallMs) => wallMs >= this.floorMs - toleranceMs);
+    return [this.localClock.wallMs(), ...otherTimes].filter((wallMs) => wallMs >= this.floorMs - clockToleranceMs);
   }
 
   /**
@@ -122,7 +122,7 @@ export class ClusterTime implements Clock {
    */
   expiredUpToMs(replicas: readonly NodeId[], self: NodeId): number {
     const [nowMs, wallMs] = [this.localClock.nowMs(), this.wallMs()];
-    if (!this.hasPeers) return Math.min(wallMs, Math.round(offsetOf(this.trustedReading) + nowMs) + toleranceMs);
+    if (!this.hasPeers) return Math.min(wallMs, Math.round(offsetOf(this.trustedReading) + nowMs) + clockToleranceMs);
     if (this.medianOffsetMs === undefined && this.readings.size === 0) return 0;
     const replicaTimesMs = replicas.map((node) => {
       if (node === self) return wallMs;
@@ -137,7 +137,7 @@ export class ClusterTime implements Clock {
   }
 
   /** Whether a time that the peer has just sent fits the last reading of its clock. */
-  isExpected(node: NodeId, wallMs: number): boolean {
+  matchesLastReading(node: NodeId, wallMs: number): boolean {
     const reading = this.readings.get(node);
     return reading !== undefined && areWithinTolerance(wallMs, offsetOf(reading) + this.localClock.nowMs());
   }
@@ -157,7 +157,7 @@ export class ClusterTime implements Clock {
    * Discards the readings that are off the median, and returns their nodes. Such a clock may have been corrected since,
    * and its old reading must not form a majority with the next wrong clock.
    */
-  takeOutliers(): readonly NodeId[] {
+  discardOutlierReadings(): readonly NodeId[] {
     const { medianOffsetMs } = this;
     if (medianOffsetMs === undefined) return [];
     const outliers = [...this.readings].filter(([, reading]) => !areWithinTolerance(offsetOf(reading), medianOffsetMs));
@@ -166,15 +166,15 @@ export class ClusterTime implements Clock {
   }
 
   /** Called regularly, with the other nodes of the cluster. */
-  refresh(peers: readonly NodeId[]): void {
+  updatePeers(peers: readonly NodeId[]): void {
     this.hasPeers = peers.length > 0;
     const members = new Set(peers);
     for (const node of this.peersWithReadings) if (!members.has(node)) this.readings.delete(node);
     this.updateMedian();
     const localReading = { wallMs: this.localClock.wallMs(), atMs: this.localClock.nowMs() };
     const isSteady =
-      offsetOf(localReading) <= offsetOf(this.trustedReading) + toleranceMs ||
-      localReading.atMs - this.trustedReading.atMs > probationMs;
+      offsetOf(localReading) <= offsetOf(this.trustedReading) + clockToleranceMs ||
+      localReading.atMs - this.trustedReading.atMs > clockJumpDistrustMs;
     if (this.isConfirmed && isSteady) this.trustedReading = localReading;
   }
 

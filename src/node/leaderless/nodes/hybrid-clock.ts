@@ -45,7 +45,7 @@ export class HybridClock {
   }
 
   /** The age of a message by its sender's clock, or 0 if that clock is unknown. */
-  ageMs(node: NodeId, sentMs: number): number {
+  messageAgeMs(node: NodeId, sentMs: number): number {
     const peerOffsetMs = this.peerOffsets.get(node);
     return peerOffsetMs === undefined ? 0 : peerOffsetMs + this.clusterTime.localClock.nowMs() - sentMs;
   }
@@ -53,7 +53,7 @@ export class HybridClock {
   /**
    * The time on the fastest known wall clock. A value that has expired by this time may already be gone on some node.
    */
-  get latestMs(): number {
+  get fastestWallClockMs(): number {
     const nowMs = this.clusterTime.localClock.nowMs();
     return highest([
       this.clusterTime.wallMs(),

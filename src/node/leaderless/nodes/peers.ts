@@ -24,7 +24,7 @@ import type { LeaderlessLayout } from '../replicas/shard-layout.js';
 import { InFlight } from './in-flight.js';
 
 export const PeerRequest = {
-  /** Store update batches. The response is empty once they are on disk, or is `notStored`. */
+  /** Store update batches. The response is empty once they are on disk, or is `notStoredCode`. */
   Store: 1,
   /** Read the objects of some keys. */
   Read: 2,
@@ -61,7 +61,7 @@ export const PeerRequest = {
 } as const;
 export type PeerRequest = (typeof PeerRequest)[keyof typeof PeerRequest];
 
-export const notStored = 1;
+export const notStoredCode = 1;
 
 /** The requests that are about keys or the time. Their handlers deal with other layouts themselves. */
 const layoutIndependentRequests: ReadonlySet<number> = new Set([
@@ -103,16 +103,16 @@ const checksumBytes = 4;
 const partSuffix = 'p';
 /** Appended to the reply subject to refuse a request of another layout. */
 const outdatedSuffix = 'o';
-const sweepMs = 5;
+const timeoutSweepIntervalMs = 5;
 /** The default timeout is twice the peer's average round trip, within these bounds. */
 const [minTimeoutMs, maxTimeoutMs] = [30, 150];
 /**
  * The extended timeout for a peer that has sent another message since the request. It is busy and not down, and nearly
  * always responds.
  */
-const maxBusyMs = 400;
+const busyPeerTimeoutMs = 400;
 /** A late response is dropped once its request is this old. */
-const maxLateMs = 2000;
+const maxLateResponseMs = 2000;
 const roundTripSmoothing = 0.1;
 /**
  * The initial estimate of the round trip. It yields the maximum timeout, because a node that has just started responds
@@ -131,8 +131,8 @@ type Peer = {
   meanRoundTripMs: number;
   isUnreachable: boolean;
   lastContactMs: number;
-  readonly requestDeps: PartCollector;
-  readonly responseDeps: PartCollector;
+  readonly requestPartCollector: PartCollector;
+  readonly responsePartCollector: PartCollector;
 };
 
 export class LeaderlessPeers {
@@ -179,7 +179,7 @@ export class LeaderlessPeers {
   private peer(node: NodeId): Peer {
     let peer = this.peers.get(node);
     if (peer === undefined) {
-      const collectors = { requestDeps: new PartCollector(), responseDeps: new PartCollector() };
+      const collectors = { requestPartCollector: new PartCollector(), responsePartCollector: new PartCollector() };
       peer = {
         meanRoundTripMs: initialRoundTripMs,
         isUnreachable: false,
@@ -216,7 +216,7 @@ export class LeaderlessPeers {
     }
     const sentMs = clock.nowMs();
     const dueMs = sentMs + (timeoutMs ?? this.timeoutMs(node));
-    const extendedDueMs = Math.max(dueMs, sentMs + maxBusyMs);
+    const extendedDueMs = Math.max(dueMs, sentMs + busyPeerTimeoutMs);
     const shardCount = layoutIndependentRequests.has(request) ? undefined : layout.shardCount;
     const requestId = this.outstanding.add({
       node,
@@ -250,15 +250,15 @@ export class LeaderlessPeers {
     const subject = leaderlessSubject(cluster, node);
     const options = { replyTo: `${this.inbox}.${requestId}` };
     if (!isOversized) bus.publish('raft', subject, payload, options);
-    else for (const part of this.split(payload)) bus.publish('raft', subject, this.partRequest(part), options);
-    this.sweepSoon();
+    else for (const part of this.split(payload)) bus.publish('raft', subject, this.encodePartRequest(part), options);
+    this.scheduleTimeoutSweep();
   }
 
   private split(message: Buffer): readonly Buffer[] {
     return fragmentMessage(message, this.maxBytes, this.splitMessageCount++);
   }
 
-  private partRequest(part: Buffer): Buffer {
+  private encodePartRequest(part: Buffer): Buffer {
     return encodeWithChecksum((writer) => {
       writer.u8(PeerRequest.Part);
       writer.latin1(this.deps.nodeId);
@@ -266,21 +266,21 @@ export class LeaderlessPeers {
     });
   }
 
-  private sweepSoon(): void {
+  private scheduleTimeoutSweep(): void {
     if (this.sweepTimer !== undefined || this.isStopped) return;
-    const sweepAtMs = this.deps.clock.nowMs() + sweepMs;
-    this.sweepTimer = this.deps.clock.after(sweepMs, () => {
+    const sweepAtMs = this.deps.clock.nowMs() + timeoutSweepIntervalMs;
+    this.sweepTimer = this.deps.clock.after(timeoutSweepIntervalMs, () => {
       this.sweepTimer = undefined;
       const nowMs = this.deps.clock.nowMs();
       // If this timer fired late, the local process was stalled, and responses may be waiting unread.
-      if (nowMs - sweepAtMs < sweepMs) this.failOverdue(nowMs);
-      if (this.outstanding.size > 0) this.sweepSoon();
+      if (nowMs - sweepAtMs < timeoutSweepIntervalMs) this.failOverdue(nowMs);
+      if (this.outstanding.size > 0) this.scheduleTimeoutSweep();
     });
   }
 
   private failOverdue(nowMs: number): void {
     for (const [requestId, { dueMs, extendedDueMs, node, sentMs, isTimedOut }] of this.outstanding) {
-      if (isTimedOut && nowMs - sentMs >= maxLateMs) this.outstanding.take(requestId);
+      if (isTimedOut && nowMs - sentMs >= maxLateResponseMs) this.outstanding.take(requestId);
       if (isTimedOut || nowMs < dueMs) continue;
       const peer = this.peer(node);
       const isResponsive = peer.lastContactMs > sentMs && !peer.isUnreachable;
@@ -312,7 +312,7 @@ export class LeaderlessPeers {
   private onResponsePart(message: BusMessage): void {
     const subject = message.subject.slice(0, -partSuffix.length);
     const outstanding = this.outstanding.get(Number(subject.slice(this.inbox.length + 1)));
-    const payload = outstanding && this.peer(outstanding.node).responseDeps.add(message.payload);
+    const payload = outstanding && this.peer(outstanding.node).responsePartCollector.add(message.payload);
     if (payload !== undefined) this.onResponse({ ...message, subject, payload });
   }
 
@@ -356,16 +356,16 @@ export class LeaderlessPeers {
     const from = reader.latin1() as NodeId;
     this.recordContact(from);
     if (request === PeerRequest.Part) {
-      const reassembled = this.peer(from).requestDeps.add(reader.lengthPrefixed());
+      const reassembled = this.peer(from).requestPartCollector.add(reader.lengthPrefixed());
       if (reassembled !== undefined) this.onRequest({ ...message, payload: reassembled });
       return;
     }
     let shardCount = layout.foundingCount;
-    let isForeign = false;
+    let hasConflictingLayout = false;
     if (request === PeerRequest.InLayout) {
       shardCount = reader.varint();
       const digest = reader.varint();
-      isForeign = shardCount <= layout.shardCount && digest !== layout.digestAt(shardCount);
+      hasConflictingLayout = shardCount <= layout.shardCount && digest !== layout.digestAt(shardCount);
       request = reader.u8();
     }
     const refuse = (): void => {
@@ -390,7 +390,7 @@ export class LeaderlessPeers {
       if (!isOversized) bus.publish('raft', replyTo, response);
       else for (const part of this.split(response)) bus.publish('raft', replyTo + partSuffix, part);
     };
-    if (isForeign || isOutdated()) refuse();
+    if (hasConflictingLayout || isOutdated()) refuse();
     else this.handlers.get(request)?.(from, reader, respond, { shardCount, refuse });
   }
 
@@ -403,14 +403,14 @@ const scratch = new ByteWriter();
 
 function encodeWithChecksum(write: (writer: ByteWriter) => void): Buffer {
   write(scratch.reset());
-  scratch.raw(noChecksum);
+  scratch.raw(checksumPlaceholder);
   const bytes = scratch.finish();
   const end = bytes.length - checksumBytes;
   bytes.writeUInt32BE(crc32(bytes.subarray(0, end)), end);
   return bytes;
 }
 
-const noChecksum = Buffer.alloc(checksumBytes);
+const checksumPlaceholder = Buffer.alloc(checksumBytes);
 
 function verifyChecksum(payload: Buffer): ByteReader | undefined {
   const end = payload.length - checksumBytes;

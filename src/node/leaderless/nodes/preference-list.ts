@@ -49,7 +49,7 @@ export class PreferenceList {
     private readonly clock: Pick<Clock, 'nowMs'>,
   ) {}
 
-  private refresh(): void {
+  private refreshIfMapChanged(): void {
     const { current } = this.maps;
     if (current === this.map) return;
     this.map = current;
@@ -62,7 +62,7 @@ export class PreferenceList {
   }
 
   get shared(): SharedBuckets {
-    this.refresh();
+    this.refreshIfMapChanged();
     if (this.recomputeAtMs < Number.POSITIVE_INFINITY && this.clock.nowMs() > this.recomputeAtMs)
       this.computeSharedBuckets(this.maps.current.buckets);
     return this.sharedBuckets;
@@ -102,7 +102,7 @@ export class PreferenceList {
   }
 
   replicasOf(shardId: ShardId): readonly NodeId[] {
-    this.refresh();
+    this.refreshIfMapChanged();
     let nodes = this.replicas.get(shardId);
     if (nodes === undefined) {
       nodes = this.maps.shard(shardId)?.replicas.map(({ nodeId }) => nodeId) ?? [];
@@ -123,7 +123,7 @@ export class PreferenceList {
     const { current } = this.maps;
     const epochs = current.buckets.flatMap(({ merging }) => (merging === undefined ? [] : [merging.since ?? 0]));
     const firstBucketEpoch = lowest(epochs);
-    if (this.formerShardOf(shardId) !== undefined) return false;
+    if (this.lateSplitAncestorOf(shardId) !== undefined) return false;
     return (
       this.isReplica(shardId) &&
       firstEpoch < firstBucketEpoch &&
@@ -135,7 +135,7 @@ export class PreferenceList {
    * The shard of the bootstrap that kept this shard's leaderless data until feature level 15, if it was split earlier.
    * The half may have moved meanwhile, so that none of its replicas has the data.
    */
-  private formerShardOf(shardId: ShardId): MapShard | undefined {
+  private lateSplitAncestorOf(shardId: ShardId): MapShard | undefined {
     const { lateSplitEpoch: epoch, buckets } = this.maps.current;
     if (epoch === undefined || !buckets.some(({ merging }) => merging && (merging.since ?? 0) < epoch))
       return undefined;
@@ -149,10 +149,10 @@ export class PreferenceList {
 
   /** The other nodes that may hold data of the shard from before feature level 15, and are not its replicas. */
   formerHoldersOf(shardId: ShardId): readonly NodeId[] {
-    this.refresh();
+    this.refreshIfMapChanged();
     let nodes = this.formerHolders.get(shardId);
     if (nodes === undefined) {
-      const { replicas = [], leaving = [] } = this.formerShardOf(shardId) ?? {};
+      const { replicas = [], leaving = [] } = this.lateSplitAncestorOf(shardId) ?? {};
       const holders = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
       nodes = holders.filter((node) => node !== this.nodeId && !this.isReplica(shardId, node));
       this.formerHolders.set(shardId, nodes);
@@ -169,7 +169,7 @@ export class PreferenceList {
    * stands in for an unreachable replica.
    */
   fallbacksFor(shardId: ShardId): readonly NodeId[] {
-    this.refresh();
+    this.refreshIfMapChanged();
     const { ring } = this;
     const start = this.maps.shard(shardId)?.arcStart ?? 0;
     const startIndex = Math.max(
@@ -182,7 +182,7 @@ export class PreferenceList {
 
   /** All nodes of the cluster map except this one, in ring order. */
   get otherNodes(): readonly NodeId[] {
-    this.refresh();
+    this.refreshIfMapChanged();
     return this.ring.map(({ id }) => id).filter((id) => id !== this.nodeId);
   }
 }

@@ -108,7 +108,7 @@ export class DotKeyMap {
   }
 
   /** Registers a chunk that was stored before a restart. */
-  restore(index: number, size: number): void {
+  registerStoredChunk(index: number, size: number): void {
     this.closedChunks.push({ index, size, chunk: undefined });
     this.nextIndex = index + 1;
   }
@@ -124,25 +124,25 @@ export class DotKeyMap {
       if (chunk === undefined || !chunk.areAllKnown(isKnownToAll)) break;
       this.removedIndexes.push(index);
       this.dotsInMemory -= size;
-      this.keepRecent(chunk);
+      this.retainForWatchers(chunk);
       droppedCount++;
     }
     if (droppedCount > 0) this.closedChunks = this.closedChunks.slice(droppedCount);
     if (this.closedChunks.length > 0 || this.openChunk.size === 0 || !this.openChunk.areAllKnown(isKnownToAll)) return;
-    this.keepRecent(this.openChunk);
+    this.retainForWatchers(this.openChunk);
     this.openChunk = new DotChunk();
   }
 
   /** Drops all chunks. Called when every replica has every dot. */
-  release(): void {
+  dropAllAsReplicated(): void {
     for (const { index, chunk } of this.closedChunks) {
       this.removedIndexes.push(index);
-      if (chunk !== undefined) this.keepRecent(chunk);
+      if (chunk !== undefined) this.retainForWatchers(chunk);
     }
     this.closedChunks = [];
     this.dotsInMemory = 0;
     if (this.openChunk.size === 0) return;
-    this.keepRecent(this.openChunk);
+    this.retainForWatchers(this.openChunk);
     this.openChunk = new DotChunk();
   }
 
@@ -158,7 +158,7 @@ export class DotKeyMap {
     return this.retainedChunks;
   }
 
-  keepRecent(chunk: DotChunk): void {
+  retainForWatchers(chunk: DotChunk): void {
     const lastChunk = this.retainedChunks.at(-1);
     if (lastChunk !== undefined && lastChunk.size + chunk.size <= maxJoinedDots) {
       chunk.forEach((actor, counter, key) => {
@@ -179,7 +179,7 @@ export class DotKeyMap {
   }
 
   /** The index of the oldest chunk if it is only on disk. The caller loads it with `reloadChunk` for the next `trim`. */
-  get oldestOnDisk(): number | undefined {
+  get oldestEvictedChunkIndex(): number | undefined {
     const [closedChunk] = this.closedChunks;
     return closedChunk !== undefined && closedChunk.chunk === undefined ? closedChunk.index : undefined;
   }
@@ -192,7 +192,7 @@ export class DotKeyMap {
   }
 
   /** The index that the open chunk will get. All closed chunks have lower ones. */
-  get openIndex(): number {
+  get openChunkIndex(): number {
     return this.nextIndex;
   }
 
@@ -207,7 +207,7 @@ export class DotKeyMap {
   }
 
   /** Closes the open chunk, and returns the changes to write. */
-  takeRecords(): DotRecords {
+  closeChunkAndTakeWrites(): DotRecords {
     const { removedIndexes } = this;
     this.removedIndexes = [];
     if (this.openChunk.size === 0) return { removedIndexes };

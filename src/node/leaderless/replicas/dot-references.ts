@@ -11,11 +11,11 @@ import {
   covers,
   emptyVector,
   joinVectors,
-  readContext,
+  readVersionVector,
   uncoveredBy,
   type VersionVector,
   withDot,
-  writeContext,
+  writeVersionVector,
 } from '../crdt/version-vector.js';
 
 export class DotReferences {
@@ -29,14 +29,14 @@ export class DotReferences {
     this.isComplete = false;
   }
 
-  /** Starts rebuilding an incomplete summary. The caller passes every object to `record`, then calls `endPass`. */
-  beginPass(): void {
+  /** Starts rebuilding an incomplete summary. The caller passes every object to `record`, then calls `endRebuild`. */
+  beginRebuild(): void {
     if (this.isComplete) return;
     this.dots = emptyVector;
     this.newestUs = 0;
   }
 
-  endPass(): void {
+  endRebuild(): void {
     this.isComplete = true;
   }
 
@@ -52,7 +52,7 @@ export class DotReferences {
     return Math.floor(this.newestUs / 1000);
   }
 
-  raiseNewest(wallMs: number): void {
+  raiseNewestTimestamp(wallMs: number): void {
     this.newestUs = Math.max(this.newestUs, wallMs * 1000);
   }
 
@@ -69,7 +69,7 @@ export class DotReferences {
   write(writer: ByteWriter): void {
     writer.u8(this.isComplete ? 1 : 0);
     writer.uint53(this.newestUs);
-    writeContext(writer, this.dots);
+    writeVersionVector(writer, this.dots);
   }
 
   /** Throws CORRUPT. */
@@ -77,7 +77,7 @@ export class DotReferences {
     const dotReferences = new DotReferences();
     dotReferences.isComplete = reader.u8() === 1;
     dotReferences.newestUs = reader.uint53();
-    dotReferences.dots = readContext(reader);
+    dotReferences.dots = readVersionVector(reader);
     return dotReferences;
   }
 

@@ -12,10 +12,10 @@ import type { LeaderlessStore, ShardPosition } from '../../../storage/state-mach
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 
 /** Shard ids have 16 bits, so group ids from here on cannot collide with Raft groups. */
-const firstGroup = 0x1_0000;
-const groupOf = (shardId: ShardId): ShardId => (firstGroup + shardId) as ShardId;
+const firstLeaderlessGroupId = 0x1_0000;
+const walGroupOf = (shardId: ShardId): ShardId => (firstLeaderlessGroupId + shardId) as ShardId;
 /** Whether a group of the log belongs to a leaderless replica. */
-export const isLeaderlessGroup = (shardId: ShardId): boolean => shardId >= firstGroup;
+export const isLeaderlessGroup = (shardId: ShardId): boolean => shardId >= firstLeaderlessGroupId;
 
 const emptyConfiguration: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
 const term = 1;
@@ -55,17 +55,17 @@ export class Journal {
   onFlush: () => void = () => {};
 
   constructor(private readonly deps: JournalDeps) {
-    const groups = [...deps.wal.recovered.values()].filter(({ shardId }) => isLeaderlessGroup(shardId));
-    this.recoveredLogs = new Map(groups.map((group) => [(group.shardId - firstGroup) as ShardId, group]));
+    const groups = [...deps.wal.recoveredGroups.values()].filter(({ shardId }) => isLeaderlessGroup(shardId));
+    this.recoveredLogs = new Map(groups.map((group) => [(group.shardId - firstLeaderlessGroupId) as ShardId, group]));
   }
 
   /** Whether a log of the shard was recovered at startup and has not been opened yet. */
-  has(shardId: ShardId): boolean {
+  hasUnopenedLog(shardId: ShardId): boolean {
     return this.recoveredLogs.has(shardId);
   }
 
   /** Whether some log that was recovered at startup has not been opened yet. */
-  get hasUnopened(): boolean {
+  get hasUnopenedLogs(): boolean {
     return this.recoveredLogs.size > 0;
   }
 
@@ -88,7 +88,7 @@ export class Journal {
     }
     // The engine is ahead of the log, or the log is missing or incomplete. A new log starts after both.
     const index = Math.max(appliedIndex, lastIndex);
-    wal.appendGroup(groupOf(shardId), journalReplicaId, { index, term, configuration: emptyConfiguration });
+    wal.appendGroup(walGroupOf(shardId), journalReplicaId, { index, term, configuration: emptyConfiguration });
     this.lastIndexes.set(shardId, index);
     const isNew = group === undefined && wal.damage === undefined;
     return { entries: isComplete ? [] : (group?.entries ?? []), isComplete: isNew || isComplete };
@@ -111,7 +111,7 @@ export class Journal {
   append(shardId: ShardId, data: Buffer, urgency: Urgency = 'now'): number {
     const index = (this.lastIndexes.get(shardId) ?? 0) + 1;
     this.lastIndexes.set(shardId, index);
-    this.deps.wal.appendEntries(groupOf(shardId), [{ index, term, type: EntryType.Normal, data }]);
+    this.deps.wal.appendEntries(walGroupOf(shardId), [{ index, term, type: EntryType.Normal, data }]);
     this.appendedBytes += data.length;
     this.scheduleFlush(urgency);
     return index;
@@ -119,7 +119,7 @@ export class Journal {
 
   /** Deletes the log of a replica that is removed from this node. */
   deleteLog(shardId: ShardId): void {
-    this.deps.wal.appendTombstone(groupOf(shardId));
+    this.deps.wal.appendTombstone(walGroupOf(shardId));
     this.lastIndexes.delete(shardId);
     this.releasedIndexes.delete(shardId);
     this.flushSoon();
@@ -180,7 +180,7 @@ export class Journal {
   private trim(): void {
     const { wal, store, onFatal } = this.deps;
     const isBehind = [...this.lastIndexes.keys()].some(
-      (shardId) => wal.segmentsBehind(groupOf(shardId)) > maxSegmentsBehind,
+      (shardId) => wal.pinnedSegmentCount(walGroupOf(shardId)) > maxSegmentsBehind,
     );
     if (this.isTrimming || this.lastIndexes.size === 0) return;
     if (!isBehind && this.appendedBytes - this.bytesAtLastTrim < trimEveryBytes) return;
@@ -198,9 +198,9 @@ export class Journal {
 
   private release({ shardId, appliedIndex }: ShardPosition): void {
     if (!this.lastIndexes.has(shardId) || appliedIndex === 0) return;
-    const isBehind = this.deps.wal.segmentsBehind(groupOf(shardId)) > maxSegmentsBehind;
+    const isBehind = this.deps.wal.pinnedSegmentCount(walGroupOf(shardId)) > maxSegmentsBehind;
     if (!isBehind && appliedIndex <= (this.releasedIndexes.get(shardId) ?? 0)) return;
     this.releasedIndexes.set(shardId, appliedIndex);
-    this.deps.wal.release(groupOf(shardId), { index: appliedIndex, term, configuration: emptyConfiguration });
+    this.deps.wal.release(walGroupOf(shardId), { index: appliedIndex, term, configuration: emptyConfiguration });
   }
 }

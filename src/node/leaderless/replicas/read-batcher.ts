@@ -6,7 +6,7 @@
  * each were as large as the largest value of the previous call, and that number at most doubles per call.
  */
 import type { Clock } from '../../../base/index.js';
-import type { LeaderlessStore, ReadValue } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore, PointReadResult } from '../../../storage/state-machine/index.js';
 import type { ObjectKey } from './object-key.js';
 
 type QueuedRead = {
@@ -15,7 +15,7 @@ type QueuedRead = {
    * exceed `maxKeys`.
    */
   readonly collectKeys: (maxKeys: number) => readonly ObjectKey[];
-  readonly done: (values: readonly ReadValue[]) => void;
+  readonly done: (values: readonly PointReadResult[]) => void;
 };
 
 const maxCallBytes = 2 * 1024 * 1024;
@@ -37,7 +37,7 @@ export class ReadBatcher {
     this.deps.clock.defer(() => this.readBatch());
   }
 
-  private adaptBatchSize(values: readonly ReadValue[]): void {
+  private adaptBatchSize(values: readonly PointReadResult[]): void {
     const largestBytes = values.reduce((bytes, stored) => Math.max(bytes, stored?.value.length ?? 0), 1);
     const grownLimit = values.length >= this.maxKeys ? 2 * this.maxKeys : this.maxKeys;
     this.maxKeys = Math.max(minCallKeys, Math.min(maxCallKeys, grownLimit, Math.floor(maxCallBytes / largestBytes)));

@@ -65,11 +65,11 @@ export class ReplicaSet implements Iterable<StoredReplica> {
   private paused: { readonly shards: ReadonlySet<ShardId>; readonly waitingActions: (() => void)[] } | undefined;
   /** Set while the layout is not on disk. No replica is created before it is. */
   private storeLayout: (() => Promise<void>) | undefined;
-  private onChanged: () => void = () => {};
+  private onTransitionDone: () => void = () => {};
 
   private firstEpoch = 0;
   /** Called when a replica has been created and does not know the clocks of its peers yet. */
-  onCreated: () => void = () => {};
+  onReplicaCreated: () => void = () => {};
   /** Called for every write to a key, before its object is updated. */
   onDot: (shardId: ShardId, key: ObjectKey) => void = () => {};
 
@@ -101,7 +101,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
    * When the replica's current actor started. Without a replica: when the last one was removed, or else when this
    * process started.
    */
-  sinceMs(shardId: ShardId): number {
+  actorSinceMs(shardId: ShardId): number {
     return this.openReplicas.get(shardId)?.actorStartedMs ?? this.removedAtMs.get(shardId) ?? this.startedMs;
   }
 
@@ -117,21 +117,21 @@ export class ReplicaSet implements Iterable<StoredReplica> {
       encodeChildShards(layout.nextLayout?.childShards ?? []),
     );
     this.firstEpoch = storedRecords.firstEpoch;
-    layout.adopt(decodeChildShards(storedRecords.layout));
+    layout.setChildShards(decodeChildShards(storedRecords.layout));
     for (const id of layout.arcs.shards) {
       // Finishes an interrupted removal. That is safe: a leaderless replica installs no snapshots, and is removed only
       // after the shard's replicas have all its data.
-      const isInterrupted = await store.isInterrupted(id);
-      if (isInterrupted && !journal.has(id)) {
-        this.transitioning.set(id, this.isMissing(id) ? [() => {}] : []);
-        void this.runTransition(id, () => store.removeShard(id));
+      const isInterrupted = await store.hasUnfinishedReplacement(id);
+      if (isInterrupted && !journal.hasUnopenedLog(id)) {
+        this.transitioning.set(id, this.isReplicaMissing(id) ? [() => {}] : []);
+        void this.prepareThenOpenIfAwaited(id, () => store.removeShard(id));
         continue;
       }
       // The log still has the replica if the node stopped right after the removal began. It is replayed before peers
       // can take this node for one without data of the shard.
       if (isInterrupted) await store.removeShard(id);
-      const hasLocalData = journal.has(id) || (await store.hasStateOf(id));
-      if (hasLocalData || this.isMissing(id)) this.openReplicas.set(id, await this.openReplica(id));
+      const hasLocalData = journal.hasUnopenedLog(id) || (await store.hasStateOf(id));
+      if (hasLocalData || this.isReplicaMissing(id)) this.openReplicas.set(id, await this.openReplica(id));
     }
   }
 
@@ -139,7 +139,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
    * Whether a replica belongs here but does not exist yet, while its peers may have data. That happens on a new node
    * and after the loss of a disk.
    */
-  private isMissing(shardId: ShardId): boolean {
+  private isReplicaMissing(shardId: ShardId): boolean {
     const { isReplica, startsComplete } = this.deps;
     return !this.openReplicas.has(shardId) && isReplica(shardId) && !startsComplete(shardId, this.firstEpoch);
   }
@@ -152,7 +152,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
 
   /** Creates the missing replicas at once, so that they are reported as incomplete and get synced. */
   createMissing(map: ClusterMap): void {
-    for (const { id } of map.shards) if (this.isMissing(id)) this.withReplica(id, () => {});
+    for (const { id } of map.shards) if (this.isReplicaMissing(id)) this.withReplica(id, () => {});
   }
 
   /**
@@ -160,7 +160,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
    * complete.
    */
   isComplete(shardId: ShardId): boolean {
-    return this.openReplicas.get(shardId)?.isComplete ?? !this.isMissing(shardId);
+    return this.openReplicas.get(shardId)?.isComplete ?? !this.isReplicaMissing(shardId);
   }
 
   /**
@@ -181,12 +181,12 @@ export class ReplicaSet implements Iterable<StoredReplica> {
 
   /** Whether the node has no leaderless data at all, so that a split changes only the layout. */
   get isUnused(): boolean {
-    return this.openReplicas.size === 0 && this.transitioning.size === 0 && !this.deps.journal.hasUnopened;
+    return this.openReplicas.size === 0 && this.transitioning.size === 0 && !this.deps.journal.hasUnopenedLogs;
   }
 
   /** Most clusters have no leaderless bucket, so the layout is stored only when a replica is created. */
-  adoptWhileUnused(childShards: ChildShards): void {
-    this.adopt(childShards, []);
+  adoptLayoutWhileUnused(childShards: ChildShards): void {
+    this.adoptLayout(childShards, []);
     let layoutStored: Promise<void> | undefined;
     const { persistMap, store } = this.deps;
     this.storeLayout = () => {
@@ -196,13 +196,13 @@ export class ReplicaSet implements Iterable<StoredReplica> {
   }
 
   /** Makes new work on these shards wait until `resume`. Resolves to their replicas, held, once earlier work is done. */
-  async pause(shards: readonly ShardId[]): Promise<readonly StoredReplica[]> {
+  async pauseForSplit(shards: readonly ShardId[]): Promise<readonly StoredReplica[]> {
     this.paused = { shards: new Set(shards), waitingActions: [] };
     await this.storeLayout?.();
     this.storeLayout = undefined;
     while (shards.some((shardId) => this.transitioning.has(shardId))) {
       await new Promise<void>((resolve) => {
-        this.onChanged = resolve;
+        this.onTransitionDone = resolve;
       });
     }
     const replicas = shards.flatMap((shardId) => this.openReplicas.get(shardId) ?? []);
@@ -217,10 +217,10 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     return replica;
   }
 
-  adopt(childShards: ChildShards, replicas: readonly StoredReplica[]): void {
+  adoptLayout(childShards: ChildShards, replicas: readonly StoredReplica[]): void {
     const { layout, journal } = this.deps;
     const previousLayout = layout.arcs;
-    layout.adopt(childShards);
+    layout.setChildShards(childShards);
     for (const replica of replicas) {
       this.replayingReplicas.delete(replica.shardId);
       this.openReplicas.set(replica.shardId, replica);
@@ -230,7 +230,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
       const removedAtMs = this.removedAtMs.get(previousLayout.shardAt(arcStart));
       if (removedAtMs !== undefined) this.removedAtMs.set(id, removedAtMs);
       // The node has lost its engine, and started from an older map that lacked this shard.
-      if (journal.has(id)) this.withReplica(id, () => {});
+      if (journal.hasUnopenedLog(id)) this.withReplica(id, () => {});
     }
   }
 
@@ -281,7 +281,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
       from = lastRecord.index + 1;
     }
     const startsComplete =
-      record === undefined && !journal.has(shardId) && this.deps.startsComplete(shardId, this.firstEpoch);
+      record === undefined && !journal.hasUnopenedLog(shardId) && this.deps.startsComplete(shardId, this.firstEpoch);
     const { entries, isComplete } = journal.openLog(shardId, appliedIndex);
     if (!isComplete)
       logger.warn(
@@ -324,7 +324,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     if (waitingActions !== undefined) waitingActions.push(action);
     else {
       this.transitioning.set(shardId, [action]);
-      void this.runTransition(shardId, () => Promise.resolve());
+      void this.prepareThenOpenIfAwaited(shardId, () => Promise.resolve());
     }
   }
 
@@ -338,10 +338,16 @@ export class ReplicaSet implements Iterable<StoredReplica> {
    * Applies a batch that was made in the layout of `shardCount` shards, or in an older one. If its shard has been split
    * here since, every half gets the dots, and the objects of its own keys.
    */
-  deliver(updateBatch: UpdateBatch, encoded: Buffer, shardCount: number, done: () => void, urgency?: Urgency): void {
+  applyUpdateBatch(
+    updateBatch: UpdateBatch,
+    encoded: Buffer,
+    shardCount: number,
+    done: () => void,
+    urgency?: Urgency,
+  ): void {
     const shards = this.targetShardsOf(updateBatch, shardCount);
     if (this.paused !== undefined) {
-      const retry = (): void => this.deliver(updateBatch, encoded, shardCount, done, urgency);
+      const retry = (): void => this.applyUpdateBatch(updateBatch, encoded, shardCount, done, urgency);
       if (shards.some((shardId) => this.deferIfSplitting(shardId, retry))) return;
     }
     let pendingCount = shards.length;
@@ -349,7 +355,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
       if (--pendingCount === 0) done();
     };
     for (const shardId of shards)
-      this.withReplica(shardId, (replica) => replica.receive(updateBatch, encoded, finish, urgency));
+      this.withReplica(shardId, (replica) => replica.applyUpdateBatch(updateBatch, encoded, finish, urgency));
   }
 
   private targetShardsOf({ shardId, items }: UpdateBatch, shardCount: number): readonly ShardId[] {
@@ -370,10 +376,10 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     this.removedAtMs.set(shardId, this.deps.clock.nowMs());
     this.transitioning.set(shardId, []);
     this.deps.journal.deleteLog(shardId);
-    void this.runTransition(shardId, () => this.deps.store.removeShard(shardId));
+    void this.prepareThenOpenIfAwaited(shardId, () => this.deps.store.removeShard(shardId));
   }
 
-  private async runTransition(shardId: ShardId, prepare: () => Promise<void>): Promise<void> {
+  private async prepareThenOpenIfAwaited(shardId: ShardId, prepare: () => Promise<void>): Promise<void> {
     try {
       await prepare();
       if (this.storeLayout !== undefined) await this.storeLayout();
@@ -381,10 +387,10 @@ export class ReplicaSet implements Iterable<StoredReplica> {
       const shouldCreate = waitingActions.length > 0;
       if (shouldCreate) this.openReplicas.set(shardId, await this.openReplica(shardId));
       this.transitioning.delete(shardId);
-      if (shouldCreate) this.onCreated();
+      if (shouldCreate) this.onReplicaCreated();
       const replica = this.openReplicas.get(shardId);
       if (replica !== undefined) for (const action of waitingActions) action(replica);
-      this.onChanged();
+      this.onTransitionDone();
     } catch (error) {
       this.deps.onFatal(error);
     }

@@ -81,7 +81,7 @@ export class ReplicaSplitter {
     const nextLayout = this.isRunning || this.isStopped ? undefined : layout.nextLayout;
     if (nextLayout === undefined) return;
     if (localReplicas.isUnused) {
-      localReplicas.adoptWhileUnused(nextLayout.childShards);
+      localReplicas.adoptLayoutWhileUnused(nextLayout.childShards);
       onSplit();
       return;
     }
@@ -96,14 +96,14 @@ export class ReplicaSplitter {
     const childShardsOf = (shardId: ShardId): readonly ShardId[] =>
       nextLayout.descendantsOf(shardId, shardCount).slice(1);
     const parents: ParentReplica[] = [];
-    for (const replica of await localReplicas.pause(
+    for (const replica of await localReplicas.pauseForSplit(
       arcs.shards.filter((shardId) => childShardsOf(shardId).length > 0),
     )) {
       parents.push(await this.captureParent(replica, childShardsOf(replica.shardId)));
     }
     const records = parents.flatMap(({ replica, childShards, clock, chunks }) =>
       childShards.map((shardId) => ({
-        ...replica.recordsOfChild(nextLayout.shard(shardId)?.arcEnd as number, journal.has(shardId)),
+        ...replica.recordsOfChild(nextLayout.shard(shardId)?.arcEnd as number, journal.hasUnopenedLog(shardId)),
         shardId,
         events: replica.state.clock === clock ? chunks : [],
       })),
@@ -117,7 +117,7 @@ export class ReplicaSplitter {
         openedChildren.push([parent, await localReplicas.openChildReplica(shardId, nextLayout)]);
     }
     if (this.isStopped) return;
-    localReplicas.adopt(
+    localReplicas.adoptLayout(
       nextLayout.childShards,
       openedChildren.map(([, childReplica]) => childReplica),
     );
@@ -170,7 +170,7 @@ export class ReplicaSplitter {
     }
     if (childReplica.isComplete && !replica.isComplete) childReplica.setComplete(false);
     // Watchers find changes only in the chunks that are in memory.
-    for (const bytes of recentChunks) childReplica.dotKeyMap.keepRecent(DotChunk.decode(bytes));
+    for (const bytes of recentChunks) childReplica.dotKeyMap.retainForWatchers(DotChunk.decode(bytes));
     for (const [index, bytes] of chunks.entries())
       childReplica.dotKeyMap.reloadChunk(index + 1, DotChunk.decode(bytes));
   }

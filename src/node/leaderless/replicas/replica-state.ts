@@ -8,7 +8,7 @@
  *
  * Invariants:
  * 1. A dot enters the clock only once the objects reflect all its effects: its entry, and the entries that it replaced.
- * 2. A stored context omits what the base of the clock covers; `seenOf` supplies that part. Nothing else may be
+ * 2. A stored context omits what the base of the clock covers; `seenDotsOf` supplies that part. Nothing else may be
  *    omitted, because the context tells other replicas what the clock's dots replaced.
  * 3. An actor numbers its dots without gaps, and its replica reflects all its earlier writes. Whenever that may not
  *    hold (after a crash, or after objects were lost or removed), a new actor starts.
@@ -17,13 +17,13 @@ import { assert } from '../../../base/index.js';
 import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
 import type { CausalContext } from '../crdt/causal-context.js';
 import { applyChangeTo, type CrdtChangeResult, type CrdtObjectChange, extendedContext } from '../crdt/changes.js';
-import { countForTombstone, isCountTombstone, isRenewable } from '../crdt/counts.js';
+import { countForTombstone, isCountTombstone, isCountWithTtl } from '../crdt/counts.js';
 import { type CrdtObject, emptyObject, encodeObject, hasSameEntries, mergeObjects } from '../crdt/crdt-object.js';
 import type { CrdtEntry } from '../crdt/entry.js';
 import { withoutExpired } from '../crdt/expiry.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import type { CrdtRefusal } from '../crdt/operation-rules.js';
-import { hasVanished, maySupersede } from '../crdt/tombstones.js';
+import { hasEntryVanished, maySupersede } from '../crdt/tombstones.js';
 import { covers, emptyVector, joinVectors, uncoveredBy, type VersionVector, withDot } from '../crdt/version-vector.js';
 import { DotReferences } from './dot-references.js';
 import type { ObjectKey } from './object-key.js';
@@ -89,12 +89,12 @@ export class ReplicaState {
   set fullSync(fullSync: FullSyncState | undefined) {
     this.fullSyncState = fullSync;
     this.fullSyncSeen = emptyVector;
-    if (fullSync !== undefined) this.dotReferences.beginPass();
+    if (fullSync !== undefined) this.dotReferences.beginRebuild();
   }
 
   /** What this replica has seen of a key, in addition to the context of its object. */
-  seenOf(key: ObjectKey): VersionVector {
-    return this.currentSeenOf(key, this.clock.base);
+  seenDotsOf(key: ObjectKey): VersionVector {
+    return this.liveSeenDotsOf(key, this.clock.base);
   }
 
   protected sharingOf({ bucketId }: ObjectKey): Sharing | undefined {
@@ -102,7 +102,7 @@ export class ReplicaState {
     return shared.size === 0 ? undefined : shared.get(bucketId);
   }
 
-  protected currentSeenOf(key: ObjectKey, base = this.clock.liveBase): VersionVector {
+  protected liveSeenDotsOf(key: ObjectKey, base = this.clock.liveBase): VersionVector {
     if (this.sharingOf(key) === 'always') return emptyVector;
     const fullSync = this.fullSyncState;
     return fullSync?.isDone(key) === true ? joinVectors(base, fullSync.seenDots) : base;
@@ -112,7 +112,7 @@ export class ReplicaState {
    * Whether this replica has every dot of a client's context. If not, a write with that context may miss entries that
    * it should replace.
    */
-  hasContext(key: ObjectKey, clientContext: CausalContext): boolean {
+  hasAllDotsOfContext(key: ObjectKey, clientContext: CausalContext): boolean {
     return this.hasAll(this.objects.find(key).context, clientContext);
   }
 
@@ -126,7 +126,7 @@ export class ReplicaState {
     kind: OperationKind,
     clientContext: CausalContext,
   ): boolean {
-    if (kind === OperationKind.Touch) return this.hasContext(key, clientContext);
+    if (kind === OperationKind.Touch) return this.hasAllDotsOfContext(key, clientContext);
     // In these buckets a deletion leaves a tombstone that is built from the client's context alone.
     if (mergeKind === 'newest' || mergeKind === 'counter') return true;
     const clockBase = this.sharingOf(key) === 'always' ? emptyVector : this.clock.liveBase;
@@ -229,7 +229,7 @@ export class ReplicaState {
   mergeRemote(key: ObjectKey, receivedObject: CrdtObject, nowMs: number): LocalWriteResult {
     const localObject = this.withoutExpiredEntries(this.objects.find(key), nowMs);
     const remoteObject = this.withoutExpiredEntries(receivedObject, nowMs);
-    const mergedObject = this.mergeObject(localObject, this.currentSeenOf(key), remoteObject, emptyVector);
+    const mergedObject = this.mergeObject(localObject, this.liveSeenDotsOf(key), remoteObject, emptyVector);
     // The context must also cover entries that only the clock shows as deleted, or the other site would keep them.
     const context = withDotsOf(mergedObject.context, localObject.entries, remoteObject.entries);
     const isKnown = hasSameEntries(localObject, mergedObject) && uncoveredBy(context, localObject.context).size === 0;
@@ -257,18 +257,19 @@ export class ReplicaState {
 
   /**
    * Merges an update batch from another replica. At most one item per key carries an object. Returns the keys to
-   * `announce`.
+   * `reissueWithNewDots`.
    */
-  receive({ seenDots, items }: Pick<UpdateBatch, 'seenDots' | 'items'>): readonly ObjectKey[] {
+  mergeUpdateBatch({ seenDots, items }: Pick<UpdateBatch, 'seenDots' | 'items'>): readonly ObjectKey[] {
     // If the sender has seen everything that this replica has, a new object simply replaces the local one.
     const isAhead = this.isCoveredByBase && uncoveredBy(this.clock.liveBase, seenDots).size === 0;
     const isAllNew = ({ key, object }: UpdateBatchItem): boolean =>
-      isAhead && this.isNew(object) && this.sharingOf(key) === undefined;
+      isAhead && this.hasOnlyUnseenDots(object) && this.sharingOf(key) === undefined;
     let differingKeys = noKeys;
     const mergedObjects = items.map((item) => {
       if (isAllNew(item)) return item.object;
       const object = this.mergeItem(item, seenDots);
-      if (object !== undefined && this.mayDiffer(item, seenDots, object)) differingKeys = [...differingKeys, item.key];
+      if (object !== undefined && this.mayDivergeAfterMerge(item, seenDots, object))
+        differingKeys = [...differingKeys, item.key];
       return object;
     });
     // The dots are added only after the merge. Otherwise the merge would treat their entries as already replaced.
@@ -293,26 +294,29 @@ export class ReplicaState {
    * evicted a tombstone that had superseded a write here, although the sender has not seen that write or still has it.
    * Or a count may have expired on one replica while another renewed it.
    */
-  protected mayDiffer(
+  protected mayDivergeAfterMerge(
     { key, object: receivedObject = emptyObject }: UpdateBatchItem,
     seenDots: VersionVector,
     mergedObject: CrdtObject,
   ): boolean {
     const localObject = this.objects.find(key);
-    if (hasVanished(localObject, mergedObject, isRenewable) || hasVanished(receivedObject, mergedObject, isRenewable))
+    if (
+      hasEntryVanished(localObject, mergedObject, isCountWithTtl) ||
+      hasEntryVanished(receivedObject, mergedObject, isCountWithTtl)
+    )
       return true;
-    if (!hasVanished(localObject, mergedObject, maySupersede)) return false;
+    if (!hasEntryVanished(localObject, mergedObject, maySupersede)) return false;
     const [localSeen, remoteSeen] = [
-      joinVectors(this.currentSeenOf(key), localObject.context),
-      joinVectors(this.applicableSeen(key, seenDots), receivedObject.context),
+      joinVectors(this.liveSeenDotsOf(key), localObject.context),
+      joinVectors(this.applicableSeenDots(key, seenDots), receivedObject.context),
     ];
     return (
       uncoveredBy(localSeen, remoteSeen).size > 0 ||
-      hasVanished(receivedObject, mergedObject, ({ field }) => field !== '')
+      hasEntryVanished(receivedObject, mergedObject, ({ field }) => field !== '')
     );
   }
 
-  private isNew(object: CrdtObject | undefined): boolean {
+  private hasOnlyUnseenDots(object: CrdtObject | undefined): boolean {
     const base = this.clock.liveBase;
     return object?.entries.every(({ actor, number: counter }) => !covers(base, actor, counter)) === true;
   }
@@ -321,14 +325,14 @@ export class ReplicaState {
     if (object === undefined) return undefined;
     return this.mergeObject(
       this.objects.find(key),
-      this.currentSeenOf(key),
+      this.liveSeenDotsOf(key),
       object,
-      this.applicableSeen(key, seenDots),
+      this.applicableSeenDots(key, seenDots),
     );
   }
 
   /** The part of another replica's clock that applies to the key: nothing if the bucket was always shared. */
-  private applicableSeen(key: ObjectKey, seenDots: VersionVector): VersionVector {
+  private applicableSeenDots(key: ObjectKey, seenDots: VersionVector): VersionVector {
     return this.sharingOf(key) === 'always' ? emptyVector : seenDots;
   }
 
@@ -344,9 +348,9 @@ export class ReplicaState {
   /**
    * Merges one range of a full sync. `seenDots` is what the source had seen when it started to read the range.
    * `localOnlyKeys` lists the local keys in the range that the source did not send. Returns the keys that other
-   * replicas might never fetch on their own: see `announce`.
+   * replicas might never fetch on their own: see `reissueWithNewDots`.
    */
-  receiveRange(
+  mergeSyncRange(
     seenDots: VersionVector,
     items: readonly UpdateBatchItem[],
     localOnlyKeys: readonly ObjectKey[],
@@ -364,9 +368,9 @@ export class ReplicaState {
       // because this replica may be damaged.
       const mergedObject = this.mergeObject(
         remoteObject,
-        this.applicableSeen(key, seenDots),
+        this.applicableSeenDots(key, seenDots),
         localObject,
-        this.currentSeenOf(key),
+        this.liveSeenDotsOf(key),
       );
       const isUnchanged =
         mergedObject === remoteObject && localObject.encoded?.equals(encodeObject(remoteObject)) === true;
@@ -385,7 +389,7 @@ export class ReplicaState {
    * Gives each key a new dot that changes nothing, so that anti-entropy spreads its object. This replica may hold the
    * only record of a difference, since the dots that caused it may have been lost with a damaged disk.
    */
-  announce(keys: readonly ObjectKey[]): readonly UpdateBatchItem[] {
+  reissueWithNewDots(keys: readonly ObjectKey[]): readonly UpdateBatchItem[] {
     return keys.map((key) => ({ key, object: this.objects.find(key), dots: this.nextDot(key) }));
   }
 
@@ -394,12 +398,12 @@ export class ReplicaState {
    * missing that the source had when it sent the last range, because the source's objects no longer record what those
    * dots replaced.
    */
-  adopt(clock: NodeClock): boolean {
+  adoptClock(clock: NodeClock): boolean {
     const combinedClock = this.clock.copy();
     combinedClock.addAll(clock);
     if (uncoveredBy(this.fullSyncSeen, combinedClock.base).size > 0) return false;
     this.clock.addAll(clock);
-    if (this.fullSyncState !== undefined) this.dotReferences.endPass();
+    if (this.fullSyncState !== undefined) this.dotReferences.endRebuild();
     this.fullSync = undefined;
     return true;
   }

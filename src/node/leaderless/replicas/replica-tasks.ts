@@ -5,7 +5,7 @@
  * 1. Tasks run in call order, each once the objects of all its keys are in memory.
  * 2. No key is read from the engine for a request that has timed out, or that has to queue for admission first.
  */
-import type { LeaderlessStore, ReadValue } from '../../../storage/state-machine/index.js';
+import type { LeaderlessStore, PointReadResult } from '../../../storage/state-machine/index.js';
 import { keyNameOf, type ObjectKey } from './object-key.js';
 import type { ReadBatcher } from './read-batcher.js';
 
@@ -26,7 +26,7 @@ export type ReplicaTasksDeps = { readonly store: LeaderlessStore; readonly readB
 const keyNotLoaded = Object.freeze({ isUnknownKey: true });
 
 const maxTasksPerBatch = 512;
-const noLoadedValues: ReadonlyMap<string, ReadValue> = new Map();
+const noLoadedValues: ReadonlyMap<string, PointReadResult> = new Map();
 
 export class ReplicaTasks {
   isLocked = false;
@@ -98,7 +98,7 @@ export class ReplicaTasks {
   }
 
   /** Returns the value from the cache or from this task's lookup. Throws `keyNotLoaded` if neither has it. */
-  storedValueOf(key: ObjectKey): ReadValue {
+  storedValueOf(key: ObjectKey): PointReadResult {
     const cached = this.deps.store.getCached(key.bucketId, key.key, 0);
     if (typeof cached === 'object') return cached.value;
     const name = keyNameOf(key);

@@ -50,8 +50,8 @@ export class LayoutArcs {
   /** In ring order. */
   readonly shards: readonly ShardId[];
   readonly foundingCount: number;
-  private readonly starts: readonly number[];
-  private readonly indexes: ReadonlyMap<ShardId, number>;
+  private readonly arcStarts: readonly number[];
+  private readonly indexByShard: ReadonlyMap<ShardId, number>;
   private readonly digests = new Map<number, number>();
 
   constructor(
@@ -72,15 +72,16 @@ export class LayoutArcs {
     this.map = { ...source, shards };
     this.shards = allArcs.map(({ id }) => id);
     this.foundingCount = foundingArcs.length;
-    this.starts = allArcs.map(({ arcStart }) => arcStart);
-    this.indexes = new Map(allArcs.map(({ id }, index) => [id, index]));
+    this.arcStarts = allArcs.map(({ arcStart }) => arcStart);
+    this.indexByShard = new Map(allArcs.map(({ id }, index) => [id, index]));
   }
 
   shard(id: ShardId): MapShard | undefined {
-    return this.map.shards[this.indexes.get(id) ?? -1];
+    return this.map.shards[this.indexByShard.get(id) ?? -1];
   }
 
-  readonly shardAt = (ringPosition: number): ShardId => this.shards[arcIndexAt(this.starts, ringPosition)] as ShardId;
+  readonly shardAt = (ringPosition: number): ShardId =>
+    this.shards[arcIndexAt(this.arcStarts, ringPosition)] as ShardId;
 
   /** A checksum of the splits that led to the layout of `shardCount` shards, which is this one or an earlier one. */
   digestAt(shardCount: number): number {
@@ -94,7 +95,7 @@ export class LayoutArcs {
 
   /** The shards that cover the arc which `id` had in the layout of `shardCount` shards. The first is `id` itself. */
   descendantsOf(id: ShardId, shardCount: number): readonly ShardId[] {
-    const startIndex = this.indexes.get(id);
+    const startIndex = this.indexByShard.get(id);
     if (startIndex === undefined) return [];
     let end = startIndex + 1;
     while (end < this.shards.length && (this.shards[end] as ShardId) > Math.max(shardCount, id)) end++;
@@ -152,7 +153,7 @@ export class LeaderlessLayout {
     return new LayoutArcs(current, childShards);
   }
 
-  adopt(childShards: ChildShards): void {
+  setChildShards(childShards: ChildShards): void {
     this.currentArcs = new LayoutArcs(this.maps.current, childShards);
   }
 }

@@ -15,7 +15,7 @@ const maxTrackedKeys = 50_000;
 export class SiteTombstones {
   private readonly keys = new Map<string, TrackedTombstoneKey>();
   /** Set when a key could not be tracked because of `maxTrackedKeys`. */
-  isFull = false;
+  hasOverflowed = false;
 
   /** Records the key's new object, which restarts the age of its tombstones. */
   record(key: ObjectKey, { entries, context }: CrdtObject, nowMs: number): void {
@@ -24,7 +24,7 @@ export class SiteTombstones {
     this.keys.delete(name);
     if (!hasTombstone) return;
     if (this.keys.size < maxTrackedKeys) this.keys.set(name, { key, sinceMs: nowMs });
-    else this.isFull = true;
+    else this.hasOverflowed = true;
   }
 
   /** Records an object that a scan found, unless its key is already tracked. */
@@ -34,7 +34,7 @@ export class SiteTombstones {
 
   /** Moves the keys of a half that was split off to that half's own tracker. */
   transferTo(child: SiteTombstones, belongsToChild: (key: ObjectKey) => boolean): void {
-    child.isFull = this.isFull;
+    child.hasOverflowed = this.hasOverflowed;
     moveKeys(this.keys, child.keys, ({ key }) => belongsToChild(key));
   }
 

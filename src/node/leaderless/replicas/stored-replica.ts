@@ -44,10 +44,10 @@ import {
 type OutgoingObject = { readonly key: ObjectKey; readonly dots: number[]; object: CrdtObject };
 
 /** The number of dot chunks that are read back from the engine at a time for trimming. */
-const trimBatchChunks = 16;
+const chunksPerTrimRead = 16;
 const loggedBatchBytes = 1024 * 1024;
 /** A replica's log holds update batches in their wire format, and entries of these kinds. */
-const entryKinds = { clock: 2, fullSyncRange: 3, markDamaged: 4, mark: 5 } as const;
+const logEntryKinds = { clock: 2, fullSyncRange: 3, markDamaged: 4, mark: 5 } as const;
 
 const longAgoMs = 1;
 
@@ -132,7 +132,7 @@ export class StoredReplica {
     }
     this.directShard.onWriting((batch) => {
       batch.put(replicaStateKey(shardId), this.encodeRecord());
-      const { added, removedIndexes } = this.dotKeyMap.takeRecords();
+      const { added, removedIndexes } = this.dotKeyMap.closeChunkAndTakeWrites();
       if (added !== undefined) batch.put(replicaEventsKey(shardId, added.index), added.bytes);
       for (const index of removedIndexes) batch.delete(replicaEventsKey(shardId, index));
     });
@@ -167,7 +167,7 @@ export class StoredReplica {
   /** Called when the replica has become the lowest half of a split. */
   continueAfterSplit(): void {
     this.renewActor();
-    this.logClock();
+    this.appendClockToLog();
   }
 
   renewActor(): void {
@@ -211,11 +211,11 @@ export class StoredReplica {
       const item = this.outgoing.get(keyNameOf(key));
       if (item !== undefined) item.object = object;
     }
-    this.store(key, object);
+    this.writeToStore(key, object);
     return cacheIfLarge(object);
   }
 
-  private store(key: ObjectKey, object: CrdtObject): void {
+  private writeToStore(key: ObjectKey, object: CrdtObject): void {
     assert(this.deps.owns(key), 'a replica stores only the keys of its ring range');
     const { droppedBuckets } = this.directShard;
     if (droppedBuckets.size > 0 && droppedBuckets.has(key.bucketId)) return;
@@ -302,13 +302,13 @@ export class StoredReplica {
   /**
    * Logs the clock. This turn's writes are logged first, because a replay skips a write that the clock already covers.
    */
-  private logClock(): void {
+  private appendClockToLog(): void {
     if (this.outgoing.size > 0)
       for (const updateBatch of this.outgoingBatches(loggedBatchBytes)) this.log(encodeUpdateBatch(updateBatch));
-    this.append(entryKinds.clock, this.encodeRecord());
+    this.appendTypedEntry(logEntryKinds.clock, this.encodeRecord());
   }
 
-  private append(kind: number, bytes: Buffer): void {
+  private appendTypedEntry(kind: number, bytes: Buffer): void {
     this.log(Buffer.concat([Buffer.from([kind]), bytes]));
   }
 
@@ -316,15 +316,16 @@ export class StoredReplica {
    * Applies and logs an update batch from a peer. `done` is called once it is appended to the log, which may be before
    * it is durable.
    */
-  receive(updateBatch: UpdateBatch, encoded: Buffer, done: () => void, urgency?: Urgency): void {
+  applyUpdateBatch(updateBatch: UpdateBatch, encoded: Buffer, done: () => void, urgency?: Urgency): void {
     this.schedule(
       updateBatch.items.map(({ key }) => key),
       () => {
-        const differingKeys = this.state.receive(withinArc(updateBatch, this.deps.owns));
+        const differingKeys = this.state.mergeUpdateBatch(withinArc(updateBatch, this.deps.owns));
         this.log(encoded, urgency);
         // Dots without their objects may count only within this arc, so the log must name it.
-        if (this.deps.arcEnd() !== undefined && updateBatch.items.some(({ object }) => !object)) this.logClock();
-        this.announce(differingKeys);
+        if (this.deps.arcEnd() !== undefined && updateBatch.items.some(({ object }) => !object))
+          this.appendClockToLog();
+        this.reissueAndAppend(differingKeys);
         done();
       },
     );
@@ -334,38 +335,38 @@ export class StoredReplica {
    * See `ReplicaState.receiveRange`. `localOnlyKeys` lists the local keys in the range that are not in the batch. The caller
    * must `lock` the replica.
    */
-  receiveRange(updateBatch: UpdateBatch, localOnlyKeys: readonly ObjectKey[]): Promise<void> {
+  applySyncRange(updateBatch: UpdateBatch, localOnlyKeys: readonly ObjectKey[]): Promise<void> {
     // A replica that has left this node cannot be held, and ignores the stretch.
     assert(this.tasks.isLocked || this.isRemoved, 'writes are paused while a key range is replaced');
     return this.tasks.runExclusive([...updateBatch.items.map(({ key }) => key), ...localOnlyKeys], () => {
-      const differingKeys = this.state.receiveRange(updateBatch.seenDots, updateBatch.items, localOnlyKeys);
-      this.append(entryKinds.fullSyncRange, encodeSyncRange(updateBatch, localOnlyKeys));
-      this.announce(differingKeys);
+      const differingKeys = this.state.mergeSyncRange(updateBatch.seenDots, updateBatch.items, localOnlyKeys);
+      this.appendTypedEntry(logEntryKinds.fullSyncRange, encodeSyncRange(updateBatch, localOnlyKeys));
+      this.reissueAndAppend(differingKeys);
     });
   }
 
-  private announce(keys: readonly ObjectKey[]): void {
+  private reissueAndAppend(keys: readonly ObjectKey[]): void {
     if (keys.length === 0) return;
-    const items = this.state.announce(keys);
+    const items = this.state.reissueWithNewDots(keys);
     this.log(encodeUpdateBatch({ shardId: this.shardId, seenDots: this.state.clock.base, items }));
   }
 
   /**
    * Adopts a peer's clock after a full sync, sets whether the replica is complete, and logs both. Returns false if the
-   * clock cannot be adopted yet: see `ReplicaState.adopt`.
+   * clock cannot be adopted yet: see `ReplicaState.adoptClock`.
    */
-  adopt(clock: NodeClock, isComplete: boolean): boolean {
-    if (!this.state.adopt(clock)) return false;
+  adoptClock(clock: NodeClock, isComplete: boolean): boolean {
+    if (!this.state.adoptClock(clock)) return false;
     this.isComplete = isComplete;
     this.isDamaged = false;
-    this.logClock();
+    this.appendClockToLog();
     return true;
   }
 
   /** Sets and logs whether the replica is complete. Unlike `markDamaged`, this keeps the clock. */
   setComplete(isComplete: boolean): void {
     this.isComplete = isComplete;
-    this.logClock();
+    this.appendClockToLog();
   }
 
   /** Called once the whole log has been replayed. */
@@ -384,23 +385,23 @@ export class StoredReplica {
       case updateBatchFormat:
         await this.replayBatch(readUpdateBatch(new ByteReader(data)), []);
         break;
-      case entryKinds.fullSyncRange: {
+      case logEntryKinds.fullSyncRange: {
         const { updateBatch, localOnlyKeys } = decodeSyncRange(bytes);
         await this.replayBatch(updateBatch, localOnlyKeys);
         break;
       }
-      case entryKinds.markDamaged:
+      case logEntryKinds.markDamaged:
         this.resetAsDamaged();
         break;
       // A maintenance change needs no replay, because the node repeats it after a restart.
-      case entryKinds.mark:
+      case logEntryKinds.mark:
         break;
       default: {
         const { clock, dotReferences, isComplete, isDamaged, arcEnd } = decodeReplicaRecord(bytes);
         this.minArcEnd = Math.min(this.minArcEnd, arcEnd ?? this.minArcEnd);
         if (!isLogComplete || this.isReplayDamaged) return;
         this.state.fullSync = undefined;
-        this.state.adopt(clock);
+        this.state.adoptClock(clock);
         this.state.dotReferences = dotReferences;
         this.isComplete = isComplete;
         this.isDamaged = isDamaged;
@@ -415,9 +416,9 @@ export class StoredReplica {
         for (const key of keys) this.encodedObjectOf(key);
         const { owns } = this.deps;
         const { seenDots, items } = updateBatch;
-        if (localOnlyKeys.length === 0) this.state.receive(withinArc(updateBatch, owns));
+        if (localOnlyKeys.length === 0) this.state.mergeUpdateBatch(withinArc(updateBatch, owns));
         else
-          this.state.receiveRange(
+          this.state.mergeSyncRange(
             seenDots,
             items.filter(({ key }) => owns(key)),
             localOnlyKeys.filter(owns),
@@ -434,7 +435,7 @@ export class StoredReplica {
   markDamaged(): void {
     if (this.isReplaying) this.isReplayDamaged = true;
     this.resetAsDamaged();
-    this.append(entryKinds.markDamaged, Buffer.alloc(0));
+    this.appendTypedEntry(logEntryKinds.markDamaged, Buffer.alloc(0));
   }
 
   private resetAsDamaged(): void {
@@ -445,20 +446,20 @@ export class StoredReplica {
   }
 
   restoreDotChunk(index: number, bytes: Buffer): void {
-    this.dotKeyMap.restore(index, DotChunk.decode(bytes).size);
+    this.dotKeyMap.registerStoredChunk(index, DotChunk.decode(bytes).size);
   }
 
   /** Drops the objects of removed buckets. Their dots stay in the clock. */
   dropBuckets(removed: IdRanges<BucketId>): void {
     const buckets = removed.without(this.directShard.droppedBuckets);
     if (buckets.length === 0) return;
-    for (const bucketId of buckets) this.directShard.drop(bucketId);
-    this.logMaintenance();
+    for (const bucketId of buckets) this.directShard.dropBucket(bucketId);
+    this.appendMaintenanceEntry();
   }
 
   /** Logs an empty entry for a maintenance change, which the node would repeat after a restart. */
-  logMaintenance(): void {
-    this.append(entryKinds.mark, Buffer.alloc(0));
+  appendMaintenanceEntry(): void {
+    this.appendTypedEntry(logEntryKinds.mark, Buffer.alloc(0));
   }
 
   /**
@@ -474,7 +475,7 @@ export class StoredReplica {
     this.schedule([key], () => {
       if (!this.deps.owns(key)) return;
       const isChanged = this.state.compact(key, upToMs, isCollectable);
-      if (isChanged) this.logMaintenance();
+      if (isChanged) this.appendMaintenanceEntry();
       done(isChanged);
     });
   }
@@ -506,11 +507,11 @@ export class StoredReplica {
    */
   trimDots(isKnownToAll: IsKnownToAll): void {
     this.dotKeyMap.trim(isKnownToAll);
-    const index = this.dotKeyMap.oldestOnDisk;
+    const index = this.dotKeyMap.oldestEvictedChunkIndex;
     if (index === undefined || this.isTrimming) return;
     this.isTrimming = true;
     this.deps.store.replicaRecords
-      .readEvents(this.shardId, index, trimBatchChunks)
+      .readEvents(this.shardId, index, chunksPerTrimRead)
       .then((records) => {
         for (const record of records) this.dotKeyMap.reloadChunk(record.index, DotChunk.decode(record.bytes));
         this.dotKeyMap.trim(isKnownToAll);

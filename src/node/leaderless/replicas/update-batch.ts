@@ -5,7 +5,7 @@
 import { type BucketId, RingraftError, type ShardId } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, encodeObject, readObject, writeObject } from '../crdt/crdt-object.js';
-import { readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
+import { readVersionVector, type VersionVector, writeVersionVector } from '../crdt/version-vector.js';
 import type { ObjectKey } from './object-key.js';
 
 /** One key of a batch: its object, and the dots that are delivered with it. */
@@ -33,7 +33,7 @@ const minItemBytes = 4;
 function writeUpdateBatch(writer: ByteWriter, { shardId, seenDots, items }: UpdateBatch): void {
   writer.u8(updateBatchFormat);
   writer.varint(shardId);
-  writeContext(writer, seenDots);
+  writeVersionVector(writer, seenDots);
   writer.varint(items.length);
   for (const { key, dots, object } of items) {
     writer.varint(key.bucketId);
@@ -92,7 +92,7 @@ export function readUpdateBatch(reader: ByteReader): UpdateBatch {
   if (reader.u8() !== updateBatchFormat)
     throw new RingraftError('CORRUPT', 'a batch of leaderless updates has an unknown format');
   const shardId = reader.varint() as ShardId;
-  const seenDots = readContext(reader);
+  const seenDots = readVersionVector(reader);
   const items: UpdateBatchItem[] = [];
   for (let remaining = reader.itemCount(minItemBytes); remaining > 0; remaining--) {
     const key = { bucketId: reader.varint() as BucketId, key: reader.lengthPrefixed() };

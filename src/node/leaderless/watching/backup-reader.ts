@@ -123,7 +123,7 @@ export class BackupReader {
     const replicas = localMap.current.shards.flatMap(
       ({ id }): StoredReplica | readonly StoredReplica[] => localReplicas.get(id) ?? [],
     );
-    const shards = replicas.map(({ shardId, state }) => ({ shardId, seen: state.clock.base, isForgotten: false }));
+    const shards = replicas.map(({ shardId, state }) => ({ shardId, seen: state.clock.base, needsFullListing: false }));
     const limits = { keys: maxKeys, bytes: maxBytes, keysOnly: false };
     const page = await scanKeyRange(store, bucketId, after, () => true, limits);
     // Data is returned only once it is durable in the log.

@@ -5,7 +5,13 @@
  * Invariant: dots count as lost only when every node of the cluster map has responded, and none has them.
  */
 import type { NodeId, ShardId } from '../../../base/index.js';
-import { emptyVector, readContext, uncoveredBy, type VersionVector, writeContext } from '../crdt/version-vector.js';
+import {
+  emptyVector,
+  readVersionVector,
+  uncoveredBy,
+  type VersionVector,
+  writeVersionVector,
+} from '../crdt/version-vector.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
@@ -24,12 +30,12 @@ export class LostDotDetector {
     deps.peers.registerHandler(PeerRequest.WatchedClocks, (_, request, respond) => {
       const shards = Array.from({ length: request.itemCount(1) }, () => request.varint() as ShardId);
       respond((writer) => {
-        for (const shardId of shards) writeContext(writer, this.clockOf(shardId));
+        for (const shardId of shards) writeVersionVector(writer, this.localClockBaseOf(shardId));
       });
     });
   }
 
-  private clockOf(shardId: ShardId): VersionVector {
+  private localClockBaseOf(shardId: ShardId): VersionVector {
     return this.deps.localReplicas.get(shardId)?.state.clock.base ?? emptyVector;
   }
 
@@ -47,7 +53,7 @@ export class LostDotDetector {
     let unconfirmedShards = shards;
     // Two passes, because data may be handed off to a node that was already asked.
     for (const node of [...nodes, ...nodes]) {
-      const clocks = await this.clocksOf(node, unconfirmedShards);
+      const clocks = await this.fetchClockBases(node, unconfirmedShards);
       if (clocks === undefined) return undefined;
       unconfirmedShards = unconfirmedShards
         .map(({ shardId, seen }, index) => ({ shardId, seen: uncoveredBy(seen, clocks[index] as VersionVector) }))
@@ -58,9 +64,12 @@ export class LostDotDetector {
   }
 
   /** Returns undefined if the node does not respond. */
-  private async clocksOf(node: NodeId, shards: readonly SeenShard[]): Promise<readonly VersionVector[] | undefined> {
+  private async fetchClockBases(
+    node: NodeId,
+    shards: readonly SeenShard[],
+  ): Promise<readonly VersionVector[] | undefined> {
     const { peers, preferenceList } = this.deps;
-    if (node === preferenceList.nodeId) return shards.map(({ shardId }) => this.clockOf(shardId));
+    if (node === preferenceList.nodeId) return shards.map(({ shardId }) => this.localClockBaseOf(shardId));
     if (peers.isUnreachable(node)) return undefined;
     return new Promise((resolve) =>
       peers.sendRequest(
@@ -70,7 +79,7 @@ export class LostDotDetector {
           writer.varint(shards.length);
           for (const { shardId } of shards) writer.varint(shardId);
         },
-        (response) => resolve(typeof response === 'string' ? undefined : shards.map(() => readContext(response))),
+        (response) => resolve(typeof response === 'string' ? undefined : shards.map(() => readVersionVector(response))),
         timeoutMs,
       ),
     );

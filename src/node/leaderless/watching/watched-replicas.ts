@@ -5,7 +5,7 @@
  *
  * Invariants:
  * 1. Every dot that a response reports as seen is reflected in that response or an earlier one, and is on disk.
- * 2. If some dots since the watcher's position are no longer in memory, the response sets `isForgotten`.
+ * 2. If some dots since the watcher's position are no longer in memory, the response sets `needsFullListing`.
  */
 import {
   append,
@@ -22,7 +22,7 @@ import { type LeaderlessStore, PageBudget } from '../../../storage/state-machine
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject, encodeObject } from '../crdt/crdt-object.js';
-import { readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
+import { readVersionVector, type VersionVector, writeVersionVector } from '../crdt/version-vector.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
@@ -43,7 +43,7 @@ export type KeyWithObject = { readonly key: Buffer; readonly object: CrdtObject 
 type WatchedShardState = {
   readonly shardId: ShardId;
   readonly seen: VersionVector;
-  readonly isForgotten: boolean;
+  readonly needsFullListing: boolean;
 };
 
 export type WatchReadResult = {
@@ -116,7 +116,7 @@ export class WatchedReplicas {
   }
 
   /** Whether this node has a complete replica of the shard. Changes of other shards must be polled from peers. */
-  isLocal(shardId: ShardId): boolean {
+  hasCompleteReplica(shardId: ShardId): boolean {
     return this.deps.preferenceList.isReplica(shardId) && this.deps.localReplicas.isComplete(shardId);
   }
 
@@ -144,20 +144,24 @@ export class WatchedReplicas {
           : this.readRemote(node, position);
       }),
     );
-    return after === undefined ? this.recoverForgotten(keys, shards, joinResults(results)) : mergedPages(results);
+    return after === undefined
+      ? this.fetchForgottenFromPeers(keys, shards, joinResults(results))
+      : mergedPages(results);
   }
 
   /**
    * Asks other replicas for the shards whose changes were forgotten. A node that has just restarted remembers few dots,
    * but a peer may have them.
    */
-  private async recoverForgotten(
+  private async fetchForgottenFromPeers(
     keys: WatchedKeys,
     shards: WatcherPosition['shards'],
     result: WatchReadResult,
   ): Promise<WatchReadResult> {
     const { preferenceList, peers } = this.deps;
-    const forgottenShards = new Set(result.shards.flatMap(({ shardId, isForgotten }) => (isForgotten ? shardId : [])));
+    const forgottenShards = new Set(
+      result.shards.flatMap(({ shardId, needsFullListing }) => (needsFullListing ? shardId : [])),
+    );
     if (forgottenShards.size === 0) return result;
     const recovered = new Map<ShardId, WatchReadResult>();
     for (const node of preferenceList.otherNodes.filter((peer) => !peers.isUnreachable(peer))) {
@@ -169,7 +173,7 @@ export class WatchedReplicas {
       const response = await this.readRemote(node, { keys, shards: shardsToAsk, after: undefined });
       for (const shard of response.shards) {
         const shardKeys = response.keys.filter(({ key }) => preferenceList.shardOf({ key }) === shard.shardId);
-        if (!shard.isForgotten)
+        if (!shard.needsFullListing)
           recovered.set(shard.shardId, { keys: shardKeys, shards: [shard], resumeAfter: undefined });
       }
     }
@@ -180,7 +184,7 @@ export class WatchedReplicas {
 
   private nodeFor(shardId: ShardId): NodeId {
     const { preferenceList, peers } = this.deps;
-    if (this.isLocal(shardId)) return preferenceList.nodeId;
+    if (this.hasCompleteReplica(shardId)) return preferenceList.nodeId;
     const peerNodes = preferenceList.replicasOf(shardId).filter((node) => node !== preferenceList.nodeId);
     return peerNodes.find((node) => !peers.isUnreachable(node)) ?? peerNodes[0] ?? preferenceList.nodeId;
   }
@@ -206,7 +210,7 @@ export class WatchedReplicas {
     capacityBytes?: number,
     admit?: () => Promise<void>,
   ): Promise<WatchReadResult> {
-    const shards = position.shards.filter(({ shardId }) => this.isLocal(shardId));
+    const shards = position.shards.filter(({ shardId }) => this.hasCompleteReplica(shardId));
     const result = await (position.after === undefined
       ? this.readChanges(position.keys, shards, capacityBytes, admit)
       : this.readListingPage({ ...position, shards }));
@@ -217,7 +221,7 @@ export class WatchedReplicas {
   }
 
   /**
-   * A shard whose changes do not fit is reported as `isForgotten`, so that the watcher gets a full listing in pages.
+   * A shard whose changes do not fit is reported as `needsFullListing`, so that the watcher gets a full listing in pages.
    */
   private async readChanges(
     keys: WatchedKeys,
@@ -241,19 +245,19 @@ export class WatchedReplicas {
         return { keys: changedObjects, shards, resumeAfter: undefined, hasMore: true };
       const replica = localReplicas.get(shardId);
       const changes =
-        replica === undefined ? { keys: [], seen, isForgotten: false } : changedKeysOf(replica, keys, seen);
+        replica === undefined ? { keys: [], seen, needsFullListing: false } : changedKeysOf(replica, keys, seen);
       // A half also has dots of the other halves' keys, which it does not report.
       const changedKeys = changes.keys.filter((key) => preferenceList.shardOf(key) === shardId);
       if (changedKeys.length > 0) await admit?.();
       // The replica may have been removed during the wait. It would then report its keys as deleted, or never respond.
-      if (localReplicas.get(shardId) !== replica || !this.isLocal(shardId)) continue;
+      if (localReplicas.get(shardId) !== replica || !this.hasCompleteReplica(shardId)) continue;
       const loaded =
         replica === undefined
           ? noKeys
           : await readKeys(replica, changedKeys, capacityBytes === undefined ? maxShardBytes : remainingBytes);
       append(changedObjects, loaded?.keys ?? []);
       remainingBytes -= loaded?.bytes ?? 0;
-      shards.push({ shardId, seen: changes.seen, isForgotten: changes.isForgotten || loaded === undefined });
+      shards.push({ shardId, seen: changes.seen, needsFullListing: changes.needsFullListing || loaded === undefined });
     }
     return { keys: changedObjects, shards, resumeAfter: undefined };
   }
@@ -267,7 +271,7 @@ export class WatchedReplicas {
     const { localReplicas, preferenceList, store } = this.deps;
     const shards = requestedShards.map(({ shardId }) => {
       const seen: VersionVector = localReplicas.get(shardId)?.state.clock.base ?? new Map();
-      return { shardId, seen, isForgotten: false };
+      return { shardId, seen, needsFullListing: false };
     });
     if (shards.length === 0) return emptyResult;
     const shardIds = new Set(shards.map(({ shardId }) => shardId));
@@ -289,7 +293,11 @@ export class WatchedReplicas {
   }
 }
 
-type ChangedKeys = { readonly keys: readonly ObjectKey[]; readonly seen: VersionVector; readonly isForgotten: boolean };
+type ChangedKeys = {
+  readonly keys: readonly ObjectKey[];
+  readonly seen: VersionVector;
+  readonly needsFullListing: boolean;
+};
 
 /** Finds the watched keys that were written by dots beyond `watcherSeen`. */
 function changedKeysOf(
@@ -300,7 +308,7 @@ function changedKeysOf(
   const seen = state.clock.base;
   let missingDots = 0;
   for (const [actor, counter] of seen) missingDots += Math.max(0, counter - (watcherSeen.get(actor) ?? 0));
-  if (missingDots === 0) return { keys: [], seen, isForgotten: false };
+  if (missingDots === 0) return { keys: [], seen, needsFullListing: false };
   const keys = new Map<string, ObjectKey>();
   dotKeyMap.forEachInMemory((actor, counter, dotKey) => {
     if (counter <= (watcherSeen.get(actor) ?? 0) || counter > (seen.get(actor) ?? 0)) return;
@@ -310,7 +318,7 @@ function changedKeysOf(
     if (isSelected && filter?.matches(dotKey.key) !== false)
       keys.set(keyNameOf(dotKey), { bucketId, key: Buffer.from(dotKey.key) });
   });
-  return { keys: [...keys.values()], seen, isForgotten: missingDots > 0 };
+  return { keys: [...keys.values()], seen, needsFullListing: missingDots > 0 };
 }
 
 const bytesOf = ({ key, object }: KeyWithObject): number => headerBytes + key.length + encodeObject(object).length;
@@ -367,7 +375,7 @@ function writePosition(writer: ByteWriter, { keys, shards, after }: WatcherPosit
   writer.varint(shards.length);
   for (const { shardId, seen } of shards) {
     writer.varint(shardId);
-    writeContext(writer, seen);
+    writeVersionVector(writer, seen);
   }
 }
 
@@ -381,17 +389,17 @@ function readPosition(reader: ByteReader): WatcherPosition {
   const after = Buffer.from(reader.lengthPrefixed());
   const shards: { shardId: ShardId; seen: VersionVector }[] = [];
   for (let remaining = reader.itemCount(2); remaining > 0; remaining--) {
-    shards.push({ shardId: reader.varint() as ShardId, seen: readContext(reader) });
+    shards.push({ shardId: reader.varint() as ShardId, seen: readVersionVector(reader) });
   }
   return { keys, shards, after: isPage ? after : undefined };
 }
 
 export function writeWatchResult(writer: ByteWriter, { keys, shards, resumeAfter }: WatchReadResult): void {
   writer.varint(shards.length);
-  for (const { shardId, seen, isForgotten } of shards) {
+  for (const { shardId, seen, needsFullListing } of shards) {
     writer.varint(shardId);
-    writeContext(writer, seen);
-    writer.u8(isForgotten ? 1 : 0);
+    writeVersionVector(writer, seen);
+    writer.u8(needsFullListing ? 1 : 0);
   }
   writer.u8(resumeAfter === undefined ? 0 : 1);
   writer.lengthPrefixed(resumeAfter ?? emptyBytes);
@@ -405,7 +413,11 @@ export function writeWatchResult(writer: ByteWriter, { keys, shards, resumeAfter
 export function readWatchResult(reader: ByteReader): WatchReadResult {
   const shards: WatchedShardState[] = [];
   for (let remaining = reader.itemCount(3); remaining > 0; remaining--) {
-    shards.push({ shardId: reader.varint() as ShardId, seen: readContext(reader), isForgotten: reader.u8() === 1 });
+    shards.push({
+      shardId: reader.varint() as ShardId,
+      seen: readVersionVector(reader),
+      needsFullListing: reader.u8() === 1,
+    });
   }
   const hasMore = reader.u8() === 1;
   const resumeAfter = Buffer.from(reader.lengthPrefixed());

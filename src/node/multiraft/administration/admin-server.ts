@@ -207,7 +207,7 @@ export class AdminServer {
           clusterId: this.deps.localMap.clusterId,
         };
       case 'featureLevel':
-        return this.prepareLevel(request.prepare ?? firstFeatureLevel);
+        return this.prepareFeatureLevel(request.prepare ?? firstFeatureLevel);
       default:
         return assertNever(request, 'admin request');
     }
@@ -219,7 +219,7 @@ export class AdminServer {
     // forever.
     if (group.leaderNode === request.nodeId) group.raft.reportLeaderUnreachable(this.deps.clock.nowMs());
     try {
-      this.checkLevel(request.nodeId, request.level);
+      this.checkNodeFeatureLevel(request.nodeId, request.level);
       const shard = this.deps.localMap.shard(group.shardId);
       addLearner(group, shard, request.nodeId as NodeId, request.newReplicaId as ReplicaId);
     } finally {
@@ -246,11 +246,11 @@ export class AdminServer {
   }
 
   /** Marks the data directory for a feature level if this node supports it. This is a step of a rolling upgrade. */
-  private async prepareLevel(requestedLevel: number): Promise<NodeLevel> {
+  private async prepareFeatureLevel(requestedLevel: number): Promise<NodeLevel> {
     const { directoryLevel, options } = this.deps;
     const { highestLevel: level = newestFeatureLevel } = options;
     if (requestedLevel <= level && requestedLevel > directoryLevel.current) {
-      await this.markDirectory(requestedLevel).catch((cause: unknown) => {
+      await this.raiseDirectoryLevel(requestedLevel).catch((cause: unknown) => {
         const message = `cannot record feature level ${requestedLevel} in the data directory: ${messageOf(cause)}. The level cannot rise until this succeeds; check the disk`;
         throw new RingraftError('BUSY', message, { cause });
       });
@@ -259,7 +259,7 @@ export class AdminServer {
   }
 
   /** A node is not prepared for scoped subjects until it would listen on them even after a crash. */
-  private async markDirectory(level: number): Promise<void> {
+  private async raiseDirectoryLevel(level: number): Promise<void> {
     const { directoryLevel, localMap } = this.deps;
     if (supports(level, 'scopedSubjects')) {
       if (localMap.clusterId === undefined) return;
@@ -273,7 +273,7 @@ export class AdminServer {
    * The level that this node's directory is marked for may already be active, even if the local map does not show it
    * yet.
    */
-  private checkLevel(node: string, supportedLevel = firstFeatureLevel): void {
+  private checkNodeFeatureLevel(node: string, supportedLevel = firstFeatureLevel): void {
     const { current } = this.deps.directoryLevel;
     if (supportedLevel >= current) return;
     const message = `${node} supports only feature level ${supportedLevel}, but the data of this cluster may require level ${current}; upgrade ${node}`;

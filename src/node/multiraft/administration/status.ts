@@ -74,7 +74,7 @@ function votersOf({ raft, nodes, leaderNode }: RaftGroup): Pick<ShardStatus, 'vo
   return { voters: voters.map(voterStatus), ...(outgoing.length > 0 && { outgoingVoters: outgoing.map(voterStatus) }) };
 }
 
-function isInTransit({ role, leaderNode }: ShardStatus, shard: MapShard | undefined, node: NodeId): boolean {
+function isReplicaInTransit({ role, leaderNode }: ShardStatus, shard: MapShard | undefined, node: NodeId): boolean {
   if (shard === undefined) return true;
   const isPlaced = shard.replicas.some(({ nodeId }) => nodeId === node);
   // A replica may never learn that it was removed. It only stops hearing from the leader.
@@ -83,7 +83,7 @@ function isInTransit({ role, leaderNode }: ShardStatus, shard: MapShard | undefi
 }
 
 const shardStatus = (group: RaftGroup, silentNodes: ReadonlySet<NodeId>): ShardStatus => {
-  const { difference } = group;
+  const { digestDifference } = group;
   const { status, overdueEntries } = group.raft;
   const followers = status.progress.filter((peer) => peer.replicaId !== group.replicaId);
   const { voters, outgoing } = status.configuration;
@@ -113,7 +113,7 @@ const shardStatus = (group: RaftGroup, silentNodes: ReadonlySet<NodeId>): ShardS
     ...votersOf(group),
     ...(overdueEntries > 0 && { overdueEntries }),
     ...(silentReplicas > 0 && { silentReplicas }),
-    ...(difference && { difference: { sides: difference.sides, isDecided: difference.isDecided } }),
+    ...(digestDifference && { difference: { sides: digestDifference.sides, isDecided: digestDifference.isDecided } }),
   };
 };
 
@@ -189,7 +189,7 @@ export function nodeStatus(deps: StatusDeps, onlyShardId?: ShardId): NodeStatus 
   });
   const shards = [...groups, ...[...deps.damagedReplicas].filter(isRequested).map(damagedReplicaStatus)].map(
     (status): ShardStatus =>
-      isInTransit(status, deps.localMap.shard(status.shardId), options.nodeId)
+      isReplicaInTransit(status, deps.localMap.shard(status.shardId), options.nodeId)
         ? { ...status, isInTransit: true }
         : status,
   );

@@ -30,7 +30,7 @@ export type SystemShardDeps = {
 
 const emptyKey = Buffer.alloc(0);
 const pageBytes = 1024 * 1024;
-const transferPauseMs = 20;
+const transferRetryDelayMs = 20;
 
 export class SystemShard {
   constructor(private readonly deps: SystemShardDeps) {}
@@ -48,7 +48,7 @@ export class SystemShard {
   /** The applied index of the local replica. Undefined if there is no local replica, or it has no state yet. */
   get appliedIndex(): number | undefined {
     const raft = this.group?.raft;
-    return raft === undefined || raft.isRestoring || raft.appliedIndex === 0 ? undefined : raft.appliedIndex;
+    return raft === undefined || raft.isInstallingSnapshot || raft.appliedIndex === 0 ? undefined : raft.appliedIndex;
   }
 
   /** Whether the local replica has ever received a record, which proves that the cluster was bootstrapped. */
@@ -56,7 +56,7 @@ export class SystemShard {
     const raft = this.group?.raft;
     if (raft === undefined) return false;
     // A compacted log proves nothing: the discarded entries may all be the no-op entries of successive elections.
-    if (raft.isRestoring || this.deps.store.hasMutations(systemShardId)) return true;
+    if (raft.isInstallingSnapshot || this.deps.store.hasMutations(systemShardId)) return true;
     return raft.entries(raft.firstIndex, raft.lastIndex).some(({ type }) => type === EntryType.Normal);
   }
 
@@ -66,7 +66,7 @@ export class SystemShard {
    */
   write(records: readonly SystemRecord[], term: number): Promise<void> {
     const { group } = this;
-    if (group === undefined || term === 0 || this.leaderTerm !== term) return Promise.reject(notLeader('no'));
+    if (group === undefined || term === 0 || this.leaderTerm !== term) return Promise.reject(notLeaderError('no'));
     const data = encodeCommandBatch({
       timeStampMs: this.deps.clock.wallMs(),
       featureLevel: this.deps.localMap.featureLevel,
@@ -85,7 +85,7 @@ export class SystemShard {
       const proposeResult = group.raft.propose(data);
       if (proposeResult === 'transferring') {
         // Retries until another replica leads or the leadership transfer is abandoned.
-        resolve(pause(this.deps.clock, transferPauseMs).then(() => this.write(records, term)));
+        resolve(pause(this.deps.clock, transferRetryDelayMs).then(() => this.write(records, term)));
         return;
       }
       if (typeof proposeResult === 'string') {
@@ -97,11 +97,11 @@ export class SystemShard {
         );
         return;
       }
-      const settle = (outcome: ProposalOutcome): void => {
+      const onOutcome = (outcome: ProposalOutcome): void => {
         if (outcome === 'applied') resolve();
-        else reject(notLeader(outcome === 'lost' ? 'no' : 'unknown'));
+        else reject(notLeaderError(outcome === 'lost' ? 'no' : 'unknown'));
       };
-      group.proposals.push({ index: proposeResult.index, term: proposeResult.term, operations: [], settle });
+      group.proposals.push({ index: proposeResult.index, term: proposeResult.term, operations: [], onOutcome });
       this.deps.groups.markForTurn(group);
     });
   }
@@ -112,11 +112,11 @@ export class SystemShard {
    */
   async confirmLeadership(term: number): Promise<void> {
     const { group } = this;
-    if (group === undefined || this.leaderTerm !== term) throw notLeader('no');
+    if (group === undefined || this.leaderTerm !== term) throw notLeaderError('no');
     const index = await new Promise<number | undefined>((resolve) => {
       this.deps.reads.confirmReadIndex(group, resolve);
     });
-    if (index === undefined || this.leaderTerm !== term) throw notLeader('no');
+    if (index === undefined || this.leaderTerm !== term) throw notLeaderError('no');
   }
 
   /** Reads all records linearizably as the leader of `term`. Rejects with NOT_LEADER. */
@@ -124,15 +124,15 @@ export class SystemShard {
     await this.confirmLeadership(term);
     const records = new Map<string, string>();
     await this.scan(records);
-    if (this.leaderTerm !== term) throw notLeader('no');
+    if (this.leaderTerm !== term) throw notLeaderError('no');
     return records;
   }
 
   /** For a forced recovery: the records as they would be if this replica's whole log were committed. Empty without a replica. */
-  async readOwnLog(): Promise<ReadonlyMap<string, string>> {
+  async readIncludingUnapplied(): Promise<ReadonlyMap<string, string>> {
     const records = new Map<string, string>();
     const raft = this.group?.raft;
-    if (raft === undefined || raft.isRestoring) return records;
+    if (raft === undefined || raft.isInstallingSnapshot) return records;
     const unappliedCommands = raft.unappliedEntries.flatMap((entry) => prepareEntry(entry).commands);
     await this.scan(records);
     for (const { kind, key, value } of unappliedCommands) {
@@ -158,7 +158,7 @@ export class SystemShard {
           this.deps.store.scan(systemBucketId, { ...query, accept: () => true, share: 1, nowMs }, (error, scanPage) => {
             if (error === undefined) resolve(scanPage);
             // If the state is damaged, another node must take over the leadership and do the read.
-            else reject(isUnreadable(error) ? notLeader('no') : error);
+            else reject(isUnreadable(error) ? notLeaderError('no') : error);
           });
         },
       );
@@ -169,7 +169,7 @@ export class SystemShard {
   }
 }
 
-const notLeader = (happened: 'no' | 'unknown'): RingraftError =>
+const notLeaderError = (happened: 'no' | 'unknown'): RingraftError =>
   new RingraftError('NOT_LEADER', 'this node is not, or no longer, the leader of the system shard; retry', {
     happened,
   });

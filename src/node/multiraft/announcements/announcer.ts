@@ -36,11 +36,11 @@ export class Announcer implements AppliedListener, RoleListener {
   readonly counters = { announcements: 0, announcementsLost: 0 };
   private readonly subjectRoot: string;
   /** Names of the buckets that announce their changes. */
-  private bucketNames: ReadonlyMap<BucketId, string> = new Map();
+  private announcingBucketNames: ReadonlyMap<BucketId, string> = new Map();
   /**
    * The last term in which each local replica led. Entries of that term may be applied after the leadership has ended.
    */
-  private readonly ledTerms = new WeakMap<RaftGroup, number>();
+  private readonly lastLedTerms = new WeakMap<RaftGroup, number>();
   private deniedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: AnnouncerDeps) {
@@ -54,24 +54,24 @@ export class Announcer implements AppliedListener, RoleListener {
 
   onMap({ buckets }: Pick<ClusterMap, 'buckets'>): void {
     const announcingBuckets = buckets.filter(({ announce, isRemoved }) => announce === true && !isRemoved);
-    this.bucketNames = new Map(announcingBuckets.map(({ id, name }) => [id, name]));
+    this.announcingBucketNames = new Map(announcingBuckets.map(({ id, name }) => [id, name]));
   }
 
   onRole(group: RaftGroup): void {
-    if (group.leaderTerm > 0) this.ledTerms.set(group, group.leaderTerm);
+    if (group.leaderTerm > 0) this.lastLedTerms.set(group, group.leaderTerm);
   }
 
   onApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void {
-    if (this.bucketNames.size === 0) return;
+    if (this.announcingBucketNames.size === 0) return;
     const { raft, shardId } = group;
-    const term = raft.isLeader ? raft.currentTerm : this.ledTerms.get(group);
+    const term = raft.isLeader ? raft.currentTerm : this.lastLedTerms.get(group);
     // Terms never decrease along the log, so the entries of one term are contiguous.
     const firstIndex = appliedEntries.findIndex(({ entry }) => entry.term === term);
     if (firstIndex < 0) return;
     const nextTermEntry = appliedEntries.slice(firstIndex).find(({ entry }) => entry.term !== term);
     const lastRevision = nextTermEntry?.revisionBefore ?? Number.POSITIVE_INFINITY;
     const { revisionBefore } = appliedEntries[firstIndex] as AppliedEntry;
-    const changes = this.deps.store.changedKeysSince(shardId, revisionBefore, this.bucketNames);
+    const changes = this.deps.store.changedKeysSince(shardId, revisionBefore, this.announcingBucketNames);
     if (changes === undefined) this.counters.announcementsLost++;
     else
       for (const change of changes)
@@ -93,7 +93,7 @@ export class Announcer implements AppliedListener, RoleListener {
       this.counters.announcementsLost++;
       return;
     }
-    const name = this.bucketNames.get(bucketId) as string;
+    const name = this.announcingBucketNames.get(bucketId) as string;
     const { subject, payload } = announcementOf(
       this.subjectRoot,
       name,

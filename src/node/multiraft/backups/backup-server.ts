@@ -59,10 +59,10 @@ export class BackupServer {
     const { checkpoints } = this.deps.store;
     switch (request.op) {
       case 'hold':
-        this.checkLevel();
+        this.checkBackupsSupported();
         return { held: this.writeBarrier.hold(request.cut, request.forMs) };
       case 'cut':
-        return { cut: this.writeBarrier.cut(request) };
+        return { cut: this.writeBarrier.appendBarriers(request) };
       case 'copies':
         return { copies: await checkpoints.metadataOf(request.cut, request.base) };
       case 'copyPart':
@@ -77,7 +77,7 @@ export class BackupServer {
     }
   }
 
-  private checkLevel(): void {
+  private checkBackupsSupported(): void {
     const { current, featureLevel } = this.deps.localMap;
     if (supports(featureLevel, 'backups')) return;
     const message = `backups require feature level ${levelFor('backups')}, but the cluster has ${featureLevelOf(current)}; kvctl cluster status shows which nodes to upgrade`;

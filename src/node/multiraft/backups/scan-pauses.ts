@@ -9,7 +9,7 @@
 import { type Clock, RingraftError, type Timer } from '../../../base/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { isHeldForBackup, releaseHolds, scanHoldId } from './write-barrier.js';
+import { isPausedForBackup, resumePausedWrites, scanHoldId } from './write-barrier.js';
 
 export const maxPauseMs = 500;
 export const maxPausedFraction = 0.1;
@@ -23,11 +23,11 @@ export type ScanPause = {
   readonly end: () => void;
 };
 
-export class ScanPauses {
+export class ScanWritePauses {
   private readonly pauses = new Set<ScanPause>();
-  /** How long writes may be paused, as of `creditUpdatedMs`. */
-  private creditMs = maxPauseMs;
-  private creditUpdatedMs: number;
+  /** How long writes may be paused, as of `budgetUpdatedMs`. */
+  private pauseBudgetMs = maxPauseMs;
+  private budgetUpdatedMs: number;
   private timer: Timer | undefined;
   private pausedMs = 0;
   private refusedPauses = 0;
@@ -36,27 +36,27 @@ export class ScanPauses {
     private readonly clock: Clock,
     private readonly groups: RaftGroups,
   ) {
-    this.creditUpdatedMs = clock.nowMs();
+    this.budgetUpdatedMs = clock.nowMs();
   }
 
   get counters(): Readonly<Record<string, number>> {
     return { scanPausedMs: Math.round(this.pausedMs), scanPausesRefused: this.refusedPauses };
   }
 
-  private updateCredit(): void {
+  private updatePauseBudget(): void {
     const nowMs = this.clock.nowMs();
-    const elapsedMs = nowMs - this.creditUpdatedMs;
-    this.creditUpdatedMs = nowMs;
+    const elapsedMs = nowMs - this.budgetUpdatedMs;
+    this.budgetUpdatedMs = nowMs;
     if (this.pauses.size > 0) this.pausedMs += elapsedMs;
     const earnedMs = this.pauses.size > 0 ? -elapsedMs : (elapsedMs * maxPausedFraction) / (1 - maxPausedFraction);
     // A pause exceeds its credit only if the process stalled, which would have delayed the writes anyway.
-    this.creditMs = Math.max(0, Math.min(maxPauseMs, this.creditMs + earnedMs));
+    this.pauseBudgetMs = Math.max(0, Math.min(maxPauseMs, this.pauseBudgetMs + earnedMs));
   }
 
   /** Throws BUSY unless a pause may begin now. */
-  admit(): void {
-    this.updateCredit();
-    if (this.creditMs >= minPauseMs) return;
+  checkPauseBudget(): void {
+    this.updatePauseBudget();
+    if (this.pauseBudgetMs >= minPauseMs) return;
     this.refusedPauses++;
     const shareText = `${100 * maxPausedFraction} % of the time`;
     throw new RingraftError(
@@ -67,8 +67,8 @@ export class ScanPauses {
 
   /** Throws BUSY. The groups must lead. */
   begin(groups: readonly RaftGroup[]): ScanPause {
-    this.admit();
-    if (groups.some(isHeldForBackup)) throw new RingraftError('BUSY', 'a backup is starting; retry shortly');
+    this.checkPauseBudget();
+    if (groups.some(isPausedForBackup)) throw new RingraftError('BUSY', 'a backup is starting; retry shortly');
     for (const group of groups)
       if (!group.areWritesPaused) group.writePause = { cut: scanHoldId, term: group.raft.currentTerm };
     const holds = groups.map(({ writePause }) => writePause);
@@ -82,15 +82,15 @@ export class ScanPauses {
       },
     };
     this.pauses.add(pause);
-    this.timer ??= this.clock.after(this.creditMs, () => this.endAll());
+    this.timer ??= this.clock.after(this.pauseBudgetMs, () => this.endAll());
     return pause;
   }
 
   private endAll(): void {
-    this.updateCredit();
+    this.updatePauseBudget();
     this.pauses.clear();
     this.timer?.cancel();
     this.timer = undefined;
-    releaseHolds(this.groups, scanHoldId);
+    resumePausedWrites(this.groups, scanHoldId);
   }
 }

@@ -32,9 +32,9 @@ import {
 import type { Arc, BucketView, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { ReadConfirmation } from '../groups/pending.js';
+import type { ReadIndexCallback } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import { type ScanPause, ScanPauses } from './scan-pauses.js';
+import { type ScanPause, ScanWritePauses } from './scan-pauses.js';
 import { leadsDataShard } from './write-barrier.js';
 
 export const maxSnapshots = 16;
@@ -51,8 +51,8 @@ export type ScanSnapshotsDeps = {
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly options: { readonly nodeId: NodeId };
-  readonly store: Pick<StateMachine, 'views' | 'arcOf' | 'transactionsIn' | 'damagedShards'>;
-  readonly reads: { confirmIgnoringLocks(group: RaftGroup, confirmation: ReadConfirmation): void };
+  readonly store: Pick<StateMachine, 'bucketViews' | 'arcOf' | 'transactionsIn' | 'damagedShards'>;
+  readonly reads: { confirmIgnoringLocks(group: RaftGroup, confirmation: ReadIndexCallback): void };
   readonly diskSpace?: { readonly isFull: boolean };
 };
 
@@ -85,12 +85,12 @@ const interruptedError = (): RingraftError =>
 
 export class ScanSnapshots {
   private readonly partsByRandomId = new Map<string, SnapshotPart>();
-  private readonly pauses: ScanPauses;
+  private readonly pauses: ScanWritePauses;
   private readonly counts = { scanSnapshotsTaken: 0, scanSnapshotsRefused: 0, scanSnapshotsExpired: 0 };
   private isStarted = false;
 
   constructor(private readonly deps: ScanSnapshotsDeps) {
-    this.pauses = new ScanPauses(deps.clock, deps.groups);
+    this.pauses = new ScanWritePauses(deps.clock, deps.groups);
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -106,7 +106,7 @@ export class ScanSnapshots {
     for (const part of this.partsByRandomId.values()) this.release(part);
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     for (const part of this.partsByRandomId.values()) {
       const { open, startedMs, lastUsedMs, isFinished } = part;
       const isTooOld = nowMs - startedMs > (open === undefined ? maxCaptureMs : maxSnapshotAgeMs);
@@ -183,8 +183,8 @@ export class ScanSnapshots {
     if (ledGroups.length === 0) return [];
     const randomId = randomPartOf(snapshot);
     if (!this.partsByRandomId.has(randomId)) {
-      this.makeCapacity(bucketId);
-      this.pauses.admit();
+      this.enforceSnapshotLimits(bucketId);
+      this.pauses.checkPauseBudget();
       const nowMs = clock.nowMs();
       this.partsByRandomId.set(randomId, {
         randomId,
@@ -194,9 +194,9 @@ export class ScanSnapshots {
         isFinished: false,
       });
     }
-    const shards = ledGroups.map((group) => this.describe(group));
+    const shards = ledGroups.map((group) => this.describeLedShard(group));
     // Whatever is flushed now need not be flushed during the pause.
-    await store.views.flush(ledGroups.map(({ shardId }) => shardId));
+    await store.bucketViews.flush(ledGroups.map(({ shardId }) => shardId));
     return shards;
   }
 
@@ -207,13 +207,13 @@ export class ScanSnapshots {
     return leadsDataShard(this.deps.groups, group) && group.isReadable && !mayHideKeys;
   }
 
-  private describe({ shardId, raft }: RaftGroup): LedShard {
+  private describeLedShard({ shardId, raft }: RaftGroup): LedShard {
     const { start, end } = this.deps.store.arcOf(shardId) as Arc;
     return { shardId, term: raft.currentTerm, arcStart: start, arcEnd: end };
   }
 
   /** Releases a finished snapshot if its place is needed. Throws at a limit. */
-  private makeCapacity(bucketId: BucketId): void {
+  private enforceSnapshotLimits(bucketId: BucketId): void {
     const { diskSpace, options } = this.deps;
     const refuse = (code: 'BUSY' | 'DISK_FULL', message: string): never => {
       this.counts.scanSnapshotsRefused++;
@@ -269,12 +269,12 @@ export class ScanSnapshots {
       await pause(clock, drainCheckMs);
       checkStillPaused();
     }
-    await store.views.flush(shardIds);
+    await store.bucketViews.flush(shardIds);
     checkStillPaused();
-    part.view = store.views.open(part.bucketId, shardIds);
+    part.view = store.bucketViews.open(part.bucketId, shardIds);
     const decisions = shardIds.flatMap((shardId) => [...store.transactionsIn(shardId).decisions]);
     return {
-      shards: ledGroups.map(({ group }) => this.describe(group)),
+      shards: ledGroups.map(({ group }) => this.describeLedShard(group)),
       atMs: Math.floor(clock.wallMs()),
       locking: part.view.lockingAttempts,
       decided: decisions.map(({ attempt, branch }) => [attempt.toString('base64'), branch]),
@@ -309,7 +309,7 @@ export class ScanSnapshots {
       this.release(part);
       return;
     }
-    view.settle(decided);
+    view.applyDecidedTransactions(decided);
     part.open = { id, view, atMs, share: Math.min(1, holdState.ledGroups.length / groups.size) };
   }
 

@@ -7,7 +7,7 @@
  * 1. Between the start of a hold and its barrier, nothing that changes data is proposed to the shard. This includes
  *    client writes, transaction outcomes and the leader's own entries.
  * 2. A barrier is appended in the term of its hold, or not at all.
- * 3. No write is held for longer than `maxHoldMs`, even if the backup fails.
+ * 3. No write is held for longer than `maxWritePauseMs`, even if the backup fails.
  */
 import {
   type Clock,
@@ -32,7 +32,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
 import type { LocalMap } from '../map/local-map.js';
 
-const maxHoldMs = 1000;
+const maxWritePauseMs = 1000;
 
 type CutRequest = Extract<BackupRequest, { readonly op: 'cut' }>;
 
@@ -43,22 +43,24 @@ export type WriteBarrierDeps = {
   readonly options: { readonly nodeId: NodeId };
 };
 
-/** The name under which snapshot scans hold shards (`ScanPauses`). A backup's hold replaces theirs. */
+/** The name under which snapshot scans hold shards (`ScanWritePauses`). A backup's hold replaces theirs. */
 export const scanHoldId = 'scans';
 
-export const isHeldForBackup = (group: RaftGroup): boolean =>
+export const isPausedForBackup = (group: RaftGroup): boolean =>
   group.areWritesPaused && group.writePause?.cut !== scanHoldId;
 
 /** Whether the group is the leader of a shard that has keys, and can hold its writes. */
 export function leadsDataShard(
   groups: RaftGroups,
-  { shardId, raft, leaderTerm, isRemoved, isInstalling }: RaftGroup,
+  { shardId, raft, leaderTerm, isRemoved, isInstallingSnapshot }: RaftGroup,
 ): boolean {
   const isEstablishedLeader = raft.isLeader && leaderTerm === raft.currentTerm;
-  return shardId !== systemShardId && isEstablishedLeader && !isRemoved && !isInstalling && !groups.isShuttingDown;
+  return (
+    shardId !== systemShardId && isEstablishedLeader && !isRemoved && !isInstallingSnapshot && !groups.isShuttingDown
+  );
 }
 
-export function releaseHolds(groups: RaftGroups, cut: string): void {
+export function resumePausedWrites(groups: RaftGroups, cut: string): void {
   for (const group of groups) {
     if (group.writePause?.cut !== cut) continue;
     group.writePause = undefined;
@@ -78,21 +80,21 @@ export class WriteBarrier {
   /** Pauses writes to the shards led here and returns those shards. Throws BUSY while another backup holds them. */
   hold(cut: string, durationMs: number): readonly HeldShard[] {
     const ledGroups = [...this.deps.groups].filter((group) => this.leads(group));
-    if (ledGroups.some((group) => isHeldForBackup(group) && group.writePause?.cut !== cut)) {
+    if (ledGroups.some((group) => isPausedForBackup(group) && group.writePause?.cut !== cut)) {
       throw new RingraftError('BUSY', 'another backup is starting; retry shortly');
     }
     for (const group of ledGroups) group.writePause = { cut, term: group.raft.currentTerm };
     this.counters.shardsHeld += ledGroups.length;
-    this.deps.clock.after(Math.min(durationMs, maxHoldMs), () => this.release(cut));
+    this.deps.clock.after(Math.min(durationMs, maxWritePauseMs), () => this.release(cut));
     return ledGroups.map(({ shardId, raft }) => ({ shardId, term: raft.currentTerm }));
   }
 
   /** Appends the barriers and returns the shards that got one. Writes resume on all held shards. */
-  cut({ cut, shards, over }: CutRequest): readonly CutShard[] {
+  appendBarriers({ cut, shards, over }: CutRequest): readonly CutShard[] {
     const cutShards: CutShard[] = [];
     for (const { shardId, term, nodeId } of shards) {
       const group = this.deps.groups.get(shardId as RaftGroup['shardId']);
-      if (group === undefined || !this.isHeldFor(group, cut, term)) continue;
+      if (group === undefined || !this.isPausedFor(group, cut, term)) continue;
       group.writePause = undefined;
       const barrier = this.proposeBarrier(
         group,
@@ -107,7 +109,7 @@ export class WriteBarrier {
     return cutShards;
   }
 
-  private isHeldFor(group: RaftGroup, cut: string, term: number): boolean {
+  private isPausedFor(group: RaftGroup, cut: string, term: number): boolean {
     return (
       group.writePause?.cut === cut && group.writePause.term === term && group.areWritesPaused && this.leads(group)
     );
@@ -131,6 +133,6 @@ export class WriteBarrier {
   }
 
   private release(cut: string): void {
-    releaseHolds(this.deps.groups, cut);
+    resumePausedWrites(this.deps.groups, cut);
   }
 }

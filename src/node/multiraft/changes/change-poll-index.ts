@@ -75,7 +75,7 @@ export class ChangePollIndex<Request extends WaitingChangePoll> {
   }
 
   /** Called after the shard has applied entries. Returns the requests that may now have changes. */
-  advance(shardId: ShardId): Iterable<Request> {
+  collectChangedRequests(shardId: ShardId): Iterable<Request> {
     const shard = this.shards.get(shardId);
     if (shard === undefined) return [];
     const { unchangedByBucket, changedRequests, revision } = shard;

@@ -22,7 +22,7 @@ export const supportsHasMore = ({ maxBytes = 0, failoverNumbers = [] }: ChangeFe
  * The position of the shard that comes first in a response. It is a hash of the requester's revisions, so it varies with
  * every response, and a shard that fills each message cannot starve those after it.
  */
-export function firstShardOf({ shards, since }: ChangeFeedRequest): number {
+export function firstShardPositionOf({ shards, since }: ChangeFeedRequest): number {
   const hash = since.reduce((sum, revision) => Math.imul((sum ^ (sum >>> 15)) + revision, 0x9e3779b1), 0);
   return Math.floor(((hash >>> 0) / 2 ** 32) * shards.length);
 }

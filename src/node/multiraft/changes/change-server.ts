@@ -47,7 +47,7 @@ import type { ShardReads } from '../operations/reads/shard-reads.js';
 import { ChangePollIndex } from './change-poll-index.js';
 import {
   bytesOf,
-  firstShardOf,
+  firstShardPositionOf,
   omitOversizedValue,
   supportsHasMore,
   takeChangesThatFit,
@@ -78,7 +78,7 @@ const shardOverheadBytes = 24;
 /** The encoded size of a shard that another node leads, without that node's name. */
 const notLedShardBytes = 5;
 /** The limit of the leaders' names in one response. They are only hints, so further ones are left empty. */
-const maxHintBytes = 4 * 1024;
+const maxLeaderHintBytes = 4 * 1024;
 /** Reserved for the hints, and for the first change without its value, which is always sent with its failover log. */
 const responseOverheadBytes = 16 * 1024;
 const resetCounters = {
@@ -187,12 +187,12 @@ export class ChangeServer {
 
   private serve(request: ChangeFeedRequest, respond: RespondWithChanges): void {
     if (request.versions) {
-      this.versionServer.handleRequest(request, request.versions, this.capacityFor(request), respond);
+      this.versionServer.handleRequest(request, request.versions, this.maxResponseBytesFor(request), respond);
       return;
     }
     this.lastRequestMs = this.deps.clock.nowMs();
     this.deps.store.setKeepsChangeValues(true);
-    if (request.removals || request.isOver) this.admitRemovals(request, respond);
+    if (request.removals || request.isOver) this.queueRemovalsRead(request, respond);
     else if (request.isFresh) {
       this.confirmLeadership(request, (ledShards) =>
         respond(this.buildResponse(createPoll(request, 0, respond), (shard) => ledShards.has(shard))),
@@ -206,7 +206,7 @@ export class ChangeServer {
   }
 
   /** Counts a watch request of this node that reached a limit. */
-  countLimit(name: 'watchReadsRefused' | 'watchPagesCut'): void {
+  countLimitHit(name: 'watchReadsRefused' | 'watchPagesCut'): void {
     this.counters[name]++;
   }
 
@@ -305,7 +305,7 @@ export class ChangeServer {
   onApplied({ shardId }: RaftGroup): void {
     this.versionServer.onApplied(shardId);
     if (this.waitingPolls.size === 0) return;
-    for (const poll of this.pollIndex.advance(shardId)) this.pollsToRecheck.add(poll);
+    for (const poll of this.pollIndex.collectChangedRequests(shardId)) this.pollsToRecheck.add(poll);
   }
 
   onRole({ shardId }: RaftGroup): void {
@@ -329,8 +329,8 @@ export class ChangeServer {
   }
 
   /** Answers the requests whose wait time has ended or whose shards are no longer led here. Called periodically. */
-  check(nowMs: number): void {
-    this.versionServer.check(nowMs);
+  onTick(nowMs: number): void {
+    this.versionServer.onTick(nowMs);
     for (const poll of [...this.waitingPolls]) {
       if (poll.dueMs <= nowMs) this.completePoll(poll, this.buildResponse(poll));
     }
@@ -355,10 +355,10 @@ export class ChangeServer {
     const { request } = poll;
     const response: ChangeFeedResponse = { shards: [], notLed: [], leaders: [] };
     const { since, isFresh } = request;
-    let bytesLeft = this.capacityFor(request);
+    let bytesLeft = this.maxResponseBytesFor(request);
     let hintBytes = 0;
     let isFull = false;
-    const firstPosition = firstShardOf(request);
+    const firstPosition = firstShardPositionOf(request);
     for (let step = 0; step < request.shards.length; step++) {
       const position = (firstPosition + step) % request.shards.length;
       const shard = request.shards[position] as ShardId;
@@ -367,7 +367,7 @@ export class ChangeServer {
         response.notLed.push(shard);
         const leader = this.deps.groups.get(shard)?.leaderNode ?? '';
         hintBytes += leader.length;
-        response.leaders.push(hintBytes <= maxHintBytes ? leader : '');
+        response.leaders.push(hintBytes <= maxLeaderHintBytes ? leader : '');
         continue;
       }
       if (isFull) continue;
@@ -395,14 +395,14 @@ export class ChangeServer {
     if (knownFailoverNumber === undefined) return undefined;
     const { store } = this.deps;
     const log = store.failoverLogOf(shardId);
-    return log.numberAt(store.revisionOf(shardId)) === knownFailoverNumber ? undefined : log.bytes;
+    return log.failoverNumberAt(store.revisionOf(shardId)) === knownFailoverNumber ? undefined : log.bytes;
   }
 
-  private capacityFor(request: ChangeFeedRequest): number {
-    return Math.min(this.messageCapacityFor(request), request.maxBytes || Number.POSITIVE_INFINITY);
+  private maxResponseBytesFor(request: ChangeFeedRequest): number {
+    return Math.min(this.messageBytesAvailable(request), request.maxBytes || Number.POSITIVE_INFINITY);
   }
 
-  private messageCapacityFor({ shards }: ChangeFeedRequest): number {
+  private messageBytesAvailable({ shards }: ChangeFeedRequest): number {
     return this.deps.bus.maxPayloadBytes - responseOverheadBytes - notLedShardBytes * shards.length;
   }
 
@@ -420,7 +420,7 @@ export class ChangeServer {
       knownRevision < 0 ? [] : store.changesSince(shard, knownRevision, bucketId as BucketId, { prefix, isExact });
     if (changes === undefined) return { shard, revision, isForgotten: true, changes: [] };
     const header = { shard, revision, isForgotten: false };
-    const capacityBytes = this.messageCapacityFor(request);
+    const capacityBytes = this.messageBytesAvailable(request);
     const convert = (change: ChangeRingEntry): ShardChange =>
       omitOversizedValue(capacityBytes, this.toWireChange(change));
     return takeChangesThatFit(header, this.filterOwnKeys(shard, changes), convert, bytesLeft, maxCount);
@@ -439,7 +439,7 @@ export class ChangeServer {
     return value.length > maxValueBytes ? converted : { ...converted, value: Buffer.from(value), lacksValue: false };
   }
 
-  private admitRemovals(request: ChangeFeedRequest, respond: RespondWithChanges): void {
+  private queueRemovalsRead(request: ChangeFeedRequest, respond: RespondWithChanges): void {
     this.removalReads.add({
       deadlineMs: this.deps.clock.nowMs() + removalsTimeoutMs,
       run: (turn) => void this.sendRemovals(request, respond).finally(() => turn.end()),
@@ -475,7 +475,7 @@ export class ChangeServer {
       );
       const header = { shard: shardId, revision, isForgotten: removals === undefined };
       respond({
-        shards: [takeChangesThatFit(header, bucketRemovals, wireRemoval, this.capacityFor(request))],
+        shards: [takeChangesThatFit(header, bucketRemovals, wireRemoval, this.maxResponseBytesFor(request))],
         notLed: [],
         leaders: [],
       });

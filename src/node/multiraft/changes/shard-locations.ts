@@ -71,7 +71,7 @@ export class ShardLocations {
     return this.localMap.removedBuckets.has(id);
   }
 
-  follows({ id }: Pick<MapBucket, 'id'>): boolean {
+  isMirror({ id }: Pick<MapBucket, 'id'>): boolean {
     return this.localMap.bucket(id)?.mirror !== undefined;
   }
 }

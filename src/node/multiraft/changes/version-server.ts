@@ -27,7 +27,7 @@ import {
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
-import { bytesOfVersion, type StateMachine, type VersionRead } from '../../../storage/state-machine/index.js';
+import { bytesOfVersion, type StateMachine, type VersionReadQuery } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 
@@ -46,7 +46,7 @@ type RespondWithChanges = (response: ChangeFeedResponse) => void;
 type VersionPoll = {
   readonly shardId: ShardId;
   readonly query: VersionQuery;
-  readonly read: VersionRead;
+  readonly read: VersionReadQuery;
   readonly dueMs: number;
   readonly respond: RespondWithChanges;
 };
@@ -96,14 +96,14 @@ export class VersionServer {
     };
     const dueMs = this.deps.clock.nowMs() + Math.min(waitMs, maxWaitMs);
     const poll = { shardId: request.shards[0] as ShardId, query, read, dueMs, respond };
-    if (!isOrderedKey(prefix) || this.groupOf(poll) === undefined) this.redirect(poll);
+    if (!isOrderedKey(prefix) || this.servingGroupOf(poll) === undefined) this.redirect(poll);
     else if ((!request.isFresh || this.deps.store.versionReader.hasPin(pin)) && this.isPositionInHistory(poll))
       this.serve(poll);
     else this.deps.confirmLeadership(poll.shardId, (isLed) => (isLed ? this.serve(poll) : this.redirect(poll)));
   }
 
   /** Undefined unless the bucket is led or pinned here. The sender learns of its removal from the cluster map. */
-  private groupOf({ shardId, read }: VersionPoll): RaftGroup | undefined {
+  private servingGroupOf({ shardId, read }: VersionPoll): RaftGroup | undefined {
     const { store, groups, ledGroup } = this.deps;
     const arc = store.arcOf(shardId);
     const position = ringHash(read.prefix);
@@ -119,7 +119,7 @@ export class VersionServer {
       query.after <= store.versionReader.headOf(shardId, read.bucketId).revision &&
       query.shardRevision <= store.revisionOf(shardId) &&
       (query.failoverNumber === 0 ||
-        store.failoverLogOf(shardId).numberAt(query.shardRevision) === query.failoverNumber)
+        store.failoverLogOf(shardId).failoverNumberAt(query.shardRevision) === query.failoverNumber)
     );
   }
 
@@ -135,7 +135,7 @@ export class VersionServer {
   private serve(poll: VersionPoll): void {
     const { store, clock } = this.deps;
     const { shardId, read, dueMs } = poll;
-    if (this.groupOf(poll) === undefined) {
+    if (this.servingGroupOf(poll) === undefined) {
       this.redirect(poll);
       return;
     }
@@ -148,7 +148,7 @@ export class VersionServer {
         refuse: () => this.refuse(poll),
       });
     } else if (isDiverged || hasUpdates(readResult.head, poll.query) || dueMs <= clock.nowMs())
-      this.respond(poll, { ...this.pageStartOf(poll), ...readResult, isDiverged });
+      this.respond(poll, { ...this.pageHeaderOf(poll), ...readResult, isDiverged });
     else if (this.waitingCount >= maxWaitingRequests) this.refuse(poll);
     else {
       this.waitingPolls.set(shardId, (this.waitingPolls.get(shardId) ?? new Set<VersionPoll>()).add(poll));
@@ -159,30 +159,30 @@ export class VersionServer {
   private async readStored(poll: VersionPoll): Promise<void> {
     const { store, logger } = this.deps;
     const { shardId, read } = poll;
-    const group = this.groupOf(poll);
+    const group = this.servingGroupOf(poll);
     if (group === undefined) {
       this.redirect(poll);
       return;
     }
-    const [{ installCount }, pageStart] = [group, this.pageStartOf(poll)];
+    const [{ installCount }, pageStart] = [group, this.pageHeaderOf(poll)];
     const readResult = await store.versionReader.readVersions(shardId, read).catch((error: unknown) => {
       logger.warn(
         { shardId, error: String(error) },
         'could not read the versions of an ordered bucket: check the disk if this recurs',
       );
     });
-    if (readResult && this.groupOf(poll) === group && group.installCount === installCount)
+    if (readResult && this.servingGroupOf(poll) === group && group.installCount === installCount)
       this.respond(poll, { ...pageStart, ...readResult, isDiverged: false });
     else this.redirect(poll);
   }
 
-  private pageStartOf({
+  private pageHeaderOf({
     shardId,
     read,
   }: VersionPoll): Pick<VersionPage, 'shardRevision' | 'failoverNumber' | 'firstHead'> {
     const { store } = this.deps;
     const shardRevision = store.revisionOf(shardId);
-    const failoverNumber = store.failoverLogOf(shardId).numberAt(shardRevision) ?? 0;
+    const failoverNumber = store.failoverLogOf(shardId).failoverNumberAt(shardRevision) ?? 0;
     return { shardRevision, failoverNumber, firstHead: store.versionReader.headOf(shardId, read.bucketId).revision };
   }
 
@@ -212,9 +212,9 @@ export class VersionServer {
   }
 
   /** Answers the requests whose wait time has ended or whose bucket is no longer led here. Called periodically. */
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     for (const shardId of [...this.waitingPolls.keys()])
-      this.resumePolls(shardId, (poll) => poll.dueMs <= nowMs || this.groupOf(poll) === undefined);
+      this.resumePolls(shardId, (poll) => poll.dueMs <= nowMs || this.servingGroupOf(poll) === undefined);
     if (Math.abs(nowMs - this.lastSweepMs) < sweepIntervalMs) return;
     this.lastSweepMs = nowMs;
     this.deps.store.versionReader.sweep(nowMs);

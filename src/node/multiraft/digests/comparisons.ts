@@ -27,7 +27,7 @@ import { ShardScrubber } from './shard-scrubber.js';
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
 const maxConcurrentComparisons = 4;
 /** How long a periodic comparison waits for moves, and for the digests that other leaders begin. They may follow without a gap. */
-const maxDelayMs = 12 * 3_600_000;
+const maxPostponementMs = 12 * 3_600_000;
 const checkIntervalMs = 1000;
 /** The polling interval while a comparison is running or queued. */
 const busyCheckIntervalMs = 100;
@@ -42,7 +42,7 @@ export type ComparisonsDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
 };
 
 export class ReplicaComparisons {
-  private readonly ledShards = new ScrubSchedule<ShardScrubber>();
+  private readonly scrubbersByShard = new ScrubSchedule<ShardScrubber>();
   private readonly inbox: string;
   private subscription: BusSubscription | undefined;
   private nextCheckMs = 0;
@@ -62,7 +62,7 @@ export class ReplicaComparisons {
     this.subscription?.unsubscribe();
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     const { groups, localMap } = this.deps;
     // Nothing is proposed before bootstrap: a node that starts late takes any entry in the system shard's log as proof
     // of it.
@@ -74,37 +74,37 @@ export class ReplicaComparisons {
     )
       return;
     this.refreshLedShards(nowMs);
-    const { runningShards } = this.ledShards;
-    for (const [id, shard] of this.ledShards) {
-      if (shard.advance(nowMs)) runningShards.add(id);
+    const { runningShards } = this.scrubbersByShard;
+    for (const [id, scrubber] of this.scrubbersByShard) {
+      if (scrubber.advance(nowMs)) runningShards.add(id);
       else runningShards.delete(id);
     }
-    const dueShards = this.ledShards.dueShards(nowMs, ({ dueMs }) => dueMs);
+    const dueShards = this.scrubbersByShard.dueShards(nowMs, ({ dueMs }) => dueMs);
     // Digests share one rate, so several at once end no sooner, and each keeps old write buffers and table indexes in
     // memory. A periodic comparison therefore waits for the digests on this node, whichever leader began them.
     // It also waits while replicas move, because a digest costs each replica as much as sending a snapshot.
     const requestedShards = dueShards.filter(([, { isRequested }]) => isRequested);
-    const isOverdue = runningShards.size === 0 && dueShards.some(([, { dueMs }]) => nowMs - dueMs >= maxDelayMs);
+    const isOverdue = runningShards.size === 0 && dueShards.some(([, { dueMs }]) => nowMs - dueMs >= maxPostponementMs);
     const mustWait = (this.deps.store.digests.isBusy || localMap.current.shards.some(isMoving)) && !isOverdue;
     const shardsToStart = requestedShards.length > 0 || mustWait ? requestedShards : dueShards.slice(0, 1);
-    for (const [, shard] of shardsToStart.slice(0, Math.max(0, maxConcurrentComparisons - runningShards.size)))
-      shard.begin(nowMs);
+    for (const [, scrubber] of shardsToStart.slice(0, Math.max(0, maxConcurrentComparisons - runningShards.size)))
+      scrubber.begin(nowMs);
     this.nextCheckMs = nowMs + (runningShards.size + dueShards.length > 0 ? busyCheckIntervalMs : checkIntervalMs);
   }
 
-  /** Updates `ledShards` to the shards that this node leads now. */
+  /** Updates `scrubbersByShard` to the shards that this node leads now. */
   private refreshLedShards(nowMs: number): void {
     const { groups } = this.deps;
-    for (const [id, { group, term }] of this.ledShards) {
+    for (const [id, { group, term }] of this.scrubbersByShard) {
       const isLed = groups.get(id) === group && group.raft.isLeader && group.raft.currentTerm === term;
       if (isLed) continue;
-      group.difference = undefined;
-      this.ledShards.delete(id);
-      this.ledShards.runningShards.delete(id);
+      group.digestDifference = undefined;
+      this.scrubbersByShard.delete(id);
+      this.scrubbersByShard.runningShards.delete(id);
     }
     for (const group of groups) {
-      if (group.raft.isLeader && !this.ledShards.has(group.shardId))
-        this.ledShards.set(group.shardId, this.createScrubber(group, nowMs));
+      if (group.raft.isLeader && !this.scrubbersByShard.has(group.shardId))
+        this.scrubbersByShard.set(group.shardId, this.createScrubber(group, nowMs));
     }
   }
 
@@ -133,7 +133,7 @@ export class ReplicaComparisons {
     const { shardId } = group;
     if (replicaId === group.replicaId) {
       const response = buildDigestResponse(this.deps.store, group, index, isFullDigest);
-      this.ledShards.get(shardId)?.onResponse(index, isFullDigest, response, this.deps.clock.nowMs());
+      this.scrubbersByShard.get(shardId)?.onResponse(index, isFullDigest, response, this.deps.clock.nowMs());
       return;
     }
     const replyTo = `${this.inbox}.${shardId}-${index}-${isFullDigest ? 'whole' : 'root'}`;
@@ -145,8 +145,8 @@ export class ReplicaComparisons {
     const response = noResponders ? undefined : (JSON.parse(payload.toString()) as AdminResponse);
     // A replica that refuses the request is treated as unreachable.
     if (response === undefined || !('digest' in response)) return;
-    const shard = this.ledShards.get(Number(shardId) as ShardId);
-    shard?.onResponse(Number(index), digestKind === 'whole', response.digest, this.deps.clock.nowMs());
+    const scrubber = this.scrubbersByShard.get(Number(shardId) as ShardId);
+    scrubber?.onResponse(Number(index), digestKind === 'whole', response.digest, this.deps.clock.nowMs());
   }
 
   private notifyOutvoted(group: RaftGroup, replicaId: ReplicaId, index: number, canReplace: boolean): void {
@@ -175,9 +175,9 @@ export class ReplicaComparisons {
     }
     const nowMs = clock.nowMs();
     this.refreshLedShards(nowMs);
-    this.ledShards.request(requestedShardIds);
+    this.scrubbersByShard.request(requestedShardIds);
     if (requestedShardIds.length > 0) this.nextCheckMs = nowMs;
-    return this.ledShards.report(nowMs);
+    return this.scrubbersByShard.report(nowMs);
   }
 }
 

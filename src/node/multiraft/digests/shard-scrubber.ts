@@ -81,7 +81,7 @@ export class ShardScrubber implements ScheduledShard {
     if (this.result === undefined) return undefined;
     const { index, appliedMs, verdict } = this.result;
     const missingNodes = verdict.missing.flatMap(({ node }) => node ?? []);
-    return { index, atMs: appliedMs, missing: missingNodes, difference: this.group.difference };
+    return { index, atMs: appliedMs, missing: missingNodes, difference: this.group.digestDifference };
   }
 
   /** Proposes the digest entry. Does nothing while the group accepts no proposals. */
@@ -106,7 +106,7 @@ export class ShardScrubber implements ScheduledShard {
       return false;
     }
     const isAlreadyCompared = this.result?.index === newest.index;
-    return isAlreadyCompared && !this.isRecheckDue(nowMs) ? false : this.compare(newest, nowMs);
+    return isAlreadyCompared && !this.isRecheckDue(nowMs) ? false : this.advanceDigestRound(newest, nowMs);
   }
 
   /**
@@ -130,7 +130,7 @@ export class ShardScrubber implements ScheduledShard {
     return false;
   }
 
-  private compare(digest: ShardDigest, nowMs: number): boolean {
+  private advanceDigestRound(digest: ShardDigest, nowMs: number): boolean {
     const { index } = digest;
     if (this.round?.index !== index) this.round = this.newRound(index, false, nowMs);
     const comparedReplicas = this.round.advance(nowMs);
@@ -167,30 +167,31 @@ export class ShardScrubber implements ScheduledShard {
     const isNewResult = previousResult === undefined || verdict.outvoted.length > 0;
     if (isNewResult) {
       this.result = { index, appliedMs, verdict };
-      this.group.difference = differenceOf(verdict, this.deps.localMap.arcOf(this.group.shardId));
+      this.group.digestDifference = differenceOf(verdict, this.deps.localMap.arcOf(this.group.shardId));
     }
-    const hasMissed = verdict.missing.some(({ response }) => response?.state === 'missed');
+    const hasMissedDigest = verdict.missing.some(({ response }) => response?.state === 'missed');
     if (previousResult === undefined) {
-      this.dueMs = this.nextDueMs(verdict, hasMissed, appliedMs, nowMs);
-      this.deps.onCompared(index, this.group.difference);
-    } else if (hasMissed) this.dueMs = Math.min(this.dueMs, nowMs + minuteMs);
+      this.dueMs = this.nextDueMs(verdict, hasMissedDigest, appliedMs, nowMs);
+      this.deps.onCompared(index, this.group.digestDifference);
+    } else if (hasMissedDigest) this.dueMs = Math.min(this.dueMs, nowMs + minuteMs);
     this.nextRecheckMs = nowMs + recheckIntervalMs;
     const canReplace = this.canReplaceOutvoted(verdict);
     for (const { id } of this.result?.verdict.outvoted ?? []) this.deps.notifyOutvoted(id, index, canReplace);
   }
 
-  private nextDueMs({ sides }: DigestVerdict, hasMissed: boolean, appliedMs: number, nowMs: number): number {
+  private nextDueMs({ sides }: DigestVerdict, hasMissedDigest: boolean, appliedMs: number, nowMs: number): number {
     if (sides.length > 1) return nowMs + retryMs;
-    return hasMissed ? this.pickDueTime(soon, nowMs) : this.pickDueTime(normal, appliedMs);
+    return hasMissedDigest ? this.pickDueTime(soon, nowMs) : this.pickDueTime(normal, appliedMs);
   }
 
   /**
    * Whether exactly one replica differs, all the others were compared, and no other membership change is in progress.
    */
-  private canReplaceOutvoted({ outvoted, missing: missingNodes }: DigestVerdict): boolean {
+  private canReplaceOutvoted({ outvoted, missing: missingReplicas }: DigestVerdict): boolean {
     const { outgoing, learners } = this.group.raft.configuration;
     const [outvotedReplica, ...otherOutvoted] = outvoted;
-    if (outvotedReplica === undefined || otherOutvoted.length + missingNodes.length + outgoing.length > 0) return false;
+    if (outvotedReplica === undefined || otherOutvoted.length + missingReplicas.length + outgoing.length > 0)
+      return false;
     // The outvoted replica's own successor may already be a learner.
     return learners.every((id) => this.group.nodes.get(id) === outvotedReplica.node);
   }

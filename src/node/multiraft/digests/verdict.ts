@@ -4,7 +4,7 @@ import type { DigestResponse, HashText, ReplicaDifference } from '../../../proto
 import { type Arc, MerkleTree } from '../../../storage/state-machine/index.js';
 
 /** The maximum number of differing ring ranges reported. An operator needs no more to investigate. */
-const maxArcs = 8;
+const maxReportedArcs = 8;
 
 export type ComparedReplica = {
   readonly id: ReplicaId;
@@ -57,7 +57,7 @@ export function differenceOf({ sides, outvoted }: DigestVerdict, arc: Arc): Repl
     for (const differingArc of differingArcs(firstDigest, otherDigest, arc))
       arcsByStart.set(differingArc.start, differingArc);
   }
-  const arcs = [...arcsByStart.values()].sort((a, b) => a.start - b.start).slice(0, maxArcs);
+  const arcs = [...arcsByStart.values()].sort((a, b) => a.start - b.start).slice(0, maxReportedArcs);
   return {
     sides: sides.map((side) => side.flatMap(({ node }) => node ?? []).sort()),
     isDecided: outvoted.length > 0,

@@ -19,7 +19,7 @@ const mebibyte = 1024 * 1024;
 /** Added to the space released for each write, for partial blocks, metadata and errors of the estimate. */
 const slackBytes = 256 * 1024;
 /** Free space up to this amount may have been released by other nodes on the same file system. */
-const sharedFreeBytes = 8 * mebibyte;
+const otherNodesMarginBytes = 8 * mebibyte;
 /** The minimum size, enough for a small log segment and batches of deletes. */
 const minBytes = 4 * mebibyte;
 /** The maximum allowance for writes accepted before the deletes, and for reopening the engine. */
@@ -75,7 +75,7 @@ export class DeleteReserve {
     return this.enqueueResize(() =>
       this.allocatedBytes > this.targetBytes
         ? this.file.resize(this.targetBytes)
-        : this.grow(Number.POSITIVE_INFINITY, sharedFreeBytes),
+        : this.grow(Number.POSITIVE_INFINITY, otherNodesMarginBytes),
     );
   }
 
@@ -97,7 +97,7 @@ export class DeleteReserve {
 
   private async release(bytes: number): Promise<number> {
     const freeBytes = await this.measureFreeBytes();
-    if (freeBytes >= bytes + sharedFreeBytes) return 0;
+    if (freeBytes >= bytes + otherNodesMarginBytes) return 0;
     if (!this.canLend(bytes)) {
       const message = `not enough disk space: ${bytes + slackBytes} bytes are needed, and ${freeBytes + this.allocatedBytes} are free or reserved`;
       throw Object.assign(new Error(message), { code: 'ENOSPC' });

@@ -27,20 +27,20 @@ export type DiskHealthDeps = {
 
 export class DiskHealth implements DiskFitness, TickTask {
   private readonly stallDetector: DiskStallDetector;
-  private readonly slowDisk: SlowDiskDetector;
-  private readonly fullDisk: FullDiskHandler;
+  private readonly slowDiskDetector: SlowDiskDetector;
+  private readonly fullDiskHandler: FullDiskHandler;
 
   constructor(private readonly deps: DiskHealthDeps) {
     this.stallDetector = new DiskStallDetector({ ...deps, stallTimeoutMs: deps.options.limits.diskStallMs });
-    this.slowDisk = new SlowDiskDetector(deps);
-    this.fullDisk = new FullDiskHandler(deps);
+    this.slowDiskDetector = new SlowDiskDetector(deps);
+    this.fullDiskHandler = new FullDiskHandler(deps);
   }
 
-  check(nowMs: number): void {
-    this.stallDetector.check(nowMs);
+  onTick(nowMs: number): void {
+    this.stallDetector.onTick(nowMs);
     // A stopping node already transfers its leaderships to any replica that can take them.
-    if (!this.deps.groups.isShuttingDown) this.slowDisk.check(nowMs);
-    this.fullDisk.check(nowMs);
+    if (!this.deps.groups.isShuttingDown) this.slowDiskDetector.onTick(nowMs);
+    this.fullDiskHandler.onTick(nowMs);
   }
 
   get isStalled(): boolean {
@@ -48,32 +48,32 @@ export class DiskHealth implements DiskFitness, TickTask {
   }
 
   get acceptsEntries(): boolean {
-    return !this.deps.wal.isOverrun;
+    return !this.deps.wal.isBacklogTooLarge;
   }
 
   declinesLeadership(fromNode: NodeId): boolean {
-    return this.fullDisk.isFull || this.slowDisk.declinesTransferFrom(fromNode);
+    return this.fullDiskHandler.isFull || this.slowDiskDetector.declinesTransferFrom(fromNode);
   }
 
   /** Whether a node reports a slow or full disk, and so should not lead. */
-  isUnfit(node: NodeId): boolean {
-    if (node === this.deps.options.nodeId) return this.slowDisk.isSlow || this.fullDisk.isFull;
-    return this.deps.peers.isDiskSlow(node) === true || this.fullDisk.isDiskFullOn(node);
+  hasUnfitDisk(node: NodeId): boolean {
+    if (node === this.deps.options.nodeId) return this.slowDiskDetector.isSlow || this.fullDiskHandler.isFull;
+    return this.deps.peers.isDiskSlow(node) === true || this.fullDiskHandler.isDiskFullOn(node);
   }
 
   /** Sets the function that reports whether another node's disk is full. */
   setFullDiskLookup(isDiskFullOn: (node: NodeId) => boolean): void {
-    this.fullDisk.isDiskFullOn = isDiskFullOn;
+    this.fullDiskHandler.isDiskFullOn = isDiskFullOn;
   }
 
   /** The speed of this node's disk, compared with its peers' disks. */
   get speed(): ComparedDiskSpeed {
-    return this.slowDisk.speed;
+    return this.slowDiskDetector.speed;
   }
 
   /** The nodes whose disks are much slower than the rest, as far as this node knows. */
   get slowDisks(): readonly NodeDiskSpeed[] {
-    return this.slowDisk.slowDisks(this.deps.options.nodeId);
+    return this.slowDiskDetector.slowDisks(this.deps.options.nodeId);
   }
 
   get counters(): { readonly diskStalls: number } {

@@ -41,7 +41,7 @@ const maxBallastBytes = 16 * mebibyte;
  * The space that one engine write may need to flush a full memtable of the default size and start a log. A small file
  * system gets less, and a larger memtable more.
  */
-const maxEngineBytes = 24 * mebibyte;
+const defaultFlushBytes = 24 * mebibyte;
 /** Copying live values out of a value file leaves this much of the delete reserve for the log and for deletes. */
 const copyHeadroomBytes = 2 * mebibyte;
 /** An upper estimate of how fast a disk fills. The next check is scheduled for when the spare space could be gone. */
@@ -90,7 +90,7 @@ export class DiskSpaceMonitor {
     return this.isFull ? 0 : Math.max(0, Math.floor(bytes));
   }
 
-  get hasEngineSpace(): boolean {
+  get hasEngineHeadroom(): boolean {
     return this.freeBytes >= this.engineHeadroomBytes;
   }
 
@@ -101,21 +101,21 @@ export class DiskSpaceMonitor {
   /**
    * Whether the engine still has its required free space after `bytes` are written, without using the delete reserve.
    */
-  hasSpare(bytes: number, freeBytes = this.freeBytes): boolean {
+  keepsHeadroomAfter(bytes: number, freeBytes = this.freeBytes): boolean {
     return freeBytes - bytes >= this.engineHeadroomBytes;
   }
 
   /** Whether there is space to copy this many bytes of live values out of a value file. */
-  hasSpaceFor(bytes: number): boolean {
-    return this.hasSpare(bytes) || this.canLend(bytes + copyHeadroomBytes);
+  hasSpaceToCopy(bytes: number): boolean {
+    return this.keepsHeadroomAfter(bytes) || this.canLend(bytes + copyHeadroomBytes);
   }
 
   /**
    * The space available to a compaction. Part of the delete reserve counts as free, because a compaction's estimate
    * includes a margin for other writes of the engine, which that reserve covers.
    */
-  get compactionBytes(): number {
-    return this.freeBytes + Math.min(this.deleteReserveBytes, maxEngineBytes);
+  get compactionSpaceBytes(): number {
+    return this.freeBytes + Math.min(this.deleteReserveBytes, defaultFlushBytes);
   }
 
   canLend(bytes: number): boolean {
@@ -163,7 +163,7 @@ export class DiskSpaceMonitor {
     // If the free space cannot be determined, the state stays as it is.
     if (measuredSpace === undefined || this.isStopped) return;
     const configuredBytes = this.deps.reserveBytes ?? defaultReserveBytes(measuredSpace.sizeBytes);
-    const flushBytes = Math.max(maxEngineBytes, 1.5 * (this.deps.writeBufferBytes ?? 0));
+    const flushBytes = Math.max(defaultFlushBytes, 1.5 * (this.deps.writeBufferBytes ?? 0));
     this.engineHeadroomBytes = Math.min(flushBytes, measuredSpace.sizeBytes / 16);
     this.updateReserveTarget(measuredSpace.sizeBytes);
     const minBytes = (deleteReserve?.targetBytes ?? 0) + Math.min(configuredBytes, this.engineHeadroomBytes);

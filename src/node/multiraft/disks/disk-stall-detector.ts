@@ -23,9 +23,9 @@ export class DiskStallDetector {
 
   constructor(private readonly deps: DiskStallDetectorDeps) {}
 
-  check(nowMs: number): void {
-    this.checkForStall(nowMs);
-    this.checkFreeSpace(nowMs);
+  onTick(nowMs: number): void {
+    this.detectStall(nowMs);
+    this.transferIfLogFull(nowMs);
   }
 
   /**
@@ -33,7 +33,7 @@ export class DiskStallDetector {
    * apply entries, so it must not lead. It transfers its leaderships and ignores its peers until the disk responds. A
    * leadership that no replica takes over ends at the next quorum check.
    */
-  private checkForStall(nowMs: number): void {
+  private detectStall(nowMs: number): void {
     const { wal, logger, stallTimeoutMs } = this.deps;
     const { writingSinceMs } = wal;
     const isStalled = writingSinceMs !== undefined && nowMs - writingSinceMs > stallTimeoutMs;
@@ -56,7 +56,7 @@ export class DiskStallDetector {
    * what they have committed, so its shards would be blocked while it leads. If all disks are full, it stays leader to
    * serve reads.
    */
-  private checkFreeSpace(nowMs: number): void {
+  private transferIfLogFull(nowMs: number): void {
     const { wal, stallTimeoutMs, groups } = this.deps;
     const { fullSinceMs } = wal;
     if (fullSinceMs === undefined || nowMs - fullSinceMs <= stallTimeoutMs) return;

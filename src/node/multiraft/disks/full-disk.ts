@@ -30,7 +30,7 @@ export class FullDiskHandler {
     return this.deps.diskSpace?.isFull === true;
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     const { isFull } = this;
     if (!isFull && !this.wasFull) return;
     this.wasFull = isFull;
@@ -48,7 +48,7 @@ export class FullDiskHandler {
   private transferLeadership(group: RaftGroup, nowMs: number): void {
     const { raft, freeSpaceCandidates, nodes } = group;
     if (freeSpaceCandidates.resetIfNewTerm(raft.currentTerm)) group.fullDiskPolicy = 'elsewhere';
-    if (!freeSpaceCandidates.isDue(nowMs)) return;
+    if (!freeSpaceCandidates.isTransferDue(nowMs)) return;
     const hasSpace = (id: ReplicaId): boolean => !this.isDiskFullOn(nodes.get(id) as NodeId);
     const voters = freeSpaceCandidates.untriedVoters(group).filter(hasSpace);
     const [target] = rankTransferTargets(group, voters, { readiness: 'responsive', prefersSuccessorNode: true });

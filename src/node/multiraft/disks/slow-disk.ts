@@ -24,7 +24,7 @@ const slowRatio = 5;
  * How long a disk must be slow before it counts. When all disks slow down at once, each node learns of the others with
  * a delay.
  */
-const suspectSeconds = 5;
+const minSlowSeconds = 5;
 /** The thresholds for recovery. They are lower than those for slowness so that the state does not flap. */
 const maxHealthyMs = 50;
 const recoveredRatio = 2;
@@ -53,7 +53,7 @@ const minSamples = 3;
  * Estimates the duration of a synced log write: the median of the per-second means, over recent seconds that had
  * writes. Neither one stalled write nor one bad second affects it, however few writes there are.
  */
-class WriteTimes {
+class WriteTimeEstimator {
   private readonly meanWriteMs: number[] = [];
   private writes = 0;
   private spentMs = 0;
@@ -80,7 +80,7 @@ class WriteTimes {
 
 export class SlowDiskDetector {
   isSlow = false;
-  private readonly writeTimes = new WriteTimes();
+  private readonly writeTimes = new WriteTimeEstimator();
   private nextCheckMs = 0;
   private slowSeconds = 0;
   /** The consecutive seconds for which a slow disk has been healthy. It recovers at `probationSeconds`. */
@@ -127,7 +127,7 @@ export class SlowDiskDetector {
     return medianOf(writeTimesMs);
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     if (nowMs < this.nextCheckMs) return;
     this.nextCheckMs = nowMs + checkIntervalMs;
     const { wal, peers, groups } = this.deps;
@@ -147,7 +147,7 @@ export class SlowDiskDetector {
     const { medianMs } = this.writeTimes;
     if (medianMs === undefined || peerMedianMs === undefined) return;
     this.slowSeconds = medianMs < Math.max(minSlowMs, slowRatio * peerMedianMs) ? 0 : this.slowSeconds + 1;
-    if (this.slowSeconds < suspectSeconds) return;
+    if (this.slowSeconds < minSlowSeconds) return;
     this.slowSeconds = 0;
     this.isSlow = true;
     this.healthySeconds = 0;

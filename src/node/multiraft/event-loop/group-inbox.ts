@@ -45,13 +45,13 @@ export type GroupInboxDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
 };
 
 /**
- * Above this share of the limit on pending writes, old entries get `engineShare` of what the engine writes. Alone they
+ * Above this share of the limit on pending writes, old entries get `catchUpWriteShare` of what the engine writes. Alone they
  * then stay below the limit, at which this node's leaders refuse writes, and client writes below it cannot starve them.
  */
-const pendingShare = 1 / 2;
-const engineShare = 1 / 2;
+const busyPendingWriteShare = 1 / 2;
+const catchUpWriteShare = 1 / 2;
 /** The share of the limit on pending writes that one lagging replica may hold as unapplied entries. */
-const unappliedShare = 1 / 4;
+const maxUnappliedShare = 1 / 4;
 
 export class GroupInbox implements PeerEventListener {
   readonly counters = { connectionsLost: 0 };
@@ -78,7 +78,7 @@ export class GroupInbox implements PeerEventListener {
     // A member that this replica does not know yet is assumed to be on the node that sent the message.
     if (knownNode === undefined) group.nodes.set(message.from, from);
     else if (knownNode !== from) return;
-    if (groups.hasEnded || !rollbackDetector.admitsMessage(group, message, nowMs)) return;
+    if (groups.hasNodeEnded || !rollbackDetector.admitsMessage(group, message, nowMs)) return;
     // A replica that should not lead ignores a leadership transfer.
     if (message.type === 'TimeoutNow' && (group.damage !== undefined || diskFitness.declinesLeadership(from))) return;
     if (message.type === 'AppendRequest' && message.entries.length > 0 && !diskFitness.acceptsEntries) return;
@@ -89,7 +89,7 @@ export class GroupInbox implements PeerEventListener {
     // This inlines `groups.runGuarded` to avoid a closure per message.
     try {
       raft.step(message, nowMs, raft.isQuiescent ? this.leaderLastContactMs(group) : undefined);
-      if (raft.contradiction !== undefined) rollbackDetector.onContradiction(group, raft.contradiction);
+      if (raft.rollbackContradiction !== undefined) rollbackDetector.onContradiction(group, raft.rollbackContradiction);
       // Most heartbeat responses, and the second follower's append response, leave no work for a turn.
       if (raft.hasReady()) groups.markForTurn(group);
       // Even a message without output may have woken the group, or revealed that the clock jumped back.
@@ -111,15 +111,16 @@ export class GroupInbox implements PeerEventListener {
     const { maxPendingWriteBytes } = options.limits;
     const { pendingWriteBytes, writtenBytes } = store;
     if (pendingWriteBytes > maxPendingWriteBytes) return true;
-    if (group.raft.unappliedBytes > unappliedShare * maxPendingWriteBytes) return true;
-    const isBusy = pendingWriteBytes > pendingShare * maxPendingWriteBytes;
+    if (group.raft.unappliedBytes > maxUnappliedShare * maxPendingWriteBytes) return true;
+    const isBusy = pendingWriteBytes > busyPendingWriteShare * maxPendingWriteBytes;
     if (isBusy && writtenBytes < this.resumeAtWrittenBytes) return true;
     // The engine writes in batches, so some unused share is carried over. A debt ends when the engine is not busy.
     const fromBytes = Math.max(
       Math.min(this.resumeAtWrittenBytes, writtenBytes),
       writtenBytes - maxPendingWriteBytes / 4,
     );
-    this.resumeAtWrittenBytes = fromBytes + entries.reduce((bytes, { data }) => bytes + data.length, 0) / engineShare;
+    this.resumeAtWrittenBytes =
+      fromBytes + entries.reduce((bytes, { data }) => bytes + data.length, 0) / catchUpWriteShare;
     return false;
   }
 
@@ -136,7 +137,7 @@ export class GroupInbox implements PeerEventListener {
    */
   onUnreachable(peer: NodeId): void {
     const { clock, groups, ticker } = this.deps;
-    if (groups.hasEnded) return;
+    if (groups.hasNodeEnded) return;
     const nowMs = clock.nowMs();
     ticker.tickSoon();
     groups.runGuarded(() => {
@@ -153,11 +154,11 @@ export class GroupInbox implements PeerEventListener {
   }
 
   /** Wakes the quiescent groups that have a member on a peer that went silent, returned or restarted. */
-  onSuspicion(peer: NodeId): void {
+  onPeerLivenessChange(peer: NodeId): void {
     const { clock, groups } = this.deps;
     const nowMs = clock.nowMs();
     for (const group of groups) {
-      if (!group.raft.isQuiescent || !group.isMember(peer)) continue;
+      if (!group.raft.isQuiescent || !group.hasMemberOn(peer)) continue;
       group.raft.wake(nowMs, this.leaderLastContactMs(group));
       groups.markForTurn(group);
     }

@@ -17,9 +17,9 @@ import {
   isRingraftError,
   type Logger,
   type NodeId,
+  pushOrCreate,
   type ShardId,
   supports,
-  withItem,
 } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
@@ -65,7 +65,7 @@ type PeerLink = {
   lastContactMs: number;
   isSilent: boolean;
   /** Whether the peer has no shard in common with this node. */
-  isDistant: boolean;
+  sharesNoShard: boolean;
   /** When this node's disk speed is next sent to the peer. */
   diskReportDueMs: number;
   /** The disk speed that the peer reported. Undefined if it reported none, as an older release does. */
@@ -75,14 +75,14 @@ type PeerLink = {
   /** Whether the peer has addressed this node's current incarnation. */
   knowsThisIncarnation: boolean;
   /** Whether the peer has reported what it remembers of this node, or NATS has reported it absent. */
-  hasReported: boolean;
+  hasReportedLogMarks: boolean;
 };
 
 /** Compares what the other nodes remember of this one with what its disk has. */
 export type PeerRollbackListener = {
   readonly logMark: number;
   /** Called for every envelope addressed to this incarnation, before its messages are delivered. */
-  onMarks(from: NodeId, logMarks: LogCounters): void;
+  onLogMarks(from: NodeId, logMarks: LogCounters): void;
   /** Called when the peer knows a greater incarnation of this node, and so drops everything that this one sends. */
   onHigherIncarnation(from: NodeId, incarnation: number): void;
   /** Called instead if the peer addressed this incarnation before, so the greater one is a second process. */
@@ -102,7 +102,7 @@ export type PeerEventListener = {
    * Called when the peer has been silent for an election timeout, is heard again after that, or starts a new
    * incarnation.
    */
-  onSuspicion(peer: NodeId): void;
+  onPeerLivenessChange(peer: NodeId): void;
 };
 
 export class RaftPeers {
@@ -120,7 +120,7 @@ export class RaftPeers {
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
   /** The reassembly buffers by subject. The subject identifies the sender. */
-  private readonly collectors = new Map<string, PartCollector>();
+  private readonly partCollectors = new Map<string, PartCollector>();
   private keepaliveMs: number;
   private fragmentedCount = 0;
   private diskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Well };
@@ -146,7 +146,7 @@ export class RaftPeers {
     this.subscriptions.push(
       this.bus.subscribe('raft', raftSubject(cluster, nodeId), (message) => this.receive(message)),
       this.bus.subscribe('raft', raftPartSubject(cluster, nodeId, '*'), (message) => this.receivePart(message)),
-      this.bus.subscribe('raft', `${this.inbox}.*`, (message) => this.receiveStatus(message)),
+      this.bus.subscribe('raft', `${this.inbox}.*`, (message) => this.receiveNoResponders(message)),
     );
   }
 
@@ -166,12 +166,12 @@ export class RaftPeers {
       lastSentMs: Number.NEGATIVE_INFINITY,
       lastContactMs: Number.NEGATIVE_INFINITY,
       isSilent: false,
-      isDistant: false,
+      sharesNoShard: false,
       diskReportDueMs: Number.NEGATIVE_INFINITY,
       diskSpeed: undefined,
       logMarks: { logMark: 0, heardLogMark: 0, earlierLogMark: 0 },
       knowsThisIncarnation: false,
-      hasReported: false,
+      hasReportedLogMarks: false,
     });
     this.linkList = [...this.links.values()];
   }
@@ -194,7 +194,7 @@ export class RaftPeers {
       const members = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
       if (members.includes(this.options.nodeId)) for (const nodeId of members) neighborNodes.add(nodeId);
     }
-    for (const link of this.linkList) link.isDistant = !neighborNodes.has(link.nodeId);
+    for (const link of this.linkList) link.sharesNoShard = !neighborNodes.has(link.nodeId);
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -207,8 +207,8 @@ export class RaftPeers {
   }
 
   /** Whether every peer has reported what it remembers of this node, or is known to be down. */
-  get haveAllReported(): boolean {
-    return !this.sendsLogMarks || this.linkList.every(({ hasReported }) => hasReported);
+  get haveAllReportedLogMarks(): boolean {
+    return !this.sendsLogMarks || this.linkList.every(({ hasReportedLogMarks }) => hasReportedLogMarks);
   }
 
   /** The monotonic time of the last envelope from the peer, or -Infinity if there was none. */
@@ -253,13 +253,13 @@ export class RaftPeers {
     const link = this.links.get(to);
     if (link === undefined) return;
     // A group's configuration may lag behind the map.
-    link.isDistant = false;
+    link.sharesNoShard = false;
     const item = { shardId, message };
     const bytes = envelopeItemBytes(item);
     if (link.outbox.length > 0 && link.outboxBytes + bytes + envelopeOverheadBytes > this.bus.maxPayloadBytes) {
       this.sendEnvelope(link, this.clock.nowMs());
     }
-    link.outbox = withItem(link.outbox, item);
+    link.outbox = pushOrCreate(link.outbox, item);
     link.outboxBytes += bytes;
   }
 
@@ -281,20 +281,20 @@ export class RaftPeers {
     return false;
   }
 
-  private isIdle({ isDistant, lastSentMs }: PeerLink, nowMs: number): boolean {
+  private isIdle({ sharesNoShard, lastSentMs }: PeerLink, nowMs: number): boolean {
     const idleMs = nowMs - lastSentMs;
     return (
       idleMs >= this.keepaliveMs &&
-      (!isDistant || idleMs >= this.options.raft.electionTimeoutMs / distantKeepalivesPerTimeout)
+      (!sharesNoShard || idleMs >= this.options.raft.electionTimeoutMs / distantKeepalivesPerTimeout)
     );
   }
 
   /** Looks for peers that have fallen silent. */
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     for (const link of this.linkList) {
       if (link.isSilent || nowMs - link.lastContactMs < this.options.raft.electionTimeoutMs) continue;
       link.isSilent = true;
-      this.listener?.onSuspicion(link.nodeId);
+      this.listener?.onPeerLivenessChange(link.nodeId);
     }
   }
 
@@ -334,21 +334,21 @@ export class RaftPeers {
 
   private receivePart(message: BusMessage): void {
     const { subject } = message;
-    let collector = this.collectors.get(subject);
+    let collector = this.partCollectors.get(subject);
     if (collector === undefined) {
       collector = new PartCollector();
-      this.collectors.set(subject, collector);
+      this.partCollectors.set(subject, collector);
     }
     const payload = collector.add(message.payload);
     if (payload !== undefined) this.receive({ ...message, payload });
   }
 
-  private receiveStatus(message: BusMessage): void {
+  private receiveNoResponders(message: BusMessage): void {
     if (!message.noResponders) return;
     const peer = message.subject.slice(this.inbox.length + 1) as NodeId;
     const link = this.links.get(peer);
     if (link === undefined) return;
-    link.hasReported = true;
+    link.hasReportedLogMarks = true;
     this.listener?.onUnreachable(peer);
   }
 
@@ -367,12 +367,12 @@ export class RaftPeers {
     this.envelopesReceived++;
     this.add(envelope.fromNode);
     const link = this.links.get(envelope.fromNode);
-    if (link === undefined || !this.isCurrent(link, envelope)) {
+    if (link === undefined || !this.admitByIncarnation(link, envelope)) {
       this.messagesDropped += envelope.items.length;
       return;
     }
-    link.hasReported = true;
-    this.rollbackListener?.onMarks(link.nodeId, envelope);
+    link.hasReportedLogMarks = true;
+    this.rollbackListener?.onLogMarks(link.nodeId, envelope);
     const { diskState, diskWriteMs } = envelope;
     if (diskState !== DiskState.Untold) {
       link.diskSpeed = { writeMs: diskWriteMs === 0 ? null : diskWriteMs, isSlow: diskState === DiskState.Slow };
@@ -380,9 +380,9 @@ export class RaftPeers {
     link.lastContactMs = this.clock.nowMs();
     if (link.isSilent) {
       link.isSilent = false;
-      this.listener?.onSuspicion(link.nodeId);
+      this.listener?.onPeerLivenessChange(link.nodeId);
     }
-    // The clock is read again because `onSuspicion` may have given the groups a later time. They treat an earlier one
+    // The clock is read again because `onPeerLivenessChange` may have given the groups a later time. They treat an earlier one
     // as a clock jump.
     const nowMs = this.clock.nowMs();
     for (const item of envelope.items) this.listener?.onMessage(link.nodeId, item.shardId, item.message, nowMs);
@@ -392,7 +392,7 @@ export class RaftPeers {
    * Whether the envelope is between the current incarnations of both nodes. Incarnation numbers only grow, and a
    * delayed envelope of an earlier one must never pass as current.
    */
-  private isCurrent(link: PeerLink, { fromIncarnation, toIncarnation, logMark }: Envelope): boolean {
+  private admitByIncarnation(link: PeerLink, { fromIncarnation, toIncarnation, logMark }: Envelope): boolean {
     const { logMarks } = link;
     if (fromIncarnation < link.incarnation) return false;
     if (fromIncarnation > link.incarnation) {
@@ -403,7 +403,7 @@ export class RaftPeers {
       logMarks.heardLogMark = 0;
       // A restarted peer delays its elections until it gets an envelope from this node, so one is sent at once.
       if (hasRestarted && this.sendsLogMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
-      if (hasRestarted) this.listener?.onSuspicion(link.nodeId);
+      if (hasRestarted) this.listener?.onPeerLivenessChange(link.nodeId);
     }
     if (logMark > logMarks.heardLogMark) logMarks.heardLogMark = logMark;
     const { incarnation } = this.options;

@@ -16,9 +16,9 @@ import {
   compactTimestampOf,
   type NodeId,
   noReplica,
+  pushOrCreate,
   type Runtime,
   type ShardId,
-  withItem,
 } from '../../../base/index.js';
 import type { RaftEntry, RaftMessage, Ready, SnapshotRequest } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
@@ -69,11 +69,11 @@ export type TurnDeps = Pick<Runtime, 'clock' | 'logger'> & {
 export class TurnLoop {
   private isRunning = false;
   private persistWaiters: PersistWaiter[] = [];
-  private needsCommit = false;
+  private needsLogCommit = false;
   /** The start of the current or most recent turn. */
   private turnStartedAt: CompactTimestamp = 0;
-  private commitCount = 0;
-  private commitsAtProposal = 0;
+  private logCommitCount = 0;
+  private logCommitsAtLastProposal = 0;
   /** The groups whose commands wait for the log write in flight. */
   private readonly deferredGroups: RaftGroup[] = [];
   readonly counters = { turns: 0 };
@@ -96,8 +96,8 @@ export class TurnLoop {
     const nowMs = clock.nowMs();
     this.turnStartedAt = compactTimestampOf(nowMs);
     const canPropose = this.canPropose();
-    for (const group of groups.takeMarked()) {
-      group.isMarked = false;
+    for (const group of groups.takeMarkedGroups()) {
+      group.isMarkedForTurn = false;
       if (group.isRemoved) continue;
       for (let index = 0; index < proposers.length; index++) {
         if (canPropose) proposers[index]?.propose(group);
@@ -106,7 +106,7 @@ export class TurnLoop {
       readIndexRequester.requestReadIndex(group, nowMs);
       this.processReady(group);
     }
-    if (this.needsCommit) this.commit();
+    if (this.needsLogCommit) this.commit();
     for (let index = 0; index < flushers.length; index++) flushers[index]?.flush(nowMs);
   }
 
@@ -115,22 +115,23 @@ export class TurnLoop {
    * is enough to propose again, even if other groups keep the log busy.
    */
   private canPropose(): boolean {
-    if (this.deps.wal.writingSinceMs !== undefined && this.commitCount === this.commitsAtProposal) return false;
-    this.commitsAtProposal = this.commitCount;
+    if (this.deps.wal.writingSinceMs !== undefined && this.logCommitCount === this.logCommitsAtLastProposal)
+      return false;
+    this.logCommitsAtLastProposal = this.logCommitCount;
     return true;
   }
 
   private deferProposals(group: RaftGroup): void {
     this.deferredGroups.push(group);
     // The commit's callback fires when the write in flight completes, whichever component started it.
-    this.needsCommit = true;
+    this.needsLogCommit = true;
   }
 
   private processReady(group: RaftGroup): void {
     const { readIndexRequester, membershipListeners } = this.deps.subscribers;
-    while (!group.isInstalling && group.raft.hasReady()) {
+    while (!group.isInstallingSnapshot && group.raft.hasReady()) {
       const ready = group.raft.ready();
-      if (group.refreshNodes()) for (const listener of membershipListeners) listener.onMembership(group);
+      if (group.refreshMemberNodes()) for (const listener of membershipListeners) listener.onMembership(group);
       this.sendMessages(group, ready.messages);
       if (ready.snapshot !== undefined) {
         assert(ready.committedEntries.length === 0, 'nothing is applied before the snapshot it builds on');
@@ -190,8 +191,8 @@ export class TurnLoop {
     if (hardState !== undefined) wal.appendHardState(group.shardId, hardState);
     const lastEntry = entries[entries.length - 1];
     group.pendingLogWrites++;
-    this.needsCommit = true;
-    this.persistWaiters = withItem(this.persistWaiters, {
+    this.needsLogCommit = true;
+    this.persistWaiters = pushOrCreate(this.persistWaiters, {
       group,
       lastIndex: lastEntry?.index ?? 0,
       lastTerm: lastEntry?.term ?? 0,
@@ -201,17 +202,17 @@ export class TurnLoop {
   }
 
   private commit(): void {
-    this.needsCommit = false;
+    this.needsLogCommit = false;
     const waiters = this.persistWaiters;
     this.persistWaiters = [];
     const { clock, groups, wal } = this.deps;
     wal.commit((error) => {
-      if (groups.hasEnded) return;
+      if (groups.hasNodeEnded) return;
       if (error !== undefined) {
         groups.fail(error);
         return;
       }
-      this.commitCount++;
+      this.logCommitCount++;
       const now = compactTimestampOf(clock.nowMs());
       for (const waiter of waiters) this.onPersisted(waiter, now);
       if (this.deferredGroups.length > 0) for (const group of this.deferredGroups.splice(0)) groups.markForTurn(group);
@@ -240,7 +241,7 @@ export class TurnLoop {
   }
 
   private handleApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void {
-    if (this.deps.groups.hasEnded || group.isRemoved) return;
+    if (this.deps.groups.hasNodeEnded || group.isRemoved) return;
     const lastEntry = appliedEntries[appliedEntries.length - 1];
     assert(lastEntry !== undefined, 'apply returns a result for every entry');
     group.raft.applied(lastEntry.entry.index);
@@ -253,11 +254,11 @@ export class TurnLoop {
 
   /** Installation takes many turns. The group's other output waits, because it depends on the snapshot. */
   private installSnapshot(group: RaftGroup, ready: Ready): void {
-    group.isInstalling = true;
+    group.isInstallingSnapshot = true;
     group.installCount++;
     this.deps.snapshots.install(group, ready, () => {
       assert(ready.snapshot !== undefined, 'an installation has a snapshot');
-      group.isInstalling = false;
+      group.isInstallingSnapshot = false;
       if (group.isRemoved) return;
       this.write(group, ready);
       this.deps.subscribers.readIndexRequester.onReadStates(group, ready.readStates, ready.droppedReads);

@@ -3,11 +3,11 @@
  *
  * Invariants:
  * 1. Commands keep their order of arrival.
- * 2. An entry exceeds `maxEntryBytes`, or `maxEntryOldBytes` of old values, only if a single command does.
+ * 2. An entry exceeds `maxEntryBytes`, or `maxOldValueBytesPerEntry` of old values, only if a single command does.
  * 3. In a built entry, `commands[i]` comes from `operations[i]`.
  * 4. A command that names a predecessor is directly behind it, in the same entry.
  */
-import { assert, mapKey, withItem } from '../../../base/index.js';
+import { assert, bytesToMapKey, pushOrCreate } from '../../../base/index.js';
 import {
   type CommandBatch,
   CommandKind,
@@ -17,7 +17,7 @@ import {
   OperationKind,
   type SessionReference,
 } from '../../../protocol/wire/index.js';
-import { maxEntryOldBytes } from '../../../storage/state-machine/index.js';
+import { maxOldValueBytesPerEntry } from '../../../storage/state-machine/index.js';
 import { type PendingNodeOperation, writerOf } from './pending.js';
 
 const commandOverheadBytes = 48;
@@ -65,7 +65,7 @@ const unversionedKinds: ReadonlySet<OperationKind> = new Set([
 type EntryDraft = {
   readonly batch: CommandBatch;
   /** The 1-based position of the last command's session in the batch, or 0 if there is none yet. */
-  lastSession: number;
+  lastSessionPosition: number;
   /** The position of each client's session. Created only for a second client, since most entries have one. */
   sessions: Map<string, number> | undefined;
   operations: PendingNodeOperation[];
@@ -83,20 +83,20 @@ export type BuiltEntry = {
 /** Returns the 1-based position of the client's session in the entry, and adds the session if it is new. */
 function findOrAddSession(draft: EntryDraft, clientId: string, ackedBelow: number): number {
   const { sessions } = draft.batch;
-  const lastSession = sessions[draft.lastSession - 1];
-  const knownPosition = lastSession?.clientId === clientId ? draft.lastSession : draft.sessions?.get(clientId);
+  const lastSession = sessions[draft.lastSessionPosition - 1];
+  const knownPosition = lastSession?.clientId === clientId ? draft.lastSessionPosition : draft.sessions?.get(clientId);
   if (knownPosition !== undefined) {
-    draft.lastSession = knownPosition;
+    draft.lastSessionPosition = knownPosition;
     const reference = sessions[knownPosition - 1];
     if (reference !== undefined && reference.ackedBelow < ackedBelow) reference.ackedBelow = ackedBelow;
     return knownPosition;
   }
-  draft.batch.sessions = withItem(sessions, { clientId, ackedBelow });
-  draft.lastSession = draft.batch.sessions.length;
-  if (draft.lastSession === 1) return 1;
+  draft.batch.sessions = pushOrCreate(sessions, { clientId, ackedBelow });
+  draft.lastSessionPosition = draft.batch.sessions.length;
+  if (draft.lastSessionPosition === 1) return 1;
   draft.sessions ??= new Map([[(sessions[0] as SessionReference).clientId, 1]]);
-  draft.sessions.set(clientId, draft.lastSession);
-  return draft.lastSession;
+  draft.sessions.set(clientId, draft.lastSessionPosition);
+  return draft.lastSessionPosition;
 }
 
 function addCallOrder(command: LogCommand, pendingOp: PendingNodeOperation, callSequence: number): void {
@@ -114,7 +114,7 @@ const reusesOldValue = ({ kind, maxOldValueBytes, bucketId, key }: LogCommand, p
 export class CommandBuilder {
   private drafts: EntryDraft[] = [];
   /** The size of the key's batch at the end of the last entry. A command without a predecessor starts one. */
-  private readonly tailBatch = { count: 0, bytes: 0, oldValueBytes: 0 };
+  private readonly trailingKeyBatch = { count: 0, bytes: 0, oldValueBytes: 0 };
   /** See `OldValueBudget.estimateBytes`. */
   oldValueBytesOf: ((command: LogCommand) => number) | undefined;
 
@@ -137,7 +137,7 @@ export class CommandBuilder {
    */
   add(
     pendingOp: PendingNodeOperation,
-    batch: SessionReference,
+    session: SessionReference,
     nowMs: number,
     maxValueBytes: number,
     maxVersions = 0,
@@ -147,8 +147,8 @@ export class CommandBuilder {
     const kind = commandKindOf(operation.kind);
     assert(kind !== undefined, 'only writes become commands');
     const hasOwnClientId = operation.clientId.length > 0;
-    const clientId = hasOwnClientId ? mapKey(operation.clientId) : batch.clientId;
-    const ackedBelow = hasOwnClientId ? 0 : batch.ackedBelow;
+    const clientId = hasOwnClientId ? bytesToMapKey(operation.clientId) : session.clientId;
+    const ackedBelow = hasOwnClientId ? 0 : session.ackedBelow;
     const { key, value, expectedValue, lease, stamp, callSequence } = operation;
     const optionalBytes = (lease?.length ?? 0) + (stamp?.length ?? 0) + (callSequence ? callOrderBytes : 0);
     const bytes = key.length + value.length + expectedValue.length + optionalBytes + commandOverheadBytes;
@@ -174,52 +174,62 @@ export class CommandBuilder {
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
     if (kind === CommandKind.Get && !hasOwnClientId) command.maxValueBytes = maxValueBytes;
     if (callSequence) addCallOrder(command, pendingOp, callSequence);
-    const draft = this.reserve(command, bytes, nowMs);
+    const draft = this.reserveEntrySpace(command, bytes, nowMs);
     if (draft === undefined) return false;
     if (operation.sequence > 0) command.session = findOrAddSession(draft, clientId, ackedBelow);
     if (operation.ttlMs > 0) command.expiresAtMs = draft.batch.timeStampMs + operation.ttlMs;
-    draft.batch.commands = withItem(draft.batch.commands, command);
-    draft.operations = withItem(draft.operations, pendingOp);
+    draft.batch.commands = pushOrCreate(draft.batch.commands, command);
+    draft.operations = pushOrCreate(draft.operations, pendingOp);
     return true;
   }
 
   /** Finds the entry for a command, and counts the command's size there. */
-  private reserve(command: LogCommand, bytes: number, nowMs: number): EntryDraft | undefined {
-    const { tailBatch } = this;
+  private reserveEntrySpace(command: LogCommand, bytes: number, nowMs: number): EntryDraft | undefined {
+    const { trailingKeyBatch } = this;
     let draft = this.drafts[this.drafts.length - 1];
     let isOldValueCounted = false;
     if (command.predecessor === undefined) {
-      tailBatch.count = 0;
-      tailBatch.bytes = 0;
-      tailBatch.oldValueBytes = 0;
+      trailingKeyBatch.count = 0;
+      trailingKeyBatch.bytes = 0;
+      trailingKeyBatch.oldValueBytes = 0;
     } else {
       const previous = draft?.batch.commands.at(-1);
       if (previous?.callSequence !== command.predecessor) return undefined;
-      isOldValueCounted = tailBatch.oldValueBytes > 0 && reusesOldValue(command, previous);
+      isOldValueCounted = trailingKeyBatch.oldValueBytes > 0 && reusesOldValue(command, previous);
     }
     const oldValueBytes = isOldValueCounted ? 0 : (this.oldValueBytesOf?.(command) ?? 0);
-    if (tailBatch.count > 0 && !this.fits(tailBatch.bytes + bytes, tailBatch.oldValueBytes + oldValueBytes))
+    if (
+      trailingKeyBatch.count > 0 &&
+      !this.fits(trailingKeyBatch.bytes + bytes, trailingKeyBatch.oldValueBytes + oldValueBytes)
+    )
       return undefined;
     if (draft === undefined || !this.fits(draft.bytes + bytes, draft.oldValueBytes + oldValueBytes))
       draft = this.startEntry(draft, nowMs);
     draft.bytes += bytes;
     draft.oldValueBytes += oldValueBytes;
-    tailBatch.count++;
-    tailBatch.bytes += bytes;
-    tailBatch.oldValueBytes += oldValueBytes;
+    trailingKeyBatch.count++;
+    trailingKeyBatch.bytes += bytes;
+    trailingKeyBatch.oldValueBytes += oldValueBytes;
     return draft;
   }
 
   private fits(bytes: number, oldValueBytes: number): boolean {
-    return bytes <= this.maxEntryBytes && oldValueBytes <= maxEntryOldBytes;
+    return bytes <= this.maxEntryBytes && oldValueBytes <= maxOldValueBytesPerEntry;
   }
 
   /** Starts an entry, and moves the key's batch at the end of the full one into it. */
   private startEntry(fullDraft: EntryDraft | undefined, nowMs: number): EntryDraft {
-    const { count, bytes, oldValueBytes } = this.tailBatch;
+    const { count, bytes, oldValueBytes } = this.trailingKeyBatch;
     const batch: CommandBatch = { timeStampMs: nowMs, featureLevel: 0, sessions: [], commands: [] };
-    const nextDraft: EntryDraft = { batch, lastSession: 0, sessions: undefined, operations: [], bytes, oldValueBytes };
-    this.drafts = withItem(this.drafts, nextDraft);
+    const nextDraft: EntryDraft = {
+      batch,
+      lastSessionPosition: 0,
+      sessions: undefined,
+      operations: [],
+      bytes,
+      oldValueBytes,
+    };
+    this.drafts = pushOrCreate(this.drafts, nextDraft);
     if (fullDraft === undefined || count === 0) return nextDraft;
     // The expiry times of the moved commands count from this timestamp.
     batch.timeStampMs = fullDraft.batch.timeStampMs;

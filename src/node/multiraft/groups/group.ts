@@ -4,23 +4,23 @@
  * Invariants:
  * 1. `proposals` is in log order. The core accepted each one in `leaderTerm`.
  * 2. `waitingReads` is sorted by `index`.
- * 3. While `isInstalling`, the core's output is not taken, because the state machine is being replaced.
+ * 3. While `isInstallingSnapshot`, the core's output is not taken, because the state machine is being replaced.
  * 4. Once `isRemoved`, none of its output reaches the log, the state machine or the network.
  */
 import {
   type CompactTimestamp,
   type NodeId,
   noReplica,
+  pushOrCreate,
   type ReplicaId,
   type ShardId,
-  withItem,
 } from '../../../base/index.js';
 import type { ReplicaDifference } from '../../../protocol/wire/index.js';
 import type { BacklogState, Configuration, Raft } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import { CommandBuilder } from './command-builder.js';
-import type { LockedWrite, PendingNodeOperation, PendingProposal, ReadConfirmation, WaitingReads } from './pending.js';
-import type { SpanOpener } from './span-opener.js';
+import type { LockedWrite, PendingNodeOperation, PendingProposal, ReadIndexCallback, WaitingReads } from './pending.js';
+import type { FailoverStamper } from './span-opener.js';
 import { TakeoverCandidates } from './takeover-candidates.js';
 import { TransferBackoff } from './transfer-backoff.js';
 import { TransferTargets } from './transfer-targets.js';
@@ -38,7 +38,7 @@ export class RaftGroup {
   /** The reads that arrived in this turn, one list per consistency level. */
   newReads: PendingNodeOperation[] = [];
   newLeaseReads: PendingNodeOperation[] = [];
-  newConfirmations: ReadConfirmation[] = [];
+  newConfirmations: ReadIndexCallback[] = [];
   newFollowerReads: PendingNodeOperation[] = [];
   /** When this follower last failed to serve gets (`follower-reads.ts`). Undefined if that was not recently. */
   lastLaggedMs: number | undefined = undefined;
@@ -49,10 +49,10 @@ export class RaftGroup {
   /** The on-disk log has been released at least up to this index. */
   releasedIndex = 0;
   /** Whether the next turn processes this group. */
-  isMarked = false;
+  isMarkedForTurn = false;
   /** No Raft timer expires before this time. It is updated after every turn, message and tick. */
   dueMs = Number.NEGATIVE_INFINITY;
-  isInstalling = false;
+  isInstallingSnapshot = false;
   /** The last snapshot that was written into the engine while it arrived. */
   preload: { readonly isActive: boolean } | undefined;
   /** The number of snapshot installations started. */
@@ -86,11 +86,11 @@ export class RaftGroup {
   /**
    * On a leader, the difference found by the last comparison of replicas. Undefined if they were equal or not compared.
    */
-  difference: ReplicaDifference | undefined;
+  digestDifference: ReplicaDifference | undefined;
   /** On a damaged replica, whether another replica of the shard leads or may still take over the leadership. */
   hasHealthyReplacement = false;
   /** Whether the next entry cannot be applied because it needs unreadable data. */
-  isStuck = false;
+  isApplyStuck = false;
   takeoverCandidates = new TakeoverCandidates();
   /** Whether a write that needs disk space is accepted, redirected or refused (`full-disk.ts`). */
   fullDiskPolicy: 'taken' | 'elsewhere' | 'refused' = 'taken';
@@ -99,7 +99,7 @@ export class RaftGroup {
   /** Followers that are being sent a snapshot. */
   readonly sendingSnapshots = new Set<ReplicaId>();
   /** How many of those snapshots the followers have begun to receive. A change of leader would restart them. */
-  acceptedSnapshots = 0;
+  acceptedSnapshotCount = 0;
   /** The backlogs of the followers that have their snapshot, and need entries after it that only this leader keeps. */
   readonly catchUpBacklogs = new Set<BacklogState>();
   readonly snapshotProgress = new Map<ReplicaId, FollowerSnapshotProgress>();
@@ -125,10 +125,10 @@ export class RaftGroup {
      * Adds the failover number to a leader's first entry. Entries that may assign revisions must be proposed through
      * it.
      */
-    readonly spanOpener: SpanOpener,
+    readonly spanOpener: FailoverStamper,
   ) {
     this.commandBuilder = new CommandBuilder(maxEntryBytes);
-    this.refreshNodes();
+    this.refreshMemberNodes();
   }
 
   /** Inserts in index order, because read indexes from leaders may arrive out of order. */
@@ -137,7 +137,7 @@ export class RaftGroup {
     let position = waitingReads.length;
     while (position > 0 && (waitingReads[position - 1] as WaitingReads).index > newWaitingReads.index) position--;
     if (position < waitingReads.length) waitingReads.splice(position, 0, newWaitingReads);
-    else this.waitingReads = withItem(waitingReads, newWaitingReads);
+    else this.waitingReads = pushOrCreate(waitingReads, newWaitingReads);
   }
 
   /** Records when the proposals up to `index` became durable in the local log. Hot path. */
@@ -148,7 +148,7 @@ export class RaftGroup {
       position < proposals.length && (proposals[position] as PendingProposal).index <= index;
       position++
     ) {
-      const steps = proposals[position]?.steps;
+      const steps = proposals[position]?.stepTimestamps;
       if (steps !== undefined) steps.durableAt ??= timestamp;
     }
   }
@@ -161,7 +161,7 @@ export class RaftGroup {
       position < proposals.length && (proposals[position] as PendingProposal).index <= index;
       position++
     ) {
-      const steps = proposals[position]?.steps;
+      const steps = proposals[position]?.stepTimestamps;
       if (steps !== undefined) steps.committedAt ??= timestamp;
     }
   }
@@ -171,7 +171,8 @@ export class RaftGroup {
    * and another replica can serve reads.
    */
   get isReadable(): boolean {
-    const isBeingReplaced = this.isInstalling || this.raft.isRestoring || this.preload?.isActive === true;
+    const isBeingReplaced =
+      this.isInstallingSnapshot || this.raft.isInstallingSnapshot || this.preload?.isActive === true;
     return !this.isRemoved && !isBeingReplaced && !this.defersToReplacement;
   }
 
@@ -182,7 +183,7 @@ export class RaftGroup {
 
   /** Whether a change of leader would make a follower start again with another snapshot. */
   get isRepairingFollower(): boolean {
-    return this.acceptedSnapshots > 0 || this.catchUpBacklogs.size > 0;
+    return this.acceptedSnapshotCount > 0 || this.catchUpBacklogs.size > 0;
   }
 
   recordSnapshotFailure(replicaId: ReplicaId, failure: string): void {
@@ -194,7 +195,7 @@ export class RaftGroup {
   }
 
   /** Records the nodes of the current configuration's members. Returns whether the configuration has changed. */
-  refreshNodes(): boolean {
+  refreshMemberNodes(): boolean {
     const { configuration } = this.raft;
     if (configuration === this.knownConfiguration) return false;
     this.knownConfiguration = configuration;
@@ -215,7 +216,7 @@ export class RaftGroup {
   }
 
   /** Whether `node` hosts a member of the group. */
-  isMember(node: NodeId): boolean {
+  hasMemberOn(node: NodeId): boolean {
     for (const memberNode of this.nodes.values()) if (memberNode === node) return true;
     return false;
   }

@@ -5,7 +5,7 @@
  * 1. A turn processes only marked groups. Code that changes a group, or finds that its core has output, must mark it.
  * 2. A fatal failure is reported once. No turn runs after it, or after the node has stopped.
  */
-import { type Clock, type ShardId, withItem } from '../../../base/index.js';
+import { type Clock, pushOrCreate, type ShardId } from '../../../base/index.js';
 import type { RaftGroup } from './group.js';
 
 export type RaftGroupsDeps = {
@@ -51,15 +51,15 @@ export class RaftGroups implements Iterable<RaftGroup> {
 
   /** Includes the group in the next turn, and schedules that turn. */
   markForTurn(group: RaftGroup): void {
-    if (!group.isMarked) {
-      group.isMarked = true;
-      this.markedGroups = withItem(this.markedGroups, group);
+    if (!group.isMarkedForTurn) {
+      group.isMarkedForTurn = true;
+      this.markedGroups = pushOrCreate(this.markedGroups, group);
     }
     this.scheduleTurn();
   }
 
   /** Returns the marked groups for the turn that is starting, and clears the list. */
-  takeMarked(): readonly RaftGroup[] {
+  takeMarkedGroups(): readonly RaftGroup[] {
     const { markedGroups } = this;
     if (markedGroups.length === 0) return noGroups;
     this.markedGroups = [];
@@ -75,7 +75,7 @@ export class RaftGroups implements Iterable<RaftGroup> {
 
   /** Schedules a turn, and calls `action` just before it. The groups that `action` marks need no further turn. */
   beforeTurn(action: () => void): void {
-    this.beforeTurnActions = withItem(this.beforeTurnActions, action);
+    this.beforeTurnActions = pushOrCreate(this.beforeTurnActions, action);
     this.scheduleTurn();
   }
 
@@ -86,7 +86,7 @@ export class RaftGroups implements Iterable<RaftGroup> {
   };
 
   /** Whether the node has failed or stopped. It then sends nothing more. */
-  get hasEnded(): boolean {
+  get hasNodeEnded(): boolean {
     return this.isEnded;
   }
 

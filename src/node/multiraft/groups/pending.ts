@@ -23,7 +23,7 @@ export type PendingNodeOperation = {
    * The timestamps of its progress, shared by all operations of the same batch. Undefined before the first step.
    * Operations on leaderless buckets have no such steps.
    */
-  steps: WriteSteps | ReadSteps | 'leaderless' | undefined;
+  steps: WriteStepTimestamps | ReadStepTimestamps | 'leaderless' | undefined;
   /** When the transaction that had locked its key ended, if there was one. */
   unlockedAt?: CompactTimestamp;
 };
@@ -33,7 +33,7 @@ export const writerOf = ({ operation, clientId = '' }: PendingNodeOperation): nu
   operation.writer || writerIdOfClient(clientId);
 
 /** When the writes of one entry reached each step. Undefined for a step not yet reached. */
-export type WriteSteps = {
+export type WriteStepTimestamps = {
   readonly proposedAt: CompactTimestamp;
   /** When the entry became durable in the local log. */
   durableAt: CompactTimestamp | undefined;
@@ -42,7 +42,7 @@ export type WriteSteps = {
 };
 
 /** When the reads of one ReadIndex round reached each step. Undefined for a step not yet reached. */
-export type ReadSteps = {
+export type ReadStepTimestamps = {
   /** When it was confirmed that this replica was the leader when the reads arrived. */
   readonly confirmedAt: CompactTimestamp;
   /** When the local state had reached the read index. */
@@ -77,9 +77,9 @@ export type PendingProposal = {
   readonly term: number;
   readonly operations: readonly PendingNodeOperation[];
   /** The timestamps shared by its operations. */
-  readonly steps?: WriteSteps;
+  readonly stepTimestamps?: WriteStepTimestamps;
   /** Called once with the entry's outcome. Set only for entries that this node originated. */
-  readonly settle?: (outcome: ProposalOutcome) => void;
+  readonly onOutcome?: (outcome: ProposalOutcome) => void;
 };
 
 /** `lost` means that the entry never took effect and never will. */
@@ -90,19 +90,19 @@ export type WaitingReads = {
   readonly index: number;
   readonly level: ConsistencyLevel;
   readonly reads: readonly PendingNodeOperation[];
-  readonly confirmations: readonly ReadConfirmation[];
+  readonly confirmations: readonly ReadIndexCallback[];
   /** The timestamps shared by its reads. */
-  readonly steps?: ReadSteps;
+  readonly stepTimestamps?: ReadStepTimestamps;
 };
 
 /**
  * Called with the read index once it is applied. A read of the whole shard that arrived before the index was requested
  * may then be served. Called with undefined if leadership could not be confirmed.
  */
-export type ReadConfirmation = (index: number | undefined) => void;
+export type ReadIndexCallback = (index: number | undefined) => void;
 
 /** The context of one ReadIndex request: every read of one group in one turn. */
 export type ReadRound = {
   readonly reads: readonly PendingNodeOperation[];
-  readonly confirmations: readonly ReadConfirmation[];
+  readonly confirmations: readonly ReadIndexCallback[];
 };

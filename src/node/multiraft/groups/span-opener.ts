@@ -9,19 +9,19 @@ import { type Clock, type Random, supports } from '../../../base/index.js';
 import { withFailoverNumber } from '../../../protocol/wire/index.js';
 import type { Raft } from '../../../raft/index.js';
 
-export type SpanOpenerDeps = { readonly random: Random; readonly clock: Pick<Clock, 'wallMs'> };
+export type FailoverStamperDeps = { readonly random: Random; readonly clock: Pick<Clock, 'wallMs'> };
 
-export class SpanOpener {
+export class FailoverStamper {
   /** The term whose failover number is in the log. With 0, the next entry carries a new number. */
-  private openedTerm = 0;
+  private stampedTerm = 0;
 
-  constructor(private readonly deps: SpanOpenerDeps) {}
+  constructor(private readonly deps: FailoverStamperDeps) {}
 
   /** Proposes an encoded batch of commands. Hot path. */
   propose(raft: Raft, data: Buffer, featureLevel: number): ReturnType<Raft['propose']> {
-    if (this.openedTerm === raft.currentTerm || !supports(featureLevel, 'lineage')) return raft.propose(data);
+    if (this.stampedTerm === raft.currentTerm || !supports(featureLevel, 'lineage')) return raft.propose(data);
     const proposeResult = raft.propose(withFailoverNumber(data, this.drawFailoverNumber(raft.currentTerm)));
-    if (typeof proposeResult !== 'string') this.openedTerm = proposeResult.term;
+    if (typeof proposeResult !== 'string') this.stampedTerm = proposeResult.term;
     return proposeResult;
   }
 
@@ -30,7 +30,7 @@ export class SpanOpener {
    * memory snapshot, and so keeps leading in the same term with an older history.
    */
   onConnectionLost(): void {
-    this.openedTerm = 0;
+    this.stampedTerm = 0;
   }
 
   /**

@@ -38,7 +38,7 @@ export class TakeoverCandidates {
   }
 
   /** Whether the next leadership transfer may be attempted. False while the previous one is pending. */
-  isDue(nowMs: number): boolean {
+  isTransferDue(nowMs: number): boolean {
     return nowMs >= this.dueMs;
   }
 

@@ -41,12 +41,12 @@ export function isReadyToLead(raft: Raft, replica: ReplicaId, readiness: TargetR
 
 /** Returns those of `voters` that may take over from this leader, the best first. Equally good ones keep their order. */
 export function rankTransferTargets(
-  { raft, replicaId, nodes, successorNode }: LedGroup,
+  { raft, replicaId, nodes: nodeByReplica, successorNode }: LedGroup,
   voters: readonly ReplicaId[],
   { readiness, prefersSuccessorNode, costOf = (id) => -(raft.progressOf(id)?.matchIndex ?? 0) }: TargetCriteria,
 ): readonly ReplicaId[] {
   const isPreferred = (id: ReplicaId): boolean =>
-    prefersSuccessorNode && successorNode !== undefined && nodes.get(id) === successorNode;
+    prefersSuccessorNode && successorNode !== undefined && nodeByReplica.get(id) === successorNode;
   return voters
     .filter((id) => id !== replicaId && isReadyToLead(raft, id, readiness))
     .sort((a, b) => Number(isPreferred(b)) - Number(isPreferred(a)) || costOf(a) - costOf(b));

@@ -22,7 +22,7 @@ export class LeaseDeadlines {
   }
 
   /** Removes the earliest deadline if it has come, and returns its revision. */
-  takeDue(nowMs: number): number | undefined {
+  takeDueRevision(nowMs: number): number | undefined {
     const { heap } = this;
     const [earliest] = heap;
     if (earliest === undefined || earliest.atMs > nowMs) return undefined;

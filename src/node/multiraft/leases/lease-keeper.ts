@@ -10,11 +10,11 @@
  * 3. A renewal succeeds only if the leader still led after the request arrived (ReadIndex) and had not proposed to end
  *    the lease.
  * 4. The leader proposes to delete the keys of an ended lease until none is left: one entry at a time, with at most
- *    `maxCommands`.
+ *    `maxCommandsPerEntry`.
  */
 import { type BucketId, type Clock, supports, systemShardId, userKeyOf } from '../../../base/index.js';
 import {
-  areLocksHeld,
+  areLocksSuspended,
   CommandKind,
   ConditionKind,
   encodeLeaseDetails,
@@ -36,19 +36,25 @@ import type { LocalMap } from '../map/local-map.js';
 import { versionRetentionOf } from '../map/version-retention.js';
 import { isSingleUseKey, lockQueuePrefixOf } from '../operations/lock-keys.js';
 import type { OperationResponder } from '../operations/operation-responder.js';
-import { errorResult, keyMovedResult, locksHeldResult, okResult, orderRefusalResult } from '../operations/results.js';
+import {
+  errorResult,
+  keyMovedResult,
+  locksSuspendedResult,
+  okResult,
+  orderRefusalResult,
+} from '../operations/results.js';
 import { leasePage } from './lease-list.js';
 import { migrationCommands } from './lease-migration.js';
-import { LedLeases } from './led-leases.js';
+import { LeaseTtlTracker } from './led-leases.js';
 
 const checkIntervalMs = 50;
 /**
  * The maximum time counted between two checks. A longer gap means that the node was paused, or too busy to receive
  * renewals.
  */
-const maxStepMs = 100;
+const maxClockStepMs = 100;
 /** The maximum number of commands in one entry. */
-const maxCommands = 256;
+const maxCommandsPerEntry = 256;
 /** The maximum total size of the keys listed in a response. */
 const maxListedKeyBytes = 64 * 1024;
 
@@ -61,9 +67,9 @@ export type LeaseKeeperDeps = {
 };
 
 export class LeaseKeeper implements AppliedListener, RoleListener {
-  private readonly leasesByGroup = new Map<RaftGroup, LedLeases>();
+  private readonly leasesByGroup = new Map<RaftGroup, LeaseTtlTracker>();
   /** The clock on which lease TTLs run: the time for which this node has been running, excluding process pauses. */
-  private awakeMs = 0;
+  private awakeClockMs = 0;
   private lastClockReadMs: number | undefined;
   private nextCheckMs = Number.NEGATIVE_INFINITY;
   readonly counters = { leasesRenewed: 0, leasesEnded: 0 };
@@ -71,35 +77,35 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
   constructor(private readonly deps: LeaseKeeperDeps) {}
 
   private advanceAwakeClock(nowMs = this.deps.clock.nowMs()): number {
-    this.awakeMs += Math.min(maxStepMs, Math.max(0, nowMs - (this.lastClockReadMs ?? nowMs)));
+    this.awakeClockMs += Math.min(maxClockStepMs, Math.max(0, nowMs - (this.lastClockReadMs ?? nowMs)));
     this.lastClockReadMs = nowMs;
-    return this.awakeMs;
+    return this.awakeClockMs;
   }
 
-  check(nowMs: number): void {
-    const awakeMs = this.advanceAwakeClock(nowMs);
-    if (awakeMs < this.nextCheckMs) return;
-    this.nextCheckMs = awakeMs + checkIntervalMs;
+  onTick(nowMs: number): void {
+    const awakeClockMs = this.advanceAwakeClock(nowMs);
+    if (awakeClockMs < this.nextCheckMs) return;
+    this.nextCheckMs = awakeClockMs + checkIntervalMs;
     const { localMap, groups } = this.deps;
     if (!supports(localMap.featureLevel, 'leases')) return;
-    for (const group of groups) if (group.shardId !== systemShardId && this.leads(group)) this.checkLeases(group);
+    for (const group of groups) if (group.shardId !== systemShardId && this.leads(group)) this.expireDueLeases(group);
   }
 
-  private leads({ raft, leaderTerm, isRemoved, isInstalling }: RaftGroup): boolean {
+  private leads({ raft, leaderTerm, isRemoved, isInstallingSnapshot }: RaftGroup): boolean {
     const isEstablishedLeader = raft.isLeader && leaderTerm === raft.currentTerm;
-    return isEstablishedLeader && !isRemoved && !isInstalling && !this.deps.groups.isShuttingDown;
+    return isEstablishedLeader && !isRemoved && !isInstallingSnapshot && !this.deps.groups.isShuttingDown;
   }
 
-  private ledLeasesOf(group: RaftGroup): LedLeases {
+  private ledLeasesOf(group: RaftGroup): LeaseTtlTracker {
     const existing = this.leasesByGroup.get(group);
     if (existing?.term === group.leaderTerm) return existing;
-    const ledLeases = new LedLeases(group.leaderTerm);
+    const ledLeases = new LeaseTtlTracker(group.leaderTerm);
     this.leasesByGroup.set(group, ledLeases);
     return ledLeases;
   }
 
   /** Answers completed revocations, and proposes the end of the leases that are due. */
-  private checkLeases(group: RaftGroup): void {
+  private expireDueLeases(group: RaftGroup): void {
     const leases = this.deps.store.leasesOf(group.shardId);
     if (leases.size === 0 && !this.leasesByGroup.has(group)) return;
     const ledLeases = this.ledLeasesOf(group);
@@ -107,20 +113,20 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
       this.deps.responder.respond(pendingOp, okResult(pendingOp.operation.requestId, revision, true));
     }
     if (ledLeases.proposedIndex !== undefined) return;
-    const dueLeases = ledLeases.collectDue(leases, this.advanceAwakeClock(), maxCommands);
+    const dueLeases = ledLeases.collectDue(leases, this.advanceAwakeClock(), maxCommandsPerEntry);
     if (dueLeases.length > 0) this.proposeExpiry(group, ledLeases, dueLeases);
-    else this.migrate(group, ledLeases, leases);
+    else this.migrateLegacyLeases(group, ledLeases, leases);
   }
 
-  private migrate(group: RaftGroup, ledLeases: LedLeases, leases: LeaseTable): void {
+  private migrateLegacyLeases(group: RaftGroup, ledLeases: LeaseTtlTracker, leases: LeaseTable): void {
     const { localMap } = this.deps;
-    const { legacy } = leases;
-    if (!supports(localMap.featureLevel, 'leaseRecords') || legacy.keys.size + legacy.leases.size === 0) return;
-    const commands = migrationCommands(leases, localMap.current.buckets, maxCommands);
+    const { unmigrated } = leases;
+    if (!supports(localMap.featureLevel, 'leaseRecords') || unmigrated.keys.size + unmigrated.leases.size === 0) return;
+    const commands = migrationCommands(leases, localMap.current.buckets, maxCommandsPerEntry);
     if (commands.length > 0) this.proposeCommands(group, ledLeases, commands);
   }
 
-  private proposeCommands(group: RaftGroup, ledLeases: LedLeases, commands: LogCommand[]): boolean {
+  private proposeCommands(group: RaftGroup, ledLeases: LeaseTtlTracker, commands: LogCommand[]): boolean {
     const position = proposeInternal(this.deps, group, commands);
     if (position === undefined) return false;
     ledLeases.proposedIndex = position.index;
@@ -129,12 +135,12 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     return true;
   }
 
-  private proposeExpiry(group: RaftGroup, ledLeases: LedLeases, dueLeases: readonly ShardLease[]): void {
+  private proposeExpiry(group: RaftGroup, ledLeases: LeaseTtlTracker, dueLeases: readonly ShardLease[]): void {
     const { localMap, store } = this.deps;
     const commands: LogCommand[] = [];
     const endingLeases: ShardLease[] = [];
     for (const lease of dueLeases) {
-      if (commands.length >= maxCommands) break;
+      if (commands.length >= maxCommandsPerEntry) break;
       const { bucketId, name, revision: expectedRevision } = lease;
       if (!lease.isEnded) {
         endingLeases.push(lease);
@@ -142,7 +148,7 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
       }
       const bucket = localMap.bucket(bucketId);
       for (const { key, revision } of lease.keys) {
-        if (commands.length >= maxCommands) break;
+        if (commands.length >= maxCommandsPerEntry) break;
         // Single-use keys keep no version history. Otherwise every acquisition of a lock would leave versions behind,
         // and fill the bucket's quota.
         const versionRetention = versionRetentionOf(isSingleUseKey(key, name) ? undefined : bucket);
@@ -166,13 +172,13 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     const ownEntry =
       ledLeases?.proposedIndex === undefined
         ? undefined
-        : appliedEntries.find(({ entry: entryCommands }) => entryCommands.index === ledLeases.proposedIndex);
+        : appliedEntries.find(({ entry: raftEntry }) => raftEntry.index === ledLeases.proposedIndex);
     if (ledLeases === undefined || ownEntry === undefined) return;
     ledLeases.proposedIndex = undefined;
     // If the entry changed nothing, its keys are blocked. They are retried at the next periodic check instead of at
     // once.
-    const isStuck = ownEntry.outcomes.every(({ found }) => !found);
-    if (this.leads(group) && !isStuck) this.checkLeases(group);
+    const hadNoEffect = ownEntry.outcomes.every(({ found }) => !found);
+    if (this.leads(group) && !hadNoEffect) this.expireDueLeases(group);
   }
 
   /**
@@ -199,7 +205,7 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     if (ledLeases !== undefined) this.failPendingRevocations(group, ledLeases);
   }
 
-  private failPendingRevocations(group: RaftGroup, { pendingRevocations }: LedLeases): void {
+  private failPendingRevocations(group: RaftGroup, { pendingRevocations }: LeaseTtlTracker): void {
     const { responder } = this.deps;
     for (const { pendingOp } of pendingRevocations) {
       responder.respond(pendingOp, responder.notLeaderResult(pendingOp.operation.requestId, group.leaderNode, true));
@@ -245,10 +251,10 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
       responder.respond(pendingOp, isShowRequest ? okResult(requestId, 0, false) : leaseEndedResult);
     } else if (kind === OperationKind.ShowLease) {
       this.respondWithLeaseInfo(ledLeases, pendingOp, lease);
-    } else if (areLocksHeld(localMap.current, clock.wallMs()) && lockQueuePrefixOf(key) !== undefined) {
+    } else if (areLocksSuspended(localMap.current, clock.wallMs()) && lockQueuePrefixOf(key) !== undefined) {
       // No lock is granted for a while after a forced recovery. A client that was already waiting renews its lease
       // before it takes the lock, so refusing the renewal stops it.
-      responder.respond(pendingOp, locksHeldResult(requestId));
+      responder.respond(pendingOp, locksSuspendedResult(requestId));
     } else if (ledLeases.isEnding(lease)) {
       responder.respond(
         pendingOp,
@@ -274,7 +280,7 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
 
   private revoke(
     group: RaftGroup,
-    ledLeases: LedLeases,
+    ledLeases: LeaseTtlTracker,
     pendingOp: PendingNodeOperation,
     lease: ShardLease | undefined,
   ): void {
@@ -285,7 +291,7 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     ledLeases.markEnding(lease);
     ledLeases.pendingRevocations.push({ pendingOp, revision: lease.revision });
     // If an entry is in flight, the next check runs when it is applied.
-    if (ledLeases.proposedIndex === undefined) this.checkLeases(group);
+    if (ledLeases.proposedIndex === undefined) this.expireDueLeases(group);
   }
 
   /** One page of a bucket's leases in the shards that this node leads. */
@@ -301,7 +307,7 @@ export class LeaseKeeper implements AppliedListener, RoleListener {
     return leasePage(shards, bucketId, after);
   }
 
-  private respondWithLeaseInfo(ledLeases: LedLeases, pendingOp: PendingNodeOperation, lease: ShardLease): void {
+  private respondWithLeaseInfo(ledLeases: LeaseTtlTracker, pendingOp: PendingNodeOperation, lease: ShardLease): void {
     const keys: Buffer[] = [];
     let bytes = 0;
     for (const { key } of lease.keys) {

@@ -28,7 +28,7 @@ export function migrationCommands(
   buckets: readonly MigratedBucket[],
   maxCommands: number,
 ): LogCommand[] {
-  const { legacy } = leases;
+  const { unmigrated } = leases;
   const bucketsWithTtl = new Set(buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
   const commands: LogCommand[] = [];
   const addCommand = (lease: ShardLease, key: Buffer, expectedRevision: number): void => {
@@ -38,7 +38,7 @@ export function migrationCommands(
     const command = internalCommand(CommandKind.MigrateLeased, lease.bucketId, key, { value, expectedRevision });
     commands.push({ ...command, lease: encodeLease(lease) });
   };
-  for (const { lease, key, revision } of legacy.keys) {
+  for (const { lease, key, revision } of unmigrated.keys) {
     if (commands.length >= maxCommands) break;
     if (lease.isEnded) continue;
     for (const { id } of buckets) {
@@ -48,7 +48,7 @@ export function migrationCommands(
     }
     addCommand(lease, key, revision);
   }
-  for (const lease of legacy.leases) {
+  for (const lease of unmigrated.leases) {
     if (commands.length >= maxCommands) break;
     // No key has the revision of a grant, so a command with that revision only marks the lease as migrated.
     if (!lease.isEnded) addCommand(lease, lease.name, lockQueuePrefixOf(lease.name) === undefined ? lease.revision : 0);

@@ -19,7 +19,7 @@ const maxStaleDeadlines = 64;
 
 type PendingRevocation = { readonly pendingOp: PendingNodeOperation; readonly revision: number };
 
-export class LedLeases {
+export class LeaseTtlTracker {
   /** When each lease was last renewed or first seen, by the revision of its grant. */
   private readonly ttlStartMs = new Map<number, number>();
   /** The leases that a client has revoked or whose end has been proposed. They can no longer be renewed. */
@@ -55,24 +55,24 @@ export class LedLeases {
 
   /** Returns up to `maxCount` leases that must end, or that have ended and still have keys. */
   collectDue(leases: LeaseTable, nowMs: number, maxCount: number): readonly ShardLease[] {
-    const changedLeases = leases.takeChanged();
-    for (const lease of this.trackedTable === leases ? changedLeases : leases) this.schedule(lease, nowMs);
+    const changedLeases = leases.takeChangedLeases();
+    for (const lease of this.trackedTable === leases ? changedLeases : leases) this.scheduleExpiryCheck(lease, nowMs);
     this.trackedTable = leases;
     for (
-      let dueRevision = this.deadlines.takeDue(nowMs);
+      let dueRevision = this.deadlines.takeDueRevision(nowMs);
       dueRevision !== undefined;
-      dueRevision = this.deadlines.takeDue(nowMs)
+      dueRevision = this.deadlines.takeDueRevision(nowMs)
     ) {
       const lease = leases.get(dueRevision);
       if (lease === undefined) this.ttlStartMs.delete(dueRevision);
-      else this.schedule(lease, nowMs);
+      else this.scheduleExpiryCheck(lease, nowMs);
     }
     const dueLeases: ShardLease[] = [];
     for (const revision of this.overdueRevisions) {
       if (dueLeases.length === maxCount) break;
       const lease = leases.get(revision);
       // The lease may have been renewed since it became overdue.
-      if (lease !== undefined && this.schedule(lease, nowMs)) dueLeases.push(lease);
+      if (lease !== undefined && this.scheduleExpiryCheck(lease, nowMs)) dueLeases.push(lease);
       else this.overdueRevisions.delete(revision);
     }
     const maxTracked = 2 * leases.size + maxStaleDeadlines;
@@ -81,7 +81,7 @@ export class LedLeases {
   }
 
   /** Schedules the lease's next check. Returns true if it must end now. */
-  private schedule(lease: ShardLease, nowMs: number): boolean {
+  private scheduleExpiryCheck(lease: ShardLease, nowMs: number): boolean {
     const { revision } = lease;
     const atMs = lease.isEnded || this.endingRevisions.has(revision) ? nowMs : this.expiryMsOf(lease, nowMs);
     if (atMs <= nowMs) this.overdueRevisions.add(revision);

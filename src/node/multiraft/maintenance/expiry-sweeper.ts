@@ -5,7 +5,7 @@
  * Invariants:
  * 1. Only a leader reclaims the keys of its shards, through a log command, so that every replica removes the same keys.
  *    Whether a key is still expired is decided when the command is applied.
- * 2. One round of commands is in flight at a time, with at most `maxPerRound` keys.
+ * 2. One round of commands is in flight at a time, with at most `maxKeysPerRound` keys.
  * 3. Expiry hints are local to a node, and a snapshot brings only those of current values. A follower can therefore
  *    have a stale hint that its leader lacks. It removes such a hint itself once the hint is overdue.
  */
@@ -24,14 +24,14 @@ const sweepIntervalMs = 1000;
 const markerSweepIntervalMs = 200;
 /** The delay before the next round while work remains. */
 const busyIntervalMs = 20;
-const maxPerRound = 512;
+const maxKeysPerRound = 512;
 /** How long a round waits for the outcome of its commands. */
 const roundTimeoutMs = 10_000;
 /**
  * The age at which a follower checks a hint itself. By then a leader with the same hint has usually reclaimed the key,
  * which saves the follower a read.
  */
-const overdueMs = 10_000;
+const hintOverdueMs = 10_000;
 /**
  * How long an ordered mirror waits for its source's marker of an expiry. It cannot write a marker of its own, so reclaiming
  * the value resets its watchers.
@@ -44,7 +44,7 @@ export type ExpirySweeperDeps = {
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   /** Tells whether a split is about to create a shard's local replica from the keys of another shard. */
-  readonly splitReplicas: { isExpected(shardId: ShardId): boolean };
+  readonly splitReplicas: { isPendingFromSplit(shardId: ShardId): boolean };
 };
 
 export class ExpirySweeper {
@@ -87,13 +87,13 @@ export class ExpirySweeper {
       ? markerSweepIntervalMs
       : sweepIntervalMs;
     store.expiryHints.flushDueBy(clock.wallMs() + intervalMs);
-    store.expiryHints.dueHints(clock.wallMs(), this.hintCursor, maxPerRound).then(
+    store.expiryHints.dueHints(clock.wallMs(), this.hintCursor, maxKeysPerRound).then(
       (keys) => {
         if (this.isStopped) return;
         this.reclaim(keys);
-        const isFull = keys.length === maxPerRound;
-        this.hintCursor = isFull ? keys.at(-1)?.hintKey : undefined;
-        this.schedule(isFull ? busyIntervalMs : intervalMs);
+        const isRoundFull = keys.length === maxKeysPerRound;
+        this.hintCursor = isRoundFull ? keys.at(-1)?.hintKey : undefined;
+        this.schedule(isRoundFull ? busyIntervalMs : intervalMs);
       },
       (error: unknown) => groups.fail(error),
     );
@@ -107,10 +107,10 @@ export class ExpirySweeper {
     for (const expiredKey of keys) {
       const shardId = localMap.shardAt(ringHash(expiredKey.key));
       const group = groups.get(shardId);
-      if (group === undefined && !splitReplicas.isExpected(shardId)) orphanedHints.push(expiredKey);
-      if (group === undefined || group.isInstalling) continue;
+      if (group === undefined && !splitReplicas.isPendingFromSplit(shardId)) orphanedHints.push(expiredKey);
+      if (group === undefined || group.isInstallingSnapshot) continue;
       if (!group.raft.isLeader) {
-        if (expiredKey.expiresAtMs < clock.wallMs() - overdueMs) overdueHints.push(expiredKey);
+        if (expiredKey.expiresAtMs < clock.wallMs() - hintOverdueMs) overdueHints.push(expiredKey);
         continue;
       }
       const bucket = localMap.bucket(expiredKey.bucketId);
@@ -132,10 +132,10 @@ export class ExpirySweeper {
   private async dropStaleHints(hints: readonly ExpiredKey[]): Promise<void> {
     const { store, groups, localMap } = this.deps;
     // A snapshot that is being installed may bring the key back.
-    const isSettled = ({ key }: ExpiredKey): boolean =>
-      groups.get(localMap.shardAt(ringHash(key)))?.isInstalling !== true;
+    const isNotInstalling = ({ key }: ExpiredKey): boolean =>
+      groups.get(localMap.shardAt(ringHash(key)))?.isInstallingSnapshot !== true;
     this.isCheckingHints = true;
-    await store.expiryHints.dropStale(hints, isSettled);
+    await store.expiryHints.dropStale(hints, isNotInstalling);
     this.isCheckingHints = false;
   }
 
@@ -143,11 +143,11 @@ export class ExpirySweeper {
     const position = proposeInternal(this.deps, group, commands);
     if (position === undefined) return;
     this.inflightProposals++;
-    const settle = (): void => {
+    const onOutcome = (): void => {
       this.inflightProposals--;
       this.counters.expiredReclaimed += commands.length;
     };
-    group.proposals.push({ index: position.index, term: position.term, operations: [], settle });
+    group.proposals.push({ index: position.index, term: position.term, operations: [], onOutcome });
     this.deps.groups.markForTurn(group);
   }
 }

@@ -38,7 +38,7 @@ export class LogTrimmer {
   private bytesAtLastTrim = 0;
   private bytesAtLastPack = 0;
   /** The number of groups with a member that is catching up from a snapshot, as of the last `pack`. */
-  private restoringGroups = 0;
+  private restoringGroupCount = 0;
   readonly counters = { logTrims: 0 };
 
   constructor(private readonly deps: LogTrimmerDeps) {}
@@ -65,7 +65,7 @@ export class LogTrimmer {
   private trimIfDue(): void {
     const { wal, store, groups, options } = this.deps;
     const { bytesWritten } = wal.statistics;
-    if (bytesWritten > this.bytesAtLastPack) this.pack(bytesWritten);
+    if (bytesWritten > this.bytesAtLastPack) this.compactInMemoryLogs(bytesWritten);
     if (this.isTrimming || bytesWritten - this.bytesAtLastTrim < options.limits.trimEveryBytes) return;
     this.bytesAtLastTrim = bytesWritten;
     this.isTrimming = true;
@@ -84,20 +84,21 @@ export class LogTrimmer {
   }
 
   /** Called on every tick, so that memory is released earlier under heavy write load. */
-  check(): void {
+  onTick(): void {
     const { bytesWritten } = this.deps.wal.statistics;
-    if (bytesWritten - this.bytesAtLastPack >= this.deps.options.limits.packEveryBytes) this.pack(bytesWritten);
+    if (bytesWritten - this.bytesAtLastPack >= this.deps.options.limits.packEveryBytes)
+      this.compactInMemoryLogs(bytesWritten);
   }
 
   /**
    * Discards unneeded entries from memory, and copies those that are kept but unlikely to be read into a compact
    * buffer.
    */
-  private pack(bytesWritten: number): void {
+  private compactInMemoryLogs(bytesWritten: number): void {
     this.bytesAtLastPack = bytesWritten;
-    this.restoringGroups = 0;
+    this.restoringGroupCount = 0;
     for (const { raft } of this.deps.groups)
-      if (raft.minBacklogIndex < Number.POSITIVE_INFINITY) this.restoringGroups++;
+      if (raft.minBacklogIndex < Number.POSITIVE_INFINITY) this.restoringGroupCount++;
     for (const { raft } of this.deps.groups) {
       raft.compact(Math.min(raft.appliedIndex, this.lastUnneededIndex(raft)));
       raft.pack(Math.min(raft.appliedIndex, raft.minMatchIndex));
@@ -106,7 +107,7 @@ export class LogTrimmer {
 
   private trim(position: ShardPosition): void {
     const group = this.deps.groups.get(position.shardId);
-    if (group === undefined || group.isInstalling) return;
+    if (group === undefined || group.isInstallingSnapshot) return;
     // The engine is ahead of the core while a snapshot is being installed. A later trim handles this group.
     if (position.appliedIndex > group.raft.appliedIndex) return;
     this.release(group, position, Math.min(position.appliedIndex, this.lastUnneededIndex(group.raft)));
@@ -124,11 +125,11 @@ export class LogTrimmer {
     const { wal } = this.deps;
     const durablePosition = { index: appliedIndex, term: appliedTerm, configuration };
     // Entries kept in memory for followers need not stay on disk, where an idle group would pin old segments forever.
-    if (wal.segmentsBehind(shardId) > maxSegmentsBehind) {
+    if (wal.pinnedSegmentCount(shardId) > maxSegmentsBehind) {
       wal.release(shardId, durablePosition);
-      if (wal.segmentsBehind(shardId) > maxSegmentsBehind) this.rewriteUncommitted(group, appliedIndex);
+      if (wal.pinnedSegmentCount(shardId) > maxSegmentsBehind) this.rewriteUncommitted(group, appliedIndex);
     } else if (index > group.releasedIndex) {
-      wal.release(shardId, index === appliedIndex ? durablePosition : group.raft.takeSnapshotMetadata(index));
+      wal.release(shardId, index === appliedIndex ? durablePosition : group.raft.snapshotMetadataAt(index));
       group.releasedIndex = index;
     }
   }
@@ -152,7 +153,7 @@ export class LogTrimmer {
     const laggingIndex = Math.max(minMatchIndex, Math.min(index, raft.indexForTrailingBytes(retainedLogBytes) - 1));
     if (laggingIndex <= minBacklogIndex) return laggingIndex;
     const maxBytes =
-      Math.max(0, restoringLogBytes - this.deps.retention.backlogBytes) / Math.max(1, this.restoringGroups);
+      Math.max(0, restoringLogBytes - this.deps.retention.backlogBytes) / Math.max(1, this.restoringGroupCount);
     return Math.min(laggingIndex, Math.max(minBacklogIndex, raft.indexForTrailingBytes(maxBytes) - 1));
   }
 }

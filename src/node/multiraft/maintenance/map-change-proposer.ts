@@ -41,7 +41,7 @@ export abstract class MapChangeProposer {
     this.dueMs = 0;
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     const { groups } = this.baseDeps;
     if (!this.mayHaveChanges || nowMs < this.dueMs || groups.isShuttingDown) return;
     this.dueMs = nowMs + this.intervalMs;

@@ -14,7 +14,7 @@ import {
 export const otherHistoryMessage =
   "the client's cluster map may be from before a restore or recovery; the client must fetch the map again";
 
-export class HistoryCheck {
+export class MapHistoryCheck {
   private map: ClusterMap | undefined;
   private ownBranches = emptyBytes;
 

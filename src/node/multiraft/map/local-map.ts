@@ -21,7 +21,7 @@ import {
   allShards,
   type ClusterMap,
   clusterIdOf,
-  existedAtCount,
+  existedAtShardCount,
   foundingShards,
   gatesBucket,
   gatesBucketId,
@@ -61,7 +61,7 @@ export class LocalMap {
     return this.recordedClusterId ?? clusterIdOf(this.map);
   }
 
-  isForeign(map: ClusterMap): boolean {
+  isFromOtherCluster(map: ClusterMap): boolean {
     return isForeignMap(map, this.clusterId);
   }
 
@@ -123,7 +123,7 @@ export class LocalMap {
     const childShards: MapShard[] = [];
     for (let position = arcIndexAt(starts, this.arcOf(id).start) + 1; position < ids.length; position++) {
       const shard = this.shards.get(ids[position] as ShardId) as MapShard;
-      if (existedAtCount(shard, shardCount)) break;
+      if (existedAtShardCount(shard, shardCount)) break;
       childShards.push(shard);
     }
     return childShards;
@@ -164,7 +164,7 @@ export class LocalMap {
    * keys differently.
    */
   adopt(map: ClusterMap): boolean {
-    if (this.isForeign(map)) return false;
+    if (this.isFromOtherCluster(map)) return false;
     // A map from another forced recovery than the current map's is ignored. A node adopts it only by restarting.
     if (map.epoch <= this.map.epoch || map.recovery?.atMs !== this.map.recovery?.atMs) return false;
     const ringIndex = buildRingIndex(map);
@@ -199,7 +199,8 @@ export class LocalMap {
         ? 'its shards own other ranges of the ring'
         : `the number of shards is ${ownMap.shards.length} on the node and ${map.shards.length} in the cluster`;
     }
-    if (!this.keepsBuckets(map)) return 'the node knows buckets, or removals of buckets, that the cluster does not';
+    if (!this.hasAllKnownBuckets(map))
+      return 'the node knows buckets, or removals of buckets, that the cluster does not';
     const differingTiming = raftTimings.find((name) => map.raft[name] !== ownMap.raft[name]);
     return (
       differingTiming &&
@@ -207,7 +208,7 @@ export class LocalMap {
     );
   }
 
-  private keepsBuckets(map: ClusterMap): boolean {
+  private hasAllKnownBuckets(map: ClusterMap): boolean {
     if (map.buckets === this.map.buckets) return true;
     const newBuckets = bucketsById(map);
     const removedBucketIds = removedBucketsOf(map);

@@ -8,7 +8,7 @@ import type { NodeId } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
 import {
   defaultMaxValueBytes,
-  isLeaseKind,
+  isExistingLeaseOperation,
   isReadKind,
   type Operation,
   type OperationResult,
@@ -33,7 +33,7 @@ const returnsValues = ({ maxOldValueBytes, clientId }: Operation): boolean =>
   maxOldValueBytes > 0 && clientId.length > 0;
 
 export const writtenBytesOf = ({ kind, key, value, expectedValue }: Operation): number =>
-  isReadKind(kind) || isLeaseKind(kind) ? 0 : key.length + value.length + expectedValue.length;
+  isReadKind(kind) || isExistingLeaseOperation(kind) ? 0 : key.length + value.length + expectedValue.length;
 
 export type OperationResponderDeps = {
   readonly outbox: ResultOutbox;
@@ -44,11 +44,11 @@ export type OperationResponderDeps = {
 
 export class OperationResponder {
   /** Operations accepted and not yet answered. */
-  inflight = 0;
+  inflightCount = 0;
   /** The writes among them. */
   inflightWrites = 0;
   /** The request bytes of the writes in flight. */
-  private writtenBytes = 0;
+  private inflightWriteBytes = 0;
   /** The number of writes in flight that return values. */
   private inflightReturningWrites = 0;
   /**
@@ -62,7 +62,7 @@ export class OperationResponder {
   constructor(private readonly deps: OperationResponderDeps) {}
 
   get counters(): Readonly<Record<string, number>> {
-    return { refused: this.refusedCount, inflightOperations: this.inflight };
+    return { refused: this.refusedCount, inflightOperations: this.inflightCount };
   }
 
   /**
@@ -70,7 +70,7 @@ export class OperationResponder {
    * responses, and its own expected response unless nothing else is in flight.
    */
   bytesAheadOf(operation: Operation): number {
-    const bytes = this.writtenBytes + this.inflightReturningWrites * this.expectedReturnedBytes;
+    const bytes = this.inflightWriteBytes + this.inflightReturningWrites * this.expectedReturnedBytes;
     if (!returnsValues(operation)) return bytes;
     const bytesAhead = bytes + this.deps.outbox.waitingReturnedBytes;
     return bytesAhead === 0 ? 0 : bytesAhead + this.expectedReturnedBytes;
@@ -78,19 +78,19 @@ export class OperationResponder {
 
   /** Counts an accepted operation, which may be a write, as in flight. */
   beginInflight({ operation }: PendingNodeOperation): void {
-    this.inflight++;
+    this.inflightCount++;
     const bytes = writtenBytesOf(operation);
     if (bytes > 0) this.inflightWrites++;
-    this.writtenBytes += bytes;
+    this.inflightWriteBytes += bytes;
     if (returnsValues(operation)) this.inflightReturningWrites++;
   }
 
   /** Stops counting the operation as in flight, without sending a response. */
   endInflight({ operation }: PendingNodeOperation): void {
-    this.inflight--;
+    this.inflightCount--;
     const bytes = writtenBytesOf(operation);
     if (bytes > 0) this.inflightWrites--;
-    this.writtenBytes -= bytes;
+    this.inflightWriteBytes -= bytes;
     if (returnsValues(operation)) this.inflightReturningWrites--;
   }
 

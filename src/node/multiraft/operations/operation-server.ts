@@ -12,10 +12,10 @@ import {
   type ClusterMap,
   ConsistencyLevel,
   decodeOperationBatch,
-  isLeaseKind,
+  isExistingLeaseOperation,
   type MapBucket,
   maxReturnedValueBytes,
-  nodeSubject,
+  nodeOperationsSubject,
   type OperationBatch,
   OperationKind,
   type OperationResult,
@@ -25,7 +25,7 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingNodeOperation } from '../groups/pending.js';
-import { HistoryCheck, otherHistoryMessage } from '../map/history-check.js';
+import { MapHistoryCheck, otherHistoryMessage } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import type { OperationResponder } from './operation-responder.js';
@@ -39,7 +39,7 @@ import {
   type OperationValidator,
   validateBatch,
 } from './validation/operation-validator.js';
-import type { StepValidator } from './validation/step-validator.js';
+import type { TransactionStepValidator } from './validation/step-validator.js';
 import type { ShardWrites } from './writes/shard-writes.js';
 
 export type OperationServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
@@ -47,7 +47,7 @@ export type OperationServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> &
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly validator: OperationValidator;
-  readonly stepValidator: StepValidator;
+  readonly stepValidator: TransactionStepValidator;
   readonly responder: OperationResponder;
   readonly writes: ShardWrites;
   readonly reads: ShardReads;
@@ -63,14 +63,14 @@ export class OperationServer {
   private readonly bucketListeners: ((map: ClusterMap) => void)[] = [];
   private buckets: ClusterMap['buckets'] | undefined;
   private level: ClusterMap['level'];
-  private readonly historyCheck = new HistoryCheck();
+  private readonly historyCheck = new MapHistoryCheck();
   readonly counters = { batches: 0 };
 
   constructor(private readonly deps: OperationServerDeps) {}
 
   start(): void {
     const { bus, options } = this.deps;
-    const subject = nodeSubject(options.cluster, options.nodeId);
+    const subject = nodeOperationsSubject(options.cluster, options.nodeId);
     this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
   }
 
@@ -84,12 +84,12 @@ export class OperationServer {
     return {
       nodeId: options.nodeId,
       get isOpen() {
-        return !groups.hasEnded;
+        return !groups.hasNodeEnded;
       },
       beforeTurn: (action) => groups.beforeTurn(action),
       pacesWrites: () => writes.pacing.isActive,
       take: (batch, onResults) => this.acceptBatch(batch, onResults),
-      servesAsFollower: (operation, shardId) => followerReads.accepts(operation, shardId),
+      servesAsFollower: (operation, shardId) => followerReads.canServeAsFollower(operation, shardId),
       map: () => this.deps.localMap.current,
       followBuckets: (onMap) => void this.bucketListeners.push(onMap),
     };
@@ -138,7 +138,7 @@ export class OperationServer {
       this.counters.batches++;
       const wallMs = clock.wallMs();
       for (const operation of operations)
-        this.accept({ operation, replyTo, clientId, receivedAt, steps: undefined }, batch, wallMs);
+        this.acceptOperation({ operation, replyTo, clientId, receivedAt, steps: undefined }, batch, wallMs);
     } else {
       const code = validationError === undefined ? 'WRONG_SHARD' : 'BAD_REQUEST';
       for (const operation of operations) {
@@ -181,7 +181,7 @@ export class OperationServer {
     leaderlessService.coordinate(operation, bucket, respond, remainingMs < 0 ? undefined : remainingMs);
   }
 
-  private accept(pendingOp: PendingNodeOperation, batch: OperationBatch, wallMs: number): void {
+  private acceptOperation(pendingOp: PendingNodeOperation, batch: OperationBatch, wallMs: number): void {
     const { operation, replyTo } = pendingOp;
     const { localMap, groups, validator, responder, reads, followerReads } = this.deps;
     const bucket = localMap.bucket(operation.bucketId);
@@ -222,12 +222,12 @@ export class OperationServer {
     if (
       isForAnyReplica &&
       isRead(operation) &&
-      !isLeaseKind(operation.kind) &&
+      !isExistingLeaseOperation(operation.kind) &&
       reads.tryServeFromReplica(group, pendingOp)
     )
       return;
     // A client elsewhere gains nothing from a follower, and is told the leader instead.
-    if (typeof replyTo !== 'string' && followerReads.accepts(operation, group.shardId)) {
+    if (typeof replyTo !== 'string' && followerReads.canServeAsFollower(operation, group.shardId)) {
       followerReads.enqueue(group, pendingOp);
       return;
     }

@@ -4,14 +4,14 @@
  *
  * Invariants:
  * 1. A response is added once its operation is decided. It is sent at the end of that turn, or earlier if it fills a
- *    message. Large values wait in the `LargeResponses` queue.
+ *    message. Large values wait in the `LargeResponsePacer` queue.
  * 2. Once added, only a response with a large value can be refused, and the client may retry. A value returned by a
  *    write is stored with the write's outcome.
  * 3. The in-process client gets its responses last, at the end of the turn, so that its callbacks do not delay the
  *    turn's work.
  */
-import { withItem } from '../../../base/index.js';
-import type { Bus, LargeResponses, ReplyTo, ResultListener } from '../../../protocol/transport/index.js';
+import { pushOrCreate } from '../../../base/index.js';
+import type { Bus, LargeResponsePacer, ReplyTo, ResultListener } from '../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
   encodeResultBatch,
@@ -20,7 +20,7 @@ import {
   responseTooLargeAdvice,
 } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { busyResult, errorResult } from './results.js';
+import { errorResult, sendQueueFullResult } from './results.js';
 
 /** A generous estimate of one result's encoded size without its value and message. */
 const resultOverheadBytes = 64;
@@ -56,21 +56,21 @@ export class ResultOutbox {
   constructor(
     private readonly bus: Bus,
     private readonly mapEpoch: () => number,
-    private readonly largeResponses: LargeResponses,
+    private readonly largeResponses: LargeResponsePacer,
     private readonly groups: Pick<RaftGroups, 'scheduleTurn'>,
     private readonly wallMs: () => number,
   ) {}
 
   add(replyTo: ReplyTo, outcome: OperationResult): void {
     const { maxPayloadBytes } = this.bus;
-    const result = this.limitToPayload(outcome, maxPayloadBytes);
+    const result = this.errorIfOversized(outcome, maxPayloadBytes);
     const isLarge = valueBytesOf(result) > largeValueBytes;
     const isLastBuffer = this.lastBuffer?.replyTo === replyTo && this.lastBuffer.isLarge === isLarge;
     const buffer = isLastBuffer && this.lastBuffer !== undefined ? this.lastBuffer : this.bufferFor(replyTo, isLarge);
     const textBytes = result.message.length + result.leaderHint.length;
     const bytes = valueBytesOf(result) + replicaBytesOf(result) + textBytes + resultOverheadBytes;
     if (buffer.bytes + bytes > maxPayloadBytes && buffer.results.length > 0) this.send(buffer);
-    buffer.results = withItem(buffer.results, result);
+    buffer.results = pushOrCreate(buffer.results, result);
     buffer.bytes += bytes;
   }
 
@@ -87,7 +87,7 @@ export class ResultOutbox {
 
   /** Sends a response that has already waited in the queue of large responses. */
   sendNow(replyTo: ReplyTo, outcome: OperationResult): void {
-    this.publish(replyTo, [this.limitToPayload(outcome, this.bus.maxPayloadBytes)]);
+    this.publish(replyTo, [this.errorIfOversized(outcome, this.bus.maxPayloadBytes)]);
   }
 
   private bufferFor(replyTo: ReplyTo, isLarge: boolean): ReplyBuffer {
@@ -102,7 +102,7 @@ export class ResultOutbox {
   }
 
   /** Replaces an oversized result with an error. Appends can grow a value beyond the server's maximum payload, and that can be lowered. */
-  private limitToPayload(result: OperationResult, maxPayloadBytes: number): OperationResult {
+  private errorIfOversized(result: OperationResult, maxPayloadBytes: number): OperationResult {
     const bytes = valueBytesOf(result) + replicaBytesOf(result) + 2 * resultOverheadBytes;
     if (bytes <= maxPayloadBytes) return result;
     const message = `the value has ${valueBytesOf(result)} bytes, but a NATS message can have at most ${maxPayloadBytes}: it ${responseTooLargeAdvice(bytes)}`;
@@ -165,7 +165,9 @@ export class ResultOutbox {
       bufferedBytes: bytes,
       send: () => finish(results),
       refuse: () =>
-        finish(results.map(({ requestId, servedLevel }) => busyResult(requestId, servedLevel === nonReadLevel))),
+        finish(
+          results.map(({ requestId, servedLevel }) => sendQueueFullResult(requestId, servedLevel === nonReadLevel)),
+        ),
     });
   }
 
@@ -179,7 +181,7 @@ export class ResultOutbox {
       this.messageCount++;
       this.bus.publish('client', replyTo, encodeResultBatch(batch));
     } else {
-      this.inProcessBatches = withItem(this.inProcessBatches, { listener: replyTo, batch });
+      this.inProcessBatches = pushOrCreate(this.inProcessBatches, { listener: replyTo, batch });
       // A queued large value is sent outside a turn of the event loop, so a turn is needed to deliver it.
       if (!this.isFlushing) this.groups.scheduleTurn();
     }

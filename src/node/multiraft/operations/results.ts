@@ -6,7 +6,7 @@ import {
   ConsistencyLevel,
   codeNumber,
   errorCodeOf,
-  locksHeldMessage,
+  locksSuspendedMessage,
   maxReturnedValueBytes,
   missingVersionMessage,
   type Operation,
@@ -15,7 +15,7 @@ import {
   RefusalReason,
   refusalMessage,
 } from '../../../protocol/wire/index.js';
-import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
+import type { PointReadKey, PointReadResult, StateMachine } from '../../../storage/state-machine/index.js';
 
 /** A successful result (`code` 0). */
 export function okResult(
@@ -35,7 +35,7 @@ export function okResult(
 }
 
 /** Tries to serve a read from memory, with the result of `StateMachine.getCached`. History reads always need a lookup. */
-export function readNow(
+export function readFromCache(
   store: StateMachine,
   operation: Operation,
   nowMs: number,
@@ -43,12 +43,12 @@ export function readNow(
 ): ReturnType<StateMachine['getCached']> {
   const { kind, bucketId, key } = operation;
   if (kind === OperationKind.History) return undefined;
-  if (kind === OperationKind.Exists) return store.reader.getCachedHead(operation, nowMs);
+  if (kind === OperationKind.Exists) return store.valueReader.getCachedHead(operation, nowMs);
   return store.getCached(bucketId, key, nowMs, maxBytes);
 }
 
 /** Converts a read operation into the store's lookup key. */
-export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKey {
+export function readKeyOf(operation: Operation, maxPayloadBytes: number): PointReadKey {
   const { kind, bucketId, key, condition, expectedRevision } = operation;
   if (kind !== OperationKind.History) return operation;
   if (condition === ConditionKind.LastRevision) return { bucketId, key, versions: { isLast: true } };
@@ -68,7 +68,7 @@ const noVersionMessage = ({ kind, condition, expectedRevision }: Operation): str
 /** The result of a single-key read that found `value`. */
 export function readResult(
   operation: Operation,
-  value: ReadValue,
+  value: PointReadResult,
   servedLevel: ConsistencyLevel,
   appliedIndex: number,
 ): OperationResult {
@@ -110,11 +110,11 @@ export const errorResult = (
  * The refusal of a large value that could not be queued. If it answers a write, the write has happened and its response
  * is stored.
  */
-export const busyResult = (requestId: number, maybeHappened = false): OperationResult =>
+export const sendQueueFullResult = (requestId: number, maybeHappened = false): OperationResult =>
   errorResult(requestId, 'BUSY', 'this node has too many responses waiting to be sent; retry later', { maybeHappened });
 
-export const locksHeldResult = (requestId: number): OperationResult => ({
-  ...errorResult(requestId, 'BUSY', locksHeldMessage),
+export const locksSuspendedResult = (requestId: number): OperationResult => ({
+  ...errorResult(requestId, 'BUSY', locksSuspendedMessage),
   reason: RefusalReason.LocksHeld,
 });
 

@@ -12,7 +12,7 @@ import {
   type Operation,
   OperationKind,
 } from '../../../protocol/wire/index.js';
-import type { AppliedEntry, ReadValue } from '../../../storage/state-machine/index.js';
+import type { AppliedEntry, PointReadResult } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import { additionsOf, bytesByBucket } from './additions.js';
 import { ShardQuotaEnforcer, type ShardQuotaEnforcerDeps } from './shard-quota-enforcer.js';
@@ -37,35 +37,37 @@ export class BucketQuotas {
     const quotaBuckets = buckets.filter(({ maxBytes, isRemoved }) => maxBytes !== undefined && !isRemoved);
     if (quotaBuckets.length === 0 && this.quotaBuckets.size === 0) return;
     this.quotaBuckets = new Map(quotaBuckets.map((bucket) => [bucket.id, bucket]));
-    this.deps.store.tallies.retainBuckets(this.quotaBuckets);
-    this.refreshAll();
+    this.deps.store.quotaTallies.endTalliesExcept(this.quotaBuckets);
+    this.refreshAllEnforcers();
   }
 
   onRole(group: RaftGroup): void {
-    if (this.quotaBuckets.size > 0) this.refreshGroup(group);
+    if (this.quotaBuckets.size > 0) this.refreshGroupEnforcers(group);
   }
 
   onApplied(group: RaftGroup, appliedEntries: readonly AppliedEntry[]): void {
     if (this.enforcersByGroup.size === 0) return;
     for (const enforcer of this.enforcersByGroup.get(group)?.values() ?? []) {
       if (enforcer.term !== group.raft.currentTerm) continue;
-      this.counters[enforcer.hasPolicy ? 'evictedKeys' : 'droppedHistories'] += enforcer.onApplied(appliedEntries);
+      this.counters[enforcer.hasEvictionPolicy ? 'evictedKeys' : 'droppedHistories'] +=
+        enforcer.onApplied(appliedEntries);
     }
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     if (this.quotaBuckets.size === 0 || (nowMs < this.dueMs && nowMs >= this.dueMs - checkIntervalMs)) return;
     this.dueMs = nowMs + checkIntervalMs;
-    this.refreshAll();
+    this.refreshAllEnforcers();
   }
 
-  private refreshAll(): void {
+  private refreshAllEnforcers(): void {
     const { groups, store } = this.deps;
     const ledGroups = [...groups].filter(({ raft, shardId }) => raft.isLeader && shardId !== systemShardId);
     const evictingBuckets = [...this.quotaBuckets.values()].filter(
       ({ evict, history, ordered }) => evict ?? history ?? ordered,
     );
-    this.evictionMemoryBytes = store.tallies.orderMemoryBytes / Math.max(1, ledGroups.length * evictingBuckets.length);
+    this.evictionMemoryBytes =
+      store.quotaTallies.evictionOrderBytes / Math.max(1, ledGroups.length * evictingBuckets.length);
     for (const [group, buckets] of this.enforcersByGroup) {
       for (const [id, enforcer] of buckets) {
         if (this.quotaBuckets.has(id) && group.raft.isLeader && !group.isRemoved) continue;
@@ -74,10 +76,10 @@ export class BucketQuotas {
       }
       if (buckets.size === 0) this.enforcersByGroup.delete(group);
     }
-    for (const group of groups) this.refreshGroup(group);
+    for (const group of groups) this.refreshGroupEnforcers(group);
   }
 
-  private refreshGroup(group: RaftGroup): void {
+  private refreshGroupEnforcers(group: RaftGroup): void {
     for (const bucket of this.quotaBuckets.values()) {
       if (this.enforcerFor(group, bucket)?.needsSpace === true) this.deps.groups.markForTurn(group);
     }
@@ -89,8 +91,9 @@ export class BucketQuotas {
    */
   private enforcerFor(group: RaftGroup, bucket: MapBucket): ShardQuotaEnforcer | undefined {
     const { shardId, raft } = group;
-    if (shardId === systemShardId || group.isRemoved || group.isInstalling || raft.isRestoring) return undefined;
-    const tally = this.deps.store.tallies.tallyOf(shardId, bucket.id);
+    if (shardId === systemShardId || group.isRemoved || group.isInstallingSnapshot || raft.isInstallingSnapshot)
+      return undefined;
+    const tally = this.deps.store.quotaTallies.tallyOf(shardId, bucket.id);
     if (tally === undefined || !raft.isLeader) return undefined;
     let enforcer = this.enforcersByGroup.get(group)?.get(bucket.id);
     if (enforcer?.tally !== tally || enforcer.term !== raft.currentTerm) {
@@ -153,7 +156,7 @@ export class BucketQuotas {
   }
 
   /** Records a local read for the eviction policy. */
-  recordRead(group: RaftGroup, { kind, bucketId, key }: Operation, readValue: ReadValue): void {
+  recordRead(group: RaftGroup, { kind, bucketId, key }: Operation, readValue: PointReadResult): void {
     if (this.enforcersByGroup.size === 0 || readValue === undefined || kind !== OperationKind.Get) return;
     const enforcer = this.enforcersByGroup.get(group)?.get(bucketId);
     enforcer?.recordRead({ key, revision: readValue.revision, bytes: key.length + readValue.value.length });
@@ -165,11 +168,11 @@ export class BucketQuotas {
       const usage = { id, bytes: 0, keys: 0, part: 0, fullest: 0 };
       for (const [{ raft }, buckets] of this.enforcersByGroup) {
         const enforcer = buckets.get(id);
-        if (enforcer?.isReady !== true || !raft.isLeader) continue;
+        if (enforcer?.isUsageKnown !== true || !raft.isLeader) continue;
         usage.bytes += enforcer.tally.bytes;
         usage.keys += enforcer.tally.keys;
         usage.part += enforcer.quotaFraction;
-        usage.fullest = Math.max(usage.fullest, enforcer.tally.bytes / Math.max(1, enforcer.shareBytes));
+        usage.fullest = Math.max(usage.fullest, enforcer.tally.bytes / Math.max(1, enforcer.shardQuotaBytes));
       }
       return usage;
     });

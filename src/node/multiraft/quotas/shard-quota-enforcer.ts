@@ -13,7 +13,7 @@
  *    No listing shows those keys, so a user could not purge them by name.
  */
 
-import { type Clock, highest, mapKey, orderedPrefix } from '../../../base/index.js';
+import { bytesToMapKey, type Clock, highest, orderedPrefix } from '../../../base/index.js';
 import { ringHash, ringSize } from '../../../protocol/ring/index.js';
 import { CommandKind, internalCommand, type LogCommand, type MapBucket } from '../../../protocol/wire/index.js';
 import {
@@ -49,7 +49,7 @@ export type ShardQuotaEnforcerDeps = {
   readonly clock: Clock;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
-  readonly store: Pick<StateMachine, 'tallies' | 'transactionsIn' | 'leasesOf'>;
+  readonly store: Pick<StateMachine, 'quotaTallies' | 'transactionsIn' | 'leasesOf'>;
 };
 
 /** The expected effect of writes and evictions that are not applied yet. */
@@ -88,10 +88,10 @@ export class ShardQuotaEnforcer {
   private readonly reservedBytes = new Map<string, number>();
   /** The sum of `unproposedUsage` and `proposedUsage`. */
   private readonly pendingUsage = new PendingUsage();
-  private readonly evictingIndexes = new Set<number>();
+  private readonly evictionLogIndexes = new Set<number>();
   /** Keys chosen for eviction that a transaction has locked. They are set aside while other keys are chosen. */
   private readonly lockedVictims: SizedKey[] = [];
-  private memoryBytes = 0;
+  private evictionMemoryBytes = 0;
   private searchFrom: Buffer | undefined;
   private isSearching = false;
   private searchDueMs = Number.NEGATIVE_INFINITY;
@@ -107,16 +107,16 @@ export class ShardQuotaEnforcer {
   }
 
   /** Updates the bucket's settings from the map, and the memory allowed for its eviction order. */
-  updateSettings(bucket: MapBucket, memoryBytes: number): void {
+  updateSettings(bucket: MapBucket, evictionMemoryBytes: number): void {
     const { evict } = bucket;
     this.bucket = bucket;
     if (evict !== this.evictionOrder?.policyName) {
       this.stopTracking();
-      this.evictionOrder = evict && new EvictionOrder(evict, memoryBytes, () => this.evictableKeyCount);
+      this.evictionOrder = evict && new EvictionOrder(evict, evictionMemoryBytes, () => this.evictableKeyCount);
       this.tally.listener = this.evictionOrder;
     }
-    this.memoryBytes = memoryBytes;
-    if (this.victimOrder !== undefined) this.victimOrder.maxMemoryBytes = memoryBytes;
+    this.evictionMemoryBytes = evictionMemoryBytes;
+    if (this.victimOrder !== undefined) this.victimOrder.maxMemoryBytes = evictionMemoryBytes;
   }
 
   stopTracking(): void {
@@ -130,30 +130,30 @@ export class ShardQuotaEnforcer {
     return this.evictionOrder ?? this.deletedKeyOrder;
   }
 
-  get hasPolicy(): boolean {
+  get hasEvictionPolicy(): boolean {
     return this.evictionOrder !== undefined;
   }
 
   private get evictableKeyCount(): number {
     if (this.tally.state !== 'counted') return Number.POSITIVE_INFINITY;
-    const keys = this.hasPolicy ? this.tally.keys : this.tally.removedKeys;
+    const keys = this.hasEvictionPolicy ? this.tally.keys : this.tally.removedKeys;
     return keys - this.pendingUsage.evictingKeys - this.lockedVictims.length;
   }
 
   /** The shard's fraction of the quota: its fraction of the ring, or all of it if it holds an ordered bucket. */
   get quotaFraction(): number {
-    const { start, end: stopTracking } = this.tally.arc;
+    const { start, end: arcEnd } = this.tally.arc;
     const { ringTag } = this.bucket;
-    if (ringTag === undefined) return (stopTracking - start) / ringSize;
+    if (ringTag === undefined) return (arcEnd - start) / ringSize;
     const position = ringHash(orderedPrefix(ringTag));
-    return Number(position >= start && position < stopTracking);
+    return Number(position >= start && position < arcEnd);
   }
 
-  get shareBytes(): number {
+  get shardQuotaBytes(): number {
     return Math.floor((this.bucket.maxBytes ?? 0) * this.quotaFraction);
   }
 
-  get isReady(): boolean {
+  get isUsageKnown(): boolean {
     return this.tally.state === 'counted' && this.group.raft.appliedIndex >= this.firstIndex;
   }
 
@@ -174,19 +174,21 @@ export class ShardQuotaEnforcer {
   /** Whether `bytes` more would not fit even after evictions. */
   isFullFor(bytes: number): boolean {
     const retainedBytes = this.evictionOrder?.leasedBytes ?? this.usedBytes() + this.pendingUsage.maxAddedBytes;
-    return retainedBytes + bytes > this.shareBytes;
+    return retainedBytes + bytes > this.shardQuotaBytes;
   }
 
   /** Returns why a write that may add `bytes` should be retried later, if it should. */
   quotaDelayReason(bytes: number): string | undefined {
     const { name } = this.bucket;
-    if (!this.isReady) return `the shard is still measuring the size of bucket ${name} for its quota; retry shortly`;
-    if (!this.hasPolicy)
-      return this.dropsVersionsFor(bytes)
+    if (!this.isUsageKnown)
+      return `the shard is still measuring the size of bucket ${name} for its quota; retry shortly`;
+    if (!this.hasEvictionPolicy)
+      return this.tryDropDeletedHistory(bytes)
         ? `bucket ${name} is at its quota and is dropping the history of deleted keys; retry shortly`
         : undefined;
     if (this.isFullFor(bytes)) return undefined;
-    const isBehind = this.usedBytes() + this.pendingUsage.maxAddedBytes > (1 + overshootFraction) * this.shareBytes;
+    const isBehind =
+      this.usedBytes() + this.pendingUsage.maxAddedBytes > (1 + overshootFraction) * this.shardQuotaBytes;
     return isBehind
       ? `bucket ${name} receives writes faster than it can evict keys; retry later, or write more slowly`
       : undefined;
@@ -196,12 +198,15 @@ export class ShardQuotaEnforcer {
    * Starts dropping the history of deleted keys if a write of `bytes` fits only without it. Returns whether that is the
    * case.
    */
-  dropsVersionsFor(bytes: number): boolean {
+  tryDropDeletedHistory(bytes: number): boolean {
     const { tally } = this;
     if (!this.isFullFor(bytes) || this.isFullFor(bytes - tally.removedBytes)) return false;
-    this.requestedFreeBytes = Math.max(this.requestedFreeBytes, bytes + Math.floor(spareFraction * this.shareBytes));
+    this.requestedFreeBytes = Math.max(
+      this.requestedFreeBytes,
+      bytes + Math.floor(spareFraction * this.shardQuotaBytes),
+    );
     if (this.deletedKeyOrder === undefined) {
-      const deletedKeyOrder = new EvictionOrder('fifo', this.memoryBytes, () => this.evictableKeyCount);
+      const deletedKeyOrder = new EvictionOrder('fifo', this.evictionMemoryBytes, () => this.evictableKeyCount);
       this.deletedKeyOrder = deletedKeyOrder;
       tally.listener = {
         recordWrite: (written, isRemoved) =>
@@ -215,7 +220,7 @@ export class ShardQuotaEnforcer {
 
   /** Reserves space for a write that is about to be proposed. */
   reserve({ key, bytes, isReplacing }: QuotaAddition): void {
-    const keyId = isReplacing && this.evictionOrder !== undefined ? mapKey(key) : undefined;
+    const keyId = isReplacing && this.evictionOrder !== undefined ? bytesToMapKey(key) : undefined;
     const replacedBytes =
       keyId === undefined ? 0 : (this.reservedBytes.get(keyId) ?? this.evictionOrder?.bytesOf(key) ?? 0);
     const { keys } = this.addPendingUsage({
@@ -248,7 +253,7 @@ export class ShardQuotaEnforcer {
     this.releaseApplied();
     let evictedCount = 0;
     for (const { entry, outcomes } of appliedEntries) {
-      if (this.evictingIndexes.delete(entry.index)) evictedCount += outcomes.filter(({ found }) => found).length;
+      if (this.evictionLogIndexes.delete(entry.index)) evictedCount += outcomes.filter(({ found }) => found).length;
     }
     return evictedCount;
   }
@@ -269,11 +274,11 @@ export class ShardQuotaEnforcer {
 
   /** Whether more space must be freed, and victims can be chosen now. */
   get needsSpace(): boolean {
-    if (this.victimOrder === undefined || !this.isReady || this.isSearching) return false;
+    if (this.victimOrder === undefined || !this.isUsageKnown || this.isSearching) return false;
     const { likelyAddedBytes, evictingBytes, evictingKeys } = this.pendingUsage;
     if (evictingKeys >= maxEvictingKeys || evictingBytes >= maxEvictingBytes) return false;
     if (this.evictionOrder === undefined) return this.needsRequestedSpace;
-    const isOverQuota = this.usedBytes() + likelyAddedBytes - evictingBytes > this.shareBytes;
+    const isOverQuota = this.usedBytes() + likelyAddedBytes - evictingBytes > this.shardQuotaBytes;
     return isOverQuota && this.tally.bytes - evictingBytes > this.evictionOrder.leasedBytes;
   }
 
@@ -295,11 +300,11 @@ export class ShardQuotaEnforcer {
       const position = proposeInternal(
         deps,
         group,
-        victims.map((victim) => this.commandFor(victim)),
+        victims.map((victim) => this.evictionCommandFor(victim)),
       );
       // If the proposal is refused, its keys are missing from the eviction order. A later search finds them again.
       if (position === undefined) break;
-      this.evictingIndexes.add(position.index);
+      this.evictionLogIndexes.add(position.index);
     }
     for (const key of this.lockedVictims.splice(0)) evictionOrder.recordWrite(key);
     if (!this.needsRequestedSpace) this.requestedFreeBytes = 0;
@@ -309,10 +314,10 @@ export class ShardQuotaEnforcer {
    * Returns an `Evict` or, without an eviction policy, a `Reclaim` that drops a deleted key's versions. That `Reclaim`
    * leaves a live key alone, and does not report the removal to watchers a second time.
    */
-  private commandFor({ key, revision }: SizedKey): LogCommand {
+  private evictionCommandFor({ key, revision }: SizedKey): LogCommand {
     const { id, ordered } = this.bucket;
     const immediateExpiry = ordered ? { versionsTtlMs: 1, value: encodeMarkerTtl(1) } : {};
-    if (!this.hasPolicy) return internalCommand(CommandKind.Reclaim, id, key, immediateExpiry);
+    if (!this.hasEvictionPolicy) return internalCommand(CommandKind.Reclaim, id, key, immediateExpiry);
     return internalCommand(CommandKind.Evict, id, key, { expectedRevision: revision });
   }
 
@@ -330,7 +335,7 @@ export class ShardQuotaEnforcer {
       const victim = evictionOrder.takeVictim();
       if (victim === undefined) break;
       const { key, bytes } = victim;
-      if (this.hasPolicy && store.leasesOf(shardId).attachmentOf(bucketId, key) !== undefined)
+      if (this.hasEvictionPolicy && store.leasesOf(shardId).attachmentOf(bucketId, key) !== undefined)
         evictionOrder.markLeased(victim);
       else if (store.transactionsIn(shardId).lockOf({ bucketId, key }) !== undefined) this.lockedVictims.push(victim);
       else {
@@ -348,17 +353,19 @@ export class ShardQuotaEnforcer {
     const finishSearch = (wasFruitless: boolean): void => {
       this.isSearching = false;
       if (wasFruitless) this.searchDueMs = clock.nowMs() + searchBackoffMs;
-      if (evictionOrder === this.victimOrder && !groups.hasEnded) groups.markForTurn(this.group);
+      if (evictionOrder === this.victimOrder && !groups.hasNodeEnded) groups.markForTurn(this.group);
     };
     this.isSearching = true;
-    store.tallies.findColdKeys(this.group.shardId, this.bucket.id, evictionOrder, from, !this.hasPolicy).then(
-      ({ keys, nextKey }) =>
-        groups.runGuarded(() => {
-          evictionOrder.addColdKeys(keys);
-          this.searchFrom = nextKey;
-          finishSearch(keys.length === 0 && (from === undefined || from === nextKey));
-        }),
-      () => finishSearch(true),
-    );
+    store.quotaTallies
+      .findColdKeys(this.group.shardId, this.bucket.id, evictionOrder, from, !this.hasEvictionPolicy)
+      .then(
+        ({ keys, nextKey }) =>
+          groups.runGuarded(() => {
+            evictionOrder.addColdKeys(keys);
+            this.searchFrom = nextKey;
+            finishSearch(keys.length === 0 && (from === undefined || from === nextKey));
+          }),
+        () => finishSearch(true),
+      );
   }
 }

@@ -11,7 +11,7 @@ import { isReadyToLead, rankTransferTargets } from '../groups/transfer-targets.j
 import type { LocalMap } from '../map/local-map.js';
 
 /** The share of a node's replicas that one step may transfer, so that balancing takes as long with many shards as with few. */
-const sharePerStep = 1 / 16;
+const maxTransferSharePerStep = 1 / 16;
 
 /**
  * Tells the replica on node `ownNodeId` where the map wants the leader, and where next. The system shard has its own preferred
@@ -48,7 +48,7 @@ export function balanceLeaders(
     group.transferBackoff.recordAttempt(raft.currentTerm, nowMs);
     logger.debug({ shardId: group.shardId, to: group.preferredNode }, 'transferring leadership to the preferred node');
     transferredGroups.push(group);
-    if (transferredGroups.length + 1 > sharePerStep * groups.size) break;
+    if (transferredGroups.length + 1 > maxTransferSharePerStep * groups.size) break;
   }
   return transferredGroups;
 }

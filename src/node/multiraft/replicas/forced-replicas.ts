@@ -59,7 +59,7 @@ export type ReplicaLog = {
 
 export type ForcedRecoveryDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly wal: Wal;
-  readonly store: Pick<StateMachine, 'replacer'>;
+  readonly store: Pick<StateMachine, 'stateReplacer'>;
   readonly localMap: LocalMap;
 };
 
@@ -71,7 +71,7 @@ const soleVoterConfiguration = ({ replicaId, nodeId }: ForcedReplica): Configura
   nodes: { [replicaId]: nodeId },
 });
 
-export const isChosenReplica = ({ forced }: MapShard, nodeId: NodeId, replicaId: number): boolean =>
+export const isChosenByRecovery = ({ forced }: MapShard, nodeId: NodeId, replicaId: number): boolean =>
   forced?.nodeId === nodeId && forced.replicaId === replicaId;
 
 /**
@@ -88,8 +88,8 @@ const hasMovedSinceRecovery = (shard: MapShard, chosenNode: NodeId): boolean =>
 export async function withEmptyReplicas(
   { wal, store, localMap }: ForcedRecoveryDeps,
   nodeId: NodeId,
-): Promise<Wal['recovered']> {
-  const groups = new Map(wal.recovered);
+): Promise<Wal['recoveredGroups']> {
+  const groups = new Map(wal.recoveredGroups);
   for (const shard of allShards(localMap.current)) {
     const { id: shardId, forced } = shard;
     if (forced?.isEmpty !== true || forced.nodeId !== nodeId) continue;
@@ -98,7 +98,7 @@ export async function withEmptyReplicas(
     // shard's range.
     const snapshot = { index: 1, term: 1, configuration: soleVoterConfiguration(forced) };
     const isSplit = shard.split !== undefined || localMap.childShardsOf(shardId).length > 0;
-    await store.replacer.createEmptyState({ shardId, arc: arcOf(shard) }, snapshot, isSplit);
+    await store.stateReplacer.createEmptyState({ shardId, arc: arcOf(shard) }, snapshot, isSplit);
     const hardState = { currentTerm: 1, votedFor: noReplica, commitIndex: 1 };
     wal.appendGroup(shardId, forced.replicaId, snapshot);
     groups.set(shardId, { shardId, replicaId: forced.replicaId, hardState, snapshot, entries: [], damage: undefined });
@@ -113,7 +113,7 @@ export const hasUsableState = ({ appliedIndex, needsSnapshot }: ShardPosition): 
  * Starts a new log after the applied state of a discarded replica, if the forced recovery chose that state and its
  * decision has not been applied yet. The caller commits the log.
  */
-export function logOfChosenState(
+export function startLogFromChosenState(
   { wal }: ForcedRecoveryDeps,
   nodeId: NodeId,
   shard: MapShard,
@@ -142,7 +142,7 @@ export function applyForcedRecovery(
   const { recovery } = deps.localMap.current;
   const lastEntry = log.entries.at(-1) ?? log.snapshot;
   if (forced === undefined || recovery === undefined || lastEntry.index === 0) return log;
-  if (isChosenReplica(shard, nodeId, replicaId)) {
+  if (isChosenByRecovery(shard, nodeId, replicaId)) {
     if (lastEntry.term >= forced.term) return log;
     if (hasMovedSinceRecovery(shard, nodeId))
       return { damage: 'it is from a copy of the disk taken before a forced recovery' };

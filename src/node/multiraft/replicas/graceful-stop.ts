@@ -13,7 +13,7 @@ const noTransferTimeoutMs = 1000;
 export type GracefulStopDeps = {
   readonly clock: Clock;
   readonly groups: RaftGroups;
-  readonly responder: Pick<OperationResponder, 'inflight'>;
+  readonly responder: Pick<OperationResponder, 'inflightCount'>;
   /** Whether a node should get leadership only if no other candidate exists. */
   readonly isUnfit: (node: NodeId) => boolean;
 };
@@ -22,14 +22,14 @@ export type GracefulStopDeps = {
 export async function stopGracefully(deps: GracefulStopDeps): Promise<void> {
   const { clock, groups, responder, isUnfit } = deps;
   const startMs = clock.nowMs();
-  const isBusy = (): boolean => responder.inflight > 0 || [...groups].some(({ raft }) => raft.isLeader);
+  const isBusy = (): boolean => responder.inflightCount > 0 || [...groups].some(({ raft }) => raft.isLeader);
   let nextAttemptMs = startMs;
-  while (!groups.hasEnded && isBusy() && clock.nowMs() < startMs + maxStopMs) {
+  while (!groups.hasNodeEnded && isBusy() && clock.nowMs() < startMs + maxStopMs) {
     const nowMs = clock.nowMs();
     if (nowMs >= nextAttemptMs) {
       nextAttemptMs = nowMs + transferIntervalMs;
       const startedTransfers = transferAllLeaderships(groups, nowMs, isUnfit);
-      if (startedTransfers === 0 && responder.inflight === 0 && nowMs > startMs + noTransferTimeoutMs) return;
+      if (startedTransfers === 0 && responder.inflightCount === 0 && nowMs > startMs + noTransferTimeoutMs) return;
       for (const group of groups) groups.markForTurn(group);
     }
     await pause(clock, checkIntervalMs);

@@ -8,7 +8,7 @@ export type LogSummary = {
   /** Whether some replica has or may have accepted writes, which means that the cluster is bootstrapped. */
   readonly hasData: boolean;
   /** The shards whose only voter is on this node. */
-  readonly soleReplicas: readonly ShardId[];
+  readonly soleVoterShardIds: readonly ShardId[];
 };
 
 function newestConfiguration({ snapshot, entries }: RecoveredGroup): Configuration {
@@ -21,13 +21,13 @@ function isSoleVoter(group: RecoveredGroup): boolean {
   return voters.length > 0 && [...voters, ...outgoing].every((id) => id === group.replicaId);
 }
 
-export function summarizeLog({ recovered, damage }: Pick<Wal, 'recovered' | 'damage'>): LogSummary {
-  const groups = [...recovered.values()];
+export function summarizeLog({ recoveredGroups, damage }: Pick<Wal, 'recoveredGroups' | 'damage'>): LogSummary {
+  const groups = [...recoveredGroups.values()];
   const hasWrites = ({ snapshot, entries }: RecoveredGroup): boolean =>
     snapshot.index > 0 || entries.some(({ type }) => type === EntryType.Normal);
   return {
     hasReplicas: groups.length > 0,
     hasData: damage !== undefined || groups.some(hasWrites),
-    soleReplicas: groups.filter(isSoleVoter).map(({ shardId }) => shardId),
+    soleVoterShardIds: groups.filter(isSoleVoter).map(({ shardId }) => shardId),
   };
 }

@@ -30,7 +30,7 @@ const nearlyCaughtUpEntries = 16;
  * Throws if the group cannot spare the local replica: BUSY during another membership change, and NO_QUORUM if the other
  * voters are not a majority and so could not add its replacement.
  */
-export function checkDispensable({ raft, shardId, replicaId }: RaftGroup): void {
+export function checkReplicaCanBeSpared({ raft, shardId, replicaId }: RaftGroup): void {
   const { voters, outgoing, learners } = raft.configuration;
   if (outgoing.length > 0 || learners.length > 0 || !voters.includes(replicaId)) {
     throw new RingraftError('BUSY', `the membership of shard ${shardId} is changing; retry shortly`);
@@ -63,7 +63,7 @@ export function addLearner(group: RaftGroup, shard: MapShard | undefined, node: 
     if (raft.isConfigurationCommitted) return;
     throw new RingraftError('BUSY', 'the membership change is not committed yet; retry shortly');
   }
-  if (shard === undefined || isOutdated(group, shard) || !isPlacedOn(shard, node)) {
+  if (shard === undefined || isLocalMapOutdated(group, shard) || !isPlacedOn(shard, node)) {
     throw new RingraftError(
       'BUSY',
       `the cluster map of this node does not assign shard ${group.shardId} to ${node} yet; retry shortly`,
@@ -92,7 +92,7 @@ export type MembershipStep = 'changed' | { readonly invite: NodeId } | undefined
 export function stepMembership(group: RaftGroup, shard: MapShard, nowMs: number, logger: Logger): MembershipStep {
   const { raft } = group;
   if (!raft.isLeader || isJoint(raft.configuration) || !raft.isConfigurationCommitted) return undefined;
-  if (isOutdated(group, shard)) return undefined;
+  if (isLocalMapOutdated(group, shard)) return undefined;
   const planner = new MembershipPlanner(group, shard, nowMs, logger);
   return (
     planner.promote() ?? planner.dropLearners() ?? planner.dropVoters() ?? planner.invite() ?? planner.stampEpoch()
@@ -100,7 +100,8 @@ export function stepMembership(group: RaftGroup, shard: MapShard, nowMs: number,
 }
 
 /** Whether this node's map is older than the one that the group's configuration follows. */
-const isOutdated = ({ raft }: RaftGroup, shard: MapShard): boolean => (raft.configuration.epoch ?? 0) > shard.epoch;
+const isLocalMapOutdated = ({ raft }: RaftGroup, shard: MapShard): boolean =>
+  (raft.configuration.epoch ?? 0) > shard.epoch;
 
 class MembershipPlanner {
   private readonly desiredNodes: ReadonlySet<NodeId>;
@@ -133,7 +134,7 @@ class MembershipPlanner {
   }
 
   /** A sole voter adds two voters at once, because a group of two would stop if either failed. */
-  private promoteTwo(): MembershipStep {
+  private promoteTwoLearners(): MembershipStep {
     const { shardId, replicaId } = this.group;
     const isOnOtherNode = (id: ReplicaId): boolean => this.nodeOf(id) !== this.nodeOf(replicaId);
     const promotedLearners = this.learners
@@ -153,7 +154,7 @@ class MembershipPlanner {
   /** Promotes a learner that has caught up. It replaces a surplus voter if there is one. */
   promote(): MembershipStep {
     const { raft, replicaId, shardId } = this.group;
-    if (this.voters.length === 1 && this.desiredNodes.size > 2) return this.promoteTwo();
+    if (this.voters.length === 1 && this.desiredNodes.size > 2) return this.promoteTwoLearners();
     for (const learner of this.learners) {
       const node = this.nodeOf(learner);
       const sameNodeVoter = this.voters.find((id) => this.nodeOf(id) === node);

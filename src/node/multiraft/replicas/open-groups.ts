@@ -27,15 +27,15 @@ import {
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 import { RaftGroup } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
-import { SpanOpener } from '../groups/span-opener.js';
+import { FailoverStamper } from '../groups/span-opener.js';
 import type { LocalMap } from '../map/local-map.js';
-import { applyForcedRecovery, logOfChosenState, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
+import { applyForcedRecovery, type ReplicaLog, startLogFromChosenState, withEmptyReplicas } from './forced-replicas.js';
 import type { RangeClaims } from './range-claims.js';
 
 export type OpenGroupsDeps = Runtime & {
   readonly wal: Wal;
   readonly store: StateMachine;
-  readonly nodeMetadata: Pick<NodeMetadata, 'firstStart' | 'saveFirstStart'>;
+  readonly nodeMetadata: Pick<NodeMetadata, 'firstStartStage' | 'saveFirstStartStage'>;
   readonly localMap: LocalMap;
   /** See `HostDeps`. */
   readonly lostStateReason?: (shardId: ShardId) => string | undefined;
@@ -76,7 +76,7 @@ export type DeferredCleanups = {
 
 export async function openGroups(
   deps: OpenGroupsDeps & {
-    readonly claims: Pick<RangeClaims, 'isCovered' | 'isCoveredByOpenState'>;
+    readonly claims: Pick<RangeClaims, 'isCoveredByAncestor' | 'isCoveredByOpenState'>;
     readonly cleanups: DeferredCleanups;
   },
   options: HostOptions,
@@ -94,26 +94,27 @@ export async function openGroups(
     if (shard.isLost === true && recovered === undefined) continue;
     if (!isPlaced && recovered === undefined) {
       if (claims.isCoveredByOpenState(shardId)) continue;
-      if ((await store.hasStateOf(shardId)) || (await store.isInterrupted(shardId))) cleanups.removeLater(shardId);
+      if ((await store.hasStateOf(shardId)) || (await store.hasUnfinishedReplacement(shardId)))
+        cleanups.removeLater(shardId);
       continue;
     }
-    if (claims.isCovered(shardId)) {
+    if (claims.isCoveredByAncestor(shardId)) {
       if (recovered !== undefined) dormantGroups.push(recovered);
       continue;
     }
     const isForcedHere = shard.forced?.nodeId === options.nodeId;
-    if (recovered !== undefined && !isForcedHere && (await store.replacer.isPreloaded(shardId))) {
+    if (recovered !== undefined && !isForcedHere && (await store.stateReplacer.hasUnfinishedPreload(shardId))) {
       cleanups.openLater(recovered);
       continue;
     }
     const position = await store.openShard(shardId);
-    const log = logOfChosenState(deps, options.nodeId, shard, recovered, position) ?? recovered;
+    const log = startLogFromChosenState(deps, options.nodeId, shard, recovered, position) ?? recovered;
     const resumeResult = resumeGroup(deps, options, shard, log, position, canBootstrap && shard.split === undefined);
     if ('raft' in resumeResult) openedGroups.push(resumeResult);
     else damagedReplicas.push(resumeResult);
   }
   await commitLog(wal);
-  if ((await nodeMetadata.firstStart()) !== 'done') await nodeMetadata.saveFirstStart('done');
+  if ((await nodeMetadata.firstStartStage()) !== 'done') await nodeMetadata.saveFirstStartStage('done');
   return { openedGroups, damagedReplicas, dormantGroups };
 }
 
@@ -129,7 +130,7 @@ async function shardsInOpenOrder({ localMap, store }: OpenGroupsDeps): Promise<r
     throw error;
   };
   const hasKeys = async (id: ShardId): Promise<boolean> =>
-    (await store.hasStateOf(id)) || store.replacer.isPreloaded(id);
+    (await store.hasStateOf(id)) || store.stateReplacer.hasUnfinishedPreload(id);
   for (const shard of allShards(localMap.current)) {
     const opensFirst = shard.split !== undefined && (await hasKeys(shard.id).catch(trueIfUnreadable));
     (opensFirst ? childShardsWithState : otherShards).push(shard);
@@ -186,7 +187,7 @@ export function releaseLogUpTo(
 }
 
 /** The log of a new, empty replica. */
-export const emptyGroup = (shardId: ShardId, replicaId: ReplicaId): RecoveredGroup => ({
+export const emptyGroupLog = (shardId: ShardId, replicaId: ReplicaId): RecoveredGroup => ({
   shardId,
   replicaId,
   hardState: initialHardState,
@@ -201,10 +202,10 @@ export const emptyGroup = (shardId: ShardId, replicaId: ReplicaId): RecoveredGro
  * earlier incarnation whose state was removed.
  */
 async function beginFirstStart({ nodeMetadata, wal }: OpenGroupsDeps, { canBootstrap }: HostOptions): Promise<boolean> {
-  const firstStartStage = await nodeMetadata.firstStart();
+  const firstStartStage = await nodeMetadata.firstStartStage();
   if (firstStartStage !== 'none') return firstStartStage === 'begun';
-  if (!canBootstrap || wal.recovered.size > 0 || wal.damage !== undefined) return false;
-  await nodeMetadata.saveFirstStart('begun');
+  if (!canBootstrap || wal.recoveredGroups.size > 0 || wal.damage !== undefined) return false;
+  await nodeMetadata.saveFirstStartStage('begun');
   return true;
 }
 
@@ -220,7 +221,7 @@ export async function createReplica(
 ): Promise<RaftGroup> {
   const { wal, store } = deps;
   await store.clearShard(shard.id);
-  const emptyLog = emptyGroup(shard.id, replicaId);
+  const emptyLog = emptyGroupLog(shard.id, replicaId);
   store.createShard(shard.id, emptyConfiguration);
   wal.appendGroup(shard.id, replicaId, emptyLog.snapshot);
   await commitLog(wal);
@@ -265,7 +266,7 @@ function buildGroup(
     preferredNode,
     raft,
     options.raft.maxAppendBytes,
-    new SpanOpener({ clock, random }),
+    new FailoverStamper({ clock, random }),
   );
 }
 
@@ -298,7 +299,7 @@ function restoreLog(
   const lastIndex = entries[entries.length - 1]?.index ?? snapshot.index;
   const appliedTerm = termAt(recovered, position.appliedIndex);
   if (appliedTerm === position.appliedTerm && position.appliedIndex <= lastIndex) {
-    return { hardState: withCommit(recovered.hardState, position.appliedIndex), snapshot, entries };
+    return { hardState: withMinCommitIndex(recovered.hardState, position.appliedIndex), snapshot, entries };
   }
   // An empty log behind the state is normal for a child shard, and needs no warning.
   if (shard.split === undefined || lastIndex > 0) {
@@ -314,7 +315,7 @@ function restoreLog(
     configuration: position.configuration,
   };
   wal.appendSnapshot(shard.id, resetSnapshot);
-  const hardState = withCommit(atLeastTerm(recovered.hardState, resetSnapshot.term), resetSnapshot.index);
+  const hardState = withMinCommitIndex(withMinTerm(recovered.hardState, resetSnapshot.term), resetSnapshot.index);
   wal.appendHardState(shard.id, hardState);
   return { hardState, snapshot: resetSnapshot, entries: [] };
 }
@@ -339,10 +340,10 @@ function termAt({ snapshot, entries }: RecoveredGroup, index: number): number | 
 }
 
 /** Applied entries are committed, even if the hard state on disk is older. */
-const withCommit = (hardState: HardState, appliedIndex: number): HardState =>
+const withMinCommitIndex = (hardState: HardState, appliedIndex: number): HardState =>
   hardState.commitIndex >= appliedIndex ? hardState : { ...hardState, commitIndex: appliedIndex };
 
-const atLeastTerm = (hardState: HardState, term: number): HardState =>
+const withMinTerm = (hardState: HardState, term: number): HardState =>
   hardState.currentTerm >= term ? hardState : { ...hardState, currentTerm: term, votedFor: noReplica };
 
 /** Resolves once everything appended so far is durable. */

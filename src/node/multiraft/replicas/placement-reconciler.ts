@@ -55,7 +55,7 @@ export class PlacementReconciler {
     return moveStages;
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     const { logger, groups, replicas, isUnfit, onReports } = this.deps;
     const moveStages = this.describeMoveStages();
     if (moveStages !== this.moveStages) this.dueMs = nowMs;
@@ -66,7 +66,7 @@ export class PlacementReconciler {
     const transferredGroups = balanceLeaders(groups, nowMs, logger, isUnfit);
     for (const group of transferredGroups) groups.markForTurn(group);
     this.dueMs = nowMs + (hasChanged || transferredGroups.length > 0 ? busyIntervalMs : idleIntervalMs);
-    const reports = replicas.reports();
+    const reports = replicas.buildShardReports();
     if (reports.length === 0) return;
     this.dueMs = Math.min(this.dueMs, nowMs + reportIntervalMs);
     onReports(reports);

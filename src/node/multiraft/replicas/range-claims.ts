@@ -13,7 +13,7 @@ import type { LocalMap } from '../map/local-map.js';
 
 export type RangeClaimsDeps = {
   readonly localMap: LocalMap;
-  readonly store: Pick<StateMachine, 'arcOf' | 'isOpen'>;
+  readonly store: Pick<StateMachine, 'arcOf' | 'isShardOpen'>;
   /** Whether a replica of the shard is being created or removed. */
   readonly isChanging: (shardId: ShardId) => boolean;
 };
@@ -22,11 +22,11 @@ export class RangeClaims {
   constructor(private readonly deps: RangeClaimsDeps) {}
 
   /** The claim of a shard whose state does not record its range. */
-  arcOf(shardId: ShardId): Arc {
+  claimedArcOf(shardId: ShardId): Arc {
     const { localMap, store, isChanging } = this.deps;
     let arc = localMap.arcOf(shardId);
     for (const { id, arcEnd } of localMap.childShardsOf(shardId)) {
-      if (store.isOpen(id) || isChanging(id)) break;
+      if (store.isShardOpen(id) || isChanging(id)) break;
       arc = { start: arc.start, end: arcEnd };
     }
     return arc;
@@ -38,7 +38,7 @@ export class RangeClaims {
     return parentId === undefined ? [] : [parentId, ...this.ancestorsOf(parentId)];
   }
 
-  /** Like `isCovered`, but leaves out the ancestors that are being created or removed and are not open. */
+  /** Like `isCoveredByAncestor`, but leaves out the ancestors that are being created or removed and are not open. */
   isCoveredByOpenState(shardId: ShardId): boolean {
     const { localMap, store } = this.deps;
     return this.ancestorsOf(shardId).some(
@@ -47,10 +47,10 @@ export class RangeClaims {
   }
 
   /** Whether the local state of an ancestor still covers the shard's range. */
-  isCovered(shardId: ShardId): boolean {
+  isCoveredByAncestor(shardId: ShardId): boolean {
     const { localMap, store, isChanging } = this.deps;
     return this.ancestorsOf(shardId).some((ancestor) => {
-      const claim = store.arcOf(ancestor) ?? (isChanging(ancestor) ? this.arcOf(ancestor) : undefined);
+      const claim = store.arcOf(ancestor) ?? (isChanging(ancestor) ? this.claimedArcOf(ancestor) : undefined);
       return claim !== undefined && claim.end > localMap.arcOf(shardId).start;
     });
   }

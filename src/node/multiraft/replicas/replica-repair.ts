@@ -65,11 +65,11 @@ export class ReplicaRepair {
   }
 
   /** The replicas that wait to be rebuilt. */
-  get waitingReplicas(): Iterable<DamagedReplica> {
+  get replicasAwaitingRebuild(): Iterable<DamagedReplica> {
     return this.repairs.values();
   }
 
-  isWaiting(shardId: ShardId): boolean {
+  isAwaitingRebuild(shardId: ShardId): boolean {
     return this.repairs.has(shardId);
   }
 
@@ -156,7 +156,7 @@ export class ReplicaRepair {
     const shard = localMap.shard(shardId);
     // A node that a forced recovery has frozen must keep the old state, because it may have reported that state to the
     // recovery.
-    if (shard === undefined || groups.hasEnded) return;
+    if (shard === undefined || groups.hasNodeEnded) return;
     repair.isCreating = true;
     createReplica(shard, repair.newId, response.level ?? firstFeatureLevel).then(
       (group) => {

@@ -41,7 +41,7 @@ import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { applyLeaderPreferences } from './balance.js';
 import type { DirectoryLevel } from './directory-level.js';
-import { checkDispensable, shardReportOf, stepMembership } from './membership.js';
+import { checkReplicaCanBeSpared, shardReportOf, stepMembership } from './membership.js';
 import { commitLog, createReplica, type DamagedReplica, type DeferredCleanups, openGroups } from './open-groups.js';
 import { RangeClaims } from './range-claims.js';
 import { ReplicaRepair } from './replica-repair.js';
@@ -62,7 +62,7 @@ export type ReplicasDeps = BusRuntime & {
   readonly store: StateMachine;
   /** The store of the leaderless buckets. */
   readonly leaderlessStore?: Pick<LeaderlessStore, 'foregroundActivity'>;
-  readonly nodeMetadata: Pick<NodeMetadata, 'firstStart' | 'saveFirstStart'>;
+  readonly nodeMetadata: Pick<NodeMetadata, 'firstStartStage' | 'saveFirstStartStage'>;
   readonly localMap: LocalMap;
   readonly directoryLevel: DirectoryLevel;
   readonly groups: RaftGroups;
@@ -87,14 +87,14 @@ export class Replicas {
   /** The shards whose removal an earlier incarnation did not finish. */
   private readonly unfinishedRemovals: ShardId[] = [];
   private readonly repair: ReplicaRepair;
-  private readonly removalTurns: TurnQueue;
+  private readonly removalQueue: TurnQueue;
   readonly claims: RangeClaims;
   readonly splitReplicas: SplitReplicas;
   /** The shards that were placed here but had no replica at the last check. */
   private missingShards: ReadonlySet<ShardId> = new Set();
   private isMapConfirmed = false;
   /** Set by `hurryRemovals`, until no removal is left. */
-  private isHurried = false;
+  private areRemovalsUrgent = false;
   removedCount = 0;
 
   constructor(
@@ -111,9 +111,9 @@ export class Replicas {
       },
       onCreated: (group) => this.startReplica(group),
     });
-    this.removalTurns = this.createRemovalTurns();
+    this.removalQueue = this.createRemovalQueue();
     const isChanging = (id: ShardId): boolean =>
-      this.removingShards.has(id) || this.repair.isWaiting(id) || this.splitReplicas.isChanging(id);
+      this.removingShards.has(id) || this.repair.isAwaitingRebuild(id) || this.splitReplicas.isChanging(id);
     this.claims = new RangeClaims({ ...deps, isChanging });
     this.splitReplicas = new SplitReplicas({
       ...deps,
@@ -148,7 +148,7 @@ export class Replicas {
   start(): void {
     this.repair.start();
     this.splitReplicas.start();
-    for (const shardId of this.unfinishedRemovals.splice(0)) this.remove(shardId);
+    for (const shardId of this.unfinishedRemovals.splice(0)) this.startDataRemoval(shardId);
     for (const group of this.deps.groups) this.deps.groups.markForTurn(group);
   }
 
@@ -158,8 +158,8 @@ export class Replicas {
   }
 
   /** The replicas that wait to be rebuilt. */
-  get waitingReplicas(): Iterable<DamagedReplica> {
-    return this.repair.waitingReplicas;
+  get replicasAwaitingRebuild(): Iterable<DamagedReplica> {
+    return this.repair.replicasAwaitingRebuild;
   }
 
   /** The ids of this node's active replicas and dormant child shards. */
@@ -169,7 +169,7 @@ export class Replicas {
 
   /** Whether a local replica is being rebuilt, created or removed. */
   get isReplacing(): boolean {
-    for (const _ of this.repair.waitingReplicas) return true;
+    for (const _ of this.repair.replicasAwaitingRebuild) return true;
     return this.removingShards.size > 0;
   }
 
@@ -180,7 +180,7 @@ export class Replicas {
 
   /** Tells the running removals that a forced recovery waits for them. */
   hurryRemovals(): void {
-    this.isHurried = this.removingShards.size > 0;
+    this.areRemovalsUrgent = this.removingShards.size > 0;
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -237,7 +237,7 @@ export class Replicas {
     if (!this.isMapConfirmed || !localMap.isFounded) return;
     for (const group of [...groups]) {
       const shard = localMap.shard(group.shardId);
-      if (shard === undefined || isPlacedOn(shard, this.options.nodeId) || group.isInstalling) continue;
+      if (shard === undefined || isPlacedOn(shard, this.options.nodeId) || group.isInstallingSnapshot) continue;
       // A leader that the map places elsewhere is already deposed (invariant 1). It is removed by a later step, once it
       // has noticed. A sole voter from a rolled-back disk would never notice, and is removed now.
       if (group.raft.isLeader && !group.isFromRolledBackDisk) continue;
@@ -246,17 +246,17 @@ export class Replicas {
         'removing a replica that the map places elsewhere',
       );
       this.retireReplica(group);
-      this.remove(shard.id);
+      this.startDataRemoval(shard.id);
     }
-    for (const { shardId } of [...this.repair.waitingReplicas]) {
+    for (const { shardId } of [...this.repair.replicasAwaitingRebuild]) {
       const shard = localMap.shard(shardId);
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
       this.repair.cancel(shardId);
       // The old state is removed, because it would use space and block its child shards.
-      if (this.repair.isWaiting(shardId) || !store.isOpen(shardId)) continue;
+      if (this.repair.isAwaitingRebuild(shardId) || !store.isShardOpen(shardId)) continue;
       // A replica that was found damaged at start is still in the log, and would pin its segments.
       this.deps.wal.appendTombstone(shardId);
-      this.remove(shardId);
+      this.startDataRemoval(shardId);
     }
   }
 
@@ -264,30 +264,33 @@ export class Replicas {
    * A removal holds back the space that it frees, a forced recovery, the replacement of a damaged replica, and a new
    * replica of the same keys.
    */
-  private get isRemovalAwaited(): boolean {
+  private get isRemovalBlockingWork(): boolean {
     const { diskSpace, groups, store, localMap } = this.deps;
-    if (this.isHurried || groups.hasEnded || (diskSpace !== undefined && diskSpace.state !== 'roomy')) return true;
+    if (this.areRemovalsUrgent || groups.hasNodeEnded || (diskSpace !== undefined && diskSpace.state !== 'roomy'))
+      return true;
     if (store.damagedShards.indexDamage !== undefined || [...store.damagedShards.entries()].length > 0) return true;
     for (const group of groups) if (group.damage !== undefined) return true;
-    const isBlocked = (id: ShardId): boolean => this.removingShards.has(id) || this.splitReplicas.isExpected(id);
+    const isBlocked = (id: ShardId): boolean =>
+      this.removingShards.has(id) || this.splitReplicas.isPendingFromSplit(id);
     const isMissing = (shard: MapShard): boolean =>
       groups.get(shard.id) === undefined && isPlacedOn(shard, this.options.nodeId);
     return allShards(localMap.current).some((shard) => isMissing(shard) && isBlocked(shard.id));
   }
 
-  private remove(shardId: ShardId): void {
+  private startDataRemoval(shardId: ShardId): void {
     this.removingShards.add(shardId);
     this.removeData(shardId).catch((error: unknown) => this.deps.groups.fail(error));
   }
 
   /** Removals give way to clients and to any replica of the cluster that moves, unless other work waits for them. */
-  private createRemovalTurns(): TurnQueue {
+  private createRemovalQueue(): TurnQueue {
     const { deps } = this;
-    const demand = (): number => deps.store.foregroundActivity() + (deps.leaderlessStore?.foregroundActivity() ?? 0);
-    const awaitedPacer = new BackgroundPacer(deps.clock, 'snapshot', demand);
-    const pacer = new BackgroundPacer(deps.clock, 'removal', demand);
+    const foregroundActivity = (): number =>
+      deps.store.foregroundActivity() + (deps.leaderlessStore?.foregroundActivity() ?? 0);
+    const urgentPacer = new BackgroundPacer(deps.clock, 'snapshot', foregroundActivity);
+    const pacer = new BackgroundPacer(deps.clock, 'removal', foregroundActivity);
     return new TurnQueue(() => {
-      if (this.isRemovalAwaited) return awaitedPacer.pace();
+      if (this.isRemovalBlockingWork) return urgentPacer.pace();
       if (deps.localMap.current.shards.some(isMoving)) pacer.recordContention();
       return pacer.pace();
     });
@@ -295,15 +298,15 @@ export class Replicas {
 
   private async removeData(shardId: ShardId): Promise<void> {
     await commitLog(this.deps.wal);
-    await this.removalTurns.run((pacer) => this.deps.store.removeShard(shardId, pacer));
+    await this.removalQueue.run((pacer) => this.deps.store.removeShard(shardId, pacer));
     this.removedCount++;
     this.removingShards.delete(shardId);
-    if (this.removingShards.size === 0) this.isHurried = false;
+    if (this.removingShards.size === 0) this.areRemovalsUrgent = false;
   }
 
   /** From here on, no output of the replica reaches the log, the state or the network. The caller commits the log. */
   private retireReplica(group: RaftGroup): void {
-    this.splitReplicas.logPendingChildVoters(group);
+    this.splitReplicas.persistPendingChildVoters(group);
     this.deactivate(group);
   }
 
@@ -323,14 +326,14 @@ export class Replicas {
    */
   rebuild(shardId: ShardId, reason: string): void {
     const group = this.deps.groups.get(shardId);
-    if (group === undefined && this.repair.isWaiting(shardId)) {
+    if (group === undefined && this.repair.isAwaitingRebuild(shardId)) {
       throw new RingraftError(
         'BUSY',
         `the replica of shard ${shardId} is already being rebuilt; wait until that has finished`,
       );
     }
     if (group === undefined) throw new RingraftError('WRONG_SHARD', `this node has no replica of shard ${shardId}`);
-    checkDispensable(group);
+    checkReplicaCanBeSpared(group);
     this.replace(group, reason);
   }
 
@@ -369,7 +372,7 @@ export class Replicas {
     this.splitReplicas.dropDormant(isLostChildShard);
     await commitLog(wal);
     // The new replica clears the state, so a running snapshot installation must finish first.
-    while (suspectGroups.some(({ isInstalling }) => isInstalling) && !groups.hasEnded)
+    while (suspectGroups.some(({ isInstallingSnapshot }) => isInstallingSnapshot) && !groups.hasNodeEnded)
       await pause(clock, installPollMs);
     for (const { shardId, replicaId } of suspectGroups) {
       this.removingShards.delete(shardId);
@@ -384,7 +387,7 @@ export class Replicas {
   acceptInvitation({ shardId, term, configurationIndex, members }: ReplicaInvitation): void {
     const id = shardId as ShardId;
     const shard = this.deps.localMap.shard(id);
-    const isBlocked = this.removingShards.has(id) || this.splitReplicas.isExpected(id);
+    const isBlocked = this.removingShards.has(id) || this.splitReplicas.isPendingFromSplit(id);
     if (shard === undefined || !isPlacedOn(shard, this.options.nodeId) || isBlocked) {
       throw new RingraftError(
         'BUSY',
@@ -393,11 +396,11 @@ export class Replicas {
     }
     const group = this.deps.groups.get(id);
     if (group === undefined) {
-      if (!this.repair.isWaiting(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
+      if (!this.repair.isAwaitingRebuild(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
       return;
     }
     const { raft, replicaId } = group;
-    if (members.includes(replicaId) || raft.isLeader || group.isInstalling || term < raft.currentTerm) return;
+    if (members.includes(replicaId) || raft.isLeader || group.isInstallingSnapshot || term < raft.currentTerm) return;
     const { voters, learners } = raft.configuration;
     const isMember = voters.includes(replicaId) || learners.includes(replicaId);
     // This is a stale invitation from before the replica was added.
@@ -414,7 +417,7 @@ export class Replicas {
     // A split counts as a change, because the manager is waiting for the new child shard's report.
     let hasChanged = this.deps.localMap.isSplitting;
     this.removeObsolete();
-    this.splitReplicas.startUncovered();
+    this.splitReplicas.startUncoveredChildShards();
     this.createMissing();
     for (const group of this.deps.groups) {
       if (!group.raft.isLeader) continue;
@@ -440,8 +443,10 @@ export class Replicas {
     const missingShards = new Set<ShardId>();
     for (const { id, replicas, isLost } of this.isMapConfirmed ? allShards(localMap.current) : []) {
       if (isLost === true) continue;
-      if (this.deps.groups.get(id) !== undefined || this.removingShards.has(id) || this.repair.isWaiting(id)) continue;
-      if (replicas.every(({ nodeId }) => nodeId !== this.options.nodeId) || this.splitReplicas.isExpected(id)) continue;
+      if (this.deps.groups.get(id) !== undefined || this.removingShards.has(id) || this.repair.isAwaitingRebuild(id))
+        continue;
+      if (replicas.every(({ nodeId }) => nodeId !== this.options.nodeId) || this.splitReplicas.isPendingFromSplit(id))
+        continue;
       missingShards.add(id);
       if (this.missingShards.has(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
     }
@@ -486,7 +491,7 @@ export class Replicas {
   }
 
   /** The reports of the groups led here that do not match the map. */
-  reports(): readonly ShardReport[] {
+  buildShardReports(): readonly ShardReport[] {
     const reports: ShardReport[] = [];
     for (const group of this.deps.groups) {
       const shard = this.deps.localMap.shard(group.shardId);

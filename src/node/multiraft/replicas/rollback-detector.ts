@@ -31,10 +31,10 @@ import { SupersededError } from './superseded-error.js';
 
 export type RollbackDetectorDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly options: HostOptions;
-  readonly wal: Pick<Wal, 'durableBatch'>;
+  readonly wal: Pick<Wal, 'lastDurableBatchNumber'>;
   readonly nodeMetadata: Pick<NodeMetadata, 'logMarkBase' | 'saveLogMarkBase' | 'saveIncarnation'>;
   readonly groups: RaftGroups;
-  readonly peers: Pick<RaftPeers, 'haveAllReported'>;
+  readonly peers: Pick<RaftPeers, 'haveAllReportedLogMarks'>;
   readonly replicas: Pick<Replicas, 'replicaIds' | 'discardAndRebuild'>;
   /** Called when the local leaderless replicas may lack writes that they acknowledged. */
   readonly onRollback: () => void;
@@ -54,16 +54,16 @@ function isReplaceable({ raft, replicaId }: RaftGroup): boolean {
 export class RollbackDetector implements RollbackPort {
   readonly counters = { rollbacksFound: 0 };
   private logMarkBase = 0;
-  private readonly startBatch: number;
+  private readonly logBatchAtStart: number;
   /** The ids of the replicas that were on disk at start. Cleared once they are condemned. */
   private replicaIdsAtStart: ReadonlySet<ReplicaId> = new Set();
   /** The replicas kept by invariant 4, each with the configuration that it had on the rolled-back disk. */
-  private readonly keptGroups = new Map<RaftGroup, Configuration>();
+  private readonly irreplaceableGroups = new Map<RaftGroup, Configuration>();
   private votesBlockedUntilMs = Number.NEGATIVE_INFINITY;
   private isRestarting = false;
 
   constructor(private readonly deps: RollbackDetectorDeps) {
-    this.startBatch = deps.wal.durableBatch;
+    this.logBatchAtStart = deps.wal.lastDurableBatchNumber;
   }
 
   /** Must be called after the replicas are open, and before any envelope is sent. */
@@ -74,16 +74,16 @@ export class RollbackDetector implements RollbackPort {
 
   start(): void {
     const { clock, options } = this.deps;
-    if (this.startBatch > 0) this.votesBlockedUntilMs = clock.nowMs() + options.raft.electionTimeoutMs;
+    if (this.logBatchAtStart > 0) this.votesBlockedUntilMs = clock.nowMs() + options.raft.electionTimeoutMs;
   }
 
   get logMark(): number {
-    return this.logMarkBase + this.deps.wal.durableBatch;
+    return this.logMarkBase + this.deps.wal.lastDurableBatchNumber;
   }
 
-  onMarks(from: NodeId, { heardLogMark, earlierLogMark }: LogCounters): void {
-    const isFromEarlierStart = earlierLogMark > this.logMarkBase + this.startBatch;
-    if ((!isFromEarlierStart && heardLogMark <= this.logMark) || this.deps.groups.hasEnded) return;
+  onLogMarks(from: NodeId, { heardLogMark, earlierLogMark }: LogCounters): void {
+    const isFromEarlierStart = earlierLogMark > this.logMarkBase + this.logBatchAtStart;
+    if ((!isFromEarlierStart && heardLogMark <= this.logMark) || this.deps.groups.hasNodeEnded) return;
     // If the greater mark is from this very incarnation, the machine may have been resumed with its memory, and every
     // replica is suspect.
     const replicaIds = isFromEarlierStart ? this.replicaIdsAtStart : this.deps.replicas.replicaIds;
@@ -96,7 +96,7 @@ export class RollbackDetector implements RollbackPort {
 
   onHigherIncarnation(from: NodeId, incarnation: number): void {
     const { logger, nodeMetadata, groups, options, restart } = this.deps;
-    if (this.isRestarting || groups.hasEnded || restart === undefined) return;
+    if (this.isRestarting || groups.hasNodeEnded || restart === undefined) return;
     this.isRestarting = true;
     const fields = { from, known: incarnation, own: options.incarnation };
     logger.warn(
@@ -118,14 +118,14 @@ export class RollbackDetector implements RollbackPort {
     // After a start, elections wait until all peers have reported the log mark that they last received from this node,
     // because any of them may prove that its disk was rolled back.
     if (type === 'VoteRequest' || type === 'VoteResponse') {
-      return nowMs >= this.votesBlockedUntilMs || this.deps.peers.haveAllReported;
+      return nowMs >= this.votesBlockedUntilMs || this.deps.peers.haveAllReportedLogMarks;
     }
-    if (this.keptGroups.size === 0 || (type !== 'AppendRequest' && type !== 'HeartbeatRequest')) return true;
+    if (this.irreplaceableGroups.size === 0 || (type !== 'AppendRequest' && type !== 'HeartbeatRequest')) return true;
     const { configuration } = group.raft;
-    if (this.keptGroups.get(group) !== configuration || membersOf(configuration).includes(from)) return true;
+    if (this.irreplaceableGroups.get(group) !== configuration || membersOf(configuration).includes(from)) return true;
     // The shard has gained replicas since the disk was copied, and one of them leads, so the kept replica can be
     // rebuilt.
-    this.keptGroups.delete(group);
+    this.irreplaceableGroups.delete(group);
     this.rebuildReplicas((id) => id === group.replicaId, [group]);
     return false;
   }
@@ -135,7 +135,7 @@ export class RollbackDetector implements RollbackPort {
     const { shardId, replicaId, raft } = group;
     switch (type) {
       case 'forgotten':
-        if (!this.keptGroups.has(group) || isReplaceable(group)) {
+        if (!this.irreplaceableGroups.has(group) || isReplaceable(group)) {
           this.handleRollback(
             this.replicaIdsAtStart.has(replicaId) ? this.replicaIdsAtStart : replicas.replicaIds,
             `shard ${shardId}: ${detail}`,
@@ -178,14 +178,15 @@ export class RollbackDetector implements RollbackPort {
     logger.error({ shardId, detail, advice }, message);
   }
 
-  /** `seenMark` is the greatest log mark of this node that a peer is known to have received. */
-  private handleRollback(replicaIds: ReadonlySet<ReplicaId>, proof: string, seenMark: number): void {
+  /** `peerSeenLogMark` is the greatest log mark of this node that a peer is known to have received. */
+  private handleRollback(replicaIds: ReadonlySet<ReplicaId>, proof: string, peerSeenLogMark: number): void {
     const { logger, groups, options, onRollback } = this.deps;
     const suspectGroups = [...groups].filter(({ replicaId }) => replicaIds.has(replicaId));
-    const keptGroups = suspectGroups.filter((group) => !isReplaceable(group));
+    const irreplaceableGroups = suspectGroups.filter((group) => !isReplaceable(group));
     const replacedGroups = suspectGroups.filter(isReplaceable);
     this.replicaIdsAtStart = new Set();
-    this.logMarkBase = Math.max(firstLogMarkOf(options.incarnation), seenMark, this.logMark) + logMarksPerIncarnation;
+    this.logMarkBase =
+      Math.max(firstLogMarkOf(options.incarnation), peerSeenLogMark, this.logMark) + logMarksPerIncarnation;
     // A node that started without replicas has none to rebuild. Only its log mark must advance.
     if (replicaIds.size > 0) {
       this.counters.rollbacksFound++;
@@ -196,19 +197,19 @@ export class RollbackDetector implements RollbackPort {
       );
       onRollback();
     }
-    for (const group of keptGroups) {
+    for (const group of irreplaceableGroups) {
       group.isFromRolledBackDisk = true;
-      this.keptGroups.set(group, group.raft.configuration);
+      this.irreplaceableGroups.set(group, group.raft.configuration);
     }
-    if (keptGroups.length > 0) {
-      const shards = keptGroups.map(({ shardId }) => shardId);
+    if (irreplaceableGroups.length > 0) {
+      const shards = irreplaceableGroups.map(({ shardId }) => shardId);
       logger.error(
         { shards },
         'these shards have too few other replicas for a rebuild: they continue from the older copy of the disk, and may have lost writes (docs/backup.md#an-older-copy-of-a-disk)',
       );
     }
     this.rebuildReplicas(
-      (id) => replicaIds.has(id) && !keptGroups.some(({ replicaId }) => replicaId === id),
+      (id) => replicaIds.has(id) && !irreplaceableGroups.some(({ replicaId }) => replicaId === id),
       replacedGroups,
     );
   }

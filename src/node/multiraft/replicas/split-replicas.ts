@@ -24,11 +24,11 @@ import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn } from '../map/local-map.js';
-import { isChosenReplica } from './forced-replicas.js';
+import { isChosenByRecovery } from './forced-replicas.js';
 import {
   commitLog,
   type DamagedReplica,
-  emptyGroup,
+  emptyGroupLog,
   type OpenGroupsDeps,
   releaseLogUpTo,
   resumeGroup,
@@ -113,14 +113,18 @@ export class SplitReplicas implements SplitListener {
   }
 
   /** Whether a split is responsible for the shard's local replica, so that no other component may create one. */
-  isExpected(shardId: ShardId): boolean {
-    return this.dormantGroups.has(shardId) || this.changingShards.has(shardId) || this.deps.claims.isCovered(shardId);
+  isPendingFromSplit(shardId: ShardId): boolean {
+    return (
+      this.dormantGroups.has(shardId) ||
+      this.changingShards.has(shardId) ||
+      this.deps.claims.isCoveredByAncestor(shardId)
+    );
   }
 
   async prepare(shardId: ShardId, { into }: SplitRecord, voters: Configuration['voters']): Promise<boolean> {
     const { clock, groups, localMap } = this.deps;
     const group = groups.get(shardId);
-    const canContinue = (): boolean => group?.isRemoved === false && !groups.hasEnded && !this.isStopped;
+    const canContinue = (): boolean => group?.isRemoved === false && !groups.hasNodeEnded && !this.isStopped;
     while (canContinue() && localMap.shard(into) === undefined) await pause(clock, mapPollMs);
     if (group === undefined || !canContinue()) return false;
     await this.persistChildGroups(group, voters, [localMap.shard(into) as MapShard]);
@@ -143,7 +147,7 @@ export class SplitReplicas implements SplitListener {
    * Called before a replica is removed. For each of its committed but unapplied splits, logs a replica of the new child
    * shard, because that child shard counts on this node's vote. The caller commits the log.
    */
-  logPendingChildVoters(group: RaftGroup): void {
+  persistPendingChildVoters(group: RaftGroup): void {
     const { localMap, store } = this.deps;
     const { raft, shardId } = group;
     if (localMap.childShardsOf(shardId).length === 0) return;
@@ -152,7 +156,7 @@ export class SplitReplicas implements SplitListener {
       if (entry.type === EntryType.Configuration) ({ voters } = decodeConfiguration(entry.data));
       const into = splitRecordOf(entry)?.into;
       const childShard = into === undefined ? undefined : localMap.shard(into);
-      if (childShard !== undefined) this.appendGroups(group, voters, [childShard]);
+      if (childShard !== undefined) this.appendChildGroupsToLog(group, voters, [childShard]);
     }
   }
 
@@ -163,26 +167,26 @@ export class SplitReplicas implements SplitListener {
   ): Promise<void> {
     await this.deps.persistMap();
     if (parentGroup.isRemoved || this.isStopped) return;
-    this.appendGroups(parentGroup, voters, childShards);
+    this.appendChildGroupsToLog(parentGroup, voters, childShards);
     await commitLog(this.deps.wal);
   }
 
   /** Learners get no replica of a child shard, unless a forced recovery has chosen them. */
-  private appendGroups(
+  private appendChildGroupsToLog(
     { replicaId }: RaftGroup,
     voters: Configuration['voters'],
     childShards: readonly MapShard[],
   ): void {
     const { wal, claims, options } = this.deps;
     for (const childShard of childShards) {
-      const isForced = isChosenReplica(childShard, options.nodeId, replicaId);
+      const isForced = isChosenByRecovery(childShard, options.nodeId, replicaId);
       if (!voters.includes(replicaId) && !isForced) continue;
       // A replica that a forced recovery created from a discarded replica's state has a new id. Its child shard
       // replaces a dormant one with the old id.
       const dormantGroup = this.dormantGroups.get(childShard.id);
       if (dormantGroup !== undefined && (dormantGroup.replicaId === replicaId || !isForced)) continue;
-      if (!isPlacedOn(childShard, options.nodeId) || !claims.isCovered(childShard.id)) continue;
-      const group = emptyGroup(childShard.id, replicaId);
+      if (!isPlacedOn(childShard, options.nodeId) || !claims.isCoveredByAncestor(childShard.id)) continue;
+      const group = emptyGroupLog(childShard.id, replicaId);
       wal.appendGroup(childShard.id, replicaId, group.snapshot);
       this.dormantGroups.set(childShard.id, group);
     }
@@ -198,7 +202,7 @@ export class SplitReplicas implements SplitListener {
     onSplit(group);
   }
 
-  onEnded(shardId: ShardId, { into }: SplitRecord): void {
+  onSplitEnded(shardId: ShardId, { into }: SplitRecord): void {
     this.splittingShards.delete(shardId);
     if (!this.changingShards.has(into)) return;
     const { wal, logger } = this.deps;
@@ -210,13 +214,13 @@ export class SplitReplicas implements SplitListener {
   }
 
   /** Starts the child shards that were dormant and whose range no ancestor's local state covers any more. */
-  startUncovered(): void {
+  startUncoveredChildShards(): void {
     const { groups, claims } = this.deps;
     // An ancestor's installed snapshot reaches the log a few turns after the engine. The child shard waits until it has.
     const isInstalling = (shardId: ShardId): boolean =>
-      claims.ancestorsOf(shardId).some((id) => groups.get(id)?.isInstalling);
+      claims.ancestorsOf(shardId).some((id) => groups.get(id)?.isInstallingSnapshot);
     for (const shardId of [...this.dormantGroups.keys()].sort((a, b) => a - b)) {
-      if (!this.changingShards.has(shardId) && !claims.isCovered(shardId) && !isInstalling(shardId))
+      if (!this.changingShards.has(shardId) && !claims.isCoveredByAncestor(shardId) && !isInstalling(shardId))
         this.startInBackground(shardId);
     }
   }
@@ -230,13 +234,13 @@ export class SplitReplicas implements SplitListener {
   private async startReplica(shardId: ShardId): Promise<void> {
     const { store, wal, localMap, groups, options, onStarted, onDamaged } = this.deps;
     const shard = localMap.shard(shardId) as MapShard;
-    if (!store.isOpen(shardId)) await store.openShard(shardId);
-    if (this.isStopped || groups.hasEnded) return;
+    if (!store.isShardOpen(shardId)) await store.openShard(shardId);
+    if (this.isStopped || groups.hasNodeEnded) return;
     const recovered = this.dormantGroups.get(shardId);
     const resumeResult = recovered && resumeGroup(this.deps, options, shard, recovered, store.positionOf(shardId));
     if (resumeResult === undefined) await store.removeShard(shardId);
     else await commitLog(wal);
-    if (this.isStopped || groups.hasEnded) return;
+    if (this.isStopped || groups.hasNodeEnded) return;
     const wasDropped = !this.dormantGroups.delete(shardId);
     this.changingShards.delete(shardId);
     if (resumeResult === undefined) return;

@@ -26,7 +26,7 @@ import { SuccessorReservations, type SuccessorReservationsDeps } from './success
 export type StateDamageHandlerDeps = SuccessorReservationsDeps & {
   readonly logger: Logger;
   readonly localMap: LocalMap;
-  readonly store: Pick<StateMachine, 'damagedShards' | 'isStuck' | 'digests'>;
+  readonly store: Pick<StateMachine, 'damagedShards' | 'isApplyHalted' | 'digests'>;
   readonly groups: RaftGroups;
   readonly replicas: Pick<Replicas, 'isReplacing' | 'replaceWithSuccessor'>;
   readonly reads: Pick<ShardReads, 'failWaitingReads'>;
@@ -62,14 +62,14 @@ export class StateDamageHandler {
   private reason: string | undefined;
   /** Whether some replicas must be replaced although the engine is undamaged. */
   private hasReplicasToReplace = false;
-  private isRenewing = false;
+  private isRebuildingEngine = false;
   private nextReplaceMs = 0;
   private nextResumeMs = 0;
 
-  private readonly successors: SuccessorReservations;
+  private readonly successorReservations: SuccessorReservations;
 
   constructor(private readonly deps: StateDamageHandlerDeps) {
-    this.successors = new SuccessorReservations(deps);
+    this.successorReservations = new SuccessorReservations(deps);
   }
 
   /** Handles the damage found so far, and subscribes to further reports. */
@@ -141,22 +141,22 @@ export class StateDamageHandler {
   }
 
   stop(): void {
-    this.successors.stop();
+    this.successorReservations.stop();
   }
 
   get counters(): { readonly damageFound: number } {
     return { damageFound: this.deps.store.damagedShards.damageCount };
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     if (nowMs >= this.nextResumeMs) this.resumeReplacements(nowMs);
     // A stopping node already transfers its leaderships to any replica that can take them.
     if ((this.reason === undefined && !this.hasReplicasToReplace) || this.deps.groups.isShuttingDown) return;
     for (const group of this.deps.groups) if (group.damage !== undefined) this.handleDamagedGroup(group, nowMs);
-    if (nowMs < this.nextReplaceMs || this.isRenewing || this.deps.replicas.isReplacing) return;
+    if (nowMs < this.nextReplaceMs || this.isRebuildingEngine || this.deps.replicas.isReplacing) return;
     this.nextReplaceMs = nowMs + replaceIntervalMs;
-    if (this.replaceOutgoing(nowMs) || this.reason === undefined) return;
-    this.renewOrRebuild(this.reason, nowMs);
+    if (this.rebuildOneReplaceable(nowMs) || this.reason === undefined) return;
+    this.rebuildEngineOrReplicas(this.reason, nowMs);
   }
 
   /**
@@ -167,7 +167,7 @@ export class StateDamageHandler {
     const { store, groups } = this.deps;
     this.nextResumeMs = nowMs + replaceIntervalMs;
     for (const group of groups) {
-      if (group.damage !== undefined || this.successors.localLearnerOf(group) === undefined) continue;
+      if (group.damage !== undefined || this.successorReservations.localLearnerOf(group) === undefined) continue;
       store.damagedShards.markDamaged(group.shardId, earlierReplacementReason);
     }
   }
@@ -175,19 +175,19 @@ export class StateDamageHandler {
   private handleDamagedGroup(group: RaftGroup, nowMs: number): void {
     const { store, reads, options, groups } = this.deps;
     const { shardId, raft } = group;
-    if (group.isInstalling) return;
+    if (group.isInstallingSnapshot) return;
     const { outvoted } = group;
     if (store.damagedShards.reasonOf(shardId) !== undefined) group.outvoted = undefined;
     else if (outvoted === undefined || !this.isDigestCurrent(shardId, outvoted.index)) {
       // A snapshot has replaced the damaged state.
       group.damage = undefined;
       group.outvoted = undefined;
-      group.isStuck = false;
+      group.isApplyStuck = false;
       return;
     }
-    group.isStuck = store.isStuck(shardId);
+    group.isApplyStuck = store.isApplyHalted(shardId);
     // Repeated at every check, because more reads may have been confirmed since the last one.
-    if (group.isStuck && group.waitingReads.length > 0) reads.failWaitingReads(group);
+    if (group.isApplyStuck && group.waitingReads.length > 0) reads.failWaitingReads(group);
     const { takeoverCandidates } = group;
     const { electionTimeoutMs } = options.raft;
     const hasLeader = takeoverCandidates.hasOrExpectsLeader(group, nowMs, electionTimeoutMs);
@@ -196,7 +196,7 @@ export class StateDamageHandler {
       return;
     }
     if (takeoverCandidates.resetIfNewTerm(raft.currentTerm)) group.hasHealthyReplacement = true;
-    if (!takeoverCandidates.isDue(nowMs)) return;
+    if (!takeoverCandidates.isTransferDue(nowMs)) return;
     const voters = takeoverCandidates.untriedVoters(group);
     const [target] = rankTransferTargets(group, voters, { readiness: 'responsive', prefersSuccessorNode: false });
     if (target === undefined) {
@@ -210,32 +210,32 @@ export class StateDamageHandler {
   }
 
   /** Rebuilds one replica that may be replaced without renewing the engine. Returns whether it found one. */
-  private replaceOutgoing(nowMs: number): boolean {
+  private rebuildOneReplaceable(nowMs: number): boolean {
     for (const group of this.deps.groups) {
       const isOutvoted = (group.outvoted?.replaceableUntilMs ?? 0) >= nowMs;
       const shouldReplace =
         isOutvoted || this.deps.store.damagedShards.reasonOf(group.shardId) === earlierReplacementReason;
       if (!shouldReplace || !this.areOtherVotersAlive(group, nowMs)) continue;
-      if (this.rebuildWithSuccessor(group, this.successors.reserveSuccessor(group))) return true;
+      if (this.rebuildWithSuccessor(group, this.successorReservations.reserveSuccessor(group))) return true;
     }
     return false;
   }
 
   private rebuildWithSuccessor(group: RaftGroup | undefined, successor: ReplicaId | undefined): boolean {
     if (group?.damage === undefined || successor === undefined) return false;
-    this.successors.forget(group.shardId);
+    this.successorReservations.forget(group.shardId);
     this.deps.replicas.replaceWithSuccessor(group, group.damage, successor);
     return true;
   }
 
   /** Renews the whole engine, or without `renewState` rebuilds the damaged replicas one by one. */
-  private renewOrRebuild(reason: string, nowMs: number): void {
+  private rebuildEngineOrReplicas(reason: string, nowMs: number): void {
     const { groups, renewState, logger } = this.deps;
     const localGroups = [...groups];
     const damagedGroups = localGroups.filter(({ damage, outvoted }) => damage !== undefined && outvoted === undefined);
     // Each damaged replica requests its successor independently of the rest.
     const successorIds = damagedGroups.map((group) =>
-      this.areOtherVotersAlive(group, nowMs) ? this.successors.reserveSuccessor(group) : undefined,
+      this.areOtherVotersAlive(group, nowMs) ? this.successorReservations.reserveSuccessor(group) : undefined,
     );
     if (renewState === undefined) {
       const position = successorIds.findIndex((id) => id !== undefined);
@@ -245,8 +245,12 @@ export class StateDamageHandler {
     const isReady = successorIds.every((id) => id !== undefined);
     const isIntactAndReplicated = (group: RaftGroup): boolean =>
       !damagedGroups.includes(group) && this.hasOtherReplicas(group);
-    if (!isReady || !localGroups.every((group) => !isIntactAndReplicated(group) || this.canSpare(group, nowMs))) return;
-    this.isRenewing = true;
+    if (
+      !isReady ||
+      !localGroups.every((group) => !isIntactAndReplicated(group) || this.canSpareLocalReplica(group, nowMs))
+    )
+      return;
+    this.isRebuildingEngine = true;
     logger.warn(
       { reason },
       'every shard keeps its quorum without this node: rebuilding its damaged state; no action is needed',
@@ -273,7 +277,7 @@ export class StateDamageHandler {
    * Whether the other voters are alive and form a majority without the local replica, and no membership change is in
    * flight.
    */
-  private canSpare(group: RaftGroup, nowMs: number): boolean {
+  private canSpareLocalReplica(group: RaftGroup, nowMs: number): boolean {
     const { raft, replicaId } = group;
     const { voters, outgoing, learners } = raft.configuration;
     if (outgoing.length + learners.length > 0 || !raft.isConfigurationCommitted || !voters.includes(replicaId))

@@ -31,7 +31,7 @@ type SuccessorState = {
 };
 
 export class SuccessorReservations {
-  private readonly byShard = new Map<ShardId, SuccessorState>();
+  private readonly successorsByShard = new Map<ShardId, SuccessorState>();
   private readonly inbox: string;
   private subscription: BusSubscription | undefined;
 
@@ -58,11 +58,11 @@ export class SuccessorReservations {
     ) {
       return undefined;
     }
-    let successor = this.byShard.get(shardId);
+    let successor = this.successorsByShard.get(shardId);
     if (successor === undefined) {
       const id = this.localLearnerOf(group) ?? randomReplicaId(this.deps.random);
       successor = { id, configuration: undefined, index: 0, isKnownToVoters: false };
-      this.byShard.set(shardId, successor);
+      this.successorsByShard.set(shardId, successor);
     }
     const { id } = successor;
     if (!learners.includes(id)) {
@@ -93,7 +93,7 @@ export class SuccessorReservations {
 
   /** Called when the replica has been replaced. */
   forget(shardId: ShardId): void {
-    this.byShard.delete(shardId);
+    this.successorsByShard.delete(shardId);
   }
 
   private sendToLeader(group: RaftGroup, request: AdminRequest, index: number): void {
@@ -114,7 +114,7 @@ export class SuccessorReservations {
       .slice(this.inbox.length + 1)
       .split('-')
       .map(Number) as [number, number, number];
-    const successor = this.byShard.get(shardId as ShardId);
+    const successor = this.successorsByShard.get(shardId as ShardId);
     const shard = response.status.shards.find((shardStatus) => shardStatus.shardId === shardId);
     if (successor?.index !== index || shard?.role !== 'leader' || shard.detail === undefined) return;
     const { voters, followers } = shard.detail;

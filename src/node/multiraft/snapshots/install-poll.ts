@@ -14,8 +14,8 @@ export class InstallPoll {
   private readonly inbox: string;
   private readonly subscription: BusSubscription;
   private timer: Timer;
-  private readonly assumedUntilMs: number;
-  private reportedWork: number | undefined;
+  private readonly assumeProgressUntilMs: number;
+  private reportedProgressCounter: number | undefined;
 
   constructor(
     private readonly deps: { readonly bus: Bus; readonly clock: Clock },
@@ -23,7 +23,7 @@ export class InstallPoll {
     snapshotBytes: number,
     private readonly onProgress: () => void,
   ) {
-    this.assumedUntilMs = deps.clock.nowMs() + snapshotBytes / assumedBytesPerMs;
+    this.assumeProgressUntilMs = deps.clock.nowMs() + snapshotBytes / assumedBytesPerMs;
     this.inbox = deps.bus.newInbox();
     this.subscription = deps.bus.subscribe('snapshot', this.inbox, (message) => this.receive(message));
     this.timer = deps.clock.after(pollIntervalMs, () => this.poll());
@@ -43,9 +43,13 @@ export class InstallPoll {
   private receive(message: BusMessage): void {
     const response = responseOf(message);
     if (response === undefined) return;
-    const reportedWork = 'error' in response ? undefined : response.work;
-    if (reportedWork === undefined ? this.deps.clock.nowMs() < this.assumedUntilMs : reportedWork !== this.reportedWork)
+    const reportedProgressCounter = 'error' in response ? undefined : response.work;
+    if (
+      reportedProgressCounter === undefined
+        ? this.deps.clock.nowMs() < this.assumeProgressUntilMs
+        : reportedProgressCounter !== this.reportedProgressCounter
+    )
       this.onProgress();
-    this.reportedWork = reportedWork;
+    this.reportedProgressCounter = reportedProgressCounter;
   }
 }

@@ -20,7 +20,7 @@ import { maxStallMs } from './snapshot-transfer.js';
 /** Long enough for the follower's node to restart or to reconnect. */
 const maxSilenceMs = 30_000;
 /** How long a follower must keep up. It easily falls behind again while its engine compacts the snapshot. */
-export const probationMs = 10_000;
+export const minCaughtUpMs = 10_000;
 /** A follower that does not gain on the writers may hold this many times the size of its snapshot on disk. */
 const maxLogToSnapshotRatio = 4;
 const reviewIntervalMs = 100;
@@ -47,7 +47,7 @@ export type FollowerLogRetention = {
   reader: LogReader | undefined;
   isReading: boolean;
   /** Whether the snapshot was delivered. */
-  isSent: boolean;
+  isSnapshotSent: boolean;
   /** Open from the delivery of the snapshot until the follower acknowledges it. */
   installPoll: { close(): void } | undefined;
   snapshotBytes: number;
@@ -92,7 +92,7 @@ export class LogRetention {
       startedMs: nowMs,
       lastBehindMs: nowMs,
       isReading: false,
-      isSent: false,
+      isSnapshotSent: false,
       snapshotBytes: 0,
       installPoll: undefined,
       reader: this.deps.wal.openReader(shardId, raft.currentTerm),
@@ -103,13 +103,13 @@ export class LogRetention {
   }
 
   /** Called when the follower has, or may have, the whole snapshot. */
-  onSent(
+  onSnapshotSent(
     retention: FollowerLogRetention,
     snapshotBytes: number,
     startPoll: () => FollowerLogRetention['installPoll'],
   ): void {
     if (!this.isCurrent(retention)) return;
-    retention.isSent = true;
+    retention.isSnapshotSent = true;
     retention.snapshotBytes = snapshotBytes;
     retention.installPoll = startPoll();
     retention.group.catchUpBacklogs.add(retention.backlog);
@@ -119,13 +119,13 @@ export class LogRetention {
     for (const retention of this.retentions) this.end(retention);
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     if (this.retentions.size === 0) return;
     const isReviewDue = Math.abs(nowMs - this.lastReviewMs) >= reviewIntervalMs;
     if (isReviewDue) this.lastReviewMs = nowMs;
     for (const retention of this.retentions) {
       if (!this.isCurrent(retention)) this.end(retention);
-      else if (isReviewDue) this.review(retention, nowMs);
+      else if (isReviewDue) this.endIfDoneOrFailing(retention, nowMs);
       this.refillBacklog(retention);
     }
   }
@@ -134,7 +134,7 @@ export class LogRetention {
     return !group.isRemoved && group.raft.progressOf(replicaId)?.backlog === backlog;
   }
 
-  private review(retention: FollowerLogRetention, nowMs: number): void {
+  private endIfDoneOrFailing(retention: FollowerLogRetention, nowMs: number): void {
     const { wal, diskSpace, peers } = this.deps;
     const { group, replicaId, nodeId, backlog, startedMs } = retention;
     if (wal.isFull || (diskSpace !== undefined && diskSpace.state !== 'roomy')) {
@@ -144,7 +144,7 @@ export class LogRetention {
     if (!retention.isReading) retention.reader?.skipTo(backlog.lastIndex, group.raft.lastIndex);
     this.trackProgress(retention, nowMs);
     const progressedMs = Math.max(startedMs, group.snapshotProgress.get(replicaId)?.progressedMs ?? startedMs);
-    if (nowMs - retention.lastBehindMs >= probationMs) {
+    if (nowMs - retention.lastBehindMs >= minCaughtUpMs) {
       group.hasInterruptedRepair = false;
       group.snapshotProgress.delete(replicaId);
       this.end(retention);
@@ -187,14 +187,14 @@ export class LogRetention {
     if (!isWithin(retainedLogBytes)) retention.lastBehindMs = nowMs;
     // The other replicas keep only the trailing bytes, so that is all that the next leader could send.
     if (isWithin(trailingLogBytes)) group.catchUpBacklogs.delete(backlog);
-    else if (retention.isSent) group.catchUpBacklogs.add(backlog);
+    else if (retention.isSnapshotSent) group.catchUpBacklogs.add(backlog);
   }
 
   /** Fills the backlog up to its share of the memory for restoring members. */
   private refillBacklog(retention: FollowerLogRetention): void {
     const { groups, options } = this.deps;
     const { group, replicaId, backlog, reader } = retention;
-    if (reader === undefined || retention.isReading || !retention.isSent || !needsLogOnDisk(retention)) return;
+    if (reader === undefined || retention.isReading || !retention.isSnapshotSent || !needsLogOnDisk(retention)) return;
     const shareBytes = Math.min(maxBacklogBytes, options.limits.restoringLogBytes / 4 / this.retentions.size);
     const maxBytes = Math.max(options.raft.maxAppendBytes, Math.floor(shareBytes));
     if (backlog.bytes >= maxBytes) return;

@@ -29,7 +29,7 @@ import {
 import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { type SnapshotBegin, type SnapshotResponse, stepOf } from './snapshot-transfer.js';
+import { parseTransferStep, type SnapshotBegin, type SnapshotResponse } from './snapshot-transfer.js';
 
 type IncomingTransfer = {
   readonly subject: string;
@@ -47,9 +47,9 @@ export type SnapshotReceiverDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly files: SnapshotFiles;
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
-  readonly demand: ForegroundCounter;
+  readonly foregroundActivity: ForegroundCounter;
   /** A counter that rises while this node installs snapshots or clears space for them. */
-  readonly installSlices: () => number;
+  readonly installProgressCounter: () => number;
   /** Starts a preload, or returns undefined if the replica's snapshot must be staged. */
   readonly startPreload: (group: RaftGroup) => SnapshotPreload | undefined;
   /** Resolves once a snapshot whose range ends at `arcEnd` may be installed. Rejects if it may not. */
@@ -76,7 +76,7 @@ export class SnapshotReceiver {
   stagedBytes = 0;
 
   constructor(private readonly deps: SnapshotReceiverDeps) {
-    this.pacer = new BackgroundPacer(deps.clock, 'snapshot', deps.demand);
+    this.pacer = new BackgroundPacer(deps.clock, 'snapshot', deps.foregroundActivity);
     this.idleSinceMs = deps.clock.nowMs();
   }
 
@@ -93,13 +93,13 @@ export class SnapshotReceiver {
 
   receive(message: BusMessage, respond: RespondToSender): void {
     const { subject } = message;
-    const step = stepOf(message);
+    const step = parseTransferStep(message);
     if (step === undefined) {
       this.deps.logger.warn({ subject }, 'dropped a damaged snapshot message: the leader will send it again');
       return;
     }
     const { kind, sequence } = step;
-    const progressCounter = this.stagedBytes + this.deps.installSlices();
+    const progressCounter = this.stagedBytes + this.deps.installProgressCounter();
     if (kind === 'poll' || (kind === 'begin' && this.pendingOffers.has(subject))) {
       respond({ ack: -1, isBusy: true, work: progressCounter });
       return;
@@ -150,7 +150,7 @@ export class SnapshotReceiver {
       respond({ error: noSpaceMessage });
       return;
     }
-    if (group.isInstalling || group.raft.isRestoring) {
+    if (group.isInstallingSnapshot || group.raft.isInstallingSnapshot) {
       respond({ error: 'another Raft snapshot is being installed' });
       return;
     }
@@ -224,7 +224,7 @@ export class SnapshotReceiver {
     this.incomingTransfers.delete(group.shardId);
     this.stagedSnapshots.set(group.shardId, receivedSnapshot);
     this.deps.onStaged(group, request);
-    if (typeof receivedSnapshot === 'string' || (group.raft.isRestoring && !group.isRemoved)) return;
+    if (typeof receivedSnapshot === 'string' || (group.raft.isInstallingSnapshot && !group.isRemoved)) return;
     this.stagedSnapshots.delete(group.shardId);
     receivedSnapshot.abort();
   }

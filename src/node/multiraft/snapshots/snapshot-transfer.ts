@@ -50,7 +50,7 @@ export const stepHeaders = (step: TransferStep): Readonly<Record<string, string>
 });
 
 /** Returns undefined if the checksum does not match. The body shares the message's buffer. */
-export function stepOf({ headers, payload }: BusMessage): TransferStep | undefined {
+export function parseTransferStep({ headers, payload }: BusMessage): TransferStep | undefined {
   const kind = headers?.[snapshotKindHeader] ?? '';
   const step = { kind, sequence: Number(headers?.[snapshotSequenceHeader]), body: payload };
   return headers?.[snapshotChecksumHeader] === checksum(step) ? step : undefined;
@@ -58,7 +58,7 @@ export function stepOf({ headers, payload }: BusMessage): TransferStep | undefin
 
 /** Returns undefined unless the message is an intact response. */
 export function responseOf(message: BusMessage): SnapshotResponse | undefined {
-  const step = stepOf(message);
+  const step = parseTransferStep(message);
   return step && (JSON.parse(step.body.toString()) as SnapshotResponse);
 }
 
@@ -82,7 +82,7 @@ export class SnapshotTransfer {
   private silentRetries = 0;
   /** The last step that the receiver has reported to be waiting for its disk, and its `work` at that time. */
   private busySequence = Number.NEGATIVE_INFINITY;
-  private receiverWork: number | undefined;
+  private receiverProgressCounter: number | undefined;
   /** Whether `end` was sent. The receiver may then install the snapshot even though the transfer fails. */
   isEndSent = false;
   /** The bytes of the snapshot that were read so far. */
@@ -100,9 +100,9 @@ export class SnapshotTransfer {
       readonly onProgress: () => void;
       readonly pacer: BackgroundPacer;
       /** The rate limiter that each chunk waits for. */
-      readonly bandwidth: TokenBucket;
+      readonly bandwidthLimiter: TokenBucket;
       /** Called with the size of every message sent, including retransmissions. */
-      readonly onBytes: (bytes: number) => void;
+      readonly onBytesSent: (bytes: number) => void;
     },
   ) {
     this.inbox = deps.bus.newInbox();
@@ -123,7 +123,7 @@ export class SnapshotTransfer {
   /** Sends the accepted snapshot. Resolves with its size once the receiver has staged and verified all of it. */
   async stream(nextChunk: (maxBytes: number) => Promise<Buffer | undefined>): Promise<number> {
     let sequence = 0;
-    const { clock, pacer, bandwidth } = this.deps;
+    const { clock, pacer, bandwidthLimiter } = this.deps;
     for (;;) {
       const maxBytes = Math.min(chunkBytes, Math.floor(this.deps.bus.maxPayloadBytes / 2));
       const sourceChunk = await nextChunk(maxBytes);
@@ -134,7 +134,7 @@ export class SnapshotTransfer {
         const chunk = sourceChunk.subarray(offset, offset + maxBytes);
         await pacer.pace();
         const waitStartMs = clock.nowMs();
-        await bandwidth.acquire(chunk.length);
+        await bandwidthLimiter.acquire(chunk.length);
         await this.waitForAcks(windowChunks - 1);
         pacer.recordWait(clock.nowMs() - waitStartMs);
         this.sendStep('chunk', ++sequence, chunk);
@@ -158,7 +158,7 @@ export class SnapshotTransfer {
     // The body is copied, because it may be resent and the bus takes ownership of what it is given.
     const body = Buffer.from(step.body);
     this.deps.bus.publish('snapshot', this.deps.subject, body, { replyTo: this.inbox, headers: stepHeaders(step) });
-    this.deps.onBytes(body.length);
+    this.deps.onBytesSent(body.length);
   }
 
   private scheduleRetry(): void {
@@ -168,7 +168,7 @@ export class SnapshotTransfer {
   }
 
   private retry(): void {
-    const { bandwidth, isReceiverAlive } = this.deps;
+    const { bandwidthLimiter, isReceiverAlive } = this.deps;
     // The stream checks whether it is still wanted.
     this.wake();
     // A receiver of release 0.3 or older is silent while an offer waits for its disk.
@@ -184,7 +184,7 @@ export class SnapshotTransfer {
       );
     } else {
       for (const step of this.stepsToResend()) {
-        bandwidth.charge(step.body.length);
+        bandwidthLimiter.charge(step.body.length);
         this.publish(step);
       }
       this.scheduleRetry();
@@ -224,11 +224,11 @@ export class SnapshotTransfer {
     this.wake();
   }
 
-  private onReceiverBusy(sequence: number, receiverWork: number | undefined): void {
+  private onReceiverBusy(sequence: number, receiverProgressCounter: number | undefined): void {
     this.silentRetries = 0;
     this.busySequence = Math.max(this.busySequence, sequence);
-    if (receiverWork === this.receiverWork) return;
-    this.receiverWork = receiverWork;
+    if (receiverProgressCounter === this.receiverProgressCounter) return;
+    this.receiverProgressCounter = receiverProgressCounter;
     this.retries = 0;
     this.deps.onProgress();
   }

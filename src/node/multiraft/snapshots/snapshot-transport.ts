@@ -65,28 +65,28 @@ export type SnapshotTransportDeps = BusRuntime & {
 export class SnapshotTransport {
   private readonly receiver: SnapshotReceiver;
   private readonly subscriptions: BusSubscription[] = [];
-  private readonly bandwidth: TokenBucket;
-  private readonly demand: ForegroundCounter = () =>
+  private readonly bandwidthLimiter: TokenBucket;
+  private readonly foregroundActivity: ForegroundCounter = () =>
     this.deps.store.foregroundActivity() + (this.deps.leaderlessStore?.foregroundActivity() ?? 0);
   private readonly progressSources = new Set<() => SentSnapshot>();
   private readonly outgoingTransfers = new Set<FollowerLogRetention>();
   /** When any transfer last made progress. */
-  private progressedMs: number | undefined;
+  private lastProgressMs: number | undefined;
   private isStopped = false;
   private sentCount = 0;
   private installedCount = 0;
   private bytesSent = 0;
 
   constructor(private readonly deps: SnapshotTransportDeps) {
-    this.bandwidth = new TokenBucket(deps.clock, deps.localMap.current.settings.snapshotBytesPerSecond);
+    this.bandwidthLimiter = new TokenBucket(deps.clock, deps.localMap.current.settings.snapshotBytesPerSecond);
     this.receiver = new SnapshotReceiver({
       clock: deps.clock,
       logger: deps.logger,
       files: deps.files,
       ...(deps.diskSpace === undefined ? {} : { diskSpace: deps.diskSpace }),
       groups: deps.groups,
-      demand: this.demand,
-      installSlices: () => deps.store.replacer.sliceCount,
+      foregroundActivity: this.foregroundActivity,
+      installProgressCounter: () => deps.store.stateReplacer.completedWorkSlices,
       startPreload: (group) => this.startPreload(group),
       prepareRange: (group, arcEnd) => this.prepareRange(group, arcEnd),
       onStaged: (group, request) => {
@@ -102,7 +102,7 @@ export class SnapshotTransport {
     const { store, directoryLevel } = this.deps;
     if (group.isRemoved || group.raft.lastIndex > 0) return undefined;
     if (!supports(directoryLevel.current, 'snapshotPreloads')) return undefined;
-    const preload = store.replacer.preload(group.shardId);
+    const preload = store.stateReplacer.preload(group.shardId);
     if (preload === undefined) return undefined;
     group.preload = preload;
     group.installCount++;
@@ -113,10 +113,10 @@ export class SnapshotTransport {
    * Rejects if the snapshot would clear another local replica's keys, or leave keys to a child shard that the local
    * map lacks.
    */
-  private async prepareRange(group: RaftGroup, keptEnd: number | undefined): Promise<void> {
+  private async prepareRange(group: RaftGroup, snapshotArcEnd: number | undefined): Promise<void> {
     const { localMap, store, splitReplicas } = this.deps;
     const { shardId } = group;
-    const arcEnd = keptEnd ?? localMap.originalArcOf(shardId).end;
+    const arcEnd = snapshotArcEnd ?? localMap.originalArcOf(shardId).end;
     if (arcEnd < localMap.arcOf(shardId).end)
       throw new RingraftError('BUSY', `shard ${shardId} was split, but this node has not learned of the split yet`);
     if (arcEnd > (store.arcOf(shardId)?.end ?? 0)) {
@@ -145,14 +145,14 @@ export class SnapshotTransport {
 
   stop(): void {
     this.isStopped = true;
-    this.bandwidth.close();
+    this.bandwidthLimiter.close();
     this.receiver.stop();
     this.deps.retention.stop();
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
   onMap({ settings }: ClusterMap): void {
-    this.bandwidth.setRate(settings.snapshotBytesPerSecond);
+    this.bandwidthLimiter.setRate(settings.snapshotBytesPerSecond);
   }
 
   get counters(): Readonly<Record<string, number>> {
@@ -169,13 +169,13 @@ export class SnapshotTransport {
     return Array.from(this.progressSources, (readProgress) => readProgress());
   }
 
-  /** Sends the snapshot that the Raft core requested for a follower, and passes the outcome to `reportSnapshot`. */
+  /** Sends the snapshot that the Raft core requested for a follower, and passes the outcome to `reportSnapshotEnded`. */
   send(group: RaftGroup, request: SnapshotRequest): void {
     const node = group.nodes.get(request.to);
     if (this.isStopped || node === undefined) return;
     const reportOutcome = (succeeded: boolean): void => {
       group.sendingSnapshots.delete(request.to);
-      group.raft.reportSnapshot(request.to, succeeded && group.raft.currentTerm === request.term);
+      group.raft.reportSnapshotEnded(request.to, succeeded && group.raft.currentTerm === request.term);
       this.deps.groups.markForTurn(group);
     };
     if (group.sendingSnapshots.has(request.to)) return;
@@ -183,8 +183,8 @@ export class SnapshotTransport {
     const transfersToNode = [...this.outgoingTransfers].filter(({ nodeId }) => nodeId === node).length;
     const isQueued = this.outgoingTransfers.size >= maxOutgoingTransfers || transfersToNode >= maxTransfersPerNode;
     // A transfer that waits for a slot advances as the running ones do.
-    if (isQueued && this.progressedMs !== undefined)
-      group.snapshotProgress.set(request.to, { progressedMs: this.progressedMs });
+    if (isQueued && this.lastProgressMs !== undefined)
+      group.snapshotProgress.set(request.to, { progressedMs: this.lastProgressMs });
     const followerRetention =
       isQueued || group.defersToReplacement ? undefined : this.deps.retention.begin(group, request.to, node);
     if (followerRetention === undefined) {
@@ -215,7 +215,7 @@ export class SnapshotTransport {
         );
         if (group.leaderTerm === request.term) group.recordSnapshotFailure(request.to, reason);
         // If only the last response was lost, the follower is installing the snapshot and needs the log behind it.
-        this.deps.clock.after(500, () => reportOutcome(followerRetention.isSent));
+        this.deps.clock.after(500, () => reportOutcome(followerRetention.isSnapshotSent));
       },
     );
   }
@@ -233,8 +233,8 @@ export class SnapshotTransport {
       raft.currentTerm === request.term &&
       raft.progressOf(request.to) !== undefined;
     const onProgress = (): void => {
-      this.progressedMs = clock.nowMs();
-      group.snapshotProgress.set(request.to, { progressedMs: this.progressedMs });
+      this.lastProgressMs = clock.nowMs();
+      group.snapshotProgress.set(request.to, { progressedMs: this.lastProgressMs });
     };
     const source = await store.createSnapshot(group.shardId);
     const transfer = new SnapshotTransfer({
@@ -244,9 +244,9 @@ export class SnapshotTransport {
       isStillNeeded,
       onProgress,
       isReceiverAlive: () => hasRecentContact(node),
-      pacer: new BackgroundPacer(clock, 'snapshot', this.demand),
-      bandwidth: this.bandwidth,
-      onBytes: (bytes) => {
+      pacer: new BackgroundPacer(clock, 'snapshot', this.foregroundActivity),
+      bandwidthLimiter: this.bandwidthLimiter,
+      onBytesSent: (bytes) => {
         this.bytesSent += bytes;
       },
     });
@@ -266,13 +266,15 @@ export class SnapshotTransport {
       if (isStillNeeded()) raft.reportSnapshotStarted(request.to, appliedIndex);
       const rangeFields = storedArc === undefined ? {} : { arcEnd: storedArc.end };
       await transfer.offer({ shardId: group.shardId, request: { ...request, snapshot }, ...rangeFields });
-      group.acceptedSnapshots++;
-      return await transfer.stream((maxBytes) => source.nextChunk(maxBytes)).finally(() => group.acceptedSnapshots--);
+      group.acceptedSnapshotCount++;
+      return await transfer
+        .stream((maxBytes) => source.nextChunk(maxBytes))
+        .finally(() => group.acceptedSnapshotCount--);
     } finally {
       this.progressSources.delete(readProgress);
       transfer.close();
       if (transfer.isEndSent)
-        retention.onSent(
+        retention.onSnapshotSent(
           followerRetention,
           transfer.bytes,
           () => new InstallPoll(this.deps, subject, transfer.bytes, onProgress),

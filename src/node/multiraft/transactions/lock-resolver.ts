@@ -9,7 +9,7 @@
  * 3. Timeouts run on the local monotonic clock from when a lock was first seen. Neither another node's clock nor a
  *    clock jump ends a transaction.
  */
-import { type Clock, mapKey, messageOf, type Runtime } from '../../../base/index.js';
+import { bytesToMapKey, type Clock, messageOf, type Runtime } from '../../../base/index.js';
 import {
   Branch,
   CommandKind,
@@ -56,7 +56,7 @@ const maxLockAgeMs = 500;
  */
 const maxDecisionAgeMs = 3000;
 
-type OnLockResolved = (isKnown: boolean) => void;
+type OnLockResolved = (isOutcomeKnown: boolean) => void;
 
 /** Whether the lock may hide a committed write that its shard has not applied yet. */
 export const mayHideWrite = (lock: KeyLock | undefined): lock is KeyLock =>
@@ -81,13 +81,13 @@ export class LockResolver {
    * not be determined. A key that is still locked was undecided at the time of the call.
    */
   resolveOutcomes(group: RaftGroup, locks: readonly KeyLock[], done: OnLockResolved): void {
-    const attempts = new Map(locks.map((lock) => [mapKey(lock.attempt), lock]));
+    const attempts = new Map(locks.map((lock) => [bytesToMapKey(lock.attempt), lock]));
     let pendingQueries = attempts.size;
     let isAllKnown = true;
     if (pendingQueries === 0) done(true);
     for (const [attempt, lock] of attempts) {
-      this.enqueueQuery(group, attempt, lock, (isKnown) => {
-        isAllKnown &&= isKnown;
+      this.enqueueQuery(group, attempt, lock, (isOutcomeKnown) => {
+        isAllKnown &&= isOutcomeKnown;
         if (--pendingQueries === 0) done(isAllKnown);
       });
     }
@@ -102,10 +102,10 @@ export class LockResolver {
     }
     const nextWaiters: OnLockResolved[] = [];
     this.inflightQueries.set(attemptKey, nextWaiters);
-    void this.queryPrimary(group, lock).then((isKnown) => {
+    void this.queryPrimary(group, lock).then((isOutcomeKnown) => {
       this.inflightQueries.delete(attemptKey);
       this.deps.groups.runGuarded(() => {
-        onResolved(isKnown);
+        onResolved(isOutcomeKnown);
         for (const waiter of nextWaiters) this.enqueueQuery(group, attempt, lock, waiter);
       });
       // The callbacks ran outside a turn, so a turn is needed to send their output.
@@ -117,14 +117,14 @@ export class LockResolver {
     try {
       const branch = await this.deps.client()?.decisionFor(lock);
       if (branch === undefined) return false;
-      return branch === Branch.None || (await this.finish(group, lock, branch));
+      return branch === Branch.None || (await this.applyDecisionLocally(group, lock, branch));
     } catch {
       return false;
     }
   }
 
   /** Applies the decision to this shard. Resolves with whether it was applied. */
-  private async finish(group: RaftGroup, { attempt }: KeyLock, branch: Branch): Promise<boolean> {
+  private async applyDecisionLocally(group: RaftGroup, { attempt }: KeyLock, branch: Branch): Promise<boolean> {
     const keys = this.deps.store.transactionsIn(group.shardId).keysLockedBy(attempt);
     const [firstKey] = keys;
     if (firstKey === undefined) return true;
@@ -132,37 +132,38 @@ export class LockResolver {
   }
 
   /** Resolves the locks and decisions that a coordinator has abandoned. */
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     const { groups, store } = this.deps;
     if (nowMs < this.dueMs || groups.isShuttingDown) return;
     this.dueMs = nowMs + checkIntervalMs;
     const firstSeenMs = new Map<string, number>();
     const isOlderThan = (group: RaftGroup, attempt: Buffer, maxMs: number): boolean => {
-      const attemptKey = `${group.shardId} ${mapKey(attempt)}`;
+      const attemptKey = `${group.shardId} ${bytesToMapKey(attempt)}`;
       const sinceMs = this.firstSeenMs.get(attemptKey) ?? nowMs;
       firstSeenMs.set(attemptKey, sinceMs);
       return nowMs - sinceMs >= maxMs;
     };
     for (const group of groups) {
-      if (!group.raft.isLeader || group.isInstalling) continue;
+      if (!group.raft.isLeader || group.isInstallingSnapshot) continue;
       const table = store.transactionsIn(group.shardId);
       if (table.isEmpty) continue;
-      for (const { lock } of table.locks) if (isOlderThan(group, lock.attempt, maxLockAgeMs)) this.settle(group, lock);
+      for (const { lock } of table.locks)
+        if (isOlderThan(group, lock.attempt, maxLockAgeMs)) this.resolveAbandonedLock(group, lock);
       for (const decision of table.decisions)
         if (isOlderThan(group, decision.attempt, maxDecisionAgeMs)) this.finishOtherShards(group, decision);
     }
     this.firstSeenMs = firstSeenMs;
   }
 
-  private settle(group: RaftGroup, lock: KeyLock): void {
-    this.runOnce(group, lock.attempt, async (client) => {
+  private resolveAbandonedLock(group: RaftGroup, lock: KeyLock): void {
+    this.runUnlessInFlight(group, lock.attempt, async (client) => {
       const branch = await client.settle(lock);
-      if (await this.finish(group, lock, branch)) this.counters.locksSettled++;
+      if (await this.applyDecisionLocally(group, lock, branch)) this.counters.locksSettled++;
     });
   }
 
   private finishOtherShards(group: RaftGroup, decision: AttemptDecision): void {
-    this.runOnce(group, decision.attempt, async (client) => {
+    this.runUnlessInFlight(group, decision.attempt, async (client) => {
       const { attempt, home } = decision;
       await client.finish(decision);
       if (await proposeStep(this.deps, group, home, { kind: StepKind.Forget, attempts: [attempt] }))
@@ -171,9 +172,13 @@ export class LockResolver {
   }
 
   /** Runs at most one task per shard and attempt. A failed one is retried at the next check. */
-  private runOnce({ shardId }: RaftGroup, attempt: Buffer, task: (client: TransactionClient) => Promise<void>): void {
+  private runUnlessInFlight(
+    { shardId }: RaftGroup,
+    attempt: Buffer,
+    task: (client: TransactionClient) => Promise<void>,
+  ): void {
     const { client, logger } = this.deps;
-    const attemptKey = `${shardId} ${mapKey(attempt)}`;
+    const attemptKey = `${shardId} ${bytesToMapKey(attempt)}`;
     const transactionClient = client();
     if (transactionClient === undefined || this.runningTasks.has(attemptKey)) return;
     this.runningTasks.add(attemptKey);
@@ -203,8 +208,8 @@ function proposeStep(
   const position = group.isRemoved ? undefined : proposeInternal(deps, group, [command]);
   if (position === undefined) return Promise.resolve(false);
   return new Promise((resolve) => {
-    const settle = (outcome: string): void => resolve(outcome === 'applied');
-    group.proposals.push({ ...position, operations: [], settle });
+    const onOutcome = (outcome: string): void => resolve(outcome === 'applied');
+    group.proposals.push({ ...position, operations: [], onOutcome });
     deps.groups.markForTurn(group);
   });
 }

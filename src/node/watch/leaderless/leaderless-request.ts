@@ -20,11 +20,11 @@ import {
   type WatchedReplicas,
   type WatchReadResult,
 } from '../../leaderless/index.js';
-import type { Selection } from '../prefix-index.js';
-import { backfillKind, maxRecordsPerPage } from '../read-admission.js';
+import type { KeySelection } from '../prefix-index.js';
+import { backfillReadKind, maxRecordsPerPage } from '../read-admission.js';
 import type { WatchResponseEvent, WatchResult } from '../response-format.js';
 import { splitToken, withIdentity } from '../resume-token.js';
-import { minHoldMs } from '../sharded/hold-deadline.js';
+import { minRequestHoldMs } from '../sharded/hold-deadline.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
 import { inheritFromParents, type LeaderlessToken, readToken, writeToken } from './leaderless-token.js';
 import type { KeyChangeListener } from './listeners.js';
@@ -35,7 +35,7 @@ const pollIntervalMs = 500;
 
 export type LeaderlessRequestDeps = {
   readonly clock: Clock;
-  readonly replicas: Pick<WatchedReplicas, 'arcs' | 'read' | 'isLocal' | 'hasLostDots' | 'wallMs'>;
+  readonly replicas: Pick<WatchedReplicas, 'arcs' | 'read' | 'hasCompleteReplica' | 'hasLostDots' | 'wallMs'>;
   readonly selectionNumber: number;
   readonly listener: KeyChangeListener;
 };
@@ -74,7 +74,7 @@ export class LeaderlessRequest {
   private isReset = false;
   private resetReason: ResetReason | undefined;
   /** The token has an identity, and it is not yet known whether the cluster still has all its dots. */
-  private isUnproven = false;
+  private isTokenUnproven = false;
   /**
    * Dots that the watcher has seen and a replica lacks, while a node that may have them is unreachable. The token
    * carries them until it is known whether they are lost.
@@ -97,10 +97,10 @@ export class LeaderlessRequest {
     this.shards = this.watchedShards;
     if (since === undefined) return;
     const { identity, tokenBody } = splitToken(since);
-    if (identity !== undefined && query.foreignReason !== undefined) this.isReset = true;
+    if (identity !== undefined && query.foreignTokenReason !== undefined) this.isReset = true;
     else this.resumeFrom(Buffer.from(query.isForSite === true ? since : tokenBody, 'base64url'));
-    if (this.isReset) this.resetReason = query.foreignReason;
-    else this.isUnproven = identity !== undefined;
+    if (this.isReset) this.resetReason = query.foreignTokenReason;
+    else this.isTokenUnproven = identity !== undefined;
   }
 
   private get watchedShards(): readonly ShardId[] {
@@ -109,7 +109,7 @@ export class LeaderlessRequest {
   }
 
   /** Assigns the vectors of this layout, or of an older one, to the watched shards. Empty vectors are left out. */
-  private byShard(vectors: readonly VersionVector[]): Map<ShardId, VersionVector> {
+  private mapVectorsToShards(vectors: readonly VersionVector[]): Map<ShardId, VersionVector> {
     const inheritedVectors = vectors.length === 0 ? [] : inheritFromParents(this.shards, vectors);
     return new Map(
       inheritedVectors.flatMap((vector, shardIndex) =>
@@ -119,14 +119,14 @@ export class LeaderlessRequest {
   }
 
   /** Returns whether the node has split its shards since the last call. */
-  private followSplits(): boolean {
+  private adoptSplitLayout(): boolean {
     const { arcs } = this.deps.replicas;
     const { shards } = this;
     if (arcs.shards.length === this.arcs.shards.length) return false;
     this.arcs = arcs;
     this.shards = this.watchedShards;
-    this.seen = this.byShard(shards.map((shardId) => this.seen.get(shardId) ?? emptyVector));
-    this.missingDots = this.byShard(shards.map((shardId) => this.missingDots.get(shardId) ?? emptyVector));
+    this.seen = this.mapVectorsToShards(shards.map((shardId) => this.seen.get(shardId) ?? emptyVector));
+    this.missingDots = this.mapVectorsToShards(shards.map((shardId) => this.missingDots.get(shardId) ?? emptyVector));
     return true;
   }
 
@@ -147,10 +147,10 @@ export class LeaderlessRequest {
         this.isReset = true;
         return;
       }
-      this.seen = this.byShard(decodedToken.seen);
+      this.seen = this.mapVectorsToShards(decodedToken.seen);
       this.isCaughtUpSent = decodedToken.isCaughtUpSent;
       this.lastListedKey = decodedToken.lastListedKey;
-      this.missingDots = this.byShard(decodedToken.missingDots);
+      this.missingDots = this.mapVectorsToShards(decodedToken.missingDots);
     } catch (error) {
       throw error instanceof RingraftError && error.code === 'CORRUPT' ? invalidTokenError() : error;
     }
@@ -182,7 +182,9 @@ export class LeaderlessRequest {
     const { events, readAdmission } = this.query;
     for (;;) {
       const result =
-        this.lastListedKey === undefined ? await this.listChanges() : await this.listAll(this.lastListedKey);
+        this.lastListedKey === undefined
+          ? await this.readChangesPage()
+          : await this.readListingPage(this.lastListedKey);
       if (result !== undefined) return result;
       if (this.lastListedKey !== undefined) {
         // The page can end without an event, if it held only deleted keys. It must not end before the first key, since
@@ -198,35 +200,37 @@ export class LeaderlessRequest {
       }
       if (events.count > 0 || this.isReset || !this.isCaughtUpSent) return this.buildResult(true);
       if (this.remainingMs === 0) return this.buildResult(true);
-      readAdmission.release();
+      readAdmission.releaseBeforeWaiting();
       const areReplicasLocal =
-        this.missingDots.size === 0 && this.shards.every((shardId) => this.deps.replicas.isLocal(shardId));
+        this.missingDots.size === 0 && this.shards.every((shardId) => this.deps.replicas.hasCompleteReplica(shardId));
       await this.deps.listener.waitForChange(
         areReplicasLocal ? this.remainingMs : Math.min(pollIntervalMs, this.remainingMs),
       );
     }
   }
 
-  private get watchedKeys(): Selection & { readonly bucketId: BucketId } {
+  private get watchedKeys(): KeySelection & { readonly bucketId: BucketId } {
     return { bucketId: this.query.bucket.id, ...this.query.selection };
   }
 
-  private async find(after: Buffer | undefined): ReturnType<WatchedReplicas['read']> {
+  private async readFromReplicas(after: Buffer | undefined): ReturnType<WatchedReplicas['read']> {
     const { readAdmission, selection } = this.query;
-    if (after !== undefined) await readAdmission.acquire(backfillKind(selection));
-    this.followSplits();
+    if (after !== undefined) await readAdmission.acquire(backfillReadKind(selection));
+    this.adoptSplitLayout();
     const shards = this.shards.map((shardId) => ({ shardId, seen: this.seen.get(shardId) ?? emptyVector }));
     const startedMs = this.deps.clock.nowMs();
-    const lookup = await this.deps.replicas.read({ keys: this.watchedKeys, shards, after }, () =>
+    const readResult = await this.deps.replicas.read({ keys: this.watchedKeys, shards, after }, () =>
       readAdmission.acquire('leaderless'),
     );
     // With a filter, a page that is not the last may have examined any number of keys up to its own budget.
     readAdmission.chargeRecords(
-      selection.filter !== undefined && lookup.resumeAfter !== undefined ? maxRecordsPerPage : lookup.keys.length,
+      selection.filter !== undefined && readResult.resumeAfter !== undefined
+        ? maxRecordsPerPage
+        : readResult.keys.length,
     );
-    if (this.followSplits()) return this.find(after);
-    this.failingSinceMs = lookup.shards.length < shards.length ? (this.failingSinceMs ?? startedMs) : undefined;
-    return lookup;
+    if (this.adoptSplitLayout()) return this.readFromReplicas(after);
+    this.failingSinceMs = readResult.shards.length < shards.length ? (this.failingSinceMs ?? startedMs) : undefined;
+    return readResult;
   }
 
   /**
@@ -234,7 +238,7 @@ export class LeaderlessRequest {
    * responded lack some of them.
    */
   private async hasDiverged({ shards }: WatchReadResult): Promise<boolean> {
-    if (!this.isUnproven) return false;
+    if (!this.isTokenUnproven) return false;
     const dotsAhead = shards.flatMap(({ shardId, seen }) => {
       const extraDots = uncoveredBy(
         joinVectors(this.seen.get(shardId) ?? emptyVector, this.missingDots.get(shardId) ?? emptyVector),
@@ -245,12 +249,12 @@ export class LeaderlessRequest {
     const isLost = dotsAhead.length > 0 && (await this.deps.replicas.hasLostDots(dotsAhead));
     for (const { shardId } of shards) this.missingDots.delete(shardId);
     if (isLost === undefined) for (const { shardId, seen } of dotsAhead) this.missingDots.set(shardId, seen);
-    this.isUnproven = shards.length < this.shards.length || this.missingDots.size > 0;
+    this.isTokenUnproven = shards.length < this.shards.length || this.missingDots.size > 0;
     return isLost === true;
   }
 
   private backOff(): Promise<void> {
-    this.query.readAdmission.release();
+    this.query.readAdmission.releaseBeforeWaiting();
     return new Promise((resolve) => this.deps.clock.after(Math.min(retryDelayMs, this.remainingMs), resolve));
   }
 
@@ -259,7 +263,8 @@ export class LeaderlessRequest {
     const { since, events, hasHeartbeats } = this.query;
     const hasToken = since !== undefined || events.count > 0;
     const nowMs = this.deps.clock.nowMs();
-    const shouldEndEarly = (hasToken || hasHeartbeats === true) && nowMs - (this.failingSinceMs ?? nowMs) >= minHoldMs;
+    const shouldEndEarly =
+      (hasToken || hasHeartbeats === true) && nowMs - (this.failingSinceMs ?? nowMs) >= minRequestHoldMs;
     if (this.remainingMs > 0 && !shouldEndEarly) {
       await this.backOff();
       return undefined;
@@ -268,31 +273,31 @@ export class LeaderlessRequest {
     throw new RingraftError('NO_LEADER', 'no replica of a watched shard is responding; check that the nodes are up');
   }
 
-  private async listAll(after: Buffer): Promise<WatchResult | undefined> {
-    const lookup = await this.find(after);
-    if (await this.hasDiverged(lookup)) return this.restartAsListing('diverged');
-    if (lookup.shards.length < this.shards.length) return this.onMissingReplica();
-    const isBehind = lookup.shards.some(
+  private async readListingPage(after: Buffer): Promise<WatchResult | undefined> {
+    const readResult = await this.readFromReplicas(after);
+    if (await this.hasDiverged(readResult)) return this.restartAsListing('diverged');
+    if (readResult.shards.length < this.shards.length) return this.onMissingReplica();
+    const isReplicaBehindToken = readResult.shards.some(
       ({ shardId, seen }) => uncoveredBy(this.seen.get(shardId) ?? emptyVector, seen).size > 0,
     );
-    for (const { shardId, seen } of lookup.shards) {
+    for (const { shardId, seen } of readResult.shards) {
       this.seen.set(shardId, after.length === 0 ? seen : intersectVectors(this.seen.get(shardId) ?? emptyVector, seen));
     }
     // A lagging replica may list a key whose deletion the request's token covers. The watcher first needs the lowered
     // token, in case it stops within this page.
-    if (isBehind && after.length > 0 && this.query.isForSite !== true) return this.buildResult(false);
-    for (const foundKey of lookup.keys) {
+    if (isReplicaBehindToken && after.length > 0 && this.query.isForSite !== true) return this.buildResult(false);
+    for (const foundKey of readResult.keys) {
       const event = this.eventOf(foundKey);
       if (event.op === 'put' && !this.query.events.add(event)) return this.buildResult(false);
       this.lastListedKey = foundKey.key;
     }
-    this.lastListedKey = lookup.resumeAfter;
+    this.lastListedKey = readResult.resumeAfter;
     return undefined;
   }
 
   private restartAsListing(reason: ResetReason = 'expired'): undefined {
     this.resetReason ??= reason;
-    this.isUnproven = false;
+    this.isTokenUnproven = false;
     this.missingDots.clear();
     this.query.events.clear();
     this.isReset = true;
@@ -300,31 +305,31 @@ export class LeaderlessRequest {
     return undefined;
   }
 
-  private async listChanges(): Promise<WatchResult | undefined> {
-    const lookup = await this.find(undefined);
-    if (await this.hasDiverged(lookup)) return this.restartAsListing('diverged');
-    if (lookup.shards.some(({ isForgotten }) => isForgotten)) return this.restartAsListing();
+  private async readChangesPage(): Promise<WatchResult | undefined> {
+    const readResult = await this.readFromReplicas(undefined);
+    if (await this.hasDiverged(readResult)) return this.restartAsListing('diverged');
+    if (readResult.shards.some(({ needsFullListing }) => needsFullListing)) return this.restartAsListing();
     const byShard = new Map<ShardId, KeyWithObject[]>();
-    for (const foundKey of lookup.keys) {
+    for (const foundKey of readResult.keys) {
       const shardId = this.arcs.shardAt(ringHash(foundKey.key));
       const shardKeys = byShard.get(shardId);
       if (shardKeys === undefined) byShard.set(shardId, [foundKey]);
       else shardKeys.push(foundKey);
     }
     const eventCountBefore = this.query.events.count;
-    for (const { shardId, seen } of lookup.shards) {
+    for (const { shardId, seen } of readResult.shards) {
       for (const foundKey of byShard.get(shardId) ?? []) {
         if (this.query.isForSite === true && !isFromThisSite(foundKey, seen)) continue;
         if (this.query.events.add(this.eventOf(foundKey))) continue;
         // A shard's position advances only if all its changes fit. If they exceed even an empty response, the watch
         // falls back to a full listing.
-        const isStuck = eventCountBefore === 0 && [...byShard.keys()][0] === shardId;
-        return isStuck ? this.restartAsListing() : this.buildResult(false);
+        const isShardTooLargeForPage = eventCountBefore === 0 && [...byShard.keys()][0] === shardId;
+        return isShardTooLargeForPage ? this.restartAsListing() : this.buildResult(false);
       }
       this.seen.set(shardId, seen);
     }
-    if (lookup.hasMore === true) return this.buildResult(this.query.readAdmission.recordTruncation());
-    return lookup.shards.length < this.shards.length ? this.onMissingReplica() : undefined;
+    if (readResult.hasMore === true) return this.buildResult(this.query.readAdmission.recordTruncation());
+    return readResult.shards.length < this.shards.length ? this.onMissingReplica() : undefined;
   }
 
   private eventOf({ key, object }: KeyWithObject): WatchResponseEvent {

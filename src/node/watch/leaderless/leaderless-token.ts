@@ -3,15 +3,15 @@ import { type BucketId, emptyBytes, RingraftError, type ShardId } from '../../..
 import {
   ByteReader,
   ByteWriter,
-  readContext,
+  readVersionVector,
   type SiteDots,
   type VersionVector,
-  writeContext,
+  writeVersionVector,
 } from '../../leaderless/index.js';
-import { leaderlessVersion } from '../resume-token.js';
+import { leaderlessTokenVersion } from '../resume-token.js';
 import { readVectors, writeVectors } from './token-vectors.js';
 
-const Flag = { isCaughtUpSent: 1, hasLast: 2, hasMissing: 4, hasSplitShards: 8 } as const;
+const TokenFlag = { isCaughtUpSent: 1, hasLast: 2, hasMissing: 4, hasSplitShards: 8 } as const;
 
 export type LeaderlessToken = {
   readonly bucketId: number;
@@ -28,24 +28,24 @@ export type LeaderlessToken = {
 /** Returns undefined for a token of another version. Throws CORRUPT. */
 export function readToken(bytes: Buffer): LeaderlessToken | undefined {
   const reader = new ByteReader(bytes);
-  if (reader.u8() !== leaderlessVersion) return undefined;
+  if (reader.u8() !== leaderlessTokenVersion) return undefined;
   const flags = reader.u8();
   const bucketId = reader.varint();
   const selectionNumber = reader.varint();
   const length = reader.itemCount(1);
   const seen =
-    (flags & Flag.hasSplitShards) === 0
-      ? Array.from({ length }, () => readContext(reader))
+    (flags & TokenFlag.hasSplitShards) === 0
+      ? Array.from({ length }, () => readVersionVector(reader))
       : readVectors(reader, length);
   const lastListedKey = Buffer.from(reader.lengthPrefixed());
-  const missingDots = (flags & Flag.hasMissing) === 0 ? [] : seen.map(() => readContext(reader));
-  const isCaughtUpSent = (flags & Flag.isCaughtUpSent) !== 0;
+  const missingDots = (flags & TokenFlag.hasMissing) === 0 ? [] : seen.map(() => readVersionVector(reader));
+  const isCaughtUpSent = (flags & TokenFlag.isCaughtUpSent) !== 0;
   return {
     bucketId,
     selectionNumber,
     isCaughtUpSent,
     seen,
-    lastListedKey: (flags & Flag.hasLast) !== 0 ? lastListedKey : undefined,
+    lastListedKey: (flags & TokenFlag.hasLast) !== 0 ? lastListedKey : undefined,
     missingDots,
   };
 }
@@ -54,20 +54,20 @@ export function readToken(bytes: Buffer): LeaderlessToken | undefined {
 export function writeToken(token: LeaderlessToken, hasSplitShards: boolean): string {
   const { bucketId, selectionNumber, isCaughtUpSent, seen, lastListedKey, missingDots } = token;
   const writer = new ByteWriter();
-  writer.u8(leaderlessVersion);
+  writer.u8(leaderlessTokenVersion);
   writer.u8(
-    (isCaughtUpSent ? Flag.isCaughtUpSent : 0) |
-      (lastListedKey === undefined ? 0 : Flag.hasLast) |
-      (missingDots.length === 0 ? 0 : Flag.hasMissing) |
-      (hasSplitShards ? Flag.hasSplitShards : 0),
+    (isCaughtUpSent ? TokenFlag.isCaughtUpSent : 0) |
+      (lastListedKey === undefined ? 0 : TokenFlag.hasLast) |
+      (missingDots.length === 0 ? 0 : TokenFlag.hasMissing) |
+      (hasSplitShards ? TokenFlag.hasSplitShards : 0),
   );
   writer.varint(bucketId);
   writer.varint(selectionNumber);
   writer.varint(seen.length);
   if (hasSplitShards) writeVectors(writer, seen);
-  else for (const vector of seen) writeContext(writer, vector);
+  else for (const vector of seen) writeVersionVector(writer, vector);
   writer.lengthPrefixed(lastListedKey ?? emptyBytes);
-  for (const vector of missingDots) writeContext(writer, vector);
+  for (const vector of missingDots) writeVersionVector(writer, vector);
   return writer.finish().toString('base64url');
 }
 
@@ -85,7 +85,7 @@ export function inheritFromParents<Item>(shards: readonly ShardId[], items: read
  * Whether the token covers all these dots of the bucket. `shards` must be in ring order. The token and the dots may be
  * from before a split.
  */
-export function hasSeen(
+export function tokenCoversDots(
   token: string,
   { id }: { readonly id: BucketId },
   shards: readonly ShardId[],

@@ -2,8 +2,8 @@
 import { type BucketId, type Clock, RingraftError } from '../../../base/index.js';
 import { leaderlessShards, type MapBucket } from '../../../protocol/wire/index.js';
 import type { LeaderlessBucket, WatchedReplicas } from '../../leaderless/index.js';
-import { identityIn } from '../identity-check.js';
-import { type PageServer, queryAfter } from '../page-server.js';
+import { tokenIdentityFromMap } from '../identity-check.js';
+import { nextQueryAfter, type PageServer } from '../page-server.js';
 import type { WatchResult } from '../response-format.js';
 import { parseTokenHead, selectionHashOf } from '../resume-token.js';
 import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from '../watch-source.js';
@@ -19,13 +19,13 @@ export type LeaderlessWatchesDeps = {
   readonly pageServer: PageServer;
   /** Observes the watch requests of other sites, and the responses to them. */
   readonly otherSites?: {
-    onRequest(bucket: MapBucket, since: string | undefined, settledToken: string | undefined): void;
+    recordProgressFromRequest(bucket: MapBucket, since: string | undefined, settledToken: string | undefined): void;
     onPageSent(bucket: MapBucket, result: WatchResult): void;
   };
   /** The data source for leaderless buckets; undefined if this node serves none. */
   readonly replicas?: WatchedReplicas | undefined;
   /** Throws if the bucket was removed, or this node is stopping. */
-  readonly checkBucket: (bucket: MapBucket) => void;
+  readonly checkBucketWatchable: (bucket: MapBucket) => void;
 };
 
 type LeaderlessQuery = CheckedWatchQuery<LeaderlessBucket>;
@@ -44,26 +44,31 @@ export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
 
   watch(query: LeaderlessQuery, waiter: WatchWaiter): void {
     const group = { pageFormat: query.pageFormat, waiters: [waiter] };
-    void this.deps.pageServer.serve(group, (page) => this.build(query, waiter, page), waiter.responseSink);
+    void this.deps.pageServer.buildAndSendPage(
+      group,
+      (page) => this.buildPage(query, waiter, page),
+      waiter.responseSink,
+    );
   }
 
-  private async build(query: LeaderlessQuery, waiter: WatchWaiter, page: PageInProgress): Promise<WatchSourcePage> {
-    const { clock, cluster, map, checkBucket } = this.deps;
+  private async buildPage(query: LeaderlessQuery, waiter: WatchWaiter, page: PageInProgress): Promise<WatchSourcePage> {
+    const { clock, cluster, map, checkBucketWatchable } = this.deps;
     const { bucket, selection, pageFormat, isForSite = false } = query;
     const { responseSink, deadlineMs } = waiter;
-    checkBucket(bucket);
+    checkBucketWatchable(bucket);
     const deps = { clock, replicas: this.replicasFor(query), selectionNumber: selectionHashOf(cluster, selection) };
-    const identity = pageFormat.hasLineage === true && !isForSite ? identityIn(map.current, bucket.id) : undefined;
+    const identity =
+      pageFormat.hasLineage === true && !isForSite ? tokenIdentityFromMap(map.current, bucket.id) : undefined;
     const activeQuery = { ...query, ...page, identity, timeoutMs: Math.max(0, deadlineMs - clock.nowMs()) };
     const otherSites = isForSite ? this.deps.otherSites : undefined;
-    otherSites?.onRequest(bucket, query.since, query.settledToken);
+    otherSites?.recordProgressFromRequest(bucket, query.since, query.settledToken);
     const result = await this.listeners.withListener(bucket.id, selection, (listener) => {
       if (responseSink.isCancelled === true) listener.release(undefined);
       else responseSink.onCancel = () => listener.release(undefined);
       return new LeaderlessRequest({ ...deps, listener }, activeQuery).run();
     });
     otherSites?.onPageSent(bucket, result);
-    return { result, follow: () => this.watch(queryAfter(query, result), waiter), leader: () => undefined };
+    return { result, follow: () => this.watch(nextQueryAfter(query, result), waiter), leader: () => undefined };
   }
 
   /** Throws BUSY if they cannot serve the request yet. */
@@ -78,7 +83,7 @@ export class LeaderlessWatches implements WatchSource<LeaderlessBucket> {
     return replicas;
   }
 
-  onMap(): void {
+  onMapChange(): void {
     const { map } = this.deps;
     for (const id of this.listeners.bucketIds as readonly BucketId[]) {
       if (map.isRemoved({ id })) this.listeners.release(id, bucketRemovedError(map, id));

@@ -3,18 +3,18 @@
  * that it misses no change between the read and the wait.
  */
 import { type Clock, isRingraftError, type RingraftError } from '../../../base/index.js';
-import { PrefixIndex, type Selection } from '../prefix-index.js';
+import { type KeySelection, PrefixIndex } from '../prefix-index.js';
 
 export class KeyChangeListener {
   private isNotified = false;
   private wake: (() => void) | undefined;
-  private failure: RingraftError | undefined;
+  private releaseError: RingraftError | undefined;
   /** Set by `release`. The request must not wait from then on. */
   isReleased = false;
 
   constructor(
     private readonly clock: Clock,
-    readonly filter?: Selection['filter'],
+    readonly filter?: KeySelection['filter'],
   ) {}
 
   notify(): void {
@@ -24,7 +24,7 @@ export class KeyChangeListener {
 
   release(reason: RingraftError | undefined): void {
     this.isReleased = true;
-    this.failure = reason;
+    this.releaseError = reason;
     this.notify();
   }
 
@@ -44,24 +44,24 @@ export class KeyChangeListener {
     }
     this.isNotified = false;
     this.wake = undefined;
-    if (isRingraftError(this.failure)) throw this.failure;
+    if (isRingraftError(this.releaseError)) throw this.releaseError;
   }
 }
 
 export class KeyChangeListeners {
-  private readonly buckets = new Map<number, PrefixIndex<KeyChangeListener>>();
+  private readonly listenersByBucket = new Map<number, PrefixIndex<KeyChangeListener>>();
 
   constructor(private readonly clock: Clock) {}
 
   get size(): number {
     let size = 0;
-    for (const bucketListeners of this.buckets.values()) size += bucketListeners.all.size;
+    for (const bucketListeners of this.listenersByBucket.values()) size += bucketListeners.all.size;
     return size;
   }
 
   onChange(bucketId: number, key: Buffer): void {
-    if (this.buckets.size === 0) return;
-    for (const listener of this.buckets.get(bucketId)?.matching(key) ?? []) {
+    if (this.listenersByBucket.size === 0) return;
+    for (const listener of this.listenersByBucket.get(bucketId)?.watchesMatching(key) ?? []) {
       if (listener.filter?.matches(key) !== false) listener.notify();
     }
   }
@@ -69,30 +69,30 @@ export class KeyChangeListeners {
   /** Registers a listener for the duration of `use`. */
   async withListener<T>(
     bucketId: number,
-    selection: Selection,
+    selection: KeySelection,
     use: (listener: KeyChangeListener) => Promise<T>,
   ): Promise<T> {
     const listener = new KeyChangeListener(this.clock, selection.filter);
-    const bucketListeners = this.buckets.get(bucketId) ?? new PrefixIndex<KeyChangeListener>();
-    this.buckets.set(bucketId, bucketListeners);
+    const bucketListeners = this.listenersByBucket.get(bucketId) ?? new PrefixIndex<KeyChangeListener>();
+    this.listenersByBucket.set(bucketId, bucketListeners);
     bucketListeners.add(selection, listener);
     try {
       return await use(listener);
     } finally {
       bucketListeners.remove(selection, listener);
-      if (bucketListeners.all.size === 0) this.buckets.delete(bucketId);
+      if (bucketListeners.all.size === 0) this.listenersByBucket.delete(bucketId);
     }
   }
 
   /** Releases the listeners of one bucket, or of all buckets. */
   release(bucketId?: number, reason?: RingraftError): void {
-    for (const [id, bucketListeners] of this.buckets) {
+    for (const [id, bucketListeners] of this.listenersByBucket) {
       if (bucketId !== undefined && id !== bucketId) continue;
       for (const listener of [...bucketListeners.all]) listener.release(reason);
     }
   }
 
   get bucketIds(): readonly number[] {
-    return [...this.buckets.keys()];
+    return [...this.listenersByBucket.keys()];
   }
 }

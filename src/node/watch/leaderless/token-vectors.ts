@@ -8,9 +8,9 @@ import {
   type ByteReader,
   type ByteWriter,
   emptyVector,
-  readContext,
+  readVersionVector,
   type VersionVector,
-  writeContext,
+  writeVersionVector,
 } from '../../leaderless/index.js';
 
 export function writeVectors(writer: ByteWriter, vectors: readonly VersionVector[]): void {
@@ -20,7 +20,7 @@ export function writeVectors(writer: ByteWriter, vectors: readonly VersionVector
     for (const actor of previous.keys()) if (!vector.has(actor)) differences.set(actor, 0);
     const isShorter = differences.size < vector.size;
     writer.u8(isShorter ? 1 : 0);
-    writeContext(writer, isShorter ? differences : vector);
+    writeVersionVector(writer, isShorter ? differences : vector);
     previous = vector;
   }
 }
@@ -33,7 +33,7 @@ export function readVectors(reader: ByteReader, count: number): readonly Version
   let [previous, totalActors] = [emptyVector, 0];
   return Array.from({ length: count }, () => {
     const vector = new Map(reader.u8() === 1 ? previous : emptyVector);
-    for (const [actor, counter] of readContext(reader)) {
+    for (const [actor, counter] of readVersionVector(reader)) {
       if (counter === 0) vector.delete(actor);
       else vector.set(actor, counter);
     }

@@ -4,8 +4,8 @@
  * tell a leap from a purge, and overwritten revisions leave a gap too, so a gap counts only with a sign of its cause.
  */
 import type { BucketHead, VersionPage } from '../../../protocol/wire/index.js';
-import { type OrderedReads, retainedVersions } from './ordered-reads.js';
-import { everyKey, type OrderedBucket } from './version-requests.js';
+import { type OrderedReads, retainedVersionsQuery } from './ordered-reads.js';
+import { allKeysSelection, type OrderedBucket } from './version-requests.js';
 
 /** A restore leaves out more revisions than this. */
 const minRestoreGap = 500_000;
@@ -21,7 +21,12 @@ export async function isLostRevision(
 ): Promise<boolean> {
   if (revision === 0 || head.vanishedAfter - revision < minRestoreGap) return false;
   const firstAfter = (after: number): Promise<VersionPage> =>
-    reads.read(bucket, everyKey, { ...retainedVersions, after, withoutValues: true, maxCount: 1 }, timeoutMs);
+    reads.read(
+      bucket,
+      allKeysSelection,
+      { ...retainedVersionsQuery, after, withoutValues: true, maxCount: 1 },
+      timeoutMs,
+    );
   const nextPage = await firstAfter(revision - 1);
   const gap = (nextPage.versions[0]?.revision ?? nextPage.upTo) - revision;
   if (gap < minRestoreGap) return false;

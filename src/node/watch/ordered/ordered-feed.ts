@@ -8,10 +8,10 @@
 import { type Clock, pause, type Timer } from '../../../base/index.js';
 import { hasUpdates, positionAfter, type VersionPage, type VersionPosition } from '../../../protocol/wire/index.js';
 import { VersionTail } from '../../../storage/state-machine/index.js';
-import { isSelected, PrefixIndex, type Selection } from '../prefix-index.js';
+import { isSelected, type KeySelection, PrefixIndex } from '../prefix-index.js';
 import type { HeldRequest } from '../read-admission.js';
-import { idleFeedLifetimeMs, maxUnusedResponses } from '../watch-source.js';
-import { everyKey, type OrderedBucket, retryDelayMs, type VersionRequests } from './version-requests.js';
+import { idleFeedLifetimeMs, maxUnusedFeedResponses } from '../watch-source.js';
+import { allKeysSelection, type OrderedBucket, retryDelayMs, type VersionRequests } from './version-requests.js';
 
 export type OrderedFeedDeps = {
   readonly clock: Clock;
@@ -23,7 +23,7 @@ export type OrderedFeedDeps = {
 };
 
 type FeedWaiter = {
-  readonly selection: Selection;
+  readonly selection: KeySelection;
   readonly timer: Timer;
   readonly wake: (quietPosition: VersionPosition) => void;
 };
@@ -32,13 +32,13 @@ type FeedWaiter = {
 const pollWaitMs = 1000;
 const maxSilenceMs = 1000;
 const pageLimits = { maxBytes: 256 * 1024, maxCount: 4096 };
-const maxSpans = 16;
+const maxFailoverNumbers = 16;
 
 /**
  * While the feed lags, it reports its own end as the head, so that its readers wait instead of asking again at once. That
  * includes a value that vanished while the page was read.
  */
-const toFeedEnd = (page: VersionPage): VersionPage => ({
+const withHeadAtPageEnd = (page: VersionPage): VersionPage => ({
   ...page,
   versions: [],
   isComplete: true,
@@ -47,12 +47,12 @@ const toFeedEnd = (page: VersionPage): VersionPage => ({
 });
 
 export class OrderedFeed {
-  private readonly tail: VersionTail;
+  private readonly recentVersions: VersionTail;
   private readonly waiters = new PrefixIndex<FeedWaiter>();
   /** For the latest failover numbers, the highest shard revision that is known to belong to this history. */
   private readonly revisionByFailover = new Map<number, number>();
   private lastUsedMs: number;
-  private unusedPages = 0;
+  private pagesSinceLastUse = 0;
   /** Identifies the poll loop that counts. */
   private pollGeneration = 0;
   private isStopped = false;
@@ -62,8 +62,8 @@ export class OrderedFeed {
     private readonly deps: OrderedFeedDeps,
     private lastPage: VersionPage,
   ) {
-    this.lastPage = toFeedEnd(lastPage);
-    this.tail = new VersionTail(lastPage.upTo);
+    this.lastPage = withHeadAtPageEnd(lastPage);
+    this.recentVersions = new VersionTail(lastPage.upTo);
     this.revisionByFailover.set(lastPage.failoverNumber, lastPage.shardRevision);
     this.lastUsedMs = deps.clock.nowMs();
     this.restartPoll();
@@ -78,19 +78,22 @@ export class OrderedFeed {
   }
 
   /** Whether the feed knows more than a reader at this position. */
-  isPast(position: VersionPosition): boolean {
+  hasUpdatesAfter(position: VersionPosition): boolean {
     return hasUpdates(this.lastPage.head, position);
   }
 
   /** The selected versions after the position. Undefined if only the leader can tell. */
-  pageAfter({ after, shardRevision, failoverNumber }: VersionPosition, selection: Selection): VersionPage | undefined {
+  pageAfter(
+    { after, shardRevision, failoverNumber }: VersionPosition,
+    selection: KeySelection,
+  ): VersionPage | undefined {
     this.lastUsedMs = this.deps.clock.nowMs();
-    this.unusedPages = 0;
+    this.pagesSinceLastUse = 0;
     const { lastPage } = this;
     const provenUpTo =
       failoverNumber === 0 ? lastPage.shardRevision : (this.revisionByFailover.get(failoverNumber) ?? -1);
     if (after > lastPage.upTo || shardRevision > provenUpTo) return undefined;
-    const tailPage = this.tail.versionsAfter(after, (key) => isSelected(selection, key), pageLimits);
+    const tailPage = this.recentVersions.versionsAfter(after, (key) => isSelected(selection, key), pageLimits);
     return (
       tailPage && { ...lastPage, versions: tailPage.versions, upTo: tailPage.truncatedAtRevision ?? lastPage.upTo }
     );
@@ -100,7 +103,7 @@ export class OrderedFeed {
    * Resolves at the next change of a selected key, after `waitMs`, or when the feed stops. No selected key has changed
    * between the feed's position at the call and the position that it resolves with.
    */
-  wait(selection: Selection, waitMs: number, request?: HeldRequest): Promise<VersionPosition> {
+  wait(selection: KeySelection, waitMs: number, request?: HeldRequest): Promise<VersionPosition> {
     return new Promise((wake) => {
       const waiter: FeedWaiter = { selection, wake, timer: this.deps.clock.after(waitMs, () => this.wake(waiter)) };
       this.waiters.add(selection, waiter);
@@ -139,7 +142,7 @@ export class OrderedFeed {
       const query = { ...positionAfter(this.lastPage), retainedUpTo: 0, isNewestOnly: false, withoutValues: false };
       const page = await requests.send(
         bucket,
-        everyKey,
+        allKeysSelection,
         { ...query, maxCount: pageLimits.maxCount },
         pollWaitMs,
         onPage,
@@ -154,23 +157,24 @@ export class OrderedFeed {
   /** Called for each page. */
   private isUnused(nowMs: number): boolean {
     if (this.waitingCount > 0) return false;
-    return nowMs - this.lastUsedMs > idleFeedLifetimeMs || ++this.unusedPages > maxUnusedResponses;
+    return nowMs - this.lastUsedMs > idleFeedLifetimeMs || ++this.pagesSinceLastUse > maxUnusedFeedResponses;
   }
 
   private applyPage(page: VersionPage): void {
-    const { tail, revisionByFailover } = this;
+    const { recentVersions, revisionByFailover } = this;
     // Trimmed first, so that the watchers that this page wakes find all of it.
-    tail.trim(this.deps.maxBytes());
+    recentVersions.trim(this.deps.maxBytes());
     for (const version of page.versions) {
-      tail.add(version);
-      for (const waiter of [...this.waiters.matching(version.key)]) {
+      recentVersions.add(version);
+      for (const waiter of [...this.waiters.watchesMatching(version.key)]) {
         if (waiter.selection.filter?.matches(version.key) !== false) this.wake(waiter);
       }
     }
     if (page.head.vanishedAt > this.lastPage.shardRevision) this.wakeAll();
-    this.lastPage = toFeedEnd(page);
+    this.lastPage = withHeadAtPageEnd(page);
     revisionByFailover.set(page.failoverNumber, page.shardRevision);
-    if (revisionByFailover.size > maxSpans) revisionByFailover.delete(revisionByFailover.keys().next().value as number);
+    if (revisionByFailover.size > maxFailoverNumbers)
+      revisionByFailover.delete(revisionByFailover.keys().next().value as number);
   }
 
   /** Idempotent. */

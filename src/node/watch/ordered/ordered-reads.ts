@@ -4,13 +4,13 @@
  */
 import type { BucketId, ShardId } from '../../../base/index.js';
 import { noHistoryClaim, positionAfter, type VersionPage, type VersionQuery } from '../../../protocol/wire/index.js';
-import type { Selection } from '../prefix-index.js';
-import { backfillKind, type ReadAdmission } from '../read-admission.js';
+import type { KeySelection } from '../prefix-index.js';
+import { backfillReadKind, type ReadAdmission } from '../read-admission.js';
 import { OrderedFeed } from './ordered-feed.js';
-import { everyKey, type OrderedBucket, VersionRequests, type VersionRequestsDeps } from './version-requests.js';
+import { allKeysSelection, type OrderedBucket, VersionRequests, type VersionRequestsDeps } from './version-requests.js';
 
 /** A query for all retained versions, from which others are derived. */
-export const retainedVersions: VersionQuery = {
+export const retainedVersionsQuery: VersionQuery = {
   ...noHistoryClaim,
   after: 0,
   retainedUpTo: Number.MAX_SAFE_INTEGER,
@@ -50,47 +50,49 @@ export class OrderedReads {
   }
 
   /** A linearizable read of one page of the retained versions after a revision, without their values. */
-  outline(bucket: OrderedBucket, after: number): Promise<VersionPage> {
-    const query = { ...retainedVersions, after, withoutValues: true };
-    return this.read(bucket, everyKey, query, outlineTimeoutMs);
+  readWithoutValues(bucket: OrderedBucket, after: number): Promise<VersionPage> {
+    const query = { ...retainedVersionsQuery, after, withoutValues: true };
+    return this.read(bucket, allKeysSelection, query, outlineTimeoutMs);
   }
 
   /** The next page of a reader that follows the bucket. It may have values even if the query wants none. */
   async follow(
     bucket: OrderedBucket,
-    selection: Selection,
+    selection: KeySelection,
     initialQuery: VersionQuery,
     options: FollowOptions,
   ): Promise<VersionPage> {
-    const { clock, checkBucket } = this.deps;
+    const { clock, checkBucketWatchable } = this.deps;
     const deadlineMs = clock.nowMs() + options.waitMs;
     const request = options.readAdmission?.request;
     let query = initialQuery;
     for (let isFresh = options.isFresh; ; isFresh = false) {
-      checkBucket(bucket);
+      checkBucketWatchable(bucket);
       const isLive = !isFresh && query.after >= query.retainedUpTo;
       let page = isLive ? this.feeds.get(bucket.id)?.pageAfter(query, selection) : undefined;
       if (page === undefined) {
-        await options.readAdmission?.acquire(query.after < query.retainedUpTo ? backfillKind(selection) : 'changes');
+        await options.readAdmission?.acquire(
+          query.after < query.retainedUpTo ? backfillReadKind(selection) : 'changes',
+        );
         page = await this.read(bucket, selection, query, options.timeoutMs);
       }
       const mayLackRemoval =
         (!page.isComplete && page.head.droppedUpTo > query.after) || page.head.vanishedAt > query.shardRevision;
-      const isQuiet =
+      const hasNothingNew =
         page.versions.length === 0 && page.upTo === page.head.revision && !page.isDiverged && !mayLackRemoval;
-      if (!isQuiet || clock.nowMs() >= deadlineMs || request?.isCancelled === true) return page;
-      options.readAdmission?.release();
-      checkBucket(bucket);
+      if (!hasNothingNew || clock.nowMs() >= deadlineMs || request?.isCancelled === true) return page;
+      options.readAdmission?.releaseBeforeWaiting();
+      checkBucketWatchable(bucket);
       query = { ...query, ...positionAfter(page) };
-      const feed = this.feedOf(bucket, page);
-      if (feed.isPast(query)) continue;
+      const feed = this.getOrStartFeed(bucket, page);
+      if (feed.hasUpdatesAfter(query)) continue;
       const quietPosition = await feed.wait(selection, deadlineMs - clock.nowMs(), request);
       if (quietPosition.after >= query.after && quietPosition.shardRevision >= query.shardRevision)
         query = { ...query, ...quietPosition };
     }
   }
 
-  private feedOf(bucket: OrderedBucket, lastPage: VersionPage): OrderedFeed {
+  private getOrStartFeed(bucket: OrderedBucket, lastPage: VersionPage): OrderedFeed {
     let feed = this.feeds.get(bucket.id);
     if (feed === undefined) {
       const maxBytes = (): number => Math.min(maxBytesPerFeed, maxTotalFeedBytes / this.feeds.size);
@@ -105,12 +107,12 @@ export class OrderedReads {
     return this.requests.shardOf(bucket);
   }
 
-  onLeader(shardId: ShardId): void {
+  onLeaderChange(shardId: ShardId): void {
     for (const feed of this.feeds.values()) if (this.requests.shardOf(feed.bucket) === shardId) feed.restartPoll();
   }
 
-  /** Stops the feeds of these buckets. Their waiting readers get the error of `checkBucket`. */
-  release(isEnded: (bucket: OrderedBucket) => boolean): void {
+  /** Stops the feeds of these buckets. Their waiting readers get the error of `checkBucketWatchable`. */
+  stopFeedsWhere(isEnded: (bucket: OrderedBucket) => boolean): void {
     for (const feed of [...this.feeds.values()]) if (isEnded(feed.bucket)) feed.stop();
   }
 }

@@ -23,15 +23,15 @@ import {
   type VersionPage,
   type VersionQuery,
   type WatchedSequence,
-  type WatchedVersions,
+  type WatchedVersionMode,
 } from '../../../protocol/wire/index.js';
-import { minReadMs } from '../read-admission.js';
+import { minReadTimeoutMs } from '../read-admission.js';
 import type { WatchResponseEvent, WatchResult } from '../response-format.js';
 import { decodeToken, encodeToken, hasIdentity, highestRevisionsOf, parsePlainRevision } from '../resume-token.js';
-import { minHoldMs } from '../sharded/hold-deadline.js';
+import { minRequestHoldMs } from '../sharded/hold-deadline.js';
 import type { ActiveWatchQuery } from '../watch-source.js';
 import { isLostRevision } from './lost-revisions.js';
-import { type OrderedReads, retainedVersions } from './ordered-reads.js';
+import { type OrderedReads, retainedVersionsQuery } from './ordered-reads.js';
 import type { OrderedBucket } from './version-requests.js';
 
 export type OrderedRequestDeps = {
@@ -42,10 +42,10 @@ export type OrderedRequestDeps = {
 
 /** A watcher without a position lists everything that exists when its first page is read. */
 const listingQueries = {
-  newest: { ...retainedVersions, isNewestOnly: true },
-  all: retainedVersions,
-  outline: { ...retainedVersions, withoutValues: true },
-} as const satisfies Record<WatchedVersions, VersionQuery>;
+  newest: { ...retainedVersionsQuery, isNewestOnly: true },
+  all: retainedVersionsQuery,
+  outline: { ...retainedVersionsQuery, withoutValues: true },
+} as const satisfies Record<WatchedVersionMode, VersionQuery>;
 
 /** A put without a value tells the watcher to get the key. */
 function eventOf(version: OrderedKeyVersion): WatchResponseEvent {
@@ -86,18 +86,18 @@ export class OrderedRequest {
     private readonly deps: OrderedRequestDeps,
     private readonly query: ActiveWatchQuery & { readonly bucket: OrderedBucket },
   ) {
-    const { since, foreignReason, bucket, versions } = query;
+    const { since, foreignTokenReason, bucket, versions } = query;
     const listingQuery = listingQueries[versions ?? 'newest'];
     this.listingQuery = listingQuery;
     this.position = listingQuery;
     if (since === undefined) return;
     const revision = parsePlainRevision(since);
     if (revision !== undefined) {
-      this.position = { ...(versions ? listingQuery : { ...retainedVersions, retainedUpTo: 0 }), after: revision };
+      this.position = { ...(versions ? listingQuery : { ...retainedVersionsQuery, retainedUpTo: 0 }), after: revision };
       this.isListing = versions !== undefined;
       return;
     }
-    const tokenPosition = foreignReason !== undefined && hasIdentity(since) ? undefined : decodeToken(since);
+    const tokenPosition = foreignTokenReason !== undefined && hasIdentity(since) ? undefined : decodeToken(since);
     if (tokenPosition !== undefined && tokenPosition.selection !== deps.selectionNumber) {
       throw new RingraftError(
         'BAD_REQUEST',
@@ -105,7 +105,7 @@ export class OrderedRequest {
       );
     }
     if (tokenPosition?.bucketId !== bucket.id || tokenPosition.since.length !== 2) {
-      this.reset(foreignReason);
+      this.restartAsListing(foreignTokenReason);
       return;
     }
     const [retainedUpTo = 0, shardRevision = 0] = highestRevisionsOf(tokenPosition);
@@ -122,7 +122,7 @@ export class OrderedRequest {
     this.isCaughtUpSent = tokenPosition.isCaughtUpSent;
   }
 
-  private reset(reason: ResetReason | undefined): void {
+  private restartAsListing(reason: ResetReason | undefined): void {
     this.position = this.listingQuery;
     this.isListing = true;
     this.isCaughtUpSent = false;
@@ -138,28 +138,28 @@ export class OrderedRequest {
       const page = await this.nextPage(Math.max(0, deadlineMs - clock.nowMs()), isFresh || this.isListing);
       if (page === undefined)
         return { since: this.query.since as string, isCaughtUp: false, isReset: false, isLeaderUnreachable: true };
-      if (page.isDiverged) this.reset('diverged');
-      else if (this.query.versions === undefined && this.mayHaveMissed(page)) this.reset('expired');
+      if (page.isDiverged) this.restartAsListing('diverged');
+      else if (this.query.versions === undefined && this.mayHaveMissedRemoval(page)) this.restartAsListing('expired');
       else {
         const startRevision = this.position.after;
-        if (this.seenShardRevision === undefined) await this.checkRevision(page);
+        if (this.seenShardRevision === undefined) await this.recordIfRevisionLost(page);
         const isCaughtUp = this.addEvents(page);
         const { events, selection, readAdmission } = this.query;
         // A filter that few keys match would otherwise keep the request's read slot for the whole bucket.
         if (selection.filter !== undefined) readAdmission.chargeRecords(page.upTo - startRevision);
-        const isSpent = selection.filter !== undefined && readAdmission.isBudgetSpent();
-        if (isCaughtUp || events.count > 0 || isSpent || clock.nowMs() >= deadlineMs)
+        const isBudgetSpent = selection.filter !== undefined && readAdmission.isBudgetSpent();
+        if (isCaughtUp || events.count > 0 || isBudgetSpent || clock.nowMs() >= deadlineMs)
           return this.buildResult(page, isCaughtUp);
       }
     }
   }
 
   /** A mirror, which asks for an outline, validates its position by a token. */
-  private async checkRevision({ head }: VersionPage): Promise<void> {
+  private async recordIfRevisionLost({ head }: VersionPage): Promise<void> {
     const { bucket, versions, timeoutMs } = this.query;
     const revision = this.position.after;
     if (versions === undefined || versions === 'outline') return;
-    if (await isLostRevision(this.deps.reads, bucket, { revision, head }, Math.max(timeoutMs, minReadMs)))
+    if (await isLostRevision(this.deps.reads, bucket, { revision, head }, Math.max(timeoutMs, minReadTimeoutMs)))
       this.lostRevision = revision;
   }
 
@@ -168,19 +168,19 @@ export class OrderedRequest {
     const { reads } = this.deps;
     const { bucket, selection, since, readAdmission, isFromNow, isStrict, hasHeartbeats } = this.query;
     const { listingQuery } = this;
-    const isNew = this.position === listingQuery;
-    if (isNew && isFromNow === true && !this.isReset) {
+    const isAtListingStart = this.position === listingQuery;
+    if (isAtListingStart && isFromNow === true && !this.isReset) {
       const page = await reads.read(
         bucket,
         selection,
         { ...listingQuery, maxCount: 0 },
-        Math.max(remainingMs, minReadMs),
+        Math.max(remainingMs, minReadTimeoutMs),
       );
       return { ...page, upTo: page.head.revision };
     }
     const canResume = since !== undefined && !this.isReset && isStrict !== true;
     const mayEndEarly = canResume || (hasHeartbeats === true && isStrict !== true);
-    const timeoutMs = Math.max(minReadMs, mayEndEarly ? Math.min(remainingMs, minHoldMs) : remainingMs);
+    const timeoutMs = Math.max(minReadTimeoutMs, mayEndEarly ? Math.min(remainingMs, minRequestHoldMs) : remainingMs);
     const waitMs = this.isCaughtUpSent && !this.query.isFresh ? remainingMs : 0;
     try {
       return await reads.follow(bucket, selection, this.position, { isFresh, waitMs, timeoutMs, readAdmission });
@@ -194,7 +194,7 @@ export class OrderedRequest {
    * Whether a removal that the watcher needs has left no marker, or no longer has one. A watcher at revision 0 knows no
    * key, unless it has a token: it may then have handled a part of the next page.
    */
-  private mayHaveMissed({ isComplete, head, versions }: VersionPage): boolean {
+  private mayHaveMissedRemoval({ isComplete, head, versions }: VersionPage): boolean {
     const { position, isListing } = this;
     const seenRevision = this.seenShardRevision;
     const { after, retainedUpTo } = position;

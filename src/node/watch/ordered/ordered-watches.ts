@@ -1,8 +1,8 @@
 /** The watches of ordered buckets. */
 import type { Clock } from '../../../base/index.js';
-import { identityIn } from '../identity-check.js';
+import { tokenIdentityFromMap } from '../identity-check.js';
 import type { LeaderResolver } from '../leader-resolver.js';
-import { type PageServer, queryAfter } from '../page-server.js';
+import { nextQueryAfter, type PageServer } from '../page-server.js';
 import { selectionHashOf } from '../resume-token.js';
 import type { CheckedWatchQuery, PageInProgress, WatchSource, WatchSourcePage } from '../watch-source.js';
 import type { WatchedMap } from '../watched-map.js';
@@ -29,32 +29,36 @@ export class OrderedWatches implements WatchSource<OrderedBucket> {
 
   watch(query: CheckedWatchQuery<OrderedBucket>, waiter: WatchWaiter): void {
     const group = { pageFormat: query.pageFormat, waiters: [waiter] };
-    void this.deps.pageServer.serve(group, (page) => this.build(query, waiter, page), waiter.responseSink);
+    void this.deps.pageServer.buildAndSendPage(
+      group,
+      (page) => this.buildPage(query, waiter, page),
+      waiter.responseSink,
+    );
   }
 
-  private async build(
+  private async buildPage(
     query: CheckedWatchQuery<OrderedBucket>,
     waiter: WatchWaiter,
     page: PageInProgress,
   ): Promise<WatchSourcePage> {
     const { clock, cluster, map, reads, leaders } = this.deps;
     const { bucket, selection, pageFormat } = query;
-    const identity = pageFormat.hasLineage === true ? identityIn(map.current, bucket.id) : undefined;
+    const identity = pageFormat.hasLineage === true ? tokenIdentityFromMap(map.current, bucket.id) : undefined;
     const timeoutMs = Math.max(0, waiter.deadlineMs - clock.nowMs());
     const deps = { clock, reads, selectionNumber: selectionHashOf(cluster, selection) };
     const result = await new OrderedRequest(deps, { ...query, ...page, identity, timeoutMs }).run();
     return {
       result,
-      follow: () => this.watch(queryAfter(query, result), waiter),
+      follow: () => this.watch(nextQueryAfter(query, result), waiter),
       leader: () => leaders.commonLeaderOf([reads.shardOf(bucket)]),
     };
   }
 
-  onMap(): void {
-    this.deps.reads.release((bucket) => this.deps.map.isRemoved(bucket));
+  onMapChange(): void {
+    this.deps.reads.stopFeedsWhere((bucket) => this.deps.map.isRemoved(bucket));
   }
 
   stop(): void {
-    this.deps.reads.release(() => true);
+    this.deps.reads.stopFeedsWhere(() => true);
   }
 }

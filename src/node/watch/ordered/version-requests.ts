@@ -13,7 +13,7 @@ import { ringHash } from '../../../protocol/ring/index.js';
 import type { MapBucket, VersionPage, VersionQuery } from '../../../protocol/wire/index.js';
 import type { ChangeRequests } from '../change-requests.js';
 import type { LeaderResolver } from '../leader-resolver.js';
-import type { Selection } from '../prefix-index.js';
+import type { KeySelection } from '../prefix-index.js';
 
 export type OrderedBucket = MapBucket & { readonly ringTag: number };
 
@@ -25,10 +25,10 @@ export type VersionRequestsDeps = {
   readonly leaders: LeaderResolver;
   readonly shardAt: (ringPosition: number) => ShardId;
   /** Throws if the bucket was removed, or this node is stopping. */
-  readonly checkBucket: (bucket: MapBucket) => void;
+  readonly checkBucketWatchable: (bucket: MapBucket) => void;
 };
 
-export const everyKey: Selection = { prefix: emptyBytes, isExact: false };
+export const allKeysSelection: KeySelection = { prefix: emptyBytes, isExact: false };
 
 export const retryDelayMs = 25;
 /** No cluster allows longer keys. A request that is too large to send would count as silence of the leader. */
@@ -47,14 +47,14 @@ export class VersionRequests {
    */
   async send(
     bucket: OrderedBucket,
-    selection: Selection,
+    selection: KeySelection,
     versions: VersionQuery,
     waitMs = 0,
     onPushed?: (page: VersionPage) => void,
   ): Promise<VersionPage | undefined> {
     const { leaders, changeRequests } = this.deps;
     const shardId = this.shardOf(bucket);
-    const node = versions.pinnedAt ?? leaders.nodeFor(shardId);
+    const node = versions.pinnedAt ?? leaders.nodeToAskFor(shardId);
     if (node === undefined) return undefined;
     const request = {
       shards: [shardId],
@@ -82,19 +82,19 @@ export class VersionRequests {
     return response?.versions ?? undefined;
   }
 
-  /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, TOO_LARGE, and the errors of `checkBucket`. */
+  /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, TOO_LARGE, and the errors of `checkBucketWatchable`. */
   async read(
     bucket: OrderedBucket,
-    selection: Selection,
+    selection: KeySelection,
     query: VersionQuery,
     timeoutMs: number,
   ): Promise<VersionPage> {
-    const { clock, checkBucket } = this.deps;
+    const { clock, checkBucketWatchable } = this.deps;
     if (selection.prefix.length > maxPrefixBytes)
       throw new RingraftError('TOO_LARGE', `a key or filter can have at most ${maxPrefixBytes} bytes`);
     const deadlineMs = clock.nowMs() + timeoutMs;
     for (let attempt = 0; ; attempt++) {
-      checkBucket(bucket);
+      checkBucketWatchable(bucket);
       // The node that has the pin may be gone, or only busy.
       const page = await this.send(bucket, selection, attempt < 2 ? query : { ...query, pinnedAt: undefined });
       if (page !== undefined) return page;

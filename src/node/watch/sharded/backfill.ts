@@ -13,9 +13,9 @@ import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../../protocol/wire/index.js';
 import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
 import { isSelected } from '../prefix-index.js';
-import { backfillKind, maxRecordsPerPage, minReadMs } from '../read-admission.js';
+import { backfillReadKind, maxRecordsPerPage, minReadTimeoutMs } from '../read-admission.js';
 import type { BackfillProgress } from '../resume-token.js';
-import { changeOf, type ShardFeed } from './bucket-feed.js';
+import { type ShardFeed, toChangeRingEntry } from './bucket-feed.js';
 import type { WatchCursor } from './cursor.js';
 import type { FoundValue } from './shared-values.js';
 
@@ -30,7 +30,7 @@ const minScanProcessingMs = 20;
  * Failed reads are retried for at most this long while the leaders are reachable, because the watcher may have
  * disconnected.
  */
-const maxReadMs = 5000;
+const maxReadRetryMs = 5000;
 /** The number of removals that a leader examines for one response. */
 export const removalsPerResponse = 1000;
 /**
@@ -45,7 +45,7 @@ class ScanBudgetStop {
   constructor(readonly key: Buffer) {}
 }
 
-const stopAt = (key: Buffer): never => {
+const throwScanBudgetStop = (key: Buffer): never => {
   throw new ScanBudgetStop(key);
 };
 
@@ -57,12 +57,12 @@ export class Backfill {
   constructor(private readonly cursor: WatchCursor) {}
 
   /** Starts a backfill by fixing its target revisions. Returns false if a shard's leader does not respond in time. */
-  async begin(): Promise<boolean> {
+  async fixTargetRevisions(): Promise<boolean> {
     const { feed } = this.cursor;
-    while (!this.cursor.shards.every(({ isKnown }) => isKnown)) {
+    while (!this.cursor.shards.every(({ isRevisionKnown }) => isRevisionKnown)) {
       if (this.cursor.remainingMs === 0) return false;
-      if (this.cursor.holdDeadline.isLeaderUnreachable) this.cursor.query.readAdmission.release();
-      await feed.nextUpdate(this.cursor.remainingMs);
+      if (this.cursor.holdDeadline.isLeaderUnreachable) this.cursor.query.readAdmission.releaseBeforeWaiting();
+      await feed.waitForUpdate(this.cursor.remainingMs);
     }
     this.cursor.setBackfillProgress({
       // A target is never below the token's revision, because the token may come from a node whose feed was further
@@ -71,7 +71,7 @@ export class Backfill {
         Math.max(revision, this.cursor.since[shardIndex] as number),
       ),
       // Even a watcher at revision 0 may have keys, from a page that it did not finish.
-      removals: this.cursor.isNew ? undefined : { shard: 0, revision: this.cursor.since[0] as number },
+      removals: this.cursor.lacksPosition ? undefined : { shard: 0, revision: this.cursor.since[0] as number },
       lastKey: undefined,
     });
     return true;
@@ -81,9 +81,9 @@ export class Backfill {
   async read(): Promise<boolean> {
     const { deps, query } = this.cursor;
     const { readAdmission, selection } = query;
-    const retryDeadlineMs = deps.clock.nowMs() + maxReadMs;
+    const retryDeadlineMs = deps.clock.nowMs() + maxReadRetryMs;
     while (!readAdmission.isClosed) {
-      await readAdmission.acquire(backfillKind(selection));
+      await readAdmission.acquire(backfillReadKind(selection));
       if (readAdmission.isClosed) break;
       try {
         return (await this.readRemovals(this.cursor.backfillProgress as BackfillProgress)) && (await this.readKeys());
@@ -98,10 +98,10 @@ export class Backfill {
 
   /** Whether to retry a failed read. Rethrows the error if it is more useful to the watcher than an empty response. */
   private shouldRetry(error: unknown, retryDeadlineMs: number): boolean {
-    const { isNew, isReset, query, holdDeadline, deps, remainingMs } = this.cursor;
+    const { lacksPosition, isReset, query, holdDeadline, deps, remainingMs } = this.cursor;
     if (holdDeadline.isLeaderUnreachable) return remainingMs > 0;
     const isBusy = isRingraftError(error, 'BUSY');
-    const isLastAttempt = remainingMs === 0 && isNew && !isReset && !isRingraftError(error, 'TIMEOUT');
+    const isLastAttempt = remainingMs === 0 && lacksPosition && !isReset && !isRingraftError(error, 'TIMEOUT');
     if (query.events.count === 0 && (isBusy || isLastAttempt)) throw error;
     return !isBusy && remainingMs > 0 && deps.clock.nowMs() < retryDeadlineMs;
   }
@@ -118,7 +118,7 @@ export class Backfill {
       }
       this.cursor.setBackfillProgress({ ...backfillProgress, removals: { shard: shardIndex, revision } });
       if (pageCount++ > 0 && readAdmission.isBudgetSpent()) return readAdmission.recordTruncation();
-      const removalsPage = await this.cursor.removalsAfter(this.cursor.shards[shardIndex] as ShardFeed, revision);
+      const removalsPage = await this.cursor.fetchRemovalsAfter(this.cursor.shards[shardIndex] as ShardFeed, revision);
       if (removalsPage === undefined)
         throw new RingraftError(
           'NO_LEADER',
@@ -146,7 +146,7 @@ export class Backfill {
     for (const removal of removals) {
       if (removal.revision > (backfillProgress.targets[shardIndex] as number)) break;
       if (!isSelected(this.cursor.query.selection, removal.key)) continue;
-      if (!this.cursor.add(changeOf(removal))) return false;
+      if (!this.cursor.addChangeEvent(toChangeRingEntry(removal))) return false;
       this.cursor.setBackfillProgress({
         ...backfillProgress,
         removals: { shard: shardIndex, revision: removal.revision },
@@ -157,7 +157,7 @@ export class Backfill {
 
   /** Resets the watch to a full listing, because the record of removed keys no longer reaches back far enough. */
   private restartAsListing(targets: BackfillProgress['targets']): void {
-    this.cursor.startOver('expired');
+    this.cursor.resetWatcher('expired');
     this.cursor.setBackfillProgress({ targets, removals: undefined, lastKey: undefined });
   }
 
@@ -165,11 +165,13 @@ export class Backfill {
     const backfillProgress = this.cursor.backfillProgress as BackfillProgress;
     const { selection } = this.cursor.query;
     const isComplete =
-      selection.isExact && this.isInitialListing ? await this.readSingleKey(selection.prefix) : await this.readRange();
+      selection.isExact && this.isInitialListing
+        ? await this.readSingleKey(selection.prefix)
+        : await this.scanKeyRange();
     // Keys that were removed during the scan are missing from it, so the watcher must also reach the leaders' current
     // revisions.
-    if (!isComplete || !(await this.cursor.syncUntilDone())) return false;
-    this.cursor.startLive(backfillProgress.targets);
+    if (!isComplete || !(await this.cursor.syncUntilLeadersRespond())) return false;
+    this.cursor.switchToLiveChanges(backfillProgress.targets);
     return true;
   }
 
@@ -179,19 +181,19 @@ export class Backfill {
   }
 
   private get scanOptions() {
-    const timeoutMs = Math.max(minReadMs, Math.min(maxReadMs, this.cursor.remainingMs));
+    const timeoutMs = Math.max(minReadTimeoutMs, Math.min(maxReadRetryMs, this.cursor.remainingMs));
     return { consistency: 'linearizable', available: false, timeoutMs } as const;
   }
 
   private async readSingleKey(key: Buffer): Promise<boolean> {
     const { deps, query } = this.cursor;
-    const [stored] = await deps.watch.readMany([key]);
+    const [stored] = await deps.watch.readValues([key]);
     if (stored === undefined || !this.isInBackfill(stored.revision, 0)) return true;
     // Only a key with a {tag} can be attached to a lease, and only a scan reports the lease.
-    if (placementBytes(key).length === key.length) return this.cursor.add(this.toPutChange(key, stored));
+    if (placementBytes(key).length === key.length) return this.cursor.addChangeEvent(this.toPutChange(key, stored));
     const options = { gte: key, lt: keyAfter(key), keysOnly: true, withOver: true, ...this.scanOptions };
     for await (const { revision, lease } of deps.client.scan(query.bucket.name, options)) {
-      if (this.isInBackfill(revision, 0)) return this.cursor.add(this.toPutChange(key, stored, lease));
+      if (this.isInBackfill(revision, 0)) return this.cursor.addChangeEvent(this.toPutChange(key, stored, lease));
     }
     // The key was changed or removed meanwhile. That change is sent after the backfill.
     return true;
@@ -204,7 +206,7 @@ export class Backfill {
   private isInBackfill(revision: number, shardIndex: number): boolean {
     if (revision <= ((this.cursor.backfillProgress as BackfillProgress).targets[shardIndex] as number))
       return revision > (this.cursor.since[shardIndex] as number);
-    this.cursor.requireRevision(shardIndex, revision);
+    this.cursor.raiseCatchUpRevision(shardIndex, revision);
     return false;
   }
 
@@ -213,7 +215,7 @@ export class Backfill {
     return { kind: KeyChange.Put, bucketId, key, ...stored, ...(lease && { isLeased: true }) };
   }
 
-  private async readRange(): Promise<boolean> {
+  private async scanKeyRange(): Promise<boolean> {
     const { readAdmission } = this.cursor.query;
     for (;;) {
       const outcome = await this.readScanPage();
@@ -239,7 +241,7 @@ export class Backfill {
     const { prefix, isExact, filter } = selection;
     return this.cursor.deps.client.scan(bucket.name, {
       ...(isExact ? { gte: prefix, lt: keyAfter(prefix) } : { prefix }),
-      ...(filter && { filter: filter.patterns, [onPassed]: stopAt }),
+      ...(filter && { filter: filter.patterns, [onPassed]: throwScanBudgetStop }),
       ...(lastKey === undefined ? {} : { gte: keyAfter(lastKey) }),
       // Expired keys are included: a watcher with an older value must learn that the newer one has expired, by
       // whichever node's clock.
@@ -271,16 +273,16 @@ export class Backfill {
       readAdmission.chargeRecords(1);
       if (this.isInBackfill(item.revision, this.shardIndexOf(item.key))) {
         if (!isInitialListing) changedItems.push(item);
-        else if (!this.addItem(item)) return 'page full';
+        else if (!this.addScannedKey(item)) return 'page full';
       }
       if (changedItems.length >= this.valuesPerRead) {
-        if (!(await this.addChanged(changedItems))) return 'page full';
+        if (!(await this.readAndAddChangedKeys(changedItems))) return 'page full';
         changedItems = [];
       }
       isTruncated = ++keyCount === keysPerScan || (clock.nowMs() >= processUntilMs && readAdmission.isBudgetSpent());
       if (isTruncated) break;
     }
-    if (!(await this.addChanged(changedItems))) return 'page full';
+    if (!(await this.readAndAddChangedKeys(changedItems))) return 'page full';
     if (!isTruncated) return 'all';
     this.cursor.setBackfillProgress({ ...(this.cursor.backfillProgress as BackfillProgress), lastKey });
     return 'some';
@@ -292,16 +294,16 @@ export class Backfill {
     return this.indexByShard.get(deps.shardAt(ringHash(key))) ?? -1;
   }
 
-  private addItem({ key, value, revision, expiresAtMs = 0, lease }: ScanItem): boolean {
-    if (!this.cursor.add(this.toPutChange(key, { value, revision, expiresAtMs }, lease))) return false;
+  private addScannedKey({ key, value, revision, expiresAtMs = 0, lease }: ScanItem): boolean {
+    if (!this.cursor.addChangeEvent(this.toPutChange(key, { value, revision, expiresAtMs }, lease))) return false;
     this.cursor.setBackfillProgress({ ...(this.cursor.backfillProgress as BackfillProgress), lastKey: key });
     return true;
   }
 
   /** Sends an expiry for a key that was written after the watcher's position and has expired since. */
-  private addExpired(key: Buffer, revision: number): boolean {
+  private addExpiryEvent(key: Buffer, revision: number): boolean {
     const change = { kind: KeyChange.Expire, bucketId: this.cursor.query.bucket.id, key, revision };
-    if (!this.cursor.add({ ...change, value: undefined, expiresAtMs: 0 })) return false;
+    if (!this.cursor.addChangeEvent({ ...change, value: undefined, expiresAtMs: 0 })) return false;
     this.cursor.setBackfillProgress({ ...(this.cursor.backfillProgress as BackfillProgress), lastKey: key });
     return true;
   }
@@ -310,15 +312,15 @@ export class Backfill {
    * Reads and sends the values of changed keys. A key that was removed or written again meanwhile is sent after the
    * backfill.
    */
-  private async addChanged(items: readonly ScanItem[]): Promise<boolean> {
+  private async readAndAddChangedKeys(items: readonly ScanItem[]): Promise<boolean> {
     if (items.length === 0) return true;
-    const values = await this.cursor.deps.watch.readMany(items.map(({ key }) => key));
+    const values = await this.cursor.deps.watch.readValues(items.map(({ key }) => key));
     this.adaptBatchSize(values);
     for (const [index, { key, revision, expiresAtMs = 0, lease }] of items.entries()) {
       const current = values[index];
-      if (current === undefined && expiresAtMs > 0 && !this.addExpired(key, revision)) return false;
+      if (current === undefined && expiresAtMs > 0 && !this.addExpiryEvent(key, revision)) return false;
       if (current === undefined || !this.isInBackfill(current.revision, this.shardIndexOf(key))) continue;
-      if (!this.addItem({ key, ...current, ...(lease && { lease }) })) return false;
+      if (!this.addScannedKey({ key, ...current, ...(lease && { lease }) })) return false;
     }
     return true;
   }
@@ -326,9 +328,9 @@ export class Backfill {
   /** Adapts the batch size, which grows only while the values are small. */
   private adaptBatchSize(values: readonly (FoundValue | undefined)[]): void {
     for (const value of values) this.largestValueBytes = Math.max(this.largestValueBytes, value?.value.length ?? 0);
-    const valuesShare =
+    const fairValuesPerRead =
       maxValuesPerRead / Math.max(1, this.cursor.query.readAdmission.queues.runningCount('backfills'));
     const valuesThatFit = valueBytesPerRead / this.largestValueBytes;
-    this.valuesPerRead = Math.max(1, Math.floor(Math.min(4 * this.valuesPerRead, valuesShare, valuesThatFit)));
+    this.valuesPerRead = Math.max(1, Math.floor(Math.min(4 * this.valuesPerRead, fairValuesPerRead, valuesThatFit)));
   }
 }

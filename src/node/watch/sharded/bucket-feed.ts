@@ -7,7 +7,7 @@
  *    reported the missing ones.
  * 2. A revision never decreases. If a shard's revision goes back or its history diverges, the feed stops accepting
  *    changes and calls `onRewound`.
- * 3. When contact with a shard's leader is lost, `onLost` is called.
+ * 3. When contact with a shard's leader is lost, `onLeaderContactLost` is called.
  */
 import type { BucketId, Clock, NodeId, ShardId, Timer } from '../../../base/index.js';
 import {
@@ -32,21 +32,21 @@ const maxSilenceMs = 2200;
  * After a failed request, a shard counts as lost this much later. A leadership transfer takes less, and so does a retry
  * after one lost message.
  */
-const graceMs = 600;
+const lossGraceMs = 600;
 
 export type ShardFeed = {
   readonly shardId: ShardId;
   revision: number;
   /** False until the first response from the shard's leader has set `revision`. */
-  isKnown: boolean;
+  isRevisionKnown: boolean;
   /** From this time on the shard counts as lost: it may have changes that this node does not receive. */
   lostAtMs: number;
   /** The shard's recent changes. They start afresh after a gap. */
-  recent: RecentShardChanges;
+  recentChanges: RecentShardChanges;
   /** The shard's failover log, as of `revision` or later. */
   failoverLog: FailoverLog;
   /** When a resume token was first found to be ahead of `revision`. */
-  overtakenAtMs: number | undefined;
+  tokenAheadSinceMs: number | undefined;
 };
 
 export type BucketFeedDeps = {
@@ -57,31 +57,31 @@ export type BucketFeedDeps = {
   /** In ring order. */
   readonly shards: readonly ShardId[];
   /** The node's cache of recent changes. */
-  readonly recent: RecentChanges;
+  readonly recentChanges: RecentChanges;
   readonly onChanges: (shard: ShardFeed, changes: readonly ChangeRingEntry[]) => void;
   /** Called when the changes after revision `knownRevision` are no longer in the leader's memory. */
   readonly onGap: (shard: ShardFeed, knownRevision: number) => void;
   /** Called when the feed's state belongs to a history that a shard no longer has. */
   readonly onRewound: () => void;
-  readonly onLost: (shard: ShardFeed) => void;
+  readonly onLeaderContactLost: (shard: ShardFeed) => void;
 };
 
 export class BucketFeed {
   readonly shards: readonly ShardFeed[];
   private readonly shardsById: ReadonlyMap<ShardId, ShardFeed>;
   /** The latest request in flight to each node. The response to an older one is used too. */
-  private readonly inFlight = new Map<NodeId, { readonly shards: readonly ShardFeed[] }>();
+  private readonly inFlightPollByNode = new Map<NodeId, { readonly shards: readonly ShardFeed[] }>();
   /** For each shard, the node that its request in flight went to. */
   private readonly nodeByShard = new Map<ShardFeed, NodeId>();
   /** The shards whose leader has changed since they were polled. */
-  private readonly movedShards = new Set<ShardFeed>();
+  private readonly shardsWithNewLeader = new Set<ShardFeed>();
   private timer: Timer | undefined;
   /** Fires when the next shard would count as lost. */
   private lossTimer: { readonly atMs: number; readonly timer: Timer } | undefined;
   private lastLossCheckMs = Number.NEGATIVE_INFINITY;
   private isStopped = false;
   private updateWaiters: (() => void)[] = [];
-  /** Counts the wake-ups of `nextUpdate`: responses and lost shards. */
+  /** Counts the wake-ups of `waitForUpdate`: responses and lost shards. */
   updateCount = 0;
   /** See `onRewound`. */
   isRewound = false;
@@ -90,14 +90,14 @@ export class BucketFeed {
     this.shards = deps.shards.map((shardId) => ({
       shardId,
       revision: 0,
-      isKnown: false,
-      lostAtMs: deps.clock.nowMs() + graceMs,
-      recent: emptyRecentChanges(0),
+      isRevisionKnown: false,
+      lostAtMs: deps.clock.nowMs() + lossGraceMs,
+      recentChanges: emptyRecentChanges(0),
       failoverLog: FailoverLog.initial,
-      overtakenAtMs: undefined,
+      tokenAheadSinceMs: undefined,
     }));
     this.shardsById = new Map(this.shards.map((shard) => [shard.shardId, shard]));
-    this.scheduleLossCheck(deps.clock.nowMs() + graceMs);
+    this.scheduleLossCheck(deps.clock.nowMs() + lossGraceMs);
     this.pollLeaders();
   }
 
@@ -114,7 +114,7 @@ export class BucketFeed {
   }
 
   /** Resolves when the feed's `updateCount` exceeds the given count, a shard is lost, or the timeout expires. */
-  nextUpdate(timeoutMs: number, updateCount = this.updateCount): Promise<void> {
+  waitForUpdate(timeoutMs: number, updateCount = this.updateCount): Promise<void> {
     if (this.updateCount > updateCount) return Promise.resolve();
     return new Promise((resolve) => {
       const timer = this.deps.clock.after(timeoutMs, resolve);
@@ -127,10 +127,10 @@ export class BucketFeed {
 
   /** Whether the shard's leader has responded recently. */
   isInContact(shard: ShardFeed): boolean {
-    return shard.isKnown && !this.isRewound && !this.isLost(shard);
+    return shard.isRevisionKnown && !this.isRewound && !this.isLeaderContactLost(shard);
   }
 
-  isLost({ lostAtMs }: ShardFeed): boolean {
+  isLeaderContactLost({ lostAtMs }: ShardFeed): boolean {
     return this.deps.clock.nowMs() >= lostAtMs;
   }
 
@@ -138,16 +138,16 @@ export class BucketFeed {
     if (this.isStopped || atMs >= (this.lossTimer?.atMs ?? Number.POSITIVE_INFINITY)) return;
     const { clock } = this.deps;
     this.lossTimer?.timer.cancel();
-    this.lossTimer = { atMs, timer: clock.after(Math.max(1, atMs - clock.nowMs()), () => this.checkForLostShards()) };
+    this.lossTimer = { atMs, timer: clock.after(Math.max(1, atMs - clock.nowMs()), () => this.reportLostShards()) };
   }
 
-  private checkForLostShards(): void {
+  private reportLostShards(): void {
     const nowMs = this.deps.clock.nowMs();
     const lostShards = this.shards.filter(({ lostAtMs }) => lostAtMs > this.lastLossCheckMs && lostAtMs <= nowMs);
     this.lastLossCheckMs = nowMs;
     this.lossTimer = undefined;
     for (const { lostAtMs } of this.shards) if (lostAtMs > nowMs) this.scheduleLossCheck(lostAtMs);
-    for (const shard of lostShards) this.deps.onLost(shard);
+    for (const shard of lostShards) this.deps.onLeaderContactLost(shard);
     if (lostShards.length > 0) this.notifyUpdate();
   }
 
@@ -158,16 +158,16 @@ export class BucketFeed {
 
   /** All changes of the bucket in the shard after `revision`, or undefined if some are no longer in memory. */
   changesSince(shard: ShardFeed, revision: number): readonly ChangeRingEntry[] | undefined {
-    return changesAfter(shard.recent, revision);
+    return changesAfter(shard.recentChanges, revision);
   }
 
   /**
    * Asks the leaders to confirm their leadership and send all changes up to now. Returns the shards for which that
    * failed: the leader was not confirmed, or the changes did not fit into one response.
    */
-  async confirm(shards: readonly ShardFeed[]): Promise<readonly ShardFeed[]> {
+  async confirmWithLeaders(shards: readonly ShardFeed[]): Promise<readonly ShardFeed[]> {
     const { leaders, changeRequests, bucketId } = this.deps;
-    const { byNode, shardsWithoutLeader: unconfirmed } = this.groupByLeader(shards);
+    const { byNode, shardsWithoutLeader: unconfirmedShards } = this.groupByLeader(shards);
     const confirmAt = async (node: NodeId, ledShards: readonly ShardFeed[]): Promise<void> => {
       const request = { ...requestFor(ledShards), waitMs: 0, isFresh: true, removals: false, isOver: false, bucketId };
       const response = await changeRequests.send(node, request);
@@ -177,7 +177,7 @@ export class BucketFeed {
       for (const shard of ledShards) if (truncatedIds.has(shard.shardId)) missedShards.add(shard);
       for (const shard of ledShards) {
         if (confirmedIds.has(shard.shardId) && !missedShards.has(shard)) continue;
-        unconfirmed.push(shard);
+        unconfirmedShards.push(shard);
         if (missedShards.has(shard)) continue;
         const notLedIndex = response?.notLed.indexOf(shard.shardId) ?? -1;
         leaders.recordNotLeader(
@@ -188,7 +188,7 @@ export class BucketFeed {
       }
     };
     await Promise.all([...byNode].map(([node, ledShards]) => confirmAt(node, ledShards)));
-    return unconfirmed;
+    return unconfirmedShards;
   }
 
   /** Groups shards by leader. `shardsWithoutLeader` are those without a known leader. */
@@ -199,7 +199,7 @@ export class BucketFeed {
     const byNode = new Map<NodeId, ShardFeed[]>();
     const shardsWithoutLeader: ShardFeed[] = [];
     for (const shard of shards) {
-      const node = this.deps.leaders.nodeFor(shard.shardId);
+      const node = this.deps.leaders.nodeToAskFor(shard.shardId);
       const ledShards = node === undefined ? shardsWithoutLeader : byNode.get(node);
       if (ledShards !== undefined) ledShards.push(shard);
       else byNode.set(node as NodeId, [shard]);
@@ -211,19 +211,19 @@ export class BucketFeed {
    * Called when the shard has a new leader. The feed switches to it without waiting for the old leader's response,
    * which never comes if that node is dead.
    */
-  onLeader(shardId: ShardId): void {
+  onLeaderChange(shardId: ShardId): void {
     const shard = this.shardsById.get(shardId);
     if (shard === undefined || !this.nodeByShard.has(shard)) return;
-    this.movedShards.add(shard);
+    this.shardsWithNewLeader.add(shard);
     this.schedulePoll();
   }
 
   private pollLeaders(): void {
     if (this.isStopped) return;
-    for (const shard of this.movedShards) {
-      if (this.nodeByShard.get(shard) !== this.deps.leaders.nodeFor(shard.shardId)) this.nodeByShard.delete(shard);
+    for (const shard of this.shardsWithNewLeader) {
+      if (this.nodeByShard.get(shard) !== this.deps.leaders.nodeToAskFor(shard.shardId)) this.nodeByShard.delete(shard);
     }
-    this.movedShards.clear();
+    this.shardsWithNewLeader.clear();
     const { byNode, shardsWithoutLeader } = this.groupByLeader(
       this.shards.filter((shard) => !this.nodeByShard.has(shard)),
     );
@@ -233,7 +233,7 @@ export class BucketFeed {
   }
 
   private shardsPolledAt(node: NodeId): readonly ShardFeed[] {
-    return this.inFlight.get(node)?.shards.filter((shard) => this.nodeByShard.get(shard) === node) ?? [];
+    return this.inFlightPollByNode.get(node)?.shards.filter((shard) => this.nodeByShard.get(shard) === node) ?? [];
   }
 
   private schedulePoll(): void {
@@ -246,13 +246,13 @@ export class BucketFeed {
   private async poll(node: NodeId, shards: readonly ShardFeed[]): Promise<void> {
     const { changeRequests, bucketId } = this.deps;
     const query = { shards };
-    this.inFlight.set(node, query);
+    this.inFlightPollByNode.set(node, query);
     for (const shard of shards) this.nodeByShard.set(shard, node);
     // A leader that has been silent is asked to respond at once, which shows sooner whether it is alive.
     const request = {
       ...requestFor(shards),
 
-      waitMs: shards.every((shard) => this.canWait(shard)) ? pollWaitMs : 0,
+      waitMs: shards.every((shard) => this.canLongPoll(shard)) ? pollWaitMs : 0,
       isFresh: false,
       removals: false,
       isOver: false,
@@ -272,12 +272,12 @@ export class BucketFeed {
     if (this.isStopped) return;
     if (response !== undefined) onResponse(response);
     // If a later request to the node exists, it covers these shards too.
-    const isLatestRequest = this.inFlight.get(node) === query;
+    const isLatestRequest = this.inFlightPollByNode.get(node) === query;
     if (isLatestRequest) {
       // Only the shards still assigned to this node count. The request's other shards have been requested from another
       // node meanwhile.
       const polledShards = this.shardsPolledAt(node);
-      this.inFlight.delete(node);
+      this.inFlightPollByNode.delete(node);
       this.updateLeaderHints(node, polledShards, response);
       for (const shard of polledShards) this.nodeByShard.delete(shard);
     }
@@ -286,8 +286,8 @@ export class BucketFeed {
   }
 
   /** Whether a long poll would return before the shard counts as lost. */
-  private canWait({ isKnown, lostAtMs }: ShardFeed): boolean {
-    return isKnown && lostAtMs - this.deps.clock.nowMs() > pollWaitMs + graceMs / 2;
+  private canLongPoll({ isRevisionKnown, lostAtMs }: ShardFeed): boolean {
+    return isRevisionKnown && lostAtMs - this.deps.clock.nowMs() > pollWaitMs + lossGraceMs / 2;
   }
 
   private updateLeaderHints(
@@ -303,7 +303,7 @@ export class BucketFeed {
         leaders.recordLeader(shard.shardId, node);
         continue;
       }
-      if (nowMs + graceMs < shard.lostAtMs) this.setLossDeadline(shard, nowMs + graceMs);
+      if (nowMs + lossGraceMs < shard.lostAtMs) this.setLossDeadline(shard, nowMs + lossGraceMs);
       leaders.recordNotLeader(shard.shardId, node, (response?.leaders[notLedIndex] || undefined) as NodeId | undefined);
     }
   }
@@ -317,23 +317,23 @@ export class BucketFeed {
     shardChanges: readonly ShardChanges[] = [],
   ): readonly ShardFeed[] {
     const laggingShards: ShardFeed[] = [];
-    const missedShards = shardChanges.flatMap((reported) => {
-      const shard = this.shardsById.get(reported.shard as ShardId);
+    const missedShards = shardChanges.flatMap((reportedChanges) => {
+      const shard = this.shardsById.get(reportedChanges.shard as ShardId);
       if (shard === undefined) return [];
-      const knownRevision = (since[shards.indexOf(reported.shard)] as number) - 1;
-      const isContiguous = !shard.isKnown || knownRevision >= 0;
-      if (reported.revision < knownRevision) laggingShards.push(shard);
-      if (isContiguous) this.applyShardChanges(shard, reported);
-      return isContiguous || reported.revision <= shard.revision ? [] : [shard];
+      const knownRevision = (since[shards.indexOf(reportedChanges.shard)] as number) - 1;
+      const isContiguous = !shard.isRevisionKnown || knownRevision >= 0;
+      if (reportedChanges.revision < knownRevision) laggingShards.push(shard);
+      if (isContiguous) this.applyShardChanges(shard, reportedChanges);
+      return isContiguous || reportedChanges.revision <= shard.revision ? [] : [shard];
     });
     // A leader is behind the feed. A new leader may not have applied everything yet, so only a confirmed one proves a
     // rollback.
-    if (laggingShards.length > 0 && isFresh) this.rewind();
-    else if (laggingShards.length > 0) void this.confirm(laggingShards);
+    if (laggingShards.length > 0 && isFresh) this.markRewound();
+    else if (laggingShards.length > 0) void this.confirmWithLeaders(laggingShards);
     return missedShards;
   }
 
-  private rewind(): void {
+  private markRewound(): void {
     if (this.isRewound) return;
     this.isRewound = true;
     this.deps.onRewound();
@@ -341,7 +341,10 @@ export class BucketFeed {
 
   /** Whether the failover log continues the history that the feed knows. */
   continuesHistory(shard: ShardFeed, log: FailoverLog): boolean {
-    return !shard.isKnown || log.numberAt(shard.revision) === shard.failoverLog.numberAt(shard.revision);
+    return (
+      !shard.isRevisionKnown ||
+      log.failoverNumberAt(shard.revision) === shard.failoverLog.failoverNumberAt(shard.revision)
+    );
   }
 
   private applyShardChanges(shard: ShardFeed, { revision, isForgotten, changes, failoverLog }: ShardChanges): void {
@@ -349,28 +352,28 @@ export class BucketFeed {
     if (failoverLog !== undefined && failoverLog.length > 0 && revision >= shard.revision) {
       const log = FailoverLog.decode(failoverLog);
       if (!this.continuesHistory(shard, log)) {
-        this.rewind();
+        this.markRewound();
         return;
       }
       shard.failoverLog = log;
     }
-    if (revision > shard.revision) shard.overtakenAtMs = undefined;
-    if (!shard.isKnown) {
-      shard.isKnown = true;
+    if (revision > shard.revision) shard.tokenAheadSinceMs = undefined;
+    if (!shard.isRevisionKnown) {
+      shard.isRevisionKnown = true;
       shard.revision = revision;
-      shard.recent = emptyRecentChanges(revision);
+      shard.recentChanges = emptyRecentChanges(revision);
       return;
     }
     if (revision <= shard.revision) return;
     const knownRevision = shard.revision;
     if (isForgotten) {
       shard.revision = revision;
-      shard.recent = emptyRecentChanges(revision);
+      shard.recentChanges = emptyRecentChanges(revision);
       this.deps.onGap(shard, knownRevision);
       return;
     }
-    const newChanges = changes.filter((change) => change.revision > knownRevision).map(changeOf);
-    for (const change of newChanges) this.deps.recent.add(shard.recent, change);
+    const newChanges = changes.filter((change) => change.revision > knownRevision).map(toChangeRingEntry);
+    for (const change of newChanges) this.deps.recentChanges.add(shard.recentChanges, change);
     shard.revision = revision;
     if (newChanges.length > 0) this.deps.onChanges(shard, newChanges);
   }
@@ -378,12 +381,12 @@ export class BucketFeed {
 
 const requestFor = (shards: readonly ShardFeed[]): Pick<ChangeFeedRequest, 'shards' | 'since' | 'failoverNumbers'> => ({
   shards: shards.map(({ shardId }) => shardId),
-  since: shards.map(({ isKnown, revision }) => (isKnown ? revision + 1 : 0)),
-  failoverNumbers: shards.map(({ failoverLog, revision }) => failoverLog.numberAt(revision) ?? 0),
+  since: shards.map(({ isRevisionKnown, revision }) => (isRevisionKnown ? revision + 1 : 0)),
+  failoverNumbers: shards.map(({ failoverLog, revision }) => failoverLog.failoverNumberAt(revision) ?? 0),
 });
 
 /** Copies the key and value, so that the change does not retain the whole message. */
-export const changeOf = ({
+export const toChangeRingEntry = ({
   revision,
   kind,
   bucketId,

@@ -5,12 +5,12 @@ import type { RingraftError, ShardId } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { TokenIdentity } from '../resume-token.js';
-import { maxUnusedResponses } from '../watch-source.js';
+import { maxUnusedFeedResponses } from '../watch-source.js';
 import { WatcherGroups, type WatcherGroupsDeps } from '../watcher-groups.js';
 import { BucketFeed, type BucketFeedDeps } from './bucket-feed.js';
 import type { FoundValue, SharedValues } from './shared-values.js';
 
-export type BucketWatchDeps = Omit<BucketFeedDeps, 'onChanges' | 'onGap' | 'onLost' | 'bucketId'> &
+export type BucketWatchDeps = Omit<BucketFeedDeps, 'onChanges' | 'onGap' | 'onLeaderContactLost' | 'bucketId'> &
   Pick<WatcherGroupsDeps, 'onWoken'> & {
     readonly client: Pick<RingraftClient, 'getMany'>;
     readonly bucket: MapBucket;
@@ -41,7 +41,7 @@ export class BucketWatch {
   identity: TokenIdentity | undefined;
 
   constructor(private readonly deps: BucketWatchDeps) {
-    this.cacheReaderId = deps.values.newReader();
+    this.cacheReaderId = deps.values.newReaderId();
     this.watcherGroups = new WatcherGroups(deps);
     this.lastUsedMs = deps.clock.nowMs();
     this.feed = new BucketFeed({
@@ -50,11 +50,11 @@ export class BucketWatch {
       onChanges: (shard, changes) => {
         this.watcherGroups.onChanges(shard, changes);
         if (this.isUsed) this.usedAtUpdateCount = this.feed.updateCount;
-        else if (this.feed.updateCount - this.usedAtUpdateCount > maxUnusedResponses) deps.onUnused();
+        else if (this.feed.updateCount - this.usedAtUpdateCount > maxUnusedFeedResponses) deps.onUnused();
       },
       onGap: (shard, knownRevision) => this.watcherGroups.onGap(shard, knownRevision),
       // Wakes all waiting requests. Those for keys of other shards go back to waiting.
-      onLost: (shard) => this.watcherGroups.onGap(shard, shard.revision),
+      onLeaderContactLost: (shard) => this.watcherGroups.onGap(shard, shard.revision),
     });
   }
 
@@ -79,12 +79,12 @@ export class BucketWatch {
   }
 
   private async readUncached(key: Buffer): Promise<FoundValue | undefined> {
-    const [value] = await this.readMany([key]);
+    const [value] = await this.readValues([key]);
     return value;
   }
 
   /** Returns the values in the order of the keys. Rejects if one of them cannot be read. */
-  async readMany(keys: readonly Buffer[]): Promise<(FoundValue | undefined)[]> {
+  async readValues(keys: readonly Buffer[]): Promise<(FoundValue | undefined)[]> {
     const { client, bucket } = this.deps;
     const outcomes = await client.getMany(bucket.name, keys, { consistency: 'linearizable', available: false });
     return outcomes.map((outcome) => {

@@ -23,7 +23,7 @@ import type { WakePositions } from '../watcher-groups.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 import type { BucketWatch, ShardAt } from './bucket-watch.js';
 import { HoldDeadline } from './hold-deadline.js';
-import { convertAfterSplits } from './split-positions.js';
+import { convertPositionAfterSplits } from './split-positions.js';
 import { TokenProof } from './token-proof.js';
 
 export type CursorQuery = ActiveWatchQuery & {
@@ -46,13 +46,13 @@ export type WatchRequestDeps = {
   readonly leaders: LeaderResolver;
   readonly shardAt: ShardAt;
   /** The number of shards that the cluster was bootstrapped with. */
-  readonly minShards: number;
+  readonly initialShardCount: number;
   readonly watch: BucketWatch;
 };
 
 const retryDelayMs = 50;
 /** The size limit of one leader's response for one watcher. */
-const maxChangeBytes = 256 * 1024;
+const maxChangesResponseBytes = 256 * 1024;
 
 export class WatchCursor {
   readonly shards: readonly ShardFeed[];
@@ -64,12 +64,12 @@ export class WatchCursor {
    * Whether the watcher may already have changes up to `ahead`. An example is a mirror that was interrupted within a
    * page.
    */
-  readonly mayHaveAhead: boolean;
+  readonly mayHaveChangesAhead: boolean;
   /** The watcher has been told that it is caught up at `since`. */
   private wasCaughtUpSent: boolean;
   /** Set if the watcher must discard what it has. */
   private reset: { readonly reason: ResetReason | undefined } | undefined;
-  readonly proof: TokenProof;
+  readonly tokenProof: TokenProof;
   /**
    * The request's token had no failover numbers, so its revisions may stay ahead of the shards' forever. The next token
    * gets failover numbers only if all are known.
@@ -86,10 +86,10 @@ export class WatchCursor {
     readonly deps: WatchRequestDeps,
     readonly query: CursorQuery,
   ) {
-    const { watch, clock, shardAt } = deps;
-    const { selection, bucket, since, selectionNumber, wakePositions, foreignReason } = query;
-    const { shards } = watch.feed;
-    this.feed = watch.feed;
+    const { watch: bucketWatch, clock, shardAt } = deps;
+    const { selection, bucket, since, selectionNumber, wakePositions, foreignTokenReason } = query;
+    const { shards } = bucketWatch.feed;
+    this.feed = bucketWatch.feed;
     const exactShardId = selection.isExact ? shardAt(ringHash(selection.prefix)) : undefined;
     this.shards = exactShardId === undefined ? shards : shards.filter(({ shardId }) => shardId === exactShardId);
     const holdOptions = {
@@ -97,14 +97,14 @@ export class WatchCursor {
       hasWaited: wakePositions !== undefined,
       hasHeartbeats: query.hasHeartbeats === true,
     };
-    this.holdDeadline = new HoldDeadline(clock, watch.feed, this.shards, holdOptions);
+    this.holdDeadline = new HoldDeadline(clock, bucketWatch.feed, this.shards, holdOptions);
     const startRevisions = this.shards.map((shard) =>
       wakePositions === undefined ? 0 : (wakePositions.get(shard) ?? shard.revision),
     );
     this.resumePosition = { since: startRevisions, ahead: [...startRevisions], backfillProgress: undefined };
     this.wasCaughtUpSent = wakePositions !== undefined;
     const tokenPosition =
-      since === undefined || (foreignReason !== undefined && hasIdentity(since)) ? undefined : decodeToken(since);
+      since === undefined || (foreignTokenReason !== undefined && hasIdentity(since)) ? undefined : decodeToken(since);
     if (tokenPosition !== undefined && tokenPosition.selection !== selectionNumber) {
       throw new RingraftError(
         'BAD_REQUEST',
@@ -112,19 +112,19 @@ export class WatchCursor {
       );
     }
     const shardIds = this.shards.map(({ shardId }) => shardId);
-    const { position, unverifiedShards, claims, isExpired } = convertAfterSplits(
+    const { position, unverifiedShards, claims, isExpired } = convertPositionAfterSplits(
       tokenPosition?.bucketId === bucket.id ? tokenPosition : undefined,
       shardIds,
-      deps.minShards,
+      deps.initialShardCount,
     );
     this.unverifiedShards = unverifiedShards;
-    this.mayHaveAhead = tokenPosition?.ahead !== undefined && tokenPosition.isAheadUnsent !== true;
+    this.mayHaveChangesAhead = tokenPosition?.ahead !== undefined && tokenPosition.isAheadUnsent !== true;
     const isSameLayout = position?.bucketId === bucket.id && position.since.length === this.shards.length;
     this.hasNoPosition = wakePositions === undefined && !isSameLayout;
-    if (since !== undefined && this.isNew) this.reset = { reason: isExpired ? 'expired' : foreignReason };
-    this.proof = new TokenProof({ clock, feed: watch.feed, shards: this.shards }, claims);
+    if (since !== undefined && this.lacksPosition) this.reset = { reason: isExpired ? 'expired' : foreignTokenReason };
+    this.tokenProof = new TokenProof({ clock, feed: bucketWatch.feed, shards: this.shards }, claims);
     this.mayLackFailoverNumbers = isSameLayout && claims === undefined;
-    if (position === undefined || this.isNew) return;
+    if (position === undefined || this.lacksPosition) return;
     this.resumePosition = {
       since: [...position.since],
       ahead: [...(position.ahead ?? position.since)],
@@ -146,7 +146,7 @@ export class WatchCursor {
     return this.resumePosition.backfillProgress;
   }
 
-  get isNew(): boolean {
+  get lacksPosition(): boolean {
     return this.hasNoPosition;
   }
 
@@ -177,7 +177,7 @@ export class WatchCursor {
   }
 
   /** Records that the watcher is not caught up before it has reached the revision. */
-  requireRevision(shardIndex: number, revision: number): void {
+  raiseCatchUpRevision(shardIndex: number, revision: number): void {
     this.resumePosition.ahead[shardIndex] = Math.max(this.ahead[shardIndex] as number, revision);
   }
 
@@ -187,14 +187,14 @@ export class WatchCursor {
   }
 
   /** Ends the backfill, or skips it. The watcher goes on with the changes after these revisions. */
-  startLive(revisions: Revisions): void {
+  switchToLiveChanges(revisions: Revisions): void {
     this.resumePosition.since = [...revisions];
     this.resumePosition.backfillProgress = undefined;
     this.hasNoPosition = false;
   }
 
   /** Discards the page so far, and makes the watcher discard all that it has. */
-  startOver(reason: ResetReason): void {
+  resetWatcher(reason: ResetReason): void {
     this.query.events.clear();
     this.resumePosition.since = this.shards.map(() => 0);
     this.reset = { reason: reason === 'diverged' ? reason : (this.reset?.reason ?? reason) };
@@ -211,16 +211,16 @@ export class WatchCursor {
   }
 
   backOff(): Promise<void> {
-    this.query.readAdmission.release();
+    this.query.readAdmission.releaseBeforeWaiting();
     return new Promise((resolve) => this.deps.clock.after(Math.min(retryDelayMs, this.remainingMs), resolve));
   }
 
   /**
    * Fetches one page of the removals after `revision`; undefined if the shard's leader does not respond, or is busy.
    */
-  async removalsAfter({ shardId }: ShardFeed, revision: number): Promise<ShardChanges | undefined> {
+  async fetchRemovalsAfter({ shardId }: ShardFeed, revision: number): Promise<ShardChanges | undefined> {
     const { changeRequests, leaders } = this.deps;
-    const node = leaders.nodeFor(shardId);
+    const node = leaders.nodeToAskFor(shardId);
     if (node === undefined) return undefined;
     const response = await changeRequests.send(node, {
       shards: [shardId],
@@ -240,7 +240,9 @@ export class WatchCursor {
    * Fetches the changes after the given revisions, by shard index, with one request per leader. A shard is missing from
    * the result if its leader was unreachable, and is `later` if the leader's response was full.
    */
-  async changesAfter(revisions: ReadonlyMap<number, number>): Promise<ReadonlyMap<number, ShardChanges | 'later'>> {
+  async fetchChangesAfter(
+    revisions: ReadonlyMap<number, number>,
+  ): Promise<ReadonlyMap<number, ShardChanges | 'later'>> {
     const { changeRequests, leaders } = this.deps;
     const {
       bucket,
@@ -252,7 +254,12 @@ export class WatchCursor {
       const shards = shardIndexes.map(shardAt);
       const since = shardIndexes.map((shardIndex) => (revisions.get(shardIndex) as number) + 1);
       const request = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: bucket.id };
-      const response = await changeRequests.send(node, { ...request, prefix, isExact, maxBytes: maxChangeBytes });
+      const response = await changeRequests.send(node, {
+        ...request,
+        prefix,
+        isExact,
+        maxBytes: maxChangesResponseBytes,
+      });
       const responseByShard = new Map(response?.shards.map((shardChanges) => [shardChanges.shard, shardChanges]));
       for (const shardIndex of shardIndexes) {
         const shardChanges = responseByShard.get(shardAt(shardIndex));
@@ -268,7 +275,7 @@ export class WatchCursor {
     };
     const byNode = new Map<NodeId, number[]>();
     for (const shardIndex of revisions.keys()) {
-      const node = leaders.nodeFor(shardAt(shardIndex));
+      const node = leaders.nodeToAskFor(shardAt(shardIndex));
       if (node === undefined) continue;
       const shardIndexes = byNode.get(node) ?? [];
       shardIndexes.push(shardIndex);
@@ -284,18 +291,20 @@ export class WatchCursor {
    */
   async syncWithLeaders(shardIndexes: readonly number[]): Promise<readonly number[]> {
     const { shards, feed, ahead } = this;
-    const silentShards = new Set(await feed.confirm(shardIndexes.map((shardIndex) => shards[shardIndex] as ShardFeed)));
+    const silentShards = new Set(
+      await feed.confirmWithLeaders(shardIndexes.map((shardIndex) => shards[shardIndex] as ShardFeed)),
+    );
     const isSilent = (shardIndex: number): boolean =>
-      silentShards.has(shards[shardIndex] as ShardFeed) || !this.proof.isProven(shardIndex);
+      silentShards.has(shards[shardIndex] as ShardFeed) || !this.tokenProof.isProven(shardIndex);
     // A reset replaces the array. The revisions then belong to the history that the watcher has left.
     for (const shardIndex of shardIndexes)
       if (!isSilent(shardIndex) && ahead === this.ahead)
-        this.requireRevision(shardIndex, shards[shardIndex]?.revision ?? 0);
+        this.raiseCatchUpRevision(shardIndex, shards[shardIndex]?.revision ?? 0);
     return shardIndexes.filter(isSilent);
   }
 
   /** Repeats `syncWithLeaders` until all leaders have responded. Returns false on timeout. */
-  async syncUntilDone(shardIndexes = this.shardIndexes): Promise<boolean> {
+  async syncUntilLeadersRespond(shardIndexes = this.shardIndexes): Promise<boolean> {
     let silentShards = await this.syncWithLeaders(shardIndexes);
     while (silentShards.length > 0) {
       if (this.remainingMs === 0) return false;
@@ -309,7 +318,7 @@ export class WatchCursor {
     return [...this.shards.keys()];
   }
 
-  add(change: ChangeRingEntry): boolean {
+  addChangeEvent(change: ChangeRingEntry): boolean {
     const { kind, key, value, revision, expiresAtMs, isLeased } = change;
     const event = { op: changeNames[kind], key, revision, expiresAtMs };
     if (kind !== KeyChange.Put) return this.query.events.add(event);
@@ -321,7 +330,7 @@ export class WatchCursor {
     const { identity, maxTokenLength = Number.POSITIVE_INFINITY } = this.query;
     const candidateNumbers =
       identity &&
-      highestRevisionsOf(this).map((revision, shardIndex) => this.proof.failoverNumberAt(shardIndex, revision));
+      highestRevisionsOf(this).map((revision, shardIndex) => this.tokenProof.failoverNumberAt(shardIndex, revision));
     const failoverNumbers = candidateNumbers?.every((failoverNumber) => failoverNumber !== undefined)
       ? candidateNumbers
       : undefined;
@@ -334,7 +343,7 @@ export class WatchCursor {
       since,
       backfillProgress,
       ahead: isAhead ? ahead : undefined,
-      isAheadUnsent: isAhead && !this.mayHaveAhead,
+      isAheadUnsent: isAhead && !this.mayHaveChangesAhead,
       isCaughtUpSent: isCaughtUp,
       identity,
     };
@@ -355,21 +364,21 @@ export class WatchCursor {
    */
   async withFailoverNumbers(result: WatchResult): Promise<WatchResult> {
     if (!this.lacksFailoverNumbers) return result;
-    await this.proof.fetchFailoverNumbers(highestRevisionsOf(this));
+    await this.tokenProof.fetchFailoverNumbers(highestRevisionsOf(this));
     const completedResult = this.buildResult(result.isCaughtUp);
     if (!this.lacksFailoverNumbers) return completedResult;
     throw new RingraftError('NO_LEADER', 'a shard leader stopped responding; retry the watch');
   }
 
-  /** Validates the token's claims (`TokenProof.checkClaims`). If one is refuted, resets the cursor and returns true. */
+  /** Validates the token's claims (`TokenProof.confirmAndFindRefuted`). If one is refuted, resets the cursor and returns true. */
   async resetIfRefuted(isUrgent: boolean): Promise<boolean> {
-    let isRefuted = await this.proof.checkClaims(isUrgent);
-    while (isUrgent && !this.proof.isComplete && this.remainingMs > 0) {
+    let isRefuted = await this.tokenProof.confirmAndFindRefuted(isUrgent);
+    while (isUrgent && !this.tokenProof.areAllClaimsProven && this.remainingMs > 0) {
       await this.backOff();
-      isRefuted = await this.proof.checkClaims(isUrgent);
+      isRefuted = await this.tokenProof.confirmAndFindRefuted(isUrgent);
     }
     if (!isRefuted) return false;
-    this.startOver('diverged');
+    this.resetWatcher('diverged');
     this.resumePosition.ahead = [...this.since];
     this.resumePosition.backfillProgress = undefined;
     this.wasCaughtUpSent = false;

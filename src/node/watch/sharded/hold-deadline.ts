@@ -9,7 +9,7 @@ import type { BucketFeed, ShardFeed } from './bucket-feed.js';
  * A new request is held at least this long, so that a watcher that retries at once does not spin while a shard has no
  * leader.
  */
-export const minHoldMs = 500;
+export const minRequestHoldMs = 500;
 const checkIntervalMs = 100;
 
 export class HoldDeadline {
@@ -29,13 +29,13 @@ export class HoldDeadline {
   ) {
     const nowMs = clock.nowMs();
     this.deadlineMs = nowMs + request.timeoutMs;
-    this.minHoldUntilMs = Math.min(this.deadlineMs, request.hasWaited ? nowMs : nowMs + minHoldMs);
+    this.minHoldUntilMs = Math.min(this.deadlineMs, request.hasWaited ? nowMs : nowMs + minRequestHoldMs);
     this.mayEndEarly = request.hasHeartbeats;
   }
 
   /** Whether the leader of a watched shard is unreachable. */
   get isLeaderUnreachable(): boolean {
-    return this.shards.some((shard) => this.feed.isLost(shard));
+    return this.shards.some((shard) => this.feed.isLeaderContactLost(shard));
   }
 
   get remainingMs(): number {

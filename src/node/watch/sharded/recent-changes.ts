@@ -14,7 +14,7 @@ export type RecentShardChanges = {
 };
 
 /** The memory that a change takes apart from its key and value. */
-const overheadBytes = 200;
+const changeOverheadBytes = 200;
 const minCompactionLength = 256;
 
 export const emptyRecentChanges = (afterRevision: number): RecentShardChanges => ({
@@ -31,24 +31,27 @@ export class RecentChanges {
 
   constructor(private readonly maxBytes: () => number) {}
 
-  add(recent: RecentShardChanges, change: ChangeRingEntry): void {
-    recent.changes.push(change);
-    this.evictionQueue.push(recent);
+  add(shardCache: RecentShardChanges, change: ChangeRingEntry): void {
+    shardCache.changes.push(change);
+    this.evictionQueue.push(shardCache);
     this.bytes += bytesOf(change);
     const maxBytes = this.maxBytes();
     while (this.bytes > maxBytes) this.dropOldest();
   }
 
   private dropOldest(): void {
-    const recent = this.evictionQueue[this.evictionIndex++] as RecentShardChanges;
-    const change = recent.changes[recent.firstLiveIndex] as ChangeRingEntry;
+    const shardCache = this.evictionQueue[this.evictionIndex++] as RecentShardChanges;
+    const change = shardCache.changes[shardCache.firstLiveIndex] as ChangeRingEntry;
     // The array is rarely compacted, and must not retain the value until then.
-    recent.changes[recent.firstLiveIndex++] = undefined;
-    recent.afterRevision = change.revision;
+    shardCache.changes[shardCache.firstLiveIndex++] = undefined;
+    shardCache.afterRevision = change.revision;
     this.bytes -= bytesOf(change);
-    if (recent.firstLiveIndex >= minCompactionLength && 2 * recent.firstLiveIndex >= recent.changes.length) {
-      recent.changes = recent.changes.slice(recent.firstLiveIndex);
-      recent.firstLiveIndex = 0;
+    if (
+      shardCache.firstLiveIndex >= minCompactionLength &&
+      2 * shardCache.firstLiveIndex >= shardCache.changes.length
+    ) {
+      shardCache.changes = shardCache.changes.slice(shardCache.firstLiveIndex);
+      shardCache.firstLiveIndex = 0;
     }
     if (this.evictionIndex >= minCompactionLength && 2 * this.evictionIndex >= this.evictionQueue.length) {
       this.evictionQueue = this.evictionQueue.slice(this.evictionIndex);
@@ -57,7 +60,7 @@ export class RecentChanges {
   }
 }
 
-const bytesOf = ({ key, value }: ChangeRingEntry): number => overheadBytes + key.length + (value?.length ?? 0);
+const bytesOf = ({ key, value }: ChangeRingEntry): number => changeOverheadBytes + key.length + (value?.length ?? 0);
 
 const noChanges: readonly ChangeRingEntry[] = [];
 

@@ -13,10 +13,10 @@ import {
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { ChangeRequests } from '../change-requests.js';
-import { identityIn } from '../identity-check.js';
+import { tokenIdentityFromMap } from '../identity-check.js';
 import type { LeaderResolver } from '../leader-resolver.js';
 import type { PageServer } from '../page-server.js';
-import { backfillKind } from '../read-admission.js';
+import { backfillReadKind } from '../read-admission.js';
 import { selectionHashOf } from '../resume-token.js';
 import {
   type CheckedWatchQuery,
@@ -34,8 +34,8 @@ import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';
 
 /** The cache of recent changes grows by `recentBytes` per watched bucket, for at most this many buckets. */
-const maxRecentShares = 4;
-const defaultRecentBytes = 1024 * 1024;
+const maxBucketsGrowingCache = 4;
+const defaultCacheBytesPerBucket = 1024 * 1024;
 const sweepIntervalMs = 10_000;
 
 export type ShardedWatchesDeps = {
@@ -49,60 +49,63 @@ export type ShardedWatchesDeps = {
   /** The size of the cache of recent changes, per bucket. */
   readonly recentBytes?: number;
   /** Throws if the bucket was removed, or this node is stopping. */
-  readonly checkBucket: (bucket: MapBucket) => void;
+  readonly checkBucketWatchable: (bucket: MapBucket) => void;
 };
 
 /** Where a page starts: at the token of a new request, or at the position of a group that was woken. */
 type PageStart = Pick<
   CursorQuery,
-  'since' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreignReason' | 'hasHeartbeats' | 'wakePositions'
+  'since' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreignTokenReason' | 'hasHeartbeats' | 'wakePositions'
 >;
 
 export class ShardedWatches implements WatchSource {
-  private readonly buckets = new Map<number, WatchRequestDeps>();
-  private readonly recent: RecentChanges;
+  private readonly requestDepsByBucket = new Map<number, WatchRequestDeps>();
+  private readonly recentChanges: RecentChanges;
   private readonly sharedValues: SharedValues;
-  private timer: Timer | undefined;
+  private sweepTimer: Timer | undefined;
   private isStopped = false;
 
   constructor(private readonly deps: ShardedWatchesDeps) {
-    const { recentBytes = defaultRecentBytes } = deps;
-    this.recent = new RecentChanges(() => recentBytes * Math.min(maxRecentShares, this.buckets.size));
+    const { recentBytes = defaultCacheBytesPerBucket } = deps;
+    this.recentChanges = new RecentChanges(
+      () => recentBytes * Math.min(maxBucketsGrowingCache, this.requestDepsByBucket.size),
+    );
     this.sharedValues = new SharedValues(deps.clock);
-    this.scheduleSweep();
+    this.scheduleIdleFeedSweep();
   }
 
   get waitingCount(): number {
     let waitingCount = 0;
-    for (const { watch } of this.buckets.values()) waitingCount += watch.watcherGroups.size;
+    for (const { watch } of this.requestDepsByBucket.values()) waitingCount += watch.watcherGroups.size;
     return waitingCount;
   }
 
   watch(query: CheckedWatchQuery, waiter: WatchWaiter): void {
-    const { bucket, selection, pageFormat, since, isFresh, isFromNow, isStrict, foreignReason, hasHeartbeats } = query;
+    const { bucket, selection, pageFormat, since, isFresh, isFromNow, isStrict, foreignTokenReason, hasHeartbeats } =
+      query;
     const group = new WatcherGroup(selection, pageFormat, [waiter]);
-    const start = { since, isFresh, isFromNow, isStrict, foreignReason, hasHeartbeats, wakePositions: undefined };
-    const build = (page: PageInProgress) => this.build(this.depsOf(bucket), group, start, page);
+    const start = { since, isFresh, isFromNow, isStrict, foreignTokenReason, hasHeartbeats, wakePositions: undefined };
+    const buildPage = (page: PageInProgress) => this.buildPage(this.getOrStartBucketWatch(bucket), group, start, page);
     // A request without a token is a backfill. It waits for admission before it starts, because it then takes much less
     // memory while it waits.
     const buildWhenAdmitted = async (page: PageInProgress) => {
-      await page.readAdmission.acquire(backfillKind(selection));
-      this.deps.checkBucket(bucket);
-      return build(page);
+      await page.readAdmission.acquire(backfillReadKind(selection));
+      this.deps.checkBucketWatchable(bucket);
+      return buildPage(page);
     };
-    void this.deps.pageServer.serve(
+    void this.deps.pageServer.buildAndSendPage(
       group,
-      since === undefined && isFromNow !== true ? buildWhenAdmitted : build,
+      since === undefined && isFromNow !== true ? buildWhenAdmitted : buildPage,
       waiter.responseSink,
     );
   }
 
-  private wake(deps: WatchRequestDeps, group: WatcherGroup, wakePositions: WakePositions): void {
+  private serveWokenGroup(deps: WatchRequestDeps, group: WatcherGroup, wakePositions: WakePositions): void {
     const start = { since: undefined, isFresh: false, wakePositions };
-    void this.deps.pageServer.serve(group, (page) => this.build(deps, group, start, page));
+    void this.deps.pageServer.buildAndSendPage(group, (page) => this.buildPage(deps, group, start, page));
   }
 
-  private async build(
+  private async buildPage(
     deps: WatchRequestDeps,
     group: WatcherGroup,
     start: PageStart,
@@ -113,7 +116,7 @@ export class ShardedWatches implements WatchSource {
     // The whole group is answered by the earliest deadline of its requests.
     const deadlineMs = earliestDeadlineOf(group.waiters);
     watch.activeRequests++;
-    watch.identity ??= identityIn(this.deps.map.current, watch.bucket.id);
+    watch.identity ??= tokenIdentityFromMap(this.deps.map.current, watch.bucket.id);
     try {
       const request = new WatchRequest(deps, {
         ...start,
@@ -131,39 +134,39 @@ export class ShardedWatches implements WatchSource {
       const follow = (waiters: WatchWaiter[]): void => {
         const continuingGroup = new WatcherGroup(selection, pageFormat, waiters);
         if (cursor.isAtHead) watch.watcherGroups.add(continuingGroup);
-        else this.wake(deps, continuingGroup, cursor.position);
+        else this.serveWokenGroup(deps, continuingGroup, cursor.position);
       };
       const leader = () => this.deps.leaders.commonLeaderOf(cursor.shards.map(({ shardId }) => shardId));
       return result && { result, follow, leader };
     } catch (error) {
       const mayStartOver =
         start.wakePositions === undefined && clock.nowMs() < deadlineMs && hasCode(error, unavailableCodes);
-      if (!mayStartOver || !this.isOutdated(watch)) throw error;
+      if (!mayStartOver || !this.isFeedOutdated(watch)) throw error;
       // The shards have been split or rolled back. Nothing has been sent yet, so the request starts over on a new feed.
       page.events.clear();
-      return await this.build(this.depsOf(watch.bucket), group, start, page);
+      return await this.buildPage(this.getOrStartBucketWatch(watch.bucket), group, start, page);
     } finally {
       watch.activeRequests--;
       watch.markUsed();
     }
   }
 
-  private isOutdated({ feed, bucket }: BucketWatch): boolean {
+  private isFeedOutdated({ feed, bucket }: BucketWatch): boolean {
     const { map } = this.deps;
     if (this.isStopped || map.isRemoved(bucket)) return false;
     return feed.isRewound || feed.shards.length !== map.layout.shards.length;
   }
 
-  private depsOf(bucket: MapBucket): WatchRequestDeps {
-    let deps = this.buckets.get(bucket.id);
+  private getOrStartBucketWatch(bucket: MapBucket): WatchRequestDeps {
+    let deps = this.requestDepsByBucket.get(bucket.id);
     if (deps === undefined) {
-      deps = this.newDeps(bucket);
-      this.buckets.set(bucket.id, deps);
+      deps = this.startBucketWatch(bucket);
+      this.requestDepsByBucket.set(bucket.id, deps);
     }
     return deps;
   }
 
-  private newDeps(bucket: MapBucket): WatchRequestDeps {
+  private startBucketWatch(bucket: MapBucket): WatchRequestDeps {
     const { clock, client, map, leaders } = this.deps;
     const { shards, shardAt } = map.layout;
     const changeRequests: WatchRequestDeps['changeRequests'] = {
@@ -180,48 +183,56 @@ export class ShardedWatches implements WatchSource {
       leaders,
       bucket,
       shards,
-      recent: this.recent,
+      recentChanges: this.recentChanges,
       values: this.sharedValues,
-      onWoken: (group, wakePositions) => this.wake(deps, group, wakePositions),
+      onWoken: (group, wakePositions) => this.serveWokenGroup(deps, group, wakePositions),
       // After a rollback the watchers get tokens of the old history, which the next feed then validates.
       onRewound: stopWatch,
       onUnused: stopWatch,
     });
-    const deps = { clock, client, watch, changeRequests, leaders, shardAt, minShards: map.initialLayout.shards.length };
+    const deps = {
+      clock,
+      client,
+      watch,
+      changeRequests,
+      leaders,
+      shardAt,
+      initialShardCount: map.initialLayout.shards.length,
+    };
     return deps;
   }
 
-  private scheduleSweep(): void {
-    this.timer = this.deps.clock.after(sweepIntervalMs, () => {
+  private scheduleIdleFeedSweep(): void {
+    this.sweepTimer = this.deps.clock.after(sweepIntervalMs, () => {
       const nowMs = this.deps.clock.nowMs();
-      for (const { watch } of this.buckets.values())
+      for (const { watch } of this.requestDepsByBucket.values())
         if (!watch.isUsed && nowMs - watch.lastUsedMs > idleFeedLifetimeMs) this.releaseWatch(watch);
-      this.scheduleSweep();
+      this.scheduleIdleFeedSweep();
     });
   }
 
   private releaseWatch(watch: BucketWatch, reason?: RingraftError): void {
-    this.buckets.delete(watch.bucket.id);
+    this.requestDepsByBucket.delete(watch.bucket.id);
     watch.stop(reason);
   }
 
-  onLeader(shardId: ShardId): void {
-    for (const { watch } of this.buckets.values()) watch.feed.onLeader(shardId);
+  onLeaderChange(shardId: ShardId): void {
+    for (const { watch } of this.requestDepsByBucket.values()) watch.feed.onLeaderChange(shardId);
   }
 
-  onMap(): void {
+  onMapChange(): void {
     const { map } = this.deps;
-    for (const { watch } of this.buckets.values()) {
+    for (const { watch } of this.requestDepsByBucket.values()) {
       const { bucket } = watch;
       if (map.isRemoved(bucket)) this.releaseWatch(watch, bucketRemovedError(map, bucket.id, bucket.name));
       // The watchers get tokens for the old shards, and ask again.
-      else if (this.isOutdated(watch)) this.releaseWatch(watch);
+      else if (this.isFeedOutdated(watch)) this.releaseWatch(watch);
     }
   }
 
   stop(): void {
     this.isStopped = true;
-    this.timer?.cancel();
-    for (const { watch } of this.buckets.values()) this.releaseWatch(watch);
+    this.sweepTimer?.cancel();
+    for (const { watch } of this.requestDepsByBucket.values()) this.releaseWatch(watch);
   }
 }

@@ -21,15 +21,15 @@ const overheadBytes = 400;
 export class SharedValues {
   private readonly reads = new Map<string, ValueRead>();
   /** The finished reads, oldest first. */
-  private readonly cached = new Map<string, { readonly bytes: number; readonly untilMs: number }>();
+  private readonly finishedReads = new Map<string, { readonly bytes: number; readonly untilMs: number }>();
   private bytes = 0;
   private lastReaderId = 0;
-  private isSweeping = false;
+  private isSweepScheduled = false;
 
   constructor(private readonly clock: Clock) {}
 
   /** Returns a unique prefix for names, for a reader that must not share values with other readers. */
-  newReader(): number {
+  newReaderId(): number {
     return ++this.lastReaderId;
   }
 
@@ -47,30 +47,30 @@ export class SharedValues {
   }
 
   private addToCache(cacheKey: string, bytes: number): void {
-    this.cached.set(cacheKey, { bytes, untilMs: this.clock.nowMs() + cacheTtlMs });
+    this.finishedReads.set(cacheKey, { bytes, untilMs: this.clock.nowMs() + cacheTtlMs });
     this.bytes += bytes;
-    this.sweep();
+    this.evictOldReads();
   }
 
-  private sweep(): void {
+  private evictOldReads(): void {
     const nowMs = this.clock.nowMs();
-    for (const [cacheKey, { bytes, untilMs }] of this.cached) {
+    for (const [cacheKey, { bytes, untilMs }] of this.finishedReads) {
       if (untilMs > nowMs && this.bytes <= maxCachedBytes) {
         this.scheduleSweep(untilMs - nowMs);
         return;
       }
-      this.cached.delete(cacheKey);
+      this.finishedReads.delete(cacheKey);
       this.reads.delete(cacheKey);
       this.bytes -= bytes;
     }
   }
 
   private scheduleSweep(delayMs: number): void {
-    if (this.isSweeping) return;
-    this.isSweeping = true;
+    if (this.isSweepScheduled) return;
+    this.isSweepScheduled = true;
     this.clock.after(Math.max(1, delayMs), () => {
-      this.isSweeping = false;
-      this.sweep();
+      this.isSweepScheduled = false;
+      this.evictOldReads();
     });
   }
 }

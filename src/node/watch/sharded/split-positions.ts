@@ -4,7 +4,7 @@
  * half.
  */
 import type { ShardId } from '../../../base/index.js';
-import { claimsOf, type ResumePosition, type RevisionClaim, type Revisions } from '../resume-token.js';
+import { type ResumePosition, type RevisionClaim, type Revisions, revisionClaimsOf } from '../resume-token.js';
 
 export type ConvertedPosition = {
   /** Undefined if the token gives no position in the current shards. */
@@ -21,17 +21,17 @@ export type ConvertedPosition = {
  * `shards` must be in ring order. Each split allocates the next shard id, so the token's shards are those with the
  * lowest ids.
  */
-export function convertAfterSplits(
+export function convertPositionAfterSplits(
   position: ResumePosition | undefined,
   shards: readonly ShardId[],
-  minShards: number,
+  initialShardCount: number,
 ): ConvertedPosition {
   const tokenShardCount = position?.since.length ?? 0;
   if (position === undefined || tokenShardCount === shards.length)
-    return { position, unverifiedShards: [], claims: position && claimsOf(position) };
+    return { position, unverifiedShards: [], claims: position && revisionClaimsOf(position) };
   // Either this node has not learned of a split yet, or the token is from another cluster. The leaders can tell which.
   if (tokenShardCount > shards.length) return { position: undefined, unverifiedShards: [...shards.keys()] };
-  if (tokenShardCount < minShards) return { position: undefined, unverifiedShards: [] };
+  if (tokenShardCount < initialShardCount) return { position: undefined, unverifiedShards: [] };
   let parentIndex = -1;
   const parentIndexes = shards.map((id) => (id <= tokenShardCount ? ++parentIndex : parentIndex));
   const isSplit = (parent: number): boolean => parentIndexes.indexOf(parent) !== parentIndexes.lastIndexOf(parent);
@@ -39,7 +39,7 @@ export function convertAfterSplits(
     parentIndexes.map((parent) => revisions[parent] as number);
   const { since, ahead = since, backfillProgress } = position;
   const removals = backfillProgress?.removals;
-  const parentClaims = claimsOf(position);
+  const parentClaims = revisionClaimsOf(position);
   const claims = parentClaims && parentIndexes.map((parent) => parentClaims[parent] as RevisionClaim);
   // A backfill that is in the middle of a split shard's removals cannot resume, because a token holds only one such
   // position and not one for each half.

@@ -24,7 +24,7 @@ export type ClaimVerdict = 'proven' | 'ahead' | 'differs';
  * The feeds of different nodes are often slightly apart. So the leader is asked about a token that is ahead only after
  * the feed has stalled for this long.
  */
-const maxLagMs = 250;
+const maxFeedLagMs = 250;
 /** The longest time that the changes of other shards wait for a leader's confirmation. */
 const confirmTimeoutMs = 500;
 
@@ -55,7 +55,7 @@ export class TokenProof {
 
   verdictOf(shard: ShardFeed, { revision, failoverNumber }: RevisionClaim): ClaimVerdict {
     if (revision > shard.revision) return 'ahead';
-    return shard.failoverLog.numberAt(revision) === failoverNumber ? 'proven' : 'differs';
+    return shard.failoverLog.failoverNumberAt(revision) === failoverNumber ? 'proven' : 'differs';
   }
 
   isProven(shardIndex: number): boolean {
@@ -66,49 +66,51 @@ export class TokenProof {
   }
 
   /** The indexes of the shards whose claims are not proven. */
-  get unproven(): readonly number[] {
+  get unprovenShardIndexes(): readonly number[] {
     return this.unprovenClaims.size === 0
       ? []
       : [...this.unprovenClaims.keys()].filter((shardIndex) => !this.isProven(shardIndex));
   }
 
-  get isComplete(): boolean {
-    return this.unproven.length === 0;
+  get areAllClaimsProven(): boolean {
+    return this.unprovenShardIndexes.length === 0;
   }
 
   /**
    * Asks the leaders about the doubtful claims or, if `isUrgent`, about all unproven ones. Returns true if the token
    * has diverged; its claims are then dropped.
    */
-  async checkClaims(isUrgent: boolean): Promise<boolean> {
-    const shardsToConfirm = this.unproven.filter(
-      (shardIndex) => !this.confirmedShards.has(shardIndex) && (isUrgent || this.isSuspect(shardIndex)),
+  async confirmAndFindRefuted(isUrgent: boolean): Promise<boolean> {
+    const shardsToConfirm = this.unprovenShardIndexes.filter(
+      (shardIndex) => !this.confirmedShards.has(shardIndex) && (isUrgent || this.isClaimDoubtful(shardIndex)),
     );
-    for (const shardIndex of await this.confirm(shardsToConfirm, isUrgent)) this.confirmedShards.add(shardIndex);
-    const isRefuted = this.unproven.some((shardIndex) => this.confirmedShards.has(shardIndex));
+    for (const shardIndex of await this.confirmWithLeaders(shardsToConfirm, isUrgent))
+      this.confirmedShards.add(shardIndex);
+    const isRefuted = this.unprovenShardIndexes.some((shardIndex) => this.confirmedShards.has(shardIndex));
     if (isRefuted) this.unprovenClaims.clear();
     return isRefuted;
   }
 
-  private isSuspect(shardIndex: number): boolean {
+  private isClaimDoubtful(shardIndex: number): boolean {
     const { feed, clock } = this.deps;
     const shard = this.shardAt(shardIndex);
     const { revision, failoverNumber } = this.unprovenClaims.get(shardIndex) as RevisionClaim;
     if (!feed.isInContact(shard)) return false;
-    if (revision <= shard.revision || shard.failoverLog.numberAt(shard.revision) !== failoverNumber) return true;
-    shard.overtakenAtMs ??= clock.nowMs();
-    return clock.nowMs() - shard.overtakenAtMs >= maxLagMs;
+    if (revision <= shard.revision || shard.failoverLog.failoverNumberAt(shard.revision) !== failoverNumber)
+      return true;
+    shard.tokenAheadSinceMs ??= clock.nowMs();
+    return clock.nowMs() - shard.tokenAheadSinceMs >= maxFeedLagMs;
   }
 
   /**
    * Returns the indexes of the shards whose leaders brought the feed up to date. Throws BUSY if the feed itself belongs
    * to another history.
    */
-  private async confirm(shardIndexes: readonly number[], isUrgent: boolean): Promise<readonly number[]> {
+  private async confirmWithLeaders(shardIndexes: readonly number[], isUrgent: boolean): Promise<readonly number[]> {
     if (shardIndexes.length === 0) return shardIndexes;
     const { feed, clock } = this.deps;
     const shards = shardIndexes.map((shardIndex) => this.shardAt(shardIndex));
-    const confirmation = feed.confirm(shards);
+    const confirmation = feed.confirmWithLeaders(shards);
     const silentShards = new Set(
       await (isUrgent ? confirmation : withDeadline(clock, confirmTimeoutMs, confirmation, shards)),
     );
@@ -123,7 +125,7 @@ export class TokenProof {
       return claim.revision === revision ? claim.failoverNumber : undefined;
     const shard = this.shardAt(shardIndex);
     // A revision whose span has left the failover log cannot be proven under any number.
-    return revision > shard.revision ? undefined : (shard.failoverLog.numberAt(revision) ?? 0);
+    return revision > shard.revision ? undefined : (shard.failoverLog.failoverNumberAt(revision) ?? 0);
   }
 
   /** Asks the leaders for the failover numbers that the feed lacks for these revisions. */
@@ -131,6 +133,6 @@ export class TokenProof {
     const shardsWithoutNumber = [...revisions.keys()].filter(
       (shardIndex) => this.failoverNumberAt(shardIndex, revisions[shardIndex] as number) === undefined,
     );
-    await this.confirm(shardsWithoutNumber, true);
+    await this.confirmWithLeaders(shardsWithoutNumber, true);
   }
 }

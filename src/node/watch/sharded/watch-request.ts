@@ -15,13 +15,13 @@ import type { ChangeRingEntry } from '../../../storage/state-machine/index.js';
 import { isSelected } from '../prefix-index.js';
 import type { WatchResult } from '../response-format.js';
 import { Backfill } from './backfill.js';
-import { changeOf, type ShardFeed } from './bucket-feed.js';
+import { type ShardFeed, toChangeRingEntry } from './bucket-feed.js';
 import { type CursorQuery, WatchCursor, type WatchRequestDeps } from './cursor.js';
 
 /** How long a response with events is held back so that it can also report `isCaughtUp`. */
 const caughtUpWaitMs = 50;
 /** How long a response waits for a value that has to be read. */
-const readWaitMs = 100;
+const valueReadWaitMs = 100;
 /** How long a response waits for the leaders to report their revisions. */
 const leaderSyncWaitMs = 500;
 
@@ -52,7 +52,7 @@ export class WatchRequest {
   /** The last call of `collectUpdates` skipped a shard. */
   private hasSkippedShard = false;
   /** A leader had more changes than fitted into its response. */
-  private hasMore = false;
+  private leaderHasMoreChanges = false;
   private keptValueBytes = 0;
   /** The deadline for the current read of a value. */
   private readDeadlineMs = 0;
@@ -71,13 +71,14 @@ export class WatchRequest {
   }
 
   private async buildResult(): Promise<WatchResult | undefined> {
-    const { unverifiedShards, query, proof, isNew } = this.cursor;
-    const needsProof = isNew || unverifiedShards.length > 0 || query.isStrict === true;
-    if (needsProof && !proof.isComplete && !(await this.prove(true))) throw this.noLeaderError(proof.unproven);
-    if (unverifiedShards.length > 0 && !(await this.cursor.syncUntilDone(unverifiedShards)))
+    const { unverifiedShards, query, tokenProof, lacksPosition } = this.cursor;
+    const needsProof = lacksPosition || unverifiedShards.length > 0 || query.isStrict === true;
+    if (needsProof && !tokenProof.areAllClaimsProven && !(await this.validateTokenOrRestart(true)))
+      throw this.noLeaderError(tokenProof.unprovenShardIndexes);
+    if (unverifiedShards.length > 0 && !(await this.cursor.syncUntilLeadersRespond(unverifiedShards)))
       throw this.noLeaderError(unverifiedShards);
-    if (this.cursor.isNew && !(await this.backfill.begin())) throw this.noLeaderError();
-    if (query.isFromNow === true) await this.skipExisting();
+    if (this.cursor.lacksPosition && !(await this.backfill.fixTargetRevisions())) throw this.noLeaderError();
+    if (query.isFromNow === true) await this.skipExistingKeys();
     const { holdDeadline } = this.cursor;
     // From here on there is a resume token to respond with, so the request may end early without an error.
     holdDeadline.mayEndEarly = true;
@@ -88,8 +89,11 @@ export class WatchRequest {
       this.cursor.clearCaughtUpSent();
     }
     for (;;) {
-      if (!proof.isComplete) await this.prove(this.cursor.backfillProgress !== undefined);
-      if (this.cursor.backfillProgress !== undefined && !(proof.isComplete && (await this.catchUp()))) {
+      if (!tokenProof.areAllClaimsProven) await this.validateTokenOrRestart(this.cursor.backfillProgress !== undefined);
+      if (
+        this.cursor.backfillProgress !== undefined &&
+        !(tokenProof.areAllClaimsProven && (await this.runBackfill()))
+      ) {
         return this.cursor.buildResult(false);
       }
       // Events of other shards do not wait for a slow leader.
@@ -101,7 +105,7 @@ export class WatchRequest {
   }
 
   /** Runs the backfill. Returns false if it is unfinished, or the request had to end early. */
-  private async catchUp(): Promise<boolean> {
+  private async runBackfill(): Promise<boolean> {
     const { query, holdDeadline } = this.cursor;
     const read = this.backfill.read();
     // An abandoned scan still puts load on the shards that have leaders, so it keeps its admission slot. An abandoned
@@ -111,26 +115,27 @@ export class WatchRequest {
   }
 
   /** Starts the watch after everything that was committed when the request arrived. */
-  private async skipExisting(): Promise<void> {
+  private async skipExistingKeys(): Promise<void> {
     const { cursor } = this;
-    if (!(await cursor.syncUntilDone())) throw this.noLeaderError();
-    cursor.startLive(cursor.ahead);
+    if (!(await cursor.syncUntilLeadersRespond())) throw this.noLeaderError();
+    cursor.switchToLiveChanges(cursor.ahead);
   }
 
   /**
    * Validates the token, and starts a backfill if it belongs to another history. Returns false while some claims are
    * unproven.
    */
-  private async prove(isUrgent: boolean): Promise<boolean> {
-    if ((await this.cursor.resetIfRefuted(isUrgent)) && !(await this.backfill.begin())) throw this.noLeaderError();
-    return this.cursor.proof.isComplete;
+  private async validateTokenOrRestart(isUrgent: boolean): Promise<boolean> {
+    if ((await this.cursor.resetIfRefuted(isUrgent)) && !(await this.backfill.fixTargetRevisions()))
+      throw this.noLeaderError();
+    return this.cursor.tokenProof.areAllClaimsProven;
   }
 
   /**
    * Asks the leaders for their revisions, but waits only briefly, so that the caller can check for changes meanwhile.
    */
   private async syncWithLeadersBriefly(): Promise<void> {
-    this.cursor.query.readAdmission.release();
+    this.cursor.query.readAdmission.releaseBeforeWaiting();
     this.leaderSync ??= this.cursor.syncWithLeaders(this.unsyncedShards).then((silentShards) => {
       this.unsyncedShards = silentShards;
       this.leaderSync = undefined;
@@ -161,14 +166,14 @@ export class WatchRequest {
     const { updateCount } = feed;
     const updates = await this.collectUpdates();
     if (updates === undefined) {
-      if ((await this.prove(true)) && (await this.backfill.begin())) return 'recheck';
+      if ((await this.validateTokenOrRestart(true)) && (await this.backfill.fixTargetRevisions())) return 'recheck';
       return this.cursor.buildResult(false);
     }
-    if (this.isCostly(updates)) await readAdmission.acquire('values');
+    if (this.needsReadAdmission(updates)) await readAdmission.acquire('values');
     const isComplete = await this.addUpdates(updates);
     if (!isComplete) return this.cursor.buildResult(false);
-    if (this.hasMore) return this.cursor.buildResult(false);
-    if (events.count === 0) readAdmission.release();
+    if (this.leaderHasMoreChanges) return this.cursor.buildResult(false);
+    if (events.count === 0) readAdmission.releaseBeforeWaiting();
     return this.decideNextStep(updateCount);
   }
 
@@ -176,13 +181,14 @@ export class WatchRequest {
    * Whether sending the changes needs reads or much memory. Reads of a shard without a leader do not count, because
    * they would occupy an admission slot for nothing.
    */
-  private isCostly(updates: readonly ShardUpdate[]): boolean {
+  private needsReadAdmission(updates: readonly ShardUpdate[]): boolean {
     let bytes = 0;
     for (const [shardIndex, { changes }] of updates.entries()) {
       for (const change of changes) {
         bytes += eventOverheadBytes + change.key.length + (change.value?.length ?? 0);
         if (bytes > maxUnadmittedBytes) return true;
-        if (lacksValue(change) && !this.cursor.feed.isLost(this.cursor.shards[shardIndex] as ShardFeed)) return true;
+        if (lacksValue(change) && !this.cursor.feed.isLeaderContactLost(this.cursor.shards[shardIndex] as ShardFeed))
+          return true;
       }
     }
     return false;
@@ -198,7 +204,7 @@ export class WatchRequest {
     const hasAllLeaders = this.unsyncedShards.length === 0 && !this.isWithoutLeader;
     const isCurrent =
       hasAllLeaders &&
-      this.cursor.proof.isComplete &&
+      this.cursor.tokenProof.areAllClaimsProven &&
       this.cursor.shards.every((shard, shardIndex) => {
         const since = this.cursor.since[shardIndex] as number;
         return feed.isInContact(shard) && shard.revision >= since && (this.cursor.ahead[shardIndex] as number) <= since;
@@ -211,7 +217,7 @@ export class WatchRequest {
     if (remainingMs === 0) return this.cursor.buildResult(isCurrent);
     if (!isCurrent) {
       if (hasContent && !(await this.waitForCatchUp())) return this.cursor.buildResult(false);
-      if (!hasContent) await (hasAllLeaders ? feed.nextUpdate(remainingMs, updateCount) : this.cursor.backOff());
+      if (!hasContent) await (hasAllLeaders ? feed.waitForUpdate(remainingMs, updateCount) : this.cursor.backOff());
       return 'recheck';
     }
     // A waiting request is woken only by future changes, so it must not wait if any have arrived since they were last
@@ -222,14 +228,14 @@ export class WatchRequest {
     return 'wait';
   }
 
-  private caughtUpByMs: number | undefined;
+  private caughtUpDeadlineMs: number | undefined;
 
   private async waitForCatchUp(): Promise<boolean> {
     const { clock, watch } = this.cursor.deps;
-    this.caughtUpByMs ??= clock.nowMs() + caughtUpWaitMs;
-    const remainingMs = Math.min(this.cursor.remainingMs, this.caughtUpByMs - clock.nowMs());
+    this.caughtUpDeadlineMs ??= clock.nowMs() + caughtUpWaitMs;
+    const remainingMs = Math.min(this.cursor.remainingMs, this.caughtUpDeadlineMs - clock.nowMs());
     if (remainingMs <= 0) return false;
-    await watch.feed.nextUpdate(remainingMs);
+    await watch.feed.waitForUpdate(remainingMs);
     return true;
   }
 
@@ -243,14 +249,14 @@ export class WatchRequest {
     const evictedShards: number[] = [];
     this.isWithoutLeader = false;
     this.hasSkippedShard = false;
-    this.hasMore = false;
+    this.leaderHasMoreChanges = false;
     for (const [shardIndex, shard] of this.cursor.shards.entries()) {
       const since = this.cursor.since[shardIndex] as number;
       // Skips a shard that the feed does not know yet, whose feed is behind the token, or whose claim is unproven.
       if (
-        !shard.isKnown ||
+        !shard.isRevisionKnown ||
         shard.revision < (this.cursor.ahead[shardIndex] as number) ||
-        !this.cursor.proof.isProven(shardIndex)
+        !this.cursor.tokenProof.isProven(shardIndex)
       ) {
         this.hasSkippedShard = true;
         updates.push({ revision: since, changes: [] });
@@ -283,24 +289,24 @@ export class WatchRequest {
     await this.cursor.query.readAdmission.acquire('changes');
     const feedRevisions = this.cursor.shards.map(({ revision }) => revision);
     while (pendingRevisions.size > 0) {
-      const responses = await this.cursor.changesAfter(pendingRevisions);
+      const responses = await this.cursor.fetchChangesAfter(pendingRevisions);
       for (const [shardIndex, revision] of [...pendingRevisions]) {
         const shardChanges = responses.get(shardIndex);
         if (shardChanges !== 'later' && shardChanges?.isForgotten === true) return false;
         pendingRevisions.delete(shardIndex);
-        if (!this.isUsable(shardChanges, revision, shardIndex)) continue;
+        if (!this.acceptLeaderResponse(shardChanges, revision, shardIndex)) continue;
         const changes = changesByShard.get(shardIndex) as ChangeRingEntry[];
         append(
           changes,
-          this.filterSelected(shardChanges.changes).map((change) => this.retainChange(change)),
+          this.filterSelected(shardChanges.changes).map((change) => this.copyWithinValueBudget(change)),
         );
         // Fetching continues up to `ahead` only for a watcher that may already have changes up to there. Doing so for
         // other watchers would make each page cost as much as their whole lag.
-        if (this.cursor.mayHaveAhead && shardChanges.revision < (this.cursor.ahead[shardIndex] as number))
+        if (this.cursor.mayHaveChangesAhead && shardChanges.revision < (this.cursor.ahead[shardIndex] as number))
           pendingRevisions.set(shardIndex, shardChanges.revision);
         else {
           // A leader of release 0.2 does not report that it has truncated its response.
-          this.hasMore ||=
+          this.leaderHasMoreChanges ||=
             shardChanges.hasMore === true ||
             (shardChanges.revision > revision && shardChanges.revision < (feedRevisions[shardIndex] as number));
           updates[shardIndex] = { revision: shardChanges.revision, changes };
@@ -311,13 +317,13 @@ export class WatchRequest {
   }
 
   /** Whether a leader's response for a shard can be used; if not, records why. `revision` is the one in the request. */
-  private isUsable(
+  private acceptLeaderResponse(
     shardChanges: ShardChanges | 'later' | undefined,
     revision: number,
     shardIndex: number,
   ): shardChanges is ShardChanges {
     const ahead = this.cursor.ahead[shardIndex] as number;
-    if (shardChanges === 'later') this.hasMore = true;
+    if (shardChanges === 'later') this.leaderHasMoreChanges = true;
     // A new leader may be behind what the watcher has received, and would send an older change of a key.
     else if (shardChanges === undefined || (shardChanges.revision < ahead && shardChanges.revision <= revision))
       this.isWithoutLeader = true;
@@ -325,15 +331,15 @@ export class WatchRequest {
     return false;
   }
 
-  private retainChange(change: ShardChange): ChangeRingEntry {
+  private copyWithinValueBudget(change: ShardChange): ChangeRingEntry {
     this.keptValueBytes += change.value.length;
     const isDropped = change.value.length > 0 && this.keptValueBytes > maxKeptValueBytes;
-    return changeOf(isDropped ? { ...change, lacksValue: true } : change);
+    return toChangeRingEntry(isDropped ? { ...change, lacksValue: true } : change);
   }
 
   /** Adds the newest change of each key to the response. Returns false if not all fit. */
   private async addUpdates(updates: readonly ShardUpdate[]): Promise<boolean> {
-    this.readDeadlineMs = this.cursor.deps.clock.nowMs() + readWaitMs;
+    this.readDeadlineMs = this.cursor.deps.clock.nowMs() + valueReadWaitMs;
     for (const [shardIndex, { revision, changes }] of updates.entries()) {
       // Fast path, since most shards have no change for a given watcher.
       if (changes.length === 0) {
@@ -353,7 +359,7 @@ export class WatchRequest {
         continue;
       }
       // Older changes of keys that changed again were skipped, so the watcher has to reach this revision.
-      this.cursor.requireRevision(shardIndex, revision);
+      this.cursor.raiseCatchUpRevision(shardIndex, revision);
       if (outcome === 'page full') return false;
       // The changes of other shards do not wait for this one.
       this.isWithoutLeader = true;
@@ -387,12 +393,13 @@ export class WatchRequest {
     );
     const isRead = await withDeadline(clock, Math.max(0, this.readDeadlineMs - clock.nowMs()), read, false);
     // Each successful read extends the deadline, because it shows that the leader is responding.
-    if (isRead) this.readDeadlineMs = clock.nowMs() + readWaitMs;
+    if (isRead) this.readDeadlineMs = clock.nowMs() + valueReadWaitMs;
     return isRead;
   }
 
   private async addChange(change: ChangeRingEntry, shardIndex: number): Promise<AddOutcome> {
-    const add = (sentChange: ChangeRingEntry): AddOutcome => (this.cursor.add(sentChange) ? 'added' : 'page full');
+    const add = (sentChange: ChangeRingEntry): AddOutcome =>
+      this.cursor.addChangeEvent(sentChange) ? 'added' : 'page full';
     if (!lacksValue(change)) return add(change);
     if (!(await this.tryReadValue(change))) return 'later';
     const stored = await this.cursor.deps.watch.read(change.key, change.revision);
@@ -403,7 +410,7 @@ export class WatchRequest {
     }
     // If the key has changed again, the newer value is not sent out of order: it follows with its own change.
     if (stored.revision === change.revision) return add({ ...change, ...stored });
-    this.cursor.requireRevision(shardIndex, stored.revision);
+    this.cursor.raiseCatchUpRevision(shardIndex, stored.revision);
     return 'added';
   }
 }

@@ -97,7 +97,7 @@ export const isLoginRefusal = (serverError: string): boolean =>
   /authorization|authentication (?!timeout)/i.test(serverError);
 
 /** The server puts the text of an error in single quotes. */
-export const errorText = (argument: string): string => argument.replace(/^'(.*)'$/s, '$1');
+export const unquoteServerError = (argument: string): string => argument.replace(/^'(.*)'$/s, '$1');
 
 const escapedControls: Readonly<Record<string, string>> = { a: '\x07', b: '\b', f: '\f', v: '\v' };
 

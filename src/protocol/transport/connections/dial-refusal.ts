@@ -86,7 +86,7 @@ const noGreetingRefusal = (behavior: string, cause: unknown): DialRefusal => ({
 });
 
 /** OpenSSL reports these when it reads plain text as a TLS record. */
-const plainTextCodes: readonly unknown[] = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'];
+const plainTextTlsErrorCodes: readonly unknown[] = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'];
 
 /** Explains the end of a connection that was not established. */
 export function explainDialFailure(progress: DialProgress, cause: Error | undefined): DialRefusal {
@@ -101,7 +101,7 @@ export function explainDialFailure(progress: DialProgress, cause: Error | undefi
     return unreachableRefusal(`${noServerMessage}: the server there does not speak the NATS protocol`, cause);
   if (!hasReceivedInfo && !isEncrypted)
     return noGreetingRefusal(cause instanceof DialTimeout ? 'sends nothing' : 'closes them', cause);
-  if (!hasReceivedInfo && plainTextCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)) {
+  if (!hasReceivedInfo && plainTextTlsErrorCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)) {
     const messageTemplate =
       'cannot begin with TLS at PLACES: nats.tls.handshakeFirst is set, but the server has no handshake_first';
     return { ...unreachableRefusal(messageTemplate, cause), isTlsOrderMismatch: true, isPersistent: true };
@@ -123,7 +123,7 @@ export function explainDialFailure(progress: DialProgress, cause: Error | undefi
 }
 
 /** Sets `isRejection` if the peer has accepted the TCP connection. */
-export function withRejection(
+export function withRejectionFlag(
   refusal: DialRefusal,
   { hasConnected, hasReceivedInfo, isEncrypted }: DialProgress,
 ): DialRefusal {

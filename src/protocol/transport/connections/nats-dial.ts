@@ -6,9 +6,9 @@ import type { ConnectionOptions } from 'node:tls';
 import { messageOf, RingraftError, resultUnlessAborted, systemClock } from '../../../base/index.js';
 import { expiryMessage } from '../../wire/index.js';
 import type { Lane } from '../bus.js';
-import { CredentialCheck } from '../credentials/credential-check.js';
+import { CredentialExpiryCheck } from '../credentials/credential-check.js';
 import { currentLoginOf } from '../credentials/reloadable-login.js';
-import { type Secret, seedLinePattern, textOfSecret } from '../credentials/secret-values.js';
+import { nkeySeedLinePattern, type Secret, textOfSecret } from '../credentials/secret-values.js';
 import { type PooledServer, shuffled } from '../lanes/server-pool.js';
 import type { NatsOptions } from '../nats-options.js';
 import type { Connection, ServerInfo } from './connection.js';
@@ -35,7 +35,7 @@ export type DialSettings = {
   readonly signal: AbortSignal;
   readonly isLeaf?: boolean;
   /** The leaf connection names a cluster of its own, so that other servers recognize its subscriptions as a standby. */
-  readonly namesCluster?: boolean;
+  readonly sendsOriginCluster?: boolean;
   /** A server that this rejects is left before the login. */
   readonly acceptsServer?: ServerFilter | undefined;
 };
@@ -68,7 +68,7 @@ function readSecret(path: string): Buffer {
  * Returns the first line that is a seed. The file may also have comments from the `nk` tool, and a trailing newline.
  */
 function parseSeed(text: Secret, path: string | undefined): Buffer {
-  const seed = seedLinePattern.exec(textOfSecret(text))?.[0];
+  const seed = nkeySeedLinePattern.exec(textOfSecret(text))?.[0];
   if (seed === undefined) throw new RingraftError('CONFIG', `${path} contains no nkey user seed`);
   return Buffer.from(seed);
 }
@@ -84,7 +84,7 @@ export const hasCredentials = (login: { readonly [Name in (typeof credentialName
   credentialNames.some((name) => login[name] !== undefined && login[name] !== null);
 
 /** Credentials in the options take precedence over those in the server address. */
-async function loginOf(options: NatsOptions, server: PooledServer): Promise<LoginFactory> {
+async function createLoginFactory(options: NatsOptions, server: PooledServer): Promise<LoginFactory> {
   const { credentials, credentialsFile, nkeySeed, nkeySeedFile } = options;
   const { user, password, token } = hasCredentials(options) ? options : server;
   const plainCredentials = { ...(token && { auth_token: token }), ...(user && { user, pass: password ?? undefined }) };
@@ -122,7 +122,10 @@ async function withExpiryDetails(
   signal: AbortSignal,
 ): Promise<DialRefusal> {
   const isChainExpired = (refusal.cause as { readonly code?: unknown } | undefined)?.code === 'CERT_HAS_EXPIRED';
-  const { expiries } = await new CredentialCheck(options, systemClock).run(isChainExpired ? [server] : [], signal);
+  const { expiries } = await new CredentialExpiryCheck(options, systemClock).run(
+    isChainExpired ? [server] : [],
+    signal,
+  );
   const expiredMessages = expiries.filter(({ leftMs }) => leftMs < 0).map(expiryMessage);
   if (expiredMessages.length === 0) return refusal;
   return {
@@ -133,7 +136,7 @@ async function withExpiryDetails(
 }
 
 /** Runs `work` with a signal that is aborted at the timeout, or with the caller's signal. */
-async function withinTimeout<T>(
+async function withAbortOnTimeout<T>(
   { timeoutMs, signal }: DialSettings,
   work: (abortController: AbortSignal) => Promise<T>,
 ): Promise<T> {
@@ -152,7 +155,7 @@ async function withinTimeout<T>(
 /** The addresses are shuffled, so that the clients of one name spread over its servers. */
 async function resolveAddresses(host: string, settings: DialSettings): Promise<readonly string[]> {
   if (isIP(host) !== 0) return [host];
-  const lookupResults = await withinTimeout(settings, (abortSignal) =>
+  const lookupResults = await withAbortOnTimeout(settings, (abortSignal) =>
     resultUnlessAborted(lookup(host, { all: true }), abortSignal),
   );
   return shuffled(lookupResults ?? [], Math.random).map(({ address }) => address);
@@ -169,7 +172,7 @@ export async function dialAddresses<C extends Connection>(
   open: (target: DialTarget) => Promise<DialAttempt<C>>,
 ): Promise<DialAttempt<C>> {
   const { signal } = settings;
-  const login = await loginOf(options, server);
+  const login = await createLoginFactory(options, server);
   const requiresTls = options.tls !== undefined || server.requiresTls;
   // A refusal by a server says more than the silence at the name's other addresses.
   let serverRefusal: DialRefusal | undefined;
@@ -177,7 +180,7 @@ export async function dialAddresses<C extends Connection>(
   try {
     for (const address of signal.aborted ? [] : await resolveAddresses(server.host, settings)) {
       if (signal.aborted) break;
-      const attempt = await withinTimeout(settings, (abortSignal) =>
+      const attempt = await withAbortOnTimeout(settings, (abortSignal) =>
         open({ address, server, options, settings, login, requiresTls, abortSignal }),
       );
       if (isConnection(attempt)) return attempt;

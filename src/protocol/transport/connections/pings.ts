@@ -11,20 +11,20 @@ const minBytesPerPing = 200_000;
 export class PingTracker {
   private readonly pendingPings: { readonly bytesBefore: number; readonly settle: (isAnswered: boolean) => void }[] =
     [];
-  private bytesSinceNewest = 0;
+  private bytesSinceLastPing = 0;
 
   get bytesBeforeOldest(): number {
     return this.pendingPings[0]?.bytesBefore ?? 0;
   }
 
   onPublish(bytes: number): void {
-    this.bytesSinceNewest += bytes;
+    this.bytesSinceLastPing += bytes;
   }
 
   /** Resolves with whether the ping was answered. */
   add(): Promise<boolean> {
-    const bytesBefore = this.bytesSinceNewest;
-    this.bytesSinceNewest = 0;
+    const bytesBefore = this.bytesSinceLastPing;
+    this.bytesSinceLastPing = 0;
     return new Promise((settle) => this.pendingPings.push({ bytesBefore, settle }));
   }
 

@@ -38,7 +38,7 @@ export const tlsServersOf = ({ servers, tls }: NatsLogin): readonly TlsServer[] 
     .filter(({ shown: displayAddress }) => tls !== undefined || hasTlsScheme({ shown: displayAddress }))
     .map(({ host, port, shown: displayAddress }) => ({ host, port, shown: displayAddress, certificateName: host }));
 
-export class CredentialCheck {
+export class CredentialExpiryCheck {
   private readonly reader: CredentialReader;
   private chainsByServer = new Map<string, ObservedChain>();
   private lastPolledMs = new Map<string, number>();
@@ -54,7 +54,7 @@ export class CredentialCheck {
   /** Never rejects. Calls must not overlap. */
   async run(servers: readonly TlsServer[], signal?: AbortSignal): Promise<Credentials> {
     const { dates, unreadable, trusted } = await this.reader.read();
-    await this.pollServers(servers, signal);
+    await this.fetchDueServerChains(servers, signal);
     const nowMs = this.clock.wallMs();
     const withTimeLeft = (date: ExpiryDate) => ({ ...date, leftMs: date.expiresAtMs - nowMs });
     const chains = [...this.chainsByServer].map(([displayAddress, { chain }]) => {
@@ -72,7 +72,7 @@ export class CredentialCheck {
     ]);
   }
 
-  private async pollServers(servers: readonly TlsServer[], signal: AbortSignal | undefined): Promise<void> {
+  private async fetchDueServerChains(servers: readonly TlsServer[], signal: AbortSignal | undefined): Promise<void> {
     const nowMs = this.clock.nowMs();
     const listedServers = new Set(servers.map(({ shown: displayAddress }) => displayAddress));
     this.chainsByServer = new Map(

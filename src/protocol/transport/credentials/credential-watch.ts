@@ -2,11 +2,11 @@
 import type { Runtime, Timer } from '../../../base/index.js';
 import { type Credentials, expiryMessage, isExpiring, type NodeStatus } from '../../wire/index.js';
 import type { Bus, TlsServer } from '../bus.js';
-import { CredentialCheck, mergeCredentials, type NatsLogin, tlsServersOf } from './credential-check.js';
+import { CredentialExpiryCheck, mergeCredentials, type NatsLogin, tlsServersOf } from './credential-check.js';
 import { currentLoginOf, type LoginFields } from './reloadable-login.js';
 
 const checkEveryMs = 5000;
-const logEveryMs = 86_400_000;
+const warningRepeatMs = 86_400_000;
 
 export type CredentialWatchDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly bus: Pick<Bus, 'tlsServers'>;
@@ -15,8 +15,8 @@ export type CredentialWatchDeps = Pick<Runtime, 'clock' | 'logger'> & {
 /** `remotes` are the logins of mirrors at other clusters. */
 export type WatchedLogins = { readonly nats: NatsLogin; readonly remotes: Readonly<Record<string, NatsLogin>> };
 
-export class CredentialWatch {
-  private readonly checks: readonly (() => Promise<Credentials>)[];
+export class CredentialExpiryMonitor {
+  private readonly expiryChecks: readonly (() => Promise<Credentials>)[];
   private readonly stopController = new AbortController();
   private latestResult: Credentials = { expiries: [], unreadable: [] };
   private lastLoggedMs = new Map<string, number>();
@@ -28,18 +28,19 @@ export class CredentialWatch {
     { nats, remotes }: WatchedLogins,
   ) {
     const remoteChecks = Object.values(remotes).map((remote) => this.createCheck(remote, tlsServersOf));
-    this.checks = [this.createCheck(nats, () => deps.bus.tlsServers ?? []), ...remoteChecks];
+    this.expiryChecks = [this.createCheck(nats, () => deps.bus.tlsServers ?? []), ...remoteChecks];
     void this.check();
   }
 
   /** After a reload the check starts afresh, so it reads the new files and asks every server again. */
   private createCheck(configuredLogin: NatsLogin, serversOf: (login: NatsLogin) => readonly TlsServer[]) {
-    let check: CredentialCheck | undefined;
+    let check: CredentialExpiryCheck | undefined;
     let checkedLogin: LoginFields | undefined;
     return (): Promise<Credentials> => {
       const currentLogin = currentLoginOf(configuredLogin);
       const login = { ...configuredLogin, ...currentLogin };
-      if (check === undefined || currentLogin !== checkedLogin) check = new CredentialCheck(login, this.deps.clock);
+      if (check === undefined || currentLogin !== checkedLogin)
+        check = new CredentialExpiryCheck(login, this.deps.clock);
       checkedLogin = currentLogin;
       return check.run(serversOf(login), this.stopController.signal);
     };
@@ -63,16 +64,16 @@ export class CredentialWatch {
   }
 
   private async check(): Promise<void> {
-    this.latestResult = mergeCredentials(await Promise.all(this.checks.map((check) => check())));
+    this.latestResult = mergeCredentials(await Promise.all(this.expiryChecks.map((check) => check())));
     if (this.stopController.signal.aborted) return;
-    this.logExpiring();
+    this.warnOfExpiring();
     this.timer = this.deps.clock.after(checkEveryMs, () => void this.check());
   }
 
-  private logExpiring(): void {
+  private warnOfExpiring(): void {
     const { clock, logger } = this.deps;
     const nowMs = clock.nowMs();
-    this.lastLoggedMs = new Map([...this.lastLoggedMs].filter(([, atMs]) => nowMs - atMs < logEveryMs));
+    this.lastLoggedMs = new Map([...this.lastLoggedMs].filter(([, atMs]) => nowMs - atMs < warningRepeatMs));
     for (const message of this.latestResult.expiries.filter(isExpiring).map(expiryMessage)) {
       if (this.lastLoggedMs.has(message)) continue;
       this.lastLoggedMs.set(message, nowMs);

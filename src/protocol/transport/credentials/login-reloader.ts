@@ -91,13 +91,13 @@ export class LoginReloader<Config extends LoginConfig> {
     this.isReloadQueued = true;
     this.lastReload = this.lastReload.then(async () => {
       this.isReloadQueued = false;
-      const settings = this.readSettings();
+      const settings = this.rereadLogins();
       await Promise.all([...this.logins].map(([path, login]) => this.reloadLogin(path, login, settings.get(path))));
     });
     return this.lastReload;
   }
 
-  private readSettings(): ReadonlyMap<string, LoginSettings> {
+  private rereadLogins(): ReadonlyMap<string, LoginSettings> {
     const { logger, readConfig } = this.deps;
     try {
       const config = readConfig();

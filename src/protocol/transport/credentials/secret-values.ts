@@ -11,12 +11,12 @@ export const secretOption: OptionKind<Secret> = { ...optionKinds.textOrBytes, is
 export const textOfSecret = (secret: Secret): string => Buffer.from(secret).toString();
 
 /** Matches a line that is the seed of an nkey. */
-export const seedLinePattern = /(?<=^[ \t]*)S[A-Z2-7]+(?=[ \t]*$)/m;
+export const nkeySeedLinePattern = /(?<=^[ \t]*)S[A-Z2-7]+(?=[ \t]*$)/m;
 
 const pemFormat = { pattern: /-----BEGIN /, expectedText: 'PEM text' };
 const secretFormats = {
   credentials: { pattern: /BEGIN NATS USER JWT/, expectedText: 'the text of a NATS credentials file' },
-  nkeySeed: { pattern: seedLinePattern, expectedText: 'an nkey user seed' },
+  nkeySeed: { pattern: nkeySeedLinePattern, expectedText: 'an nkey user seed' },
   ca: pemFormat,
   cert: pemFormat,
   key: pemFormat,

@@ -16,7 +16,7 @@ import {
   nanosPerMs,
   parseDelivery,
   type StreamMessage,
-  streamNotFound,
+  streamNotFoundCode,
   toStreamMessage,
 } from './jetstream-requests.js';
 import { JetStreamReader, readNextPage } from './jetstream-stream.js';
@@ -103,18 +103,18 @@ async function* lastMessages(
   });
   const pullSubject = `CONSUMER.MSG.NEXT.${stream.name}.${name}`;
   const pullRequest = { batch: messagesPerPage, expires: (isRingraft ? timeoutMs / 2 : pullWaitMs) * nanosPerMs };
-  const endsPage = (message: BusMessage, count: number): boolean =>
+  const isLastOfPage = (message: BusMessage, count: number): boolean =>
     count === messagesPerPage || (parseDelivery(message)?.pending ?? 0) === 0;
   // In place of a removed message, nats-server 2.9 delivers the next one, which may be an old value of a deleted key. Later
   // servers are known by `ts`.
-  const maySubstitute = ts === undefined && !isRingraft && config.max_msgs_per_subject !== 1;
+  const mayDeliverStaleValue = ts === undefined && !isRingraft && config.max_msgs_per_subject !== 1;
   const hasChanged = (currentState: typeof state): boolean =>
     currentState.last_seq !== state.last_seq || currentState.messages !== state.messages;
   let lastDelivery = { sequence: 0, streamSequence: 0, pending };
   for (let previousSequence = -1; lastDelivery.pending > 0 && lastDelivery.sequence > previousSequence; ) {
     previousSequence = lastDelivery.sequence;
-    const page = await requests.gather(pullSubject, pullRequest, timeoutMs, endsPage);
-    if (maySubstitute && hasChanged((await stream.info()).state)) break;
+    const page = await requests.gather(pullSubject, pullRequest, timeoutMs, isLastOfPage);
+    if (mayDeliverStaleValue && hasChanged((await stream.info()).state)) break;
     for (const message of page) {
       const delivery = parseDelivery(message);
       if (delivery === undefined) continue;
@@ -167,7 +167,7 @@ export async function* readJetStreamBucket(options: NatsOptions, bucket: string)
     yield* entriesOf(bus, stream);
   } catch (cause) {
     if (cause instanceof RingraftError) throw cause;
-    const isStreamMissing = (cause as ApiError).err_code === streamNotFound;
+    const isStreamMissing = (cause as ApiError).err_code === streamNotFoundCode;
     const reason = isStreamMissing ? 'not found' : messageOf(cause);
     throw new RingraftError(
       isStreamMissing ? 'NOT_FOUND' : 'UNREACHABLE',

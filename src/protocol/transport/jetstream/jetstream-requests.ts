@@ -6,7 +6,7 @@ import { gather } from '../request-reply.js';
 export const nanosPerMs = 1_000_000;
 
 export type ApiError = { readonly code: number; readonly err_code?: number; readonly description: string };
-export const streamNotFound = 10059;
+export const streamNotFoundCode = 10059;
 
 /** `sequence` counts the consumer's deliveries from 1, and `pending` those that remain. */
 export type Delivery = {

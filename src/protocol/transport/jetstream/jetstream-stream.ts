@@ -19,7 +19,7 @@ import {
   nanosPerMs,
   parseDelivery,
   type StreamMessage,
-  streamNotFound,
+  streamNotFoundCode,
   toStreamMessage,
 } from './jetstream-requests.js';
 
@@ -39,8 +39,8 @@ export type JetStreamStream = Pick<JetStreamReader, 'name' | 'info' | 'read' | '
 type ReaderConsumer = {
   readonly name: string;
   readonly maxBatch: number;
-  readonly maySkip: boolean;
-  deliveries: number;
+  readonly maySkipMessages: boolean;
+  deliveryCount: number;
   upTo: number;
 };
 type ConsumerInfo = {
@@ -58,11 +58,11 @@ const consumerIdleMs = 60_000;
 /** nats-server 2.9 sends no status message if a pull expires between two deliveries. A pause this long ends the page. */
 const idleTimeoutMs = 1000;
 /** How long a read waits if the messages that it expects have been removed. */
-const removedWaitMs = 500;
+const removedMessagesWaitMs = 500;
 const maxEmptyReads = 5;
 const maxConcurrentProbes = 32;
-const consumerNotFound = 10014;
-const messageNotFound = 10037;
+const consumerNotFoundCode = 10014;
+const messageNotFoundCode = 10037;
 
 export class JetStreamReader {
   private readonly requests: JetStreamRequests;
@@ -108,7 +108,7 @@ export class JetStreamReader {
     const isRingraft = response.headers?.[ringraftHeader] !== undefined || body.served_by === 'ringraft';
     if (body.error === undefined) return { ...body, isRingraft };
     const { code, err_code: apiCode, description } = body.error;
-    if (apiCode === streamNotFound) throw new RingraftError('NOT_FOUND', `JetStream has no stream ${this.name}`);
+    if (apiCode === streamNotFoundCode) throw new RingraftError('NOT_FOUND', `JetStream has no stream ${this.name}`);
     const message = `JetStream refused ${fullSubject}: ${description}`;
     throw new RingraftError(code >= 500 ? 'UNREACHABLE' : 'BAD_REQUEST', message, { fields: { apiCode } });
   }
@@ -141,7 +141,7 @@ export class JetStreamReader {
       messages: pulledMessages.filter(({ sequence }) => sequence > afterSequence),
       upTo: Math.max(afterSequence, reachedSequence),
     };
-    const skippedSequence = consumer.maySkip ? await this.firstSkipped(afterSequence, page) : undefined;
+    const skippedSequence = consumer.maySkipMessages ? await this.firstSkippedSequence(afterSequence, page) : undefined;
     if (skippedSequence !== undefined)
       return {
         messages: page.messages.filter(({ sequence }) => sequence < skippedSequence),
@@ -163,7 +163,10 @@ export class JetStreamReader {
   }
 
   /** The first message in the page's range that the stream has and the page lacks. */
-  private async firstSkipped(afterSequence: number, { messages, upTo }: StreamPage): Promise<number | undefined> {
+  private async firstSkippedSequence(
+    afterSequence: number,
+    { messages, upTo }: StreamPage,
+  ): Promise<number | undefined> {
     const gapEnds = [...messages.map(({ sequence }) => sequence), upTo + 1];
     const gaps = gapEnds
       .map((end, index) => ({ start: (gapEnds[index - 1] ?? afterSequence) + 1, end }))
@@ -185,7 +188,7 @@ export class JetStreamReader {
       const request = { seq: start, next_by_subj: '>' };
       return (await this.callApi<{ message: { seq: number } }>(`STREAM.MSG.GET.${this.name}`, request)).message.seq;
     } catch (error) {
-      if (isRingraftError(error) && error.fields.apiCode === messageNotFound) return Number.POSITIVE_INFINITY;
+      if (isRingraftError(error) && error.fields.apiCode === messageNotFoundCode) return Number.POSITIVE_INFINITY;
       throw error;
     }
   }
@@ -204,7 +207,7 @@ export class JetStreamReader {
       },
     });
     const maxBatch = Math.min(config.max_batch || maxPageMessages, maxPageMessages);
-    this.consumer = { name, maxBatch, maySkip: ts === undefined, deliveries: 0, upTo: Number.NaN };
+    this.consumer = { name, maxBatch, maySkipMessages: ts === undefined, deliveryCount: 0, upTo: Number.NaN };
     await this.info();
     this.consumer.upTo = afterSequence;
   }
@@ -223,8 +226,8 @@ export class JetStreamReader {
     const pendingPull = this.requests.gather(subject, request, waitMs + this.timeoutMs, isLast, idleTimeoutMs);
     for (const message of await pendingPull.finally(this.abortIfConsumerGone(consumer, waitMs + idleTimeoutMs))) {
       const delivery = parseDelivery(message);
-      if (delivery?.sequence !== consumer.deliveries + 1) break;
-      consumer.deliveries++;
+      if (delivery?.sequence !== consumer.deliveryCount + 1) break;
+      consumer.deliveryCount++;
       messages.push(toStreamMessage(message, delivery));
     }
     return messages;
@@ -249,12 +252,12 @@ export class JetStreamReader {
   }
 
   /** The last sequence that the consumer reports as delivered or removed. Undefined if it is gone, or a delivery was lost. */
-  private async deliveredSequenceOf({ name, deliveries }: ReaderConsumer): Promise<number | undefined> {
+  private async deliveredSequenceOf({ name, deliveryCount }: ReaderConsumer): Promise<number | undefined> {
     try {
       const { delivered } = await this.callApi<ConsumerInfo>(`CONSUMER.INFO.${this.name}.${name}`);
-      return delivered.consumer_seq === deliveries ? delivered.stream_seq : undefined;
+      return delivered.consumer_seq === deliveryCount ? delivered.stream_seq : undefined;
     } catch (error) {
-      if (isRingraftError(error) && error.fields.apiCode === consumerNotFound) return undefined;
+      if (isRingraftError(error) && error.fields.apiCode === consumerNotFoundCode) return undefined;
       throw error;
     }
   }
@@ -280,7 +283,7 @@ export async function readNextPage(stream: JetStreamStream, afterSequence: numbe
   let denial: unknown;
   // After a lost or skipped message, the next read has a new consumer.
   for (let attempt = 0; attempt < maxEmptyReads; attempt++) {
-    const page = await stream.read(afterSequence, removedWaitMs);
+    const page = await stream.read(afterSequence, removedMessagesWaitMs);
     if (page.upTo > afterSequence) return page;
     try {
       const upTo = await stream.emptyUpTo(afterSequence);

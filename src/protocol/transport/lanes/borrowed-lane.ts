@@ -8,7 +8,7 @@ import { closeWhenSilent } from '../connections/pings.js';
 import { type BusLane, NatsBus } from '../nats-bus.js';
 import { LibraryConnection } from '../nats-js/library-connection.js';
 import type { CreateHeaders } from '../nats-js/library-messages.js';
-import { type NatsClient, watchClient } from '../nats-js/nats-client.js';
+import { addClientEventListener, type NatsClient } from '../nats-js/nats-client.js';
 import { validateInboxPrefix } from '../nats-options.js';
 import { LaneSubscriptions } from './lane-subscriptions.js';
 import { defaultPayloadBytes, type LaneEvents } from './nats-lane.js';
@@ -32,17 +32,17 @@ class BorrowedLane implements BusLane {
     private readonly timeoutMs: number,
     private readonly events: LaneEvents,
   ) {
-    const reportError = (error: RingraftError): void => events.failed('client', error);
+    const reportError = (error: RingraftError): void => events.onError('client', error);
     this.borrowedConnection = new LibraryConnection(client, createHeaders);
     // The package repeats the subscriptions after a reconnect.
     this.subscriptions = new LaneSubscriptions(() => this.borrowedConnection, this.closeController.signal, reportError);
     this.borrowedConnection.events = {
-      onInfo: events.limitChanged,
+      onInfo: events.onMaxPayloadChange,
       onViolation: (violation) => this.subscriptions.onViolation(violation),
       // The program gets these errors itself, and may have caused them.
       onError: () => {},
     };
-    const stopWatching = watchClient(client, ({ type }) => {
+    const stopWatching = addClientEventListener(client, ({ type }) => {
       if (type === 'disconnect' || type === 'reconnect') this.setConnected(type === 'reconnect');
     });
     void this.borrowedConnection.closed.then((cause) => {
@@ -61,7 +61,7 @@ class BorrowedLane implements BusLane {
   private setConnected(isConnected: boolean): void {
     if (isConnected === (this.connection !== undefined)) return;
     this.connection = isConnected ? this.borrowedConnection : undefined;
-    this.events.connectionChanged('client', isConnected);
+    this.events.onConnectionChange('client', isConnected);
   }
 
   /** Only a round trip shows that the package is not reconnecting. Each of its attempts fails the pending ping. */

@@ -8,7 +8,7 @@ import type { Connection, PermissionViolation, Subscription } from '../connectio
 const resubscribeIntervalMs = 2000;
 
 /** A subscription that outlives individual connections. */
-type LaneListener = {
+type PersistentSubscription = {
   readonly subject: string;
   readonly queue: string | undefined;
   readonly callback: (message: BusMessage) => void;
@@ -16,12 +16,12 @@ type LaneListener = {
   refusal: RingraftError | undefined;
 };
 
-function unsubscribe(listener: LaneListener): void {
+function unsubscribe(listener: PersistentSubscription): void {
   for (const { subscription, connection } of listener.bindings.splice(0)) connection.unsubscribe(subscription);
 }
 
 export class LaneSubscriptions {
-  private readonly listeners = new Set<LaneListener>();
+  private readonly listeners = new Set<PersistentSubscription>();
   private isResubscribing = false;
 
   constructor(
@@ -32,10 +32,10 @@ export class LaneSubscriptions {
 
   /** Repeats all subscriptions on a new connection. */
   resubscribeOn(connection: Connection): void {
-    for (const listener of this.listeners) this.listen(listener, connection);
+    for (const listener of this.listeners) this.subscribeOnConnection(listener, connection);
   }
 
-  private listen(listener: LaneListener, connection: Connection): void {
+  private subscribeOnConnection(listener: PersistentSubscription, connection: Connection): void {
     const subscription = connection.subscribe(listener.subject, listener.queue, listener.callback);
     listener.bindings = [
       ...listener.bindings.filter((other) => !other.connection.isClosed),
@@ -44,10 +44,10 @@ export class LaneSubscriptions {
   }
 
   subscribe(subject: string, queue: string | undefined, callback: (message: BusMessage) => void): BusSubscription {
-    const listener: LaneListener = { subject, queue, callback, bindings: [], refusal: undefined };
+    const listener: PersistentSubscription = { subject, queue, callback, bindings: [], refusal: undefined };
     this.listeners.add(listener);
     const connection = this.currentConnection();
-    if (connection !== undefined && !this.closeSignal.aborted) this.listen(listener, connection);
+    if (connection !== undefined && !this.closeSignal.aborted) this.subscribeOnConnection(listener, connection);
     return {
       get refusal() {
         return listener.refusal;
@@ -89,7 +89,7 @@ export class LaneSubscriptions {
       const previousRefusals = new Map(deniedListeners.map((listener) => [listener, listener.refusal]));
       for (const listener of deniedListeners) {
         unsubscribe(listener);
-        this.listen(listener, connection);
+        this.subscribeOnConnection(listener, connection);
       }
       // The server sends a denial before the pong.
       if (!(await connection.flush())) continue;

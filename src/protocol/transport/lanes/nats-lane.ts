@@ -40,12 +40,12 @@ export const defaultPayloadBytes = 1024 * 1024;
 type DialledConnection<C> = { readonly connection: C; readonly server: PooledServer };
 
 export type LaneEvents = {
-  readonly connectionChanged: (lane: Lane, connected: boolean) => void;
-  readonly failed: (lane: Lane, error: RingraftError) => void;
+  readonly onConnectionChange: (lane: Lane, connected: boolean) => void;
+  readonly onError: (lane: Lane, error: RingraftError) => void;
   /** Called when `maxPayloadBytes` changes. */
-  readonly limitChanged: () => void;
+  readonly onMaxPayloadChange: () => void;
   /** Present if the lane is a leaf connection. Called when a subject gets its first subscriber or loses its last. */
-  readonly interestChanged?: (subject: string) => void;
+  readonly onInterestChange?: (subject: string) => void;
 };
 
 /** A dial throws if a certificate or key file is missing, as it may be briefly while it is renewed. */
@@ -81,15 +81,15 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   readonly subscriptions = new LaneSubscriptions(
     () => this.connection,
     this.closeController.signal,
-    (error) => this.events.failed(this.name, error),
+    (error) => this.events.onError(this.name, error),
   );
   /** The last informative failure of each server since the lane was last connected. */
   private readonly lastRefusals = new Map<PooledServer, DialRefusal>();
   /** The spare connection, which may have become unusable. */
-  private spareDial: DialledConnection<C> | undefined;
+  private spareDialledConnection: DialledConnection<C> | undefined;
   private usesTls = false;
   private isDialling = false;
-  private isReportingLimit = false;
+  private isReportingSubscriptionLimit = false;
 
   constructor(
     readonly name: Lane,
@@ -106,7 +106,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   async open(): Promise<void> {
     const deadlineMs = performance.now() + (this.options.connectTimeoutMs ?? defaultConnectTimeoutMs);
     for (;;) {
-      const refusals = await this.dialAll();
+      const refusals = await this.dialUntilOneAccepts();
       if (refusals === undefined) return;
       if (this.isClosed) throw new RingraftError('CLOSED', 'the connection to NATS was closed');
       const error = mergeRefusals(refusals);
@@ -141,20 +141,23 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   }
 
   get spareConnection(): C | undefined {
-    const connection = this.spareDial?.connection;
+    const connection = this.spareDialledConnection?.connection;
     const { ldm, server_id: server } = connection?.info ?? {};
     return connection?.isClosed || ldm === true || server === this.server ? undefined : connection;
   }
 
   async openSpare(): Promise<void> {
     this.closeSpare();
-    this.spareDial = await this.dialFirstMatching(this.pool.configured, (info) => info.server_id !== this.server);
+    this.spareDialledConnection = await this.dialFirstMatching(
+      this.pool.configured,
+      (info) => info.server_id !== this.server,
+    );
     if (this.isClosed) this.closeSpare();
   }
 
   closeSpare(): void {
-    this.spareDial?.connection.destroy();
-    this.spareDial = undefined;
+    this.spareDialledConnection?.connection.destroy();
+    this.spareDialledConnection = undefined;
   }
 
   /** Dials all the servers at once, so that a frozen one delays nothing. */
@@ -180,11 +183,11 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   }
 
   private get isLeaf(): boolean {
-    return this.events.interestChanged !== undefined;
+    return this.events.onInterestChange !== undefined;
   }
 
   /** Tries each server once. Returns undefined as soon as one accepts, otherwise the reason for each failure. */
-  private async dialAll(): Promise<ReadonlyMap<PooledServer, DialRefusal> | undefined> {
+  private async dialUntilOneAccepts(): Promise<ReadonlyMap<PooledServer, DialRefusal> | undefined> {
     const refusals = new Map<PooledServer, DialRefusal>();
     for (let remainingServers = this.pool.size; remainingServers > 0 && !this.isClosed; remainingServers--) {
       const server = this.pool.next();
@@ -231,11 +234,11 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
     connection.events = {
       onInfo: () => this.onInfo(connection, server),
       onViolation: (violation) => this.subscriptions.onViolation(violation),
-      onInterest: (subject) => this.events.interestChanged?.(subject),
+      onInterest: (subject) => this.events.onInterestChange?.(subject),
       onError: (text) => void this.onServerError(connection, text),
     };
     void connection.closed.then((error) => this.onEnd(connection, error));
-    if (previousConnection === undefined) this.events.connectionChanged(this.name, true);
+    if (previousConnection === undefined) this.events.onConnectionChange(this.name, true);
     else void this.retireConnection(previousConnection, connection);
   }
 
@@ -253,7 +256,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
     if (!this.isLeaf) this.pool.updateDiscovered(server, info.connect_urls ?? []);
     if (info.max_payload === this.maxPayloadBytes) return;
     this.maxPayloadBytes = info.max_payload;
-    this.events.limitChanged();
+    this.events.onMaxPayloadChange();
   }
 
   private onInfo(connection: C, server: PooledServer): void {
@@ -266,11 +269,11 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   private async onServerError(connection: C, text: string): Promise<void> {
     const message = `NATS reports: ${text}`;
     if (!/^maximum subscriptions exceeded/i.test(text)) return this.reportError('UNREACHABLE', message);
-    if (this.isReportingLimit) return;
-    this.isReportingLimit = true;
+    if (this.isReportingSubscriptionLimit) return;
+    this.isReportingSubscriptionLimit = true;
     await connection.flush();
-    this.isReportingLimit = false;
-    this.events.failed(
+    this.isReportingSubscriptionLimit = false;
+    this.events.onError(
       this.name,
       new RingraftError('UNREACHABLE', message, { fields: { limit: 'max_subscriptions' } }),
     );
@@ -278,17 +281,17 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
 
   private onEnd(connection: C, error: unknown): void {
     if (connection !== this.connection || this.isClosed) return;
-    const spareDial = this.spareConnection && this.spareDial;
+    const spareDialledConnection = this.spareConnection && this.spareDialledConnection;
     this.connection = undefined;
-    this.events.connectionChanged(this.name, false);
+    this.events.onConnectionChange(this.name, false);
     if (error instanceof Error && !('syscall' in error)) {
       const code = isLoginRefusal(error.message) ? 'DENIED' : 'UNREACHABLE';
       this.reportError(code, `NATS closed the connection: ${error.message}`);
     }
-    if (spareDial === undefined) void this.keepDialling();
+    if (spareDialledConnection === undefined) void this.keepDialling();
     else {
-      this.spareDial = undefined;
-      this.useConnection(spareDial.connection, spareDial.server);
+      this.spareDialledConnection = undefined;
+      this.useConnection(spareDialledConnection.connection, spareDialledConnection.server);
     }
   }
 
@@ -296,9 +299,9 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   async keepDialling(): Promise<void> {
     if (this.isDialling) return;
     this.isDialling = true;
-    let lastReported = '';
+    let lastReportedMessage = '';
     while (!this.isClosed) {
-      const refusals = await this.dialAll().catch(asRingraftError);
+      const refusals = await this.dialUntilOneAccepts().catch(asRingraftError);
       if (refusals === undefined || this.isClosed) break;
       const error = isRingraftError(refusals) ? refusals : mergeRefusals(refusals);
       const allRefusals = isRingraftError(refusals) ? [] : [...refusals.values()];
@@ -308,13 +311,13 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
         isRingraftError(refusals) ||
         allRefusals.some((refusal) => refusal.isPersistent || (this.isLeaf && refusal.isRejection));
       // The server may have been restarted with `handshake_first`.
-      const isOutOfOrder = this.usesTls && allRefusals.some((refusal) => refusal.isTlsOrderMismatch);
+      const isTlsOrderMismatch = this.usesTls && allRefusals.some((refusal) => refusal.isTlsOrderMismatch);
       if (
-        (isRefused || isOutOfOrder || isWrongPort) &&
-        error.message !== lastReported &&
+        (isRefused || isTlsOrderMismatch || isWrongPort) &&
+        error.message !== lastReportedMessage &&
         this.connection === undefined
       ) {
-        lastReported = error.message;
+        lastReportedMessage = error.message;
         this.reportError(error.code, error.message);
       }
       await this.pause(isRefused ? refusedRetryMs : retryMs + Math.random() * retryMs);
@@ -323,7 +326,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   }
 
   private reportError(code: RingraftError['code'], message: string): void {
-    this.events.failed(this.name, new RingraftError(code, message));
+    this.events.onError(this.name, new RingraftError(code, message));
   }
 
   private async pause(delayMs: number): Promise<void> {

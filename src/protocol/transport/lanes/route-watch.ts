@@ -34,10 +34,15 @@ type AddressState = {
   nextDialAtMessage: number;
 };
 
-type RouteObserver = { readonly connection: Connection; hasReceived: boolean; isPinging: boolean; missed: number };
+type RouteObserver = {
+  readonly connection: Connection;
+  hasReceived: boolean;
+  isPinging: boolean;
+  missedMessages: number;
+};
 
 export class NatsRouteWatch implements RouteWatch {
-  private readonly addresses = new WeakMap<PooledServer, AddressState>();
+  private readonly stateByAddress = new WeakMap<PooledServer, AddressState>();
   /** By server. */
   private readonly observers = new Map<string | undefined, RouteObserver>();
   private readonly ownServer: string | undefined;
@@ -55,7 +60,7 @@ export class NatsRouteWatch implements RouteWatch {
   }
 
   hasBrokenRoute(): boolean {
-    return [...this.observers.values()].some(({ missed }) => missed >= maxMissedMessages);
+    return [...this.observers.values()].some(({ missedMessages }) => missedMessages >= maxMissedMessages);
   }
 
   close(): void {
@@ -65,10 +70,10 @@ export class NatsRouteWatch implements RouteWatch {
 
   onMessage(): void {
     this.messageCount++;
-    for (const observer of this.observers.values()) void checkObserver(observer);
+    for (const observer of this.observers.values()) void countMissedMessage(observer);
     for (const server of this.lane.pool.all) {
-      const address = this.addresses.get(server) ?? { nextDialAtMessage: 0 };
-      this.addresses.set(server, address);
+      const address = this.stateByAddress.get(server) ?? { nextDialAtMessage: 0 };
+      this.stateByAddress.set(server, address);
       if (this.messageCount >= address.nextDialAtMessage && this.needsObserver(address.server))
         void this.dial(server, address);
     }
@@ -98,18 +103,20 @@ export class NatsRouteWatch implements RouteWatch {
   }
 
   private observe(server: string | undefined, connection: Connection): void {
-    const observer = { connection, hasReceived: true, isPinging: false, missed: 0 };
+    const observer = { connection, hasReceived: true, isPinging: false, missedMessages: 0 };
     this.observers.set(server, observer);
-    connection.subscribe(this.subject, undefined, () => Object.assign(observer, { hasReceived: true, missed: 0 }));
+    connection.subscribe(this.subject, undefined, () =>
+      Object.assign(observer, { hasReceived: true, missedMessages: 0 }),
+    );
     void connection.closed.then(() => this.observers.delete(server));
   }
 }
 
-async function checkObserver(observer: RouteObserver): Promise<void> {
+async function countMissedMessage(observer: RouteObserver): Promise<void> {
   if (observer.isPinging) return;
   if (!observer.hasReceived) {
     observer.isPinging = true;
-    if ((await observer.connection.flush()) && !observer.hasReceived) observer.missed++;
+    if ((await observer.connection.flush()) && !observer.hasReceived) observer.missedMessages++;
     observer.isPinging = false;
   }
   observer.hasReceived = false;

@@ -1,19 +1,19 @@
 /**
  * Tracks how much of a lane's output has reached the server. Buffers in the kernel and along the path hide that from
- * the sender, so the meter puts a ping behind every `windowBytes` of output, and the pong confirms what came before.
+ * the sender, so the meter puts a ping behind every `bytesPerPing` of output, and the pong confirms what came before.
  *
- * Invariant: once every ping has been answered or lost, less than `windowBytes` is unconfirmed.
+ * Invariant: once every ping has been answered or lost, less than `bytesPerPing` is unconfirmed.
  */
 import type { LaneTraffic } from '../bus.js';
 
 /** A quarter of a second at 2 Mbit/s. */
-const windowBytes = 64 * 1024;
+const bytesPerPing = 64 * 1024;
 /** An estimate of a message's control line and headers. */
 const overheadBytes = 128;
 
 export class TrafficMeter implements LaneTraffic {
   sentBytes = 0;
-  private pingedBytes = 0;
+  private sentBytesAtLastPing = 0;
   private confirmedBytes = 0;
   private receivedBytes = 0;
 
@@ -25,12 +25,12 @@ export class TrafficMeter implements LaneTraffic {
   }
 
   hasLeft(position: number): boolean {
-    return position - this.confirmedBytes < windowBytes;
+    return position - this.confirmedBytes < bytesPerPing;
   }
 
   onSent(payloadBytes: number): void {
     this.sentBytes += payloadBytes + overheadBytes;
-    if (this.sentBytes - this.pingedBytes >= windowBytes) this.ping();
+    if (this.sentBytes - this.sentBytesAtLastPing >= bytesPerPing) this.ping();
   }
 
   onReceived(payloadBytes: number): void {
@@ -39,7 +39,7 @@ export class TrafficMeter implements LaneTraffic {
 
   private ping(): void {
     const position = this.sentBytes;
-    this.pingedBytes = position;
+    this.sentBytesAtLastPing = position;
     const confirm = (): void => {
       this.confirmedBytes = Math.max(this.confirmedBytes, position);
     };

@@ -49,17 +49,17 @@ export type LeafPort = {
   close(): Promise<void>;
 };
 
-const testSubject = 'ringraft.self-test';
+const selfTestSubject = 'ringraft.self-test';
 const testIntervalMs = 20;
 /** After this many attempts the test counts as failed, and is repeated more slowly. */
 const maxQuickTests = 100;
-const retestMs = 2000;
+const slowRetestIntervalMs = 2000;
 
 export class LeafLink implements LeafPort {
   problem: string | undefined;
   onChange: LeafPort['onChange'] = () => {};
   private readonly lane: NatsLane<WireConnection>;
-  private readonly standby: StandbyLink;
+  private readonly standbyLink: StandbyLink;
   private readonly closeController = new AbortController();
 
   /** Connects in the background. `bus` receives the test message. `onProblem` is called when `problem` changes. */
@@ -69,17 +69,17 @@ export class LeafLink implements LeafPort {
     private readonly onProblem: (problem: string | undefined) => void,
   ) {
     this.problem = this.notConnectedMessage;
-    this.standby = new StandbyLink(options, bus);
+    this.standbyLink = new StandbyLink(options, bus);
     const events: LaneEvents = {
-      connectionChanged: (_, isConnected) => {
+      onConnectionChange: (_, isConnected) => {
         if (isConnected) void this.runSelfTest(this.lane.connection as WireConnection);
         else this.setProblem(this.notConnectedMessage);
       },
-      failed: (_, { message }) => {
+      onError: (_, { message }) => {
         if (this.problem !== undefined) this.setProblem(message);
       },
-      limitChanged: () => {},
-      interestChanged: (subject) => this.onChange(subject),
+      onMaxPayloadChange: () => {},
+      onInterestChange: (subject) => this.onChange(subject),
     };
     this.lane = new NatsLane('client', options, events, dialWire);
     void this.lane.keepDialling();
@@ -106,10 +106,10 @@ export class LeafLink implements LeafPort {
     });
     for (
       let attempt = 1;
-      receivedSubject !== testSubject && !connection.isClosed && !closeController.signal.aborted;
+      receivedSubject !== selfTestSubject && !connection.isClosed && !closeController.signal.aborted;
       attempt++
     ) {
-      const replyTo = `$JS.ACK.test.test.1.1.1.1.0@${testSubject}`;
+      const replyTo = `$JS.ACK.test.test.1.1.1.1.0@${selfTestSubject}`;
       if (connection.subscribedSubjects.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
       if (attempt === maxQuickTests) {
         const hint =
@@ -123,12 +123,12 @@ export class LeafLink implements LeafPort {
       }
       await pauseUnlessAborted(
         systemClock,
-        attempt < maxQuickTests ? testIntervalMs : retestMs,
+        attempt < maxQuickTests ? testIntervalMs : slowRetestIntervalMs,
         closeController.signal,
       );
     }
     subscription.unsubscribe();
-    if (receivedSubject === testSubject && !connection.isClosed) this.setProblem(undefined);
+    if (receivedSubject === selfTestSubject && !connection.isClosed) this.setProblem(undefined);
   }
 
   hasSubscriber(subject: string): boolean {
@@ -140,23 +140,23 @@ export class LeafLink implements LeafPort {
   }
 
   subscribe(subject: string, queue: string, handler: (message: BusMessage) => void): BusSubscription {
-    return this.standby.subscribe({ subject, queue, handler });
+    return this.standbyLink.subscribe({ subject, queue, handler });
   }
 
   followServer(server: string): void {
-    this.standby.followServer(server);
+    this.standbyLink.followServer(server);
   }
 
   isStandbyFor(server: string): boolean {
-    return this.standby.isStandbyFor(server);
+    return this.standbyLink.isStandbyFor(server);
   }
 
   onStandbyLost(listener: () => void): void {
-    this.standby.lossListeners.push(listener);
+    this.standbyLink.lossListeners.push(listener);
   }
 
   get standbyProblem(): string | undefined {
-    const { problem } = this.standby;
+    const { problem } = this.standbyLink;
     // A wrong port or login affects both connections, and this one's problem names the setting.
     return problem && (this.problem ?? problem);
   }
@@ -167,6 +167,6 @@ export class LeafLink implements LeafPort {
 
   async close(): Promise<void> {
     this.closeController.abort();
-    await Promise.all([this.lane.close(), this.standby.close()]);
+    await Promise.all([this.lane.close(), this.standbyLink.close()]);
   }
 }

@@ -22,7 +22,7 @@ import { type PooledServer, ServerPool } from '../lanes/server-pool.js';
 import type { WireConnection } from '../wire-client/wire-connection.js';
 import { dialWire } from '../wire-client/wire-dial.js';
 
-type Parts = { readonly clock: Clock; readonly logger: Logger; readonly bus: Bus };
+type LeafPortMonitorDeps = { readonly clock: Clock; readonly logger: Logger; readonly bus: Bus };
 type LeafPortSettings = { readonly nats: NatsLogin; readonly jetstreamLeafServers?: readonly string[] | undefined };
 
 /** The pause after each result. It is long for a closed port, because the server logs every refused login. */
@@ -36,18 +36,18 @@ const testPausesMs = [20, 100, 400, 1500, 3000];
 const requiresLogin = (nats: NatsLogin): boolean =>
   nats.tls?.certFile !== undefined || [nats, ...nats.servers.map(parseNatsAddress)].some(hasCredentials);
 
-export class LeafPortWatch {
+export class OpenLeafPortMonitor {
   private readonly openPorts = new Set<string>();
   private readonly stopController = new AbortController();
 
   constructor(
-    private readonly deps: Parts,
+    private readonly deps: LeafPortMonitorDeps,
     private readonly settings: LeafPortSettings,
   ) {
     // If the node itself needs no login, the client port is just as open.
     if (!requiresLogin(settings.nats)) return;
     const redactedAddresses = (settings.jetstreamLeafServers ?? []).map((url) => parseNatsAddress(url).shown);
-    for (const server of new ServerPool(redactedAddresses).all) void this.watch(server);
+    for (const server of new ServerPool(redactedAddresses).all) void this.probePeriodically(server);
   }
 
   get status(): Pick<NodeStatus, 'openLeafPorts'> {
@@ -58,7 +58,7 @@ export class LeafPortWatch {
     this.stopController.abort();
   }
 
-  private async watch(server: PooledServer): Promise<void> {
+  private async probePeriodically(server: PooledServer): Promise<void> {
     const { clock, logger } = this.deps;
     const { signal } = this.stopController;
     const { shown: displayAddress } = server;

@@ -9,62 +9,65 @@ import { matchesSubject } from '../subject-patterns.js';
 import { withoutInternalReply } from '../subscriptions.js';
 import type { WireConnection } from '../wire-client/wire-connection.js';
 
-export type QueueMember = {
+export type LeafQueueSubscription = {
   readonly subject: string;
   readonly queue: string;
   readonly handler: (message: BusMessage) => void;
 };
 
 export class LeafQueues {
-  private readonly members = new Set<QueueMember>();
+  private readonly subscriptions = new Set<LeafQueueSubscription>();
   /** The members that are not draining, by their entry at the server. */
-  private readonly membersByEntry = new Map<string, Set<QueueMember>>();
+  private readonly subscriptionsByServerEntry = new Map<string, Set<LeafQueueSubscription>>();
 
   constructor(readonly connection: WireConnection) {
     connection.queueHandler = (queues, message) => {
-      for (const queue of new Set(queues)) this.memberFor(queue, message)?.handler(withoutInternalReply(message));
+      for (const queue of new Set(queues)) this.subscriptionFor(queue, message)?.handler(withoutInternalReply(message));
     };
   }
 
-  private memberFor(queue: string, { subject }: BusMessage): QueueMember | undefined {
-    for (const member of this.members) {
-      if (member.queue === queue && matchesSubject(member.subject, subject)) return member;
+  private subscriptionFor(queue: string, { subject }: BusMessage): LeafQueueSubscription | undefined {
+    for (const subscription of this.subscriptions) {
+      if (subscription.queue === queue && matchesSubject(subscription.subject, subject)) return subscription;
     }
     return undefined;
   }
 
   /** Idempotent. */
-  add(member: QueueMember): void {
-    const entryKey = `${member.subject} ${member.queue}`;
-    const existingMembers = this.membersByEntry.get(entryKey);
-    if (existingMembers === undefined) this.connection.send(`LS+ ${entryKey} 1`);
-    this.membersByEntry.set(entryKey, (existingMembers ?? new Set<QueueMember>()).add(member));
-    this.members.add(member);
+  add(subscription: LeafQueueSubscription): void {
+    const entryKey = `${subscription.subject} ${subscription.queue}`;
+    const existingSubscriptions = this.subscriptionsByServerEntry.get(entryKey);
+    if (existingSubscriptions === undefined) this.connection.send(`LS+ ${entryKey} 1`);
+    this.subscriptionsByServerEntry.set(
+      entryKey,
+      (existingSubscriptions ?? new Set<LeafQueueSubscription>()).add(subscription),
+    );
+    this.subscriptions.add(subscription);
   }
 
-  private withdraw(member: QueueMember): void {
-    const entryKey = `${member.subject} ${member.queue}`;
-    const members = this.membersByEntry.get(entryKey);
-    if (members?.delete(member) !== true || members.size > 0) return;
-    this.membersByEntry.delete(entryKey);
+  private unsubscribeAtServer(subscription: LeafQueueSubscription): void {
+    const entryKey = `${subscription.subject} ${subscription.queue}`;
+    const subscriptions = this.subscriptionsByServerEntry.get(entryKey);
+    if (subscriptions?.delete(subscription) !== true || subscriptions.size > 0) return;
+    this.subscriptionsByServerEntry.delete(entryKey);
     this.connection.send(`LS- ${entryKey}`);
   }
 
-  remove(member: QueueMember): void {
-    this.withdraw(member);
-    this.members.delete(member);
+  remove(subscription: LeafQueueSubscription): void {
+    this.unsubscribeAtServer(subscription);
+    this.subscriptions.delete(subscription);
   }
 
-  async drain(member: QueueMember): Promise<void> {
-    if (!this.members.has(member)) return;
-    this.withdraw(member);
+  async drain(subscription: LeafQueueSubscription): Promise<void> {
+    if (!this.subscriptions.has(subscription)) return;
+    this.unsubscribeAtServer(subscription);
     await this.connection.flush();
-    this.members.delete(member);
+    this.subscriptions.delete(subscription);
   }
 
   /** Closes the connection once the handlers have received everything that the server had sent. */
   async close(): Promise<void> {
-    await Promise.all([...this.members].map((member) => this.drain(member)));
+    await Promise.all([...this.subscriptions].map((subscription) => this.drain(subscription)));
     this.connection.destroy();
   }
 }

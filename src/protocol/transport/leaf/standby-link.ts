@@ -20,10 +20,10 @@ import { type PooledServer, ServerPool } from '../lanes/server-pool.js';
 import type { NatsOptions } from '../nats-options.js';
 import type { WireConnection } from '../wire-client/wire-connection.js';
 import { dialWire } from '../wire-client/wire-dial.js';
-import { LeafQueues, type QueueMember } from './leaf-queues.js';
+import { type LeafQueueSubscription, LeafQueues } from './leaf-queues.js';
 import {
-  fitnessAmong,
-  isJetStreamDefault,
+  fitnessWithOldServers,
+  isDefaultJetStreamSubject,
   permitsSubject,
   standbyFitness,
   supportsRemoteStandbys,
@@ -44,17 +44,20 @@ type StandbyConnection = {
   defaultSubjects: 'untested' | 'testing' | 'delivered' | 'denied';
 };
 
-function denialReason({ info, defaultSubjects }: StandbyConnection, { subject }: QueueMember): string | undefined {
+function denialReason(
+  { info, defaultSubjects }: StandbyConnection,
+  { subject }: LeafQueueSubscription,
+): string | undefined {
   if (!permitsSubject(subject, info.import))
     return `NATS does not permit the leaf connection to subscribe to ${subject}`;
-  if (!isJetStreamDefault(subject) || defaultSubjects === 'delivered') return undefined;
+  if (!isDefaultJetStreamSubject(subject) || defaultSubjects === 'delivered') return undefined;
   if (defaultSubjects !== 'denied') return `the leaf connection is being tested for ${subject}`;
   return `NATS does not send ${subject} to leaf connections: set default_js_domain: { "${info.remote_account}": "" }`;
 }
 
 export class StandbyLink {
   readonly lossListeners: (() => void)[] = [];
-  private readonly members = new Set<QueueMember>();
+  private readonly queueSubscriptions = new Set<LeafQueueSubscription>();
   /** All open connections: the current one, those under test, and former ones. */
   private readonly links = new Set<StandbyConnection>();
   /** The addresses of the servers from before 2.10.23. */
@@ -80,25 +83,25 @@ export class StandbyLink {
     return `NATS has servers from both before and after 2.10.23: upgrade ${oldServer.shown}`;
   }
 
-  subscribe(member: QueueMember): BusSubscription {
+  subscribe(subscription: LeafQueueSubscription): BusSubscription {
     this.start();
-    this.members.add(member);
-    this.subscribeMember(member);
-    const currentDenial = (): string | undefined => this.currentLink && denialReason(this.currentLink, member);
+    this.queueSubscriptions.add(subscription);
+    this.addQueueSubscription(subscription);
+    const currentDenial = (): string | undefined => this.currentLink && denialReason(this.currentLink, subscription);
     return {
       get refusal() {
         const reason = currentDenial();
         return reason === undefined
           ? undefined
-          : new RingraftError('DENIED', reason, { fields: { subject: member.subject } });
+          : new RingraftError('DENIED', reason, { fields: { subject: subscription.subject } });
       },
       unsubscribe: () => {
-        this.members.delete(member);
-        for (const { queues } of this.links) queues.remove(member);
+        this.queueSubscriptions.delete(subscription);
+        for (const { queues } of this.links) queues.remove(subscription);
       },
       drain: async () => {
-        this.members.delete(member);
-        await Promise.all([...this.links].map(({ queues }) => queues.drain(member)));
+        this.queueSubscriptions.delete(subscription);
+        await Promise.all([...this.links].map(({ queues }) => queues.drain(subscription)));
       },
     };
   }
@@ -107,14 +110,14 @@ export class StandbyLink {
     if (server === this.followedServer) return;
     this.followedServer = server;
     this.lastFailure = undefined;
-    if (this.fitnessAt(this.currentLink?.info) === standbyFitness.none) this.switchLink(undefined);
+    if (this.standbyFitnessAt(this.currentLink?.info) === standbyFitness.none) this.switchLink(undefined);
     if (this.retryController === undefined) this.start();
     else this.retryNow();
   }
 
   isStandbyFor(server: string): boolean {
     this.start();
-    return this.fitnessAt(this.currentLink?.info, server) !== standbyFitness.none;
+    return this.standbyFitnessAt(this.currentLink?.info, server) !== standbyFitness.none;
   }
 
   private start(): void {
@@ -133,27 +136,30 @@ export class StandbyLink {
     setMaxListeners(0, this.retryController.signal);
   }
 
-  private fitnessAt(info: ServerInfo | undefined, receiver = this.followedServer): number {
-    return info === undefined ? standbyFitness.none : fitnessAmong(this.oldServers.size > 0, info, receiver);
+  private standbyFitnessAt(info: ServerInfo | undefined, receiver = this.followedServer): number {
+    return info === undefined ? standbyFitness.none : fitnessWithOldServers(this.oldServers.size > 0, info, receiver);
   }
 
   private recordServerVersion(server: PooledServer, info: ServerInfo): void {
     if (supportsRemoteStandbys(info)) this.oldServers.delete(server);
     else this.oldServers.add(server);
-    if (this.currentLink === undefined || this.fitnessAt(this.currentLink?.info) !== standbyFitness.none) return;
+    if (this.currentLink === undefined || this.standbyFitnessAt(this.currentLink?.info) !== standbyFitness.none) return;
     this.switchLink(undefined);
     this.retryNow();
     for (const listener of this.lossListeners) listener();
   }
 
-  private isBetter(info: ServerInfo): boolean {
-    return !this.closeController.signal.aborted && this.fitnessAt(info) > this.fitnessAt(this.currentLink?.info);
+  private isBetterThanCurrent(info: ServerInfo): boolean {
+    return (
+      !this.closeController.signal.aborted &&
+      this.standbyFitnessAt(info) > this.standbyFitnessAt(this.currentLink?.info)
+    );
   }
 
   private async dialLoop(server: PooledServer): Promise<void> {
     for (let delayMs = retryBackoff.firstMs; !this.closeController.signal.aborted; ) {
       const { signal } = this.retryController as AbortController;
-      if (this.fitnessAt(this.currentLink?.info) < standbyFitness.best) {
+      if (this.standbyFitnessAt(this.currentLink?.info) < standbyFitness.best) {
         const link = await this.dial(server);
         if (link !== undefined) await this.testAndAdopt(link);
       }
@@ -168,7 +174,7 @@ export class StandbyLink {
     let isBetterServer = false;
     const acceptsServer = (info: ServerInfo): boolean => {
       this.recordServerVersion(server, info);
-      isBetterServer = this.isBetter(info);
+      isBetterServer = this.isBetterThanCurrent(info);
       return isBetterServer;
     };
     const dialLimits = { timeoutMs: attemptTimeoutMsOf(options), signal: this.closeController.signal };
@@ -177,7 +183,7 @@ export class StandbyLink {
         ...dialLimits,
         lane: 'client',
         isLeaf: true,
-        namesCluster: true,
+        sendsOriginCluster: true,
         acceptsServer,
       });
       if (isConnection(attempt)) return this.createLink(attempt);
@@ -216,10 +222,11 @@ export class StandbyLink {
   /** Tests a new connection, and moves to it if it is still better than the current one. */
   private async testAndAdopt(link: StandbyConnection): Promise<void> {
     const { connection } = link.queues;
-    const isBetterServer = (): boolean => !connection.isClosed && this.isBetter(link.info);
-    const isBehindOwnServer = this.fitnessAt(link.info, this.bus.serverOf?.('client') ?? '') !== standbyFitness.none;
+    const isBetterServer = (): boolean => !connection.isClosed && this.isBetterThanCurrent(link.info);
+    const isBehindOwnServer =
+      this.standbyFitnessAt(link.info, this.bus.serverOf?.('client') ?? '') !== standbyFitness.none;
     const problem = isBetterServer() ? await testStandby(link.queues, this.bus, isBehindOwnServer) : undefined;
-    const needsDefaultSubjects = [...this.members].some(({ subject }) => isJetStreamDefault(subject));
+    const needsDefaultSubjects = [...this.queueSubscriptions].some(({ subject }) => isDefaultJetStreamSubject(subject));
     if (problem === undefined && needsDefaultSubjects && isBetterServer()) await this.probeDefaultSubjects(link);
     if (isBetterServer()) this.lastFailure = problem;
     if (problem === undefined && isBetterServer()) this.switchLink(link);
@@ -231,21 +238,22 @@ export class StandbyLink {
     const isDelivered = await testDefaultSubjects(link.queues, this.bus);
     if (isDelivered === undefined) link.queues.connection.destroy();
     else link.defaultSubjects = isDelivered ? 'delivered' : 'denied';
-    if (link === this.currentLink) for (const member of this.members) this.subscribeMember(member);
+    if (link === this.currentLink)
+      for (const subscription of this.queueSubscriptions) this.addQueueSubscription(subscription);
   }
 
-  private subscribeMember(member: QueueMember): void {
+  private addQueueSubscription(subscription: LeafQueueSubscription): void {
     const link = this.currentLink;
     if (link === undefined) return;
-    if (denialReason(link, member) === undefined) link.queues.add(member);
-    else if (link.defaultSubjects === 'untested' && isJetStreamDefault(member.subject))
+    if (denialReason(link, subscription) === undefined) link.queues.add(subscription);
+    else if (link.defaultSubjects === 'untested' && isDefaultJetStreamSubject(subscription.subject))
       void this.probeDefaultSubjects(link);
   }
 
   private switchLink(nextLink: StandbyConnection | undefined): void {
     const previousLink = this.currentLink;
     this.currentLink = nextLink;
-    for (const member of this.members) this.subscribeMember(member);
+    for (const subscription of this.queueSubscriptions) this.addQueueSubscription(subscription);
     if (previousLink !== undefined) void this.retireLink(previousLink, nextLink);
   }
 

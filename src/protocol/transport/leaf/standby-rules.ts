@@ -34,7 +34,7 @@ export function fitnessOf(info: ServerInfo, receiver: string): number {
  * Like `fitnessOf`, where NATS may have servers from before 2.10.23. Those keep one entry for a newer server's client
  * and its leaf connection, and delete it when either unsubscribes. Without a receiver, any server is best.
  */
-export function fitnessAmong(hasOldServers: boolean, info: ServerInfo, receiver?: string): number {
+export function fitnessWithOldServers(hasOldServers: boolean, info: ServerInfo, receiver?: string): number {
   if (hasOldServers && supportsRemoteStandbys(info)) return standbyFitness.none;
   if (receiver === undefined) return standbyFitness.best;
   return fitnessOf(info, receiver);
@@ -46,5 +46,5 @@ export const permitsSubject = (subject: string, { allow, deny = [] }: SubjectPer
   !deny.some((entry) => overlapsSubject(entry.split(/\s/)[0] as string, subject));
 
 /** A server keeps these from leaf connections, without saying so, unless its `default_js_domain` is empty. */
-export const isJetStreamDefault = (subject: string): boolean =>
+export const isDefaultJetStreamSubject = (subject: string): boolean =>
   ['$JS.API.>', '$KV.>', '$OBJ.>'].some((reservedSubject) => overlapsSubject(reservedSubject, subject));

@@ -27,20 +27,24 @@ async function pollUntil({ connection }: LeafQueues, isDone: () => boolean, step
  */
 async function roundTrip(queues: LeafQueues, bus: Bus): Promise<boolean> {
   const receivedMessages: BusMessage[] = [];
-  const member = {
+  const testSubscription = {
     subject: bus.newInbox(),
     queue: 'test',
     handler: (message: BusMessage) => receivedMessages.push(message),
   };
-  queues.add(member);
-  const publish = (): void => bus.publish('client', member.subject, emptyBytes);
+  queues.add(testSubscription);
+  const publish = (): void => bus.publish('client', testSubscription.subject, emptyBytes);
   const hasArrived = await pollUntil(queues, () => receivedMessages.length > 0, publish);
-  queues.remove(member);
+  queues.remove(testSubscription);
   return hasArrived;
 }
 
 /** Returns why the connection cannot be a standby, or undefined if it can. */
-export async function testStandby(queues: LeafQueues, bus: Bus, isBehindBus: boolean): Promise<string | undefined> {
+export async function testStandby(
+  queues: LeafQueues,
+  bus: Bus,
+  isBehindOwnServer: boolean,
+): Promise<string | undefined> {
   const info = queues.connection.info as ServerInfo;
   if (queues.connection.subscribedSubjects.has(gatewayReplySubject)) {
     return 'NATS has gateways, so a standby would receive a share of the requests from other NATS clusters';
@@ -49,24 +53,24 @@ export async function testStandby(queues: LeafQueues, bus: Bus, isBehindBus: boo
   if (!permitsSubject('_INBOX.>', info.export))
     return "a standby cannot respond: let the nodes' login publish to _INBOX.>";
   const counts = { standby: 0, clientSubscription: 0 };
-  const member = { subject: bus.newInbox(), queue: 'test', handler: () => counts.standby++ };
-  queues.add(member);
-  const clientSubscription = bus.subscribe('client', member.subject, () => counts.clientSubscription++, {
-    queue: member.queue,
+  const testSubscription = { subject: bus.newInbox(), queue: 'test', handler: () => counts.standby++ };
+  queues.add(testSubscription);
+  const clientSubscription = bus.subscribe('client', testSubscription.subject, () => counts.clientSubscription++, {
+    queue: testSubscription.queue,
   });
   try {
     const lostMessageProblem = `a test message did not reach the standby in the account ${info.remote_account}: check leafnodes.authorization`;
     if (!(await roundTrip(queues, bus))) return lostMessageProblem;
     // The precedence can be tested only if the connection stands behind this node's own server too.
-    if (!isBehindBus) return undefined;
+    if (!isBehindOwnServer) return undefined;
     for (let sentCount = 0; sentCount < precedenceTestMessages; sentCount++)
-      bus.publish('client', member.subject, emptyBytes);
+      bus.publish('client', testSubscription.subject, emptyBytes);
     if (!(await pollUntil(queues, () => counts.clientSubscription + counts.standby >= precedenceTestMessages)))
       return lostMessageProblem;
     return counts.standby === 0 ? undefined : `nats-server ${info.version} does not prefer clients to leaf connections`;
   } finally {
     clientSubscription.unsubscribe();
-    queues.remove(member);
+    queues.remove(testSubscription);
   }
 }
 
@@ -74,14 +78,14 @@ export async function testStandby(queues: LeafQueues, bus: Bus, isBehindBus: boo
 export async function testDefaultSubjects(queues: LeafQueues, bus: Bus): Promise<boolean | undefined> {
   let receivedCount = 0;
   // The server would close the connection for a denied subject without a wildcard.
-  const member = { subject: '$JS.API.*', queue: bus.newInbox(), handler: () => receivedCount++ };
-  queues.add(member);
+  const testSubscription = { subject: '$JS.API.*', queue: bus.newInbox(), handler: () => receivedCount++ };
+  queues.add(testSubscription);
   try {
     if (!(await roundTrip(queues, bus))) return undefined;
     // A node may publish to no other of these subjects.
     bus.publish('client', '$JS.API.INFO', emptyBytes);
     return (await roundTrip(queues, bus)) ? receivedCount > 0 : undefined;
   } finally {
-    queues.remove(member);
+    queues.remove(testSubscription);
   }
 }

@@ -7,20 +7,20 @@ import type { PublishOptions } from '../bus.js';
 import {
   type Connection,
   type ConnectionEvents,
-  errorText,
   type PermissionViolation,
   rethrowLater,
   type ServerInfo,
   type Subscription,
+  unquoteServerError,
 } from '../connections/connection.js';
 import { formatHeaders } from '../connections/nats-headers.js';
 import { PingTracker } from '../connections/pings.js';
 import type { Msg } from '../nats-package.js';
 import { busMessageOf, type CreateHeaders, libraryHeadersOf } from './library-messages.js';
-import { type ClientEvent, type NatsClient, watchClient } from './nats-client.js';
+import { addClientEventListener, type ClientEvent, type NatsClient } from './nats-client.js';
 
 /** Unparsed pongs must not count as progress: after a protocol error the package goes on reading, but stops parsing. */
-const progressBytes = 1024;
+const bytesPerProgressStep = 1024;
 
 export class LibraryConnection implements Connection {
   info: ServerInfo | undefined;
@@ -34,8 +34,8 @@ export class LibraryConnection implements Connection {
   private readonly pings = new PingTracker();
   private arrivalCount = 0;
   /** The subjects that the server may still deny: those since the newest ping, and those before each unanswered one. */
-  private newSubjects: string[] = [];
-  private readonly pingedSubjects: string[][] = [];
+  private subjectsSinceLastPing: string[] = [];
+  private readonly subjectsByPendingPing: string[][] = [];
 
   /** `socket` shows the progress of a large message, which the package counts only once it is complete. */
   constructor(
@@ -49,11 +49,11 @@ export class LibraryConnection implements Connection {
     this.closed = new Promise((resolve) => {
       this.onClosed = resolve;
     });
-    this.stopWatching = watchClient(client, (event) => this.onEvent(event));
+    this.stopWatching = addClientEventListener(client, (event) => this.onEvent(event));
   }
 
   get reads(): number {
-    return this.arrivalCount + Math.floor((this.socket?.bytesRead ?? 0) / progressBytes);
+    return this.arrivalCount + Math.floor((this.socket?.bytesRead ?? 0) / bytesPerProgressStep);
   }
 
   get bytesBeforePing(): number {
@@ -78,7 +78,7 @@ export class LibraryConnection implements Connection {
       throw error;
     }
     this.pings.onPublish(bytes);
-    this.newSubjects.push(subject);
+    this.subjectsSinceLastPing.push(subject);
     return true;
   }
 
@@ -87,7 +87,7 @@ export class LibraryConnection implements Connection {
     const callback = (denial: Error | null, message: Msg): void => {
       this.arrivalCount++;
       try {
-        if (denial) this.deny(subscription);
+        if (denial) this.dropDeniedSubscription(subscription);
         else handler(busMessageOf(message));
       } catch (error) {
         rethrowLater(error);
@@ -114,8 +114,8 @@ export class LibraryConnection implements Connection {
 
   flush(): Promise<boolean> {
     if (this.isClosed || this.client.isClosed()) return Promise.resolve(false);
-    this.pingedSubjects.push(this.newSubjects);
-    this.newSubjects = [];
+    this.subjectsByPendingPing.push(this.subjectsSinceLastPing);
+    this.subjectsSinceLastPing = [];
     // Denials that preceded the pong are still passing through promises, which all run before the next tick.
     const settle = (isAnswered: boolean) => () => process.nextTick(() => this.onPingSettled(isAnswered));
     this.client.flush().then(settle(true), settle(false));
@@ -125,7 +125,7 @@ export class LibraryConnection implements Connection {
   private onPingSettled(isAnswered: boolean): void {
     if (this.isClosed) return;
     if (isAnswered) this.arrivalCount++;
-    this.pingedSubjects.shift();
+    this.subjectsByPendingPing.shift();
     this.pings.settleOldest(isAnswered);
     // Not every new `INFO` has an event.
     this.refreshInfo();
@@ -167,7 +167,9 @@ export class LibraryConnection implements Connection {
 
   private onDenial({ operation, subject, queue }: PermissionViolation): void {
     if (operation === 'publish') {
-      const subjects = [...this.pingedSubjects, this.newSubjects].find((batch) => batch.includes(subject));
+      const subjects = [...this.subjectsByPendingPing, this.subjectsSinceLastPing].find((batch) =>
+        batch.includes(subject),
+      );
       // If nothing else publishes on the connection, an unknown subject is the server's mapping of one of ours.
       if (subjects === undefined && this.isShared) return;
       subjects?.splice(subjects.indexOf(subject), 1);
@@ -177,17 +179,17 @@ export class LibraryConnection implements Connection {
     // The package finds no subscription if the subject was escaped, or if a reload revokes one without naming its queue.
     for (const subscription of [...this.subscriptions.keys()]) {
       if (subscription.subject === subject && (queue === undefined || queue === subscription.queue))
-        this.deny(subscription);
+        this.dropDeniedSubscription(subscription);
     }
   }
 
-  private deny(subscription: Subscription): void {
+  private dropDeniedSubscription(subscription: Subscription): void {
     this.unsubscribe(subscription);
     this.events?.onViolation({ operation: 'subscription', subject: subscription.subject });
   }
 }
 
 function unquoteError(cause: Error): Error {
-  const text = errorText(cause.message);
+  const text = unquoteServerError(cause.message);
   return text === cause.message ? cause : new Error(text, { cause });
 }

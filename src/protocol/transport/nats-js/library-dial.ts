@@ -8,7 +8,13 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { createConnection, type Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type Connection, errorText, NotNatsError, parseInfo, type ServerInfo } from '../connections/connection.js';
+import {
+  type Connection,
+  NotNatsError,
+  parseInfo,
+  type ServerInfo,
+  unquoteServerError,
+} from '../connections/connection.js';
 import {
   type DialProgress,
   type DialRefusal,
@@ -19,7 +25,7 @@ import {
   noTlsRefusal,
   unreachableRefusal,
   untrustedRefusal,
-  withRejection,
+  withRejectionFlag,
   wrongServerRefusal,
 } from '../connections/dial-refusal.js';
 import {
@@ -36,10 +42,10 @@ import { LibraryConnection } from './library-connection.js';
 
 type NatsPackage = typeof import('../nats-package.js');
 
-const socketChannel = 'net.client.socket';
+const socketDiagnosticsChannel = 'net.client.socket';
 const maxGreetingBytes = 1024 * 1024;
 
-class LibraryAttempt implements DialProgress {
+class LibraryDialAttempt implements DialProgress {
   hasConnected = false;
   hasReceivedInfo = false;
   isEncrypted = false;
@@ -75,10 +81,10 @@ class LibraryAttempt implements DialProgress {
       void connection.closed.then(() => client.close());
       if (settings.acceptsServer?.(connection.info as ServerInfo) !== false) return connection;
       connection.destroy();
-      return withRejection(wrongServerRefusal, this);
+      return withRejectionFlag(wrongServerRefusal, this);
     } catch (error) {
       this.socket?.destroy();
-      return withRejection(
+      return withRejectionFlag(
         this.refusal ?? this.toRefusal(abortSignal.aborted ? new DialTimeout() : (error as Error)),
         this,
       );
@@ -92,8 +98,8 @@ class LibraryAttempt implements DialProgress {
     const onSocket = (message: unknown): void => {
       if (this.socket === undefined) this.observeSocket((message as { readonly socket: Socket }).socket);
     };
-    subscribe(socketChannel, onSocket);
-    const stopObserving = (): boolean => unsubscribe(socketChannel, onSocket);
+    subscribe(socketDiagnosticsChannel, onSocket);
+    const stopObserving = (): boolean => unsubscribe(socketDiagnosticsChannel, onSocket);
     process.nextTick(stopObserving);
     try {
       return await this.nats.connect(this.connectOptions());
@@ -135,7 +141,7 @@ class LibraryAttempt implements DialProgress {
     this.isEncrypted = info.tls_required === true || info.tls_available === true;
     this.isTlsGuaranteed = this.isEncrypted && this.greeting.indexOf('\r\n') === this.greeting.length - 2;
     // A server at its connection limit hangs up at once, and the package reports only its failed write.
-    this.lastError = error && errorText(error);
+    this.lastError = error && unquoteServerError(error);
   }
 
   private connectOptions(extraTlsOptions?: object): ConnectionOptions {
@@ -197,7 +203,7 @@ class LibraryAttempt implements DialProgress {
         // It also has this code if the peer hangs up.
         return explainDialFailure(this, this.hasConnected ? undefined : error.chainedError);
       default:
-        this.lastError = errorText(error.message);
+        this.lastError = unquoteServerError(error.message);
         return explainDialFailure(this, error);
     }
   }
@@ -213,7 +219,7 @@ async function openWithoutPackage(target: DialTarget): Promise<DialAttempt<Conne
 async function openConnection(nats: NatsPackage, target: DialTarget): Promise<DialAttempt<Connection>> {
   // The package parses the address as a URL, which cannot have an IPv6 zone.
   if (target.address.includes('%')) return openWithoutPackage(target);
-  const attempt = new LibraryAttempt(nats, target);
+  const attempt = new LibraryDialAttempt(nats, target);
   const outcome = await attempt.run();
   if (isConnection(outcome)) return outcome;
   // The package takes TLS options only together with the requirement of TLS.

@@ -51,7 +51,7 @@ function eventOf({ type, data, permissionContext, error }: LibraryStatus): Clien
 /** A waiting `status()` iterator cannot be cancelled, so all the stores that ever use a connection share one. */
 const listenersByClient = new WeakMap<NatsClient, Set<ClientEventListener>>();
 
-async function dispatch(client: NatsClient, listeners: ReadonlySet<ClientEventListener>): Promise<void> {
+async function forwardClientEvents(client: NatsClient, listeners: ReadonlySet<ClientEventListener>): Promise<void> {
   const emit = (event: ClientEvent): void => {
     for (const listener of listeners) listener(event);
   };
@@ -63,9 +63,9 @@ async function dispatch(client: NatsClient, listeners: ReadonlySet<ClientEventLi
 }
 
 /** Returns a function that removes the listener. */
-export function watchClient(client: NatsClient, listener: ClientEventListener): () => void {
+export function addClientEventListener(client: NatsClient, listener: ClientEventListener): () => void {
   const listeners = listenersByClient.get(client) ?? new Set();
-  if (!listenersByClient.has(client)) void dispatch(client, listeners);
+  if (!listenersByClient.has(client)) void forwardClientEvents(client, listeners);
   listenersByClient.set(client, listeners.add(listener));
   return () => listeners.delete(listener);
 }

@@ -126,14 +126,14 @@ export class NatsReader {
 
   /** Processes `count` bytes that were read into `readBuffer`. */
   consume(byteCount: number): void {
-    const { body } = this;
+    const { body: partialBody } = this;
     const partialLine = this.partialLine;
     if (this.isMalformed) return;
-    if (body !== undefined) {
+    if (partialBody !== undefined) {
       this.filledBytes += byteCount;
-      if (this.filledBytes < body.length) return;
+      if (this.filledBytes < partialBody.length) return;
       this.body = undefined;
-      this.deliver(body, 0, body.subarray(this.head.headerBytes, this.head.totalBytes));
+      this.deliver(partialBody, 0, partialBody.subarray(this.head.headerBytes, this.head.totalBytes));
     } else if (partialLine === undefined) this.parse(sharedReadBuffer, byteCount);
     else {
       this.partialLine = undefined;

@@ -16,7 +16,7 @@ const bufferBytes = 64 * 1024;
 /** A smaller payload is cheaper to copy than to write separately. */
 const minZeroCopyBytes = 4 * 1024;
 /** UTF-8 takes at most this many bytes for one UTF-16 code unit. */
-const maxBytesPerUnit = 3;
+const maxBytesPerCodeUnit = 3;
 const carriageReturn = 0x0d;
 const lineFeed = 0x0a;
 const resolvedPromise = Promise.resolve();
@@ -76,7 +76,7 @@ export class NatsWriter {
   }
 
   private writeText(text: string): void {
-    const maxBytes = text.length * maxBytesPerUnit;
+    const maxBytes = text.length * maxBytesPerCodeUnit;
     if (maxBytes > bufferBytes) this.writeBytes(Buffer.from(text));
     else {
       this.reserve(maxBytes);

@@ -8,7 +8,6 @@ import type { BusMessage, PublishOptions } from '../bus.js';
 import {
   type Connection,
   type ConnectionEvents,
-  errorText,
   isLoginRefusal,
   NotNatsError,
   parseInfo,
@@ -16,6 +15,7 @@ import {
   rethrowLater,
   type ServerInfo,
   type Subscription,
+  unquoteServerError,
 } from '../connections/connection.js';
 import { formatHeaders } from '../connections/nats-headers.js';
 import { PingTracker } from '../connections/pings.js';
@@ -224,7 +224,7 @@ export class WireConnection implements Connection, ServerEvents {
     if (this.isClosed) return;
     try {
       if (name === 'INFO') this.onInfo(parseInfo(argument));
-      else if (name === '-ERR') this.onServerError(errorText(argument));
+      else if (name === '-ERR') this.onServerError(unquoteServerError(argument));
       else if (name === 'PING') this.send('PONG');
       else if (name === 'PONG') this.onPong();
       else if (this.isLeaf && (name === 'LS+' || name === 'LS-')) this.onInterest(argument, name === 'LS+');

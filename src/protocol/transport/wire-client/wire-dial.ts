@@ -8,7 +8,7 @@ import {
   noTlsRefusal,
   unreachableRefusal,
   untrustedRefusal,
-  withRejection,
+  withRejectionFlag,
   wrongServerRefusal,
 } from '../connections/dial-refusal.js';
 import {
@@ -46,7 +46,7 @@ const connectFields = (name: string, { headers = false }: ServerInfo, isEncrypte
  * The server takes a `CONNECT` with `lang` for that of a client, and a leaf node's name must have no spaces. The server
  * uses `version` only for `leafnodes.min_version`. A node has no nats-server version, so it states the server's own.
  */
-const leafFields = (name: string, { version }: ServerInfo, isEncrypted: boolean) => ({
+const leafConnectFields = (name: string, { version }: ServerInfo, isEncrypted: boolean) => ({
   name: name.replaceAll(' ', '-'),
   version,
   tls_required: isEncrypted,
@@ -74,7 +74,7 @@ async function handshake(
   isTlsFirst: boolean,
 ): Promise<DialRefusal | undefined> {
   const { server, options, login, requiresTls } = target;
-  const { lane, acceptsServer, namesCluster } = target.settings;
+  const { lane, acceptsServer, sendsOriginCluster } = target.settings;
   if (isTlsFirst) {
     const refusal = await ((await connection.waitForConnect())
       ? upgradeToTls(connection, server, options)
@@ -98,10 +98,10 @@ async function handshake(
     return malformedLoginRefusal(cause);
   }
   const fields = connection.isLeaf
-    ? leafFields(options.name, info, connection.isEncrypted)
+    ? leafConnectFields(options.name, info, connection.isEncrypted)
     : connectFields(`${options.name} (${lane})`, info, connection.isEncrypted);
   // Older servers would mark their clients' subscriptions to the same subject with this origin too.
-  const originCluster = namesCluster && supportsRemoteStandbys(info) && { cluster: fields.name };
+  const originCluster = sendsOriginCluster && supportsRemoteStandbys(info) && { cluster: fields.name };
   return (await connection.logIn({ ...fields, ...originCluster, ...credentials }))
     ? undefined
     : refusalAfterClose(connection);
@@ -117,7 +117,7 @@ export async function openWire(target: DialTarget, isTlsFirst: boolean): Promise
   const messageTemplate = hasAdvice
     ? `${refusal.messageTemplate.trimEnd()} (${leafAdvice(connection, target.requiresTls)})`
     : refusal.messageTemplate;
-  return withRejection({ ...refusal, messageTemplate }, connection);
+  return withRejectionFlag({ ...refusal, messageTemplate }, connection);
 }
 
 export async function dialWire(
@@ -126,14 +126,14 @@ export async function dialWire(
   settings: DialSettings,
 ): Promise<DialAttempt<WireConnection>> {
   const options = withCurrentLogin(baseOptions);
-  const attempt = await dialInEitherOrder(server, options, settings);
+  const attempt = await dialInEitherTlsOrder(server, options, settings);
   if (isConnection(attempt) || !settings.isLeaf || attempt.code !== 'DENIED') return attempt;
   if (!hasCredentials(options) || !hasCredentials(server)) return attempt;
   // `leafnodes.authorization` takes no token, and before 2.10.8 no nkey, so the port may need the login in its address.
-  return dialInEitherOrder(server, { name: options.name, servers: options.servers, tls: options.tls }, settings);
+  return dialInEitherTlsOrder(server, { name: options.name, servers: options.servers, tls: options.tls }, settings);
 }
 
-async function dialInEitherOrder(
+async function dialInEitherTlsOrder(
   server: PooledServer,
   options: NatsOptions,
   settings: DialSettings,

@@ -4,7 +4,14 @@
  */
 import type { Feature } from '../../../base/index.js';
 import type { Mirroring } from '../mirrors/mirrors.js';
-import { isCount, isFlag, isNumber, isObject, isPositive, type JsonRequestFields } from '../request-checks.js';
+import {
+  isBoolean,
+  isNonNegativeInteger,
+  isNumber,
+  isObject,
+  isPositiveInteger,
+  type JsonRequestFields,
+} from '../request-checks.js';
 import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyNames } from './quotas.js';
 import { maxLargeValueBytes } from './value-sizes.js';
 
@@ -364,11 +371,11 @@ const isStringRecord = (value: unknown): boolean =>
 /** Whether a value has the type of the setting. The maximum of a number is not checked. */
 export function hasSettingType({ kind, words: allowedValues }: BucketSetting, value: unknown): boolean {
   if (allowedValues !== undefined) return allowedValues.includes(value as string);
-  if (kind === 'switch' || kind === 'boolean') return isFlag(value);
+  if (kind === 'switch' || kind === 'boolean') return isBoolean(value);
   if (kind === 'text') return typeof value === 'string' && labelBytes(value) <= maxLabelBytes;
   if (kind === 'labels') return isStringRecord(value) && labelBytes(value) <= maxLabelBytes;
   if (kind === 'fraction') return isNumber(value) && (value as number) >= 0;
-  return kind === 'count' ? isPositive(value) : isCount(value);
+  return kind === 'count' ? isPositiveInteger(value) : isNonNegativeInteger(value);
 }
 
 /** Whether the bucket uses the setting: its value is neither the default nor off. */
@@ -383,9 +390,10 @@ export function usesSetting(bucket: JsonRequestFields, setting: BucketSetting): 
 export function storedSettings(bucket: JsonRequestFields): MapBucketSettings {
   const settings: Record<string, unknown> = {};
   for (const setting of bucketSettingList) {
-    const { name, isBasic, isLeaderless, needs } = setting;
-    if (isBasic) settings[name] = bucket[name] ?? setting.default;
-    else if (!isLeaderless && usesSetting(bucket, setting) && (!needs || bucket[needs])) settings[name] = bucket[name];
+    const { name, isBasic: isAlwaysStored, isLeaderless, needs: requiredSetting } = setting;
+    if (isAlwaysStored) settings[name] = bucket[name] ?? setting.default;
+    else if (!isLeaderless && usesSetting(bucket, setting) && (!requiredSetting || bucket[requiredSetting]))
+      settings[name] = bucket[name];
   }
   if (bucket.mode === 'leaderless') settings.defaultLevel = bucket.defaultLevel ?? 'quorum';
   return settings as MapBucketSettings;

@@ -15,7 +15,7 @@ import {
 } from '../../../base/index.js';
 import { labelBytes, type MapBucketSettings, storedSettings } from './bucket-settings.js';
 
-export const maxIndexes = 16;
+export const maxIndexesPerBucket = 16;
 /** The limit keeps the cluster map small. Below the feature `largeMaps` it must fit into one message. */
 export const maxClusterIndexes = 500;
 
@@ -58,7 +58,7 @@ export const maxLifetimeBuckets = 0xfffe;
 const maxClusterLabelBytes = 128 * 1024;
 
 /** Throws BAD_REQUEST if the descriptions and metadata would make the map too large for one message. */
-export function checkLabels(buckets: readonly MapBucketSettings[]): void {
+export function checkTotalLabelBytes(buckets: readonly MapBucketSettings[]): void {
   const bytes = buckets.reduce(
     (sum, { description, metadata }) => sum + labelBytes(description) + labelBytes(metadata),
     0,

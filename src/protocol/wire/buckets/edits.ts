@@ -33,20 +33,20 @@ const valueCounts: ReadonlyMap<number, number | undefined> = new Map([
   [Remove, undefined],
 ]);
 
-const incrementsFlag = 1;
+const hasIncrementsFlag = 1;
 /** Set in the kind byte of a part if a TTL follows. */
 const ttlFlag = 0x80;
 const lengthBytes = 4;
 const ttlBytes = 6;
 
-const maxRepeatedBytes = 4096;
+const maxRepeatableEditBytes = 4096;
 
 /**
  * Whether a client may retry the encoded edit on another node when it gets no response. An increment would count twice.
  * A member that two nodes added takes its space twice, so a large edit could overfill its key.
  */
 export const isEditRepeatable = (encodedEdit: Buffer): boolean =>
-  encodedEdit[0] !== incrementsFlag && encodedEdit.length <= maxRepeatedBytes;
+  encodedEdit[0] !== hasIncrementsFlag && encodedEdit.length <= maxRepeatableEditBytes;
 
 /** Throws TOO_LARGE. */
 export function checkEditItems(itemCount: number): void {
@@ -69,7 +69,7 @@ export function encodeEdit(parts: readonly EditPart[]): Buffer {
   }
   checkEditItems(itemCount);
   const bytes = Buffer.allocUnsafe(size);
-  let offset = bytes.writeUInt8(parts.some(({ kind }) => kind === Increment) ? incrementsFlag : 0);
+  let offset = bytes.writeUInt8(parts.some(({ kind }) => kind === Increment) ? hasIncrementsFlag : 0);
   const writeLengthPrefixed = (data: Buffer): void => {
     offset = bytes.writeUInt32BE(data.length, offset);
     offset += data.copy(bytes, offset);

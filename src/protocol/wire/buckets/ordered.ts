@@ -126,21 +126,21 @@ export const positionAfter = ({ upTo: after, shardRevision, failoverNumber }: Ve
 });
 
 /** The value of a `Replay` that carries no version is only the revision that the bucket skips to. */
-const skipBytes = 6;
+const skipRevisionBytes = 6;
 
-export function encodeSkip(revision: number): Buffer {
-  const bytes = Buffer.alloc(skipBytes);
-  bytes.writeUIntBE(revision, 0, skipBytes);
+export function encodeRevisionSkip(revision: number): Buffer {
+  const bytes = Buffer.alloc(skipRevisionBytes);
+  bytes.writeUIntBE(revision, 0, skipRevisionBytes);
   return bytes;
 }
 
 /** Undefined if the value of the `Replay` is a version. */
-export const decodeSkip = (value: Buffer): number | undefined =>
-  value.length === skipBytes ? value.readUIntBE(0, skipBytes) : undefined;
+export const decodeRevisionSkip = (value: Buffer): number | undefined =>
+  value.length === skipRevisionBytes ? value.readUIntBE(0, skipRevisionBytes) : undefined;
 
 /** The key's new value, from a well-formed `Replay`. Undefined for a marker or a skip. */
 export function replayedValueOf(value: Buffer): Buffer | undefined {
-  const version = decodeSkip(value) === undefined ? decodeRestoredKey(value).versions[0] : undefined;
+  const version = decodeRevisionSkip(value) === undefined ? decodeRestoredKey(value).versions[0] : undefined;
   return version?.kind === KeyChange.Put ? version.value : undefined;
 }
 

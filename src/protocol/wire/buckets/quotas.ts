@@ -41,7 +41,7 @@ export function encodeFullBuckets(ids: readonly BucketId[]): Buffer {
 }
 
 /** Whether the leader found the bucket too full for the bytes that the command may add. */
-export function isFullFor({ fullBuckets }: Pick<LogCommand, 'fullBuckets'>, bucketId: BucketId): boolean {
+export function isBucketFullForCommand({ fullBuckets }: Pick<LogCommand, 'fullBuckets'>, bucketId: BucketId): boolean {
   if (fullBuckets === undefined) return false;
   for (let offset = 0; offset + idBytes <= fullBuckets.length; offset += idBytes) {
     if (fullBuckets.readUInt16BE(offset) === bucketId) return true;

@@ -27,15 +27,15 @@ export const decodeUniqueRule = (bytes: Buffer): UniqueRule => JSON.parse(bytes.
 export const gatesBucketId = 0xffff as BucketId;
 export const gatesBucket: MapBucket = normalizeBucket({ id: gatesBucketId, name: 'gates' });
 
-const gateBytes = 2;
+const gateKeyBytes = 2;
 
 /**
  * The *gate* of a unique value: the key that every transaction writes when it adds the value, so that two such
  * transactions conflict. Values are hashed onto 65,536 shared gates, which are never deleted. `entry` is the value as
  * the index encodes it.
  */
-export const gateOf = (indexId: number, entry: Buffer): Buffer =>
-  createHash('sha256').update(`${indexId} `).update(entry).digest().subarray(0, gateBytes);
+export const uniqueGateKeyOf = (indexId: number, entry: Buffer): Buffer =>
+  createHash('sha256').update(`${indexId} `).update(entry).digest().subarray(0, gateKeyBytes);
 
 /** The maximum number of `entries` in one query of an index. */
 export const maxQueriedEntries = 1024;

@@ -31,16 +31,16 @@ export const maxFieldBytes = 1024;
 /** The maximum number of siblings of a key. Beyond it, a client has to resolve them first. */
 export const maxSiblings = 64;
 
-export const payloadForLeaderlessKey = (keyBytes: number): number => maxPartitionSides * keyBytes + peerReserveBytes;
+export const maxPayloadForLeaderlessKey = (keyBytes: number): number => maxPartitionSides * keyBytes + peerReserveBytes;
 
 /** The `max_payload` with which a node accepts a value above `defaultMaxValueBytes` by default. 0 for a smaller value. */
-export function payloadForValue(valueBytes: number, isLeaderless = false): number {
+export function maxPayloadNeededForValue(valueBytes: number, isLeaderless = false): number {
   if (valueBytes <= defaultMaxValueBytes) return 0;
-  return Math.max(largePayloadBytes, isLeaderless ? payloadForLeaderlessKey(valueBytes + entryOverheadBytes) : 0);
+  return Math.max(largePayloadBytes, isLeaderless ? maxPayloadForLeaderlessKey(valueBytes + entryOverheadBytes) : 0);
 }
 
 export const needsPayloadMessage = (bytes: number): string => `needs a max_payload of ${bytes} on every nats-server`;
 
 /** The remedy for a response that does not fit into a message. It names at least the figure that large values need. */
 export const responseTooLargeAdvice = (messageBytes: number): string =>
-  needsPayloadMessage(Math.max(messageBytes, payloadForValue(messageBytes)));
+  needsPayloadMessage(Math.max(messageBytes, maxPayloadNeededForValue(messageBytes)));

@@ -2,7 +2,7 @@
  * The cluster id, which distinguishes clusters of the same name (docs/internals/architecture.md, "Cluster identity").
  */
 import { RingraftError, supports } from '../../../base/index.js';
-import { type ClusterMap, featureLevelOf, isLowerRank, recoveryRankOf } from './cluster-map.js';
+import { type ClusterMap, featureLevelOf, isLowerRecoveryRank, recoveryRankOf } from './cluster-map.js';
 
 /** Names the cluster that a joining node's data directory belongs to. Released managers refuse an unknown field. */
 export const clusterIdHeader = 'Ringraft-Cluster-Id';
@@ -28,5 +28,5 @@ export const isForeignMap = (map: ClusterMap, localClusterId: string | undefined
   localClusterId === undefined ? map.foundingId !== undefined : clusterIdOf(map) !== localClusterId;
 
 /** Whether a later recovery of the same cluster has ended the history of `map`. */
-export const isSuperseded = (map: ClusterMap, otherMap: ClusterMap): boolean =>
-  isLowerRank(recoveryRankOf(map), recoveryRankOf(otherMap)) && !isForeignMap(otherMap, clusterIdOf(map));
+export const isSupersededByRecovery = (map: ClusterMap, otherMap: ClusterMap): boolean =>
+  isLowerRecoveryRank(recoveryRankOf(map), recoveryRankOf(otherMap)) && !isForeignMap(otherMap, clusterIdOf(map));

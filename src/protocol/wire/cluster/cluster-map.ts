@@ -223,11 +223,11 @@ export const maxFrozenMs = 15_000;
 
 export const generationOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): number => recovery?.generation ?? 0;
 
-export const areLocksHeld = ({ recovery }: Pick<ClusterMap, 'recovery'>, wallMs: number): boolean =>
+export const areLocksSuspended = ({ recovery }: Pick<ClusterMap, 'recovery'>, wallMs: number): boolean =>
   recovery !== undefined && wallMs < recovery.locksHeldUntilMs;
 
 /** This text must stay: released clients compare it, to report the error at once instead of retrying. */
-export const locksHeldMessage =
+export const locksSuspendedMessage =
   'no lock is granted or renewed after a forced recovery, for 24 hours or until `kvctl cluster recover --release-locks`';
 
 /**
@@ -239,7 +239,7 @@ export type RecoveryRank = readonly [generation: number, lostNodes: number, atMs
 export const recoveryRankOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): RecoveryRank =>
   recovery === undefined ? [0, 0, 0] : [recovery.generation, recovery.lost.length, recovery.atMs];
 
-export const isLowerRank = (rank: RecoveryRank, otherRank: RecoveryRank): boolean =>
+export const isLowerRecoveryRank = (rank: RecoveryRank, otherRank: RecoveryRank): boolean =>
   (rank[0] - otherRank[0] || rank[1] - otherRank[1] || rank[2] - otherRank[2]) < 0;
 
 /** A map with the current leaders as the responding node knows them: `leaders[i]` leads `shards[i]`; null: unknown. */

@@ -73,5 +73,5 @@ export type LoadView = {
 };
 
 /** A node that is below both thresholds sends no report, and counts as idle. */
-export const minReportedPerSecond = 100;
+export const minReportedOpsPerSecond = 100;
 export const minReportedProcessorShare = 0.1;

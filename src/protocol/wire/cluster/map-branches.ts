@@ -28,13 +28,13 @@ export const historyOf = ({ epoch, branches = [] }: ClusterMap): MapHistory => (
   branches: branches.length < maxKeptBranches ? [initialBranch, ...branches] : branches,
 });
 
-const markAt = ({ branches }: MapHistory, epoch: number): number | undefined =>
+const branchMarkAt = ({ branches }: MapHistory, epoch: number): number | undefined =>
   branches.findLast(([firstEpoch]) => firstEpoch <= epoch)?.[1];
 
 /** `related`: one map follows from the other, or they are the same. `unknown`: the branches do not reach back far enough. */
 export function compareHistories(history: MapHistory, otherHistory: MapHistory): 'related' | 'forked' | 'unknown' {
   const epoch = Math.min(history.epoch, otherHistory.epoch);
-  const [mark, otherMark] = [markAt(history, epoch), markAt(otherHistory, epoch)];
+  const [mark, otherMark] = [branchMarkAt(history, epoch), branchMarkAt(otherHistory, epoch)];
   if (mark === undefined || otherMark === undefined) return 'unknown';
   return mark === otherMark ? 'related' : 'forked';
 }

@@ -17,15 +17,15 @@ export const encodeSplitRecord = ({ at: position, into }: SplitRecord): Buffer =
 export const decodeSplitRecord = (bytes: Buffer): SplitRecord => JSON.parse(bytes.toString()) as SplitRecord;
 
 /** Whether the shard existed when the cluster had `shardCount` shards. */
-export const existedAtCount = ({ id, split }: Pick<MapShard, 'id' | 'split'>, shardCount: number): boolean =>
+export const existedAtShardCount = ({ id, split }: Pick<MapShard, 'id' | 'split'>, shardCount: number): boolean =>
   split === undefined || id <= shardCount;
 
 /** The shards and their arcs when the cluster had `shardCount` shards, in ring order. */
 export function shardsAtCount({ shards }: Pick<ClusterMap, 'shards'>, shardCount: number): readonly MapShard[] {
-  if (shards.every((shard) => existedAtCount(shard, shardCount))) return shards;
+  if (shards.every((shard) => existedAtShardCount(shard, shardCount))) return shards;
   const mergedShards: MapShard[] = [];
   for (const shard of shards.toSorted((shard, other) => shard.arcStart - other.arcStart)) {
-    if (existedAtCount(shard, shardCount)) mergedShards.push(shard);
+    if (existedAtShardCount(shard, shardCount)) mergedShards.push(shard);
     else mergedShards.push({ ...(mergedShards.pop() as MapShard), arcEnd: shard.arcEnd });
   }
   return mergedShards;
@@ -61,7 +61,7 @@ export const mirrorBlockingSplits = (map: ClusterMap) =>
 
 export const formatRingPosition = (position: number): string => position.toString(16).padStart(8, '0');
 
-export function checkSplitLevel(map: ClusterMap): void {
+export function checkSplitsSupported(map: ClusterMap): void {
   if (supports(featureLevelOf(map), 'splits')) return;
   const message = `splits require feature level ${levelFor('splits')}, but the cluster has ${featureLevelOf(map)}; kvctl cluster status shows which nodes to upgrade`;
   throw new RingraftError('CONFIG', message);

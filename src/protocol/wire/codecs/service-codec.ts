@@ -2,7 +2,7 @@
  * The protobuf bodies of the NATS API. A decoded request has only the fields that were sent, and records whether it had
  * unknown fields. Responses are plain objects with the schema's field names.
  */
-import { encodeWith, messages, strictReader } from '../../proto/index.js';
+import { encodeWith, messages, readerKeepingUnknownFields } from '../../proto/index.js';
 import { decode } from './message-codec.js';
 
 const requestCodecs = {
@@ -27,7 +27,7 @@ export type PublicResponseName = keyof typeof responseCodecs;
 
 /** Throws BAD_REQUEST for malformed input. */
 export const decodePublicRequest = (name: PublicRequestName, payload: Buffer): object =>
-  decode<object>(requestCodecs[name], strictReader(payload), `the body is not a valid protobuf ${name}`);
+  decode<object>(requestCodecs[name], readerKeepingUnknownFields(payload), `the body is not a valid protobuf ${name}`);
 
 /** Whether the message had fields with an unknown number or a wrong wire type. Nested messages are not examined. */
 export const hasUnknownFields = (message: object): boolean =>

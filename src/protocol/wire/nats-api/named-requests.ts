@@ -4,13 +4,13 @@
  */
 
 /** The payload of a `$SRV.PING` that requests a `PassOffer` in the field `offer` of each response. */
-export const passRequest = 'pass';
+export const passRequestPayload = 'pass';
 
 /**
  * The header's value is `<pass> <receipt subject>`. The pass is a token that identifies the node that is to execute the
  * request. The receipt subject identifies the request, and receives a new pass when that node has accepted it.
  */
-export const onceHeader = 'Kv-Once';
+export const atMostOnceHeader = 'Kv-Once';
 
 export type PassOffer = {
   /** The cluster's prefix of the public subjects. It is needed because several clusters may respond. */
@@ -18,7 +18,7 @@ export type PassOffer = {
   /** The number of nodes in the cluster. */
   readonly nodes: number;
   /**
-   * A token that identifies the responding node, for `onceHeader`. Absent until every node understands that header,
+   * A token that identifies the responding node, for `atMostOnceHeader`. Absent until every node understands that header,
    * because an older node would execute every duplicate.
    */
   readonly pass?: string;

@@ -2,7 +2,7 @@
 import { RingraftError } from '../../../base/index.js';
 
 /** Nodes up to release 0.3 ignore this header. They would refuse a new protobuf field. */
-export const orderHeader = 'Ringraft-Order';
+export const callOrderHeader = 'Ringraft-Order';
 
 /**
  * Marks a batch of operations on one key. Nodes up to release 0.3 must not take it for a single operation, and they
@@ -41,7 +41,7 @@ export function parseCallOrder(text: string, count: number): OrderedCall[] {
   });
   if (isInRange(writer) && calls.length === count && calls.every((call) => isInRange(call.sequence))) return calls;
   const expectedFormat = 'a writer and one sequence for each operation, all from 1 to 2^48 - 1';
-  throw new RingraftError('BAD_REQUEST', `header ${orderHeader} must be ${expectedFormat}`);
+  throw new RingraftError('BAD_REQUEST', `header ${callOrderHeader} must be ${expectedFormat}`);
 }
 
 const transactionOperations: ReadonlySet<string> = new Set(['get', 'exists', 'put', 'del', 'incr', 'append', 'touch']);

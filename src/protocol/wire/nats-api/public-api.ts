@@ -79,7 +79,7 @@ export const missingLeaseMessage = 'no such lease';
 export const missingVersionMessage = 'no value of revision';
 
 /** The maximum number of operations in one batch. */
-export const maxPublicBatch = 1000;
+export const maxPublicBatchOperations = 1000;
 
 /**
  * Asks for the results of a batch as they become known, in one or more responses. Release 0.2 ignores this header, and

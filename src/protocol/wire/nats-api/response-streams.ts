@@ -6,7 +6,7 @@
  * A responder that does not know the header sends one response without it, which ends the stream.
  */
 
-/** On a request: the credit in bytes, or `streamProbe`. On a response: a `StreamMark`, or `streamProbe`. */
+/** On a request: the credit in bytes, or `streamProbe`. On a response: a `StreamResponsePosition`, or `streamProbe`. */
 export const streamHeader = 'Ringraft-Stream';
 /**
  * Asks for one response, followed by an empty message with this header value to the reply subject and to `beat`. NATS may
@@ -20,7 +20,7 @@ export const maxStreamCreditBytes = 256 * 1024;
 /** Each response is charged this much beyond its payload, for its subject and headers and for the cost of a message. */
 const messageOverheadBytes = 256;
 
-export type StreamMark = {
+export type StreamResponsePosition = {
   /** The response's position in its stream, from 1. A gap means that a response was lost. */
   readonly number: number;
   readonly hasMore: boolean;
@@ -38,7 +38,7 @@ export function parseStreamCredit(headers: Headers): number | undefined {
   return text !== undefined && /^\d+$/.test(text) ? Math.min(Number(text), maxStreamCreditBytes) : undefined;
 }
 
-export function parseStreamMark(headers: Headers): StreamMark | undefined {
+export function parseStreamPosition(headers: Headers): StreamResponsePosition | undefined {
   const [number, state, node = '', id] = headers?.[streamHeader]?.split(' ') ?? [];
   return id === undefined ? undefined : { number: Number(number), hasMore: state === 'more', node, id };
 }
@@ -74,16 +74,16 @@ export class StreamReceiver {
   /** The highest number of a response that was not the last. */
   highestNumber = 0;
   /** The first such response. */
-  firstMark: StreamMark | undefined;
+  firstPosition: StreamResponsePosition | undefined;
   private hasGap = false;
 
-  /** Whether the response, and every one before it, continues its predecessor. `mark` is undefined if it has none. */
-  accept(mark: StreamMark | undefined): boolean {
-    const isSameStream = this.firstMark === undefined || this.firstMark.id === mark?.id;
-    this.hasGap ||= !isSameStream || (mark?.number ?? 1) !== this.highestNumber + 1;
-    if (isSameStream && mark?.hasMore === true) {
-      this.firstMark ??= mark;
-      this.highestNumber = Math.max(this.highestNumber, mark.number);
+  /** Whether the response, and every one before it, continues its predecessor. `position` is undefined if it has none. */
+  accept(position: StreamResponsePosition | undefined): boolean {
+    const isSameStream = this.firstPosition === undefined || this.firstPosition.id === position?.id;
+    this.hasGap ||= !isSameStream || (position?.number ?? 1) !== this.highestNumber + 1;
+    if (isSameStream && position?.hasMore === true) {
+      this.firstPosition ??= position;
+      this.highestNumber = Math.max(this.highestNumber, position.number);
     }
     return !this.hasGap;
   }

@@ -22,7 +22,7 @@ export const orderedHeader = 'Ringraft-Ordered';
 
 /** What the watch begins with: the newest version of each key, all retained versions, or those without their values. */
 export const watchedVersionModes = ['newest', 'all', 'outline'] as const;
-export type WatchedVersions = (typeof watchedVersionModes)[number];
+export type WatchedVersionMode = (typeof watchedVersionModes)[number];
 
 /** The names of the marks in events. A plain marker has none. */
 export const markerNames = {

@@ -13,12 +13,12 @@ export type DiskSpeed = {
 export type ComparedDiskSpeed = DiskSpeed & { readonly othersWriteMs: number | null };
 
 /** A disk with a latency below this is never considered slow. */
-const minSlowMs = 100;
+const minSlowWriteMs = 100;
 
 /** Describes a slow disk for the operator. */
 export function slowDiskMessage(node: string, { writeMs, othersWriteMs }: ComparedDiskSpeed): string {
   const comparisonText = othersWriteMs === null ? '' : `, against ${othersWriteMs} ms on the other nodes`;
   const latencyText = `its disk takes ${writeMs ?? 'unknown'} ms per write${comparisonText}`;
-  if (writeMs === null || writeMs >= minSlowMs) return `${node}: ${latencyText}`;
+  if (writeMs === null || writeMs >= minSlowWriteMs) return `${node}: ${latencyText}`;
   return `${node}: its disk was slow, and must stay fast for a while before the node leads again; now ${latencyText.replace('its disk', 'it')}`;
 }

@@ -33,8 +33,10 @@ const displayNames: Readonly<Record<keyof MemoryParts, string>> = {
 };
 
 /** The parts that a node reports, with their names for people, in the order in which they are shown. */
-export const namedMemoryParts = (deps: MemoryParts | undefined): readonly (readonly [name: string, bytes: number])[] =>
+export const namedMemoryParts = (
+  memoryParts: MemoryParts | undefined,
+): readonly (readonly [name: string, bytes: number])[] =>
   Object.entries(displayNames).flatMap(([field, name]) => {
-    const bytes = deps?.[field as keyof MemoryParts];
+    const bytes = memoryParts?.[field as keyof MemoryParts];
     return bytes === undefined ? [] : [[name, bytes] as const];
   });

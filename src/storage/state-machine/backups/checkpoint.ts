@@ -21,10 +21,10 @@
 import {
   BackgroundPacer,
   type BucketId,
+  bytesToMapKey,
   type Clock,
   emptyBytes,
   keyAfter,
-  mapKey,
   RingraftError,
   type TokenBucket,
 } from '../../../base/index.js';
@@ -57,10 +57,10 @@ import {
 } from '../records/keys.js';
 import { PairVerifier } from '../records/pair-verifier.js';
 import { fullKeyRange, PinnedIterator } from '../records/pinned-iterator.js';
-import { decodeValue, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
+import { decodeValue, encodedHistoryIn, revisionOfValueAt, type StoredValue } from '../records/stored-values.js';
 import { decodeTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { hasExpired } from '../records/versions.js';
-import { LineBuffer, maxPlainLineBytes } from './line-buffer.js';
+import { LineBuffer, maxFastPathLineBytes } from './line-buffer.js';
 import { type BackupLineLease, decisionLine, goneLine, keyLine, leaseLine, lockLine } from './record-lines.js';
 import { settledKeyOf } from './settled-keys.js';
 
@@ -68,7 +68,7 @@ const pairsPerRead = 256;
 /** About one read of small records. */
 const readAheadBytes = 32 * 1024;
 const changesPerRead = 1000;
-const recentBaseMs = 120_000;
+const maxRecentBaseAgeMs = 120_000;
 /**
  * The time limit for one chunk, so that the requester gets a response soon even if reading is slow or little has
  * changed.
@@ -131,7 +131,7 @@ export class Checkpoint {
   /** Serializes reads, which share one iterator. */
   private readQueue: Promise<unknown> = Promise.resolve();
   private leases: CheckpointLeases | undefined;
-  /** Whether the base of the incremental backup was taken within `recentBaseMs`. */
+  /** Whether the base of the incremental backup was taken within `maxRecentBaseAgeMs`. */
   private isBaseRecent = false;
   private changedRanges: { since: number; keys: ReadonlyMap<BucketId, readonly ScanRange[]> | undefined } | undefined;
   private closePromise: Promise<void> | undefined;
@@ -182,7 +182,7 @@ export class Checkpoint {
     const cut = cuts === undefined ? undefined : RememberedCuts.decode(cuts).find(baseCut);
     const firstRemovalRecord = cut === undefined ? undefined : await this.readRecord(removalKey(shardId, 0));
     if (cut === undefined || firstRemovalRecord === undefined) return undefined;
-    this.isBaseRecent = timeMs - cut.timeMs < recentBaseMs;
+    this.isBaseRecent = timeMs - cut.timeMs < maxRecentBaseAgeMs;
     return hasAllRemovalsSince(firstRemovalRecord, cut.revision) ? cut.revision : undefined;
   }
 
@@ -213,7 +213,7 @@ export class Checkpoint {
         const leases = await this.loadLeases();
         const settledKeys = await this.readSettledKeys(branches);
         return this.collectLines(ranges, after, maxBytes, (pair) =>
-          this.leasedLine(pair, leases, settledKeys, includesBucket),
+          this.leaseOrLeasedKeyLine(pair, leases, settledKeys, includesBucket),
         );
       }
       case 'gone': {
@@ -232,7 +232,7 @@ export class Checkpoint {
         const fullBuckets = new Set(whole);
         const leases = await this.loadLeases();
         const settledKeys = await this.readSettledKeys(branches);
-        const changedRanges = since === undefined ? undefined : await this.changedKeys(since);
+        const changedRanges = since === undefined ? undefined : await this.changedKeyRanges(since);
         const ranges = [...bucketIds]
           .filter(includesBucket)
           .sort((a, b) => a - b)
@@ -248,7 +248,7 @@ export class Checkpoint {
             const keyId = keyIdOf(keyNameOf(key));
             if (leases.attachedKeys.has(keyId) || settledKeys.has(keyId)) return undefined;
           }
-          if (maxBytes >= maxPlainLineBytes && lines.addPlain(key, value, metadata.timeMs)) return undefined;
+          if (maxBytes >= maxFastPathLineBytes && lines.tryAddFastPath(key, value, metadata.timeMs)) return undefined;
           return this.lineOfKey(keyNameOf(key), decodeValue(value), undefined, since !== undefined);
         });
       }
@@ -259,18 +259,20 @@ export class Checkpoint {
    * The keys written after a revision, by bucket and in order. Undefined if the change ring has lost some of them, in
    * which case the caller must scan all keys.
    */
-  private async changedKeys(sinceRevision: number): Promise<ReadonlyMap<BucketId, readonly ScanRange[]> | undefined> {
+  private async changedKeyRanges(
+    sinceRevision: number,
+  ): Promise<ReadonlyMap<BucketId, readonly ScanRange[]> | undefined> {
     if (this.changedRanges?.since === sinceRevision) return this.changedRanges.keys;
     const { changeRing, clock } = this.deps;
     const pacer = new BackgroundPacer(clock);
     const changedDataKeys = new Map<string, Buffer>();
     let { head } = this.deps;
     while (head.revision > sinceRevision) {
-      const page = changeRing.keysBefore(head, sinceRevision, changesPerRead);
+      const page = changeRing.changedKeysNewestFirst(head, sinceRevision, changesPerRead);
       if (page === undefined) break;
       for (const { bucketId, key } of page.changes) {
         const engineKey = dataKey(bucketId, ringHash(key), key);
-        changedDataKeys.set(mapKey(engineKey), engineKey);
+        changedDataKeys.set(bytesToMapKey(engineKey), engineKey);
       }
       head = page.head;
       await pacer.pace();
@@ -294,7 +296,7 @@ export class Checkpoint {
     lease?: BackupLineLease,
     mayBeInBase = false,
   ): string | undefined {
-    if (!hasExpired(stored, this.deps.metadata.timeMs) || versionsIn(stored).length > 0)
+    if (!hasExpired(stored, this.deps.metadata.timeMs) || encodedHistoryIn(stored).length > 0)
       return keyLine(name, stored, lease);
     return mayBeInBase ? goneLine(name) : undefined;
   }
@@ -385,7 +387,7 @@ export class Checkpoint {
   /**
    * The line for a lease or a leased key. An ended lease and its keys are left out, since they are about to be removed.
    */
-  private async leasedLine(
+  private async leaseOrLeasedKeyLine(
     [key, record]: EnginePair,
     { names }: CheckpointLeases,
     settledKeys: SettledKeyNumbers,

@@ -33,7 +33,7 @@ export type CheckpointsDeps = {
   readonly pipeline: WritePipeline;
   readonly buckets: LocalBuckets;
   readonly damagedShards: DamagedShards;
-  readonly changes: ChangeRing;
+  readonly changeRing: ChangeRing;
   /** A counter that rises with foreground reads and writes. */
   readonly foregroundActivity: () => number;
 };
@@ -57,12 +57,12 @@ export class Checkpoints {
 
   /** Takes a checkpoint. Called right after the barrier entry is applied, and returns at once. */
   takeCheckpoint(shard: ShardState, { cut, replicaId }: Barrier): void {
-    const { engine, clock, pipeline, buckets, damagedShards, changes: changeRing, foregroundActivity } = this.deps;
+    const { engine, clock, pipeline, buckets, damagedShards, changeRing, foregroundActivity } = this.deps;
     const { shardId, arc, position, revision, timeMs } = shard;
     if (this.isStopped || this.localReplicaId(shardId) !== replicaId || damagedShards.reasonOf(shardId) !== undefined)
       return;
     const { checkpoints } = this.getOrCreateCut(cut);
-    const head = { lastChange: shard.lastChange, revision };
+    const head = { lastChangePosition: shard.lastChangePosition, revision };
     const arcFields = shard.storedArc === undefined ? {} : { arcEnd: arc.end };
     const metadata = {
       shardId,

@@ -14,8 +14,8 @@ const minCapacity = 4096;
 /** More than the field names, the punctuation and the numbers of a plain line. */
 const lineOverheadBytes = 128;
 /** A longer value is converted faster by native code. */
-const maxPlainBytes = 4096;
-export const maxPlainLineBytes = 2 * maxPlainBytes + lineOverheadBytes;
+const maxFastPathPairBytes = 4096;
+export const maxFastPathLineBytes = 2 * maxFastPathPairBytes + lineOverheadBytes;
 const [quote, backslash, zero, openingBrace] = [0x22, 0x5c, 0x30, 0x7b];
 
 const base64Digits = Buffer.from('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/');
@@ -114,11 +114,12 @@ export class LineBuffer {
    * false if the value is long, has a history or has expired by `nowMs`, if a text has a control character, or if
    * the key has the prefix of an ordered bucket.
    */
-  addPlain(dataKey: Buffer, encoded: Buffer, nowMs: number): boolean {
+  tryAddFastPath(dataKey: Buffer, encoded: Buffer, nowMs: number): boolean {
     const trailerBytes = valueTrailerBytesAt(encoded, 0);
     const expiresAtMs = expiryOfValueAt(encoded, 0);
     const size = dataKey.length + encoded.length;
-    if (size > maxPlainBytes || trailerBytes > checksumBytes || (expiresAtMs > 0 && expiresAtMs <= nowMs)) return false;
+    if (size > maxFastPathPairBytes || trailerBytes > checksumBytes || (expiresAtMs > 0 && expiresAtMs <= nowMs))
+      return false;
     if (dataKey[dataHeaderBytes] === openingBrace && layoutOf(userKeyOfDataKey(dataKey)).prefixBytes > 0) return false;
     this.reserve(2 * size + lineOverheadBytes);
     const { bytes } = this;

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { type BucketId, userKeyOf } from '../../../base/index.js';
 import { changeNames, KeyChange, traitsOf, type Version } from '../../../protocol/wire/index.js';
-import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
+import { encodedHistoryIn, type StoredValue, valueIn } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
 
 /** Encodes bytes as text if they are UTF-8 and as base64 otherwise, like the rest of the API. */
@@ -30,7 +30,7 @@ export type BackupLineKey = { readonly bucketId: BucketId; readonly key: Buffer 
 export type BackupLineLease = { readonly name: Buffer; readonly isLegacy: boolean };
 
 export function keyLine({ bucketId, key }: BackupLineKey, stored: StoredValue, lease?: BackupLineLease): string {
-  if (lease === undefined && stored.expiresAtMs === 0 && versionsIn(stored).length === 0) {
+  if (lease === undefined && stored.expiresAtMs === 0 && encodedHistoryIn(stored).length === 0) {
     // This builds the same line without allocating objects.
     const value = bytesFieldJson('value', valueIn(stored));
     return `{"bucket":${bucketId},${bytesFieldJson('key', userKeyOf(key))},"revision":${stored.revision},${value}}`;

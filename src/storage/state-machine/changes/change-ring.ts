@@ -42,12 +42,12 @@ export type ChangeFilter = { readonly prefix: Buffer; readonly isExact: boolean 
 /** The position and the revision of a shard's newest change. */
 export type ChangeHead = {
   /** The position of the change in the ring, plus one. 0 if the ring has no change of the shard. */
-  lastChange: number;
+  lastChangePosition: number;
   /** The shard's newest revision. */
   revision: number;
 };
 
-const previousOffset = 6;
+const previousChangeOffset = 6;
 const expiresOffset = 12;
 const kindOffset = 18;
 const bucketOffset = 19;
@@ -73,7 +73,7 @@ const revisionsPerRange = 1024;
 const maxSkipPointers = 4096;
 
 /** The last revision before the range that contains the head's change. */
-const rangeStart = ({ revision }: ChangeHead): number =>
+const revisionRangeStart = ({ revision }: ChangeHead): number =>
   (Math.ceil(revision / revisionsPerRange) - 1) * revisionsPerRange;
 
 export class ChangeRing {
@@ -83,7 +83,7 @@ export class ChangeRing {
   /** Changes before this position are lost. */
   private firstPosition = 0;
   /**
-   * Skip pointers from the `lastChange` at the end of a revision range to that at the end of the previous one. Filled
+   * Skip pointers from the `lastChangePosition` at the end of a revision range to that at the end of the previous one. Filled
    * when a watcher lags.
    */
   private readonly skipPointers = new Map<number, number>();
@@ -128,7 +128,7 @@ export class ChangeRing {
       offset = 0;
     }
     writeU48(bytes, head.revision, offset);
-    writeU48(bytes, head.lastChange, offset + previousOffset);
+    writeU48(bytes, head.lastChangePosition, offset + previousChangeOffset);
     writeU48(bytes, expiresAtMs, offset + expiresOffset);
     bytes[offset + kindOffset] = kind;
     writeU16(bytes, bucketId, offset + bucketOffset);
@@ -136,7 +136,7 @@ export class ChangeRing {
     copyBytes(key, bytes, offset + headerBytes);
     writeU32(bytes, keepsValue ? valueBytes : noValueMarker, offset + valueLengthOffset);
     if (keepsValue) copyBytes(value, bytes, offset + headerBytes + key.length);
-    head.lastChange = this.nextPosition + 1;
+    head.lastChangePosition = this.nextPosition + 1;
     this.nextPosition += size;
   }
 
@@ -152,8 +152,8 @@ export class ChangeRing {
   }
 
   /** Flags the shard's newest change, which was just appended, as one that attached its key to a lease. */
-  markLeased({ lastChange }: ChangeHead): void {
-    const offset = ((lastChange - 1) % this.capacityBytes) + kindOffset;
+  markLeased({ lastChangePosition }: ChangeHead): void {
+    const offset = ((lastChangePosition - 1) % this.capacityBytes) + kindOffset;
     this.bytes[offset] = (this.bytes[offset] as number) | leasedBit;
   }
 
@@ -177,9 +177,13 @@ export class ChangeRing {
     const select = (offset: number): number | undefined => (isSelected(offset) ? offset : undefined);
     const laterRanges: ChangeHead[] = [];
     let rangeEnd: ChangeHead | undefined = head;
-    for (; rangeEnd !== undefined && rangeStart(rangeEnd) > revision; rangeEnd = this.previousRangeEnd(rangeEnd))
+    for (
+      ;
+      rangeEnd !== undefined && revisionRangeStart(rangeEnd) > revision;
+      rangeEnd = this.previousRangeEnd(rangeEnd)
+    )
       laterRanges.push(rangeEnd);
-    const oldestOffsets = rangeEnd && this.collect(rangeEnd, revision, select);
+    const oldestOffsets = rangeEnd && this.collectChangesAfter(rangeEnd, revision, select);
     return oldestOffsets && this.readAll(oldestOffsets, laterRanges.reverse(), select);
   }
 
@@ -191,7 +195,7 @@ export class ChangeRing {
     for (const offset of oldestOffsets) yield this.read(offset);
     for (const rangeEnd of laterRanges) {
       // `previousRangeEnd` has already walked this revision range, and the ring still has an older one.
-      const offsets = this.collect(rangeEnd, rangeStart(rangeEnd), select);
+      const offsets = this.collectChangesAfter(rangeEnd, revisionRangeStart(rangeEnd), select);
       assert(offsets !== undefined, 'changes must be read before the next one is appended');
       for (const offset of offsets) yield this.read(offset);
     }
@@ -199,17 +203,18 @@ export class ChangeRing {
 
   /** The end of the previous revision range. Undefined if a change of this range is lost. */
   private previousRangeEnd(rangeEnd: ChangeHead): ChangeHead | undefined {
-    const revision = rangeStart(rangeEnd);
-    let lastChange = this.skipPointers.get(rangeEnd.lastChange);
+    const revision = revisionRangeStart(rangeEnd);
+    let lastChangePosition = this.skipPointers.get(rangeEnd.lastChangePosition);
     // Even with a skip pointer the newest change is checked: after a snapshot, the head's revision differs from that of
     // its last change.
-    const afterRevision = lastChange === undefined ? revision : rangeEnd.revision - 1;
-    const [firstOffset] = this.collect(rangeEnd, afterRevision, (offset) => offset) ?? [];
+    const afterRevision = lastChangePosition === undefined ? revision : rangeEnd.revision - 1;
+    const [firstOffset] = this.collectChangesAfter(rangeEnd, afterRevision, (offset) => offset) ?? [];
     if (firstOffset === undefined) return undefined;
-    lastChange ??= u48At(this.bytes, firstOffset + previousOffset);
+    lastChangePosition ??= u48At(this.bytes, firstOffset + previousChangeOffset);
     if (this.skipPointers.size >= maxSkipPointers) this.skipPointers.clear();
-    if (rangeEnd.revision % revisionsPerRange === 0) this.skipPointers.set(rangeEnd.lastChange, lastChange);
-    return { lastChange, revision };
+    if (rangeEnd.revision % revisionsPerRange === 0)
+      this.skipPointers.set(rangeEnd.lastChangePosition, lastChangePosition);
+    return { lastChangePosition, revision };
   }
 
   private matches(offset: number, { prefix, isExact }: ChangeFilter): boolean {
@@ -229,7 +234,7 @@ export class ChangeRing {
     revision: number,
     buckets: { has(bucketId: BucketId): boolean },
   ): readonly ChangedKey[] | undefined {
-    return this.collect(head, revision, (offset) =>
+    return this.collectChangesAfter(head, revision, (offset) =>
       buckets.has(this.readBucketId(offset)) ? this.readKey(offset) : undefined,
     );
   }
@@ -238,39 +243,39 @@ export class ChangeRing {
    * Returns up to `count` changes after `since` and up to `head`, newest first, and the head from which to continue.
    * This lets a caller read many changes in steps while new ones arrive. Undefined if one of them is lost.
    */
-  keysBefore(
-    { lastChange, revision }: ChangeHead,
+  changedKeysNewestFirst(
+    { lastChangePosition, revision }: ChangeHead,
     sinceRevision: number,
     count: number,
   ): { readonly changes: readonly ChangedKey[]; readonly head: ChangeHead } | undefined {
     const changes: ChangedKey[] = [];
-    let position = lastChange - 1;
+    let position = lastChangePosition - 1;
     let expectedRevision = revision;
     for (; expectedRevision > sinceRevision && changes.length < count; expectedRevision--) {
       if (!this.isRetained(position)) return undefined;
       const offset = position % this.capacityBytes;
       if (u48At(this.bytes, offset) !== expectedRevision) return undefined;
       changes.push(this.readKey(offset));
-      position = u48At(this.bytes, offset + previousOffset) - 1;
+      position = u48At(this.bytes, offset + previousChangeOffset) - 1;
     }
-    return { changes, head: { lastChange: position + 1, revision: expectedRevision } };
+    return { changes, head: { lastChangePosition: position + 1, revision: expectedRevision } };
   }
 
-  private collect<Collected>(
+  private collectChangesAfter<Collected>(
     head: ChangeHead,
     revision: number,
     read: (offset: number) => Collected | undefined,
   ): readonly Collected[] | undefined {
     if (revision >= head.revision) return [];
     const changes: Collected[] = [];
-    let position = head.lastChange - 1;
+    let position = head.lastChangePosition - 1;
     for (let expectedRevision = head.revision; expectedRevision > revision; expectedRevision--) {
       if (!this.isRetained(position)) return undefined;
       const offset = position % this.capacityBytes;
       if (u48At(this.bytes, offset) !== expectedRevision) return undefined;
       const change = read(offset);
       if (change !== undefined) changes.push(change);
-      position = u48At(this.bytes, offset + previousOffset) - 1;
+      position = u48At(this.bytes, offset + previousChangeOffset) - 1;
     }
     return changes.reverse();
   }

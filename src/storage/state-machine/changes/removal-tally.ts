@@ -17,13 +17,13 @@ const trimFraction = 1 / 16;
 
 export class RemovalTally {
   /** Until the records in the engine are counted, `records` and `bytes` cover only newly added ones. */
-  isCounted = false;
+  hasCountedEngineRecords = false;
   records = 0;
   bytes = 0;
   /** The engine has no record below this revision. A trim starts here, and so skips the engine's tombstones. */
   firstRevision = 1;
   /** Resolves when the child of a split has copied the records from before the split, or has given up doing so. */
-  inheritPromise: Promise<void> | undefined;
+  copyFromParentPromise: Promise<void> | undefined;
   private addedRecords = 0;
   private addedBytes = 0;
 

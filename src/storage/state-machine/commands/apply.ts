@@ -43,11 +43,11 @@ import { writePage } from './effects/key-page.js';
 import { loggedRead } from './effects/logged-read.js';
 import { put } from './effects/put.js';
 import { EntryDeduplicator } from './entry-deduplicator.js';
-import { EntryOrder, writerIdOf } from './entry-order.js';
+import { CallOrderChecker, writerIdOf } from './entry-order.js';
 import type { Prefetched } from './prefetch.js';
 import type { PreparedEntry } from './prepared-entry.js';
 import { exceedsQuota } from './quota-guard.js';
-import { addsUncheckedValue } from './unique-guard.js';
+import { addsUncheckedUniqueValue } from './unique-guard.js';
 import type { KeyWriter } from './writers/key-writer.js';
 
 const conflictCode = codeNumber('CONFLICT');
@@ -92,13 +92,13 @@ export class Applier {
     private readonly reader: ValueReader,
     private readonly writer: KeyWriter,
     /** Called when a slot of session time ends, which expires the outcomes remembered two slots ago. */
-    private readonly onSlotEnded: (shard: ShardState) => void,
+    private readonly onSessionSlotEnded: (shard: ShardState) => void,
     /** Called right after an entry that requests a digest. */
     private readonly onDigest: (shard: ShardState) => void,
     /** Called right after a backup's barrier entry. */
     private readonly onBarrier: (shard: ShardState, barrier: Barrier) => void,
     /** Applies transaction steps. */
-    private readonly transactions: StepApplier,
+    private readonly transactionApplier: StepApplier,
   ) {}
 
   private readonly pendingWritesOf = (shard: ShardState): PendingWrites => this.pipeline.pendingWritesOf(shard);
@@ -123,26 +123,27 @@ export class Applier {
       entry.index === shard.appliedIndex + 1,
       () => `entry ${entry.index} is applied out of order, after ${shard.appliedIndex}`,
     );
-    assert(!shard.isStuck, 'a shard that could not read an old value must apply nothing more');
+    assert(!shard.isApplyHalted, 'a shard that could not read an old value must apply nothing more');
     if (entry.type === EntryType.Configuration) shard.configuration = decodeConfiguration(entry.data);
     shard.raiseFeatureLevel(prepared.featureLevel);
-    shard.isInsideEntry = true;
+    shard.isEntryPartlyApplied = true;
     if (entry.type === EntryType.Normal) {
-      if (prepared.failoverNumber !== undefined) this.openSpan(shard, prepared.failoverNumber);
+      if (prepared.failoverNumber !== undefined) this.openFailoverSpan(shard, prepared.failoverNumber);
       if (shard.needsRemovalRecords) this.writer.records.beginRemovalRecords(shard);
-      const { slot } = shard;
+      const { sessionSlot } = shard;
       shard.advanceTime(prepared.timeStampMs);
-      if (shard.slot > slot && supports(shard.featureLevel, 'durableOutcomes')) this.onSlotEnded(shard);
-      if (shard.slot > slot) shard.fences.expire(shard.sessionTimeMs, this.pendingWritesOf(shard));
+      if (shard.sessionSlot > sessionSlot && supports(shard.featureLevel, 'durableOutcomes'))
+        this.onSessionSlotEnded(shard);
+      if (shard.sessionSlot > sessionSlot) shard.keyFences.expire(shard.sessionTimeMs, this.pendingWritesOf(shard));
     }
     const outcomes =
       sessions.length > 0 || prepared.commands.some(isKeyFence)
         ? this.applyDeduplicated(shard, prepared, prefetched)
-        : this.applyAll(shard, prepared, prefetched);
+        : this.applyWithoutDeduplication(shard, prepared, prefetched);
     shard.appliedIndex = entry.index;
     shard.appliedTerm = entry.term;
-    shard.isInsideEntry = false;
-    if (shard.isSessionTableDue) this.writeSessions(shard);
+    shard.isEntryPartlyApplied = false;
+    if (shard.isSessionTableDue) this.writeSessionTable(shard);
     if (shard.isDigestRequested) {
       shard.isDigestRequested = false;
       this.onDigest(shard);
@@ -155,12 +156,16 @@ export class Applier {
     return { entry, outcomes, revisionBefore };
   }
 
-  private openSpan(shard: ShardState, failoverNumber: number): void {
+  private openFailoverSpan(shard: ShardState, failoverNumber: number): void {
     shard.failoverLog = shard.failoverLog.withNewSpan(failoverNumber, shard.revision);
     this.pipeline.pendingWritesOf(shard).put(systemKey(shard.shardId, SystemKind.FailoverLog), shard.failoverLog.bytes);
   }
 
-  private applyAll(shard: ShardState, { commands, steps }: PreparedEntry, prefetched: Prefetched): Outcome[] {
+  private applyWithoutDeduplication(
+    shard: ShardState,
+    { commands, steps }: PreparedEntry,
+    prefetched: Prefetched,
+  ): Outcome[] {
     return commands.map((command, i) =>
       belongsToOtherShard(shard, command, steps?.[i])
         ? wrongShardOutcome
@@ -183,7 +188,7 @@ export class Applier {
       this.pendingWritesOf,
     );
     const outcomes = new Array<Outcome>(commands.length);
-    const entryOrder = new EntryOrder(shard, prepared, outcomes);
+    const entryOrder = new CallOrderChecker(shard, prepared, outcomes);
     for (let i = 0; i < commands.length; i++) {
       const command = commands[i] as LogCommand;
       if (belongsToOtherShard(shard, command, steps?.[i])) {
@@ -192,17 +197,17 @@ export class Applier {
       }
       const stamp = command.stamp && decodeStamp(command.stamp);
       if (stamp !== undefined && command.kind === CommandKind.Fence) {
-        outcomes[i] = shard.receiver.fence(stamp, shard.arc, shard.timeMs);
+        outcomes[i] = shard.receiverState.fence(stamp, shard.arc, shard.timeMs);
         continue;
       }
       if (isKeyFence(command)) {
         outcomes[i] = this.raiseFence(shard, command, writerIdOf(command, prepared));
         continue;
       }
-      const stampRefusal = stamp && shard.receiver.checkStamp(stamp);
-      const orderRefusal = entryOrder.checkOrder(i);
+      const stampRefusal = stamp && shard.receiverState.checkStamp(stamp);
+      const orderRefusal = entryOrder.callOrderRefusal(i);
       const priorOutcome =
-        deduplicator.recall(command) ??
+        deduplicator.recallOutcome(command) ??
         stampRefusal ??
         (orderRefusal && (deduplicator.recallDecision(command, steps?.[i]) ?? orderRefusal));
       const outcome =
@@ -211,10 +216,14 @@ export class Applier {
       outcomes[i] = outcome;
       if (command.kind === CommandKind.Get) entryOrder.recordRead(outcome);
       const isFinal = outcome !== lockedOutcome && outcome !== spansShardsOutcome;
-      if (priorOutcome === undefined && isFinal) deduplicator.remember(command, outcome);
+      if (priorOutcome === undefined && isFinal) deduplicator.rememberOutcome(command, outcome);
       // A write that lacks a uniqueness check comes again as a transaction, and its successors must wait for that.
       if (stamp !== undefined && isFinal)
-        shard.receiver.recordStamp(stamp, stampRefusal === undefined && outcome.code !== notUniqueCode, shard.timeMs);
+        shard.receiverState.recordStamp(
+          stamp,
+          stampRefusal === undefined && outcome.code !== notUniqueCode,
+          shard.timeMs,
+        );
     }
     deduplicator.finish(entry.index);
     return outcomes;
@@ -222,8 +231,8 @@ export class Applier {
 
   private raiseFence(shard: ShardState, command: LogCommand, writerId: number): Outcome {
     const { bucketId, callSequence = 0 } = command;
-    if (!shard.fences.admits(bucketId, writerId)) return fenceRefusedOutcome;
-    const hasEvicted = shard.fences.raise(
+    if (!shard.keyFences.canFenceWriter(bucketId, writerId)) return fenceRefusedOutcome;
+    const hasEvicted = shard.keyFences.raise(
       command,
       writerId,
       callSequence,
@@ -243,7 +252,7 @@ export class Applier {
   ): Outcome {
     if (step !== undefined) {
       const previousValueOf = (name: KeyName): StoredValue | undefined => this.previousValueOf(name, prefetched);
-      return this.transactions.apply({ shard, command, step, previousValueOf, deduplicator });
+      return this.transactionApplier.apply({ shard, command, step, previousValueOf, deduplicator });
     }
     const { isPage, hasKey, outlivesBucket } = definitionOf(command.kind);
     if (isPage) return this.applyPage(shard, command, prefetched);
@@ -282,7 +291,7 @@ export class Applier {
         return { code: conflictCode, revision, found: current !== undefined };
     }
     if (exceedsQuota(shard, command, previous, current)) return refusedOutcome(bucketFullCode, current);
-    if (addsUncheckedValue(shard, command, previous, current)) return refusedOutcome(notUniqueCode, current);
+    if (addsUncheckedUniqueValue(shard, command, previous, current)) return refusedOutcome(notUniqueCode, current);
     const effect = effectOf(command.kind);
     if (command.maxOldValueBytes === 0) return effect(this.writer, shard, command, previous, current);
     // Copied, because the response is sent later, and the memory may be overwritten by then.
@@ -297,7 +306,7 @@ export class Applier {
    * Writes the whole session table in the same batch as the applied changes, and deletes the outcome records that it
    * covers.
    */
-  private writeSessions(shard: ShardState): void {
+  private writeSessionTable(shard: ShardState): void {
     const { shardId } = shard;
     const pendingWrites = this.pipeline.pendingWritesOf(shard);
     const sessionTable = encodeSessionRecord(shard.appliedIndex, shard.sessions);

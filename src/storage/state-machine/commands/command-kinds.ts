@@ -67,8 +67,9 @@ type CommandDefinition = {
 };
 
 const never = (): boolean => false;
-const forHistory = ({ maxVersions }: LogCommand): boolean => maxVersions > 1;
-const forHistoryOrQuota = (command: LogCommand): boolean => forHistory(command) || command.fullBuckets !== undefined;
+const keepsHistory = ({ maxVersions }: LogCommand): boolean => maxVersions > 1;
+const keepsHistoryOrHasQuota = (command: LogCommand): boolean =>
+  keepsHistory(command) || command.fullBuckets !== undefined;
 
 const plannedValueOf =
   (effect: KeyEffect): CommandDefinition['newValue'] =>
@@ -76,7 +77,7 @@ const plannedValueOf =
     plannedChange(effect, shard, command, previous, current).plan?.value;
 
 /** The defaults of a command on the whole shard or on a whole bucket. */
-const onShard: CommandDefinition = {
+const shardCommandDefaults: CommandDefinition = {
   effect: undefined,
   hasKey: false,
   isRoutedByKey: false,
@@ -89,52 +90,61 @@ const onShard: CommandDefinition = {
   reportsWriteTime: false,
   newValue: () => undefined,
 };
-const onKey: CommandDefinition = { ...onShard, hasKey: true, isRoutedByKey: true };
-const onLease: CommandDefinition = { ...onKey, namesLease: true, needsOldValue: false };
-const onPage: CommandDefinition = { ...onKey, isPage: true, needsOldValue: false };
+const keyCommandDefaults: CommandDefinition = { ...shardCommandDefaults, hasKey: true, isRoutedByKey: true };
+const leaseCommandDefaults: CommandDefinition = { ...keyCommandDefaults, namesLease: true, needsOldValue: false };
+const pageCommandDefaults: CommandDefinition = { ...keyCommandDefaults, isPage: true, needsOldValue: false };
 
 const definitions: Readonly<Record<CommandKind, CommandDefinition>> = {
   [CommandKind.Put]: {
-    ...onKey,
+    ...keyCommandDefaults,
     effect: put,
     needsOldValue: false,
-    needsOldBytes: forHistoryOrQuota,
+    needsOldBytes: keepsHistoryOrHasQuota,
     reportsWriteTime: true,
     newValue: (_shard, { value }) => value,
   },
-  [CommandKind.Delete]: { ...onKey, effect: deleteOrMark, needsOldBytes: forHistory, reportsWriteTime: true },
-  [CommandKind.Increment]: { ...onKey, effect: increment, newValue: plannedValueOf(increment) },
-  [CommandKind.Append]: { ...onKey, effect: append, newValue: plannedValueOf(append) },
-  [CommandKind.Touch]: { ...onKey, effect: touch },
-  [CommandKind.Reclaim]: { ...onKey, effect: reclaim, needsOldBytes: forHistory, outlivesBucket: true },
-  [CommandKind.Purge]: { ...onKey, effect: purge, needsOldBytes: never },
-  [CommandKind.Evict]: { ...onKey, effect: evict, needsOldBytes: never },
-  [CommandKind.Refuse]: { ...onKey, effect: refuse, needsOldBytes: never },
-  [CommandKind.Trim]: { ...onKey, effect: trim },
-  [CommandKind.Replay]: { ...onKey, effect: replay, newValue: (_shard, { value }) => replayedValueOf(value) },
-  [CommandKind.PutPage]: onPage,
-  [CommandKind.Get]: { ...onKey, isRead: true },
-  [CommandKind.Exists]: { ...onKey, isRead: true, needsOldBytes: never },
-  [CommandKind.FenceKey]: { ...onKey, needsOldValue: false },
+  [CommandKind.Delete]: {
+    ...keyCommandDefaults,
+    effect: deleteOrMark,
+    needsOldBytes: keepsHistory,
+    reportsWriteTime: true,
+  },
+  [CommandKind.Increment]: { ...keyCommandDefaults, effect: increment, newValue: plannedValueOf(increment) },
+  [CommandKind.Append]: { ...keyCommandDefaults, effect: append, newValue: plannedValueOf(append) },
+  [CommandKind.Touch]: { ...keyCommandDefaults, effect: touch },
+  [CommandKind.Reclaim]: { ...keyCommandDefaults, effect: reclaim, needsOldBytes: keepsHistory, outlivesBucket: true },
+  [CommandKind.Purge]: { ...keyCommandDefaults, effect: purge, needsOldBytes: never },
+  [CommandKind.Evict]: { ...keyCommandDefaults, effect: evict, needsOldBytes: never },
+  [CommandKind.Refuse]: { ...keyCommandDefaults, effect: refuse, needsOldBytes: never },
+  [CommandKind.Trim]: { ...keyCommandDefaults, effect: trim },
+  [CommandKind.Replay]: {
+    ...keyCommandDefaults,
+    effect: replay,
+    newValue: (_shard, { value }) => replayedValueOf(value),
+  },
+  [CommandKind.PutPage]: pageCommandDefaults,
+  [CommandKind.Get]: { ...keyCommandDefaults, isRead: true },
+  [CommandKind.Exists]: { ...keyCommandDefaults, isRead: true, needsOldBytes: never },
+  [CommandKind.FenceKey]: { ...keyCommandDefaults, needsOldValue: false },
   // The keys of a transaction are in its step.
-  [CommandKind.Transaction]: onShard,
-  [CommandKind.GrantLease]: { ...onLease, effect: grantLease },
-  [CommandKind.EndLease]: { ...onLease, effect: endLease, outlivesBucket: true },
-  [CommandKind.ExpireLeased]: { ...onKey, effect: expireLeased, needsOldBytes: forHistory },
-  [CommandKind.MigrateLeased]: { ...onKey, effect: migrateLeased },
-  [CommandKind.DropBucket]: { ...onShard, effect: dropBucket, outlivesBucket: true },
-  [CommandKind.Digest]: { ...onShard, effect: digest },
-  [CommandKind.UniqueFields]: { ...onShard, effect: setUniqueFields },
-  [CommandKind.Barrier]: { ...onShard, effect: barrier },
-  [CommandKind.Restore]: { ...onKey, effect: restore, needsOldValue: false },
-  [CommandKind.RestorePage]: onPage,
-  [CommandKind.Split]: { ...onShard, effect: split },
-  [CommandKind.Recover]: { ...onShard, effect: recover },
-  [CommandKind.Fence]: { ...onShard, isRoutedByKey: true },
+  [CommandKind.Transaction]: shardCommandDefaults,
+  [CommandKind.GrantLease]: { ...leaseCommandDefaults, effect: grantLease },
+  [CommandKind.EndLease]: { ...leaseCommandDefaults, effect: endLease, outlivesBucket: true },
+  [CommandKind.ExpireLeased]: { ...keyCommandDefaults, effect: expireLeased, needsOldBytes: keepsHistory },
+  [CommandKind.MigrateLeased]: { ...keyCommandDefaults, effect: migrateLeased },
+  [CommandKind.DropBucket]: { ...shardCommandDefaults, effect: dropBucket, outlivesBucket: true },
+  [CommandKind.Digest]: { ...shardCommandDefaults, effect: digest },
+  [CommandKind.UniqueFields]: { ...shardCommandDefaults, effect: setUniqueFields },
+  [CommandKind.Barrier]: { ...shardCommandDefaults, effect: barrier },
+  [CommandKind.Restore]: { ...keyCommandDefaults, effect: restore, needsOldValue: false },
+  [CommandKind.RestorePage]: pageCommandDefaults,
+  [CommandKind.Split]: { ...shardCommandDefaults, effect: split },
+  [CommandKind.Recover]: { ...shardCommandDefaults, effect: recover },
+  [CommandKind.Fence]: { ...shardCommandDefaults, isRoutedByKey: true },
 };
 
 /** A kind of a newer version gets the defaults, so that the node stops at the entry's feature level, with a clear message. */
-export const definitionOf = (kind: CommandKind): CommandDefinition => definitions[kind] ?? onShard;
+export const definitionOf = (kind: CommandKind): CommandDefinition => definitions[kind] ?? shardCommandDefaults;
 
 export function effectOf(kind: CommandKind): CommandEffect {
   const { effect } = definitionOf(kind);

@@ -14,7 +14,7 @@ import {
 import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
 import { readAllOrThrow } from '../records/isolated-reads.js';
-import { layoutKey, SystemKind, systemKey, systemRange } from '../records/keys.js';
+import { leaderlessLayoutKey, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairVerifier } from '../records/pair-verifier.js';
 import { readPages, writeBatch } from '../records/ranges.js';
 import { revisionFieldOf } from '../records/visibility.js';
@@ -24,7 +24,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { KeyWriter } from './writers/key-writer.js';
 
 /** The offset of the index in the key of an event record. */
-const indexOffset = 4;
+const eventIndexOffset = 4;
 
 export type DirectKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
@@ -36,7 +36,7 @@ export const replicaStateKey = (shardId: ShardId): Buffer => systemKey(shardId, 
 export const replicaEventsKey = (shardId: ShardId, index: number): Buffer =>
   systemKey(shardId, SystemKind.CopyEvents, index);
 
-export type ReplicaDots = { readonly index: number; readonly bytes: Buffer };
+export type ReplicaEventRecord = { readonly index: number; readonly bytes: Buffer };
 
 /** The first records of a replica that a split creates. */
 export type ChildShardRecords = {
@@ -56,11 +56,11 @@ export class ReplicaRecords {
   }
 
   /** Reads up to `count` event records from index `from` on. An empty list means that there are no more. */
-  async readEvents(shardId: ShardId, fromIndex: number, count: number): Promise<readonly ReplicaDots[]> {
+  async readEvents(shardId: ShardId, fromIndex: number, count: number): Promise<readonly ReplicaEventRecord[]> {
     const range = { ...systemRange(shardId, SystemKind.CopyEvents), gte: replicaEventsKey(shardId, fromIndex) };
     for await (const pairs of readPages(this.engine, range, count)) {
       await new PairVerifier(this.engine).verify(pairs);
-      return pairs.map(([key, bytes]) => ({ index: key.readUIntBE(indexOffset, 6), bytes: Buffer.from(bytes) }));
+      return pairs.map(([key, bytes]) => ({ index: key.readUIntBE(eventIndexOffset, 6), bytes: Buffer.from(bytes) }));
     }
     return [];
   }
@@ -72,7 +72,7 @@ export class ReplicaRecords {
   async open(epoch: number, layout: Buffer): Promise<{ readonly firstEpoch: number; readonly layout: Buffer }> {
     const [epochRecord, storedLayout = emptyBytes] = await readAllOrThrow(this.engine, [
       replicaStateKey(systemShardId),
-      layoutKey,
+      leaderlessLayoutKey,
     ]);
     if (epochRecord !== undefined) return { firstEpoch: epochRecord.readUIntBE(0, 6), layout: storedLayout };
     await this.saveFirstEpoch(epoch, layout);
@@ -82,7 +82,7 @@ export class ReplicaRecords {
   /** Stores a new layout, atomically with the replicas that it adds. */
   async saveLayout(layout: Buffer, childShards: readonly ChildShardRecords[] = []): Promise<void> {
     const batch = this.engine.batch();
-    batch.put(layoutKey, layout);
+    batch.put(leaderlessLayoutKey, layout);
     for (const { shardId, position, record, events } of childShards) {
       batch.put(systemKey(shardId, SystemKind.Position), position);
       batch.put(replicaStateKey(shardId), record);
@@ -93,7 +93,7 @@ export class ReplicaRecords {
 
   async saveFirstEpoch(epoch: number, layout: Buffer = emptyBytes): Promise<void> {
     const batch = this.engine.batch();
-    if (layout.length > 0) batch.put(layoutKey, layout);
+    if (layout.length > 0) batch.put(leaderlessLayoutKey, layout);
     const record = Buffer.alloc(6);
     record.writeUIntBE(epoch, 0, 6);
     batch.put(replicaStateKey(systemShardId), record);
@@ -145,7 +145,7 @@ export class DirectShard {
   }
 
   /** Drops a removed bucket. Its data is deleted in the background. */
-  drop(bucketId: BucketId): void {
+  dropBucket(bucketId: BucketId): void {
     if (this.shard.dropBucket(bucketId)) this.writer.recordBucketDropped(this.shard, bucketId);
   }
 

@@ -70,7 +70,7 @@ function keepsExpiry(shard: ShardState, write: KeyWrite, current: StoredValue | 
 
 /** The expiry time after a put. */
 export const expiryAfterPut = (shard: ShardState, write: KeyWrite, current: StoredValue | undefined): number =>
-  keepsExpiry(shard, write, current) ? current.expiresAtMs : shard.expiryOf(write.expiresAtMs);
+  keepsExpiry(shard, write, current) ? current.expiresAtMs : shard.toLogTimeExpiry(write.expiresAtMs);
 
 /**
  * The expiry time after a partial update such as an append: the old value's TTL continues unless the command sets one.

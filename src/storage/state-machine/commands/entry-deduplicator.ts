@@ -5,9 +5,9 @@
  * Invariant: at the first feature level both kinds are sessions, and the shard forgets sessions beyond its limit. From
  * the second level on, outcomes are forgotten only by age (`request-records.ts`).
  */
-import { mapKey, supports } from '../../../base/index.js';
+import { bytesToMapKey, supports } from '../../../base/index.js';
 import { type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
-import { parkedSessionKey, requestKey } from '../records/deduplication-keys.js';
+import { parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
 import {
@@ -15,8 +15,8 @@ import {
   decodeParkedSession,
   encodeOutcome,
   encodeParkedSession,
-  isRequest,
-  liveSlots,
+  isRequestIdCaller,
+  liveSessionSlots,
   requestKindOf,
   storedRequestKind,
   unknownRequestKind,
@@ -31,7 +31,7 @@ export type PrefetchedRecords = ReadonlyMap<string, Buffer>;
 export class EntryDeduplicator {
   private readonly hasDurableOutcomes: boolean;
   /** The callers that number their writes. */
-  private readonly clients: readonly SessionTouch[];
+  private readonly sessionClients: readonly SessionTouch[];
   /** The caller of the command that was last passed to `recall`. */
   private lastCaller: SessionTouch | undefined;
   private session: Session | undefined;
@@ -46,18 +46,20 @@ export class EntryDeduplicator {
     private readonly pendingWritesOf: (shard: ShardState) => PendingWrites,
   ) {
     this.hasDurableOutcomes = supports(shard.featureLevel, 'durableOutcomes');
-    this.clients =
-      this.hasDurableOutcomes && callers.some(isRequest) ? callers.filter((caller) => !isRequest(caller)) : callers;
-    const { sessions, sessionTimeMs, outcomes } = shard;
+    this.sessionClients =
+      this.hasDurableOutcomes && callers.some(isRequestIdCaller)
+        ? callers.filter((caller) => !isRequestIdCaller(caller))
+        : callers;
+    const { sessions, sessionTimeMs, outcomeRecord } = shard;
     const parkedByClient = this.hasDurableOutcomes ? this.parkedSessions() : undefined;
     // Indexed, because `for...of` allocates when it sees lists of several kinds.
-    for (let i = 0; i < this.clients.length; i++) {
-      const { clientId, ackedBelow } = this.clients[i] as SessionTouch;
+    for (let i = 0; i < this.sessionClients.length; i++) {
+      const { clientId, ackedBelow } = this.sessionClients[i] as SessionTouch;
       sessions.touch(clientId, ackedBelow, sessionTimeMs, parkedByClient?.get(clientId));
       if (!this.hasDurableOutcomes) sessions.evictSessions(sessionTimeMs);
     }
-    if (this.clients.length === 0) return;
-    if (parkedByClient === undefined) outcomes.begin(sessionTimeMs, this.clients, commandCount);
+    if (this.sessionClients.length === 0) return;
+    if (parkedByClient === undefined) outcomeRecord.beginEntry(sessionTimeMs, this.sessionClients, commandCount);
     else this.beginOutcomeRecord(parkedByClient, commandCount);
   }
 
@@ -65,10 +67,10 @@ export class EntryDeduplicator {
   private parkedSessions(): ReadonlyMap<string, Session> | undefined {
     const { shard } = this;
     let parkedByClient: Map<string, Session> | undefined;
-    for (let i = 0; i < this.clients.length; i++) {
-      const { clientId } = this.clients[i] as SessionTouch;
+    for (let i = 0; i < this.sessionClients.length; i++) {
+      const { clientId } = this.sessionClients[i] as SessionTouch;
       if (shard.sessions.find(clientId) !== undefined) continue;
-      for (const slot of liveSlots(shard.slot)) {
+      for (const slot of liveSessionSlots(shard.sessionSlot)) {
         const bytes = this.readRecord(parkedSessionKey(shard.shardId, clientId, slot));
         if (bytes === undefined) continue;
         parkedByClient ??= new Map();
@@ -84,24 +86,24 @@ export class EntryDeduplicator {
    * without reading parked sessions.
    */
   private beginOutcomeRecord(parkedByClient: ReadonlyMap<string, Session>, commandCount: number): void {
-    const { outcomes, sessions, sessionTimeMs } = this.shard;
-    const sessionTouches = this.clients.map(({ clientId, ackedBelow }) => ({
+    const { outcomeRecord, sessions, sessionTimeMs } = this.shard;
+    const sessionTouches = this.sessionClients.map(({ clientId, ackedBelow }) => ({
       clientId,
       ackedBelow: Math.max(ackedBelow, parkedByClient.get(clientId)?.ackedBelow ?? 0),
     }));
-    const reloadedSessions = this.clients.map(({ clientId }) =>
+    const reloadedSessions = this.sessionClients.map(({ clientId }) =>
       parkedByClient.has(clientId) ? sessions.find(clientId) : undefined,
     );
     const reloadedOutcomeCount = reloadedSessions.reduce((sum, session) => sum + (session?.rememberedCount ?? 0), 0);
-    outcomes.begin(sessionTimeMs, sessionTouches, commandCount + reloadedOutcomeCount);
+    outcomeRecord.beginEntry(sessionTimeMs, sessionTouches, commandCount + reloadedOutcomeCount);
     for (const [clientIndex, session] of reloadedSessions.entries()) {
       for (const [sequence, outcome] of session?.rememberedOutcomes() ?? [])
-        outcomes.add(clientIndex, sequence, outcome);
+        outcomeRecord.add(clientIndex, sequence, outcome);
     }
   }
 
   private readRecord(key: Buffer): Buffer | undefined {
-    const name = mapKey(key);
+    const name = bytesToMapKey(key);
     return this.shard.readPending(name) ?? this.prefetchedRecords.get(name);
   }
 
@@ -110,18 +112,18 @@ export class EntryDeduplicator {
   }
 
   /** Returns the outcome of the command's first execution. Undefined if the command is new, or cannot be retried. */
-  recall(command: LogCommand): Outcome | undefined {
+  recallOutcome(command: LogCommand): Outcome | undefined {
     const caller = this.callers[command.session - 1];
     if (caller !== this.lastCaller) this.selectCaller(caller);
     if (caller === undefined) return undefined;
-    if (this.hasDurableOutcomes && isRequest(caller)) return this.recallRequest(command, caller.clientId);
+    if (this.hasDurableOutcomes && isRequestIdCaller(caller)) return this.recallRequest(command, caller.clientId);
     return this.session?.recall(command.sequence);
   }
 
   private selectCaller(caller: SessionTouch | undefined): void {
     this.lastCaller = caller;
     this.session = caller === undefined ? undefined : this.shard.sessions.find(caller.clientId);
-    this.clientIndexInRecord = caller === undefined ? -1 : this.clients.indexOf(caller);
+    this.clientIndexInRecord = caller === undefined ? -1 : this.sessionClients.indexOf(caller);
   }
 
   private recallRequest(command: LogCommand, clientId: string): Outcome | undefined {
@@ -138,17 +140,20 @@ export class EntryDeduplicator {
    * may have left.
    */
   recallByRequestId(command: LogCommand, clientId: string, sequence: number): Outcome | undefined {
-    const { slot } = this.shard;
-    for (const writtenSlot of liveSlots(slot)) {
-      const bytes = this.readRecord(requestKey(command, clientId, writtenSlot));
+    const { sessionSlot } = this.shard;
+    for (const writtenSlot of liveSessionSlots(sessionSlot)) {
+      const bytes = this.readRecord(requestRecordKey(command, clientId, writtenSlot));
       const outcome = bytes === undefined ? undefined : decodeOutcome(bytes, sequence);
       if (bytes === undefined || outcome === undefined) continue;
       const [storedKind, requestedKind] = [storedRequestKind(bytes), requestKindOf(command)];
       if (storedKind !== requestedKind && storedKind !== unknownRequestKind && requestedKind !== unknownRequestKind)
         return reusedIdOutcome;
       // A retry renews the record, so that it is kept from the time of the last retry.
-      if (writtenSlot !== slot)
-        this.writeRecord(requestKey(command, clientId, slot), encodeOutcome(sequence, outcome, storedKind));
+      if (writtenSlot !== sessionSlot)
+        this.writeRecord(
+          requestRecordKey(command, clientId, sessionSlot),
+          encodeOutcome(sequence, outcome, storedKind),
+        );
       return outcome;
     }
     return undefined;
@@ -157,34 +162,37 @@ export class EntryDeduplicator {
   /** Returns the outcome with which an earlier attempt has decided the step's request id. */
   recallDecision(command: LogCommand, step: TransactionStep | undefined): Outcome | undefined {
     if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return undefined;
-    return this.recallByRequestId(command, mapKey(step.requestClient), step.requestSequence);
+    return this.recallByRequestId(command, bytesToMapKey(step.requestClient), step.requestSequence);
   }
 
   rememberByRequestId(command: LogCommand, clientId: string, sequence: number, outcome: Outcome): void {
-    const { slot, featureLevel } = this.shard;
+    const { sessionSlot, featureLevel } = this.shard;
     const kind = supports(featureLevel, 'requestKinds') ? requestKindOf(command) : unknownRequestKind;
-    this.writeRecord(requestKey(command, clientId, slot), encodeOutcome(sequence, outcome, kind));
+    this.writeRecord(requestRecordKey(command, clientId, sessionSlot), encodeOutcome(sequence, outcome, kind));
   }
 
   /** Records the outcome of the command for which `recall` just returned undefined. */
-  remember(command: LogCommand, outcome: Outcome): void {
+  rememberOutcome(command: LogCommand, outcome: Outcome): void {
     const { lastCaller, session, shard } = this;
     if (lastCaller === undefined) return;
-    if (this.hasDurableOutcomes && isRequest(lastCaller)) {
+    if (this.hasDurableOutcomes && isRequestIdCaller(lastCaller)) {
       this.rememberByRequestId(command, lastCaller.clientId, command.sequence, outcome);
       return;
     }
     if (session !== undefined) shard.sessions.remember(session, command.sequence, outcome);
-    shard.outcomes.add(this.clientIndexInRecord, command.sequence, outcome);
+    shard.outcomeRecord.add(this.clientIndexInRecord, command.sequence, outcome);
   }
 
   /** Called once the entry at this index is applied. */
   finish(index: number): void {
     const { shard } = this;
-    if (this.clients.length > 0) shard.outcomes.finish(index);
+    if (this.sessionClients.length > 0) shard.outcomeRecord.finishEntry(index);
     if (!this.hasDurableOutcomes) return;
     shard.sessions.evictSessions(shard.sessionTimeMs, (session) =>
-      this.writeRecord(parkedSessionKey(shard.shardId, session.clientId, shard.slot), encodeParkedSession(session)),
+      this.writeRecord(
+        parkedSessionKey(shard.shardId, session.clientId, shard.sessionSlot),
+        encodeParkedSession(session),
+      ),
     );
   }
 }

@@ -21,7 +21,7 @@ import {
   writerIdOfClient,
 } from '../../../protocol/wire/index.js';
 import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
-import { expiredOutcome } from '../sessions/sessions.js';
+import { sessionExpiredOutcome } from '../sessions/sessions.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { definitionOf } from './command-kinds.js';
 import { refusedOutcome } from './effect.js';
@@ -38,7 +38,7 @@ export const maxEntryReadBytes = 1024 * 1024;
 /** Whether the outcome ends its call. A write that lacks a uniqueness check comes again as a transaction. */
 function isDecided({ kind }: LogCommand, outcome: Outcome): boolean {
   const { code, oldValue } = outcome;
-  if (outcome === wrongShardOutcome || outcome === expiredOutcome) return false;
+  if (outcome === wrongShardOutcome || outcome === sessionExpiredOutcome) return false;
   if (code === notUniqueCode || isOrderRefusal(code)) return false;
   if (kind !== CommandKind.Transaction || oldValue === undefined) return true;
   try {
@@ -61,7 +61,7 @@ function fenceableKeys(command: LogCommand, step: TransactionStep | undefined): 
 export const writerIdOf = ({ writer, session }: LogCommand, { sessions }: PreparedEntry): number =>
   writer ?? writerIdOfClient(sessions[session - 1]?.clientId ?? '');
 
-export class EntryOrder {
+export class CallOrderChecker {
   /** The position of the last command that did not have its turn. */
   private lastRefusedIndex = -1;
   private readBytes = 0;
@@ -74,11 +74,11 @@ export class EntryOrder {
   ) {}
 
   /** Returns undefined if the command at this position may be executed. */
-  checkOrder(commandIndex: number): Outcome | undefined {
+  callOrderRefusal(commandIndex: number): Outcome | undefined {
     const command = this.entry.commands[commandIndex] as LogCommand;
-    const refusal = command.predecessor === undefined ? undefined : this.checkPredecessor(command, commandIndex);
+    const refusal = command.predecessor === undefined ? undefined : this.predecessorRefusal(command, commandIndex);
     if (refusal !== undefined) this.lastRefusedIndex = commandIndex;
-    if (this.shard.fences.size > 0 && this.isFenced(command, commandIndex)) return fencedOutcome;
+    if (this.shard.keyFences.size > 0 && this.isFenced(command, commandIndex)) return fencedOutcome;
     const isOverBudget = command.kind === CommandKind.Get && this.readBytes >= maxEntryReadBytes;
     return refusal ?? (isOverBudget ? outOfOrderOutcome : undefined);
   }
@@ -87,7 +87,7 @@ export class EntryOrder {
     this.readBytes += oldValue?.length ?? 0;
   }
 
-  private checkPredecessor(command: LogCommand, commandIndex: number): Outcome | undefined {
+  private predecessorRefusal(command: LogCommand, commandIndex: number): Outcome | undefined {
     const { entry } = this;
     const previousCommand = entry.commands[commandIndex - 1];
     if (previousCommand === undefined || previousCommand.callSequence !== command.predecessor) return outOfOrderOutcome;
@@ -104,6 +104,6 @@ export class EntryOrder {
     if (callSequence === undefined) return false;
     const writerId = writerIdOf(command, this.entry);
     const keys = fenceableKeys(command, this.entry.steps?.[commandIndex]);
-    return keys.some((name) => this.shard.fences.refuses(name, writerId, callSequence));
+    return keys.some((name) => this.shard.keyFences.refuses(name, writerId, callSequence));
   }
 }

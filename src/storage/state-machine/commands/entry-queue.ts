@@ -41,7 +41,7 @@ export class EntryQueue {
     private readonly applier: Applier,
     private readonly damagedShards: DamagedShards,
     private readonly splitter: SplitApplier,
-    private readonly oldValues: OldValueBudget,
+    private readonly oldValueBudget: OldValueBudget,
   ) {}
 
   /** `onApplied` runs synchronously unless something has to be looked up. */
@@ -59,7 +59,7 @@ export class EntryQueue {
   }
 
   private applyOrEnqueue(shard: ShardState, prepared: readonly PreparedEntry[], onApplied: AppliedCallback): void {
-    if (shard.isStuck) return;
+    if (shard.isApplyHalted) return;
     if (shard.isApplying) shard.applyQueue.push(() => this.applyNow(shard, prepared, onApplied));
     else this.applyNow(shard, prepared, onApplied);
   }
@@ -81,19 +81,19 @@ export class EntryQueue {
     }
     const prefetch = new Prefetch(shard, prepared, this.reader);
     const { bufferedBytes, unreadCount } = prefetch;
-    if (prefetch.isComplete && this.oldValues.admits(bufferedBytes)) {
+    if (prefetch.isComplete && this.oldValueBudget.admits(bufferedBytes)) {
       onApplied(this.applyPrefetched(shard, prepared, prefetch));
       return;
     }
     shard.isApplying = true;
     const estimatedBytes =
-      unreadCount === 0 ? bufferedBytes : this.oldValues.estimateReservation(bufferedBytes, unreadCount);
+      unreadCount === 0 ? bufferedBytes : this.oldValueBudget.estimateReservation(bufferedBytes, unreadCount);
     if (bufferedBytes > maxReadBytes) this.applyOneByOne(shard, prepared, onApplied);
     else if (estimatedBytes !== undefined) this.applyWithinBudget(shard, prepared, prefetch, estimatedBytes, onApplied);
     else
       prefetch.measureSizes(this.reader, (sizes) => {
         const bytes = sizes.reduce((sum, size) => sum + size, bufferedBytes);
-        if (this.oldValues.isStopped) shard.abortApplying();
+        if (this.oldValueBudget.isStopped) shard.abortApplying();
         else this.applyWithinBudget(shard, prepared, prefetch, bytes, onApplied);
       });
   }
@@ -106,13 +106,13 @@ export class EntryQueue {
     bytes: number,
     onApplied: AppliedCallback,
   ): void {
-    if (!this.oldValues.admits(bytes)) {
+    if (!this.oldValueBudget.admits(bytes)) {
       this.applyOneByOne(shard, prepared, onApplied);
       return;
     }
-    this.oldValues.reserve(bytes);
+    this.oldValueBudget.reserve(bytes);
     prefetch.fetch(this.engine, this.reader, (error) => {
-      this.oldValues.release(bytes);
+      this.oldValueBudget.release(bytes);
       if (error === undefined) reportAndResume(shard, this.applyPrefetched(shard, prepared, prefetch), onApplied);
       else this.abortApplying(shard, error);
     });
@@ -124,7 +124,7 @@ export class EntryQueue {
    */
   private applyOneByOne(shard: ShardState, prepared: readonly PreparedEntry[], onApplied: AppliedCallback): void {
     if (prepared.length === 1) {
-      this.oldValues.enqueueOversized(() => this.applyOversizedEntry(shard, prepared, onApplied));
+      this.oldValueBudget.enqueueOversized(() => this.applyOversizedEntry(shard, prepared, onApplied));
       return;
     }
     for (const entry of [...prepared].reverse())
@@ -133,21 +133,21 @@ export class EntryQueue {
   }
 
   private applyOversizedEntry(shard: ShardState, prepared: readonly PreparedEntry[], onApplied: AppliedCallback): void {
-    const { engine, reader, oldValues } = this;
+    const { engine, reader, oldValueBudget } = this;
     const prefetch = new Prefetch(shard, prepared, reader, true);
     const finish = (error?: Error): void => {
       const applied =
-        error === undefined && !oldValues.isStopped ? this.applyPrefetched(shard, prepared, prefetch) : undefined;
-      oldValues.finishOversized(shard);
+        error === undefined && !oldValueBudget.isStopped ? this.applyPrefetched(shard, prepared, prefetch) : undefined;
+      oldValueBudget.finishOversized(shard);
       if (applied === undefined) this.abortApplying(shard, error);
       else reportAndResume(shard, applied, onApplied);
     };
     const readNextChunk = (sizes: number[], error?: Error): void => {
-      if (error !== undefined || oldValues.isStopped) finish(error);
+      if (error !== undefined || oldValueBudget.isStopped) finish(error);
       else if (prefetch.unreadCount === 0) prefetch.fetch(engine, reader, finish);
       else prefetch.fetchChunk(reader, sizes, (failure) => readNextChunk(sizes, failure));
     };
-    if (oldValues.isStopped) finish();
+    if (oldValueBudget.isStopped) finish();
     else prefetch.measureSizes(reader, (sizes) => readNextChunk([...sizes]));
   }
 
@@ -163,7 +163,7 @@ export class EntryQueue {
     prefetch: Prefetch,
   ): readonly AppliedEntry[] {
     const applied = this.applier.apply(shard, prepared, prefetch);
-    prefetch.updateTallies(shard, this.reader);
+    prefetch.updateQuotaTallies(shard, this.reader);
     return applied;
   }
 }

@@ -15,9 +15,9 @@ import type { ValueReader } from '../values/value-reader.js';
 import { assumedValueBytes, dataKeyOf, maxReadBytes, oldValueBytesOf, uncachedKeysOf } from './prefetch.js';
 
 /** A leader starts a new entry when the old values that the commands must read in full would exceed this size. */
-export const maxEntryOldBytes = 16 * 1024 * 1024;
+export const maxOldValueBytesPerEntry = 16 * 1024 * 1024;
 /** The budget for the lookups of all shards together. */
-const maxSharedBytes = 2 * maxReadBytes;
+const maxReservedBytes = 2 * maxReadBytes;
 /** A lookup of up to this size never waits. */
 const negligibleBytes = 64 * 1024;
 const maxPrefetchedValueBytes = 4096;
@@ -28,7 +28,7 @@ const isWorthPrefetching = (entry: IndexEntry | undefined): boolean =>
   typeof entry === 'object' ? entry.bytes <= maxPrefetchedValueBytes : entry === 'small';
 
 export class OldValueBudget {
-  private sharedBytes = 0;
+  private reservedBytes = 0;
   private unsizedPrefetches = 0;
   /** The queue of entries that are applied one at a time. The first is running. */
   private readonly oversizedQueue: (() => void)[] = [];
@@ -58,7 +58,7 @@ export class OldValueBudget {
     let entryBytes = Number.POSITIVE_INFINITY;
     for (const command of commands) {
       const bytes = this.estimateBytes(shardId, command);
-      if (entryBytes + bytes > maxEntryOldBytes) {
+      if (entryBytes + bytes > maxOldValueBytesPerEntry) {
         entries.push([]);
         entryBytes = 0;
       }
@@ -85,7 +85,7 @@ export class OldValueBudget {
       });
       return;
     }
-    reader.heads.readIndexEntries(keyNames, (entries) => {
+    reader.headReader.readIndexEntries(keyNames, (entries) => {
       const smallKeys = keyNames.filter((_, i) => isWorthPrefetching(entries[i]));
       if (smallKeys.length > 0 && !this.isStopped) reader.prefetch(smallKeys.map(dataKeyOf));
     });
@@ -97,7 +97,7 @@ export class OldValueBudget {
    */
   admits(bytes: number): boolean {
     if (bytes <= negligibleBytes) return true;
-    return bytes <= maxReadBytes && this.sharedBytes + bytes <= maxSharedBytes && !this.pipeline.isBehind;
+    return bytes <= maxReadBytes && this.reservedBytes + bytes <= maxReservedBytes && !this.pipeline.isBehind;
   }
 
   /**
@@ -106,16 +106,16 @@ export class OldValueBudget {
    */
   estimateReservation(bufferedBytes: number, unknownKeyCount: number): number | undefined {
     const bytes = bufferedBytes + unknownKeyCount * assumedValueBytes;
-    return this.sharedBytes + bytes <= maxReadBytes && this.admits(bytes) ? bytes : undefined;
+    return this.reservedBytes + bytes <= maxReadBytes && this.admits(bytes) ? bytes : undefined;
   }
 
   reserve(bytes: number): void {
-    this.sharedBytes += bytes;
+    this.reservedBytes += bytes;
   }
 
   release(bytes: number): void {
-    this.sharedBytes -= bytes;
-    assert(this.sharedBytes >= 0, 'only reserved bytes may be released');
+    this.reservedBytes -= bytes;
+    assert(this.reservedBytes >= 0, 'only reserved bytes may be released');
   }
 
   /**

@@ -5,7 +5,7 @@
  * Invariant: what is found in memory is held from then on, because it may be evicted or flushed before it is needed.
  * What is absent stays absent, because a shard's entries are applied one after another.
  */
-import { type BucketId, mapKey, supports } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, supports } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type CommandBatch,
@@ -24,12 +24,12 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
-import { parkedSessionKey, requestKey } from '../records/deduplication-keys.js';
+import { parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { minLargeValueBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
-import { type StoredValue, ValueOutline } from '../records/stored-values.js';
-import { isRequest, liveSlots } from '../sessions/request-records.js';
+import { MetadataOnlyValue, type StoredValue } from '../records/stored-values.js';
+import { isRequestIdCaller, liveSessionSlots } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { ValueReader } from '../values/value-reader.js';
 import { definitionOf, needsOldBytes, needsOldValue } from './command-kinds.js';
@@ -59,14 +59,14 @@ type NeedsOldValue = Pick<ShardState, 'needsOldValue'>;
 /** `needsBytes` tells whether an index reads the bucket's old values. */
 type OldValueNeeds = NeedsOldValue & { needsBytes(bucketId: BucketId): boolean };
 
-/** Called for each key whose old value is needed. `needsBytes` means that its `ValueOutline` is not enough. */
+/** Called for each key whose old value is needed. `needsBytes` means that its `MetadataOnlyValue` is not enough. */
 type NeededKeyVisitor = (name: KeyName, needsBytes: boolean) => void;
 
-const needsAll: OldValueNeeds = { needsOldValue: () => true, needsBytes: () => true };
+const allOldValueNeeds: OldValueNeeds = { needsOldValue: () => true, needsBytes: () => true };
 
 /** A quota tally needs the old value of every write too. */
 const needsOldValuesIn = (shard: ShardState, bucketId: BucketId): boolean =>
-  shard.needsOldValue(bucketId) || shard.tallies?.has(bucketId) === true;
+  shard.needsOldValue(bucketId) || shard.quotaTallies?.has(bucketId) === true;
 
 /**
  * Also covers buckets whose unique indexes are declared by one of these entries. All replicas must read the same
@@ -87,7 +87,8 @@ function oldValueNeedsOf(shard: ShardState, prepared: readonly PreparedEntry[]):
 
 const needsOldValues = (shard: ShardState, commands: readonly LogCommand[]): boolean => {
   if (commands.some(needsOldValue)) return true;
-  const mayNeedOldValue = shard.indexes !== undefined || !shard.uniqueFields.isEmpty || shard.tallies !== undefined;
+  const mayNeedOldValue =
+    shard.indexes !== undefined || !shard.uniqueFields.isEmpty || shard.quotaTallies !== undefined;
   return mayNeedOldValue && commands.some(({ bucketId }) => needsOldValuesIn(shard, bucketId));
 };
 
@@ -99,7 +100,7 @@ export function needsPrefetch(shard: ShardState, prepared: readonly PreparedEntr
     featureLevel = Math.max(featureLevel, entry.featureLevel);
     if (!supports(featureLevel, 'durableOutcomes')) continue;
     for (const caller of entry.sessions)
-      if (isRequest(caller) || shard.sessions.find(caller.clientId) === undefined) return true;
+      if (isRequestIdCaller(caller) || shard.sessions.find(caller.clientId) === undefined) return true;
   }
   return false;
 }
@@ -184,7 +185,7 @@ function visitKeysOfEntry(
   }
   for (const [i, step] of steps.entries()) {
     if (step !== undefined)
-      visitKeysOfStep(shard, commands[i]?.fullBuckets === undefined ? needs : needsAll, step, visitKey);
+      visitKeysOfStep(shard, commands[i]?.fullBuckets === undefined ? needs : allOldValueNeeds, step, visitKey);
   }
 }
 
@@ -205,7 +206,7 @@ const estimatedBytesOf = (name: KeyName, reader: ValueReader): number =>
   reader.cachedStoredBytes(name) ?? (reader.isCached(name.bucketId, name.key) ? 0 : assumedValueBytes);
 
 /** The keys that a branch deletes, if it also returns values. */
-const takenKeysIn = (branch: readonly TransactionOperation[]): readonly KeyName[] =>
+const deletedKeysOfReadingBranch = (branch: readonly TransactionOperation[]): readonly KeyName[] =>
   branch.some(({ kind }) => kind === OperationKind.Get)
     ? branch.filter(({ kind }) => kind === OperationKind.Delete)
     : noKeys;
@@ -216,7 +217,10 @@ const takenKeysIn = (branch: readonly TransactionOperation[]): readonly KeyName[
  */
 function returnedBytesOf(command: LogCommand, step: TransactionStep | undefined, reader: ValueReader): number {
   if (command.maxOldValueBytes === 0) return 0;
-  const names = step === undefined ? [command] : [...takenKeysIn(step.thenDo), ...takenKeysIn(step.elseDo)];
+  const names =
+    step === undefined
+      ? [command]
+      : [...deletedKeysOfReadingBranch(step.thenDo), ...deletedKeysOfReadingBranch(step.elseDo)];
   const bytes = names.reduce((sum, name) => sum + (reader.cachedStoredBytes(name) || assumedValueBytes), 0);
   return Math.min(bytes, command.maxOldValueBytes);
 }
@@ -266,8 +270,8 @@ export class Prefetch implements Prefetched {
     const needs = oldValueNeedsOf(shard, prepared);
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
-      visitKeysOfEntry(shard, needs, entry, (name, needsBytes) => this.requireValue(shard, name, needsBytes, reader));
-      if (supports(featureLevel, 'durableOutcomes')) this.requireRecords(shard, entry, reader);
+      visitKeysOfEntry(shard, needs, entry, (name, needsBytes) => this.planValueRead(shard, name, needsBytes, reader));
+      if (supports(featureLevel, 'durableOutcomes')) this.planDedupRecordReads(shard, entry, reader);
     }
   }
 
@@ -285,18 +289,18 @@ export class Prefetch implements Prefetched {
    * Updates the quota tallies. Must be called right after the entries were applied, while every key that they changed
    * is in memory.
    */
-  updateTallies(shard: ShardState, reader: ValueReader): void {
+  updateQuotaTallies(shard: ShardState, reader: ValueReader): void {
     if (this.talliedKeys === undefined) return;
     for (const { bucketId, key } of this.talliedKeys.values()) {
       const previous = this.values.get(bucketId, key);
       const newValue = reader.peek(bucketId, key, previous);
-      if (newValue !== undefined) shard.tallies?.get(bucketId)?.recordChange(key, previous, newValue ?? undefined);
+      if (newValue !== undefined) shard.quotaTallies?.get(bucketId)?.recordChange(key, previous, newValue ?? undefined);
     }
   }
 
-  private requireValue(shard: ShardState, keyName: KeyName, needsBytes: boolean, reader: ValueReader): void {
+  private planValueRead(shard: ShardState, keyName: KeyName, needsBytes: boolean, reader: ValueReader): void {
     const { bucketId, key } = keyName;
-    if (shard.tallies?.has(bucketId) === true && !shard.hasMovedKey(key))
+    if (shard.quotaTallies?.has(bucketId) === true && !shard.hasMovedKey(key))
       this.talliedKeys = (this.talliedKeys ?? new Map()).set(keyIdOf(keyName), keyName);
     if (needsBytes) this.keysNeedingBytes?.add(keyIdOf(keyName));
     const mayCopy = this.keysNeedingBytes === undefined && this.bufferedBytes <= maxReadBytes;
@@ -306,30 +310,36 @@ export class Prefetch implements Prefetched {
     this.bufferedBytes += cached?.encoded.length ?? 0;
   }
 
-  private requireRecords(shard: ShardState, { sessions, commands, steps }: PreparedEntry, reader: ValueReader): void {
-    const slots = liveSlots(shard.slot);
+  private planDedupRecordReads(
+    shard: ShardState,
+    { sessions, commands, steps }: PreparedEntry,
+    reader: ValueReader,
+  ): void {
+    const slots = liveSessionSlots(shard.sessionSlot);
     let hasRequests = false;
     for (const caller of sessions) {
-      if (isRequest(caller)) hasRequests = true;
+      if (isRequestIdCaller(caller)) hasRequests = true;
       else if (shard.sessions.find(caller.clientId) === undefined)
-        for (const slot of slots) this.requireRecord(shard, parkedSessionKey(shard.shardId, caller.clientId, slot));
+        for (const slot of slots)
+          this.planDedupRecordRead(shard, parkedSessionKey(shard.shardId, caller.clientId, slot));
     }
     steps?.forEach((step, i) => {
       if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return;
-      const clientId = mapKey(step.requestClient);
-      for (const slot of slots) this.requireRecord(shard, requestKey(commands[i] as LogCommand, clientId, slot));
+      const clientId = bytesToMapKey(step.requestClient);
+      for (const slot of slots)
+        this.planDedupRecordRead(shard, requestRecordKey(commands[i] as LogCommand, clientId, slot));
     });
     if (!hasRequests) return;
     for (const [i, command] of commands.entries()) {
       const caller = sessions[command.session - 1];
-      if (caller === undefined || !isRequest(caller)) continue;
+      if (caller === undefined || !isRequestIdCaller(caller)) continue;
       this.bufferedBytes += returnedBytesOf(command, steps?.[i], reader);
-      for (const slot of slots) this.requireRecord(shard, requestKey(command, caller.clientId, slot));
+      for (const slot of slots) this.planDedupRecordRead(shard, requestRecordKey(command, caller.clientId, slot));
     }
   }
 
-  private requireRecord(shard: ShardState, key: Buffer): void {
-    const name = mapKey(key);
+  private planDedupRecordRead(shard: ShardState, key: Buffer): void {
+    const name = bytesToMapKey(key);
     const cached = shard.readPending(name);
     if (cached === undefined) this.recordsToRead.set(name, key);
     else this.records.set(name, cached);
@@ -339,7 +349,7 @@ export class Prefetch implements Prefetched {
   measureSizes(reader: ValueReader, done: (sizes: readonly number[]) => void): void {
     const names = [...this.valuesToRead.values()];
     const cachedSizes = names.map((name) => reader.cachedStoredBytes(name));
-    reader.heads.readIndexEntries(names, (entries) => {
+    reader.headReader.readIndexEntries(names, (entries) => {
       const sizes = entries.map((entry) => {
         if (typeof entry === 'object') return entry.bytes;
         return entry === 'small' ? 0 : assumedValueBytes;
@@ -362,7 +372,7 @@ export class Prefetch implements Prefetched {
       for (const [i, [name, { bucketId, key }]] of chunk.entries()) {
         const value = storedValues[i];
         const keepsBytes = value === undefined || this.keysNeedingBytes?.has(name) !== false;
-        this.values.set(bucketId, key, keepsBytes ? value : new ValueOutline(value));
+        this.values.set(bucketId, key, keepsBytes ? value : new MetadataOnlyValue(value));
         this.valuesToRead.delete(name);
       }
       done(error);

@@ -3,7 +3,7 @@
  * because the leader knows neither what the key will hold by then nor whether the write is a retry.
  */
 
-import { CommandKind, isFullFor, type KeyPlan, type LogCommand } from '../../../protocol/wire/index.js';
+import { CommandKind, isBucketFullForCommand, type KeyPlan, type LogCommand } from '../../../protocol/wire/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import { type StoredValue, valueIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -16,7 +16,7 @@ export function addsBytes(
   write: Pick<KeyPlan, 'value' | 'maxVersions'>,
   previous: StoredValue | undefined,
 ): boolean {
-  return previous === undefined || layoutOf(key).addsBytes(write, previous, shard);
+  return previous === undefined || layoutOf(key).growsQuotaUsage(write, previous, shard);
 }
 
 export function exceedsQuota(
@@ -25,7 +25,7 @@ export function exceedsQuota(
   previous: StoredValue | undefined,
   current: StoredValue | undefined,
 ): boolean {
-  if (!isFullFor(command, command.bucketId)) return false;
+  if (!isBucketFullForCommand(command, command.bucketId)) return false;
   // The leader flags a delete only if it names a marker, which would be a new record for a missing key.
   if (command.kind === CommandKind.Delete) return previous === undefined;
   const { maxVersions } = command;

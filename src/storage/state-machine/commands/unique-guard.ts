@@ -9,7 +9,7 @@ import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { definitionOf } from './command-kinds.js';
 
-export function addsUncheckedValue(
+export function addsUncheckedUniqueValue(
   shard: ShardState,
   command: LogCommand,
   previous: StoredValue | undefined,
@@ -22,7 +22,7 @@ export function addsUncheckedValue(
 
 /**
  * Whether a write adds an entry to a unique index that its coordinator has not checked. For the indexes in
- * `checkedIndexes`, the coordinator itself rejects a list with more than `maxElements` elements. The error is always
+ * `checkedIndexes`, the coordinator itself rejects a list with more than `maxIndexedElements` elements. The error is always
  * NOT_UNIQUE, because release 0.2 takes any other error for success when it sends a single write as a transaction step.
  */
 export function isUncheckedUnique(
@@ -35,7 +35,12 @@ export function isUncheckedUnique(
   const { isUnique = false, checkedIndexes = emptyBytes } = write;
   if (!supports(featureLevel, 'checkedIndexes'))
     return !isUnique && uniqueFields.additionsOf(write, indexableValueOf(previous), value).hasNewValue;
-  const { hasNewValue, isTooLong } = uniqueFields.additionsOf(write, indexableValueOf(previous), value, checkedIndexes);
+  const { hasNewValue, hasTooManyElements } = uniqueFields.additionsOf(
+    write,
+    indexableValueOf(previous),
+    value,
+    checkedIndexes,
+  );
   const isCheckedForAll = isUnique && checkedIndexes.length === 0;
-  return isTooLong || (hasNewValue && !isCheckedForAll);
+  return hasTooManyElements || (hasNewValue && !isCheckedForAll);
 }

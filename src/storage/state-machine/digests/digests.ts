@@ -22,12 +22,12 @@ import {
 import { hash64 } from '../../../protocol/ring/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
 import { isUnreadable } from '../records/isolated-reads.js';
-import { bucketOfDataKey, ringOfDataKey } from '../records/keys.js';
+import { bucketOfDataKey, ringPositionOfDataKey } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
 import { PairVerifier } from '../records/pair-verifier.js';
 import { iterateRanges } from '../records/range-list.js';
 import { dataRanges, readIteratorPages } from '../records/ranges.js';
-import { decodeValue, valueIn, versionsIn } from '../records/stored-values.js';
+import { decodeValue, encodedHistoryIn, valueIn } from '../records/stored-values.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { LocalBuckets } from '../shards/local-buckets.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -102,7 +102,7 @@ export class Digests {
     const appliedMs = clock.nowMs();
     this.digestsByShard.set(shard, { newest: this.digestsByShard.get(shard)?.newest, inProgressIndex: index });
     pipeline.whenWrittenExactly(shard, () => {
-      if (!this.isCurrent(shard, index)) return;
+      if (!this.isDigestStillWanted(shard, index)) return;
       const bucketIds = this.deps.buckets.bucketsOf(position);
       assert(
         pipeline.writtenPosition(shard.shardId)?.appliedIndex === index,
@@ -116,7 +116,7 @@ export class Digests {
     });
   }
 
-  private isCurrent(shard: ShardState, index: number): boolean {
+  private isDigestStillWanted(shard: ShardState, index: number): boolean {
     return (
       !this.isStopped &&
       this.deps.shards.get(shard.shardId) === shard &&
@@ -142,26 +142,26 @@ export class Digests {
     const pacer = new BackgroundPacer(clock, 'maintenance', foregroundActivity);
     for await (const pairs of readIteratorPages([dataIterator])) {
       await pairVerifier.verify(pairs);
-      if (!this.isCurrent(shard, index)) return;
+      if (!this.isDigestStillWanted(shard, index)) return;
       let bytes = 0;
       for (const pair of pairs) {
         const [key, value] = pair;
         const hash = hashRecord(pair);
         const bucketId = bucketOfDataKey(key);
-        tree.toggle(ringOfDataKey(key), hash);
+        tree.toggle(ringPositionOfDataKey(key), hash);
         buckets.set(bucketId, (buckets.get(bucketId) ?? 0n) ^ hash);
         bytes += key.length + value.length + recordOverheadBytes;
       }
       await pacer.pace();
       await this.rateLimiter.acquire(bytes);
     }
-    if (this.isCurrent(shard, index))
+    if (this.isDigestStillWanted(shard, index))
       this.digestsByShard.set(shard, { newest: { index, appliedMs, tree, buckets }, inProgressIndex: 0 });
   }
 
   private onDigestFailed(shard: ShardState, index: number, error: unknown): void {
     const { damagedShards, onFailure } = this.deps;
-    if (this.isCurrent(shard, index))
+    if (this.isDigestStillWanted(shard, index))
       this.digestsByShard.set(shard, { newest: this.digestsByShard.get(shard)?.newest, inProgressIndex: 0 });
     if (this.isStopped) return;
     if (isUnreadable(error)) damagedShards.markDamaged(shard.shardId, messageOf(error));
@@ -187,6 +187,6 @@ function hashRecord([key, encoded]: EnginePair): bigint {
   writeU48(headerScratch, stored.revision, 0);
   writeU48(headerScratch, stored.expiresAtMs, 6);
   const hash = hash64(valueIn(stored), hash64(headerScratch, hash64(key)));
-  const versions = versionsIn(stored);
+  const versions = encodedHistoryIn(stored);
   return versions.length === 0 ? hash : hash64(versions, hash);
 }

@@ -11,7 +11,7 @@
  * 2. What is known of a key may be stale. So a victim carries its revision, and is evicted only if it still has that
  *    revision.
  */
-import { mapKey } from '../../../base/index.js';
+import { bytesToMapKey } from '../../../base/index.js';
 import type { EvictionPolicy } from '../../../protocol/wire/index.js';
 import { itemOverheadBytes, newPolicy } from './policies.js';
 import { EvictionItem, EvictionQueue, type EvictionStrategy, itemHash } from './policy.js';
@@ -41,7 +41,7 @@ export class EvictionOrder {
   private readonly tracked = new Map<string, TrackedKey>();
   private readonly coldKeys = new EvictionQueue();
   private readonly leasedKeys = new EvictionQueue();
-  private rankedMemoryBytes = 0;
+  private policyKeysMemoryBytes = 0;
   private coldMemoryBytes = 0;
 
   /** `storedKeyCount` returns the number of the bucket's keys in the shard, without victims whose eviction is in flight. */
@@ -54,7 +54,7 @@ export class EvictionOrder {
   }
 
   get memoryBytes(): number {
-    return this.rankedMemoryBytes + this.coldMemoryBytes;
+    return this.policyKeysMemoryBytes + this.coldMemoryBytes;
   }
 
   /** The memory left for further cold keys. */
@@ -73,16 +73,16 @@ export class EvictionOrder {
   }
 
   has(key: Buffer): boolean {
-    return this.tracked.has(mapKey(key));
+    return this.tracked.has(bytesToMapKey(key));
   }
 
   /** Returns 0 for an unknown key. */
   bytesOf(key: Buffer): number {
-    return this.tracked.get(mapKey(key))?.bytes ?? 0;
+    return this.tracked.get(bytesToMapKey(key))?.bytes ?? 0;
   }
 
   recordWrite({ key, revision, bytes }: SizedKey): void {
-    const tracked = this.tracked.get(mapKey(key));
+    const tracked = this.tracked.get(bytesToMapKey(key));
     if (tracked === undefined) this.addToPolicy(newTrackedKey({ key, revision, bytes }));
     else {
       tracked.revision = revision;
@@ -93,13 +93,13 @@ export class EvictionOrder {
 
   recordRead(sizedKey: SizedKey): void {
     if (!this.policy.countsReads) return;
-    const tracked = this.tracked.get(mapKey(sizedKey.key));
+    const tracked = this.tracked.get(bytesToMapKey(sizedKey.key));
     if (tracked === undefined) this.addToPolicy(newTrackedKey(sizedKey));
     else if (tracked.queue !== this.leasedKeys) this.recordUse(tracked);
   }
 
   recordRemoval(key: Buffer): void {
-    const tracked = this.tracked.get(mapKey(key));
+    const tracked = this.tracked.get(bytesToMapKey(key));
     if (tracked !== undefined) this.untrack(tracked);
   }
 
@@ -136,13 +136,13 @@ export class EvictionOrder {
   private addToPolicy(tracked: TrackedKey): void {
     const memoryBytes = memoryOfKey(tracked.name);
     this.tracked.set(tracked.name, tracked);
-    this.makeSpace(memoryBytes);
-    this.rankedMemoryBytes += memoryBytes;
+    this.untrackUntilFits(memoryBytes);
+    this.policyKeysMemoryBytes += memoryBytes;
     this.policy.add(tracked);
   }
 
-  private makeSpace(memoryBytes: number): void {
-    while (this.rankedMemoryBytes + memoryBytes > (1 - coldMemoryShare) * this.maxMemoryBytes) {
+  private untrackUntilFits(memoryBytes: number): void {
+    while (this.policyKeysMemoryBytes + memoryBytes > (1 - coldMemoryShare) * this.maxMemoryBytes) {
       const droppedKey = this.policy.takeVictim() as TrackedKey | undefined;
       if (droppedKey === undefined) return;
       // The key that the policy dropped is kept as cold only if all keys are known. Otherwise cold keys would never run
@@ -162,11 +162,11 @@ export class EvictionOrder {
   private untrack(tracked: TrackedKey): void {
     const { queue, name } = tracked;
     if (queue === this.coldKeys) this.coldMemoryBytes -= memoryOfKey(name);
-    else if (queue !== this.leasedKeys) this.rankedMemoryBytes -= memoryOfKey(name);
+    else if (queue !== this.leasedKeys) this.policyKeysMemoryBytes -= memoryOfKey(name);
     queue?.remove(tracked);
     this.tracked.delete(name);
   }
 }
 
 const newTrackedKey = ({ key, revision, bytes }: SizedKey): TrackedKey =>
-  new TrackedKey(mapKey(key), itemHash(key), bytes, revision);
+  new TrackedKey(bytesToMapKey(key), itemHash(key), bytes, revision);

@@ -9,10 +9,10 @@ import type { Engine, EnginePair } from '../../engine/index.js';
 import { isIntact } from '../records/checksums.js';
 import { type Arc, bucketOfDataKey } from '../records/keys.js';
 import { readPages, writeBatch } from '../records/ranges.js';
-import { entryPositionOffset, fieldRange } from './field-keys.js';
+import { entryPositionOffset, secondaryIndexRange } from './field-keys.js';
 import type { KnownIndexes } from './known-indexes.js';
 
-export class ClearedEntries {
+export class ClearedIndexEntryFinder {
   private readonly scannedBuckets = new Set<BucketId>();
 
   constructor(
@@ -38,7 +38,7 @@ export class ClearedEntries {
     const engine = this.engine;
     const { start, end } = this.arc;
     for (const index of this.knownIndexes.forBucket(bucketId)) {
-      for await (const pairs of readPages(engine, { ...fieldRange(index), keysOnly: true })) {
+      for await (const pairs of readPages(engine, { ...secondaryIndexRange(index), keysOnly: true })) {
         const batch = engine.batch();
         for (const [key] of pairs) {
           const ringPosition = ringHash(userKeyOfIndexKey(key.subarray(entryPositionOffset)));

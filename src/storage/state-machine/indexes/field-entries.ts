@@ -1,9 +1,9 @@
 /** Computes a key's entries in the secondary indexes of its bucket, as engine keys and records. */
-import { mapKey } from '../../../base/index.js';
+import { bytesToMapKey } from '../../../base/index.js';
 import { entriesOf } from '../../../protocol/indexes/index.js';
 import { type StoredValue, valueIn } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
-import { type FieldIndex, fieldKey, fieldRecord } from './field-keys.js';
+import { encodeSecondaryIndexRecord, type FieldIndex, secondaryIndexKey } from './field-keys.js';
 
 /** The value and the expiry time of a key. */
 export type IndexableValue = { readonly value: Buffer; readonly expiresAtMs: number };
@@ -13,24 +13,27 @@ export const indexableValueOf = (stored: StoredValue | undefined): IndexableValu
   stored === undefined || isRemoved(stored) ? undefined : { value: valueIn(stored), expiresAtMs: stored.expiresAtMs };
 
 /** Index records by engine key as a string. */
-export type FieldEntries = ReadonlyMap<string, Buffer>;
+export type SecondaryIndexEntries = ReadonlyMap<string, Buffer>;
 
-const noEntries: FieldEntries = new Map();
+const noEntries: SecondaryIndexEntries = new Map();
 
 /** Returns the key's entries for each index, in the order of `indexes`. */
-export function fieldEntries(
+export function secondaryIndexEntries(
   indexes: readonly FieldIndex[],
   key: Buffer,
   indexable: IndexableValue | undefined,
-): readonly FieldEntries[] {
+): readonly SecondaryIndexEntries[] {
   if (indexable === undefined) return indexes.map(() => noEntries);
   const { value, expiresAtMs } = indexable;
   const sources = indexes.map(({ source }) => source);
   return entriesOf(sources, key, value).map((entries, i) => {
     const index = indexes[i] as FieldIndex;
-    const entryNameOf = (entry: Buffer): string => mapKey(fieldKey(index, Buffer.concat([entry, key])));
+    const entryNameOf = (entry: Buffer): string => bytesToMapKey(secondaryIndexKey(index, Buffer.concat([entry, key])));
     return new Map(
-      entries.map((entry, entryIndex) => [entryNameOf(entry), fieldRecord(entries, entryIndex, expiresAtMs)]),
+      entries.map((entry, entryIndex) => [
+        entryNameOf(entry),
+        encodeSecondaryIndexRecord(entries, entryIndex, expiresAtMs),
+      ]),
     );
   });
 }

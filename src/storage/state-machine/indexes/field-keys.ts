@@ -11,7 +11,7 @@
 import { type BucketId, emptyBytes } from '../../../base/index.js';
 import type { IndexKeyRange, IndexSource } from '../../../protocol/indexes/index.js';
 
-const fieldTag = 0x66;
+const secondaryIndexTag = 0x66;
 export const entryPositionOffset = 9;
 const plainFlag = 1;
 const expiresFlag = 2;
@@ -28,9 +28,9 @@ export type FieldIndex = {
 
 type IndexName = Pick<FieldIndex, 'bucketId' | 'id'>;
 
-export function fieldKey({ bucketId, id }: IndexName, entryPosition: Buffer = emptyBytes): Buffer {
+export function secondaryIndexKey({ bucketId, id }: IndexName, entryPosition: Buffer = emptyBytes): Buffer {
   const bytes = Buffer.allocUnsafe(entryPositionOffset + entryPosition.length);
-  bytes[0] = fieldTag;
+  bytes[0] = secondaryIndexTag;
   bytes.writeUInt16BE(bucketId, 1);
   bytes.writeUIntBE(id, 3, 6);
   entryPosition.copy(bytes, entryPositionOffset);
@@ -38,23 +38,30 @@ export function fieldKey({ bucketId, id }: IndexName, entryPosition: Buffer = em
 }
 
 /** The key range of all secondary indexes. */
-export const allFieldKeys = { gte: Buffer.from([fieldTag]), lt: Buffer.from([fieldTag + 1]) };
+export const allSecondaryIndexKeys = {
+  gte: Buffer.from([secondaryIndexTag]),
+  lt: Buffer.from([secondaryIndexTag + 1]),
+};
 
-export const indexOfFieldKey = (key: Buffer): IndexName => ({
+export const indexOfSecondaryKey = (key: Buffer): IndexName => ({
   bucketId: key.readUInt16BE(1) as BucketId,
   id: key.readUIntBE(3, 6),
 });
 
 /** The range of an index's entries, without its definition record. */
-export const fieldRange = (index: IndexName): IndexKeyRange => ({
-  gte: fieldKey(index, Buffer.alloc(1)),
-  lt: fieldKey(index, Buffer.alloc(1, 0xff)),
+export const secondaryIndexRange = (index: IndexName): IndexKeyRange => ({
+  gte: secondaryIndexKey(index, Buffer.alloc(1)),
+  lt: secondaryIndexKey(index, Buffer.alloc(1, 0xff)),
 });
 
 const plainRecord = Buffer.from([plainFlag]);
 
 /** The record for entry `entryIndex` of a key's sorted entries. */
-export function fieldRecord(entries: readonly Buffer[], entryIndex: number, expiresAtMs: number): Buffer {
+export function encodeSecondaryIndexRecord(
+  entries: readonly Buffer[],
+  entryIndex: number,
+  expiresAtMs: number,
+): Buffer {
   if (entries.length === 1 && expiresAtMs === 0) return plainRecord;
   const flags = plainFlag | (expiresAtMs > 0 ? expiresFlag : 0) | (entries.length > 1 ? neighboursFlag : 0);
   const chunks: Buffer[] = [Buffer.from([flags])];
@@ -77,7 +84,7 @@ export const isRecordLive = (record: Buffer, nowMs: number): boolean =>
   ((record[0] as number) & expiresFlag) === 0 || record.readUIntBE(1, 6) > nowMs;
 
 /** Whether this is the first entry of its key within the range, or the last one if `reverse` is set. */
-export function isFirstWithin(record: Buffer, { gte, lt }: IndexKeyRange, reverse: boolean): boolean {
+export function isKeysFirstEntryInRange(record: Buffer, { gte, lt }: IndexKeyRange, reverse: boolean): boolean {
   const flags = record[0] as number;
   if ((flags & neighboursFlag) === 0) return true;
   const lengthOffset = (flags & expiresFlag) === 0 ? 1 : 7;

@@ -13,18 +13,18 @@ const overheadBytes = 96;
 
 export class IndexChanges {
   private readonly records = new Map<string, Buffer | null>();
-  private readonly names: string[] = [];
+  private readonly engineKeyStrings: string[] = [];
   private isSorted = true;
   private writeCursor: { readonly batch: EngineBatch; nextIndex: number } | undefined;
   bytes = 0;
 
   get size(): number {
-    return this.names.length;
+    return this.engineKeyStrings.length;
   }
 
   set(name: string, record: Buffer | null): void {
     if (!this.records.has(name)) {
-      this.names.push(name);
+      this.engineKeyStrings.push(name);
       this.isSorted = false;
       this.bytes += name.length + overheadBytes;
     }
@@ -34,29 +34,29 @@ export class IndexChanges {
 
   /** The changes in [`gte`, `lt`), in order. */
   changesInRange(gte: string, lt: string): readonly EntryChange[] {
-    if (!this.isSorted) this.names.sort();
+    if (!this.isSorted) this.engineKeyStrings.sort();
     this.isSorted = true;
-    const start = lowerBound(this.names, (name) => name < gte);
-    const end = lowerBound(this.names, (name) => name < lt);
-    return this.names.slice(start, end).map((name) => [name, this.records.get(name) as Buffer | null]);
+    const start = lowerBound(this.engineKeyStrings, (name) => name < gte);
+    const end = lowerBound(this.engineKeyStrings, (name) => name < lt);
+    return this.engineKeyStrings.slice(start, end).map((name) => [name, this.records.get(name) as Buffer | null]);
   }
 
   /** Starts writing the changes to the batch. No change may be added afterwards. */
   beginWriting(batch: EngineBatch): void {
-    if (!this.isSorted) this.names.sort();
+    if (!this.isSorted) this.engineKeyStrings.sort();
     this.isSorted = true;
     this.writeCursor = { batch, nextIndex: 0 };
   }
 
   /** Puts up to `count` more changes into the batch, and returns the unused part of `count`. */
   write(count: number): number {
-    const { names, records } = this;
+    const { engineKeyStrings, records } = this;
     const writeCursor = this.writeCursor;
     if (writeCursor === undefined) return count;
-    const end = Math.min(names.length, writeCursor.nextIndex + count);
+    const end = Math.min(engineKeyStrings.length, writeCursor.nextIndex + count);
     const remainingCount = count - (end - writeCursor.nextIndex);
     for (; writeCursor.nextIndex < end; writeCursor.nextIndex++) {
-      const name = names[writeCursor.nextIndex] as string;
+      const name = engineKeyStrings[writeCursor.nextIndex] as string;
       const record = records.get(name);
       const key = Buffer.from(name, 'latin1');
       if (record == null) writeCursor.batch.delete(key);

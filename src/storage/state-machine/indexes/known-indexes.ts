@@ -9,17 +9,23 @@ import { readAllOrThrow } from '../records/isolated-reads.js';
 import { bucketOfDataKey, isDataKey, userKeyOfDataKey } from '../records/keys.js';
 import { firstKey } from '../records/ranges.js';
 import { decodeValue } from '../records/stored-values.js';
-import { fieldEntries, indexableValueOf } from './field-entries.js';
-import { allFieldKeys, type FieldIndex, fieldKey, fieldRange, indexOfFieldKey } from './field-keys.js';
+import { indexableValueOf, secondaryIndexEntries } from './field-entries.js';
+import {
+  allSecondaryIndexKeys,
+  type FieldIndex,
+  indexOfSecondaryKey,
+  secondaryIndexKey,
+  secondaryIndexRange,
+} from './field-keys.js';
 
-/** The definition record of an index is `activePrefix` followed by the indexed expression, or `droppedMarker`. */
-export const activePrefix = '+';
+/** The definition record of an index is `activeDefinitionPrefix` followed by the indexed expression, or `droppedMarker`. */
+export const activeDefinitionPrefix = '+';
 export const droppedMarker = Buffer.from('-');
 
 export class KnownIndexes {
   private readonly indexesByBucket: Map<BucketId, readonly FieldIndex[]>;
   /** Dropped indexes that still have entries in the engine, by id. */
-  readonly dropped = new Map<number, Pick<FieldIndex, 'bucketId' | 'id'>>();
+  readonly droppedIndexes = new Map<number, Pick<FieldIndex, 'bucketId' | 'id'>>();
 
   constructor(indexesByBucket: Iterable<readonly [BucketId, readonly FieldIndex[]]> = []) {
     this.indexesByBucket = new Map(indexesByBucket);
@@ -27,16 +33,16 @@ export class KnownIndexes {
 
   /** Adds the indexes that are in the engine. */
   async discover(engine: Engine): Promise<void> {
-    for (let gte: Buffer = allFieldKeys.gte; ; ) {
-      const firstFieldKey = await firstKey(engine, { gte, lt: allFieldKeys.lt, keysOnly: true });
+    for (let gte: Buffer = allSecondaryIndexKeys.gte; ; ) {
+      const firstFieldKey = await firstKey(engine, { gte, lt: allSecondaryIndexKeys.lt, keysOnly: true });
       if (firstFieldKey === undefined) return;
-      const index = indexOfFieldKey(firstFieldKey);
-      const [record] = await readAllOrThrow(engine, [fieldKey(index)]);
+      const index = indexOfSecondaryKey(firstFieldKey);
+      const [record] = await readAllOrThrow(engine, [secondaryIndexKey(index)]);
       const text = record?.toString() ?? '';
-      if (text.startsWith(activePrefix))
+      if (text.startsWith(activeDefinitionPrefix))
         this.add({ ...index, on: text.slice(1), source: parseIndexSource(text.slice(1)) });
-      else this.dropped.set(index.id, index);
-      gte = fieldRange(index).lt;
+      else this.droppedIndexes.set(index.id, index);
+      gte = secondaryIndexRange(index).lt;
     }
   }
 
@@ -72,7 +78,7 @@ export class KnownIndexes {
     if (!isDataKey(key)) return;
     const indexes = this.forBucket(bucketOfDataKey(key));
     if (indexes.length === 0) return;
-    for (const entries of fieldEntries(indexes, userKeyOfDataKey(key), indexableValueOf(decodeValue(encoded))))
+    for (const entries of secondaryIndexEntries(indexes, userKeyOfDataKey(key), indexableValueOf(decodeValue(encoded))))
       yield* entries;
   }
 }

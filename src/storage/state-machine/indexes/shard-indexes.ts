@@ -10,7 +10,7 @@
 import { type BucketId, emptyBytes } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { dataKey, dataKeyString, ringPositionOffset } from '../records/keys.js';
-import { type FieldEntries, fieldEntries, type IndexableValue } from './field-entries.js';
+import { type IndexableValue, type SecondaryIndexEntries, secondaryIndexEntries } from './field-entries.js';
 import type { FieldIndex } from './field-keys.js';
 import type { IndexChanges } from './index-changes.js';
 
@@ -21,7 +21,7 @@ export type ShardIndex = {
   /**
    * While the builder reads the next keys: the entries of keys that were written meanwhile, by data key as a string.
    */
-  concurrentWrites: Map<string, FieldEntries> | undefined;
+  concurrentWrites: Map<string, SecondaryIndexEntries> | undefined;
 };
 
 /** The bucket, the index id, and the build progress in base64, or null if the index is complete. */
@@ -116,12 +116,12 @@ export class ShardIndexes {
     const indexes = this.indexesByBucket.get(bucketId) as readonly ShardIndex[];
     const definitions = indexes.map(({ index }) => index);
     const [oldEntries, newEntries] = [
-      fieldEntries(definitions, key, oldValue),
-      fieldEntries(definitions, key, newValue),
+      secondaryIndexEntries(definitions, key, oldValue),
+      secondaryIndexEntries(definitions, key, newValue),
     ];
     for (const [i, shardIndex] of indexes.entries()) {
-      const entries = newEntries[i] as FieldEntries;
-      if (isBuiltForKey(shardIndex, key)) replaceEntries(changes, oldEntries[i] as FieldEntries, entries);
+      const entries = newEntries[i] as SecondaryIndexEntries;
+      if (isBuiltForKey(shardIndex, key)) replaceEntries(changes, oldEntries[i] as SecondaryIndexEntries, entries);
       else shardIndex.concurrentWrites?.set(dataKeyString(bucketId, ringHash(key), key), entries);
     }
   }
@@ -131,7 +131,11 @@ const isBuiltForKey = ({ builtUpTo }: ShardIndex, key: Buffer): boolean =>
   builtUpTo === undefined ||
   Buffer.compare(dataKey(0 as BucketId, ringHash(key), key).subarray(ringPositionOffset), builtUpTo) <= 0;
 
-function replaceEntries(changes: IndexChanges, oldEntries: FieldEntries, newEntries: FieldEntries): void {
+function replaceEntries(
+  changes: IndexChanges,
+  oldEntries: SecondaryIndexEntries,
+  newEntries: SecondaryIndexEntries,
+): void {
   for (const name of oldEntries.keys()) if (!newEntries.has(name)) changes.set(name, null);
   for (const [name, record] of newEntries) if (oldEntries.get(name)?.equals(record) !== true) changes.set(name, record);
 }

@@ -3,7 +3,7 @@
  * refuses the same writes: those that add a unique value without a uniqueness check. Only other shards know whether
  * another key has the value, so the writer checks with them (`src/client/routing/unique`).
  */
-import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, emptyBytes } from '../../../base/index.js';
 import {
   addsNoElement,
   type IndexSource,
@@ -11,7 +11,13 @@ import {
   tooManyElementsMessage,
   uniqueValuesOf,
 } from '../../../protocol/indexes/index.js';
-import { type BucketIndex, gateOf, hasIndexId, type KeyName, type UniqueRule } from '../../../protocol/wire/index.js';
+import {
+  type BucketIndex,
+  hasIndexId,
+  type KeyName,
+  type UniqueRule,
+  uniqueGateKeyOf,
+} from '../../../protocol/wire/index.js';
 import type { IndexableValue } from './field-entries.js';
 
 type DeclaredUniqueRule = UniqueRule & {
@@ -88,7 +94,7 @@ export class UniqueFields {
     const values = uniqueValuesOf(sources, key, value);
     return {
       hasNewValue: values.some(({ entries }, i) => hasNewEntry(entries, oldUniqueValues?.[i]?.entries ?? [])),
-      isTooLong: values.some(
+      hasTooManyElements: values.some(
         ({ isTruncated }, i) => isTruncated && !isGrandfathered(sources[i] as IndexSource, oldValue?.value, value),
       ),
     };
@@ -98,33 +104,33 @@ export class UniqueFields {
 export type UniqueAdditions = {
   /** The key gets an entry that it did not have. */
   readonly hasNewValue: boolean;
-  /** The key's value gets a new list element, and has more elements than an index holds for one key (`maxElements`). */
-  readonly isTooLong: boolean;
+  /** The key's value gets a new list element, and has more elements than an index holds for one key (`maxIndexedElements`). */
+  readonly hasTooManyElements: boolean;
 };
 
-const noAdditions: UniqueAdditions = { hasNewValue: false, isTooLong: false };
+const noAdditions: UniqueAdditions = { hasNewValue: false, hasTooManyElements: false };
 
 function hasNewEntry(entries: readonly Buffer[], oldEntries: readonly Buffer[]): boolean {
   if (entries.length > oldEntries.length) return true;
-  const oldNames = new Set(oldEntries.map(mapKey));
-  return entries.some((entry) => !oldNames.has(mapKey(entry)));
+  const oldNames = new Set(oldEntries.map(bytesToMapKey));
+  return entries.some((entry) => !oldNames.has(bytesToMapKey(entry)));
 }
 
 /**
- * A key that got a list of more than `maxElements` elements before such lists were refused may keep it, if the write
+ * A key that got a list of more than `maxIndexedElements` elements before such lists were refused may keep it, if the write
  * adds no element.
  */
 const isGrandfathered = (source: IndexSource, oldValue: Buffer | undefined, value: Buffer): boolean =>
   oldValue !== undefined && addsNoElement(source, oldValue, value);
 
 /**
- * The gate keys (`gateOf`) that a transaction writes when it puts this value, so that it conflicts with any other that
+ * The gate keys (`uniqueGateKeyOf`) that a transaction writes when it puts this value, so that it conflicts with any other that
  * adds the same unique value.
  */
 export function gatesOfValue(indexes: UniqueRule['indexes'], key: Buffer, value: Buffer): readonly Buffer[] {
   const sources = indexes.map(({ on }) => parseIndexSource(on));
   const values = uniqueValuesOf(sources, key, value);
-  return indexes.flatMap(({ id }, i) => values[i]?.entries.map((entry) => gateOf(id, entry)) ?? []);
+  return indexes.flatMap(({ id }, i) => values[i]?.entries.map((entry) => uniqueGateKeyOf(id, entry)) ?? []);
 }
 
 /**

@@ -41,7 +41,8 @@ type Attachment = AttachedKey & { readonly lease: MutableLease };
 /** Receives record changes, which are written to the engine together with the shard's other changes. */
 type RecordSink = { put(key: Buffer, value: Buffer): void; delete(key: Buffer): void };
 
-const nameOf = (bucketId: BucketId, key: Buffer): string => String.fromCharCode(bucketId) + key.toString('latin1');
+const bucketKeyString = (bucketId: BucketId, key: Buffer): string =>
+  String.fromCharCode(bucketId) + key.toString('latin1');
 
 /** `Buffer.source` would take a slice of Node's pool, and each slice keeps 8 KiB alive. */
 function copyOf(bytes: Buffer): Buffer {
@@ -50,7 +51,7 @@ function copyOf(bytes: Buffer): Buffer {
   return copy;
 }
 
-const tagOf = (bucketId: BucketId, key: Buffer): string => nameOf(bucketId, placementBytes(key));
+const tagOf = (bucketId: BucketId, key: Buffer): string => bucketKeyString(bucketId, placementBytes(key));
 
 function newMutableLease(
   { bucketId, name, revision, ttlMs, isLegacy }: Omit<ShardLease, 'isEnded' | 'keys'>,
@@ -94,7 +95,7 @@ export class LeaseTable implements Iterable<ShardLease> {
   private readonly legacyLeases = new Set<ShardLease>();
   private readonly legacyKeys = new Set<Attachment>();
 
-  /** Leases of the table that were granted or ended since `takeChanged`; undefined before its first call. */
+  /** Leases of the table that were granted or ended since `takeChangedLeases`; undefined before its first call. */
   private changedLeases: Set<ShardLease> | undefined;
   /** An estimate of the memory that the leases and their keys take. */
   bytes = 0;
@@ -116,7 +117,7 @@ export class LeaseTable implements Iterable<ShardLease> {
   }
 
   /** For the leader: the leases that were granted or ended since the previous call. */
-  takeChanged(): Iterable<ShardLease> {
+  takeChangedLeases(): Iterable<ShardLease> {
     if (this.changedLeases?.size === 0) return [];
     const { changedLeases = [] } = this;
     this.changedLeases = new Set();
@@ -130,13 +131,13 @@ export class LeaseTable implements Iterable<ShardLease> {
   /** Finds a lease that has not ended. A `revision` of 0 matches any lease with this name. */
   find(bucketId: BucketId, name: Buffer, revision = 0): ShardLease | undefined {
     if (this.leases.size === 0) return undefined;
-    const lease = this.byName.get(nameOf(bucketId, name));
+    const lease = this.byName.get(bucketKeyString(bucketId, name));
     return lease === undefined || (revision > 0 && lease.revision !== revision) ? undefined : lease;
   }
 
   /** The key's attachment and its lease, or undefined if the key is not leased. */
   attachmentOf(bucketId: BucketId, key: Buffer): (AttachedKey & { readonly lease: ShardLease }) | undefined {
-    return this.attachments.get(nameOf(bucketId, key));
+    return this.attachments.get(bucketKeyString(bucketId, key));
   }
 
   /** The orphaned leases of a replaced bucket whose names have the {tag} of this key. */
@@ -145,7 +146,7 @@ export class LeaseTable implements Iterable<ShardLease> {
   }
 
   /** The leases and keys that are not migrated yet. */
-  get legacy(): {
+  get unmigrated(): {
     readonly leases: ReadonlySet<ShardLease>;
     readonly keys: ReadonlySet<AttachedKey & { readonly lease: ShardLease }>;
   } {
@@ -163,7 +164,10 @@ export class LeaseTable implements Iterable<ShardLease> {
   /** The name must not be in use. */
   grant(records: RecordSink, grantedLease: Omit<ShardLease, 'isEnded' | 'keys'>): void {
     const lease = newMutableLease(grantedLease, false);
-    assert(!this.byName.has(nameOf(lease.bucketId, lease.name)), 'the name of a live lease must not be granted again');
+    assert(
+      !this.byName.has(bucketKeyString(lease.bucketId, lease.name)),
+      'the name of a live lease must not be granted again',
+    );
     this.add(lease);
     records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
@@ -173,7 +177,7 @@ export class LeaseTable implements Iterable<ShardLease> {
     this.changedLeases?.add(lease);
     this.bytes += bytesOfLease(lease);
     if (lease.isLegacy) this.legacyLeases.add(lease);
-    if (!lease.isEnded) this.byName.set(nameOf(lease.bucketId, lease.name), lease);
+    if (!lease.isEnded) this.byName.set(bucketKeyString(lease.bucketId, lease.name), lease);
   }
 
   end(records: RecordSink, { revision }: ShardLease): void {
@@ -181,7 +185,7 @@ export class LeaseTable implements Iterable<ShardLease> {
     if (lease === undefined || lease.isEnded) return;
     lease.isEnded = true;
     this.changedLeases?.add(lease);
-    this.byName.delete(nameOf(lease.bucketId, lease.name));
+    this.byName.delete(bucketKeyString(lease.bucketId, lease.name));
     if (lease.keys.size === 0) this.remove(records, lease);
     else records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
@@ -220,7 +224,7 @@ export class LeaseTable implements Iterable<ShardLease> {
   }
 
   private addAttachment(attachment: Attachment): void {
-    this.attachments.set(nameOf(attachment.bucketId, attachment.key), attachment);
+    this.attachments.set(bucketKeyString(attachment.bucketId, attachment.key), attachment);
     this.bytes += bytesOfKey(attachment);
     attachment.lease.keys.add(attachment);
     if (attachment.isLegacy) this.legacyKeys.add(attachment);
@@ -228,7 +232,7 @@ export class LeaseTable implements Iterable<ShardLease> {
 
   /** Detaches a key that was rewritten or removed from its lease, if it has one. */
   detach(records: RecordSink, bucketId: BucketId, key: Buffer): void {
-    const name = nameOf(bucketId, key);
+    const name = bucketKeyString(bucketId, key);
     const attachment = this.attachments.get(name);
     if (attachment === undefined) return;
     const { lease } = attachment;
@@ -292,7 +296,7 @@ export class LeaseTable implements Iterable<ShardLease> {
 
   private removeWithKeys(records: RecordSink, lease: MutableLease): void {
     for (const { bucketId, key } of [...lease.keys]) this.detach(records, bucketId, key);
-    if (!lease.isEnded) this.byName.delete(nameOf(lease.bucketId, lease.name));
+    if (!lease.isEnded) this.byName.delete(bucketKeyString(lease.bucketId, lease.name));
     this.remove(records, lease);
   }
 

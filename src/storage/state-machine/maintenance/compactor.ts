@@ -15,9 +15,9 @@ import { firstKey, readPages, writeBatch } from '../records/ranges.js';
 
 const checkEveryMs = 500;
 /** Fewer tombstones are not worth a compaction: skipping them costs less than the rest of a request. */
-const minDeletions = 512;
+const minDeletionsToCompact = 512;
 /**
- * The delay before the compactor examines `minDeletions` deletions. With twice as many deletions, the delay is half as
+ * The delay before the compactor examines `minDeletionsToCompact` deletions. With twice as many deletions, the delay is half as
  * long.
  */
 const baseDelayMs = 30_000;
@@ -31,7 +31,7 @@ const maxLiveKeysPerDeletion = 0.25;
  * rewrites whole files regardless.
  */
 const pauseFactor = 9;
-const manyDeletions = 20_000;
+const deletionsForShortestPause = 20_000;
 const maxPauseFactor = 54;
 const maxPauseMs = 45_000;
 /** How long a mass deletion may postpone compactions, which other deleted keys may need too. */
@@ -49,7 +49,7 @@ export type CompactorDeps = {
   /** Returns the free disk space. */
   readonly freeBytes: () => Promise<number>;
   /** Whether a mass deletion is running. Each compaction meanwhile would rewrite keys that are about to be deleted. */
-  readonly isDeleting?: () => boolean;
+  readonly isMassDeletionRunning?: () => boolean;
 };
 
 const totalDeletions = (samples: readonly DeletionSample[]): number =>
@@ -78,7 +78,7 @@ export class Compactor {
   private pausedUntilMs = 0;
   /** The time spent compacting the ranges of the last search. */
   private compactionTimeMs = 0;
-  private savedCount = 0;
+  private savedDeletionCount = 0;
   /** The last time at which no mass deletion was running, or a search was made. */
   private lastUnblockedMs: number;
 
@@ -91,7 +91,7 @@ export class Compactor {
     const { engine, deletions } = this.deps;
     const [record] = await readAllOrThrow(engine, [samplesRecordKey]).catch(() => []);
     if (record !== undefined) deletions.add(decodeSamples(record));
-    this.savedCount = totalDeletions(this.samplesToSave);
+    this.savedDeletionCount = totalDeletions(this.samplesToSave);
     this.scheduleCheck();
   }
 
@@ -119,47 +119,48 @@ export class Compactor {
   }
 
   /**
-   * The samples to store for the next start. Samples of fewer than `minDeletions` new deletions are left out, so that
+   * The samples to store for the next start. Samples of fewer than `minDeletionsToCompact` new deletions are left out, so that
    * long-deleted keys do not stay on disk for no gain.
    */
   private get samplesToSave(): readonly DeletionSample[] {
     const { deletions } = this.deps;
     const pendingSamples = this.pendingRanges.flat();
-    return deletions.count < minDeletions ? pendingSamples : [...pendingSamples, ...deletions.sortedSamples];
+    return deletions.count < minDeletionsToCompact ? pendingSamples : [...pendingSamples, ...deletions.sortedSamples];
   }
 
   private async saveIfChanged(minChange: number): Promise<void> {
-    if (Math.abs(totalDeletions(this.samplesToSave) - this.savedCount) >= minChange) await this.saveSamples();
+    if (Math.abs(totalDeletions(this.samplesToSave) - this.savedDeletionCount) >= minChange) await this.saveSamples();
   }
 
   private async compactIfDue(): Promise<void> {
     const nowMs = this.deps.clock.nowMs();
-    const isDeleting = this.deps.isDeleting?.() === true;
-    if (!isDeleting) this.lastUnblockedMs = nowMs;
-    const isPostponed = isDeleting && nowMs < this.lastUnblockedMs + maxPostponedMs;
+    const isMassDeletionRunning = this.deps.isMassDeletionRunning?.() === true;
+    if (!isMassDeletionRunning) this.lastUnblockedMs = nowMs;
+    const isPostponed = isMassDeletionRunning && nowMs < this.lastUnblockedMs + maxPostponedMs;
     if (nowMs >= this.pausedUntilMs) {
-      if (this.pendingRanges.length === 0 && !isPostponed && this.isDue(nowMs)) await this.findRanges();
+      if (this.pendingRanges.length === 0 && !isPostponed && this.isRangeSearchDue(nowMs))
+        await this.findRangesToCompact();
       if (this.pendingRanges.length > 0 && !this.isStopped) await this.compactNext();
     }
-    await this.saveIfChanged(minDeletions);
+    await this.saveIfChanged(minDeletionsToCompact);
   }
 
-  private isDue(nowMs: number): boolean {
+  private isRangeSearchDue(nowMs: number): boolean {
     const { count } = this.deps.deletions;
     const waitedMs = nowMs - this.lastSearchMs;
-    const pauseMultiplier = Math.min(maxPauseFactor, pauseFactor * Math.max(1, manyDeletions / count));
+    const pauseMultiplier = Math.min(maxPauseFactor, pauseFactor * Math.max(1, deletionsForShortestPause / count));
     return (
-      count >= minDeletions &&
-      count * waitedMs >= minDeletions * baseDelayMs &&
+      count >= minDeletionsToCompact &&
+      count * waitedMs >= minDeletionsToCompact * baseDelayMs &&
       waitedMs >= Math.min(maxPauseMs, pauseMultiplier * this.compactionTimeMs)
     );
   }
 
   /**
-   * Examines neighbouring samples in groups of at least `minDeletions` deletions, and merges the groups worth
+   * Examines neighbouring samples in groups of at least `minDeletionsToCompact` deletions, and merges the groups worth
    * compacting into ranges of up to `maxRangeBytes`.
    */
-  private async findRanges(): Promise<void> {
+  private async findRangesToCompact(): Promise<void> {
     const { engine, deletions, clock } = this.deps;
     const samples = withoutRepeatedKeys(deletions.drain()).filter(({ key }) => !isOutcomeRecord(key));
     this.lastSearchMs = clock.nowMs();
@@ -208,7 +209,7 @@ export class Compactor {
     const { engine, clock, freeBytes } = this.deps;
     const samples = this.pendingRanges[0] as readonly DeletionSample[];
     const startedMs = clock.nowMs();
-    if ((await freeBytes()) < (await this.neededBytes(samples))) {
+    if ((await freeBytes()) < (await this.compactionSpaceBytes(samples))) {
       this.pausedUntilMs = startedMs + backoffAfterFailureMs;
       return;
     }
@@ -224,7 +225,7 @@ export class Compactor {
   }
 
   /** The free space that a compaction needs. It rewrites whole files, and removes the old ones only afterwards. */
-  private async neededBytes(samples: readonly DeletionSample[]): Promise<number> {
+  private async compactionSpaceBytes(samples: readonly DeletionSample[]): Promise<number> {
     const { gte, lt } = rangeOf(samples);
     let overlappingBytes = 0;
     let unknownRangeBytes = 0;
@@ -242,7 +243,7 @@ export class Compactor {
   private async saveSamples(): Promise<void> {
     const { engine } = this.deps;
     const samples = this.samplesToSave;
-    this.savedCount = totalDeletions(samples);
+    this.savedDeletionCount = totalDeletions(samples);
     const batch = engine.batch();
     batch.put(samplesRecordKey, encodeSamples(samples));
     await writeBatch(batch, true);
@@ -256,7 +257,7 @@ export class Compactor {
 const withoutRepeatedKeys = (samples: readonly DeletionSample[]): readonly DeletionSample[] =>
   samples.filter(({ key }, i) => samples[i - 1]?.key.equals(key) !== true && samples[i + 1]?.key.equals(key) !== true);
 
-/** Divides sorted samples into groups of at least `minDeletions` deletions. The remainder joins the last group. */
+/** Divides sorted samples into groups of at least `minDeletionsToCompact` deletions. The remainder joins the last group. */
 function groupsOf(samples: readonly DeletionSample[]): readonly (readonly DeletionSample[])[] {
   const groups: DeletionSample[][] = [];
   let group: DeletionSample[] = [];
@@ -264,7 +265,7 @@ function groupsOf(samples: readonly DeletionSample[]): readonly (readonly Deleti
   for (const sample of samples) {
     group.push(sample);
     count += sample.count;
-    if (count < minDeletions) continue;
+    if (count < minDeletionsToCompact) continue;
     groups.push(group);
     group = [];
     count = 0;

@@ -1,9 +1,9 @@
 /** Finds keys whose TTL has expired, using the expiry hints. */
-import { type BucketId, mapKey } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey } from '../../../base/index.js';
 import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { Removal } from '../changes/removals.js';
-import { decodeExpiryKey, type ExpiredKey, expiryRange, storedKeyOf } from '../records/keys.js';
+import { dataKeyOfHint, decodeExpiryHintKey, dueHintRange, type ExpiredKey } from '../records/keys.js';
 import { readPages } from '../records/ranges.js';
 import { isLive } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
@@ -11,7 +11,7 @@ import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { FoundHead } from '../values/head-reads.js';
 import type { ValueReader } from '../values/value-reader.js';
 
-const maxOverdueHints = 100_000;
+const maxHintsScanned = 100_000;
 
 /** Reads from the engine up to `count` hints that are due at `nowMs`, in order, starting after the hint `afterHint`. */
 export async function expiredKeys(
@@ -21,8 +21,8 @@ export async function expiredKeys(
   count: number,
 ): Promise<readonly ExpiredKey[]> {
   const keys: ExpiredKey[] = [];
-  for await (const pairs of readPages(engine, { ...expiryRange(nowMs, afterHint), keysOnly: true }, count)) {
-    for (const [hint] of pairs) keys.push(decodeExpiryKey(hint));
+  for await (const pairs of readPages(engine, { ...dueHintRange(nowMs, afterHint), keysOnly: true }, count)) {
+    for (const [hint] of pairs) keys.push(decodeExpiryHintKey(hint));
     if (keys.length >= count) break;
   }
   return keys.slice(0, count);
@@ -41,10 +41,12 @@ export async function unreclaimedExpiries(
 ): Promise<readonly Removal[]> {
   const expiries: Removal[] = [];
   let scannedCount = 0;
-  for await (const pairs of readPages(engine, { ...expiryRange(nowMs, undefined), keysOnly: true })) {
-    const hints = pairs.map(([hint]) => decodeExpiryKey(hint));
-    const keys = hints.filter((hint) => hint.bucketId === bucketId && isOfShard(mapKey(storedKeyOf(hint)), shard));
-    const heads = await new Promise<readonly FoundHead[]>((resolve) => reader.heads.read(keys, resolve));
+  for await (const pairs of readPages(engine, { ...dueHintRange(nowMs, undefined), keysOnly: true })) {
+    const hints = pairs.map(([hint]) => decodeExpiryHintKey(hint));
+    const keys = hints.filter(
+      (hint) => hint.bucketId === bucketId && isOfShard(bytesToMapKey(dataKeyOfHint(hint)), shard),
+    );
+    const heads = await new Promise<readonly FoundHead[]>((resolve) => reader.headReader.read(keys, resolve));
     for (const [i, { key }] of keys.entries()) {
       const head = heads[i];
       if (head instanceof Error) throw head;
@@ -54,7 +56,7 @@ export async function unreclaimedExpiries(
       if (!isRemoved(head)) expiries.push({ revision: head.revision, kind: KeyChange.Expire, bucketId, key });
     }
     scannedCount += pairs.length;
-    if (scannedCount >= maxOverdueHints) break;
+    if (scannedCount >= maxHintsScanned) break;
   }
   return expiries.sort((a, b) => a.revision - b.revision);
 }

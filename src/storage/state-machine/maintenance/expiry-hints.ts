@@ -14,7 +14,7 @@ import type { Engine } from '../../engine/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import { isIntact } from '../records/checksums.js';
 import { readAllOrThrow } from '../records/isolated-reads.js';
-import { decodeExpiryKey, type ExpiredKey, expiryKey, expiryRange, storedKeyOf } from '../records/keys.js';
+import { dataKeyOfHint, decodeExpiryHintKey, dueHintRange, type ExpiredKey, expiryHintKey } from '../records/keys.js';
 import { readPages } from '../records/ranges.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import { isRemoved, removalTimeMs } from '../records/versions.js';
@@ -50,21 +50,21 @@ export type ExpiryHintsDeps = {
 export class ExpiryHints {
   private bucketTtlsMs: ReadonlyMap<BucketId, number> = new Map();
   /** The number of hints that the last pass kept. */
-  private keptHints = 0;
+  private keptHintCount = 0;
   /** The hints added since the last pass began, minus those deleted. */
   private hintGrowth = 0;
   private passCount = 0;
   private runningPass: Promise<void> | undefined;
   private readonly pipelineWaits: PipelineWaits;
   /** Stale hints that passes removed. */
-  prunedHints = 0;
+  prunedHintCount = 0;
 
   constructor(private readonly deps: ExpiryHintsDeps) {
     this.pipelineWaits = new PipelineWaits(deps.pipeline);
   }
 
   /** Sets the buckets' TTLs. The history of a removed key is kept for the TTL of its bucket. */
-  setBuckets(buckets: readonly Pick<MapBucket, 'id' | 'ttlMs'>[]): void {
+  setBucketTtls(buckets: readonly Pick<MapBucket, 'id' | 'ttlMs'>[]): void {
     this.bucketTtlsMs = new Map(buckets.map(({ id, ttlMs = 0 }) => [id, ttlMs]));
   }
 
@@ -79,7 +79,7 @@ export class ExpiryHints {
    */
   flushDueBy(wallMs: number): void {
     for (const shard of this.deps.shards.values()) {
-      if (shard.pending !== undefined && shard.pending.firstOrderedHintMs <= wallMs)
+      if (shard.pendingWrites !== undefined && shard.pendingWrites.earliestOrderedExpiryMs <= wallMs)
         void this.pipelineWaits.untilWritten(shard);
     }
   }
@@ -90,12 +90,12 @@ export class ExpiryHints {
     let largestBytes = 1;
     for (
       let i = 0, count = initialReadValues;
-      i < hints.length && !this.pipelineWaits.isStopped && !this.isStateReplaced;
+      i < hints.length && !this.pipelineWaits.isStopped && !this.isAnyShardInTransition;
     ) {
       const batch = hints.slice(i, i + count);
       const values = await this.readValues(batch);
       const staleHints = (await this.findStale(batch, values)).filter(mayDrop);
-      if (this.pipelineWaits.isStopped || this.isStateReplaced) break;
+      if (this.pipelineWaits.isStopped || this.isAnyShardInTransition) break;
       this.drop(staleHints);
       droppedCount += staleHints.length;
       i += count;
@@ -122,7 +122,7 @@ export class ExpiryHints {
       }
       const historyExpiryMs = removalTimeMs(value) + ttlMs;
       if (historyExpiryMs !== hint.expiresAtMs)
-        removedKeyHints.push({ hint, correctHintKey: expiryKey(historyExpiryMs, storedKeyOf(hint)) });
+        removedKeyHints.push({ hint, correctHintKey: expiryHintKey(historyExpiryMs, dataKeyOfHint(hint)) });
     }
     if (removedKeyHints.length === 0) return staleHints;
     // A removed key with history needs one hint. After a change of the bucket's TTL that hint may have any time, so it
@@ -135,7 +135,7 @@ export class ExpiryHints {
   /** Bypasses the cache, where these values would displace those that clients read. */
   private async readValues(hints: readonly ExpiredKey[]): Promise<FoundValues> {
     const { engine, reader } = this.deps;
-    const keys = hints.map(storedKeyOf);
+    const keys = hints.map(dataKeyOfHint);
     const stored = await readAllOrThrow(engine, keys).catch(() => undefined);
     if (stored?.every((encoded, i) => encoded === undefined || isIntact(keys[i] as Buffer, encoded)) !== true) return;
     return hints.map((hint, i) => {
@@ -155,16 +155,16 @@ export class ExpiryHints {
    * Hot path.
    */
   recordGrowth(hintCount: number): void {
-    this.hintGrowth = Math.max(-this.keptHints, this.hintGrowth + hintCount);
+    this.hintGrowth = Math.max(-this.keptHintCount, this.hintGrowth + hintCount);
     if (this.runningPass === undefined && this.isPassDue) this.runningPass = this.run();
   }
 
   private get isPassDue(): boolean {
-    return this.hintGrowth >= Math.max(this.deps.minHintsPerPass, this.keptHints) && !this.pipelineWaits.isStopped;
+    return this.hintGrowth >= Math.max(this.deps.minHintsPerPass, this.keptHintCount) && !this.pipelineWaits.isStopped;
   }
 
   /** While a shard's state is being replaced, its keys are missing, so valid hints would look stale. */
-  private get isStateReplaced(): boolean {
+  private get isAnyShardInTransition(): boolean {
     for (const { isInTransition } of this.deps.shards.values()) if (isInTransition) return true;
     return false;
   }
@@ -195,7 +195,7 @@ export class ExpiryHints {
     await this.flush('applied');
     if (this.pipelineWaits.isStopped) return;
     const pacer = new BackgroundPacer(clock);
-    const range = { ...expiryRange(maxTimeMs, undefined), keysOnly: true, readAheadBytes: 256 * 1024 };
+    const range = { ...dueHintRange(maxTimeMs, undefined), keysOnly: true, readAheadBytes: 256 * 1024 };
     let keptCount = 0;
     for await (const pairs of readPages(engine, range, hintsPerPage)) {
       const prunedCount = await this.prune(pairs.map(([hint]) => hint));
@@ -204,16 +204,16 @@ export class ExpiryHints {
       // A pass that has fallen behind the writes does not pause.
       if (!this.isPassDue) await pacer.pace();
     }
-    this.keptHints = keptCount;
+    this.keptHintCount = keptCount;
   }
 
   /** Returns how many of the hints it removed. */
   private async prune(page: readonly Buffer[]): Promise<number> {
     const stride = Math.ceil(page.length / samplesPerPage);
-    const samples = page.filter((_, i) => (i + this.passCount) % stride === 0).map(decodeExpiryKey);
+    const samples = page.filter((_, i) => (i + this.passCount) % stride === 0).map(decodeExpiryHintKey);
     if ((await this.findStale(samples, await this.readValues(samples))).length < minStaleSamples) return 0;
-    const prunedCount = await this.dropStale(page.map(decodeExpiryKey));
-    this.prunedHints += prunedCount;
+    const prunedCount = await this.dropStale(page.map(decodeExpiryHintKey));
+    this.prunedHintCount += prunedCount;
     if (prunedCount > 0) await this.flush('written');
     return prunedCount;
   }

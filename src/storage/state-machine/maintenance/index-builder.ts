@@ -7,7 +7,7 @@
 import { BackgroundPacer, type Clock, emptyBytes } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine } from '../../engine/index.js';
-import { type FieldEntries, fieldEntries } from '../indexes/field-entries.js';
+import { type SecondaryIndexEntries, secondaryIndexEntries } from '../indexes/field-entries.js';
 import { buildNotStarted, type ShardIndex } from '../indexes/shard-indexes.js';
 import { type Arc, dataKeyString, ringPositionOffset } from '../records/keys.js';
 import { isRemoved } from '../records/versions.js';
@@ -15,7 +15,7 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { readShardRange, type ShardRangePair, type ShardRangeResult } from '../values/shard-range.js';
 
-const rangeBytes = 256 * 1024;
+const bytesPerBuildStep = 256 * 1024;
 /** The number of pairs that are indexed before yielding to the event loop. */
 const pairsPerSlice = 64;
 
@@ -50,7 +50,7 @@ export class IndexBuilder {
    */
   async buildNext(shard: ShardState, shardIndex: ShardIndex, shouldContinue: () => boolean): Promise<void> {
     const { pipeline } = this.deps;
-    const concurrentWrites = new Map<string, FieldEntries>();
+    const concurrentWrites = new Map<string, SecondaryIndexEntries>();
     shardIndex.concurrentWrites = concurrentWrites;
     try {
       const range = await this.readNextRange(shard, shardIndex, shouldContinue);
@@ -80,7 +80,7 @@ export class IndexBuilder {
     shouldContinue: () => boolean,
   ): Promise<ShardRangeResult | undefined> {
     const { engine, clock, pipeline } = this.deps;
-    const query = { after: shardIndex.builtUpTo ?? buildNotStarted, upTo: emptyBytes, maxBytes: rangeBytes };
+    const query = { after: shardIndex.builtUpTo ?? buildNotStarted, upTo: emptyBytes, maxBytes: bytesPerBuildStep };
     return new Promise((resolve, reject) => {
       this.abortWait = () => resolve(undefined);
       pipeline.whenWritten(shard, () => {
@@ -92,10 +92,13 @@ export class IndexBuilder {
     });
   }
 
-  private async entriesOf({ index }: ShardIndex, pairs: readonly ShardRangePair[]): Promise<Map<string, FieldEntries>> {
-    const entriesByKey = new Map<string, FieldEntries>();
+  private async entriesOf(
+    { index }: ShardIndex,
+    pairs: readonly ShardRangePair[],
+  ): Promise<Map<string, SecondaryIndexEntries>> {
+    const entriesByKey = new Map<string, SecondaryIndexEntries>();
     for (const [i, pair] of pairs.entries()) {
-      const [entries] = fieldEntries([index], pair.key, isRemoved(pair) ? undefined : pair);
+      const [entries] = secondaryIndexEntries([index], pair.key, isRemoved(pair) ? undefined : pair);
       if (entries !== undefined) entriesByKey.set(dataKeyString(index.bucketId, ringHash(pair.key), pair.key), entries);
       if (i % pairsPerSlice === pairsPerSlice - 1) await this.pacer.pace();
     }

@@ -19,8 +19,8 @@ import {
 } from '../../../base/index.js';
 import { parseIndexSource } from '../../../protocol/indexes/index.js';
 import type { Engine } from '../../engine/index.js';
-import { type FieldIndex, fieldKey, fieldRange } from '../indexes/field-keys.js';
-import { activePrefix, droppedMarker, type KnownIndexes } from '../indexes/known-indexes.js';
+import { type FieldIndex, secondaryIndexKey, secondaryIndexRange } from '../indexes/field-keys.js';
+import { activeDefinitionPrefix, droppedMarker, type KnownIndexes } from '../indexes/known-indexes.js';
 import { buildNotStarted, type ShardIndex, ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
 import { isUnreadable } from '../records/isolated-reads.js';
@@ -50,7 +50,7 @@ type IndexBuild = { readonly shard: ShardState; readonly shardIndex: ShardIndex 
 export class IndexReconciler {
   /** The indexes in the cluster map. Undefined until `setDesired` is called. */
   private desiredIndexes: ReadonlyMap<number, FieldIndex> | undefined;
-  private epoch = 0;
+  private mapEpoch = 0;
   private readonly builder: IndexBuilder;
   private runPromise: Promise<void> | undefined;
   /** Indexes whose build hit damaged data. Their shards are going to be replaced. */
@@ -64,9 +64,9 @@ export class IndexReconciler {
   }
 
   /** Sets the indexes of the cluster map of this epoch. Returns at once. */
-  setDesired(indexes: readonly FieldIndex[], epoch: number): void {
-    if (epoch < this.epoch || this.deps.damagedShards.indexDamage !== undefined) return;
-    this.epoch = epoch;
+  setDesired(indexes: readonly FieldIndex[], mapEpoch: number): void {
+    if (mapEpoch < this.mapEpoch || this.deps.damagedShards.indexDamage !== undefined) return;
+    this.mapEpoch = mapEpoch;
     this.desiredIndexes = new Map(indexes.map((index) => [index.id, index]));
     for (const shard of this.deps.shards.values()) this.addMissingIndexes(shard);
     this.wake();
@@ -129,7 +129,7 @@ export class IndexReconciler {
 
   private get hasWork(): boolean {
     return (
-      this.deps.knownIndexes.dropped.size > 0 ||
+      this.deps.knownIndexes.droppedIndexes.size > 0 ||
       this.nextIndexToDrop !== undefined ||
       this.nextIndexToCreate !== undefined ||
       this.nextBuild !== undefined
@@ -140,10 +140,10 @@ export class IndexReconciler {
     await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
     while (!this.isStopped && this.hasWork) {
       const { nextIndexToDrop, nextIndexToCreate, nextBuild } = this;
-      const [indexToClear] = this.deps.knownIndexes.dropped.values();
+      const [indexToClear] = this.deps.knownIndexes.droppedIndexes.values();
       if (nextIndexToDrop !== undefined) await this.dropIndex(nextIndexToDrop);
       else if (nextIndexToCreate !== undefined) await this.createIndex(nextIndexToCreate);
-      else if (nextBuild !== undefined) await this.build(nextBuild);
+      else if (nextBuild !== undefined) await this.buildNextRange(nextBuild);
       else if (indexToClear !== undefined) await this.clearEntries(indexToClear);
     }
   }
@@ -153,16 +153,16 @@ export class IndexReconciler {
    * and is kept.
    */
   private get nextIndexToDrop(): FieldIndex | undefined {
-    const { desiredIndexes, epoch } = this;
+    const { desiredIndexes, mapEpoch } = this;
     if (desiredIndexes === undefined) return undefined;
     for (const index of this.deps.knownIndexes.all())
-      if (index.id <= epoch && !desiredIndexes.has(index.id)) return index;
+      if (index.id <= mapEpoch && !desiredIndexes.has(index.id)) return index;
     return undefined;
   }
 
   private get nextIndexToCreate(): FieldIndex | undefined {
     for (const index of this.desiredIndexes?.values() ?? []) {
-      if (!this.deps.knownIndexes.has(index) && !this.deps.knownIndexes.dropped.has(index.id)) return index;
+      if (!this.deps.knownIndexes.has(index) && !this.deps.knownIndexes.droppedIndexes.has(index.id)) return index;
     }
     return undefined;
   }
@@ -176,7 +176,7 @@ export class IndexReconciler {
     const isDue = ({ shard, shardIndex }: IndexBuild): boolean =>
       shardIndex.builtUpTo !== undefined &&
       !shard.isInTransition &&
-      !shard.isStuck &&
+      !shard.isApplyHalted &&
       !this.unreadableBuilds.has(shardIndex);
     while (this.pendingBuilds.length > 0) {
       const lastBuild = this.pendingBuilds.at(-1) as IndexBuild;
@@ -200,7 +200,7 @@ export class IndexReconciler {
     const { engine, knownIndexes, shards, sync } = this.deps;
     await sync();
     const batch = engine.batch();
-    batch.put(fieldKey(index), Buffer.from(activePrefix + index.on));
+    batch.put(secondaryIndexKey(index), Buffer.from(activeDefinitionPrefix + index.on));
     await writeBatch(batch, false);
     knownIndexes.add(index);
     for (const shard of shards.values()) this.addMissingIndexes(shard);
@@ -225,7 +225,7 @@ export class IndexReconciler {
     else add();
   }
 
-  private async build({ shard, shardIndex }: IndexBuild): Promise<void> {
+  private async buildNextRange({ shard, shardIndex }: IndexBuild): Promise<void> {
     const { shards, damagedShards } = this.deps;
     const shouldContinue = (): boolean =>
       !this.isStopped &&
@@ -244,9 +244,9 @@ export class IndexReconciler {
   private async dropIndex(index: FieldIndex): Promise<void> {
     const { engine, knownIndexes, shards, sync } = this.deps;
     const batch = engine.batch();
-    batch.put(fieldKey(index), droppedMarker);
+    batch.put(secondaryIndexKey(index), droppedMarker);
     await writeBatch(batch, true);
-    knownIndexes.dropped.set(index.id, index);
+    knownIndexes.droppedIndexes.set(index.id, index);
     knownIndexes.remove(index);
     for (const shard of shards.values()) {
       if (shard.indexes?.find(index) === undefined) continue;
@@ -268,16 +268,16 @@ export class IndexReconciler {
     const shouldContinue = (): boolean => !this.isStopped;
     await clearRange(
       engine,
-      { ...fieldRange(index) },
+      { ...secondaryIndexRange(index) },
       { pacer: new BackgroundPacer(clock), onCleared: () => {}, shouldContinue },
     );
     if (this.isStopped) return;
     for (const { indexes } of this.deps.shards.values())
       assert(indexes?.find(index) === undefined, 'no shard may list an index whose drop marker is deleted');
     const batch = engine.batch();
-    batch.delete(fieldKey(index));
+    batch.delete(secondaryIndexKey(index));
     await writeBatch(batch, false);
-    this.deps.knownIndexes.dropped.delete(index.id);
+    this.deps.knownIndexes.droppedIndexes.delete(index.id);
   }
 }
 

@@ -2,11 +2,11 @@
 import { BackgroundPacer, type BucketId, type Clock, keyAfter, pause, type ShardId } from '../../../base/index.js';
 import type { Engine, EngineRange } from '../../engine/index.js';
 import { type EvictionOrder, memoryOfKey, type SizedKey } from '../eviction/eviction-order.js';
-import { dataRange, ringOfDataKey, userKeyOfDataKey } from '../records/keys.js';
+import { dataRange, ringPositionOfDataKey, userKeyOfDataKey } from '../records/keys.js';
 import { readIteratorPages } from '../records/ranges.js';
 import { decodeValue, isWellFormed } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
-import { BucketTally, countedBytes } from '../shards/bucket-tally.js';
+import { BucketTally, quotaBytesOf } from '../shards/bucket-tally.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 
@@ -15,13 +15,13 @@ const retryMs = 5000;
 /** A search for cold keys stops after reading this much, once it has found at least one. */
 const maxSearchedBytes = 16 * 1024 * 1024;
 
-export type TallyKeeperDeps = {
+export type QuotaTalliesDeps = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
   readonly shards: ReadonlyMap<ShardId, ShardState>;
   /** The memory budget of the eviction orders of all shards and buckets together. */
-  readonly orderMemoryBytes: number;
+  readonly evictionOrderBytes: number;
 };
 
 /** `nextKey` is where the next search continues. Undefined means the start of the arc. */
@@ -32,7 +32,7 @@ type FoundKey = SizedKey & { readonly ringPosition: number; readonly isRemoved: 
 /** A malformed value counts with its raw size. Reporting damage is left to reads and digests. */
 function toFoundKey(dataKey: Buffer, encoded: Buffer): FoundKey {
   const key = userKeyOfDataKey(dataKey);
-  const ringPosition = ringOfDataKey(dataKey);
+  const ringPosition = ringPositionOfDataKey(dataKey);
   if (!isWellFormed(encoded))
     return { key, ringPosition, revision: 0, bytes: key.length + encoded.length, isRemoved: false };
   const stored = decodeValue(encoded);
@@ -40,7 +40,7 @@ function toFoundKey(dataKey: Buffer, encoded: Buffer): FoundKey {
     key,
     ringPosition,
     revision: stored.revision,
-    bytes: countedBytes(key, stored),
+    bytes: quotaBytesOf(key, stored),
     isRemoved: isRemoved(stored),
   };
 }
@@ -49,10 +49,10 @@ export class QuotaTallies {
   private readonly runningScans = new Set<Promise<unknown>>();
   private isStopped = false;
 
-  constructor(private readonly deps: TallyKeeperDeps) {}
+  constructor(private readonly deps: QuotaTalliesDeps) {}
 
-  get orderMemoryBytes(): number {
-    return this.deps.orderMemoryBytes;
+  get evictionOrderBytes(): number {
+    return this.deps.evictionOrderBytes;
   }
 
   /**
@@ -63,38 +63,38 @@ export class QuotaTallies {
     const shard = this.deps.shards.get(shardId);
     if (shard === undefined || !this.isCountable(shard)) return undefined;
     const { arc } = shard;
-    const existingTally = shard.tallies?.get(bucketId);
+    const existingTally = shard.quotaTallies?.get(bucketId);
     if (existingTally?.arc.start === arc.start && existingTally.arc.end === arc.end && existingTally.state !== 'over') {
       // A tally that came from a split has not counted its own upper half yet.
       const needsUpperCount =
-        existingTally.state === 'counted' && (existingTally.upperTally?.state ?? 'over') === 'over';
-      if (needsUpperCount) this.beginAfterApply(shard, bucketId, existingTally.resetUpperTally());
+        existingTally.state === 'counted' && (existingTally.upperHalfTally?.state ?? 'over') === 'over';
+      if (needsUpperCount) this.beginCountingAfterApply(shard, bucketId, existingTally.resetUpperHalfTally());
       return existingTally;
     }
     existingTally?.end();
     const tally = new BucketTally(arc);
-    tally.resetUpperTally();
-    shard.tallies ??= new Map();
-    shard.tallies.set(bucketId, tally);
-    this.beginAfterApply(shard, bucketId, tally);
+    tally.resetUpperHalfTally();
+    shard.quotaTallies ??= new Map();
+    shard.quotaTallies.set(bucketId, tally);
+    this.beginCountingAfterApply(shard, bucketId, tally);
     return tally;
   }
 
-  private beginAfterApply(shard: ShardState, bucketId: BucketId, tally: BucketTally): void {
+  private beginCountingAfterApply(shard: ShardState, bucketId: BucketId, tally: BucketTally): void {
     // Waits for an apply in progress, whose prefetch did not request this bucket's old values.
-    if (shard.isApplying) shard.applyQueue.push(() => this.begin(shard, bucketId, tally));
-    else this.begin(shard, bucketId, tally);
+    if (shard.isApplying) shard.applyQueue.push(() => this.beginCounting(shard, bucketId, tally));
+    else this.beginCounting(shard, bucketId, tally);
   }
 
   /** Ends the tallies of all other buckets. */
-  retainBuckets(buckets: { has(bucketId: BucketId): boolean }): void {
+  endTalliesExcept(buckets: { has(bucketId: BucketId): boolean }): void {
     for (const shard of this.deps.shards.values()) {
-      for (const [bucketId, tally] of shard.tallies ?? []) {
+      for (const [bucketId, tally] of shard.quotaTallies ?? []) {
         if (buckets.has(bucketId)) continue;
         tally.end();
-        shard.tallies?.delete(bucketId);
+        shard.quotaTallies?.delete(bucketId);
       }
-      if (shard.tallies?.size === 0) shard.tallies = undefined;
+      if (shard.quotaTallies?.size === 0) shard.quotaTallies = undefined;
     }
   }
 
@@ -103,22 +103,22 @@ export class QuotaTallies {
     return isOpen && shard.appliedIndex > 0 && !shard.isInTransition && !shard.needsSnapshot;
   }
 
-  private begin(shard: ShardState, bucketId: BucketId, tally: BucketTally): void {
+  private beginCounting(shard: ShardState, bucketId: BucketId, tally: BucketTally): void {
     if (tally.state === 'over' || !this.isCountable(shard)) {
       tally.end();
       return;
     }
     tally.state = 'counting';
-    if (tally.upperTally !== undefined) tally.upperTally.state = 'counting';
+    if (tally.upperHalfTally !== undefined) tally.upperHalfTally.state = 'counting';
     this.deps.pipeline.whenWrittenExactly(shard, () => void this.countBucket(shard, bucketId, tally));
   }
 
   private async countBucket(shard: ShardState, bucketId: BucketId, tally: BucketTally): Promise<void> {
-    const { upperTally } = tally;
+    const { upperHalfTally } = tally;
     const onKey = (foundKey: FoundKey): boolean => {
       tally.addKey(foundKey.bytes, foundKey.isRemoved);
-      if (upperTally !== undefined && foundKey.ringPosition >= upperTally.arc.start)
-        upperTally.addKey(foundKey.bytes, foundKey.isRemoved);
+      if (upperHalfTally !== undefined && foundKey.ringPosition >= upperHalfTally.arc.start)
+        upperHalfTally.addKey(foundKey.bytes, foundKey.isRemoved);
       return tally.state === 'counting' && this.isCountable(shard);
     };
     try {
@@ -129,7 +129,7 @@ export class QuotaTallies {
       if (!this.isStopped) await pause(this.deps.clock, retryMs);
       tally.state = 'over';
     }
-    if (upperTally !== undefined) upperTally.state = tally.state;
+    if (upperHalfTally !== undefined) upperHalfTally.state = tally.state;
   }
 
   /**

@@ -59,7 +59,7 @@ export class RemovalTrimmer {
   private readonly runningCopies = new Set<Promise<void>>();
   private readonly pipelineWaits: PipelineWaits;
   /** The number of records that were deleted early because of a limit. */
-  droppedRecords = 0;
+  earlyDroppedRecordCount = 0;
 
   constructor(private readonly deps: RemovalTrimmerDeps) {
     this.pipelineWaits = new PipelineWaits(deps.pipeline);
@@ -69,7 +69,7 @@ export class RemovalTrimmer {
    * Schedules the deletion of the oldest records: those that watchers and backups are no longer promised, and those
    * beyond the limits. Returns at once.
    */
-  trim(shard: ShardState): void {
+  scheduleTrim(shard: ShardState): void {
     this.shardsToTrim.add(shard);
     this.trimPromise ??= this.trimAll();
   }
@@ -82,11 +82,11 @@ export class RemovalTrimmer {
     const copyPromise: Promise<void> = this.copyToChild(parent, child)
       .catch((error: unknown) => this.onError(parent, error))
       .finally(() => {
-        child.removals.inheritPromise = undefined;
+        child.removals.copyFromParentPromise = undefined;
         this.runningCopies.delete(copyPromise);
-        this.trim(child);
+        this.scheduleTrim(child);
       });
-    child.removals.inheritPromise = copyPromise;
+    child.removals.copyFromParentPromise = copyPromise;
     this.runningCopies.add(copyPromise);
   }
 
@@ -99,7 +99,7 @@ export class RemovalTrimmer {
     afterRevision: number,
     count: number,
   ): Promise<readonly Removal[] | undefined> {
-    await shard.removals.inheritPromise;
+    await shard.removals.copyFromParentPromise;
     await this.pipelineWaits.untilWritten(shard);
     const revision = afterRevision < 0 ? shard.removalsFrom : afterRevision;
     // A shard that has had no write since the feature level rose has no records.
@@ -138,7 +138,7 @@ export class RemovalTrimmer {
     await new Promise<void>((resolve) => this.deps.clock.defer(resolve));
     for (const shard of this.shardsToTrim) {
       this.shardsToTrim.delete(shard);
-      if (shard.removals.inheritPromise !== undefined || !Number.isFinite(shard.removalsFrom)) continue;
+      if (shard.removals.copyFromParentPromise !== undefined || !Number.isFinite(shard.removalsFrom)) continue;
       await this.trimNow(shard).catch((error: unknown) => this.onError(shard, error));
     }
     this.trimPromise = undefined;
@@ -148,8 +148,8 @@ export class RemovalTrimmer {
   private async trimNow(shard: ShardState): Promise<void> {
     const { removals, shardId } = shard;
     if (!this.isOpen(shard)) return;
-    await (removals.isCounted ? this.pipelineWaits.untilWritten(shard) : this.countRecords(shard));
-    if (!this.isOpen(shard) || !removals.isCounted) return;
+    await (removals.hasCountedEngineRecords ? this.pipelineWaits.untilWritten(shard) : this.countRecords(shard));
+    if (!this.isOpen(shard) || !removals.hasCountedEngineRecords) return;
     for await (const pairs of readPages(this.deps.engine, rangeFrom(shardId, removals.firstRevision), recordsPerPage)) {
       if (!this.isOpen(shard) || this.dropOldest(shard, pairs) < pairs.length) return;
       await this.waitIfBacklogged(shard);
@@ -174,21 +174,21 @@ export class RemovalTrimmer {
       removals.records += pairs.length;
       for (const pair of pairs) removals.bytes += bytesOf(pair);
     }
-    removals.isCounted = true;
+    removals.hasCountedEngineRecords = true;
   }
 
   /** Removes records from the beginning of the page, and returns their number. */
   private dropOldest(shard: ShardState, pairs: readonly EnginePair[]): number {
     const { pipeline } = this.deps;
     const { removals, shardId, timeMs } = shard;
-    const oldestNeededRevision = shard.cuts.oldestRevision(timeMs, shard.removalsFrom);
+    const oldestNeededRevision = shard.backupCuts.oldestRevision(timeMs, shard.removalsFrom);
     let droppedCount = 0;
     for (const pair of pairs) {
       const [key, record] = pair;
       const isNeededByBackup = revisionOfRemoval(key) >= oldestNeededRevision;
       const shouldKeep = isNeededByBackup || timeOfRemoval(record) >= timeMs - shard.outcomeRetentionMs;
       if (shouldKeep && !removals.isOverLimit(isNeededByBackup)) break;
-      if (shouldKeep) this.droppedRecords++;
+      if (shouldKeep) this.earlyDroppedRecordCount++;
       pipeline.pendingWritesOf(shard).delete(key);
       removals.remove(bytesOf(pair));
       droppedCount++;
@@ -208,7 +208,7 @@ export class RemovalTrimmer {
   }
 
   private async waitIfBacklogged(shard: ShardState): Promise<void> {
-    if ((shard.pending?.bytes ?? 0) > maxPendingBytes) await this.pipelineWaits.untilWritten(shard);
+    if ((shard.pendingWrites?.bytes ?? 0) > maxPendingBytes) await this.pipelineWaits.untilWritten(shard);
   }
 
   private async copyToChild(parent: ShardState, child: ShardState): Promise<void> {
@@ -218,7 +218,7 @@ export class RemovalTrimmer {
     const { arc, removalsFrom: splitRevision } = child;
     if (!Number.isFinite(splitRevision)) return;
     // The parent may itself be the child of a recent split.
-    await parent.removals.inheritPromise;
+    await parent.removals.copyFromParentPromise;
     if (!this.isOpen(parent)) return;
     const range = { ...rangeFrom(parent.shardId, 0), lt: removalKey(parent.shardId, splitRevision + 1) };
     const pairVerifier = new PairVerifier(engine);

@@ -11,7 +11,7 @@
 
 import { assert, BackgroundPacer, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
-import { requestRange, slotOf } from '../records/deduplication-keys.js';
+import { requestRecordRange, sessionSlotOfKey } from '../records/deduplication-keys.js';
 import { bucketOfKeyString, dataRange, SystemKind, systemRange } from '../records/keys.js';
 import { clearRange, readPages, writeBatch } from '../records/ranges.js';
 import { revisionIndexRange } from '../records/revision-index.js';
@@ -48,7 +48,7 @@ export class ShardCleaner {
   }
 
   /** Schedules the deletion of expired deduplication records. Called when a slot of the shard's session time ends. */
-  expireDedupRecords(shard: ShardState): void {
+  scheduleDedupCleanup(shard: ShardState): void {
     this.add({ shard, bucketId: undefined });
   }
 
@@ -76,7 +76,7 @@ export class ShardCleaner {
         await sync();
         for (const { shard, bucketId } of tasks) {
           if (!this.shouldContinue(shard)) continue;
-          if (bucketId === undefined) await this.deleteExpiredRecords(shard, pacer);
+          if (bucketId === undefined) await this.deleteExpiredDedupRecords(shard, pacer);
           else await this.deleteBucketData(shard, bucketId, pacer);
         }
       }
@@ -103,10 +103,10 @@ export class ShardCleaner {
     };
     try {
       const shouldContinue = (): boolean => this.shouldContinue(shard);
-      const head = shard.heads.headOf(bucketId);
+      const head = shard.bucketHeads.headOf(bucketId);
       if (head !== undefined)
         await clearRange(engine, revisionIndexRange(head.ringPosition, bucketId), { pacer, onCleared, shouldContinue });
-      if (shouldContinue()) shard.heads.remove(bucketId);
+      if (shouldContinue()) shard.bucketHeads.remove(bucketId);
       await clearRange(engine, dataRange(bucketId, arc.start, arc.end), { pacer, onCleared, shouldContinue });
     } finally {
       replacement.end();
@@ -116,17 +116,17 @@ export class ShardCleaner {
     if (this.shouldContinue(shard)) await this.deps.onRemoved(bucketId);
   }
 
-  private async deleteExpiredRecords(shard: ShardState, pacer: BackgroundPacer): Promise<void> {
+  private async deleteExpiredDedupRecords(shard: ShardState, pacer: BackgroundPacer): Promise<void> {
     const { engine } = this.deps;
     // The system shard has no clients, and so no deduplication records. Its arc is the whole ring, so it would
     // otherwise delete the records of other shards, which expire by those shards' session time.
     if (shard.shardId === systemShardId) return;
-    const oldestLiveSlot = shard.slot - 1;
-    for (const range of [requestRange(shard.arc), systemRange(shard.shardId, SystemKind.ParkedSession)]) {
+    const oldestLiveSlot = shard.sessionSlot - 1;
+    for (const range of [requestRecordRange(shard.arc), systemRange(shard.shardId, SystemKind.ParkedSession)]) {
       for await (const pairs of readPages(engine, { ...range, keysOnly: true })) {
         if (!this.shouldContinue(shard)) return;
         const batch = engine.batch();
-        for (const [key] of pairs) if (slotOf(key) < oldestLiveSlot) batch.delete(key);
+        for (const [key] of pairs) if (sessionSlotOfKey(key) < oldestLiveSlot) batch.delete(key);
         if (batch.size > 0) await writeBatch(batch, false);
         await pacer.pace();
       }

@@ -94,7 +94,7 @@ export class PinnedBuckets {
     private readonly clock: Clock,
   ) {}
 
-  private get bufferBytes(): number {
+  private get writeBufferBytes(): number {
     return this.engine.memoryUse?.()?.writeBufferBytes ?? 0;
   }
 
@@ -106,7 +106,7 @@ export class PinnedBuckets {
 
   /** At the limit, the pin that has been unused for the longest gives way. */
   add(listingName: string, pin: PinnedBucket): void {
-    if (this.pins.size === 0) this.baselineBufferBytes = this.bufferBytes;
+    if (this.pins.size === 0) this.baselineBufferBytes = this.writeBufferBytes;
     if (this.pins.size >= maxPins)
       this.release([...this.pins].reduce((a, b) => (b[1].lastUsedMs < a[1].lastUsedMs ? b : a))[0]);
     pin.lastUsedMs = this.clock.nowMs();
@@ -122,10 +122,10 @@ export class PinnedBuckets {
   }
 
   /** Called periodically. */
-  sweep(nowMs: number): void {
+  releaseIdleOrExcessPins(nowMs: number): void {
     for (const [listingName, { lastUsedMs }] of this.pins)
       if (nowMs - lastUsedMs > maxPinIdleMs) this.release(listingName);
-    if (this.pins.size === 0 || this.bufferBytes <= this.baselineBufferBytes + maxPinnedBufferBytes) return;
+    if (this.pins.size === 0 || this.writeBufferBytes <= this.baselineBufferBytes + maxPinnedBufferBytes) return;
     // Many pins may keep the same buffer, so releasing one at a time could be slower than the writes.
     for (const listingName of [...this.pins.keys()].slice(0, Math.ceil(this.pins.size / 2))) this.release(listingName);
   }

@@ -20,7 +20,7 @@ export class RecentVersions {
   tailOf(shard: ShardState, bucketId: KeyName['bucketId'], nowMs: number): VersionTail {
     let tracked = this.tails.get(bucketId);
     if (tracked?.shard !== shard) {
-      tracked = { shard, tail: new VersionTail(shard.heads.headOf(bucketId)?.revision ?? 0), lastReadMs: nowMs };
+      tracked = { shard, tail: new VersionTail(shard.bucketHeads.headOf(bucketId)?.revision ?? 0), lastReadMs: nowMs };
       this.tails.set(bucketId, tracked);
     }
     tracked.lastReadMs = nowMs;

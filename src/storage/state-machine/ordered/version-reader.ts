@@ -10,9 +10,9 @@
  */
 import {
   type BucketId,
+  bytesToMapKey,
   type Clock,
   emptyBytes,
-  mapKey,
   orderedPrefixBytes,
   prefixEnd,
   type ShardId,
@@ -45,7 +45,7 @@ import type { RecentVersions } from './recent-versions.js';
 import { bytesOfVersion } from './version-tail.js';
 
 /** `prefix` is a stored key, so it has at least the bucket's own prefix. */
-export type VersionRead = Pick<
+export type VersionReadQuery = Pick<
   VersionQuery,
   'after' | 'retainedUpTo' | 'isNewestOnly' | 'withoutValues' | 'maxCount' | 'pin'
 > & {
@@ -78,17 +78,17 @@ type IndexPage = { readonly entries: readonly RevisionIndexEntry[]; readonly upT
 type FetchedRecord = StoredValue | 'large' | 'pinned' | undefined;
 
 const entriesPerRead = 256;
-const maxEntries = 4096;
+const maxExaminedEntries = 4096;
 const maxReadBytes = 8 * 1024 * 1024;
 /** Records up to this size are read together, and larger ones one at a time. */
 const maxSmallRecordBytes = 16 * 1024;
 /** The keys with a prefix are read directly if there are at most this many, instead of searching the index for them. */
 const maxDirectKeys = 256;
 /** Lookups in a pin are slow, and cannot skip a large record. A read that makes them ends before its request times out. */
-const maxPinnedMs = 200;
+const maxPinnedReadMs = 200;
 const pinnedReadsPerBatch = 4;
 
-function selectorOf({ prefix, isExact, filter }: VersionRead): (key: Buffer) => boolean {
+function keyPredicateOf({ prefix, isExact, filter }: VersionReadQuery): (key: Buffer) => boolean {
   const userPrefix = userKeyOf(prefix);
   return (key) =>
     (isExact
@@ -110,7 +110,7 @@ export class VersionReader {
   }
 
   /** Returns undefined if the engine must be read. From this call on, the bucket's new versions are kept in memory. */
-  readFromMemory(shardId: ShardId, query: VersionRead): FoundVersions | undefined {
+  readFromMemory(shardId: ShardId, query: VersionReadQuery): FoundVersions | undefined {
     const shard = this.deps.shardOf(shardId);
     const { bucketId, after, retainedUpTo, maxCount } = query;
     const tail = this.deps.recentVersions.tailOf(shard, bucketId, this.deps.clock.nowMs());
@@ -118,14 +118,14 @@ export class VersionReader {
     if (maxCount === 0 && query.pin) this.pins.release(query.pin);
     if (maxCount === 0 || after >= head.revision)
       return { versions: [], upTo: Math.min(after, head.revision), head, isComplete: true };
-    const tailPage = after < retainedUpTo ? undefined : tail.versionsAfter(after, selectorOf(query), query);
+    const tailPage = after < retainedUpTo ? undefined : tail.versionsAfter(after, keyPredicateOf(query), query);
     if (tailPage === undefined) return undefined;
     const versions = query.withoutValues ? tailPage.versions.map(withoutValue) : tailPage.versions;
     return { versions, upTo: tailPage.truncatedAtRevision ?? head.revision, head, isComplete: true };
   }
 
   /** Rejects with CORRUPT if the state is unreadable. The result is void if the shard's state was replaced meanwhile. */
-  readVersions(shardId: ShardId, query: VersionRead): Promise<FoundVersions> {
+  readVersions(shardId: ShardId, query: VersionReadQuery): Promise<FoundVersions> {
     const readPromise = this.readFromEngine(this.deps.shardOf(shardId), query).finally(() =>
       this.runningReads.delete(readPromise),
     );
@@ -139,13 +139,13 @@ export class VersionReader {
 
   /** A live view. */
   headOf(shardId: ShardId, bucketId: BucketId): FoundVersions['head'] {
-    return this.deps.shardOf(shardId).heads.headOf(bucketId) ?? emptyBucketHead;
+    return this.deps.shardOf(shardId).bucketHeads.headOf(bucketId) ?? emptyBucketHead;
   }
 
   /** Called periodically, to free the memory of buckets that are no longer read. */
   sweep(nowMs: number): void {
     this.deps.recentVersions.sweep(nowMs);
-    this.pins.sweep(nowMs);
+    this.pins.releaseIdleOrExcessPins(nowMs);
   }
 
   /** Resolves once no read uses the engine any more. */
@@ -158,7 +158,7 @@ export class VersionReader {
   /** Pins the bucket if this is the first read of a listing. */
   private getOrCreatePin(
     shard: ShardState,
-    { pin: name, bucketId, prefix, retainedUpTo }: VersionRead,
+    { pin: name, bucketId, prefix, retainedUpTo }: VersionReadQuery,
   ): PinnedBucket | undefined {
     const { engine, pipeline } = this.deps;
     const { pipelineWaits } = this;
@@ -179,7 +179,7 @@ export class VersionReader {
     return pin;
   }
 
-  private async readFromEngine(shard: ShardState, query: VersionRead): Promise<FoundVersions> {
+  private async readFromEngine(shard: ShardState, query: VersionReadQuery): Promise<FoundVersions> {
     const { bucketId, maxBytes, maxCount } = query;
     const pin = this.getOrCreatePin(shard, query);
     const lastRevision = (pin?.head ?? copyOfHead(shard, bucketId)).revision;
@@ -196,18 +196,18 @@ export class VersionReader {
     else if (!query.isExact && recentPages === undefined) await this.pipelineWaits.untilWritten(shard);
     if (this.pipelineWaits.isStopped) return pageEndingAt(query.after);
     const { clock } = this.deps;
-    const deadlineMs = pin === undefined ? Number.POSITIVE_INFINITY : clock.nowMs() + maxPinnedMs;
+    const deadlineMs = pin === undefined ? Number.POSITIVE_INFINITY : clock.nowMs() + maxPinnedReadMs;
     const isOverBudget = (): boolean => readBytes > maxReadBytes || (readBytes > 0 && clock.nowMs() > deadlineMs);
     let [bytes, readBytes, examinedCount] = [0, 0, 0];
     for await (const { entries, upTo, count } of recentPages ?? this.entriesOf(query, lastRevision, pin)) {
       const keys = entries.map(({ key }) => key);
       const records = await this.recordsOf(bucketId, keys, pin);
       for (const [i, { revision, key }] of entries.entries()) {
-        let record = records.get(mapKey(key));
+        let record = records.get(bytesToMapKey(key));
         if (typeof record === 'string' && isOverBudget()) return pageEndingAt(revision - 1);
         while (typeof record === 'string') {
           readBytes += await this.readDeferredRecords(bucketId, records, keys.slice(i), pin);
-          record = records.get(mapKey(key));
+          record = records.get(bytesToMapKey(key));
         }
         const version = record && versionIn(shard, query, { revision, key }, record);
         if (version === undefined) continue;
@@ -216,7 +216,7 @@ export class VersionReader {
         if (versions.push(version) >= maxCount) return pageEndingAt(revision);
       }
       examinedCount += count;
-      if (examinedCount >= maxEntries || this.pipelineWaits.isStopped) return pageEndingAt(upTo);
+      if (examinedCount >= maxExaminedEntries || this.pipelineWaits.isStopped) return pageEndingAt(upTo);
     }
     return pageEndingAt(lastRevision);
   }
@@ -225,10 +225,14 @@ export class VersionReader {
    * Like `entriesOf`, if a few entries from the tail are all. It spares a write of the engine and several reads. The tail
    * also has versions that are no longer retained, which the records then reveal.
    */
-  private recentEntries(shard: ShardState, query: VersionRead, lastRevision: number): readonly IndexPage[] | undefined {
+  private recentEntries(
+    shard: ShardState,
+    query: VersionReadQuery,
+    lastRevision: number,
+  ): readonly IndexPage[] | undefined {
     const tail = this.deps.recentVersions.tailOf(shard, query.bucketId, this.deps.clock.nowMs());
     const limits = { maxCount: entriesPerRead, maxBytes: Number.POSITIVE_INFINITY };
-    const tailPage = query.isExact ? undefined : tail.versionsAfter(query.after, selectorOf(query), limits);
+    const tailPage = query.isExact ? undefined : tail.versionsAfter(query.after, keyPredicateOf(query), limits);
     if (tailPage === undefined || tailPage.truncatedAtRevision !== undefined) return undefined;
     const bucketPrefix = query.prefix.subarray(0, orderedPrefixBytes);
     const entries = tailPage.versions.map(({ revision, key }) => ({
@@ -244,7 +248,7 @@ export class VersionReader {
 
   /** Yields the selected entries up to revision `lastRevision`. */
   private async *entriesOf(
-    query: VersionRead,
+    query: VersionReadQuery,
     lastRevision: number,
     pin: PinnedBucket | undefined,
   ): AsyncGenerator<IndexPage> {
@@ -255,7 +259,7 @@ export class VersionReader {
       return;
     }
     const { engine } = this.deps;
-    const [isSelected, pairVerifier] = [selectorOf(query), new PairVerifier(engine)];
+    const [isSelected, pairVerifier] = [keyPredicateOf(query), new PairVerifier(engine)];
     const bucketPrefix = prefix.subarray(0, orderedPrefixBytes);
     const pageSize = Math.min(
       entriesPerRead,
@@ -273,12 +277,13 @@ export class VersionReader {
 
   /** The entries of one key, or of a few small ones with a prefix. Undefined if the revision index is the cheaper way. */
   private async entriesByKey(
-    query: VersionRead,
+    query: VersionReadQuery,
     lastRevision: number,
     pin: PinnedBucket | undefined,
   ): Promise<readonly RevisionIndexEntry[] | undefined> {
     const { bucketId, prefix, isExact, after } = query;
-    if (!isExact && (prefix.length === orderedPrefixBytes || lastRevision - after <= maxEntries)) return undefined;
+    if (!isExact && (prefix.length === orderedPrefixBytes || lastRevision - after <= maxExaminedEntries))
+      return undefined;
     const candidateKeys = isExact ? [prefix] : await this.keysWithPrefix(bucketId, prefix);
     const keys = candidateKeys?.filter((key) => query.filter?.matches(userKeyOf(key)) !== false);
     if (keys === undefined) return undefined;
@@ -286,11 +291,11 @@ export class VersionReader {
     const entries: RevisionIndexEntry[] = [];
     let readBytes = 0;
     for (const [i, key] of keys.entries()) {
-      let record = records.get(mapKey(key));
+      let record = records.get(bytesToMapKey(key));
       while (typeof record === 'string') {
         if (!isExact && (record === 'large' || readBytes > maxReadBytes)) return undefined;
         readBytes += await this.readDeferredRecords(bucketId, records, keys.slice(i), pin);
-        record = records.get(mapKey(key));
+        record = records.get(bytesToMapKey(key));
       }
       for (const { revision } of record === undefined ? [] : versionsOf(record))
         if (revision > after && revision <= lastRevision) entries.push({ revision, key });
@@ -319,7 +324,7 @@ export class VersionReader {
     keys: readonly Buffer[],
     pin: PinnedBucket | undefined,
   ): Promise<Map<string, FetchedRecord>> {
-    const distinctKeys = [...new Map(keys.map((key) => [mapKey(key), key]))];
+    const distinctKeys = [...new Map(keys.map((key) => [bytesToMapKey(key), key]))];
     const { reader } = this.deps;
     // A fetch waits for a thread of the engine even if it has nothing to read.
     if (
@@ -349,14 +354,18 @@ export class VersionReader {
     pin: PinnedBucket | undefined,
   ): Promise<number> {
     const firstKey = keys[0] as Buffer;
-    if (pin === undefined || records.get(mapKey(firstKey)) === 'large') {
+    if (pin === undefined || records.get(bytesToMapKey(firstKey)) === 'large') {
       const [record] = await this.fetch(bucketId, [firstKey]);
-      records.set(mapKey(firstKey), recordAsOfPin(pin, record));
+      records.set(bytesToMapKey(firstKey), recordAsOfPin(pin, record));
       return record?.encoded.length ?? 0;
     }
     const keysToRead = new Map<string, Buffer>();
     for (const key of keys)
-      if (records.get(mapKey(key)) === 'pinned' && keysToRead.set(mapKey(key), key).size === pinnedReadsPerBatch) break;
+      if (
+        records.get(bytesToMapKey(key)) === 'pinned' &&
+        keysToRead.set(bytesToMapKey(key), key).size === pinnedReadsPerBatch
+      )
+        break;
     const fetchedRecords = await pin.recordsOf([...keysToRead.values()]);
     for (const [i, name] of [...keysToRead.keys()].entries()) records.set(name, fetchedRecords[i]);
     return fetchedRecords.reduce((sum, record) => sum + (record?.encoded.length ?? 0), 0);
@@ -385,13 +394,13 @@ const recordAsOfPin = (pin: PinnedBucket | undefined, record: StoredValue | unde
   pin !== undefined && record !== undefined && record.revision > pin.head.revision ? 'pinned' : record;
 
 function copyOfHead(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
-  return { ...(shard.heads.headOf(bucketId) ?? emptyBucketHead) };
+  return { ...(shard.bucketHeads.headOf(bucketId) ?? emptyBucketHead) };
 }
 
 /** Undefined if the record no longer has the version, or the read does not want it. */
 function versionIn(
   shard: ShardState,
-  query: VersionRead,
+  query: VersionReadQuery,
   { revision, key }: RevisionIndexEntry,
   record: StoredValue,
 ): OrderedKeyVersion | undefined {

@@ -13,7 +13,7 @@ import {
   valueIn,
   writeValue,
 } from './stored-values.js';
-import { encodeHistoryAfter, encodeVersionList, hasExpired, isRemoved, removedAtMs } from './versions.js';
+import { encodeHistoryAfter, encodeVersionList, hasExpired, isRemoved, removedKeyExpiryMs } from './versions.js';
 
 type BucketLayout = {
   /** The length of the prefix that a stored key has before the user's key. */
@@ -29,7 +29,7 @@ type BucketLayout = {
   /** Whether the record of a removed key is never reclaimed if its bucket has no TTL. */
   isPermanent(removedValue: StoredValue): boolean;
   /** Whether the key would count more towards a quota after the write. */
-  addsBytes(
+  growsQuotaUsage(
     write: Pick<KeyPlan, 'value' | 'maxVersions'>,
     previous: StoredValue,
     shard: { readonly timeMs: number; readonly featureLevel: number },
@@ -61,7 +61,7 @@ export const shardedLayout: BucketLayout = {
 
   isPermanent: () => false,
 
-  addsBytes({ value: { length }, maxVersions }, previous, { timeMs, featureLevel }) {
+  growsQuotaUsage({ value: { length }, maxVersions }, previous, { timeMs, featureLevel }) {
     const keepsVersions = maxVersions > 1;
     // Below this feature level, every write to a key with history counts as growth.
     if (!supports(featureLevel, 'exactQuotas')) return keepsVersions || length > valueIn(previous).length;
@@ -83,7 +83,12 @@ export const shardedLayout: BucketLayout = {
       ? encodeHistoryAfter({ writtenAtMs: timeMs, kind }, value.length, previous, maxVersions, expiryRevision)
       : emptyBytes;
     if (isDelete && versions.length === 0) return undefined;
-    return storedValueOf(Math.max(revision, expiryRevision) + 1, isDelete ? removedAtMs : expiresAtMs, value, versions);
+    return storedValueOf(
+      Math.max(revision, expiryRevision) + 1,
+      isDelete ? removedKeyExpiryMs : expiresAtMs,
+      value,
+      versions,
+    );
   },
 };
 
@@ -96,7 +101,7 @@ const orderedLayout: BucketLayout = {
 
   isPermanent: (removedValue) => (newestVersionIn(removedValue).mark ?? Mark.Plain) < Mark.Transient,
 
-  addsBytes({ value, maxVersions }, previous, { timeMs }) {
+  growsQuotaUsage({ value, maxVersions }, previous, { timeMs }) {
     const version = { revision: 0, writtenAtMs: timeMs, kind: KeyChange.Put, value };
     const versions = encodeVersionList(versionsAfterWrite(version, previous, maxVersions, timeMs));
     return value.length + versions.length > contentBytesOf(previous);
@@ -108,7 +113,7 @@ const orderedLayout: BucketLayout = {
     const revision = shard.revision + ordinal;
     const version = { revision, writtenAtMs: shard.timeMs, kind: isDelete ? KeyChange.Delete : KeyChange.Put, value };
     const versions = encodeVersionList(versionsAfterWrite(version, previous, maxVersions, shard.timeMs));
-    return storedValueOf(revision, isDelete ? removedAtMs : expiresAtMs, value, versions);
+    return storedValueOf(revision, isDelete ? removedKeyExpiryMs : expiresAtMs, value, versions);
   },
 };
 

@@ -18,7 +18,7 @@ const clientIdOffset = 11;
 const requestKeyBytes = clientIdOffset + clientIdBytes + 4;
 
 /** The range of the request records on a shard's arc. */
-export function requestRange({ start, end }: Arc): { readonly gte: Buffer; readonly lt: Buffer } {
+export function requestRecordRange({ start, end }: Arc): { readonly gte: Buffer; readonly lt: Buffer } {
   return { gte: requestPrefix(start), lt: end >= ringEnd ? Buffer.from([requestTag + 1]) : requestPrefix(end) };
 }
 
@@ -29,7 +29,7 @@ function requestPrefix(ringPosition: number): Buffer {
   return bytes;
 }
 
-export function requestKey(
+export function requestRecordKey(
   { bucketId, key }: { readonly bucketId: BucketId; readonly key: Buffer },
   clientId: string,
   slot: number,
@@ -52,4 +52,4 @@ export function parkedSessionKey(shardId: ShardId, clientId: string, slot: numbe
 }
 
 /** The slot of a request key or a parked key. */
-export const slotOf = (key: Buffer): number => key.readUInt32BE(key.length - 4);
+export const sessionSlotOfKey = (key: Buffer): number => key.readUInt32BE(key.length - 4);

@@ -31,7 +31,12 @@ const headBytes = 17;
 const smallEntry = Buffer.of(smallKind);
 
 /** The entry for the stored value at `offset`, in a shard at this feature level. */
-export function indexEntryOf(bytes: Buffer, featureLevel: number, offset = 0, length = bytes.length): Buffer {
+export function encodeOrderedIndexEntry(
+  bytes: Buffer,
+  featureLevel: number,
+  offset = 0,
+  length = bytes.length,
+): Buffer {
   if (!supports(featureLevel, 'valueHeads')) return placeholderValue;
   if (length < minLargeValueBytes) return smallEntry;
   const entry = Buffer.allocUnsafe(headBytes);
@@ -54,7 +59,7 @@ export function entryByFirstByte(entry: Buffer): Exclude<IndexEntry, ValueHead> 
 /** The size of the entry that begins with this byte. */
 export const entryBytesByFirstByte = (entry: Buffer): number => (entry[0] === headKind ? headBytes : 1);
 
-export function decodeIndexEntry(entry: Buffer): IndexEntry {
+export function decodeOrderedIndexEntry(entry: Buffer): IndexEntry {
   if (entry.length === 1 && entry[0] === smallKind) return 'small';
   if (entry.length !== headBytes || entry[0] !== headKind) return 'unknown';
   return { revision: u48At(entry, 1), expiresAtMs: u48At(entry, 7), bytes: u32At(entry, 13) };

@@ -32,7 +32,7 @@ export const isOnArc = (ringPosition: number, { start, end }: Arc): boolean =>
 export type ShardIdAndArc = { readonly shardId: ShardId; readonly arc: Arc };
 
 export const dataTag = 0x64;
-const indexTag = 0x69;
+const orderedIndexTag = 0x69;
 const systemTag = 0x73;
 const expiryTag = 0x78;
 const expiryHeaderBytes = 7;
@@ -163,7 +163,7 @@ export function dataKeyString(bucketId: BucketId, ringPosition: number, key: Buf
 }
 
 /** Accessors for the data key that starts at `offset`. */
-export const ringOfDataKey = (bytes: Buffer, offset = 0): number => u32At(bytes, offset + 3);
+export const ringPositionOfDataKey = (bytes: Buffer, offset = 0): number => u32At(bytes, offset + 3);
 export const bucketOfDataKey = (bytes: Buffer, offset = 0): BucketId =>
   (((bytes[offset + 1] as number) << 8) | (bytes[offset + 2] as number)) as BucketId;
 /** The bucket of a data key that is given as a string. */
@@ -193,9 +193,9 @@ function taggedPrefix(tag: number, number: number): Buffer {
   return bytes;
 }
 
-export function indexKey(bucketId: BucketId, key: Buffer): Buffer {
+export function orderedIndexKey(bucketId: BucketId, key: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(indexHeaderBytes + key.length);
-  bytes[0] = indexTag;
+  bytes[0] = orderedIndexTag;
   writeU16(bytes, bucketId, 1);
   copyBytes(key, bytes, indexHeaderBytes);
   return bytes;
@@ -211,8 +211,9 @@ const scratchViews: Buffer[] = [];
 export function transientIndexKeyOf(bytes: Buffer, start = 0, dataBytes = bytes.length): Buffer {
   const length = dataBytes - dataHeaderBytes + indexHeaderBytes;
   const bucketId = bucketOfDataKey(bytes, start);
-  if (length > maxLoopCopyBytes) return indexKey(bucketId, bytes.subarray(start + dataHeaderBytes, start + dataBytes));
-  scratch[0] = indexTag;
+  if (length > maxLoopCopyBytes)
+    return orderedIndexKey(bucketId, bytes.subarray(start + dataHeaderBytes, start + dataBytes));
+  scratch[0] = orderedIndexTag;
   writeU16(scratch, bucketId, 1);
   for (let offset = indexHeaderBytes; offset < length; offset++) {
     scratch[offset] = bytes[start + offset + dataHeaderBytes - indexHeaderBytes] as number;
@@ -232,9 +233,13 @@ export const userKeyOfIndexKey = (bytes: Buffer): Buffer => bytes.subarray(index
 /**
  * The range of a bucket's ordered index for the user keys [`gte`, `lt`). An undefined `lt` means the end of the bucket.
  */
-export const indexRange = (bucketId: BucketId, gte: Buffer, lt: Buffer | undefined): { gte: Buffer; lt: Buffer } => ({
-  gte: indexKey(bucketId, gte),
-  lt: lt === undefined ? taggedPrefix(indexTag, bucketId + 1) : indexKey(bucketId, lt),
+export const orderedIndexRange = (
+  bucketId: BucketId,
+  gte: Buffer,
+  lt: Buffer | undefined,
+): { gte: Buffer; lt: Buffer } => ({
+  gte: orderedIndexKey(bucketId, gte),
+  lt: lt === undefined ? taggedPrefix(orderedIndexTag, bucketId + 1) : orderedIndexKey(bucketId, lt),
 });
 
 /** The caller fills the last `extraBytes`. */
@@ -248,7 +253,7 @@ export function systemKey(shardId: ShardId, kind: SystemKind, index?: number, ex
 }
 
 /** In the leaderless key space: the arcs of the shards that splits have created. */
-export const layoutKey = systemKey(systemShardId, SystemKind.Arc);
+export const leaderlessLayoutKey = systemKey(systemShardId, SystemKind.Arc);
 
 /** The range of a shard's system records of one kind. */
 export const systemRange = (shardId: ShardId, kind: SystemKind): { readonly gte: Buffer; readonly lt: Buffer } => ({
@@ -260,7 +265,7 @@ export const systemRange = (shardId: ShardId, kind: SystemKind): { readonly gte:
  * The key of an expiry hint. Hints sort by time, so expired keys can be found by a scan. The stored value's expiry time
  * is authoritative, and a hint may be stale.
  */
-export function expiryKey(expiresAtMs: number, storedKey: Buffer): Buffer {
+export function expiryHintKey(expiresAtMs: number, storedKey: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(expiryHeaderBytes + storedKey.length);
   bytes[0] = expiryTag;
   writeU48(bytes, expiresAtMs, 1);
@@ -269,12 +274,12 @@ export function expiryKey(expiresAtMs: number, storedKey: Buffer): Buffer {
 }
 
 /** The range of the hints that are due at `nowMs`, starting after the hint `afterHint`. */
-export function expiryRange(
+export function dueHintRange(
   nowMs: number,
   afterHint: Buffer | undefined,
 ): { readonly gte: Buffer; readonly lt: Buffer } {
-  const gte = afterHint === undefined ? expiryKey(0, emptyBytes) : Buffer.concat([afterHint, Buffer.from([0])]);
-  return { gte, lt: expiryKey(nowMs + 1, emptyBytes) };
+  const gte = afterHint === undefined ? expiryHintKey(0, emptyBytes) : Buffer.concat([afterHint, Buffer.from([0])]);
+  return { gte, lt: expiryHintKey(nowMs + 1, emptyBytes) };
 }
 
 /** A decoded expiry hint that was due when it was found. */
@@ -287,9 +292,9 @@ export type ExpiredKey = {
 };
 
 /** The data key that a hint refers to. */
-export const storedKeyOf = ({ hintKey }: Pick<ExpiredKey, 'hintKey'>): Buffer => hintKey.subarray(expiryHeaderBytes);
+export const dataKeyOfHint = ({ hintKey }: Pick<ExpiredKey, 'hintKey'>): Buffer => hintKey.subarray(expiryHeaderBytes);
 
-export function decodeExpiryKey(hintKey: Buffer): ExpiredKey {
+export function decodeExpiryHintKey(hintKey: Buffer): ExpiredKey {
   const storedKey = hintKey.subarray(expiryHeaderBytes);
   return {
     bucketId: bucketOfDataKey(storedKey),

@@ -1,7 +1,7 @@
 /** The rules for the versions of one key in an ordered bucket. Pure. */
 import { KeyChange, Mark, type Version } from '../../../protocol/wire/index.js';
 import { isLive, type StoredValue } from './stored-values.js';
-import { isRemoved, maxVersionsBytes, olderVersionBytes, versionsOf } from './versions.js';
+import { isRemoved, maxValueWithHistoryBytes, olderVersionBytes, versionsOf } from './versions.js';
 
 /** Newest first. */
 export type VersionList = readonly [Version, ...Version[]];
@@ -31,7 +31,7 @@ export function versionsAfterWrite(
   let bytes = newestVersion.value.length;
   for (const olderVersion of versionsOf(previous)) {
     bytes += olderVersionBytes(olderVersion);
-    if (versions.length === maxVersions || bytes > maxVersionsBytes) break;
+    if (versions.length === maxVersions || bytes > maxValueWithHistoryBytes) break;
     versions.push(olderVersion);
   }
   return versions;

@@ -48,13 +48,14 @@ export class PairVerifier {
     // check.
     const { separatedValues } = this.engine;
     if (separatedValues?.hasFiles() === true)
-      await readAllOrThrow({ getMany: separatedValues.probe }, probeKeys.splice(0));
+      await readAllOrThrow({ getMany: separatedValues.getManyFromTreeOnly }, probeKeys.splice(0));
     const values = await readAllOrThrow(this.engine, [...unverifiedPairs.map(([key]) => key), ...probeKeys]);
     const missingPairs = unverifiedPairs.filter((_, i) => values[i] === undefined);
     const areAllDeleted = missingPairs.length > 1 && (await this.isEmptyAcross(missingPairs));
     for (const [i, [key, scannedValue]] of unverifiedPairs.entries()) {
       const value = values[i];
-      if (value === undefined ? !areAllDeleted : !value.equals(scannedValue)) await verifyKey(this.engine, key);
+      if (value === undefined ? !areAllDeleted : !value.equals(scannedValue))
+        await verifyScanMatchesLookup(this.engine, key);
     }
   }
 
@@ -79,7 +80,7 @@ const firstPair = (iterator: EngineIterator): Promise<EnginePair | undefined> =>
   });
 
 /** Rejects with CORRUPT unless an iterator and a lookup agree on the key's current value. */
-export async function verifyKey(engine: Engine, key: Buffer): Promise<void> {
+export async function verifyScanMatchesLookup(engine: Engine, key: Buffer): Promise<void> {
   // Both reads see the state at the time of this call.
   const iterator = engine.iterate({ gte: key, lt: keyAfter(key) });
   const lookupPromise = readAllOrThrow(engine, [key]);

@@ -2,20 +2,20 @@
 
 import { append, type BucketId, keyAfter, type Pacer, type ShardId, systemShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair, EngineRange } from '../../engine/index.js';
-import { requestRange } from './deduplication-keys.js';
+import { requestRecordRange } from './deduplication-keys.js';
 import { unreadableError } from './isolated-reads.js';
 import {
   type Arc,
   bucketOfDataKey,
   dataRange,
-  indexKey,
   isDataKey,
   lastBucketId,
+  orderedIndexKey,
   shardRecordKinds,
   systemRange,
   userKeyOfDataKey,
 } from './keys.js';
-import { PairVerifier, verifyKey } from './pair-verifier.js';
+import { PairVerifier, verifyScanMatchesLookup } from './pair-verifier.js';
 import type { PairSource } from './range-list.js';
 import { revisionIndexRangeOfArc } from './revision-index.js';
 import { transactionRange } from './transaction-records.js';
@@ -46,16 +46,18 @@ export function rangesOfShard(shardId: ShardId, arc: Arc, bucketIds: readonly Bu
     ...shardRecordKinds.map((kind) => systemRange(shardId, kind)),
     ...dataRanges(arc, bucketIds),
     // The system shard owns no part of the ring.
-    ...(shardId === systemShardId ? [] : [revisionIndexRangeOfArc(arc), requestRange(arc), transactionRange(arc)]),
+    ...(shardId === systemShardId
+      ? []
+      : [revisionIndexRangeOfArc(arc), requestRecordRange(arc), transactionRange(arc)]),
   ];
 }
 
 /** Reads all pairs of a range, which must be small. Rejects with CORRUPT unless they are intact. */
 export async function readRange(engine: Engine, range: EngineRange): Promise<readonly EnginePair[]> {
   const allPairs: EnginePair[] = [];
-  const pairCheck = new PairVerifier(engine);
+  const pairVerifier = new PairVerifier(engine);
   for await (const pairs of readPages(engine, range)) {
-    await pairCheck.verify(pairs);
+    await pairVerifier.verify(pairs);
     append(allPairs, pairs);
   }
   return allPairs;
@@ -121,16 +123,16 @@ export type ClearRangeOptions = {
   /** Clearing stops when this returns false. */
   readonly shouldContinue?: () => boolean;
   /** Whether nothing is written to the range until it is cleared. */
-  readonly isUnused?: boolean;
+  readonly hasNoConcurrentWrites?: boolean;
   /** Returns further keys to delete with these pairs, derived from their values. */
   readonly derivedKeysOf?: ((pairs: readonly EnginePair[]) => Promise<readonly Buffer[]>) | undefined;
 };
 
 /** Deletes all keys of a range and, for data keys, their entries in the ordered index. */
 export async function clearRange(engine: Engine, range: EngineRange, options: ClearRangeOptions): Promise<void> {
-  const { pacer, onCleared, shouldContinue = () => true, isUnused = false, derivedKeysOf } = options;
+  const { pacer, onCleared, shouldContinue = () => true, hasNoConcurrentWrites = false, derivedKeysOf } = options;
   let batch = engine.batch();
-  for await (const pairs of (isUnused ? readLatestPages : readPages)(engine, {
+  for await (const pairs of (hasNoConcurrentWrites ? readLatestPages : readPages)(engine, {
     ...range,
     keysOnly: derivedKeysOf === undefined,
   })) {
@@ -139,7 +141,7 @@ export async function clearRange(engine: Engine, range: EngineRange, options: Cl
     for (const [key] of pairs) {
       batch.delete(key);
       if (!isDataKey(key)) continue;
-      batch.delete(indexKey(bucketOfDataKey(key), userKeyOfDataKey(key)));
+      batch.delete(orderedIndexKey(bucketOfDataKey(key), userKeyOfDataKey(key)));
       onCleared(key);
     }
     if (isBatchFull(batch, 0)) {
@@ -162,7 +164,7 @@ export async function findBucketsWithData(engine: Engine, verifiesKeys: boolean)
     const { lt } = dataRange(lastBucketId, 0, 2 ** 32);
     const foundKey = await firstKey(engine, { gte, lt, keysOnly: true });
     if (foundKey === undefined) break;
-    if (verifiesKeys) await verifyKey(engine, foundKey);
+    if (verifiesKeys) await verifyScanMatchesLookup(engine, foundKey);
     const bucketId = bucketOfDataKey(foundKey);
     bucketIds.push(bucketId);
     nextBucketId = bucketId + 1;

@@ -102,7 +102,7 @@ export const valueIn = ({ encoded }: StoredValue): Buffer =>
   encoded.subarray(valueHeaderBytesAt(encoded, 0), encoded.length - valueTrailerBytesAt(encoded, 0));
 
 /** A view of the value's history (`versions.ts`). It is empty if the bucket keeps none. */
-export function versionsIn({ encoded }: StoredValue): Buffer {
+export function encodedHistoryIn({ encoded }: StoredValue): Buffer {
   const bytes = versionsBytesAt(encoded, 0);
   if (bytes === 0) return emptyBytes;
   const end = encoded.length - checksumBytesOf(encoded[0] as number);
@@ -114,20 +114,20 @@ export const isLive = (stored: Pick<StoredValue, 'expiresAtMs'>, nowMs: number):
 
 /** The size of the user's bytes plus the history. */
 export const contentBytesOf = (stored: StoredValue): number =>
-  stored instanceof ValueOutline ? stored.contentBytes : valueIn(stored).length + versionsIn(stored).length;
+  stored instanceof MetadataOnlyValue ? stored.contentBytes : valueIn(stored).length + encodedHistoryIn(stored).length;
 
 /** Like `contentBytesOf`, to within a few bytes, for a value of which only the stored size and the expiry are known. */
 export const estimateContentBytes = (storedBytes: number, expiresAtMs: number): number =>
   Math.max(0, storedBytes - encodedValueBytes(expiresAtMs, emptyBytes, true));
 
 export const storedBytesOf = (stored: Partial<StoredValue>): number | undefined =>
-  stored instanceof ValueOutline ? stored.storedBytes : stored.encoded?.length;
+  stored instanceof MetadataOnlyValue ? stored.storedBytes : stored.encoded?.length;
 
 /**
  * A stored value without its bytes, for commands that do not need them. Reading the bytes fails an assertion and stops
  * the node, because apply must never guess.
  */
-export class ValueOutline implements StoredValue {
+export class MetadataOnlyValue implements StoredValue {
   readonly revision: number;
   readonly expiresAtMs: number;
   readonly storedBytes: number;

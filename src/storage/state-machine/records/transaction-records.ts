@@ -42,10 +42,10 @@ function attemptKey(primaryKey: KeyName, kind: number, attempt: Buffer): Buffer 
 
 export const decisionKey = (primaryKey: KeyName, attempt: Buffer): Buffer =>
   attemptKey(primaryKey, decisionKind, attempt);
-export const abortedKey = (primaryKey: KeyName, attempt: Buffer): Buffer =>
+export const abortedAttemptKey = (primaryKey: KeyName, attempt: Buffer): Buffer =>
   attemptKey(primaryKey, abortedKind, attempt);
 
-export const ringOfTransactionKey = (key: Buffer): number => key.readUInt32BE(1);
+export const transactionKeyRingPosition = (key: Buffer): number => key.readUInt32BE(1);
 
 /** The decoded key of a transaction record. */
 export type TransactionRecordKey =

@@ -14,10 +14,10 @@
 import { emptyBytes } from '../../../base/index.js';
 import { KeyChange, type Mark, type Version } from '../../../protocol/wire/index.js';
 import { u48At, writeU48 } from './numbers.js';
-import { isLive, type StoredValue, valueIn, versionsIn } from './stored-values.js';
+import { encodedHistoryIn, isLive, type StoredValue, valueIn } from './stored-values.js';
 
 /** The expiry time that marks a removed key with history. No real TTL ends at this time. */
-export const removedAtMs = 1;
+export const removedKeyExpiryMs = 1;
 
 const headerBytes = 7;
 /** The size of an older version without its value. */
@@ -30,7 +30,7 @@ const ttlBytes = 6;
  * The maximum size of a value and its history together. The oldest versions are dropped to fit; the value itself is
  * always kept.
  */
-export const maxVersionsBytes = 900_000;
+export const maxValueWithHistoryBytes = 900_000;
 
 type VersionHeader = Pick<Version, 'writtenAtMs' | 'kind' | 'mark' | 'isCreate' | 'ownTtlMs'>;
 
@@ -40,14 +40,16 @@ const traitBytesOf = ({ ownTtlMs }: VersionHeader): number => (ownTtlMs ? ttlByt
 export const olderVersionBytes = (version: Version): number =>
   olderVersionHeaderBytes + traitBytesOf(version) + version.value.length;
 
-export const isRemoved = ({ expiresAtMs }: Pick<StoredValue, 'expiresAtMs'>): boolean => expiresAtMs === removedAtMs;
+export const isRemoved = ({ expiresAtMs }: Pick<StoredValue, 'expiresAtMs'>): boolean =>
+  expiresAtMs === removedKeyExpiryMs;
 
 /** Whether the record still has a value whose TTL is over. */
 export const hasExpired = (stored: StoredValue, timeMs: number): boolean =>
   !isRemoved(stored) && !isLive(stored, timeMs);
 
 /** The time at which a key that has only its history left was removed. */
-export const removalTimeMs = (removedValue: StoredValue): number => readHeader(versionsIn(removedValue)).writtenAtMs;
+export const removalTimeMs = (removedValue: StoredValue): number =>
+  readHeader(encodedHistoryIn(removedValue)).writtenAtMs;
 
 /** The end offset of the older versions to keep: at most `left` of them, within `maxBytes`. */
 function retainedEndOffset(olderVersions: Buffer, maxOlderCount: number, maxBytes: number): number {
@@ -92,11 +94,11 @@ export function encodeHistoryAfter(
   maxVersions: number,
   expiryRevision = 0,
 ): Buffer {
-  const versions = previous === undefined ? emptyBytes : versionsIn(previous);
+  const versions = previous === undefined ? emptyBytes : encodedHistoryIn(previous);
   const value = previous === undefined ? emptyBytes : valueIn(previous);
   const maxOlderCount = maxVersions - 1 - Number(expiryRevision > 0);
   const remainingBytes =
-    maxVersionsBytes -
+    maxValueWithHistoryBytes -
     valueBytes -
     (expiryRevision > 0 ? olderVersionHeaderBytes : 0) -
     olderVersionHeaderBytes -
@@ -148,7 +150,7 @@ export function encodeVersionList([newestVersion, ...olderVersions]: readonly [V
 
 /** Yields all versions of a key, newest first. The values are views. */
 export function* versionsOf(stored: StoredValue): Generator<Version> {
-  const versions = versionsIn(stored);
+  const versions = encodedHistoryIn(stored);
   const newestVersion = readHeader(versions);
   yield { revision: stored.revision, ...newestVersion, value: valueIn(stored) };
   for (let offset = headerBytes + traitBytesOf(newestVersion); offset < versions.length; ) {

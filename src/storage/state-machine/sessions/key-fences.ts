@@ -99,7 +99,7 @@ export class KeyFences {
   }
 
   /** Whether the writer has fences in one of the removed buckets that the log has yet to drop. */
-  awaitsDrop(writerId: number, removedBuckets: Pick<Set<BucketId>, 'has'>): boolean {
+  isFencedInUndroppedBucket(writerId: number, removedBuckets: Pick<Set<BucketId>, 'has'>): boolean {
     const writerFences = this.byWriter.get(writerId);
     return (
       writerFences !== undefined &&
@@ -107,7 +107,7 @@ export class KeyFences {
     );
   }
 
-  admits(bucketId: BucketId, writerId: number): boolean {
+  canFenceWriter(bucketId: BucketId, writerId: number): boolean {
     const writerCount = this.byBucket.get(bucketId)?.writerCount ?? 0;
     return writerCount < maxFencedWriters || this.byWriter.get(writerId)?.has(bucketId) === true;
   }

@@ -14,7 +14,7 @@ import { maxOutcomeBytes, type Outcome, outcomeBytesOf, readOutcome, writeOutcom
 import type { SessionTable } from './sessions.js';
 
 const entryHeaderBytes = 8;
-const touchBytes = clientIdBytes + 6;
+const sessionTouchBytes = clientIdBytes + 6;
 const countBytes = 4;
 
 export type SessionTouch = { readonly clientId: string; readonly ackedBelow: number };
@@ -31,7 +31,7 @@ export class OutcomeRecord {
   /** The index of the last entry in the record. */
   private lastIndex = 0;
   /** The size of the previous record, which is the initial capacity of the next one. */
-  private previousBytes = 0;
+  private previousRecordBytes = 0;
 
   /** The bytes written since the last `take`. */
   get size(): number {
@@ -41,8 +41,8 @@ export class OutcomeRecord {
   /**
    * Starts an entry with its session time, the sessions that it touches, and the maximum number of outcomes to follow.
    */
-  begin(timeMs: number, touches: readonly SessionTouch[], maxOutcomes: number): void {
-    const headerBytes = entryHeaderBytes + touches.length * touchBytes + countBytes;
+  beginEntry(timeMs: number, touches: readonly SessionTouch[], maxOutcomes: number): void {
+    const headerBytes = entryHeaderBytes + touches.length * sessionTouchBytes + countBytes;
     this.reservedBytes = maxOutcomes * (clientIdBytes + maxOutcomeBytes);
     this.reserve(headerBytes + this.reservedBytes);
     const { bytes } = this;
@@ -57,19 +57,19 @@ export class OutcomeRecord {
     this.endOffset = offset + countBytes;
   }
 
-  /** Adds the outcome of a write. `sessionIndex` is the index of its session among those passed to `begin`. */
+  /** Adds the outcome of a write. `sessionIndex` is the index of its session among those passed to `beginEntry`. */
   add(sessionIndex: number, sequence: number, outcome: Outcome): void {
-    // `begin` reserved space only for outcomes without an old value.
+    // `beginEntry` reserved space only for outcomes without an old value.
     const { oldValue } = outcome;
     if (oldValue !== undefined) this.reserve(clientIdBytes + outcomeBytesOf(outcome) + this.reservedBytes);
     const { bytes } = this;
-    const sourceOffset = this.touchesOffset + sessionIndex * touchBytes;
+    const sourceOffset = this.touchesOffset + sessionIndex * sessionTouchBytes;
     for (let i = 0; i < clientIdBytes; i++) bytes[this.endOffset + i] = bytes[sourceOffset + i] as number;
     this.endOffset = writeOutcome(bytes, this.endOffset + clientIdBytes, sequence, outcome);
     this.outcomeCount++;
   }
 
-  finish(index: number): void {
+  finishEntry(index: number): void {
     this.bytes.writeUInt32BE(this.outcomeCount, this.countOffset);
     this.lastIndex = index;
   }
@@ -77,7 +77,7 @@ export class OutcomeRecord {
   private reserve(extraBytes: number): void {
     if (this.endOffset + extraBytes <= this.bytes.length) return;
     const grownBuffer = Buffer.allocUnsafe(
-      Math.max(this.previousBytes, 2 * this.bytes.length, this.endOffset + extraBytes),
+      Math.max(this.previousRecordBytes, 2 * this.bytes.length, this.endOffset + extraBytes),
     );
     this.bytes.copy(grownBuffer, 0, 0, this.endOffset);
     this.bytes = grownBuffer;
@@ -87,7 +87,7 @@ export class OutcomeRecord {
   take(): { readonly index: number; readonly bytes: Buffer } | undefined {
     if (this.endOffset === 0) return undefined;
     const record = { index: this.lastIndex, bytes: this.bytes.subarray(0, this.endOffset) };
-    this.previousBytes = this.endOffset;
+    this.previousRecordBytes = this.endOffset;
     this.clear();
     return record;
   }

@@ -16,9 +16,9 @@
  *    past slot is never written again, so an expired record may be deleted at any time.
  */
 
-import { mapKey } from '../../../base/index.js';
+import { bytesToMapKey } from '../../../base/index.js';
 import { CommandKind, type LogCommand, type Operation, okCode } from '../../../protocol/wire/index.js';
-import { clientIdBytes, requestKey } from '../records/deduplication-keys.js';
+import { clientIdBytes, requestRecordKey } from '../records/deduplication-keys.js';
 import { lastBucketId } from '../records/keys.js';
 import { type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
 import { decodeSession, type Session } from './sessions.js';
@@ -27,10 +27,10 @@ import { decodeSession, type Session } from './sessions.js';
  * Whether a caller is a single request with its own id. Such a caller acknowledges nothing, whereas a client that
  * numbers its writes has an `ackedBelow` of at least 1.
  */
-export const isRequest = ({ ackedBelow }: { readonly ackedBelow: number }): boolean => ackedBelow === 0;
+export const isRequestIdCaller = ({ ackedBelow }: { readonly ackedBelow: number }): boolean => ackedBelow === 0;
 
 /** The slots whose records are valid, newest first. */
-export const liveSlots = (slot: number): readonly number[] => (slot === 0 ? [0] : [slot, slot - 1]);
+export const liveSessionSlots = (slot: number): readonly number[] => (slot === 0 ? [0] : [slot, slot - 1]);
 
 const flagsOffset = 7;
 const oldValueFlag = 4;
@@ -97,8 +97,10 @@ export type WriteIdentity = Pick<Operation, 'bucketId' | 'key' | 'clientId' | 's
 /** The keys under which the write's outcome may be. The write may be malformed, since that is one reason to refuse it. */
 export function requestKeysOf(slot: number, write: WriteIdentity): Buffer[] {
   if (write.clientId.length !== clientIdBytes || write.bucketId > lastBucketId) return [];
-  return liveSlots(slot).map((writtenSlot) => requestKey(write, mapKey(write.clientId), writtenSlot));
+  return liveSessionSlots(slot).map((writtenSlot) =>
+    requestRecordKey(write, bytesToMapKey(write.clientId), writtenSlot),
+  );
 }
 
-export const recordsSuccess = (record: Buffer | undefined, { sequence }: WriteIdentity): boolean =>
+export const isSuccessRecordFor = (record: Buffer | undefined, { sequence }: WriteIdentity): boolean =>
   record !== undefined && decodeOutcome(record, sequence)?.code === okCode;

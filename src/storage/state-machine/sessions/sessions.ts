@@ -12,7 +12,7 @@
  * 4. A session that is evicted for capacity is passed to a callback that parks it on disk (`request-records.ts`). At
  *    the first feature level it is forgotten.
  */
-import { lowerBound, withItem, withoutFirst } from '../../../base/index.js';
+import { lowerBound, pushOrCreate, withoutFirst } from '../../../base/index.js';
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { clientIdBytes } from '../records/deduplication-keys.js';
 import { writeU48 } from '../records/numbers.js';
@@ -22,7 +22,7 @@ export type SessionLimits = { readonly maxSessions: number; readonly maxOutcomes
 
 export const defaultSessionLimits: SessionLimits = { maxSessions: 10_000, maxOutcomes: 4096, idleMs: 3_600_000 };
 
-export const expiredOutcome: Outcome = { code: codeNumber('SESSION_EXPIRED'), revision: 0, found: false };
+export const sessionExpiredOutcome: Outcome = { code: codeNumber('SESSION_EXPIRED'), revision: 0, found: false };
 
 /** A separate function, so that its caller allocates no closure in the common case of a sequence at the end. */
 const firstIndexAtLeast = (sequences: readonly number[], sequence: number): number =>
@@ -57,7 +57,7 @@ export class Session {
 
   /** The earlier outcome of this write, or SESSION_EXPIRED for a stale duplicate. Undefined if the write is new. */
   recall(sequence: number): Outcome | undefined {
-    if (sequence < this.ackedBelow) return expiredOutcome;
+    if (sequence < this.ackedBelow) return sessionExpiredOutcome;
     const index = this.indexOf(sequence);
     return this.sequences[index] === sequence ? this.outcomes[index] : undefined;
   }
@@ -67,8 +67,8 @@ export class Session {
     const index = this.indexOf(sequence);
     this.valueBytes += valueBytesOf(outcome);
     if (index === sequences.length) {
-      this.sequences = withItem(sequences, sequence);
-      this.outcomes = withItem(outcomes, outcome);
+      this.sequences = pushOrCreate(sequences, sequence);
+      this.outcomes = pushOrCreate(outcomes, outcome);
     } else {
       const replacedCount = sequences[index] === sequence ? 1 : 0;
       sequences.splice(index, replacedCount, sequence);

@@ -11,7 +11,7 @@ import { contentBytesOf, type StoredValue } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 
 /** What a key counts towards the quota: the size of the key, its value and its stored history. */
-export const countedBytes = (key: Buffer, stored: StoredValue | undefined): number =>
+export const quotaBytesOf = (key: Buffer, stored: StoredValue | undefined): number =>
   stored === undefined ? 0 : key.length + contentBytesOf(stored);
 
 /** Is notified of each key that entries change. */
@@ -37,42 +37,42 @@ export class BucketTally {
   state: 'waiting' | 'counting' | 'counted' | 'over' = 'waiting';
   listener: TallyListener | undefined;
   /** The tally of the upper half of the arc, so that writes need not wait for a recount after a split in the middle. */
-  upperTally: BucketTally | undefined;
+  upperHalfTally: BucketTally | undefined;
 
   constructor(readonly arc: Arc) {}
 
   /** Creates a new tally for the upper half of the arc, which the caller must count. */
-  resetUpperTally(): BucketTally {
+  resetUpperHalfTally(): BucketTally {
     const { start, end } = this.arc;
-    this.upperTally = new BucketTally({ start: Math.floor((start + end) / 2), end });
-    return this.upperTally;
+    this.upperHalfTally = new BucketTally({ start: Math.floor((start + end) / 2), end });
+    return this.upperHalfTally;
   }
 
   /** The tallies of the parent and the child of a split at `position`. Undefined if they must be recounted. */
   splitAt(position: number): readonly [lower: BucketTally, upper: BucketTally] | undefined {
-    const { upperTally } = this;
-    if (this.state !== 'counted' || upperTally?.state !== 'counted' || upperTally.arc.start !== position)
+    const { upperHalfTally } = this;
+    if (this.state !== 'counted' || upperHalfTally?.state !== 'counted' || upperHalfTally.arc.start !== position)
       return undefined;
     const lowerTally = new BucketTally({ start: this.arc.start, end: position });
     lowerTally.state = 'counted';
     for (const field of ['bytes', 'keys', 'removedBytes', 'removedKeys'] as const)
-      lowerTally[field] = this[field] - upperTally[field];
-    this.upperTally = undefined;
-    return [lowerTally, upperTally];
+      lowerTally[field] = this[field] - upperHalfTally[field];
+    this.upperHalfTally = undefined;
+    return [lowerTally, upperHalfTally];
   }
 
   end(): void {
     this.state = 'over';
-    this.upperTally?.end();
+    this.upperHalfTally?.end();
   }
 
   /** An undefined `previous` or `current` means that the key did not or does not exist. */
   recordChange(key: Buffer, previous: StoredValue | undefined, current: StoredValue | undefined): void {
-    const bytes = countedBytes(key, current);
-    const bytesBefore = countedBytes(key, previous);
+    const bytes = quotaBytesOf(key, current);
+    const bytesBefore = quotaBytesOf(key, previous);
     if (this.state === 'waiting' || (previous?.revision === current?.revision && bytes === bytesBefore)) return;
-    if (this.upperTally !== undefined && ringHash(key) >= this.upperTally.arc.start)
-      this.upperTally.recordChange(key, previous, current);
+    if (this.upperHalfTally !== undefined && ringHash(key) >= this.upperHalfTally.arc.start)
+      this.upperHalfTally.recordChange(key, previous, current);
     if (previous !== undefined) this.addKey(bytesBefore, isRemoved(previous), -1);
     if (current === undefined) this.listener?.recordRemoval(key);
     else {

@@ -23,14 +23,14 @@ import type { ShardState } from './shard-state.js';
 export class LocalBuckets {
   /** The user buckets that may have data here. */
   private bucketIds = new Set<BucketId>();
-  /** The buckets that were written since `globalDamage` was set. */
+  /** The buckets that were written since `allShardsDamageReason` was set. */
   private readonly writtenSinceDamage = new Set<BucketId>();
   /** The number of calls of `discover`. */
-  private searchCount = 0;
+  private discoverCallCount = 0;
   /** Buckets that some shard here has dropped. */
   private droppedHere = new IdRanges<BucketId>();
   /** Set when a damaged key cannot be attributed to a shard. Every shard is then going to be replaced. */
-  private globalDamage: string | undefined;
+  private allShardsDamageReason: string | undefined;
 
   constructor(
     private readonly engine: Engine,
@@ -44,21 +44,21 @@ export class LocalBuckets {
    * restart.
    */
   async discover(verifiesKeys = false): Promise<void> {
-    this.searchCount++;
-    const wasDamaged = this.globalDamage !== undefined;
+    this.discoverCallCount++;
+    const wasDamaged = this.allShardsDamageReason !== undefined;
     try {
       const foundIds = await findBucketsWithData(this.engine, verifiesKeys || wasDamaged);
       // The damaged key is gone, together with the state that contained it.
-      if (wasDamaged && this.globalDamage !== undefined) {
+      if (wasDamaged && this.allShardsDamageReason !== undefined) {
         this.bucketIds = new Set(this.writtenSinceDamage);
-        this.globalDamage = undefined;
+        this.allShardsDamageReason = undefined;
       }
       for (const id of foundIds) this.bucketIds.add(id);
     } catch (error) {
       if (!isUnreadable(error)) throw error;
-      if (this.globalDamage !== undefined) return;
-      this.globalDamage = messageOf(error);
-      for (const shardId of this.shards.keys()) this.damagedShards.markDamaged(shardId, this.globalDamage);
+      if (this.allShardsDamageReason !== undefined) return;
+      this.allShardsDamageReason = messageOf(error);
+      for (const shardId of this.shards.keys()) this.damagedShards.markDamaged(shardId, this.allShardsDamageReason);
       // The damaged key may be of any possible bucket, including the internal one for unique values.
       for (let id = 1; id <= lastBucketId; id++) this.bucketIds.add(id as BucketId);
     }
@@ -68,20 +68,20 @@ export class LocalBuckets {
   onWritten(bucketId: BucketId): void {
     if (bucketId === systemBucketId) return;
     this.bucketIds.add(bucketId);
-    if (this.globalDamage !== undefined) this.writtenSinceDamage.add(bucketId);
+    if (this.allShardsDamageReason !== undefined) this.writtenSinceDamage.add(bucketId);
   }
 
   /** Marks a shard that is being opened as damaged if all shards are. */
   onShardOpened(shardId: ShardId): void {
-    if (this.globalDamage !== undefined) this.damagedShards.markDamaged(shardId, this.globalDamage);
+    if (this.allShardsDamageReason !== undefined) this.damagedShards.markDamaged(shardId, this.allShardsDamageReason);
   }
 
   /** Called when a shard's state is loaded. Returns its dropped buckets that may still have data to delete. */
-  onShardLoaded({ droppedBuckets, heads }: ShardState): readonly BucketId[] {
+  onShardLoaded({ droppedBuckets, bucketHeads }: ShardState): readonly BucketId[] {
     this.droppedHere = this.droppedHere.union(droppedBuckets);
-    // While `globalDamage` is set, every bucket may have data here, and the shard is going to be replaced anyway.
-    if (this.globalDamage !== undefined) return [];
-    return [...new Set([...this.bucketIds, ...heads.bucketIds])].filter((id) => droppedBuckets.has(id));
+    // While `allShardsDamageReason` is set, every bucket may have data here, and the shard is going to be replaced anyway.
+    if (this.allShardsDamageReason !== undefined) return [];
+    return [...new Set([...this.bucketIds, ...bucketHeads.bucketIds])].filter((id) => droppedBuckets.has(id));
   }
 
   /** Notes that a shard has dropped the bucket. Returns whether the bucket may have data here. */
@@ -108,12 +108,12 @@ export class LocalBuckets {
   }
 
   /**
-   * Like `bucketsOf`, but while `globalDamage` is set it returns only the buckets found in the engine, which is faster than
+   * Like `bucketsOf`, but while `allShardsDamageReason` is set it returns only the buckets found in the engine, which is faster than
    * visiting every possible one.
    */
   async existingBucketsOf({ shardId }: { readonly shardId: ShardId }): Promise<readonly BucketId[]> {
     const candidateIds = this.bucketsOf({ shardId });
-    if (this.globalDamage === undefined || shardId === systemShardId) return candidateIds;
+    if (this.allShardsDamageReason === undefined || shardId === systemShardId) return candidateIds;
     try {
       return await findBucketsWithData(this.engine, false);
     } catch (error) {
@@ -127,10 +127,10 @@ export class LocalBuckets {
    * existed.
    */
   async forgetIfEmpty(bucketId: BucketId): Promise<void> {
-    const { searchCount } = this;
+    const { discoverCallCount } = this;
     const isDroppedEverywhere = (): boolean =>
-      this.globalDamage === undefined &&
-      searchCount === this.searchCount &&
+      this.allShardsDamageReason === undefined &&
+      discoverCallCount === this.discoverCallCount &&
       [...this.shards.values()].every(
         ({ shardId, droppedBuckets }) => shardId === systemShardId || droppedBuckets.has(bucketId),
       );

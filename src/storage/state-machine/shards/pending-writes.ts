@@ -2,7 +2,7 @@
  * The changes that a shard has applied since it was last written to the engine. They are written atomically with the
  * applied position, so the engine always holds a shard's state as of exactly one log entry.
  */
-import { mapKey } from '../../../base/index.js';
+import { bytesToMapKey } from '../../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { IndexChanges } from '../indexes/index-changes.js';
 import type { DirtyValueSet } from '../values/value-table.js';
@@ -22,7 +22,7 @@ export class PendingWrites {
   countedBytes = 0;
   countedAddedKeys = 0;
   /** The earliest time among the expiry hints of ordered buckets. */
-  firstOrderedHintMs = Number.POSITIVE_INFINITY;
+  earliestOrderedExpiryMs = Number.POSITIVE_INFINITY;
   /** Callbacks to run once the changes are written. */
   readonly writtenCallbacks: (() => void)[] = [];
 
@@ -54,7 +54,7 @@ export class PendingWrites {
   /** Like `put`, but `readPending` can read the record before it is written. */
   putReadable(key: Buffer, value: Buffer): void {
     this.put(key, value);
-    this.readableRecords.set(mapKey(key), value);
+    this.readableRecords.set(bytesToMapKey(key), value);
   }
 
   /** `name` is the engine key as a string. */

@@ -58,12 +58,12 @@ export async function loadShard(
   if (arc !== undefined) shard.storedArc = decodeStoredArc(arc);
   if (droppedRecord !== undefined) shard.droppedBuckets = decodeDroppedBuckets(droppedRecord);
   if (failoverRecord !== undefined) shard.failoverLog = FailoverLog.decode(failoverRecord);
-  if (heads !== undefined) shard.heads = BucketHeads.decode(heads);
-  if (receiver !== undefined) shard.receiver = ReceiverState.decode(receiver);
+  if (heads !== undefined) shard.bucketHeads = BucketHeads.decode(heads);
+  if (receiver !== undefined) shard.receiverState = ReceiverState.decode(receiver);
   if (indexes !== undefined)
     shard.indexes = ShardIndexes.decode(indexes, (bucketId) => knownIndexes.forBucket(bucketId));
   if (uniqueFieldsRecord !== undefined) shard.uniqueFields = UniqueFields.decode(uniqueFieldsRecord);
-  if (cuts !== undefined) shard.cuts = RememberedCuts.decode(cuts);
+  if (cuts !== undefined) shard.backupCuts = RememberedCuts.decode(cuts);
   if (removalsFrom !== undefined) shard.removalsFrom = decodeRemovalsFrom(removalsFrom);
   shard.sessionTableIndex = 0;
   if (sessionTable !== undefined) {
@@ -79,7 +79,7 @@ export async function loadShard(
     shard.trackOutcomeRecord(index, record.length);
   }
   if (supports(shard.featureLevel, 'callOrder'))
-    shard.fences.load(await readRange(engine, systemRange(shardId, SystemKind.KeyFences)));
+    shard.keyFences.load(await readRange(engine, systemRange(shardId, SystemKind.KeyFences)));
   if (shardId !== systemShardId) await loadTransactions(engine, shard);
   return true;
 }

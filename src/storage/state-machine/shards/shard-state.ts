@@ -27,7 +27,7 @@ import {
   bucketOfDataKey,
   isDataKey,
   isOnArc,
-  ringOfDataKey,
+  ringPositionOfDataKey,
   type ShardIdAndArc,
   SystemKind,
   systemKey,
@@ -52,7 +52,7 @@ const maxOutcomeRecordBytes = 128 * 1024;
 /**
  * If a timestamp is behind log time by more than this, log time is reset to it: the earlier leader's clock was wrong.
  */
-const maxSkewMs = 60_000;
+const logTimeResetThresholdMs = 60_000;
 /** The maximum that one entry advances session time, whatever its timestamp. */
 const maxSessionStepMs = 10_000;
 
@@ -95,7 +95,7 @@ export class ShardState {
    * See `ChangeHead`. It restarts at 0 when the state is replaced, because the change ring does not know that state's
    * history.
    */
-  lastChange = 0;
+  lastChangePosition = 0;
   /** Every removal after this revision has a removal record. */
   removalsFrom = Number.POSITIVE_INFINITY;
   readonly removals: RemovalTally;
@@ -118,7 +118,7 @@ export class ShardState {
   /** The size of that table. */
   sessionTableBytes = 0;
   /** The session changes of the entries since the last batch. */
-  readonly outcomes = new OutcomeRecord();
+  readonly outcomeRecord = new OutcomeRecord();
   /** The log indexes of the outcome records that are in the engine or being written. */
   private outcomeRecords: number[] = [];
   /** Their total size. */
@@ -136,16 +136,16 @@ export class ShardState {
   /** The secondary indexes. Undefined if no bucket has had one since the shard was opened. */
   indexes: ShardIndexes | undefined;
   uniqueFields = new UniqueFields();
-  heads = new BucketHeads();
-  receiver = new ReceiverState();
-  readonly fences: KeyFences;
+  bucketHeads = new BucketHeads();
+  receiverState = new ReceiverState();
+  readonly keyFences: KeyFences;
   /**
    * The tallies of the buckets with a quota, if any. They are derived locally, and do not affect how entries are
    * applied.
    */
-  tallies: Map<BucketId, BucketTally> | undefined;
+  quotaTallies: Map<BucketId, BucketTally> | undefined;
   /** The backup cuts that the shard remembers. The object is immutable, and is replaced on change. */
-  cuts = new RememberedCuts();
+  backupCuts = new RememberedCuts();
   /** Set while the state is being loaded, replaced or removed. Background work must not write to the shard. */
   isInTransition = false;
   leases: LeaseTable;
@@ -155,20 +155,20 @@ export class ShardState {
   /** Called for every batch with changes of this shard, to add records atomically with them. */
   onWriting: ((batch: EngineBatch) => void) | undefined;
   /** Applied changes that are not being written yet. Owned by the write pipeline. */
-  pending: PendingWrites | undefined;
+  pendingWrites: PendingWrites | undefined;
   /**
    * Changes that are being written and are not visible in the engine yet, oldest first. Owned by the write pipeline.
    */
   readonly inFlightWrites: PendingWrites[] = [];
   isApplying = false;
   /** Set while only some of an entry's changes are made. */
-  isInsideEntry = false;
+  isEntryPartlyApplied = false;
   /** Set by an entry that requests a digest of the state after it (`Digests`). */
   isDigestRequested = false;
   /** Set by an entry that requests a checkpoint of the state after it (`Checkpoints`). */
   barrier: Barrier | undefined;
   /** Set when the next entry needs a value that the engine cannot read. */
-  isStuck = false;
+  isApplyHalted = false;
 
   constructor(
     readonly shardId: ShardId,
@@ -179,7 +179,7 @@ export class ShardState {
     this.removals = new RemovalTally(removalLimits);
     this.sessions = new SessionTable(limits);
     this.leases = new LeaseTable(shardId);
-    this.fences = new KeyFences(shardId, (bucketId) => this.hasDropped(bucketId));
+    this.keyFences = new KeyFences(shardId, (bucketId) => this.hasDropped(bucketId));
   }
 
   /** A split changes the arc. Long-running work continues with the arc that it started with. */
@@ -198,13 +198,13 @@ export class ShardState {
   }
 
   /** The current slot of session time. Deduplication records on disk expire by slot (`request-records.ts`). */
-  get slot(): number {
+  get sessionSlot(): number {
     return Math.floor(this.sessionTimeMs / this.limits.idleMs);
   }
 
   /** Reads a record that is not in the engine yet. `name` is its engine key as a string. */
   readPending(name: string): Buffer | undefined {
-    let record = this.pending?.readPending(name);
+    let record = this.pendingWrites?.readPending(name);
     for (let i = this.inFlightWrites.length - 1; record === undefined && i >= 0; i--)
       record = this.inFlightWrites[i]?.readPending(name);
     return record;
@@ -213,7 +213,7 @@ export class ShardState {
   /** Yields the index changes that are not in the engine yet, oldest first. */
   *unwrittenIndexChanges(): Generator<IndexChanges> {
     for (const { indexUpdates } of this.inFlightWrites) if (indexUpdates !== undefined) yield indexUpdates;
-    if (this.pending?.indexUpdates !== undefined) yield this.pending.indexUpdates;
+    if (this.pendingWrites?.indexUpdates !== undefined) yield this.pendingWrites.indexUpdates;
   }
 
   get position(): ShardPosition {
@@ -244,7 +244,7 @@ export class ShardState {
   /** Called before an entry with this timestamp is applied. */
   advanceTime(stampMs: number): void {
     const previousTimeMs = this.timeMs;
-    this.timeMs = stampMs < previousTimeMs - maxSkewMs ? stampMs : Math.max(previousTimeMs, stampMs);
+    this.timeMs = stampMs < previousTimeMs - logTimeResetThresholdMs ? stampMs : Math.max(previousTimeMs, stampMs);
     this.logTimeAheadMs = this.timeMs - stampMs;
     this.sessionTimeMs += Math.min(Math.max(0, this.timeMs - previousTimeMs), maxSessionStepMs);
   }
@@ -262,7 +262,7 @@ export class ShardState {
   }
 
   abortApplying(): void {
-    this.isStuck = true;
+    this.isApplyHalted = true;
     this.isApplying = false;
     this.applyQueue.length = 0;
   }
@@ -271,7 +271,7 @@ export class ShardState {
    * Converts an expiry time that is based on the entry's timestamp to log time, so that the TTL keeps its length. 0
    * means no expiry.
    */
-  expiryOf(expiresAtMs: number): number {
+  toLogTimeExpiry(expiresAtMs: number): number {
     return expiresAtMs > 0 ? expiresAtMs + this.logTimeAheadMs : 0;
   }
 
@@ -303,8 +303,8 @@ export class ShardState {
   }
 
   /** Adds the records that accompany every batch with changes of this shard. */
-  writeTo(batch: EngineBatch): void {
-    const record = this.outcomes.take();
+  writeShardRecordsTo(batch: EngineBatch): void {
+    const record = this.outcomeRecord.take();
     if (record !== undefined) {
       batch.put(systemKey(this.shardId, SystemKind.Outcomes, record.index), record.bytes);
       this.trackOutcomeRecord(record.index, record.bytes.length);
@@ -314,8 +314,8 @@ export class ShardState {
       batch.put(systemKey(this.shardId, SystemKind.FieldIndexes), encodeShardIndexes(this.indexes.all()));
       this.indexes.isDirty = false;
     }
-    this.heads.writeTo(batch, this.shardId, this.revision);
-    this.receiver.writeTo(batch, this.shardId);
+    this.bucketHeads.writeTo(batch, this.shardId, this.revision);
+    this.receiverState.writeTo(batch, this.shardId);
     this.transactions.writeTo(batch);
     this.onWriting?.(batch);
   }
@@ -330,7 +330,9 @@ export class ShardState {
   get isSessionTableDue(): boolean {
     if (this.appliedIndex - this.sessionTableIndex >= sessionTableEveryEntries) return true;
     // A large table is written less often, so that it costs less than the records that it replaces.
-    return this.outcomeRecordBytes + this.outcomes.size >= Math.max(maxOutcomeRecordBytes, 2 * this.sessionTableBytes);
+    return (
+      this.outcomeRecordBytes + this.outcomeRecord.size >= Math.max(maxOutcomeRecordBytes, 2 * this.sessionTableBytes)
+    );
   }
 
   /**
@@ -341,7 +343,7 @@ export class ShardState {
     const supersededIndexes = this.outcomeRecords;
     this.outcomeRecords = [];
     this.outcomeRecordBytes = 0;
-    this.outcomes.clear();
+    this.outcomeRecord.clear();
     this.sessionTableBytes = tableBytes;
     this.sessionTableIndex = this.appliedIndex;
     return supersededIndexes;
@@ -368,5 +370,5 @@ export function isOfShard(name: string, { shardId, arc }: ShardIdAndArc): boolea
   const bytes = Buffer.from(name.slice(0, 7), 'latin1');
   if (!isDataKey(bytes)) return false;
   if ((bucketOfDataKey(bytes) === systemBucketId) !== (shardId === systemShardId)) return false;
-  return isOnArc(ringOfDataKey(bytes), arc);
+  return isOnArc(ringPositionOfDataKey(bytes), arc);
 }

@@ -6,7 +6,7 @@
  * Invariant: a record that is in the engine, or in a batch being written, is marked as such, and is deleted from the
  * engine when it ends.
  */
-import { assert, mapKey } from '../../../base/index.js';
+import { assert, bytesToMapKey } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type Decision,
@@ -20,7 +20,7 @@ import {
 import type { EngineBatch } from '../../engine/index.js';
 import { KeyMap } from '../records/key-map.js';
 import { type Arc, isOnArc } from '../records/keys.js';
-import { decisionKey, lockKey, ringOfTransactionKey } from '../records/transaction-records.js';
+import { decisionKey, lockKey, transactionKeyRingPosition } from '../records/transaction-records.js';
 
 export type LockedKey = KeyName & { readonly lock: KeyLock };
 export type AttemptDecision = Decision & { readonly attempt: Buffer };
@@ -91,27 +91,27 @@ export class TransactionTable {
     if (this.byAttempt === undefined) {
       this.byAttempt = new Map();
       for (const lockedKey of this.locks) {
-        const name = mapKey(lockedKey.lock.attempt);
+        const name = bytesToMapKey(lockedKey.lock.attempt);
         if (this.byAttempt.get(name)?.push(lockedKey) === undefined) this.byAttempt.set(name, [lockedKey]);
       }
     }
-    return (this.byAttempt.get(mapKey(attempt)) ?? []).filter((name) => this.lockOf(name) !== undefined);
+    return (this.byAttempt.get(bytesToMapKey(attempt)) ?? []).filter((name) => this.lockOf(name) !== undefined);
   }
 
   decisionFor(attempt: Buffer): AttemptDecision | undefined {
-    return this.decisionsByAttempt.get(mapKey(attempt));
+    return this.decisionsByAttempt.get(bytesToMapKey(attempt));
   }
 
   /** As with `lock`, bytes may be views. */
   decide(decision: AttemptDecision): void {
     assert(!this.isAborted(decision.attempt), 'an aborted attempt must never commit');
-    const name = mapKey(decision.attempt);
+    const name = bytesToMapKey(decision.attempt);
     this.decisionsByAttempt.set(name, decision);
     this.newDecisions.add(name);
   }
 
   forgetDecision(attempt: Buffer): void {
-    const name = mapKey(attempt);
+    const name = bytesToMapKey(attempt);
     const decision = this.decisionsByAttempt.get(name);
     if (decision === undefined) return;
     this.decisionsByAttempt.delete(name);
@@ -126,7 +126,7 @@ export class TransactionTable {
 
   /** Adds a decision from its engine record. */
   loadDecision(attempt: Buffer, record: Buffer): void {
-    this.decisionsByAttempt.set(mapKey(attempt), { ...decodeDecision(record), attempt });
+    this.decisionsByAttempt.set(bytesToMapKey(attempt), { ...decodeDecision(record), attempt });
   }
 
   /**
@@ -168,15 +168,15 @@ export class TransactionTable {
     for (const [name, { home }] of this.decisionsByAttempt)
       if (isOnArc(ringHash(home.key), arc)) this.decisionsByAttempt.delete(name);
     for (const [name, { key }] of this.abortedAttempts)
-      if (isOnArc(ringOfTransactionKey(key), arc)) this.abortedAttempts.delete(name);
+      if (isOnArc(transactionKeyRingPosition(key), arc)) this.abortedAttempts.delete(name);
   }
 
   isAborted(attempt: Buffer): boolean {
-    return this.abortedAttempts.size > 0 && this.abortedAttempts.has(mapKey(attempt));
+    return this.abortedAttempts.size > 0 && this.abortedAttempts.has(bytesToMapKey(attempt));
   }
 
   markAborted(attempt: Buffer, record: AbortedAttempt): void {
-    this.abortedAttempts.set(mapKey(attempt), record);
+    this.abortedAttempts.set(bytesToMapKey(attempt), record);
     if (record.abortedAtMs < this.lastAbortedMs) this.isAbortedInOrder = false;
     else this.lastAbortedMs = record.abortedAtMs;
   }

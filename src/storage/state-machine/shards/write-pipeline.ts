@@ -11,7 +11,7 @@
  * Invariants:
  * 1. The engine holds each shard as of exactly one log entry. The applied position and the session changes are in the
  *    batch that has all changes up to that entry, and none after it.
- * 2. A mutation stays in memory (`ValueTable`, `AddedKeys`) until it is visible in the engine.
+ * 2. A mutation stays in memory (`ValueTable`, `UnindexedKeys`) until it is visible in the engine.
  * 3. `whenWritten` and `betweenWrites` actions run while no write is in flight, so the engine holds exactly
  *    `writtenPosition`.
  * 4. Pending changes are bounded in bytes, in keys that are missing from the ordered index, and in age.
@@ -19,9 +19,9 @@
 import {
   assert,
   type BucketId,
+  bytesToMapKey,
   type Clock,
   isRingraftError,
-  mapKey,
   messageOf,
   RingraftError,
   type ShardId,
@@ -29,7 +29,7 @@ import {
 } from '../../../base/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
-import { AddedKeys } from '../values/added-keys.js';
+import { UnindexedKeys } from '../values/added-keys.js';
 import type { DirtyValueSet, ValueTable } from '../values/value-table.js';
 import { PendingWrites } from './pending-writes.js';
 import type { ShardPosition, ShardState } from './shard-state.js';
@@ -52,23 +52,23 @@ export type PendingLimits = {
 const maxShardBytes = 1024 * 1024;
 const maxBytes = 32 * 1024 * 1024;
 /** The share of the cache that pending changes may take. */
-const pendingShare = 0.25;
+const pendingCacheShare = 0.25;
 /** The multiple of `recordsPerTurn` that a turn copies once the waiting changes reach twice their limit. */
 const maxCatchUpFactor = 16;
 /** The multiple of `maxShardBytes` up to which a batch then takes further shards. */
-const maxBatchFactor = 4;
+const maxBatchSizeFactor = 4;
 
 /** The limits for a cache of this size. Pending changes take their memory from the cache. */
 export const pendingLimits = (cacheBytes: number): PendingLimits => ({
   maxShardBytes,
-  bytes: Math.min(maxBytes, Math.max(maxShardBytes, cacheBytes * pendingShare)),
+  bytes: Math.min(maxBytes, Math.max(maxShardBytes, cacheBytes * pendingCacheShare)),
   maxAddedKeys: 8192,
   ageMs: 3000,
   // Copying this many records takes a fraction of a millisecond.
   recordsPerTurn: 256,
 });
 
-const markerKey = systemKey(0 as ShardId, SystemKind.Marker);
+const syncMarkerKey = systemKey(0 as ShardId, SystemKind.Marker);
 
 export type PipelineStatistics = { batches: number; mutations: number };
 
@@ -96,14 +96,14 @@ export class WritePipeline {
   /** Closed single-shard batches, oldest first. They are written before anything else. */
   private readonly exclusiveBatches: ExclusiveBatch[] = [];
   /** Keys to delete that belong to no shard on this node. */
-  private strayKeys: Buffer[] = [];
+  private strayKeysToDelete: Buffer[] = [];
   /**
    * Keys that the ordered index may lack, in two generations. `olderAddedKeys` is dropped once all changes that were pending at
    * the last rotation are written.
    */
-  private newerAddedKeys = new AddedKeys();
-  private olderAddedKeys = new AddedKeys();
-  private olderWrites = new Set<PendingWrites>();
+  private newerAddedKeys = new UnindexedKeys();
+  private olderAddedKeys = new UnindexedKeys();
+  private writesPendingAtRotation = new Set<PendingWrites>();
   private batchNumber = 1;
   private readonly writtenPositions = new Map<ShardId, ShardPosition>();
   private isWriting = false;
@@ -113,7 +113,7 @@ export class WritePipeline {
    */
   private catchUpFactor = 1;
   private timer: Timer | undefined;
-  private syncs: SyncRequest[] = [];
+  private syncRequests: SyncRequest[] = [];
   private betweenWriteActions: (() => void)[] = [];
   private failure: Error | undefined;
   /** The total of the pending bytes whose write has ended. */
@@ -139,46 +139,47 @@ export class WritePipeline {
   }
 
   /** Whether the shard has at least a full batch of changes that are not in the engine yet. */
-  hasFullBatch({ pending, inFlightWrites }: ShardState): boolean {
+  hasFullBatch({ pendingWrites, inFlightWrites }: ShardState): boolean {
     return (
-      inFlightWrites.reduce((sum, { countedBytes }) => sum + countedBytes, pending?.countedBytes ?? 0) >= maxShardBytes
+      inFlightWrites.reduce((sum, { countedBytes }) => sum + countedBytes, pendingWrites?.countedBytes ?? 0) >=
+      maxShardBytes
     );
   }
 
   /** The keys that the ordered index may lack. */
-  get addedKeys(): readonly AddedKeys[] {
+  get addedKeys(): readonly UnindexedKeys[] {
     return [this.newerAddedKeys, this.olderAddedKeys];
   }
 
   /** The buffer for the shard's current changes. The caller must call `markDirty` after adding to it. */
   pendingWritesOf(shard: ShardState): PendingWrites {
-    if (shard.pending === undefined) {
-      shard.pending = new PendingWrites(this.values.newDirtySet(), this.clock.nowMs());
+    if (shard.pendingWrites === undefined) {
+      shard.pendingWrites = new PendingWrites(this.values.newDirtySet(), this.clock.nowMs());
       this.waitingShards.add(shard);
     }
-    return shard.pending;
+    return shard.pendingWrites;
   }
 
   /** Notes a put of a user key that the ordered index may lack. */
   recordAddedKey(bucketId: BucketId, key: Buffer): void {
-    this.newerAddedKeys.add(bucketId, mapKey(key));
+    this.newerAddedKeys.add(bucketId, bytesToMapKey(key));
   }
 
   /** Schedules the deletion of a key that belongs to no shard on this node. */
   deleteStray(key: Buffer): void {
-    this.strayKeys.push(key);
-    this.schedule();
+    this.strayKeysToDelete.push(key);
+    this.scheduleWrite();
   }
 
   /** Cancels the deletions of `deleteStray` that are in no batch yet: a snapshot may bring those keys again. */
   cancelStrayDeletions(): void {
-    this.strayKeys = [];
+    this.strayKeysToDelete = [];
   }
 
   /** Accounts for the shard's new changes, and schedules a write, which includes its applied position. */
   markDirty(shard: ShardState): void {
     if (this.updateTotals(this.pendingWritesOf(shard)) >= this.limits.maxShardBytes) this.urgentShards.add(shard);
-    this.schedule();
+    this.scheduleWrite();
   }
 
   /** Updates the totals, and returns the size of `pending`. */
@@ -198,23 +199,26 @@ export class WritePipeline {
     return Math.min(maxCatchUpFactor, 1 + Math.floor(maxCatchUpFactor * Math.max(0, excess)));
   }
 
-  private get isDue(): boolean {
+  private get isWriteDue(): boolean {
     const { limits } = this;
     const isOverLimit = this.waitingBytes >= limits.bytes || this.waitingAddedKeys >= limits.maxAddedKeys;
-    return isOverLimit || this.exclusiveBatches.length > 0 || this.urgentShards.size > 0 || this.syncs.length > 0;
+    return (
+      isOverLimit || this.exclusiveBatches.length > 0 || this.urgentShards.size > 0 || this.syncRequests.length > 0
+    );
   }
 
   /** When the oldest pending change must be written. Undefined if there is none. */
   private nextDueMs(): number | undefined {
-    for (const { pending } of this.waitingShards) return (pending as PendingWrites).createdAtMs + this.limits.ageMs;
-    return this.strayKeys.length > 0 ? this.clock.nowMs() + this.limits.ageMs : undefined;
+    for (const { pendingWrites } of this.waitingShards)
+      return (pendingWrites as PendingWrites).createdAtMs + this.limits.ageMs;
+    return this.strayKeysToDelete.length > 0 ? this.clock.nowMs() + this.limits.ageMs : undefined;
   }
 
   /** Starts a write if one is due, and otherwise sets a timer for it. */
-  private schedule(): void {
-    // The write in flight calls `schedule` again when it completes.
+  private scheduleWrite(): void {
+    // The write in flight calls `scheduleWrite` again when it completes.
     if (this.isWriting) return;
-    if (this.isDue) {
+    if (this.isWriteDue) {
       this.writeNext();
       return;
     }
@@ -251,11 +255,11 @@ export class WritePipeline {
     const awaitedWrites = new Set<PendingWrites>();
     if (stage === 'applied') {
       for (const shard of this.waitingShards) {
-        awaitedWrites.add(shard.pending as PendingWrites);
+        awaitedWrites.add(shard.pendingWrites as PendingWrites);
         this.urgentShards.add(shard);
       }
     }
-    this.syncs.push({ awaitedWrites, done: (error) => done(error, [...this.writtenPositions.values()]) });
+    this.syncRequests.push({ awaitedWrites, done: (error) => done(error, [...this.writtenPositions.values()]) });
     this.writeNext();
   }
 
@@ -267,13 +271,13 @@ export class WritePipeline {
 
   /** Runs the action once everything that the shard has applied so far is written, and no write is in flight. */
   whenWritten(shard: ShardState, action: () => void): void {
-    const latestWrites = shard.pending ?? shard.inFlightWrites.at(-1);
+    const latestWrites = shard.pendingWrites ?? shard.inFlightWrites.at(-1);
     if (latestWrites === undefined) {
       this.betweenWrites(action);
       return;
     }
     latestWrites.writtenCallbacks.push(action);
-    if (latestWrites === shard.pending) this.urgentShards.add(shard);
+    if (latestWrites === shard.pendingWrites) this.urgentShards.add(shard);
     this.writeNext();
   }
 
@@ -300,19 +304,20 @@ export class WritePipeline {
     if (this.isWriting) return;
     if (this.failure !== undefined) {
       const { failure } = this;
-      for (const { done } of this.syncs.splice(0)) done(failure);
+      for (const { done } of this.syncRequests.splice(0)) done(failure);
       return;
     }
     this.catchUpFactor = this.excessFactor;
     const exclusiveBatch = this.exclusiveBatches.shift();
     if (exclusiveBatch !== undefined) this.startBatch(exclusiveBatch.batch, [exclusiveBatch.shardWrite], []);
-    else if (this.waitingShards.size > 0 || this.strayKeys.length > 0 || this.syncs.length > 0) this.writeSharedBatch();
+    else if (this.waitingShards.size > 0 || this.strayKeysToDelete.length > 0 || this.syncRequests.length > 0)
+      this.writeSharedBatch();
   }
 
   /** Picks the shards for the next batch: hurried ones first, then the longest waiting, until the batch is full. */
   private pickShards(): ShardState[] {
     const pickedShards: ShardState[] = [];
-    const maxBatchBytes = this.limits.maxShardBytes * Math.min(this.catchUpFactor, maxBatchFactor);
+    const maxBatchBytes = this.limits.maxShardBytes * Math.min(this.catchUpFactor, maxBatchSizeFactor);
     let bytes = 0;
     for (const shards of [this.urgentShards, this.waitingShards]) {
       for (const shard of shards) {
@@ -326,8 +331,8 @@ export class WritePipeline {
 
   /** Removes the shard from the waiting sets, and returns the size of its pending changes. */
   private dequeueShard(shard: ShardState): number {
-    assert(!shard.isInsideEntry, 'a batch must not hold a part of a log entry');
-    const { countedBytes, countedAddedKeys } = shard.pending as PendingWrites;
+    assert(!shard.isEntryPartlyApplied, 'a batch must not hold a part of a log entry');
+    const { countedBytes, countedAddedKeys } = shard.pendingWrites as PendingWrites;
     this.waitingBytes -= countedBytes;
     this.waitingAddedKeys -= countedAddedKeys;
     this.writingBytes += countedBytes;
@@ -342,41 +347,45 @@ export class WritePipeline {
 
   /** Assigns the shard's pending changes to the batch. Later changes go into a new buffer. */
   private sealPending(shard: ShardState, batch: EngineBatch): ShardWrite {
-    const pending = shard.pending as PendingWrites;
-    shard.pending = undefined;
+    const pending = shard.pendingWrites as PendingWrites;
+    shard.pendingWrites = undefined;
     shard.inFlightWrites.push(pending);
     pending.writeTo(batch);
     this.values.beginWriting(pending.values, batch, shard.featureLevel);
-    shard.writeTo(batch);
-    for (const { awaitedWrites } of this.syncs) awaitedWrites.delete(pending);
+    shard.writeShardRecordsTo(batch);
+    for (const { awaitedWrites } of this.syncRequests) awaitedWrites.delete(pending);
     return { shard, position: shard.position, pending };
   }
 
   /** Stray keys are deleted first, because a shard's later changes may put the same key again. */
   private newBatch(): EngineBatch {
     const batch = this.engine.batch();
-    for (const key of this.strayKeys.splice(0)) batch.delete(key);
+    for (const key of this.strayKeysToDelete.splice(0)) batch.delete(key);
     return batch;
   }
 
   private writeSharedBatch(): void {
     const batch = this.newBatch();
     const shardWrites = this.pickShards().map((shard) => this.sealPending(shard, batch));
-    const syncs = this.syncs.filter(({ awaitedWrites }) => awaitedWrites.size === 0);
-    this.syncs = this.syncs.filter(({ awaitedWrites }) => awaitedWrites.size > 0);
-    const isSynced = syncs.length > 0;
-    if (isSynced) batch.put(markerKey, Buffer.from(String(this.batchNumber)));
+    const syncRequests = this.syncRequests.filter(({ awaitedWrites }) => awaitedWrites.size === 0);
+    this.syncRequests = this.syncRequests.filter(({ awaitedWrites }) => awaitedWrites.size > 0);
+    const isSynced = syncRequests.length > 0;
+    if (isSynced) batch.put(syncMarkerKey, Buffer.from(String(this.batchNumber)));
     this.batchNumber++;
-    this.startBatch(batch, shardWrites, syncs);
+    this.startBatch(batch, shardWrites, syncRequests);
   }
 
-  private startBatch(batch: EngineBatch, shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
+  private startBatch(
+    batch: EngineBatch,
+    shardWrites: readonly ShardWrite[],
+    syncRequests: readonly SyncRequest[],
+  ): void {
     assert(!this.isWriting, 'only one batch may be in flight');
     assert(this.failure === undefined, 'nothing may be written after a failed write');
     this.timer?.cancel();
     this.timer = undefined;
     this.isWriting = true;
-    this.fillBatch(shardWrites, 0, () => this.submit(batch, shardWrites, syncs));
+    this.fillBatch(shardWrites, 0, () => this.submit(batch, shardWrites, syncRequests));
   }
 
   /**
@@ -387,8 +396,8 @@ export class WritePipeline {
     let remainingRecords = this.limits.recordsPerTurn * this.catchUpFactor;
     let i = startIndex;
     while (i < shardWrites.length && remainingRecords > 0) {
-      const { values, indexUpdates } = (shardWrites[i] as ShardWrite).pending;
-      remainingRecords = this.values.write(values, remainingRecords);
+      const { values: valueTable, indexUpdates } = (shardWrites[i] as ShardWrite).pending;
+      remainingRecords = this.values.write(valueTable, remainingRecords);
       if (remainingRecords > 0 && indexUpdates !== undefined) remainingRecords = indexUpdates.write(remainingRecords);
       if (remainingRecords > 0) i++;
     }
@@ -396,8 +405,8 @@ export class WritePipeline {
     else this.clock.defer(() => this.fillBatch(shardWrites, i, done));
   }
 
-  private submit(batch: EngineBatch, shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
-    const isSynced = syncs.length > 0;
+  private submit(batch: EngineBatch, shardWrites: readonly ShardWrite[], syncRequests: readonly SyncRequest[]): void {
+    const isSynced = syncRequests.length > 0;
     for (const { pending } of shardWrites)
       assert(pending.values.isCopied, 'a batch must hold all changes of its shards');
     this.statistics.batches++;
@@ -408,12 +417,12 @@ export class WritePipeline {
         this.writingBytes -= pending.countedBytes;
         this.writtenBytes += pending.countedBytes;
       }
-      if (cause !== undefined) this.fail(cause, syncs);
-      else this.onWritten(shardWrites, syncs);
+      if (cause !== undefined) this.fail(cause, syncRequests);
+      else this.onWritten(shardWrites, syncRequests);
     });
   }
 
-  private onWritten(shardWrites: readonly ShardWrite[], syncs: readonly SyncRequest[]): void {
+  private onWritten(shardWrites: readonly ShardWrite[], syncRequests: readonly SyncRequest[]): void {
     for (const { shard, position, pending } of shardWrites) {
       const oldestWrites = shard.inFlightWrites.shift();
       assert(oldestWrites === pending, 'the changes of a shard must reach the engine in order');
@@ -424,9 +433,9 @@ export class WritePipeline {
     this.values.onWritten(writtenValues);
     this.rotateAddedKeys(shardWrites);
     for (const { pending } of shardWrites) for (const action of pending.writtenCallbacks) action();
-    for (const { done } of syncs) done(undefined);
+    for (const { done } of syncRequests) done(undefined);
     this.runBetweenActions();
-    this.schedule();
+    this.scheduleWrite();
   }
 
   /**
@@ -434,27 +443,27 @@ export class WritePipeline {
    * at the last rotation are written.
    */
   private rotateAddedKeys(shardWrites: readonly ShardWrite[]): void {
-    for (const { pending } of shardWrites) this.olderWrites.delete(pending);
-    if (this.olderWrites.size > 0) return;
+    for (const { pending } of shardWrites) this.writesPendingAtRotation.delete(pending);
+    if (this.writesPendingAtRotation.size > 0) return;
     this.olderAddedKeys =
-      this.waitingShards.size + this.exclusiveBatches.length > 0 ? this.newerAddedKeys : new AddedKeys();
-    this.newerAddedKeys = new AddedKeys();
-    this.olderWrites = new Set(this.olderAddedKeys.isEmpty ? [] : this.unwrittenChanges());
+      this.waitingShards.size + this.exclusiveBatches.length > 0 ? this.newerAddedKeys : new UnindexedKeys();
+    this.newerAddedKeys = new UnindexedKeys();
+    this.writesPendingAtRotation = new Set(this.olderAddedKeys.isEmpty ? [] : this.unwrittenChanges());
   }
 
   private *unwrittenChanges(): Generator<PendingWrites> {
     for (const { shardWrite } of this.exclusiveBatches) yield shardWrite.pending;
-    for (const { pending } of this.waitingShards) yield pending as PendingWrites;
+    for (const { pendingWrites } of this.waitingShards) yield pendingWrites as PendingWrites;
   }
 
-  private fail(cause: Error, syncs: readonly SyncRequest[]): void {
+  private fail(cause: Error, syncRequests: readonly SyncRequest[]): void {
     const code = isRingraftError(cause) ? cause.code : 'CORRUPT';
     const error = new RingraftError(code, `the storage engine failed to write: ${messageOf(cause)}`, {
       cause,
       fields: { isWriteFailure: true },
     });
     this.failure = error;
-    for (const { done } of [...syncs, ...this.syncs.splice(0)]) done(error);
+    for (const { done } of [...syncRequests, ...this.syncRequests.splice(0)]) done(error);
     this.onFailure(error);
   }
 }

@@ -29,10 +29,10 @@ import {
   dataRange,
   isDataKey,
   lastBucketId,
-  layoutKey,
+  leaderlessLayoutKey,
   nodeRecordKinds,
   placeholderValue,
-  ringOfDataKey,
+  ringPositionOfDataKey,
   type ShardIdAndArc,
   SystemKind,
   systemKey,
@@ -78,13 +78,13 @@ async function readRecordIfIntact(
 }
 
 /** The saved cluster map (`NodeMetadata.savedMap`). Undefined if it is missing or unreadable. */
-export const savedMapIn = (engine: Engine, damagedRanges: readonly KeyRange[]): Promise<Buffer | undefined> =>
+export const readSavedMapIfIntact = (engine: Engine, damagedRanges: readonly KeyRange[]): Promise<Buffer | undefined> =>
   readRecordIfIntact(engine, damagedRanges, systemKey(systemShardId, SystemKind.ClusterMap));
 
 /** The layout of a leaderless store (`ReplicaRecords`). Empty if it has split no shard; undefined if it is unreadable. */
 export async function savedLayoutIn(engine: Engine, damagedRanges: readonly KeyRange[]): Promise<Buffer | undefined> {
-  if (damagedRanges.some((range) => isWithin(layoutKey, range))) return undefined;
-  return readAllOrThrow(engine, [layoutKey]).then(
+  if (damagedRanges.some((range) => isWithin(leaderlessLayoutKey, range))) return undefined;
+  return readAllOrThrow(engine, [leaderlessLayoutKey]).then(
     ([layout]) => layout ?? emptyBytes,
     () => undefined,
   );
@@ -227,7 +227,7 @@ function mayContainShard({ shardId, arc }: ShardIdAndArc, { gte, lte }: KeyRange
 function keyPosition(key: Buffer, padByte: number): number {
   const header = Buffer.alloc(dataHeaderBytes, padByte);
   key.copy(header);
-  if (isDataKey(header)) return bucketOfDataKey(header) * ringSize + ringOfDataKey(header);
+  if (isDataKey(header)) return bucketOfDataKey(header) * ringSize + ringPositionOfDataKey(header);
   const isBefore = Buffer.compare(header, dataKey(systemBucketId, 0, emptyBytes)) < 0;
   return isBefore ? 0 : Number.POSITIVE_INFINITY;
 }

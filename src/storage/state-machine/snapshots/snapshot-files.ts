@@ -1,7 +1,7 @@
 /** Staging files for received snapshots, kept apart from all data in use. */
 import { mkdir, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type ShardId, syncDirectory, syncHandle } from '../../../base/index.js';
+import { fsyncFileHandle, type ShardId, syncDirectory } from '../../../base/index.js';
 
 export type StagedSnapshot = { readonly path: string };
 
@@ -43,10 +43,10 @@ export function nodeSnapshotFiles(directory: string): SnapshotFiles {
           unsyncedBytes += bytes.length;
           if (unsyncedBytes < maxUnsyncedBytes) return;
           unsyncedBytes = 0;
-          await syncHandle(handle);
+          await fsyncFileHandle(handle);
         },
         finish: async () => {
-          await syncHandle(handle);
+          await fsyncFileHandle(handle);
           await handle.close();
           await syncDirectory(directory);
           return { path };

@@ -10,7 +10,7 @@
 import { type BucketId, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
 import type { SnapshotMetadata } from '../../../raft/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
-import { ClearedEntries } from '../indexes/cleared-entries.js';
+import { ClearedIndexEntryFinder } from '../indexes/cleared-entries.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import {
   type Arc,
@@ -55,7 +55,7 @@ async function verifyStagedFile(
 }
 
 /** Durably writes the shard's intent record or, without `intent`, deletes it. */
-export function writeIntent(engine: Engine, shardId: ShardId, intent?: Buffer): Promise<void> {
+export function setOrClearInstallIntent(engine: Engine, shardId: ShardId, intent?: Buffer): Promise<void> {
   const batch = engine.batch();
   if (intent === undefined) batch.delete(systemKey(shardId, SystemKind.Installing));
   else batch.put(systemKey(shardId, SystemKind.Installing), intent);
@@ -64,7 +64,7 @@ export function writeIntent(engine: Engine, shardId: ShardId, intent?: Buffer): 
 
 export async function installSnapshot(deps: InstallDeps, path: string, expected: SnapshotMetadata): Promise<void> {
   await verifyStagedFile(deps, path, expected);
-  await writeIntent(deps.engine, deps.shardId, Buffer.from(path));
+  await setOrClearInstallIntent(deps.engine, deps.shardId, Buffer.from(path));
   await replaceState(deps, path);
 }
 
@@ -77,7 +77,7 @@ export async function resumeInstall(deps: InstallDeps): Promise<boolean> {
   if (intent === undefined) return true;
   if (intent[1].equals(preloadIntent)) {
     await clearShard(deps);
-    await writeIntent(deps.engine, deps.shardId);
+    await setOrClearInstallIntent(deps.engine, deps.shardId);
     return true;
   }
   const path = intent[1].toString();
@@ -110,11 +110,11 @@ async function replaceState(deps: InstallDeps, path: string): Promise<void> {
 /** Removes the shard's data, index entries and system records. The intent record stays. */
 export async function clearShard(deps: Omit<InstallDeps, 'files'>): Promise<void> {
   const { engine, shardId, arc, bucketIds, indexes, pacer, onCleared } = deps;
-  const clearedEntries = new ClearedEntries(engine, indexes, arc, pacer);
+  const clearedEntries = new ClearedIndexEntryFinder(engine, indexes, arc, pacer);
   const replicaRanges = replicaRecordKinds.map((kind) => systemRange(shardId, kind));
   for (const range of [...replicaRanges, ...rangesOfShard(shardId, arc, bucketIds)]) {
     const isIndexed = isDataKey(range.gte) && indexes.forBucket(bucketOfDataKey(range.gte)).length > 0;
     const derivedKeysOf = isIndexed ? (pairs: readonly EnginePair[]) => clearedEntries.entryKeysOf(pairs) : undefined;
-    await clearRange(engine, range, { pacer, onCleared, derivedKeysOf, isUnused: true });
+    await clearRange(engine, range, { pacer, onCleared, derivedKeysOf, hasNoConcurrentWrites: true });
   }
 }

@@ -14,10 +14,17 @@ import { type Pacer, RingraftError, systemBucketId } from '../../../base/index.j
 import type { SnapshotMetadata } from '../../../raft/index.js';
 import type { Engine, EngineRange } from '../../engine/index.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
-import { type Arc, bucketOfDataKey, dataHeaderBytes, isDataKey, isOnArc, ringOfDataKey } from '../records/keys.js';
+import {
+  type Arc,
+  bucketOfDataKey,
+  dataHeaderBytes,
+  isDataKey,
+  isOnArc,
+  ringPositionOfDataKey,
+} from '../records/keys.js';
 import { rangesOfShard } from '../records/ranges.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { preloadIntent, writeIntent } from './snapshot-install.js';
+import { preloadIntent, setOrClearInstallIntent } from './snapshot-install.js';
 import { SnapshotParser } from './snapshot-parser.js';
 import { parseInSlices, SnapshotWriter } from './snapshot-writer.js';
 
@@ -51,9 +58,9 @@ export class SnapshotPreload {
     shard.isApplying = true;
     shard.isInTransition = true;
     // The arc may hold what an interrupted installation of a child shard has left.
-    this.stepQueue = this.reportingFailure(writeIntent(engine, shard.shardId, preloadIntent).then(clear)).catch(
-      () => {},
-    );
+    this.stepQueue = this.reportingFailure(
+      setOrClearInstallIntent(engine, shard.shardId, preloadIntent).then(clear),
+    ).catch(() => {});
   }
 
   /** Whether the engine may hold a part of the snapshot, so that the shard must not be read. */
@@ -64,7 +71,7 @@ export class SnapshotPreload {
   /** Takes the next bytes of the snapshot. Rejects if they are damaged or the preload was aborted. */
   add(bytes: Buffer, pacer: Pacer): Promise<void> {
     return this.enqueue(async () => {
-      this.checkLoading();
+      this.throwUnlessLoading();
       await parseInSlices(this.parser, bytes, pacer);
       await this.reportingFailure(this.writer.writeIfFull(pacer));
     });
@@ -72,7 +79,7 @@ export class SnapshotPreload {
 
   /** Throws unless the expected snapshot has arrived whole, and the preload was not aborted. */
   verify(expected: SnapshotMetadata): void {
-    this.checkLoading();
+    this.throwUnlessLoading();
     this.parser.end(this.deps.shard.shardId, expected);
     this.writer.requirePosition();
   }
@@ -104,7 +111,7 @@ export class SnapshotPreload {
     const { engine, shard, clear } = this.deps;
     await this.writer.untilWritten();
     await clear();
-    await writeIntent(engine, shard.shardId);
+    await setOrClearInstallIntent(engine, shard.shardId);
     shard.isInTransition = false;
     this.finish();
     shard.resumeApplying();
@@ -119,13 +126,13 @@ export class SnapshotPreload {
     const belongsToShard = isDataKey(key)
       ? key.length >= dataHeaderBytes &&
         bucketOfDataKey(key) !== systemBucketId &&
-        isOnArc(ringOfDataKey(key), this.arc)
+        isOnArc(ringPositionOfDataKey(key), this.arc)
       : this.systemRanges.findLast(({ gte, lt }) => key.compare(gte) >= 0 && key.compare(lt) < 0) !== undefined;
     if (!belongsToShard) throw new RingraftError('CORRUPT', 'the snapshot holds a key of another shard');
     this.writer.put(key, value);
   }
 
-  private checkLoading(): void {
+  private throwUnlessLoading(): void {
     if (this.state !== 'loading') throw new RingraftError('CONFLICT', 'the replica no longer waits for this snapshot');
   }
 

@@ -4,11 +4,11 @@
  */
 import type { BucketId } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
-import { type Arc, bucketOfDataKey, dataRange, isDataKey, ringOfDataKey } from '../records/keys.js';
+import { type Arc, bucketOfDataKey, dataRange, isDataKey, ringPositionOfDataKey } from '../records/keys.js';
 import { bytesOfRange } from '../records/ranges.js';
 
 /** Each bucket costs a call of the engine. */
-const maxWeighedBuckets = 256;
+const maxBucketsToEstimate = 256;
 
 /** Returns a function from a key to a share from 0 to 1, or undefined if there are too many buckets. */
 export async function createProgressEstimator(
@@ -16,7 +16,7 @@ export async function createProgressEstimator(
   arc: Arc,
   bucketIds: readonly BucketId[],
 ): Promise<((key: Buffer) => number | undefined) | undefined> {
-  if (bucketIds.length > maxWeighedBuckets) return undefined;
+  if (bucketIds.length > maxBucketsToEstimate) return undefined;
   const weights = new Map<BucketId, { readonly precedingBytes: number; readonly bucketBytes: number }>();
   let totalBytes = 0;
   for (const bucketId of [...bucketIds].sort((a, b) => a - b)) {
@@ -29,7 +29,8 @@ export async function createProgressEstimator(
     const weight = isDataKey(key) ? weights.get(bucketOfDataKey(key)) : undefined;
     return (
       weight &&
-      (weight.precedingBytes + (weight.bucketBytes * (ringOfDataKey(key) - arc.start)) / (arc.end - arc.start)) /
+      (weight.precedingBytes +
+        (weight.bucketBytes * (ringPositionOfDataKey(key) - arc.start)) / (arc.end - arc.start)) /
         totalBytes
     );
   };

@@ -136,7 +136,7 @@ export function openSnapshotSource(
     const pairs = keys.flatMap((key, i) => (values[i] === undefined ? [] : [[key, values[i]] as const]));
     return { pairs, progressAt: await createProgressEstimator(engine, arc, bucketIds) };
   };
-  return new RangeSource(position, loadPreamble, iterators, new PairVerifier(engine), onDamage);
+  return new IteratorSnapshotSource(position, loadPreamble, iterators, new PairVerifier(engine), onDamage);
 }
 
 type SnapshotPreamble = {
@@ -145,7 +145,7 @@ type SnapshotPreamble = {
   readonly progressAt: ((key: Buffer) => number | undefined) | undefined;
 };
 
-class RangeSource implements SnapshotSource {
+class IteratorSnapshotSource implements SnapshotSource {
   progress: number | undefined;
   private progressAt: SnapshotPreamble['progressAt'];
   private crc = 0;
@@ -162,7 +162,7 @@ class RangeSource implements SnapshotSource {
     readonly position: ShardPosition,
     private readonly loadPreamble: () => Promise<SnapshotPreamble>,
     private readonly iterators: PairSource[],
-    private readonly pairCheck: PairVerifier,
+    private readonly pairVerifier: PairVerifier,
     private readonly onDamage: (error: Error) => void,
   ) {}
 
@@ -232,7 +232,7 @@ class RangeSource implements SnapshotSource {
           error === undefined ? resolve(page) : reject(unreadableError(error)),
         );
       });
-      await this.pairCheck.verify(pairs);
+      await this.pairVerifier.verify(pairs);
       if (pairs.length > 0) return pairs;
       this.iterators.shift();
       await closeIterator(iterator);

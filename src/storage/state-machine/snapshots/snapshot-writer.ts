@@ -7,13 +7,13 @@
  */
 import { firstFeatureLevel, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair } from '../../engine/index.js';
-import { indexOfFieldKey } from '../indexes/field-keys.js';
+import { indexOfSecondaryKey } from '../indexes/field-keys.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
-import { indexEntryOf } from '../records/index-entries.js';
+import { encodeOrderedIndexEntry } from '../records/index-entries.js';
 import {
   bucketOfDataKey,
-  expiryKey,
+  expiryHintKey,
   isDataKey,
   placeholderValue,
   SystemKind,
@@ -40,18 +40,18 @@ export async function parseInSlices(parser: SnapshotParser, bytes: Buffer, pacer
 
 /** Puts the records that are derived from a data pair: the ordered index entry and the expiry hint. */
 export function putDerivedRecords(batch: EngineBatch, key: Buffer, value: Buffer, featureLevel: number): void {
-  batch.put(transientIndexKeyOf(key), indexEntryOf(value, featureLevel));
+  batch.put(transientIndexKeyOf(key), encodeOrderedIndexEntry(value, featureLevel));
   const stored = decodeValue(value);
   // For a removed key with history the hint is due at once. The leader then determines when the history expires.
   const expiresAtMs = isRemoved(stored) ? removalTimeMs(stored) : stored.expiresAtMs;
-  if (expiresAtMs > 0) batch.put(expiryKey(expiresAtMs, key), placeholderValue);
+  if (expiresAtMs > 0) batch.put(expiryHintKey(expiresAtMs, key), placeholderValue);
 }
 
 export class SnapshotWriter {
   /** The indexes that get entries: those known at the start and not dropped since. Later ones are built afterwards. */
   private readonly indexes: KnownIndexes;
   private readonly positionKey: Buffer;
-  private position: Buffer | undefined;
+  private positionRecord: Buffer | undefined;
   /** Taken from the position record, which precedes the data in the snapshot. */
   private featureLevel = firstFeatureLevel;
   private batch: EngineBatch;
@@ -59,7 +59,7 @@ export class SnapshotWriter {
   /** The data pairs of the batch whose derived records are not in it yet. */
   private readonly pairsToDerive: EnginePair[] = [];
   /** The keys of the secondary index entries in the batch. */
-  private readonly entryKeys: Buffer[] = [];
+  private readonly secondaryIndexKeys: Buffer[] = [];
   private writePromise: Promise<void> = Promise.resolve();
 
   constructor(
@@ -76,7 +76,7 @@ export class SnapshotWriter {
   put(key: Buffer, value: Buffer): void {
     const isData = isDataKey(key);
     if (!isData && key.equals(this.positionKey)) {
-      this.position = Buffer.from(value);
+      this.positionRecord = Buffer.from(value);
       this.featureLevel = decodePosition(this.shardId, value).featureLevel;
       return;
     }
@@ -98,7 +98,7 @@ export class SnapshotWriter {
       for (const [name, record] of this.indexes.entriesOf(key, value)) {
         const entryKey = Buffer.from(name, 'latin1');
         this.batch.put(entryKey, record);
-        this.entryKeys.push(entryKey);
+        this.secondaryIndexKeys.push(entryKey);
       }
     }
   }
@@ -107,12 +107,12 @@ export class SnapshotWriter {
    * Must be called in the turn that writes the batch. A dropped index is cleared only once, so an entry that is written
    * after the drop would stay.
    */
-  private removeDroppedEntries(): void {
-    const entryKeys = this.entryKeys.splice(0);
+  private removeDroppedIndexEntries(): void {
+    const secondaryIndexKeys = this.secondaryIndexKeys.splice(0);
     const droppedIndexes = [...this.indexes.all()].filter((index) => !this.knownIndexes.has(index));
     if (droppedIndexes.length === 0) return;
     for (const index of droppedIndexes) this.indexes.remove(index);
-    for (const key of entryKeys) if (!this.indexes.has(indexOfFieldKey(key))) this.batch.delete(key);
+    for (const key of secondaryIndexKeys) if (!this.indexes.has(indexOfSecondaryKey(key))) this.batch.delete(key);
   }
 
   /** Starts to write the batch if it is large enough. Rejects if the batch before it has failed. */
@@ -120,7 +120,7 @@ export class SnapshotWriter {
     if (!isBatchFull({ size: this.batch.size + this.pairsToDerive.length }, this.batchBytes)) return;
     await this.addDerivedRecords(pacer);
     await this.writePromise;
-    this.removeDroppedEntries();
+    this.removeDroppedIndexEntries();
     this.writePromise = writeBatch(this.batch, false);
     // The next call reports a failure.
     this.writePromise.catch(() => {});
@@ -135,8 +135,8 @@ export class SnapshotWriter {
 
   /** Throws CORRUPT if the snapshot had no position. */
   requirePosition(): Buffer {
-    if (this.position === undefined) throw new RingraftError('CORRUPT', 'the staged snapshot has no position');
-    return this.position;
+    if (this.positionRecord === undefined) throw new RingraftError('CORRUPT', 'the staged snapshot has no position');
+    return this.positionRecord;
   }
 
   /** Durably makes the pairs the shard's state. */
@@ -144,7 +144,7 @@ export class SnapshotWriter {
     const { batch, shardId } = this;
     await this.addDerivedRecords(pacer);
     await this.writePromise;
-    this.removeDroppedEntries();
+    this.removeDroppedIndexEntries();
     batch.put(this.positionKey, this.requirePosition());
     const builtIndexes = Array.from(this.indexes.all(), (index) => ({ index, builtUpTo: undefined }));
     if (builtIndexes.length > 0)

@@ -33,7 +33,7 @@ import {
   installSnapshot,
   preloadIntent,
   resumeInstall,
-  writeIntent,
+  setOrClearInstallIntent,
 } from './snapshot-install.js';
 import { SnapshotPreload } from './snapshot-preload.js';
 
@@ -62,11 +62,11 @@ export class StateReplacer {
   private readonly removalPacers = new Map<ShardId, Pacer>();
   private isStopped = false;
   /** The slices of work that installations and preloads have done. It rises for as long as one of them advances. */
-  sliceCount = 0;
+  completedWorkSlices = 0;
 
   constructor(private readonly deps: StateReplacerDeps) {}
 
-  get isRemoving(): boolean {
+  get isRemovingAnyShard(): boolean {
     return this.removalPacers.size > 0;
   }
 
@@ -152,16 +152,16 @@ export class StateReplacer {
   }
 
   /** Whether a removal of the shard, an installation or a preload has started and not finished. */
-  async isInterrupted(shardId: ShardId): Promise<boolean> {
-    return (await this.intentOf(shardId)) !== undefined;
+  async hasUnfinishedReplacement(shardId: ShardId): Promise<boolean> {
+    return (await this.readInstallIntent(shardId)) !== undefined;
   }
 
   /** Whether a preload of the shard has started, and is neither committed nor undone. */
-  async isPreloaded(shardId: ShardId): Promise<boolean> {
-    return (await this.intentOf(shardId))?.equals(preloadIntent) === true;
+  async hasUnfinishedPreload(shardId: ShardId): Promise<boolean> {
+    return (await this.readInstallIntent(shardId))?.equals(preloadIntent) === true;
   }
 
-  private async intentOf(shardId: ShardId): Promise<Buffer | undefined> {
+  private async readInstallIntent(shardId: ShardId): Promise<Buffer | undefined> {
     return (await readAllOrThrow(this.deps.engine, [systemKey(shardId, SystemKind.Installing)]))[0];
   }
 
@@ -188,7 +188,7 @@ export class StateReplacer {
     } finally {
       this.removalPacers.delete(shard.shardId);
     }
-    await writeIntent(this.deps.engine, shard.shardId);
+    await setOrClearInstallIntent(this.deps.engine, shard.shardId);
   }
 
   /**
@@ -223,7 +223,7 @@ export class StateReplacer {
     const pacer = new BackgroundPacer(this.deps.clock, 'snapshot', this.deps.foregroundActivity);
     return {
       pace: () => {
-        this.sliceCount++;
+        this.completedWorkSlices++;
         return pacer.pace();
       },
     };

@@ -19,12 +19,12 @@ import type { AppliedEntry, Applier } from '../commands/apply.js';
 import { emptyPrefetch } from '../commands/prefetch.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
-import { slotOf } from '../records/deduplication-keys.js';
+import { sessionSlotOfKey } from '../records/deduplication-keys.js';
 import { isUnreadable } from '../records/isolated-reads.js';
 import { type Arc, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairVerifier } from '../records/pair-verifier.js';
 import { clearRange, readPages } from '../records/ranges.js';
-import { liveSlots } from '../sessions/request-records.js';
+import { liveSessionSlots } from '../sessions/request-records.js';
 import { encodeSessionRecord } from '../sessions/sessions.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
@@ -41,13 +41,13 @@ const readAheadBytes = 256 * 1024;
  * Keeps the tallies of the parent in the shard, and returns those of the child. Tallies that cannot be divided
  * are recounted.
  */
-function splitTallies(shard: ShardState, position: number): ShardState['tallies'] {
-  let childTallies: ShardState['tallies'];
-  for (const [bucketId, tally] of shard.tallies ?? []) {
+function splitTallies(shard: ShardState, position: number): ShardState['quotaTallies'] {
+  let childTallies: ShardState['quotaTallies'];
+  for (const [bucketId, tally] of shard.quotaTallies ?? []) {
     const talliesAfterSplit = tally.splitAt(position);
     tally.end();
     if (talliesAfterSplit === undefined) continue;
-    shard.tallies?.set(bucketId, talliesAfterSplit[0]);
+    shard.quotaTallies?.set(bucketId, talliesAfterSplit[0]);
     childTallies = (childTallies ?? new Map()).set(bucketId, talliesAfterSplit[1]);
   }
   return childTallies;
@@ -62,7 +62,7 @@ export type SplitListener = {
   /** Called at the moment from which the shard no longer owns the child. */
   onSplit(shardId: ShardId, splitRecord: SplitRecord): void;
   /** Called once parent and child are durable and open, or the split was abandoned. */
-  onEnded(shardId: ShardId, splitRecord: SplitRecord): void;
+  onSplitEnded(shardId: ShardId, splitRecord: SplitRecord): void;
 };
 
 export type SplitterDeps = {
@@ -80,7 +80,7 @@ export type SplitterDeps = {
 };
 
 export class Splitter {
-  listener: SplitListener = { prepare: () => Promise.resolve(true), onSplit: () => {}, onEnded: () => {} };
+  listener: SplitListener = { prepare: () => Promise.resolve(true), onSplit: () => {}, onSplitEnded: () => {} };
   private readonly runningSplits = new Set<Promise<void>>();
   private readonly pipelineWaits: PipelineWaits;
 
@@ -115,7 +115,7 @@ export class Splitter {
       .then((applied) => {
         shard.splitPromise = undefined;
         done(applied);
-        if (!this.isStopped) this.listener.onEnded(shard.shardId, splitRecord);
+        if (!this.isStopped) this.listener.onSplitEnded(shard.shardId, splitRecord);
       })
       .catch((error: unknown) => onFailure(error instanceof Error ? error : new Error(String(error))))
       .finally(() => this.runningSplits.delete(splitPromise));
@@ -128,7 +128,7 @@ export class Splitter {
     entry: PreparedEntry,
     splitRecord: SplitRecord,
   ): Promise<readonly AppliedEntry[] | undefined> {
-    const { engine, applier, damagedShards, removals, sync, open } = this.deps;
+    const { engine, applier, damagedShards, removals: removalTrimmer, sync, open: openChildShard } = this.deps;
     const { shardId } = shard;
     const childArc = { start: splitRecord.at, end: shard.arc.end };
     if (!(await this.listener.prepare(shardId, splitRecord, shard.configuration.voters)) || this.isStopped)
@@ -142,16 +142,16 @@ export class Splitter {
     await copier.finish();
     assert(shard.isApplying, 'a shard must apply nothing while it is split');
     const applied = [applier.applyEntry(shard, entry, emptyPrefetch)];
-    const { lastChange } = shard;
+    const { lastChangePosition } = shard;
     const leases = this.divideState(shard, splitRecord.into, childArc, leaseRecordKeys);
     const tallies = splitTallies(shard, splitRecord.at);
     this.listener.onSplit(shardId, splitRecord);
     await sync();
-    const childShard = await open(splitRecord.into, leases);
+    const childShard = await openChildShard(splitRecord.into, leases);
     // The parent's changes in the change ring serve parent and child.
-    childShard.lastChange = lastChange;
-    childShard.tallies = tallies;
-    removals.inheritRemovals(shard, childShard);
+    childShard.lastChangePosition = lastChangePosition;
+    childShard.quotaTallies = tallies;
+    removalTrimmer.inheritRemovals(shard, childShard);
     const damageReason = damagedShards.reasonOf(shardId);
     if (damageReason !== undefined) damagedShards.markDamaged(splitRecord.into, damageReason);
     return applied;
@@ -168,13 +168,13 @@ export class Splitter {
   }
 
   /** The parent keeps all parked sessions too, because a session does not belong to a key. */
-  private async copyParkedSessions({ shardId, slot }: ShardState, copier: SplitRecordCopier): Promise<void> {
+  private async copyParkedSessions({ shardId, sessionSlot }: ShardState, copier: SplitRecordCopier): Promise<void> {
     const { engine } = this.deps;
     const range = { ...systemRange(shardId, SystemKind.ParkedSession), readAheadBytes };
-    const slots = liveSlots(slot);
+    const slots = liveSessionSlots(sessionSlot);
     const pairVerifier = new PairVerifier(engine);
     for await (const pairs of readPages(engine, range, recordsPerPage)) {
-      const liveRecords = pairs.filter(([key]) => slots.includes(slotOf(key)));
+      const liveRecords = pairs.filter(([key]) => slots.includes(sessionSlotOfKey(key)));
       await pairVerifier.verify(liveRecords);
       for (const [key, record] of liveRecords) if (copier.add(key, record)) await copier.flush();
     }
@@ -210,22 +210,22 @@ export class Splitter {
       encodeStoredArc({ ...childArc, keepsOutcomesUntilMs: shard.sessionTimeMs + shard.outcomeRetentionMs }),
     );
     this.copySessions(shard, childShardId, pending);
-    shard.fences.copyTo(childShardId, pending);
+    shard.keyFences.copyTo(childShardId, pending);
     if (Number.isFinite(shard.removalsFrom))
       pending.put(removalKey(childShardId, 0), encodeRemovalsFrom(shard.revision));
     const { droppedBuckets, uniqueFields, indexes, featureLevel } = shard;
     if (droppedBuckets.size > 0) put(SystemKind.DroppedBuckets, encodeDroppedBuckets(droppedBuckets, featureLevel));
     if (shard.failoverLog !== FailoverLog.initial) put(SystemKind.FailoverLog, shard.failoverLog.bytes);
-    if (shard.receiver.epoch > 0) put(SystemKind.Receiver, shard.receiver.encode());
+    if (shard.receiverState.epoch > 0) put(SystemKind.Receiver, shard.receiverState.encode());
     if (!uniqueFields.isEmpty) put(SystemKind.UniqueFields, uniqueFields.encode());
     if (indexes !== undefined) put(SystemKind.FieldIndexes, encodeShardIndexes(indexes.splitOff(childArc.start)));
-    const heads = shard.heads.splitOff(childArc);
+    const heads = shard.bucketHeads.splitOff(childArc);
     if (heads.size > 0) put(SystemKind.BucketHeads, heads.encode());
     for (const key of leaseRecordKeys) pending.delete(key);
     const leases = shard.leases.splitOff(childArc, childShardId);
     shard.transactions.splitOff(childArc);
     // The next backup of parent and child is a full one.
-    shard.cuts = new RememberedCuts();
+    shard.backupCuts = new RememberedCuts();
     pending.delete(systemKey(shard.shardId, SystemKind.Cuts));
     const { keepsOutcomesUntilMs = 0 } = shard.storedArc ?? {};
     shard.storedArc = { start: shard.arc.start, end: childArc.start, keepsOutcomesUntilMs };

@@ -12,9 +12,9 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { PreviousValueReader } from './plans.js';
 
 /** `rangeOperation` is the operation with the step's range. */
-export function continuesSequence(shard: ShardState, rangeOperation: TransactionOperation): boolean {
+export function continuesMirroredRevisions(shard: ShardState, rangeOperation: TransactionOperation): boolean {
   const { after, isLast } = decodeCopiedRange(rangeOperation.value);
-  return isLast || after === (shard.heads.headOf(rangeOperation.bucketId)?.revision ?? 0);
+  return isLast || after === (shard.bucketHeads.headOf(rangeOperation.bucketId)?.revision ?? 0);
 }
 
 export function applyMirrorOperation(
@@ -26,7 +26,7 @@ export function applyMirrorOperation(
   const { kind, bucketId, key, value, maxVersions } = operation;
   const target = { bucketId, key, maxVersions };
   if (kind === OperationKind.Restore) {
-    writer.advanceToCopied(shard, target, decodeCopiedRange(value));
+    writer.advanceToCopiedRevision(shard, target, decodeCopiedRange(value));
     return;
   }
   const previous = readPrevious(target);

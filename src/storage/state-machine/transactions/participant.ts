@@ -10,7 +10,7 @@
  *    that id.
  * 4. A locked key is changed only by the `Finish` step of the attempt that locked it.
  */
-import { assert, assertNever, emptyBytes, mapKey, supports } from '../../../base/index.js';
+import { assert, assertNever, bytesToMapKey, emptyBytes, supports } from '../../../base/index.js';
 import {
   Branch,
   codeNumber,
@@ -34,13 +34,13 @@ import { spansShardsOutcome, spansSplitShards } from '../commands/after-split.js
 import { droppedBucketOutcome, refusedOutcome } from '../commands/effect.js';
 import { planDependsOnOldValue } from '../commands/prefetch.js';
 import type { KeyWriter } from '../commands/writers/key-writer.js';
-import { abortedKey, planOf } from '../records/transaction-records.js';
+import { abortedAttemptKey, planOf } from '../records/transaction-records.js';
 import { lockedOutcome, type Outcome, wrongShardOutcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { comparisonHolds } from './comparisons.js';
 import { fitsAsJson } from './json-bytes.js';
-import { applyMirrorOperation, continuesSequence } from './mirror-operations.js';
+import { applyMirrorOperation, continuesMirroredRevisions } from './mirror-operations.js';
 import {
   applyPlan,
   type BranchPlan,
@@ -91,9 +91,9 @@ export class TransactionParticipant {
       case StepKind.Abort:
         return this.abort(context);
       case StepKind.Finish:
-        return this.finish(context);
+        return this.applyDecisionAndUnlock(context);
       case StepKind.Forget:
-        return this.forget(context);
+        return this.forgetDecisions(context);
       default:
         return assertNever(kind, 'step of a transaction');
     }
@@ -102,9 +102,9 @@ export class TransactionParticipant {
   private transact(context: StepContext): Outcome {
     const { shard, step } = context;
     if (spansSplitShards(shard, step)) return spansShardsOutcome;
-    if (isLocked(context)) return lockedOutcome;
+    if (isAnyKeyLocked(context)) return lockedOutcome;
     if (touchesDroppedBucket(context)) return droppedBucketOutcome;
-    if (isOutdated(context)) return responseOutcome(TransactionStatus.Outdated, emptyBytes);
+    if (isPreconditionOutdated(context)) return responseOutcome(TransactionStatus.Outdated, emptyBytes);
     const branch = allComparisonsHold(context) ? Branch.Then : Branch.Else;
     const operations = branch === Branch.Then ? step.thenDo : step.elseDo;
     const lastOperation = operations.at(-1);
@@ -121,7 +121,8 @@ export class TransactionParticipant {
   /** Applies a mirror's step: its progress first, which may be refused, and then the versions that it copies. */
   private applyMirrorStep(context: StepContext, lastOperation: TransactionOperation): Outcome {
     const { shard, step, previousValueOf, command } = context;
-    if (!continuesSequence(shard, lastOperation)) return responseOutcome(TransactionStatus.Outdated, emptyBytes);
+    if (!continuesMirroredRevisions(shard, lastOperation))
+      return responseOutcome(TransactionStatus.Outdated, emptyBytes);
     const plan = planBranch(
       shard,
       step.thenDo.filter((operation) => !isCopyOperation(operation)),
@@ -139,9 +140,9 @@ export class TransactionParticipant {
     const { shard, command, step, previousValueOf } = context;
     const { attempt, home, comparisons } = step;
     if (spansSplitShards(shard, step)) return spansShardsOutcome;
-    if (isLocked(context)) return responseOutcome(TransactionStatus.Blocked, attempt);
+    if (isAnyKeyLocked(context)) return responseOutcome(TransactionStatus.Blocked, attempt);
     if (touchesDroppedBucket(context)) return droppedBucketOutcome;
-    if (isOutdated(context)) return responseOutcome(TransactionStatus.Outdated, attempt);
+    if (isPreconditionOutdated(context)) return responseOutcome(TransactionStatus.Outdated, attempt);
     assert(home !== null, 'a transaction over several shards must have a primary shard');
     const thenPlan = planBranch(shard, step.thenDo, previousValueOf, command);
     const elsePlan = planBranch(shard, step.elseDo, previousValueOf, command);
@@ -172,16 +173,16 @@ export class TransactionParticipant {
     const { shard, command, step, deduplicator } = context;
     const { attempt, requestSequence, notAfterMs } = step;
     assert(deduplicator !== undefined, 'the decision of a transaction must be recorded');
-    const clientId = step.requestClient.length === 0 ? undefined : mapKey(step.requestClient);
+    const clientId = step.requestClient.length === 0 ? undefined : bytesToMapKey(step.requestClient);
     const rememberedOutcome =
       clientId === undefined ? undefined : deduplicator.recallByRequestId(command, clientId, requestSequence);
     if (rememberedOutcome !== undefined) return rememberedOutcome;
     if (spansSplitShards(shard, step)) return spansShardsOutcome;
     if (touchesDroppedBucket(context)) return droppedBucketOutcome;
-    if (leaderClockMs(shard) > notAfterMs || shard.transactions.isAborted(attempt) || isLocked(context)) {
+    if (leaderClockMs(shard) > notAfterMs || shard.transactions.isAborted(attempt) || isAnyKeyLocked(context)) {
       return responseOutcome(TransactionStatus.Aborted, attempt);
     }
-    if (isOutdated(context)) return responseOutcome(TransactionStatus.Outdated, attempt);
+    if (isPreconditionOutdated(context)) return responseOutcome(TransactionStatus.Outdated, attempt);
     const branch = step.othersHold && allComparisonsHold(context) ? Branch.Then : Branch.Else;
     const isThenBranch = branch === Branch.Then;
     const plan = planBranch(shard, isThenBranch ? step.thenDo : step.elseDo, context.previousValueOf, command);
@@ -205,7 +206,7 @@ export class TransactionParticipant {
     const pending = this.pipeline.pendingWritesOf(shard);
     for (const key of transactions.expireAborted(timeMs - abortRetentionMs)) pending.delete(key);
     if (!transactions.isAborted(attempt)) {
-      const key = abortedKey(command, attempt);
+      const key = abortedAttemptKey(command, attempt);
       const record = Buffer.alloc(6);
       record.writeUIntBE(timeMs, 0, 6);
       transactions.markAborted(Buffer.from(attempt), { key, abortedAtMs: timeMs });
@@ -253,7 +254,7 @@ export class TransactionParticipant {
    * Applies the decision and unlocks the keys. Keys that this attempt has not locked stay unchanged, so the step is
    * idempotent and may arrive late.
    */
-  private finish({ shard, step, previousValueOf }: StepContext): Outcome {
+  private applyDecisionAndUnlock({ shard, step, previousValueOf }: StepContext): Outcome {
     const { transactions } = shard;
     for (const name of step.keys) {
       const lock = transactions.lockOf(name);
@@ -269,7 +270,7 @@ export class TransactionParticipant {
     return spansSplitShards(shard, step) ? wrongShardOutcome : doneOutcome;
   }
 
-  private forget({ shard, step }: StepContext): Outcome {
+  private forgetDecisions({ shard, step }: StepContext): Outcome {
     for (const attempt of step.attempts) shard.transactions.forgetDecision(attempt);
     return doneOutcome;
   }
@@ -315,7 +316,7 @@ const responseOutcome = (
 const fitsResponseLimit = ({ oldValue = emptyBytes }: Outcome, { maxOldValueBytes }: LogCommand): boolean =>
   oldValue.length <= maxOldValueBytes;
 
-const isLocked = ({ shard: { transactions }, step }: StepContext): boolean =>
+const isAnyKeyLocked = ({ shard: { transactions }, step }: StepContext): boolean =>
   transactions.hasLocks && someKeyMatches(step, (name) => transactions.lockOf(name) !== undefined);
 
 const touchesDroppedBucket = ({ shard, step }: StepContext): boolean =>
@@ -328,7 +329,7 @@ const allComparisonsHold = (context: StepContext): boolean =>
   context.step.comparisons.every((comparison) => comparison.isNeeded === true || holdsInContext(context, comparison));
 
 /** Whether a precondition that the coordinator read earlier no longer holds. */
-const isOutdated = (context: StepContext): boolean =>
+const isPreconditionOutdated = (context: StepContext): boolean =>
   context.step.comparisons.some((comparison) => comparison.isNeeded === true && !holdsInContext(context, comparison));
 
 /**

@@ -8,7 +8,7 @@ import {
   codeNumber,
   copyWriteFlags,
   internalCommand,
-  isFullFor,
+  isBucketFullForCommand,
   type KeyName,
   type KeyPlan,
   type LogCommand,
@@ -71,7 +71,7 @@ export function isWriteInTransaction(kind: OperationKind): boolean | undefined {
 export const liveValueOf = (shard: ShardState, previous: StoredValue | undefined): StoredValue | undefined =>
   previous !== undefined && isLive(previous, shard.timeMs) ? previous : undefined;
 
-const readOutcome = (operationIndex: number, current: StoredValue | undefined): OperationOutcome => ({
+const outcomeOfRead = (operationIndex: number, current: StoredValue | undefined): OperationOutcome => ({
   place: operationIndex,
   code: okCode,
   found: current !== undefined,
@@ -110,12 +110,14 @@ export function planBranch(
     const current = liveValueOf(shard, previous);
     earliestExpiryMs = Math.min(earliestExpiryMs, expiryOrInfinity(current));
     const effect = effectsByKind[kind];
-    if (effect === undefined) return readOutcome(place, current);
+    if (effect === undefined) return outcomeOfRead(place, current);
     const { outcome, plan } = plannedChange(effect, shard, toKeyWrite(shard, operation), previous, current);
-    const isDuplicate = plan?.isRemoved === false && isUncheckedUnique(shard, operation, previous, plan.value);
+    const isUniqueUnchecked = plan?.isRemoved === false && isUncheckedUnique(shard, operation, previous, plan.value);
     const isFull =
-      plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(shard, key, plan, readPrevious(operation));
-    const isRefused = isFull || isDuplicate;
+      plan?.isRemoved === false &&
+      isBucketFullForCommand(command, bucketId) &&
+      addsBytes(shard, key, plan, readPrevious(operation));
+    const isRefused = isFull || isUniqueUnchecked;
     const { code, found, revision, number } = isRefused
       ? refusedOutcome(isFull ? bucketFullCode : notUniqueCode, current)
       : outcome;

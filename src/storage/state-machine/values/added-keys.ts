@@ -8,7 +8,7 @@
 import { type BucketId, lowerBound } from '../../../base/index.js';
 
 /** A bucket's keys are sorted on demand. Most of them are already in order by then, which V8's sort exploits. */
-export class AddedKeys {
+export class UnindexedKeys {
   private readonly buckets = new Map<BucketId, { readonly keys: string[]; isSorted: boolean }>();
 
   get isEmpty(): boolean {
@@ -46,7 +46,7 @@ const firstIndexAtLeast = (keys: readonly string[], bound: string): number => lo
  * Merges the keys of a range from several sorted arrays, without duplicates, in either direction. It works on copies of
  * the arrays.
  */
-export class AddedKeysCursor {
+export class UnindexedKeysCursor {
   private readonly lists: readonly string[][];
 
   /** `end` is exclusive. If it is undefined, the range has no upper bound. */

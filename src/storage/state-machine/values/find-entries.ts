@@ -4,10 +4,10 @@
  *
  * Invariant: all iterators and the unwritten index changes are taken at one instant.
  */
-import { emptyBytes, mapKey } from '../../../base/index.js';
+import { bytesToMapKey, emptyBytes } from '../../../base/index.js';
 import { userKeyOfIndexKey } from '../../../protocol/indexes/index.js';
 import type { Engine, EngineIterator } from '../../engine/index.js';
-import { entryPositionOffset, fieldKey } from '../indexes/field-keys.js';
+import { entryPositionOffset, secondaryIndexKey } from '../indexes/field-keys.js';
 import type { IndexChanges } from '../indexes/index-changes.js';
 import type { FindQuery } from './find.js';
 import { pairOverheadBytes, type ScanCallback, type ScanDeps, type ScanPageResult } from './page-builder.js';
@@ -21,7 +21,7 @@ export type EntryQuery = Pick<FindQuery, 'index' | 'gte' | 'limit' | 'maxBytes' 
 type StringKeyRange = { readonly gte: string; readonly lt: string };
 
 /** The engine keys found in some ranges. `isTruncated` means that more may follow the last one. */
-type FoundEntryKeys = { readonly names: readonly string[]; readonly isTruncated: boolean };
+type FoundEntryKeys = { readonly engineKeyStrings: readonly string[]; readonly isTruncated: boolean };
 
 /** Each step of an iterator waits for a pool thread, so the entries are divided among several iterators. */
 const maxIterators = 4;
@@ -62,10 +62,10 @@ export function findEntries(
 
 /** The key ranges of the requested entries, sorted and disjoint. */
 function rangesOf({ index, entries, gte }: EntryQuery): readonly StringKeyRange[] {
-  const indexPrefix = mapKey(fieldKey(index));
+  const indexPrefix = bytesToMapKey(secondaryIndexKey(index));
   const ranges: StringKeyRange[] = [];
-  let lowerBound = indexPrefix + mapKey(gte);
-  for (const start of entries.map((entry) => indexPrefix + mapKey(entry)).sort()) {
+  let lowerBound = indexPrefix + bytesToMapKey(gte);
+  for (const start of entries.map((entry) => indexPrefix + bytesToMapKey(entry)).sort()) {
     const lt = afterPrefix(start);
     if (start === indexPrefix || lt <= lowerBound) continue;
     ranges.push({ gte: start < lowerBound ? lowerBound : start, lt });
@@ -80,34 +80,30 @@ function afterPrefix(prefix: string): string {
   return prefix.slice(0, end) + String.fromCharCode(prefix.charCodeAt(end) + 1);
 }
 
-const nextName = (iterator: EngineIterator): Promise<string | undefined> =>
+const nextKeyString = (iterator: EngineIterator): Promise<string | undefined> =>
   new Promise((resolve, reject) =>
     iterator.next(1, (error, pairs) => {
       if (error !== undefined) reject(error);
-      else resolve(pairs[0] && mapKey(pairs[0][0]));
+      else resolve(pairs[0] && bytesToMapKey(pairs[0][0]));
     }),
   );
 
 /** Opens its iterator synchronously, before the first `await`. */
-async function readRanges(
-  engine: Engine,
-  ranges: readonly StringKeyRange[],
-  maxNames: number,
-): Promise<FoundEntryKeys> {
+async function readRanges(engine: Engine, ranges: readonly StringKeyRange[], maxKeys: number): Promise<FoundEntryKeys> {
   const bounds = { gte: bytesOf((ranges[0] as StringKeyRange).gte), lt: bytesOf((ranges.at(-1) as StringKeyRange).lt) };
   const iterator = engine.iterate({ ...bounds, keysOnly: true, readAheadBytes: 1 });
-  const names: string[] = [];
+  const engineKeyStrings: string[] = [];
   try {
-    let name = await nextName(iterator);
+    let name = await nextKeyString(iterator);
     for (const { gte, lt } of ranges) {
       if (name !== undefined && name < gte) {
         iterator.seek(bytesOf(gte));
-        name = await nextName(iterator);
+        name = await nextKeyString(iterator);
       }
-      for (; name !== undefined && name < lt; name = await nextName(iterator))
-        if (names.push(name) === maxNames) return { names, isTruncated: true };
+      for (; name !== undefined && name < lt; name = await nextKeyString(iterator))
+        if (engineKeyStrings.push(name) === maxKeys) return { engineKeyStrings, isTruncated: true };
     }
-    return { names, isTruncated: false };
+    return { engineKeyStrings, isTruncated: false };
   } finally {
     iterator.close();
   }
@@ -119,12 +115,12 @@ function buildPage(
   { limit, maxBytes, accept }: EntryQuery,
 ): ScanPageResult {
   // Nothing is known beyond the last key of the first iterator that stopped early.
-  const lastKnownName = results.find(({ isTruncated }) => isTruncated)?.names.at(-1);
-  const names = new Set([...results.flatMap((result) => result.names), ...latestChanges.keys()]);
+  const lastKnownKey = results.find(({ isTruncated }) => isTruncated)?.engineKeyStrings.at(-1);
+  const engineKeyStrings = new Set([...results.flatMap((result) => result.engineKeyStrings), ...latestChanges.keys()]);
   const pairs: ScanPageResult['pairs'][number][] = [];
   let bytes = 0;
-  for (const name of [...names].sort()) {
-    if (lastKnownName !== undefined && name > lastKnownName) break;
+  for (const name of [...engineKeyStrings].sort()) {
+    if (lastKnownKey !== undefined && name > lastKnownKey) break;
     const entryPosition = bytesOf(name.slice(entryPositionOffset));
     if (latestChanges.get(name) === null || !accept(userKeyOfIndexKey(entryPosition))) continue;
     bytes += entryPosition.length + pairOverheadBytes;
@@ -135,7 +131,7 @@ function buildPage(
   }
   return {
     pairs,
-    more: lastKnownName !== undefined,
-    resumeAfter: lastKnownName === undefined ? emptyBytes : bytesOf(lastKnownName.slice(entryPositionOffset)),
+    more: lastKnownKey !== undefined,
+    resumeAfter: lastKnownKey === undefined ? emptyBytes : bytesOf(lastKnownKey.slice(entryPositionOffset)),
   };
 }

@@ -5,10 +5,16 @@
  * Invariant: the iterator and the unwritten index changes are taken at one instant, at which the index matches the data
  * exactly. Values are read afterwards. A newer value is returned at its key's old place, if it still matches the query.
  */
-import { emptyBytes, mapKey } from '../../../base/index.js';
+import { bytesToMapKey, emptyBytes } from '../../../base/index.js';
 import { entriesOf, type IndexKeyRange, userKeyOfIndexKey } from '../../../protocol/indexes/index.js';
 import type { EngineIterator } from '../../engine/index.js';
-import { entryPositionOffset, type FieldIndex, fieldKey, isFirstWithin, isRecordLive } from '../indexes/field-keys.js';
+import {
+  entryPositionOffset,
+  type FieldIndex,
+  isKeysFirstEntryInRange,
+  isRecordLive,
+  secondaryIndexKey,
+} from '../indexes/field-keys.js';
 import type { EntryChange, IndexChanges } from '../indexes/index-changes.js';
 import { valueIn } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
@@ -22,7 +28,7 @@ import {
   type ScanPageResult,
   verifyIndexKeys,
 } from './page-builder.js';
-import { type ScanQuery, slicesFor } from './scan.js';
+import { type ScanQuery, sliceSizeFor } from './scan.js';
 
 export type FindQuery = PageQuery &
   Pick<ScanQuery, 'reverse' | 'accept' | 'share'> & {
@@ -37,9 +43,9 @@ export type FindQuery = PageQuery &
     /** If set, a key with several matching entries is returned for each of them, not only for the first. */
     readonly everyPlace?: boolean;
     /** Whether anything was applied since the query began. */
-    readonly isChanged: () => boolean;
+    readonly hasAppliedSinceStart: () => boolean;
     /** Whether the key's shard assigned this revision after the query began. */
-    readonly isNewer: (key: Buffer, revision: number) => boolean;
+    readonly isWrittenSinceStart: (key: Buffer, revision: number) => boolean;
   };
 
 const emptyPage: ScanPageResult = { pairs: [], more: false, resumeAfter: emptyBytes };
@@ -53,8 +59,8 @@ export function find(deps: ScanDeps, changes: readonly IndexChanges[], query: Fi
     callback(undefined, emptyPage);
     return;
   }
-  const range = { gte: fieldKey(index, gte), lt: fieldKey(index, lt) };
-  const { sliceKeys, readAheadBytes } = slicesFor(
+  const range = { gte: secondaryIndexKey(index, gte), lt: secondaryIndexKey(index, lt) };
+  const { sliceKeys, readAheadBytes } = sliceSizeFor(
     query.isCountOnly ? { ...query, limit: Number.POSITIVE_INFINITY } : query,
   );
   const iterator = deps.engine.iterate({ ...range, reverse, readAheadBytes });
@@ -71,13 +77,14 @@ function latestChangesIn(
 ): readonly EntryChange[] {
   const latestChanges = new Map<string, EntryChange>();
   for (const shardChanges of changes)
-    for (const change of shardChanges.changesInRange(mapKey(gte), mapKey(lt))) latestChanges.set(change[0], change);
+    for (const change of shardChanges.changesInRange(bytesToMapKey(gte), bytesToMapKey(lt)))
+      latestChanges.set(change[0], change);
   const sortedChanges = [...latestChanges.values()].sort(([a], [b]) => (a < b ? -1 : 1));
   return reverse ? sortedChanges.reverse() : sortedChanges;
 }
 
 class FieldIndexCursor implements IndexCursor {
-  private nextChange = 0;
+  private nextChangeIndex = 0;
 
   constructor(
     private readonly iterator: EngineIterator,
@@ -90,20 +97,24 @@ class FieldIndexCursor implements IndexCursor {
     this.iterator.next(this.sliceKeys, (error, page) => {
       const candidates: PageCandidate[] = [];
       if (error !== undefined) {
-        callback(error, { candidates, examinedCount: 0, lastName: undefined });
+        callback(error, { candidates, examinedCount: 0, lastExaminedPosition: undefined });
         return;
       }
-      const firstChange = this.nextChange;
+      const firstChangeIndex = this.nextChangeIndex;
       for (const [key, record] of page) {
-        const name = mapKey(key);
+        const name = bytesToMapKey(key);
         this.mergeChangesBefore(name, candidates);
-        if (this.changes[this.nextChange]?.[0] === name)
-          this.mergeChange(this.changes[this.nextChange++] as EntryChange, candidates);
+        if (this.changes[this.nextChangeIndex]?.[0] === name)
+          this.mergeChange(this.changes[this.nextChangeIndex++] as EntryChange, candidates);
         else this.addIfMatching(key, record, candidates);
       }
       if (page.length === 0) this.mergeChangesBefore(undefined, candidates);
-      const examinedCount = page.length + this.nextChange - firstChange;
-      callback(undefined, { candidates, examinedCount, lastName: page.at(-1)?.[0].subarray(entryPositionOffset) });
+      const examinedCount = page.length + this.nextChangeIndex - firstChangeIndex;
+      callback(undefined, {
+        candidates,
+        examinedCount,
+        lastExaminedPosition: page.at(-1)?.[0].subarray(entryPositionOffset),
+      });
     });
   }
 
@@ -113,8 +124,8 @@ class FieldIndexCursor implements IndexCursor {
 
   /** Takes the unwritten changes that come before `name`, or all remaining ones if it is undefined. */
   private mergeChangesBefore(name: string | undefined, candidates: PageCandidate[]): void {
-    for (; this.nextChange < this.changes.length; this.nextChange++) {
-      const change = this.changes[this.nextChange] as EntryChange;
+    for (; this.nextChangeIndex < this.changes.length; this.nextChangeIndex++) {
+      const change = this.changes[this.nextChangeIndex] as EntryChange;
       if (name !== undefined && (this.query.reverse ? change[0] <= name : change[0] >= name)) return;
       this.mergeChange(change, candidates);
     }
@@ -126,22 +137,22 @@ class FieldIndexCursor implements IndexCursor {
 
   private addIfMatching(engineKey: Buffer, record: Buffer, candidates: PageCandidate[]): void {
     const { queryRange, reverse, nowMs, accept, everyPlace = false } = this.query;
-    if (!isRecordLive(record, nowMs) || !(everyPlace || isFirstWithin(record, queryRange, reverse))) return;
+    if (!isRecordLive(record, nowMs) || !(everyPlace || isKeysFirstEntryInRange(record, queryRange, reverse))) return;
     const name = engineKey.subarray(entryPositionOffset);
     const key = userKeyOfIndexKey(name);
     if (accept(key)) candidates.push({ name, key });
   }
 
   mayHaveMoved(key: Buffer, revision: number): boolean {
-    return this.query.isNewer(key, revision);
+    return this.query.isWrittenSinceStart(key, revision);
   }
 
   engineKeyOf(entryPosition: Buffer): Buffer {
-    return fieldKey(this.query.index, entryPosition);
+    return secondaryIndexKey(this.query.index, entryPosition);
   }
 
   stillMatches(entryPosition: Buffer, stored: Parameters<IndexCursor['stillMatches']>[1]): boolean {
-    if (!this.query.isChanged()) return true;
+    if (!this.query.hasAppliedSinceStart()) return true;
     if (isRemoved(stored)) return false;
     const { index, queryRange } = this.query;
     const [entries = []] = entriesOf([index.source], userKeyOfIndexKey(entryPosition), valueIn(stored));
@@ -165,14 +176,20 @@ function countMatches(deps: ScanDeps, cursor: FieldIndexCursor, { budget }: Find
     callback(error, error === undefined ? { ...page, resumeAfter: resumeAfter ?? emptyBytes } : emptyPage);
   };
   const readSlice = (): void =>
-    cursor.next((error, { candidates, examinedCount, lastName }) => {
+    cursor.next((error, { candidates, examinedCount, lastExaminedPosition }) => {
       if (error !== undefined) deps.onDamagedIndex(error);
       matchCount += candidates.length;
       lastCounted = candidates.at(-1)?.name ?? lastCounted;
-      budget?.addEntries(examinedCount);
-      if (lastName === undefined) finish(error);
+      budget?.addExaminedEntries(examinedCount);
+      if (lastExaminedPosition === undefined) finish(error);
       else if (budget?.isSpent() !== true) readSlice();
-      else verifyIndexKeys(deps, [cursor.engineKeyOf(lastName)], () => finish(undefined, lastName), finish);
+      else
+        verifyIndexKeys(
+          deps,
+          [cursor.engineKeyOf(lastExaminedPosition)],
+          () => finish(undefined, lastExaminedPosition),
+          finish,
+        );
     });
   readSlice();
 }

@@ -5,19 +5,24 @@
  * Invariants:
  * 1. A head is at least as new as the state at the time of the request, because memory is checked first, and the engine
  *    has everything that memory has dropped.
- * 2. Of values whose size is not in the index, at most `maxUnsizedValues` are being read for `exists` at a time.
+ * 2. Of values whose size is not in the index, at most `maxConcurrentUnsizedReads` are being read for `exists` at a time.
  */
 import type { BucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine } from '../../engine/index.js';
-import { decodeIndexEntry, type IndexEntry, minLargeValueBytes, type ValueHead } from '../records/index-entries.js';
+import {
+  decodeOrderedIndexEntry,
+  type IndexEntry,
+  minLargeValueBytes,
+  type ValueHead,
+} from '../records/index-entries.js';
 import { readIsolatingDamage } from '../records/isolated-reads.js';
-import { dataKey, indexKey } from '../records/keys.js';
+import { dataKey, orderedIndexKey } from '../records/keys.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ValueTable } from './value-table.js';
 
 /** The maximum number of values of unknown size that are read at a time. Each may be as large as a message. */
-export const maxUnsizedValues = 8;
+export const maxConcurrentUnsizedReads = 8;
 
 export type HeadLookupKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
@@ -34,9 +39,9 @@ type FetchValues = (
   maxCachedBytes: number,
 ) => void;
 
-type HeadRead = { readonly key: HeadLookupKey; readonly settle: (head: FoundHead) => void };
+type HeadRead = { readonly key: HeadLookupKey; readonly resolveHead: (head: FoundHead) => void };
 
-export class HeadReads {
+export class ValueHeadReader {
   private readonly unsizedReads: HeadRead[] = [];
   private isReadingUnsized = false;
 
@@ -63,13 +68,13 @@ export class HeadReads {
    * without an entry is reported as `smallReads`, so that the caller looks up its value.
    */
   readIndexEntries(keys: readonly HeadLookupKey[], callback: (entries: readonly IndexEntry[]) => void): void {
-    const indexKeys = keys.map(({ bucketId, key }) => indexKey(bucketId, key));
-    readIsolatingDamage(this.engine, indexKeys, ({ values, errorsByIndex }) => {
+    const indexKeys = keys.map(({ bucketId, key }) => orderedIndexKey(bucketId, key));
+    readIsolatingDamage(this.engine, indexKeys, ({ values: valueTable, errorsByIndex }) => {
       const entryOf = (entry: Buffer | undefined, i: number): IndexEntry => {
         if (errorsByIndex.has(i)) return 'unknown';
-        return entry === undefined ? 'small' : decodeIndexEntry(entry);
+        return entry === undefined ? 'small' : decodeOrderedIndexEntry(entry);
       };
-      callback(values.map(entryOf));
+      callback(valueTable.map(entryOf));
     });
   }
 
@@ -86,11 +91,11 @@ export class HeadReads {
       heads.push(head ?? undefined);
       if (head !== undefined) return;
       pendingReads++;
-      const settle = (result: FoundHead): void => {
+      const resolveHead = (result: FoundHead): void => {
         heads[i] = result;
         onReadDone();
       };
-      uncachedReads.push({ key, settle });
+      uncachedReads.push({ key, resolveHead });
     });
     const uncachedKeys = uncachedReads.map(({ key }) => key);
     this.readIndexEntries(uncachedKeys, (entries) => {
@@ -99,7 +104,7 @@ export class HeadReads {
         const entry = entries[i] as IndexEntry;
         if (entry === 'small') smallReads.push(read);
         else if (entry === 'unknown') this.unsizedReads.push(read);
-        else read.settle(entry);
+        else read.resolveHead(entry);
       });
       if (smallReads.length > 0) this.readValues(smallReads, () => {});
       this.readUnsized();
@@ -110,7 +115,7 @@ export class HeadReads {
   private readUnsized(): void {
     if (this.isReadingUnsized || this.unsizedReads.length === 0) return;
     this.isReadingUnsized = true;
-    this.readValues(this.unsizedReads.splice(0, maxUnsizedValues), () => {
+    this.readValues(this.unsizedReads.splice(0, maxConcurrentUnsizedReads), () => {
       this.isReadingUnsized = false;
       this.readUnsized();
     });
@@ -119,9 +124,9 @@ export class HeadReads {
   private readValues(reads: readonly HeadRead[], done: () => void): void {
     const dataKeys = reads.map(({ key: { bucketId, key } }) => dataKey(bucketId, ringHash(key), key));
     const settleAll: Parameters<FetchValues>[1] = (_, storedValues, damaged) => {
-      for (const [i, { settle }] of reads.entries()) {
+      for (const [i, { resolveHead }] of reads.entries()) {
         const value = storedValues[i];
-        settle(damaged.get(i) ?? (value && { revision: value.revision, expiresAtMs: value.expiresAtMs }));
+        resolveHead(damaged.get(i) ?? (value && { revision: value.revision, expiresAtMs: value.expiresAtMs }));
       }
       done();
     };

@@ -4,7 +4,7 @@ import type { WorkTurn } from '../../../base/index.js';
 /** The number of index entries that are processed before yielding to the event loop. */
 export const maxSliceKeys = 256;
 /** The slice size while other pages are waiting, because every point operation then waits for a slice. */
-const maxSharedSliceKeys = 64;
+const maxContendedSliceKeys = 64;
 
 export type PageWorkLimits = {
   /** The maximum number of index entries examined, whether or not they match. */
@@ -17,7 +17,7 @@ export const defaultPageLimits: PageWorkLimits = { maxEntries: 20_000, maxReadBy
 
 /** A page stops at the first slice after which its budget is spent, so it always makes progress. */
 export class PageBudget {
-  private entries = 0;
+  private examinedEntryCount = 0;
   private readBytes = 0;
 
   /** `turn` tells when the page's time slice is used up. */
@@ -27,11 +27,11 @@ export class PageBudget {
   ) {}
 
   get sliceKeys(): number {
-    return this.turn?.hasWaiters === true ? maxSharedSliceKeys : maxSliceKeys;
+    return this.turn?.hasWaiters === true ? maxContendedSliceKeys : maxSliceKeys;
   }
 
-  addEntries(count: number): void {
-    this.entries += count;
+  addExaminedEntries(count: number): void {
+    this.examinedEntryCount += count;
   }
 
   addReadBytes(bytes: number): void {
@@ -40,6 +40,6 @@ export class PageBudget {
 
   isSpent(): boolean {
     const { maxEntries, maxReadBytes } = this.limits;
-    return this.entries >= maxEntries || this.readBytes >= maxReadBytes || this.turn?.shouldYield === true;
+    return this.examinedEntryCount >= maxEntries || this.readBytes >= maxReadBytes || this.turn?.shouldYield === true;
   }
 }

@@ -18,9 +18,9 @@ import { encodeLease, type LeaseReference, type ScanPair } from '../../../protoc
 import type { Engine } from '../../engine/index.js';
 import { type IndexEntry, minLargeValueBytes, type ValueHead } from '../records/index-entries.js';
 import { dataKey } from '../records/keys.js';
-import { verifyKey } from '../records/pair-verifier.js';
+import { verifyScanMatchesLookup } from '../records/pair-verifier.js';
 import { estimateContentBytes, isLive, type StoredValue, valueIn } from '../records/stored-values.js';
-import { type HeadReads, maxUnsizedValues } from './head-reads.js';
+import { maxConcurrentUnsizedReads, type ValueHeadReader } from './head-reads.js';
 import { maxSliceKeys, type PageBudget } from './page-budget.js';
 import type { ValueReader } from './value-reader.js';
 
@@ -60,7 +60,7 @@ export type ScanCallback = (error: Error | undefined, page: ScanPageResult) => v
 
 /** The source of a page's values: the current state, or a `BucketView`. */
 export type PageReader = Pick<ValueReader, 'fetch' | 'isCached'> & {
-  readonly heads: Pick<HeadReads, 'peek' | 'readIndexEntries'>;
+  readonly headReader: Pick<ValueHeadReader, 'peek' | 'readIndexEntries'>;
 };
 
 export type PageDeps = {
@@ -85,7 +85,7 @@ type CandidateSlice = {
   /** The number of index entries examined. */
   readonly examinedCount: number;
   /** The last name examined, whether or not it matched. Undefined if the index is exhausted. */
-  readonly lastName: Buffer | undefined;
+  readonly lastExaminedPosition: Buffer | undefined;
 };
 
 /** The source of a page's names: a cursor over an index. */
@@ -105,7 +105,7 @@ export type IndexCursor = {
 
 const maxSliceBytes = 256 * 1024;
 /** Larger values are not cached. They would displace many small ones, and a scan does not read them again. */
-const maxCachedBytes = 16 * 1024;
+const maxCachedValueBytes = 16 * 1024;
 /** The size that each pair is assumed to add to a page, besides its key and value. */
 export const pairOverheadBytes = 32;
 const sizeFieldBytes = 7;
@@ -143,10 +143,10 @@ export function verifyIndexKeys(
   onIntact: () => void,
   onDamage: (error: Error) => void,
 ): void {
-  const verifyNames = async (): Promise<void> => {
-    for (const name of engineKeys) await verifyKey(deps.engine, name);
+  const verifyIndexPositions = async (): Promise<void> => {
+    for (const name of engineKeys) await verifyScanMatchesLookup(deps.engine, name);
   };
-  verifyNames().then(onIntact, (error: Error) => {
+  verifyIndexPositions().then(onIntact, (error: Error) => {
     deps.onDamagedIndex(error);
     onDamage(error);
   });
@@ -158,7 +158,7 @@ class PageBuilder {
   /** The rest of the current slice of names: `sizedItems`, whose sizes are known, followed by `unsizedCandidates`. */
   private sizedItems: PageItem[] = [];
   private unsizedCandidates: readonly PageCandidate[] = [];
-  private lastNameOfSlice: Buffer | undefined;
+  private lastPositionOfSlice: Buffer | undefined;
 
   constructor(
     private readonly deps: PageDeps,
@@ -169,33 +169,33 @@ class PageBuilder {
   ) {}
 
   readSlice(): void {
-    this.cursor.next((error, { candidates, examinedCount, lastName }) => {
+    this.cursor.next((error, { candidates, examinedCount, lastExaminedPosition }) => {
       if (error !== undefined) {
         this.deps.onDamagedIndex(error);
         this.finish(error);
         return;
       }
-      this.query.budget?.addEntries(examinedCount);
+      this.query.budget?.addExaminedEntries(examinedCount);
       this.unsizedCandidates = candidates;
-      this.lastNameOfSlice = lastName;
+      this.lastPositionOfSlice = lastExaminedPosition;
       this.advance(undefined);
     });
   }
 
-  /** `lastHandledName` is the last name of this slice that was handled. */
-  private advance(lastHandledName: Buffer | undefined): void {
+  /** `lastHandledPosition` is the last name of this slice that was handled. */
+  private advance(lastHandledPosition: Buffer | undefined): void {
     const isSliceDone = this.sizedItems.length + this.unsizedCandidates.length === 0;
-    const resumeName = isSliceDone ? this.lastNameOfSlice : lastHandledName;
-    if (isSliceDone && resumeName === undefined) this.finish(undefined);
-    else if (resumeName !== undefined && this.query.budget?.isSpent() === true) this.pauseAt(resumeName);
+    const resumePosition = isSliceDone ? this.lastPositionOfSlice : lastHandledPosition;
+    if (isSliceDone && resumePosition === undefined) this.finish(undefined);
+    else if (resumePosition !== undefined && this.query.budget?.isSpent() === true) this.endPageAt(resumePosition);
     else if (isSliceDone) this.readSlice();
     else if (this.sizedItems.length === 0) this.estimateSizes();
     else this.readValues();
   }
 
-  private pauseAt(name: Buffer): void {
+  private endPageAt(name: Buffer): void {
     if (name === this.pairs.at(-1)?.key) this.finish(undefined, name);
-    else this.verifyNames([name], () => this.finish(undefined, name));
+    else this.verifyIndexPositions([name], () => this.finish(undefined, name));
   }
 
   /** Finds the sizes of as many values as the page can still take, plus one to tell whether there are more. */
@@ -204,7 +204,7 @@ class PageBuilder {
     const count = Math.min(maxSliceKeys, query.limit - this.pairs.length + 1);
     const itemsToLookUp: PageItem[] = [];
     for (const { name, key, entry } of this.unsizedCandidates.slice(0, count)) {
-      const head = deps.reader.heads.peek(bucketId, key);
+      const head = deps.reader.headReader.peek(bucketId, key);
       const item = {
         name,
         key,
@@ -220,7 +220,7 @@ class PageBuilder {
       return;
     }
     const keys = itemsToLookUp.map(({ key }) => ({ bucketId, key }));
-    deps.reader.heads.readIndexEntries(keys, (entries) => {
+    deps.reader.headReader.readIndexEntries(keys, (entries) => {
       for (const [i, item] of itemsToLookUp.entries()) item.entry = entries[i] as IndexEntry;
       this.readValues();
     });
@@ -230,7 +230,7 @@ class PageBuilder {
   private bytesToRead({ key, entry }: PageItem): number {
     if (entry === null) return 0;
     if (entry === 'small') return minLargeValueBytes;
-    if (entry === 'unknown') return maxSliceBytes / maxUnsizedValues;
+    if (entry === 'unknown') return maxSliceBytes / maxConcurrentUnsizedReads;
     if (!isLive(entry, this.query.nowMs)) return 0;
     return !this.returnsValue(entry) && !this.cursor.mayHaveMoved(key, entry.revision) ? 0 : entry.bytes;
   }
@@ -265,20 +265,20 @@ class PageBuilder {
       const storedValues =
         damaged.size === 0 ? values : values.map((value, i) => (damaged.has(i) ? unreadableValue : value));
       for (const value of storedValues) budget?.addReadBytes(value?.encoded.length ?? 0);
-      const missingItems = fetchedItems.filter(({ key }, i) => storedValues[i] === undefined && this.isUnknown(key));
-      const missingNames = missingItems.map(({ name }) => name);
-      this.verifyNames(missingNames, () => this.addAll(items, fetchedItems, storedValues));
+      const missingItems = fetchedItems.filter(({ key }, i) => storedValues[i] === undefined && this.isUncached(key));
+      const missingPositions = missingItems.map(({ name }) => name);
+      this.verifyIndexPositions(missingPositions, () => this.addAll(items, fetchedItems, storedValues));
     };
-    const cachedBytes = keysOnly ? minLargeValueBytes - 1 : maxCachedBytes;
+    const cachedBytes = keysOnly ? minLargeValueBytes - 1 : maxCachedValueBytes;
     this.deps.reader.fetch(dataKeys, onValues, this.query.isBulk === true ? 0 : cachedBytes);
   }
 
   /** Whether memory knows nothing of the key, not even that it was deleted. */
-  private isUnknown(key: Buffer): boolean {
+  private isUncached(key: Buffer): boolean {
     return !this.deps.reader.isCached(this.bucketId, key);
   }
 
-  private verifyNames(names: readonly Buffer[], onIntact: () => void): void {
+  private verifyIndexPositions(names: readonly Buffer[], onIntact: () => void): void {
     const engineKeys = names.map((name) => this.cursor.engineKeyOf(name));
     if (names.length === 0) onIntact();
     else verifyIndexKeys(this.deps, engineKeys, onIntact, (error) => this.finish(error));
@@ -298,9 +298,9 @@ class PageBuilder {
       this.finish(undefined, this.pairs.at(-1)?.key);
       return;
     }
-    const lastHandledName = items.at(-1)?.name;
+    const lastHandledPosition = items.at(-1)?.name;
     if (this.isFullBeforeNext()) this.finish(undefined, this.pairs.at(-1)?.key);
-    else this.advance(lastHandledName);
+    else this.advance(lastHandledPosition);
   }
 
   /** Whether the next value is known to exist and not to fit into the page. If so, it need not be read. */

@@ -4,11 +4,11 @@
  * Invariant: the iterator and the added keys are taken at one instant, so no key that exists throughout the scan is
  * missed.
  */
-import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, emptyBytes } from '../../../base/index.js';
 import type { EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
 import { entryByFirstByte, entryBytesByFirstByte } from '../records/index-entries.js';
-import { indexKey, indexRange, userKeyOfIndexKey } from '../records/keys.js';
-import { type AddedKeys, AddedKeysCursor } from './added-keys.js';
+import { orderedIndexKey, orderedIndexRange, userKeyOfIndexKey } from '../records/keys.js';
+import { type UnindexedKeys, UnindexedKeysCursor } from './added-keys.js';
 import { maxSliceKeys } from './page-budget.js';
 import {
   type IndexCursor,
@@ -41,7 +41,7 @@ const readAheadMargin = 1.1;
  * How many index entries a query reads at a time, and about how many bytes that is. Some entries belong to shards that
  * are not queried.
  */
-export function slicesFor(
+export function sliceSizeFor(
   { limit, share, budget }: Pick<ScanQuery, 'limit' | 'share' | 'budget'>,
   pairBytes = typicalKeyBytes,
 ): {
@@ -59,7 +59,7 @@ const meanBytesOf = (entries: readonly EnginePair[]): number =>
 /**
  * Merges index entries with the added keys up to the last entry. Without entries, it returns all remaining added keys.
  */
-function merge(entries: readonly EnginePair[], addedCursor: AddedKeysCursor): PageCandidate[] {
+function mergeWithUnindexedKeys(entries: readonly EnginePair[], addedCursor: UnindexedKeysCursor): PageCandidate[] {
   const mergedCandidates: PageCandidate[] = [];
   let nextAddedKey = addedCursor.peek();
   const takeAddedKey = (name: string): void => {
@@ -70,7 +70,7 @@ function merge(entries: readonly EnginePair[], addedCursor: AddedKeysCursor): Pa
   };
   for (const [engineKey, entry] of entries) {
     const key = userKeyOfIndexKey(engineKey);
-    const name = nextAddedKey === undefined ? '' : mapKey(key);
+    const name = nextAddedKey === undefined ? '' : bytesToMapKey(key);
     while (nextAddedKey !== undefined && addedCursor.precedes(nextAddedKey, name)) takeAddedKey(nextAddedKey);
     if (nextAddedKey === name) takeAddedKey(name);
     else mergedCandidates.push({ name: key, key, entry: entryByFirstByte(entry) });
@@ -84,7 +84,7 @@ export function scan(
     readonly reader: Partial<Pick<ValueReader, 'indexPairBytes'>>;
     readonly iterateIndex?: (range: EngineRange) => Pick<EngineIterator, 'next' | 'close'>;
   },
-  addedKeys: readonly AddedKeys[],
+  addedKeys: readonly UnindexedKeys[],
   bucketId: BucketId,
   query: ScanQuery,
   callback: ScanCallback,
@@ -95,26 +95,31 @@ export function scan(
     return;
   }
   const sources = addedKeys.map((keys) => keys.sortedKeys(bucketId));
-  const addedCursor = new AddedKeysCursor(sources, mapKey(gte), lt === undefined ? undefined : mapKey(lt), reverse);
+  const addedCursor = new UnindexedKeysCursor(
+    sources,
+    bytesToMapKey(gte),
+    lt === undefined ? undefined : bytesToMapKey(lt),
+    reverse,
+  );
   const { indexPairBytes } = deps.reader;
   const pairBytes = indexPairBytes?.get(bucketId);
-  const { sliceKeys, readAheadBytes } = slicesFor(query, pairBytes && pairBytes * readAheadMargin);
-  const range = { ...indexRange(bucketId, gte, lt), reverse, firstBytesOnly: true, readAheadBytes };
+  const { sliceKeys, readAheadBytes } = sliceSizeFor(query, pairBytes && pairBytes * readAheadMargin);
+  const range = { ...orderedIndexRange(bucketId, gte, lt), reverse, firstBytesOnly: true, readAheadBytes };
   const iterator = deps.iterateIndex?.(range) ?? deps.engine.iterate(range);
   const cursor: IndexCursor = {
     next: (onSlice) =>
       iterator.next(sliceKeys, (error, entries) => {
         if (error === undefined && entries.length > 0) indexPairBytes?.set(bucketId, meanBytesOf(entries));
-        const candidates = error === undefined ? merge(entries, addedCursor) : [];
-        const lastName = entries.length === 0 ? undefined : candidates.at(-1)?.name;
+        const candidates = error === undefined ? mergeWithUnindexedKeys(entries, addedCursor) : [];
+        const lastExaminedPosition = entries.length === 0 ? undefined : candidates.at(-1)?.name;
         onSlice(error, {
           candidates: candidates.filter(({ key }) => accept(key)),
           examinedCount: candidates.length,
-          lastName,
+          lastExaminedPosition,
         });
       }),
     close: () => iterator.close(),
-    engineKeyOf: (key) => indexKey(bucketId, key),
+    engineKeyOf: (key) => orderedIndexKey(bucketId, key),
     mayHaveMoved: () => false,
     stillMatches: () => true,
   };

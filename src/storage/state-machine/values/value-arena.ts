@@ -42,7 +42,7 @@ const largeRecordDivisor = 8;
  * Replaces `largeRecordDivisor` for segments of the usual size, whose memory is reused. Up to a third of such a segment may then
  * stay empty.
  */
-const standardLargeDivisor = 2;
+const standardLargeRecordDivisor = 2;
 /** The maximum number of segments recycled for one new segment. One is enough unless many records are moved. */
 const maxRecycledSegments = 4;
 /** The average memory of a record in `KeyHashIndex`. */
@@ -53,8 +53,8 @@ const heapBytesPerSegment = 512;
  * Record overhead beyond this share of the cache counts against the cache's size. Only tiny records and tiny bucket
  * shares have that much overhead.
  */
-const freeOverheadShare = 0.25;
-const minFreeOverheadBytes = 256 * 1024;
+const uncountedOverheadShare = 0.25;
+const minUncountedOverheadBytes = 256 * 1024;
 /** One `trim` stops after this many records, so that shrinking a large cache does not stall the node. */
 const maxTrimmedRecords = 65_536;
 /** The maximum fraction of the cache that all buckets with their own share may take together. */
@@ -178,7 +178,8 @@ class CachePartition {
   /** Sets the partition's capacity within a cache of `cacheBytes`. */
   resize(capacity: number, cacheBytes: number): void {
     this.capacity = capacity;
-    this.maxFootprint = capacity * (1 + Math.max(freeOverheadShare, minFreeOverheadBytes / Math.max(1, cacheBytes)));
+    this.maxFootprint =
+      capacity * (1 + Math.max(uncountedOverheadShare, minUncountedOverheadBytes / Math.max(1, cacheBytes)));
   }
 
   /**
@@ -256,13 +257,13 @@ export class ValueArena {
   private readonly dedicatedPartitions = new Map<BucketId, CachePartition>();
   /** The segments by number. Number 0 is unused, so that no reference is 0. */
   private readonly segments: (ArenaSegment | undefined)[] = [undefined];
-  private readonly freeNumbers: number[] = [];
+  private readonly freeSegmentNumbers: number[] = [];
   private readonly memory = new SegmentMemory();
-  private isMoving = false;
+  private isRecycling = false;
   /** Set while `trim` has not caught up with partitions that became smaller. */
   private isShrinking = false;
   /** The remaining budget of `trim`. */
-  private trimmableRecords = 0;
+  private trimBudgetRecords = 0;
   private shares: ReadonlyMap<BucketId, number> = new Map();
 
   constructor(
@@ -366,12 +367,12 @@ export class ValueArena {
    * the gaps would keep the records that the policy retains from fitting into the bucket's share.
    */
   private sharesSegment(bucketId: BucketId, bytes: number, segmentBytes: number): boolean {
-    const fits = segmentBytes === standardSegmentBytes && bytes * standardLargeDivisor <= segmentBytes;
+    const fits = segmentBytes === standardSegmentBytes && bytes * standardLargeRecordDivisor <= segmentBytes;
     return fits && this.owner.hasPolicy?.(bucketId) !== true;
   }
 
   private newSegment(partition: CachePartition, size: number, isLarge: boolean): ArenaSegment {
-    const number = this.freeNumbers.pop() ?? this.segments.length;
+    const number = this.freeSegmentNumbers.pop() ?? this.segments.length;
     const segment = new ArenaSegment(number, this.memory.allocate(size, this.cacheBytes), isLarge);
     this.segments[number] = segment;
     partition.push(segment);
@@ -380,10 +381,10 @@ export class ValueArena {
 
   /** Recycles segments beyond the capacity, after unwritten records were written or a partition became smaller. */
   trim(recordCount = maxTrimmedRecords): void {
-    if (this.isMoving) return;
+    if (this.isRecycling) return;
     // A segment is recycled as a whole, so the last call may have exceeded its budget.
-    this.trimmableRecords = Math.min(0, this.trimmableRecords) + recordCount;
-    if (this.trimmableRecords <= 0) return;
+    this.trimBudgetRecords = Math.min(0, this.trimBudgetRecords) + recordCount;
+    if (this.trimBudgetRecords <= 0) return;
     this.recycle(this.sharedPartition, this.sharedPartition.segmentCount);
     let isIncomplete = false;
     for (const [id, partition] of this.dedicatedPartitions) {
@@ -393,7 +394,7 @@ export class ValueArena {
       this.recycle(partition, Math.min(maxSegments, partition.segmentCount));
       isIncomplete ||= maxSegments < partition.segmentCount && partition.bytes > partition.capacity;
     }
-    if (this.trimmableRecords > 0 && !isIncomplete) this.isShrinking = false;
+    if (this.trimBudgetRecords > 0 && !isIncomplete) this.isShrinking = false;
   }
 
   /**
@@ -402,18 +403,18 @@ export class ValueArena {
    */
   private recycle(partition: CachePartition, maxSegments: number, activeSegment?: ArenaSegment): void {
     // Moving records may itself need a new segment, which must not recurse.
-    if (this.isMoving) return;
-    this.isMoving = true;
+    if (this.isRecycling) return;
+    this.isRecycling = true;
     for (let remainingSegments = maxSegments; remainingSegments > 0 && partition.isOverfull; remainingSegments--) {
       const { oldestSegment } = partition;
       if (oldestSegment === undefined || oldestSegment === activeSegment) break;
       if (activeSegment === undefined) {
-        if (this.trimmableRecords <= 0) break;
-        this.trimmableRecords -= oldestSegment.recordCount;
+        if (this.trimBudgetRecords <= 0) break;
+        this.trimBudgetRecords -= oldestSegment.recordCount;
       }
       this.recycleSegment(partition, oldestSegment, activeSegment !== undefined);
     }
-    this.isMoving = false;
+    this.isRecycling = false;
   }
 
   private recycleSegment(partition: CachePartition, segment: ArenaSegment, keepsUsed: boolean): void {
@@ -435,7 +436,7 @@ export class ValueArena {
       } else this.owner.onEvicted(recordRef);
     }
     this.segments[segment.number] = undefined;
-    this.freeNumbers.push(segment.number);
+    this.freeSegmentNumbers.push(segment.number);
     this.memory.release(segment.bytes);
   }
 

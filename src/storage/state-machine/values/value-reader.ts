@@ -6,7 +6,7 @@
  * 2. Checksums are verified for every value from the engine, and for values from memory that decide a write. A plain
  *    read from memory is not verified, because that would cost more than 2 % of its time.
  */
-import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, emptyBytes } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine, SkipLargeValues } from '../../engine/index.js';
 import { isIntact } from '../records/checksums.js';
@@ -22,22 +22,24 @@ import {
   type CachedValue,
   decodeValue,
   isLive,
+  MetadataOnlyValue,
   type StoredValue,
-  ValueOutline,
   valueIn,
 } from '../records/stored-values.js';
-import { type HeadLookupKey, HeadReads } from './head-reads.js';
+import { type HeadLookupKey, ValueHeadReader } from './head-reads.js';
 import type { ValueTable } from './value-table.js';
 import { selectVersions, type VersionSelection } from './version-reads.js';
 
-export type ReadKey = {
+export type PointReadKey = {
   readonly bucketId: BucketId;
   readonly key: Buffer;
   /** If absent, the current value is read. */
   readonly versions?: VersionSelection;
 };
 
-export type ReadValue = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
+export type PointReadResult =
+  | { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number }
+  | undefined;
 
 /** The size of the negative cache. Each entry makes mutations a little slower. */
 const maxAbsentKeys = 1024;
@@ -56,7 +58,7 @@ export type CacheReplacement = {
 type ReadCallback<T> = (error: Error | undefined, values: readonly T[], damaged: ReadonlyMap<number, Error>) => void;
 
 /** A value, or the size of a value that exceeds the requested maximum, or undefined on a cache miss. */
-export type CachedRead = { readonly value: ReadValue } | number | undefined;
+export type CachedRead = { readonly value: PointReadResult } | number | undefined;
 
 export class ValueReader {
   /** The keys that are being read from the engine. `isValid` becomes false if the key is mutated meanwhile. */
@@ -66,7 +68,7 @@ export class ValueReader {
   /** Predicates for the keys whose data is being replaced. */
   private readonly replacementFilters = new Set<(name: string) => boolean>();
   readonly statistics = { hits: 0, misses: 0 };
-  readonly heads: HeadReads;
+  readonly headReader: ValueHeadReader;
   /** For each bucket, the mean size of the ordered index's pairs that a scan last read. */
   readonly indexPairBytes = new Map<BucketId, number>();
 
@@ -76,7 +78,9 @@ export class ValueReader {
     /** Called for every key whose value in the engine is damaged. */
     private readonly onDamage: (dataKey: Buffer, error: Error) => void = () => {},
   ) {
-    this.heads = new HeadReads(engine, values, (keys, callback, maxBytes) => this.fetch(keys, callback, maxBytes));
+    this.headReader = new ValueHeadReader(engine, values, (keys, callback, maxBytes) =>
+      this.fetch(keys, callback, maxBytes),
+    );
   }
 
   /** Must be called for every mutation of a key, to invalidate reads in flight. */
@@ -112,7 +116,7 @@ export class ValueReader {
    */
   peek(bucketId: BucketId, key: Buffer, earlierCopy?: StoredValue): CachedValue {
     const recordRef = this.values.find(bucketId, key);
-    const hasBytes = earlierCopy !== undefined && !(earlierCopy instanceof ValueOutline);
+    const hasBytes = earlierCopy !== undefined && !(earlierCopy instanceof MetadataOnlyValue);
     if (hasBytes && recordRef !== 0 && this.values.isCurrentCopy(recordRef, earlierCopy)) return earlierCopy;
     const cached = this.readCached(recordRef);
     return cached === undefined && this.isAbsent(bucketId, key) ? null : cached;
@@ -130,7 +134,7 @@ export class ValueReader {
   private readCached(recordRef: number): CachedValue {
     if (recordRef === 0) return undefined;
     if (this.values.isDeleted(recordRef)) return null;
-    return this.values.isIntact(recordRef) ? this.values.storedValue(recordRef) : undefined;
+    return this.values.verifyOrDrop(recordRef) ? this.values.storedValue(recordRef) : undefined;
   }
 
   /** Reads a key from memory and counts it as used, which keeps it cached longer. A skipped value counts as absent. */
@@ -150,7 +154,7 @@ export class ValueReader {
    * Reads a key from memory, or returns undefined on a miss. For a value larger than `maxBytes` it returns the size,
    * without copying.
    */
-  getCached({ bucketId, key }: ReadKey, nowMs: number, maxBytes = Number.POSITIVE_INFINITY): CachedRead {
+  getCached({ bucketId, key }: PointReadKey, nowMs: number, maxBytes = Number.POSITIVE_INFINITY): CachedRead {
     const { values } = this;
     const recordRef = values.find(bucketId, key);
     if (recordRef === 0) {
@@ -168,23 +172,23 @@ export class ValueReader {
   }
 
   /** Like `getCached`, but returns an empty value. */
-  getCachedHead({ bucketId, key }: HeadLookupKey, nowMs: number): { readonly value: ReadValue } | undefined {
+  getCachedHead({ bucketId, key }: HeadLookupKey, nowMs: number): { readonly value: PointReadResult } | undefined {
     const cached = this.getCached({ bucketId, key }, nowMs, -1);
     if (typeof cached !== 'number') return cached;
-    return { value: withoutValue(this.heads.peek(bucketId, key), nowMs) };
+    return { value: withoutValue(this.headReader.peek(bucketId, key), nowMs) };
   }
 
   /** The size of the key's stored value: 0 if it was deleted, and undefined if the key is not in memory. */
   cachedStoredBytes({ bucketId, key }: HeadLookupKey): number | undefined {
-    const head = this.heads.peek(bucketId, key);
+    const head = this.headReader.peek(bucketId, key);
     return head === null ? 0 : head?.bytes;
   }
 
   /** Like `getMany`, but returns empty values. */
-  getHeads(keys: readonly HeadLookupKey[], nowMs: number, callback: ReadCallback<ReadValue>): void {
-    this.heads.read(keys, (heads) => {
+  getHeads(keys: readonly HeadLookupKey[], nowMs: number, callback: ReadCallback<PointReadResult>): void {
+    this.headReader.read(keys, (headReader) => {
       const damaged = new Map<number, Error>();
-      const values = heads.map((head, i) => {
+      const values = headReader.map((head, i) => {
         if (!(head instanceof Error)) return withoutValue(head, nowMs);
         damaged.set(i, head);
         return undefined;
@@ -195,9 +199,9 @@ export class ValueReader {
 
   /** Returns the values in the order of `keys`. All cache misses are read in one engine lookup. */
   getMany(
-    keys: readonly ReadKey[],
+    keys: readonly PointReadKey[],
     nowMs: number,
-    callback: ReadCallback<ReadValue>,
+    callback: ReadCallback<PointReadResult>,
     skipLarge?: SkipLargeValues,
   ): void {
     const dataKeys = keys.map(({ bucketId, key }) => dataKey(bucketId, ringHash(key), key));
@@ -259,7 +263,7 @@ export class ValueReader {
     for (const key of dataKeys) this.beginFill(key);
     this.fetch(dataKeys, (_, stored, damaged) => {
       dataKeys.forEach((key, i) => {
-        const name = mapKey(key);
+        const name = bytesToMapKey(key);
         const isAbsent = stored[i] === undefined && !damaged.has(i) && this.pendingFills.get(name)?.isValid === true;
         if (isAbsent && !this.absentKeys.has(name)) this.absentKeys.add(name);
         else this.releaseFill(name);
@@ -277,7 +281,7 @@ export class ValueReader {
   }
 
   private beginFill(key: Buffer): void {
-    const name = mapKey(key);
+    const name = bytesToMapKey(key);
     const fill = this.pendingFills.get(name);
     if (fill === undefined) this.pendingFills.set(name, { isValid: !this.isBeingReplaced(name), readers: 1 });
     else fill.readers++;
@@ -289,10 +293,10 @@ export class ValueReader {
   }
 
   private endFill(key: Buffer, encoded: Buffer | undefined): void {
-    const name = mapKey(key);
+    const name = bytesToMapKey(key);
     const fill = this.pendingFills.get(name);
     if (fill === undefined) return;
-    if (fill.isValid && encoded !== undefined) this.values.fill(key, encoded);
+    if (fill.isValid && encoded !== undefined) this.values.cacheFromEngine(key, encoded);
     this.releaseFill(name);
   }
 
@@ -302,12 +306,12 @@ export class ValueReader {
   }
 }
 
-const toReadValue = (stored: CachedValue, nowMs: number): ReadValue =>
+const toReadValue = (stored: CachedValue, nowMs: number): PointReadResult =>
   stored && isLive(stored, nowMs)
     ? { value: valueIn(stored), revision: stored.revision, expiresAtMs: stored.expiresAtMs }
     : undefined;
 
-const withoutValue = (head: Omit<StoredValue, 'encoded'> | null | undefined, nowMs: number): ReadValue =>
+const withoutValue = (head: Omit<StoredValue, 'encoded'> | null | undefined, nowMs: number): PointReadResult =>
   head && isLive(head, nowMs)
     ? { value: emptyBytes, revision: head.revision, expiresAtMs: head.expiresAtMs }
     : undefined;

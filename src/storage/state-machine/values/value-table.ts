@@ -24,11 +24,11 @@ import type { EvictionPolicy } from '../../../protocol/wire/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { itemOverheadBytes } from '../eviction/policies.js';
 import { hasChecksum, isRecordIntact, writeChecksum } from '../records/checksums.js';
-import { indexEntryOf, minLargeValueBytes } from '../records/index-entries.js';
+import { encodeOrderedIndexEntry, minLargeValueBytes } from '../records/index-entries.js';
 import {
   bucketOfDataKey,
   dataKeyBytes,
-  ringOfDataKey,
+  ringPositionOfDataKey,
   transientIndexKeyOf,
   userKeyOfDataKey,
   writeDataKey,
@@ -91,21 +91,21 @@ export class ValueTable {
   private readonly keyIndex: KeyHashIndex;
   /** Absent while no bucket has a cache eviction policy. */
   private retainedRecords: RetainedRecords | undefined;
-  private readonly policyShare: number;
+  private readonly policyHeapShare: number;
   /** The dirty sets by number. Number 0 is unused. */
   private readonly dirtySets: (DirtyValueSet | undefined)[] = [undefined];
   private readonly freeDirtySetIds: number[] = [];
 
   /**
-   * `ringOf` computes the ring position of a key that has no record yet. `policyBytes` is the heap budget for the cache
+   * `ringPositionOf` computes the ring position of a key that has no record yet. `policyBytes` is the heap budget for the cache
    * policies of all buckets together.
    */
   constructor(
     cacheBytes: number,
-    private readonly ringOf: (key: Buffer) => number,
+    private readonly ringPositionOf: (key: Buffer) => number,
     policyBytes = cacheBytes,
   ) {
-    this.policyShare = policyBytes >= cacheBytes ? 1 : policyBytes / cacheBytes;
+    this.policyHeapShare = policyBytes >= cacheBytes ? 1 : policyBytes / cacheBytes;
     this.arena = new ValueArena(cacheBytes, {
       onMoved: (oldRef, newRef) => this.onMoved(oldRef, newRef),
       onEvicted: (recordRef) => this.onEvicted(recordRef),
@@ -181,7 +181,7 @@ export class ValueTable {
 
   /** Sets the eviction policies of buckets that have their own share of the cache. */
   setPolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
-    if (policies.size > 0) this.retainedRecords ??= new RetainedRecords(this.arena, this.policyShare);
+    if (policies.size > 0) this.retainedRecords ??= new RetainedRecords(this.arena, this.policyHeapShare);
     this.retainedRecords?.setPolicies(policies);
     if (policies.size === 0) this.retainedRecords = undefined;
   }
@@ -235,7 +235,7 @@ export class ValueTable {
    * Verifies the record's checksum, and drops a damaged record. If the record was not in the engine yet, an assertion
    * stops the node.
    */
-  isIntact(recordRef: number): boolean {
+  verifyOrDrop(recordRef: number): boolean {
     const segment = this.arena.segmentOf(recordRef);
     const wordOffset = wordOffsetOf(recordRef);
     const offset = segment.valueOffset(wordOffset);
@@ -293,7 +293,7 @@ export class ValueTable {
     versions: Buffer = emptyBytes,
     replacedBytes = Number.POSITIVE_INFINITY,
   ): void {
-    this.copyBeforeChange(recordRef);
+    this.copyToBatchBeforeChange(recordRef);
     // The ordered index may have the head of the value that this one replaces.
     const mayHaveHead =
       (recordRef === 0 || this.isDeleted(recordRef) ? replacedBytes : this.storedBytes(recordRef)) >=
@@ -321,18 +321,18 @@ export class ValueTable {
 
   /** Deletes a key. `recordRef` is the result of `find` for the key. */
   delete(dirtySet: DirtyValueSet, recordRef: number, bucketId: BucketId, key: Buffer): void {
-    this.copyBeforeChange(recordRef);
+    this.copyToBatchBeforeChange(recordRef);
     const newRef = recordRef === 0 ? this.allocateRecord(0, bucketId, key, 0) : recordRef;
     this.arena.segmentOf(newRef).setFlag(wordOffsetOf(newRef), RecordFlag.Deleted);
     this.markDirty(newRef, dirtySet);
   }
 
   /** Caches a value that was read from the engine, unless the table already has the key. */
-  fill(dataKey: Buffer, encoded: Buffer): void {
+  cacheFromEngine(dataKey: Buffer, encoded: Buffer): void {
     const bucketId = bucketOfDataKey(dataKey);
     if (!this.arena.hasSpaceFor(bucketId, recordBytes(dataKey.length, encoded.length))) return;
     if (this.findDataKey(dataKey) !== 0) return;
-    const newRef = this.add(bucketId, ringOfDataKey(dataKey), userKeyOfDataKey(dataKey), encoded.length);
+    const newRef = this.add(bucketId, ringPositionOfDataKey(dataKey), userKeyOfDataKey(dataKey), encoded.length);
     const segment = this.arena.segmentOf(newRef);
     segment.bytes.set(encoded, segment.valueOffset(wordOffsetOf(newRef)));
   }
@@ -345,14 +345,14 @@ export class ValueTable {
 
   /** Returns the record to write the key's value into. The old record is reused if it has the same length. */
   private allocateRecord(recordRef: number, bucketId: BucketId, key: Buffer, encodedBytes: number): number {
-    if (recordRef === 0) return this.add(bucketId, this.ringOf(key), key, encodedBytes);
+    if (recordRef === 0) return this.add(bucketId, this.ringPositionOf(key), key, encodedBytes);
     const segment = this.arena.segmentOf(recordRef);
     const wordOffset = wordOffsetOf(recordRef);
     if (segment.encodedBytes(wordOffset) === encodedBytes) {
       if (this.retainedRecords?.recordAccess(recordRef, false) !== true) segment.setFlag(wordOffset, RecordFlag.Used);
       return recordRef;
     }
-    const ringPosition = this.ringOfRecord(recordRef);
+    const ringPosition = this.ringPositionOfRecord(recordRef);
     // The need for an index entry belongs to the key, so the flag carries over to the new record.
     const isAdded = segment.hasFlag(wordOffset, RecordFlag.Added);
     this.drop(recordRef);
@@ -430,7 +430,7 @@ export class ValueTable {
   private sortByRing(recordRefs: readonly number[], start: number): Float64Array {
     const sortOrder = new Float64Array(Math.min(maxSortedRecords, recordRefs.length - start));
     for (let i = 0; i < sortOrder.length; i++) {
-      sortOrder[i] = this.ringOfRecord(recordRefs[start + i] as number) * maxSortedRecords + i;
+      sortOrder[i] = this.ringPositionOfRecord(recordRefs[start + i] as number) * maxSortedRecords + i;
     }
     return sortOrder.sort();
   }
@@ -467,12 +467,12 @@ export class ValueTable {
     const { batch, featureLevel } = progress;
     const key = transientIndexKeyOf(segment.bytes, segment.keyOffset(wordOffset), segment.keyBytes(wordOffset));
     if (segment.hasFlag(wordOffset, RecordFlag.Deleted)) batch.delete(key);
-    else batch.put(key, indexEntryOf(segment.bytes, featureLevel, segment.valueOffset(wordOffset), bytes));
+    else batch.put(key, encodeOrderedIndexEntry(segment.bytes, featureLevel, segment.valueOffset(wordOffset), bytes));
     segment.clearFlag(wordOffset, RecordFlag.Added);
   }
 
   /** Called before a record changes. If its dirty set is being written, the record is first copied into the batch. */
-  private copyBeforeChange(recordRef: number): void {
+  private copyToBatchBeforeChange(recordRef: number): void {
     if (recordRef === 0) return;
     const segment = this.arena.segmentOf(recordRef);
     const wordOffset = wordOffsetOf(recordRef);
@@ -484,10 +484,10 @@ export class ValueTable {
     this.writeIndexEntry(dirtySet, dirtySet.writeProgress, segment.dirtyIndex(wordOffset));
   }
 
-  private ringOfRecord(recordRef: number): number {
+  private ringPositionOfRecord(recordRef: number): number {
     if (recordRef === 0) return 0;
     const segment = this.arena.segmentOf(recordRef);
-    return ringOfDataKey(segment.bytes, segment.keyOffset(wordOffsetOf(recordRef)));
+    return ringPositionOfDataKey(segment.bytes, segment.keyOffset(wordOffsetOf(recordRef)));
   }
 
   /** Called once the engine has the batch that these dirty sets were written to. */

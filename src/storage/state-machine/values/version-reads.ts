@@ -2,7 +2,7 @@
 
 import { encodeVersions, KeyChange, type Version } from '../../../protocol/wire/index.js';
 import { newestVersionIn } from '../records/ordered-versions.js';
-import { isLive, type StoredValue, versionsIn } from '../records/stored-values.js';
+import { encodedHistoryIn, isLive, type StoredValue } from '../records/stored-values.js';
 import { isRemoved, versionsOf } from '../records/versions.js';
 
 export type VersionSelection =
@@ -33,7 +33,7 @@ export function selectVersions(
   selection: VersionSelection,
 ): VersionReadResult {
   // An expired value without history leaves nothing to read.
-  if (stored === undefined || (!isLive(stored, nowMs) && versionsIn(stored).length === 0)) return undefined;
+  if (stored === undefined || (!isLive(stored, nowMs) && encodedHistoryIn(stored).length === 0)) return undefined;
   if ('revision' in selection) return valueOfRevision(stored, selection.revision);
   if ('isLast' in selection) {
     if (!isLive(stored, nowMs) && !isRemoved(stored)) return undefined;

@@ -5,34 +5,34 @@
  *
  * Invariants:
  * 1. Nothing that is applied after the capture shows, and neither does a split, a move or a replaced state.
- * 2. A key that a transaction had locked shows that transaction's write if `settle` names its decision.
+ * 2. A key that a transaction had locked shows that transaction's write if `applyDecidedTransactions` names its decision.
  */
-import { type BucketId, emptyBytes, keyAfter, mapKey, type ShardId } from '../../../base/index.js';
+import { type BucketId, bytesToMapKey, emptyBytes, keyAfter, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { DecidedAttempt, LeaseReference } from '../../../protocol/wire/index.js';
 import type { EngineIterator, EngineRange } from '../../engine/index.js';
 import { attachedRecordKey, decodeAttachedKey, decodeLeaseRecord } from '../leases/lease-records.js';
 import { layoutOf, shardedLayout } from '../records/bucket-layouts.js';
-import { decodeIndexEntry, type IndexEntry, type ValueHead } from '../records/index-entries.js';
+import { decodeOrderedIndexEntry, type IndexEntry, type ValueHead } from '../records/index-entries.js';
 import { noDamage } from '../records/isolated-reads.js';
 import {
   type Arc,
-  indexRange,
   isOnArc,
-  ringOfDataKey,
+  orderedIndexRange,
+  ringPositionOfDataKey,
   SystemKind,
   systemKey,
   userKeyOfDataKey,
   userKeyOfIndexKey,
 } from '../records/keys.js';
-import { verifyKey } from '../records/pair-verifier.js';
+import { verifyScanMatchesLookup } from '../records/pair-verifier.js';
 import { PinnedIterator } from '../records/pinned-iterator.js';
 import { PinnedRecords } from '../records/pinned-records.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import { planOf } from '../records/transaction-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { LockedKey } from '../shards/transaction-table.js';
-import { AddedKeys } from '../values/added-keys.js';
+import { UnindexedKeys } from '../values/added-keys.js';
 import type { PageReader, ScanCallback, ScanDeps } from '../values/page-builder.js';
 import { type ScanQuery, scan } from '../values/scan.js';
 
@@ -71,7 +71,7 @@ export class BucketView {
   private readonly records: PinnedRecords;
   /** The writes of decided transactions, by key. Null is a deletion. */
   private readonly settledWrites = new Map<string, StoredValue | null>();
-  private readonly settledKeys = new AddedKeys();
+  private readonly settledKeys = new UnindexedKeys();
   /** The heads in the current slice of the index, and the leases of the values that were read last. */
   private readonly heads = new Map<string, ValueHead>();
   private readonly leases = new Map<string, ViewedAttachment>();
@@ -86,17 +86,17 @@ export class BucketView {
     shards: readonly ShardState[],
     private readonly onClosed: () => void,
   ) {
-    this.shards = shards.map(({ shardId, arc, heads, revision, timeMs, leases, transactions }) => ({
+    this.shards = shards.map(({ shardId, arc, bucketHeads, revision, timeMs, leases, transactions }) => ({
       shardId,
       arc,
       timeMs,
       revision,
-      orderedRevision: heads.headOf(bucketId)?.revision ?? 0,
+      orderedRevision: bucketHeads.headOf(bucketId)?.revision ?? 0,
       hasLeases: leases.size > 0,
-      hasLegacyLeases: leases.legacy.keys.size > 0,
+      hasLegacyLeases: leases.unmigrated.keys.size > 0,
       locks: [...transactions.locks].filter((lockedKey) => lockedKey.bucketId === bucketId),
     }));
-    const { gte, lt } = indexRange(bucketId, emptyBytes, undefined);
+    const { gte, lt } = orderedIndexRange(bucketId, emptyBytes, undefined);
     this.forwardIterator = new PinnedIterator(deps.engine, { gte, lt });
     this.reverseIterator = new PinnedIterator(deps.engine, { gte, lt: keyAfter(lt), reverse: true });
     this.records = new PinnedRecords(deps.engine);
@@ -111,7 +111,7 @@ export class BucketView {
    * Applies the transactions that their primary shards had decided at the snapshot's moment. Such a write has no
    * revision yet. It shows the lowest one that it can get, so a condition on that revision never matches another write.
    */
-  settle(decided: readonly DecidedAttempt[]): void {
+  applyDecidedTransactions(decided: readonly DecidedAttempt[]): void {
     const branches = new Map(decided);
     for (const shard of this.shards) {
       for (const { key, lock } of shard.locks) {
@@ -124,8 +124,8 @@ export class BucketView {
         };
         // A scan shows no versions, so a bare value serves for either layout.
         const settledValue = shardedLayout.settledValue({ ...plan, maxVersions: 1 }, undefined, shardTime, 1);
-        this.settledWrites.set(mapKey(key), settledValue ?? null);
-        this.settledKeys.add(this.bucketId, mapKey(key));
+        this.settledWrites.set(bytesToMapKey(key), settledValue ?? null);
+        this.settledKeys.add(this.bucketId, bytesToMapKey(key));
       }
     }
   }
@@ -137,21 +137,21 @@ export class BucketView {
   /** Reads one page. Must not be called after `close`. */
   scan(query: ScanQuery, callback: ScanCallback): void {
     const reader: PageReader = {
-      heads: {
+      headReader: {
         peek: (_, key) => {
-          const settledWrite = this.settledWrites.get(mapKey(key));
+          const settledWrite = this.settledWrites.get(bytesToMapKey(key));
           return settledWrite && headOf(settledWrite);
         },
         readIndexEntries: (...args) => this.verifyHeads(...args),
       },
       fetch: (dataKeys, callback) => this.fetch(dataKeys, callback),
-      isCached: (_, key) => this.settledWrites.has(mapKey(key)),
+      isCached: (_, key) => this.settledWrites.has(bytesToMapKey(key)),
     };
     const deps = { ...this.deps, reader, iterateIndex: (range: EngineRange) => this.iterateIndex(range) };
     const viewQuery: ScanQuery = {
       ...query,
       accept: (key) => this.shardAt(ringHash(key)) !== undefined && query.accept(key),
-      attachmentOf: (key) => this.leases.get(mapKey(key)),
+      attachmentOf: (key) => this.leases.get(bytesToMapKey(key)),
     };
     const read = (done: () => void): void =>
       scan(deps, [this.settledKeys], this.bucketId, viewQuery, (error, page) => {
@@ -174,8 +174,8 @@ export class BucketView {
             Object.assign(remainingRange, reverse ? { lt: lastKey } : { gte: keyAfter(lastKey) });
           this.heads.clear();
           for (const [key, record] of pairs) {
-            const entry = decodeIndexEntry(record);
-            if (typeof entry === 'object') this.heads.set(mapKey(userKeyOfIndexKey(key)), entry);
+            const entry = decodeOrderedIndexEntry(record);
+            if (typeof entry === 'object') this.heads.set(bytesToMapKey(userKeyOfIndexKey(key)), entry);
           }
           callback(undefined, pairs);
         },
@@ -189,13 +189,13 @@ export class BucketView {
    * An iterator does not verify what it returns, so a head counts only if a lookup still finds it. Otherwise the value
    * is read, as it is wherever the key may have a lease.
    */
-  private verifyHeads(...[keys, callback]: Parameters<PageReader['heads']['readIndexEntries']>): void {
+  private verifyHeads(...[keys, callback]: Parameters<PageReader['headReader']['readIndexEntries']>): void {
     const verifyEntry = (entry: IndexEntry, i: number): IndexEntry => {
       const { key } = keys[i] as (typeof keys)[number];
       const mayBeLeased = this.shardAt(ringHash(key))?.hasLeases === true;
-      return !mayBeLeased && isSameHead(this.heads.get(mapKey(key)), entry) ? entry : 'unknown';
+      return !mayBeLeased && isSameHead(this.heads.get(bytesToMapKey(key)), entry) ? entry : 'unknown';
     };
-    this.deps.reader.heads.readIndexEntries(keys, (entries) => callback(entries.map(verifyEntry)));
+    this.deps.reader.headReader.readIndexEntries(keys, (entries) => callback(entries.map(verifyEntry)));
   }
 
   private fetch(...[dataKeys, callback]: Parameters<PageReader['fetch']>): void {
@@ -215,24 +215,24 @@ export class BucketView {
     for (const [i, dataKey] of dataKeys.entries()) {
       const key = userKeyOfDataKey(dataKey);
       const record = records[i];
-      const settledWrite = this.settledWrites.size === 0 ? undefined : this.settledWrites.get(mapKey(key));
+      const settledWrite = this.settledWrites.size === 0 ? undefined : this.settledWrites.get(bytesToMapKey(key));
       const value = settledWrite === undefined ? record && decodeValue(record) : (settledWrite ?? undefined);
       values.push(value);
       // The write of a transaction detaches its key from a lease.
       if (settledWrite !== undefined) continue;
-      const shard = this.shardAt(ringOfDataKey(dataKey));
+      const shard = this.shardAt(ringPositionOfDataKey(dataKey));
       // A damaged block may hide a key from an iterator.
-      if (value === undefined) await verifyKey(this.deps.engine, dataKey);
+      if (value === undefined) await verifyScanMatchesLookup(this.deps.engine, dataKey);
       else if (shard?.hasLeases === true) leaseCandidates.push({ key, revision: value.revision, shard });
     }
     this.leases.clear();
-    await this.findLeases(leaseCandidates, false);
+    await this.loadLeaseAttachments(leaseCandidates, false);
     for (const candidate of leaseCandidates)
-      if (candidate.shard.hasLegacyLeases) await this.findLeases([candidate], true);
+      if (candidate.shard.hasLegacyLeases) await this.loadLeaseAttachments([candidate], true);
     return values;
   }
 
-  private async findLeases(keys: readonly MaybeLeasedKey[], isLegacy: boolean): Promise<void> {
+  private async loadLeaseAttachments(keys: readonly MaybeLeasedKey[], isLegacy: boolean): Promise<void> {
     const { bucketId } = this;
     const recordKeys = keys.map((candidate) =>
       attachedRecordKey(candidate.shard.shardId, { ...candidate, bucketId, isLegacy }),
@@ -244,7 +244,8 @@ export class BucketView {
       if (attachedKey?.bucketId !== bucketId || !attachedKey.key.equals(key)) continue;
       const leaseKey = systemKey(shard.shardId, SystemKind.Leases, attachedKey.leaseRevision);
       const [lease] = await this.records.getMany([leaseKey]);
-      if (lease !== undefined) this.leases.set(mapKey(key), { revision, lease: decodeLeaseRecord(leaseKey, lease) });
+      if (lease !== undefined)
+        this.leases.set(bytesToMapKey(key), { revision, lease: decodeLeaseRecord(leaseKey, lease) });
     }
   }
 

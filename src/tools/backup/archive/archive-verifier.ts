@@ -21,33 +21,37 @@ export class ArchiveVerifier {
   }
 
   /**
-   * Returns a description of the first fault found, or undefined. `lastMs` is the time of the last point, or of the
+   * Returns a description of the first fault found, or undefined. `lastPointMs` is the time of the last point, or of the
    * backup if it has none. Rejects if the storage fails.
    */
-  async findChainProblem(backup: Manifest, lastMs: number): Promise<string | undefined> {
+  async findChainProblem(backup: Manifest, lastPointMs: number): Promise<string | undefined> {
     const catalog = await Catalog.open(this.store, backup.id);
     try {
-      await this.checkPoints(catalog, backup, lastMs);
+      await this.verifyRestorePoints(catalog, backup, lastPointMs);
     } catch (error) {
       if (isRingraftError(error, 'CORRUPT')) return error.message;
       throw error;
     }
-    return (await catalog.validateBackup(backup.id)) ?? this.checkNextBase(backup);
+    return (await catalog.validateBackup(backup.id)) ?? this.validateNextBase(backup);
   }
 
-  private async checkNextBase({ bases = [] }: Manifest): Promise<string | undefined> {
+  private async validateNextBase({ bases = [] }: Manifest): Promise<string | undefined> {
     const id = bases[this.nextBaseIndex++ % Math.max(1, bases.length)];
     return id === undefined ? undefined : (await Catalog.open(this.store, id)).validateBackup(id);
   }
 
-  private async checkPoints({ names, sizes }: Catalog, backup: Manifest, lastMs: number): Promise<void> {
-    if (lastMs === backup.takenAtMs) return;
-    const points = pointsIn(names);
-    const lastPoint = points.find(({ takenAtMs }) => takenAtMs === lastMs);
+  private async verifyRestorePoints(
+    { fileNames, sizes }: Catalog,
+    backup: Manifest,
+    lastPointMs: number,
+  ): Promise<void> {
+    if (lastPointMs === backup.takenAtMs) return;
+    const points = pointsIn(fileNames);
+    const lastPoint = points.find(({ takenAtMs }) => takenAtMs === lastPointMs);
     if (lastPoint === undefined) {
       throw new RingraftError(
         'CORRUPT',
-        `restore point ${new Date(lastMs).toISOString()} of backup ${backup.id} is missing`,
+        `restore point ${new Date(lastPointMs).toISOString()} of backup ${backup.id} is missing`,
       );
     }
     const requiredPoints = [lastPoint, ...pointsBefore(lastPoint, points, backup)];

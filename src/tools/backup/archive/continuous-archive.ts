@@ -18,18 +18,25 @@ import { ClusterReplacedError, isAnotherCluster } from '../cluster-identity.js';
 import { canBuildOn, findIntactBase } from '../create/choose-base.js';
 import { copyContents } from '../create/copy-contents.js';
 import { type CreateDeps, createBackup } from '../create/create.js';
-import { type BackupCut, mapWithFeature } from '../create/cut.js';
+import { type BackupCut, waitForMapWithFeature } from '../create/cut.js';
 import { type BaseManifest, fetchSourceCluster, releaseCut, takeCutWithManifest } from '../create/cut-manifest.js';
-import { refusePlaintext } from '../create/plaintext-guard.js';
+import { refuseAccidentalPlaintext } from '../create/plaintext-guard.js';
 import { ignoreDenied, ProgressFile } from '../create/progress-file.js';
 import type { Manifest } from '../manifest.js';
 import { ArchiveVerifier } from './archive-verifier.js';
 import { foldPoints } from './fold-points.js';
-import { movePoints, type TakenPoint } from './move-points.js';
-import { encodePoint, pointName, pointsIn, type RestorePoint, readPoint, timeInName } from './restore-points.js';
+import { copyPointsToBackup, type TakenPoint } from './move-points.js';
+import {
+  encodePoint,
+  formatTimeForFileName,
+  pointFileName,
+  pointsIn,
+  type RestorePoint,
+  readPoint,
+} from './restore-points.js';
 
 /** The default interval between backups. It bounds the number of points that a restore has to read. */
-const defaultRenewMs = 3_600_000;
+const defaultBackupIntervalMs = 3_600_000;
 /** The maximum size of a point, which is one file and is assembled in memory. Larger changes trigger a new backup. */
 const maxPointBytes = 48 * 1024 * 1024;
 const retryMs = 2000;
@@ -46,7 +53,7 @@ const permanentErrorCodes = ['CONFIG', 'DENIED', 'BAD_REQUEST'] as const;
 export type ArchiveDeps = Omit<CreateDeps, 'onProgress' | 'isFull' | 'obsoleteCuts'> & {
   readonly intervalMs: number;
   /** The age at which the archive's backup is renewed. The default is an hour. */
-  readonly renewMs?: number;
+  readonly backupIntervalMs?: number;
   readonly onPoint: (point: ArchivedPoint) => void;
   readonly onBackup: (manifest: Manifest) => void;
   /**
@@ -85,7 +92,7 @@ class ChangesLostError extends RingraftError {
 export class ContinuousArchive {
   private head: ArchiveHead | undefined;
   private pendingRenewal: Promise<void> | undefined;
-  private needsRenewal = false;
+  private isNewBackupRequired = false;
   /**
    * The cuts (named points in time) of superseded backups and restore points, which the shards still remember and will
    * be told to forget.
@@ -102,7 +109,7 @@ export class ContinuousArchive {
    */
   private pointsSinceRenewal: TakenPoint[] | undefined;
   /** The cut of the new backup. Undefined if that backup is merged from restore points. */
-  private newCut: BackupCut | undefined;
+  private newBackupCut: BackupCut | undefined;
   private fatalError: unknown;
   private readonly verifier: ArchiveVerifier;
 
@@ -113,10 +120,10 @@ export class ContinuousArchive {
   /** Runs until the signal is aborted. Rejects on an error that a retry cannot fix. */
   async run(): Promise<void> {
     const { clock, signal, intervalMs } = this.deps;
-    await mapWithFeature(this.deps, 'incrementalBackups', 'archiving requires');
+    await waitForMapWithFeature(this.deps, 'incrementalBackups', 'archiving requires');
     while (!signal.aborted) {
       const startedMs = clock.nowMs();
-      const hasSucceeded = await this.tryRun(() => this.step());
+      const hasSucceeded = await this.runReportingErrors(() => this.step());
       const waitMs = hasSucceeded ? startedMs + intervalMs - clock.nowMs() : Math.min(retryMs, intervalMs);
       await pauseUnlessAborted(clock, Math.max(0, waitMs), signal);
       if (this.fatalError !== undefined) throw this.fatalError;
@@ -125,7 +132,7 @@ export class ContinuousArchive {
   }
 
   /** Returns false if the work failed with an error that may be transient. */
-  private async tryRun(work: () => Promise<void>): Promise<boolean> {
+  private async runReportingErrors(work: () => Promise<void>): Promise<boolean> {
     const { clock, signal, onRetryableError } = this.deps;
     try {
       await work();
@@ -145,26 +152,26 @@ export class ContinuousArchive {
   }
 
   private async step(): Promise<void> {
-    const { clock, renewMs = defaultRenewMs } = this.deps;
+    const { clock, backupIntervalMs = defaultBackupIntervalMs } = this.deps;
     this.head ??= await this.findHead();
     if (this.head === undefined) return this.renewBackup();
-    if (!this.needsRenewal) await this.checkFiles(this.head);
-    const isRenewalDue = clock.wallMs() - this.head.backup.takenAtMs >= renewMs;
-    if (isRenewalDue || this.needsRenewal) this.renewInBackground();
+    if (!this.isNewBackupRequired) await this.renewIfChainDamaged(this.head);
+    const isRenewalDue = clock.wallMs() - this.head.backup.takenAtMs >= backupIntervalMs;
+    if (isRenewalDue || this.isNewBackupRequired) this.renewInBackground();
     try {
-      if (!this.needsRenewal) await this.takePoint(this.head);
+      if (!this.isNewBackupRequired) await this.takePoint(this.head);
     } catch (error) {
       if (!needsNewBackup(error)) throw error;
-      this.needsRenewal = true;
+      this.isNewBackupRequired = true;
       this.renewInBackground();
     }
   }
 
-  private async checkFiles(head: ArchiveHead): Promise<void> {
+  private async renewIfChainDamaged(head: ArchiveHead): Promise<void> {
     const problem = await this.verifier.findChainProblem(head.backup, head.last.takenAtMs);
     // If a new backup was finished during the check, the next step checks that one.
     if (problem === undefined || this.head !== head) return;
-    this.needsRenewal = true;
+    this.isNewBackupRequired = true;
     this.reportDamage(problem, head.last.takenAtMs);
   }
 
@@ -178,11 +185,11 @@ export class ContinuousArchive {
    */
   private async findHead(): Promise<ArchiveHead | undefined> {
     const { store } = this.deps;
-    await refusePlaintext(this.deps);
+    await refuseAccidentalPlaintext(this.deps);
     const catalog = await Catalog.open(store);
     const { base: backup } = await findIntactBase(catalog, await fetchSourceCluster(this.deps));
     if (backup === undefined) return undefined;
-    const point = pointsIn(catalog.names).findLast((candidate) => candidate.backup === backup.id);
+    const point = pointsIn(catalog.fileNames).findLast((candidate) => candidate.backup === backup.id);
     if (point === undefined) return { backup, last: backup };
     const problem = await this.verifier.findChainProblem(backup, point.takenAtMs);
     if (problem === undefined) return { backup, last: await manifestOfPoint(store, point) };
@@ -191,7 +198,7 @@ export class ContinuousArchive {
   }
 
   private renewInBackground(): void {
-    this.pendingRenewal ??= this.tryRun(() => this.renewBackup())
+    this.pendingRenewal ??= this.runReportingErrors(() => this.renewBackup())
       .then(() => {})
       .catch((error: unknown) => {
         this.fatalError = error;
@@ -204,18 +211,20 @@ export class ContinuousArchive {
   private async renewBackup(): Promise<void> {
     const { store, onBackup } = this.deps;
     const { head } = this;
-    const canFold = head !== undefined && !this.needsRenewal && head.last.id !== head.backup.id;
+    const canFold = head !== undefined && !this.isNewBackupRequired && head.last.id !== head.backup.id;
     // The cut is pinned before the first await. Otherwise the next point could tell the shards to forget it.
     this.pinnedCut = canFold ? head.last.cut : undefined;
     this.pointsSinceRenewal = [];
-    this.newCut = undefined;
+    this.newBackupCut = undefined;
     const backup =
-      canFold && (await canBuildOn(store, head.backup)) ? await this.foldIntoBackup(head) : await this.copyFromNodes();
-    const last = (await movePoints(store, backup, this.newCut, this.pointsSinceRenewal ?? [])) ?? backup;
+      canFold && (await canBuildOn(store, head.backup))
+        ? await this.foldIntoBackup(head)
+        : await this.takeBackupFromNodes();
+    const last = (await copyPointsToBackup(store, backup, this.newBackupCut, this.pointsSinceRenewal ?? [])) ?? backup;
     if (this.head !== undefined) append(this.obsoleteCuts, [this.head.last, this.head.backup].flatMap(cutsOf));
     this.head = { backup, last };
     this.pointsSinceRenewal = undefined;
-    this.needsRenewal = false;
+    this.isNewBackupRequired = false;
     this.pinnedCut = undefined;
     onBackup(backup);
   }
@@ -227,10 +236,10 @@ export class ContinuousArchive {
   }
 
   /** Takes a new backup from the nodes. It is incremental if the shards know their changes since the last one. */
-  private async copyFromNodes(): Promise<Manifest> {
+  private async takeBackupFromNodes(): Promise<Manifest> {
     const obsoleteCuts = this.forgettableCuts;
     const onCut = (cut: BackupCut): void => {
-      this.newCut = cut;
+      this.newBackupCut = cut;
     };
     const backup = await createBackup({ ...this.deps, obsoleteCuts, onCut, onProgress: () => {} });
     this.obsoleteCuts = this.obsoleteCuts.filter((name) => !obsoleteCuts.includes(name));
@@ -245,7 +254,7 @@ export class ContinuousArchive {
       const chain = newestPoint === undefined ? undefined : await openPoint(store, newestPoint, points);
       return chain === undefined ? undefined : foldPoints(this.deps, chain, backup);
     });
-    return foldedBackup ?? this.copyFromNodes();
+    return foldedBackup ?? this.takeBackupFromNodes();
   }
 
   private async takePoint({ backup, last }: ArchiveHead): Promise<void> {
@@ -263,7 +272,7 @@ export class ContinuousArchive {
       }
       throw new ChangesLostError();
     }
-    const id = timeInName(takenAtMs);
+    const id = formatTimeForFileName(takenAtMs);
     const memoryStorage = new MemoryStorage(maxPointBytes);
     const baseManifest = { ...backupCut.manifest, id, takenAtMs, bases: [last.id], isLedAlone: true };
     const progressFile = await ProgressFile.begin(memoryStorage, baseManifest, cut);
@@ -280,7 +289,7 @@ export class ContinuousArchive {
     await copyContents(copyDeps, progressFile).finally(() => releaseCut(client, cut));
     const { manifest } = progressFile;
     const bytes = await encodePoint(memoryStorage, manifest);
-    const name = pointName({ backup: backup.id, takenAtMs, afterMs: last.takenAtMs });
+    const name = pointFileName({ backup: backup.id, takenAtMs, afterMs: last.takenAtMs });
     await store.put(name, bytes);
     this.verifier.recordWritten(name, bytes.length);
     this.obsoleteCuts = this.obsoleteCuts.filter((cutName) => !obsoleteCuts.includes(cutName));

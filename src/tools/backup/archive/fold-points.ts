@@ -21,7 +21,7 @@ import {
   type BackupFile,
   type ChainLayer,
   encodeJson,
-  type FileContent,
+  type FileContentKind,
   formatVersion,
   type Manifest,
   manifestPathOf,
@@ -37,14 +37,14 @@ export type FoldDeps = Omit<CopyingDeps, 'client' | 'onRecords'> & { readonly cl
 
 class FoldedFiles {
   readonly writtenFiles: BackupFile[] = [];
-  private readonly writers = new Map<FileContent, FileWriter>();
+  private readonly writers = new Map<FileContentKind, FileWriter>();
 
   constructor(
     private readonly deps: Pick<FoldDeps, 'store'>,
     private readonly id: string,
   ) {}
 
-  async add(contentKind: FileContent, lines: readonly BackupLine[]): Promise<void> {
+  async add(contentKind: FileContentKind, lines: readonly BackupLine[]): Promise<void> {
     const writer =
       this.writers.get(contentKind) ??
       new FileWriter(
@@ -71,7 +71,7 @@ class FoldedFiles {
 /** `chain` has the last restore point to fold, and the points and backups that it builds on. */
 export async function foldPoints(deps: FoldDeps, chain: BackupChain, base: Manifest): Promise<Manifest> {
   const { store } = deps;
-  const { isLedAlone: _, ...lastManifest } = chain.newest.manifest;
+  const { isLedAlone: _, ...lastManifest } = chain.newestLayer.manifest;
   const id = await newBackupId(deps, lastManifest.takenAtMs);
   // If the fold is interrupted, the next `prune` removes its files.
   const heartbeat = await startHeartbeat(store, id, deps.clock);
@@ -94,7 +94,7 @@ async function foldInto(deps: FoldDeps, chain: BackupChain, base: Manifest, last
   const latestLines = new LatestLines(pointCount);
   for await (const layer of chain.layers()) {
     if (layer.manifest.id === base.id) break;
-    if (layer === chain.newest) await addLayerLines(files, layer, 'leases', () => true);
+    if (layer === chain.newestLayer) await addLayerLines(files, layer, 'leases', () => true);
     await addLayerLines(files, layer, 'keys', (line) => latestLines.acceptIfLatest(line));
     await addLayerLines(files, layer, 'gone', (line) => latestLines.supersede(line));
     latestLines.nextLayer(layer.manifest);
@@ -119,7 +119,7 @@ async function foldInto(deps: FoldDeps, chain: BackupChain, base: Manifest, last
 async function addLayerLines(
   files: FoldedFiles,
   layer: ChainLayer,
-  contentKind: FileContent,
+  contentKind: FileContentKind,
   shouldInclude: (line: BackupLine) => boolean,
 ): Promise<void> {
   for (const file of layer.manifest.files) {

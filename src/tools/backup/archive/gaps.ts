@@ -7,7 +7,7 @@ export type ArchiveGap = { readonly fromMs: number; readonly toMs: number };
 
 /** The slack added to the threshold: a delay shorter than this is never a gap. */
 const slackMs = 5000;
-const gapFactor = 3;
+const gapToMedianRatio = 3;
 
 /**
  * Returns the intervals that are far longer than the median interval between points. Only intervals that start at a
@@ -27,6 +27,6 @@ export function gapsIn(names: readonly string[]): readonly ArchiveGap[] {
     .sort((a, b) => a.atMs - b.atMs);
   return timeline.slice(1).flatMap(({ atMs: toMs }, index): readonly ArchiveGap[] => {
     const { atMs: fromMs, isArchived } = timeline[index] as (typeof timeline)[number];
-    return isArchived && toMs - fromMs > gapFactor * medianMs + slackMs ? [{ fromMs, toMs }] : [];
+    return isArchived && toMs - fromMs > gapToMedianRatio * medianMs + slackMs ? [{ fromMs, toMs }] : [];
   });
 }

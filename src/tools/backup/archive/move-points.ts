@@ -11,7 +11,7 @@ import type { Storage } from '../../backup-targets/index.js';
 import { isAnotherCluster } from '../cluster-identity.js';
 import type { BackupCut } from '../create/cut.js';
 import type { Manifest } from '../manifest.js';
-import { pointName } from './restore-points.js';
+import { pointFileName } from './restore-points.js';
 
 export type TakenPoint = { readonly name: string; readonly manifest: Manifest; readonly copies: BackupCut['copies'] };
 
@@ -19,7 +19,7 @@ export type TakenPoint = { readonly name: string; readonly manifest: Manifest; r
  * Whether the checkpoints in `copies` are later than `cut` on every shard. Terms are compared too: after a forced
  * recovery a shard's log may be shorter than it was, in a higher term.
  */
-const isAfter = (copies: BackupCut['copies'], cut: BackupCut): boolean =>
+const areCheckpointsAfterCut = (copies: BackupCut['copies'], cut: BackupCut): boolean =>
   cut.copies.every(({ shardId, term, index }) =>
     copies.some((checkpoint) => checkpoint.shardId === shardId && checkpoint.term >= term && checkpoint.index > index),
   );
@@ -28,26 +28,26 @@ const isAfter = (copies: BackupCut['copies'], cut: BackupCut): boolean =>
  * Returns the last point that was copied to `backup`, or undefined if there is none. `cut` is the backup's cut; if it
  * is undefined, all points are known to be later. `takenPoints` may grow during the call.
  */
-export async function movePoints(
+export async function copyPointsToBackup(
   store: Storage,
   backup: Manifest,
   cut: BackupCut | undefined,
   takenPoints: readonly TakenPoint[],
 ): Promise<Manifest | undefined> {
-  let lastMoved: Manifest | undefined;
+  let lastCopiedPoint: Manifest | undefined;
   let afterMs = backup.takenAtMs;
   for (let index = 0; index < takenPoints.length; index++) {
     const { name, manifest, copies } = takenPoints[index] as TakenPoint;
     // The log positions of different clusters cannot be compared.
     if (isAnotherCluster(manifest, backup)) break;
-    if (lastMoved === undefined && cut !== undefined && !isAfter(copies, cut)) continue;
+    if (lastCopiedPoint === undefined && cut !== undefined && !areCheckpointsAfterCut(copies, cut)) continue;
     const bytes = await store.get(name);
     // The later points build on the missing one, so they cannot be moved either.
     if (bytes === undefined) break;
     const takenAtMs = Math.max(manifest.takenAtMs, afterMs + 1);
-    await store.put(pointName({ backup: backup.id, takenAtMs, afterMs }), bytes);
+    await store.put(pointFileName({ backup: backup.id, takenAtMs, afterMs }), bytes);
     afterMs = takenAtMs;
-    lastMoved = { ...manifest, takenAtMs };
+    lastCopiedPoint = { ...manifest, takenAtMs };
   }
-  return lastMoved;
+  return lastCopiedPoint;
 }

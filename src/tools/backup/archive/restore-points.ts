@@ -21,22 +21,22 @@ export type RestorePoint = {
 };
 
 const pointNamePattern = /^(.+)\/point-(\d{4}-\d\d-\d\dT)(\d\d)-(\d\d)-(\d\d\.\d{3}Z)-(\d+)$/;
-const lengthBytes = 4;
+const lengthPrefixBytes = 4;
 
 /** Colons are replaced, because some file systems do not allow them. */
-export const timeInName = (timeMs: number): string => new Date(timeMs).toISOString().replaceAll(':', '-');
+export const formatTimeForFileName = (timeMs: number): string => new Date(timeMs).toISOString().replaceAll(':', '-');
 
-export const pointName = ({ backup, takenAtMs, afterMs }: Omit<RestorePoint, 'name'>): string =>
-  `${backup}/point-${timeInName(takenAtMs)}-${takenAtMs - afterMs}`;
+export const pointFileName = ({ backup, takenAtMs, afterMs }: Omit<RestorePoint, 'name'>): string =>
+  `${backup}/point-${formatTimeForFileName(takenAtMs)}-${takenAtMs - afterMs}`;
 
 /** Returns the points in a listing, oldest first. */
 export const pointsIn = (names: readonly string[]): readonly RestorePoint[] =>
   names
     .flatMap((name): RestorePoint | readonly RestorePoint[] => {
-      const [, backup, day, hour, minute, second, sinceMs] = pointNamePattern.exec(name) ?? [];
+      const [, backup, day, hour, minute, second, intervalMs] = pointNamePattern.exec(name) ?? [];
       if (backup === undefined) return [];
       const takenAtMs = Date.parse(`${day}${hour}:${minute}:${second}`);
-      return { name, backup, takenAtMs, afterMs: takenAtMs - Number(sinceMs) };
+      return { name, backup, takenAtMs, afterMs: takenAtMs - Number(intervalMs) };
     })
     .sort((a, b) => a.takenAtMs - b.takenAtMs);
 
@@ -81,7 +81,7 @@ export async function encodePoint(store: Storage, manifest: Manifest): Promise<B
   const writer = gzip.begin();
   await writer.write(Buffer.from(JSON.stringify(manifest)));
   const header = await writer.end();
-  const length = Buffer.alloc(lengthBytes);
+  const length = Buffer.alloc(lengthPrefixBytes);
   length.writeUInt32BE(header.length, 0);
   return Buffer.concat([length, header, ...files.flatMap((bytes) => bytes ?? [])]);
 }
@@ -90,8 +90,8 @@ export async function encodePoint(store: Storage, manifest: Manifest): Promise<B
 export async function readPoint(store: Storage, { name }: RestorePoint): Promise<ChainLayer> {
   const bytes = await store.get(name);
   if (bytes === undefined) throw new RingraftError('CORRUPT', `${name} is missing`);
-  let offset = lengthBytes + (bytes.length < lengthBytes ? 0 : bytes.readUInt32BE(0));
-  const header = await gzip.decompress(bytes.subarray(lengthBytes, offset)).catch((cause: unknown) => {
+  let offset = lengthPrefixBytes + (bytes.length < lengthPrefixBytes ? 0 : bytes.readUInt32BE(0));
+  const header = await gzip.decompress(bytes.subarray(lengthPrefixBytes, offset)).catch((cause: unknown) => {
     throw new RingraftError('CORRUPT', `${name} is damaged (invalid header)`, { cause });
   });
   const manifest = parseManifest(header, name);

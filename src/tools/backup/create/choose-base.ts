@@ -4,7 +4,7 @@
  */
 import { mapConcurrent } from '../../../base/index.js';
 import { maxConcurrentReads, type Storage } from '../../backup-targets/index.js';
-import { Catalog, type CatalogEntry, isUnderAnotherKey } from '../catalog.js';
+import { Catalog, type CatalogEntry, hasEncryptionMismatch } from '../catalog.js';
 import { anotherClusterReason, isAnotherCluster } from '../cluster-identity.js';
 import { isBackupId, type Manifest, totalBytesOf } from '../manifest.js';
 import type { ChosenBase } from './cut-manifest.js';
@@ -14,7 +14,7 @@ const maxIncrements = 30;
 /** Up to this total size, the increments may be larger than the full backup. */
 const smallChainBytes = 64 * 1024 * 1024;
 /** The number of newest backups that are considered as a base. Ids begin with the time, so they sort by age. */
-const maxCandidates = 8;
+const maxBaseCandidates = 8;
 
 export type SourceCluster = Pick<Manifest, 'cluster' | 'clusterId'>;
 
@@ -32,7 +32,7 @@ export async function findIntactBase(
   catalog: Catalog,
   source: SourceCluster,
 ): Promise<ChosenBase & { readonly base: Manifest | undefined }> {
-  const candidates = await mapConcurrent(catalog.ids.slice(-maxCandidates), maxConcurrentReads, (id) =>
+  const candidates = await mapConcurrent(catalog.backupIds.slice(-maxBaseCandidates), maxConcurrentReads, (id) =>
     catalog.entry(id),
   );
   // A base without a cluster id may be another cluster's. The shards then do not know its cut, and copy everything.
@@ -40,7 +40,7 @@ export async function findIntactBase(
     manifest?.cluster === source.cluster && manifest.cut !== undefined && !isAnotherCluster(manifest, source);
   const newest =
     candidates.findLast((backup) => isOfSourceCluster(backup) || hasLostManifest(backup)) ??
-    candidates.findLast(isUnderAnotherKey);
+    candidates.findLast(hasEncryptionMismatch);
   if (newest === undefined) {
     const otherClusterBackup = candidates.findLast(
       ({ manifest }) => manifest?.cluster === source.cluster && isAnotherCluster(manifest, source),

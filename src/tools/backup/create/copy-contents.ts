@@ -5,7 +5,7 @@ import { type ClusterIdentity, checkSameCluster, identityOf } from '../cluster-i
 import type { BackupCut } from './cut.js';
 import { leaderlessStream } from './leaderless-keys.js';
 import type { ProgressFile } from './progress-file.js';
-import { type CopyingDeps, readAllLines, StreamCopier, streamOf } from './stream-copier.js';
+import { type CopyingDeps, checkpointPartStream, readAllLines, StreamCopier } from './stream-copier.js';
 
 type TransactionLine = { readonly attempt: string; readonly isOpen?: boolean; readonly branch?: number };
 
@@ -14,20 +14,22 @@ export async function decidedTransactionsAt(
   deps: Pick<CopyingDeps, 'client' | 'clock' | 'signal'>,
   { name, copies: checkpoints }: BackupCut,
 ): Promise<ReadonlyMap<number, readonly DecidedAttempt[]>> {
-  const branches = new Map<string, number>();
+  const branchByAttempt = new Map<string, number>();
   const openAttemptsByShard = new Map<number, Set<string>>();
   for (const checkpoint of checkpoints) {
     const attempts = new Set<string>();
     openAttemptsByShard.set(checkpoint.shardId, attempts);
-    for (const line of await readAllLines<TransactionLine>(streamOf(deps, name, checkpoint, 'transactions'))) {
+    for (const line of await readAllLines<TransactionLine>(
+      checkpointPartStream(deps, name, checkpoint, 'transactions'),
+    )) {
       if (line.branch === undefined) attempts.add(line.attempt);
-      else branches.set(line.attempt, line.branch);
+      else branchByAttempt.set(line.attempt, line.branch);
     }
   }
   return new Map(
     [...openAttemptsByShard].map(([shardId, attempts]) => [
       shardId,
-      [...branches].filter(([attempt]) => attempts.has(attempt)),
+      [...branchByAttempt].filter(([attempt]) => attempts.has(attempt)),
     ]),
   );
 }
@@ -45,12 +47,15 @@ export async function copyContents(deps: ContentsDeps, progressFile: ProgressFil
   const { onShardCopied, isLedAlone = false } = deps;
   const { cut } = progressFile;
   const copier = new StreamCopier(deps, progressFile);
-  const decided = await decidedTransactionsAt(deps, cut);
+  const decidedByShard = await decidedTransactionsAt(deps, cut);
   const { whole, buckets } = progressFile.manifest;
   const streamOptions = { whole: whole?.buckets, buckets: buckets.map(({ id }) => id) };
   const streamsOf = (part: 'leases' | 'keys' | 'settled' | 'gone', checkpoints = cut.copies) =>
     checkpoints.map((checkpoint) =>
-      streamOf(deps, cut.name, checkpoint, part, { ...streamOptions, decided: decided.get(checkpoint.shardId) }),
+      checkpointPartStream(deps, cut.name, checkpoint, part, {
+        ...streamOptions,
+        decided: decidedByShard.get(checkpoint.shardId),
+      }),
     );
   await copier.copy('leases', streamsOf('leases'));
   await copier.copy('keys', streamsOf('keys'), onShardCopied);
@@ -69,7 +74,7 @@ export async function copyLeaderless(
   const silentNodes = new Set<string>();
   const leaderlessBuckets = progressFile.manifest.buckets.filter(({ mode }) => mode === 'leaderless');
   if (leaderlessBuckets.length === 0) return [];
-  const nodes = await nodesUp(deps.client, progressFile.manifest);
+  const nodes = await fetchUpNodeIds(deps.client, progressFile.manifest);
   await copier.copy(
     'merging',
     leaderlessBuckets.map((bucket) =>
@@ -83,7 +88,10 @@ export async function copyLeaderless(
   return [...silentNodes].sort();
 }
 
-async function nodesUp(client: Pick<RingraftClient, 'map'>, expected: ClusterIdentity): Promise<readonly string[]> {
+async function fetchUpNodeIds(
+  client: Pick<RingraftClient, 'map'>,
+  expected: ClusterIdentity,
+): Promise<readonly string[]> {
   const { map } = await client.map();
   checkSameCluster(expected, identityOf(map));
   return map.nodes.filter(({ condition }) => condition === 'up').map(({ id }) => id);

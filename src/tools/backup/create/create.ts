@@ -18,14 +18,14 @@ import { chooseBase, noBase } from './choose-base.js';
 import { type ContentsDeps, copyContents } from './copy-contents.js';
 import type { BackupCut } from './cut.js';
 import { fetchSourceCluster, type ManifestCutDeps, releaseCut, takeCutWithManifest } from './cut-manifest.js';
-import { type PlaintextDeps, refusePlaintext } from './plaintext-guard.js';
+import { type PlaintextDeps, refuseAccidentalPlaintext } from './plaintext-guard.js';
 import { ignoreDenied, ProgressFile, removeBackup } from './progress-file.js';
 import { DamagedCheckpointError, LostCheckpointError } from './stream-copier.js';
 
 /** The maximum number of attempts, when checkpoints or files are lost or damaged. */
 const maxAttempts = 3;
 /** The time allowed for a concurrent backup to go from choosing its id to writing its progress file. */
-const idClaimMs = 200;
+const idClaimWaitMs = 200;
 
 export type BackupProgress = {
   readonly shards: number;
@@ -46,9 +46,9 @@ export type CreateDeps = ManifestCutDeps &
   };
 
 export async function createBackup(deps: CreateDeps): Promise<Manifest> {
-  await refusePlaintext(deps);
+  await refuseAccidentalPlaintext(deps);
   let isResumed = true;
-  let progressFile = await findUnfinished(deps);
+  let progressFile = await findResumableBackup(deps);
   for (let attempts = 1; ; attempts++) {
     if (progressFile === undefined) {
       isResumed = false;
@@ -57,9 +57,9 @@ export async function createBackup(deps: CreateDeps): Promise<Manifest> {
     progressFile.startHeartbeats(deps.clock);
     deps.onCut?.(progressFile.cut);
     try {
-      return await completeBackup(deps, progressFile, isResumed);
+      return await copyAndCommitBackup(deps, progressFile, isResumed);
     } catch (error) {
-      await progressFile.release();
+      await progressFile.markAbandoned();
       if (attempts >= maxAttempts || !(await isWorthRestarting(deps, error))) throw error;
       releaseCut(deps.client, progressFile.cut);
       await removeBackup(deps.store, progressFile.id).catch(ignoreDenied);
@@ -81,7 +81,7 @@ async function isWorthRestarting({ client }: CreateDeps, error: unknown): Promis
  * Finds an interrupted backup that can be resumed because the nodes still have its checkpoints. On the way, it removes
  * this cluster's interrupted backups that cannot be resumed, or that are incremental although a full backup is wanted.
  */
-async function findUnfinished({
+async function findResumableBackup({
   store,
   client,
   cluster,
@@ -167,12 +167,16 @@ async function claimBackupId(
   for (;;) {
     const id = await newBackupId(deps, cut.takenAtMs);
     const progressFile = await ProgressFile.begin(store, { ...manifest, id }, cut);
-    await pause(clock, idClaimMs);
+    await pause(clock, idClaimWaitMs);
     if ((await ProgressFile.find(store, id))?.cut.name === cut.name) return progressFile;
   }
 }
 
-async function completeBackup(deps: CreateDeps, progressFile: ProgressFile, isResumed: boolean): Promise<Manifest> {
+async function copyAndCommitBackup(
+  deps: CreateDeps,
+  progressFile: ProgressFile,
+  isResumed: boolean,
+): Promise<Manifest> {
   const { client, clock, signal, store, onProgress, maxBytesPerSecond } = deps;
   const rateLimiter = maxBytesPerSecond === undefined ? undefined : new TokenBucket(clock, maxBytesPerSecond);
   if (rateLimiter !== undefined) signal.addEventListener('abort', () => rateLimiter.close(), { once: true });

@@ -13,7 +13,7 @@ import { type BackupCut, type CutDeps, takeCut } from './cut.js';
 
 const managerTimeoutMs = 10_000;
 /** The maximum number of cuts taken when the list of buckets changes during a cut. */
-const maxTries = 3;
+const maxCutAttempts = 3;
 
 export type BaseManifest = Pick<Manifest, 'id' | 'clusterId' | 'cut' | 'generation' | 'bases' | 'buckets'>;
 
@@ -29,7 +29,7 @@ export type ChosenBase = {
 export type ManifestCutDeps = Omit<CutDeps, 'client'> & { readonly client: RingraftClient; readonly cluster: string };
 export type CutWithManifest = { readonly manifest: Omit<Manifest, 'files' | 'id'>; readonly cut: BackupCut };
 
-const bucketsOf = ({ buckets }: ClusterMap) => buckets.map(normalizeBucket).filter(({ isRemoved }) => !isRemoved);
+const liveBucketsOf = ({ buckets }: ClusterMap) => buckets.map(normalizeBucket).filter(({ isRemoved }) => !isRemoved);
 
 /** Asks the manager, which only a cluster with a majority has. */
 export const fetchSourceCluster = async ({ client, cluster }: Pick<ManifestCutDeps, 'client' | 'cluster'>) => ({
@@ -47,14 +47,14 @@ export async function takeCutWithManifest(deps: ManifestCutDeps, chosenBase: Cho
     const cut = await takeCut({ ...deps, base: usableBase.base?.cut, obsoleteCuts: usableBase.obsoleteCuts });
     const mapAfterCut = await fetchMap(client, managerTimeoutMs);
     // A bucket that was created or removed during the cut may be in some checkpoints and not in others.
-    const haveBucketsChanged = JSON.stringify(bucketsOf(map)) !== JSON.stringify(bucketsOf(mapAfterCut));
-    if (identity.clusterId !== identityOf(mapAfterCut).clusterId || (haveBucketsChanged && tries < maxTries)) {
+    const haveBucketsChanged = JSON.stringify(liveBucketsOf(map)) !== JSON.stringify(liveBucketsOf(mapAfterCut));
+    if (identity.clusterId !== identityOf(mapAfterCut).clusterId || (haveBucketsChanged && tries < maxCutAttempts)) {
       releaseCut(client, cut);
       checkSameCluster(identity, identityOf(mapAfterCut));
       continue;
     }
     const { takenAtMs, copies } = cut;
-    const buckets = bucketsOf(map).map(toBucketDescription);
+    const buckets = liveBucketsOf(map).map(toBucketDescription);
     const manifest = {
       format: 'ringraft-backup' as const,
       version: fullFormatVersion,

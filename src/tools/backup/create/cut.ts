@@ -62,25 +62,25 @@ const checkpointTimeoutMs = 5000;
 const pollIntervalMs = 50;
 const backoff = new Backoff(50, 1600);
 /** The time to wait for a feature level. A new cluster reaches its level shortly after it accepts writes. */
-const maxLevelWaitMs = 3000;
+const maxFeatureLevelWaitMs = 3000;
 
 type ResponsesByNode = ReadonlyMap<string, BackupAnswer>;
 type ShardHold = { readonly term: number; readonly nodeId: string };
 
-const nodesOf = ({ shards }: ClusterMap): readonly string[] => [
+const replicaNodesOf = ({ shards }: ClusterMap): readonly string[] => [
   ...new Set(shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
 ];
 
 /**
- * Returns the cluster map once it supports the feature. Rejects with CONFIG after `maxLevelWaitMs`; `messagePrefix` is the
+ * Returns the cluster map once it supports the feature. Rejects with CONFIG after `maxFeatureLevelWaitMs`; `messagePrefix` is the
  * start of that message.
  */
-export async function mapWithFeature(
+export async function waitForMapWithFeature(
   { client, clock }: Pick<CutDeps, 'client' | 'clock'>,
   feature: Feature,
   messagePrefix: string,
 ): Promise<ClusterMap> {
-  for (const deadlineMs = clock.nowMs() + maxLevelWaitMs; ; await pause(clock, pollIntervalMs)) {
+  for (const deadlineMs = clock.nowMs() + maxFeatureLevelWaitMs; ; await pause(clock, pollIntervalMs)) {
     const { map } = await client.map();
     if (supports(featureLevelOf(map), feature)) return map;
     if (clock.nowMs() < deadlineMs) continue;
@@ -96,7 +96,7 @@ export async function takeCut(deps: CutDeps): Promise<BackupCut> {
   // The cuts of failed attempts are added, so that the shards forget them too.
   const obsoleteCuts = [...(deps.obsoleteCuts ?? [])];
   for (let tries = 0; tries < maxTries && !signal.aborted; tries++) {
-    const map = await mapWithFeature(deps, 'backups', 'backups require');
+    const map = await waitForMapWithFeature(deps, 'backups', 'backups require');
     const attempt = new CutAttempt({ ...deps, obsoleteCuts }, map, tries);
     try {
       return await attempt.run();
@@ -128,7 +128,7 @@ class CutAttempt {
     private readonly tries: number,
   ) {
     this.cut = randomId(deps.random).toString('hex');
-    this.nodes = nodesOf(map);
+    this.nodes = replicaNodesOf(map);
   }
 
   /** Whether shards remember the cuts of earlier backups. */
@@ -147,7 +147,7 @@ class CutAttempt {
     await this.sendToAll(this.nodes, () => ({ op: 'copies', cut }));
     const roundTripMs = clock.nowMs() - sentMs;
     const forMs = Math.ceil(new Backoff(minHoldMs + 3 * Math.min(roundTripMs, 300), maxHoldMs).delayMs(this.tries));
-    const holds = await this.holdShards(forMs);
+    const holds = await this.holdShardWrites(forMs);
     const takenAtMs = clock.wallMs();
     const shardsByNode = new Map<string, { shardId: number; term: number; nodeId?: string }[]>();
     for (const [index, { id, replicas }] of map.shards.entries()) {
@@ -176,7 +176,7 @@ class CutAttempt {
   }
 
   /** Resolves as soon as every shard is held, so that a dead node does not delay the cut. */
-  private async holdShards(forMs: number): Promise<ReadonlyMap<number, ShardHold>> {
+  private async holdShardWrites(forMs: number): Promise<ReadonlyMap<number, ShardHold>> {
     const { cut, map, nodes } = this;
     const holds = new Map<number, ShardHold>();
     await new Promise<void>((resolve) => {

@@ -12,7 +12,7 @@ import { type ShownBucket, toBucketDescription } from '../../../client/admin/ind
 import type { ScanItem } from '../../../client/core/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import { maxConcurrentReads } from '../../backup-targets/index.js';
-import { Catalog, isUnderAnotherKey } from '../catalog.js';
+import { Catalog, hasEncryptionMismatch } from '../catalog.js';
 import { checkSameCluster, identityOf } from '../cluster-identity.js';
 import { FileWriter } from '../data-files/file-writer.js';
 import {
@@ -34,11 +34,11 @@ type SurvivingReplicas = {
   /** The nodes that respond. */
   readonly nodes: readonly string[];
   /**
-   * The ranges for which `check` and `scan` have found no replica. An implementation may throw for such a range
+   * The ranges for which `findMissingRanges` and `scan` have found no replica. An implementation may throw for such a range
    * instead.
    */
   readonly missing: readonly MissingRange[];
-  check(buckets: readonly ShownBucket[]): void;
+  findMissingRanges(buckets: readonly ShownBucket[]): void;
   scan(bucket: ShownBucket): AsyncIterable<ScanItem>;
 };
 
@@ -51,7 +51,7 @@ export type LevelOneDeps = Pick<CreateDeps, 'client' | 'clock' | 'signal' | 'sto
 type LineChunk = { readonly lines: Buffer; readonly records: number };
 type ScanFindings = { revision: number; leasedLeftOut: number; readonly silentNodes: Set<string> };
 
-const chunkLength = 256 * 1024;
+const targetChunkLength = 256 * 1024;
 
 async function* raftBucketChunks(
   { survivors }: LevelOneDeps,
@@ -71,7 +71,7 @@ async function* raftBucketChunks(
     const [keyB64, valueB64] = [key.toString('base64'), value.toString('base64')];
     text += `${JSON.stringify({ bucket: bucket.id, keyB64, valueB64, revision, expiresAtMs })}\n`;
     records++;
-    if (text.length < chunkLength) continue;
+    if (text.length < targetChunkLength) continue;
     yield { lines: Buffer.from(text), records };
     text = '';
     records = 0;
@@ -132,11 +132,11 @@ function withUncheckedIndexes(bucket: ShownBucket): ShownBucket {
  */
 export async function hasConsistentBackups(store: LevelOneDeps['store']): Promise<boolean> {
   const catalog = await Catalog.open(store);
-  const backups = await mapConcurrent(catalog.ids, maxConcurrentReads, (id) => catalog.entry(id));
+  const backups = await mapConcurrent(catalog.backupIds, maxConcurrentReads, (id) => catalog.entry(id));
   // A finished backup with another encryption key may be a consistent one.
   return backups.some((backup) =>
     backup.manifest === undefined
-      ? isUnderAnotherKey(backup) && catalog.sizes.has(manifestPathOf(backup.id))
+      ? hasEncryptionMismatch(backup) && catalog.sizes.has(manifestPathOf(backup.id))
       : backup.manifest.consistency !== 'one',
   );
 }
@@ -147,7 +147,7 @@ export async function createLevelOneBackup(deps: LevelOneDeps): Promise<Manifest
   const buckets = map.buckets
     .filter(({ isRemoved }) => !isRemoved)
     .map((bucket) => withUncheckedIndexes(toBucketDescription(bucket)));
-  survivors.check(buckets);
+  survivors.findMissingRanges(buckets);
   const takenAtMs = clock.wallMs();
   const id = await newBackupId(deps, takenAtMs);
   const findings: ScanFindings = { revision: 0, leasedLeftOut: 0, silentNodes: new Set() };

@@ -17,7 +17,7 @@ export type PlaintextDeps = {
 };
 
 /** After this many unencrypted backups in a row, encryption counts as given up, as it did in release 0.2. */
-const recentBackups = 8;
+const recentBackupCount = 8;
 
 const advice = 'give --key-file, or --plaintext to put an unencrypted backup beside it';
 
@@ -36,7 +36,7 @@ function refuseUnreadable(backups: readonly CatalogEntry[]): void {
  * Rejects with CONFIG if `store` has no key but holds an encrypted backup. Rejects with the storage's error if that
  * cannot be determined.
  */
-export async function refusePlaintext({
+export async function refuseAccidentalPlaintext({
   store,
   allowsPlaintext = false,
   isFull = false,
@@ -44,10 +44,10 @@ export async function refusePlaintext({
 }: PlaintextDeps): Promise<void> {
   if (allowsPlaintext || store.isEncrypted === true) return;
   const catalog = await Catalog.open(store);
-  const backups = await mapConcurrent(catalog.ids, maxConcurrentReads, (id) => catalog.entry(id));
+  const backups = await mapConcurrent(catalog.backupIds, maxConcurrentReads, (id) => catalog.entry(id));
   const encryptedBackup = backups.findLast(({ problem }) => problem?.kind === 'encrypted');
   if (encryptedBackup !== undefined) {
-    const isDeliberate = isFull || !backups.slice(-recentBackups).includes(encryptedBackup);
+    const isDeliberate = isFull || !backups.slice(-recentBackupCount).includes(encryptedBackup);
     if (!isDeliberate || warnOfPlaintext === undefined)
       throw new RingraftError('CONFIG', `backup ${encryptedBackup.id} is encrypted: ${advice}`);
     warnOfPlaintext(`this backup is NOT encrypted, although backup ${encryptedBackup.id} is: ${advice}`);

@@ -79,7 +79,7 @@ export class ProgressFile {
     return isValid && state.places !== undefined ? new ProgressFile(store, state as ProgressFileState) : undefined;
   }
 
-  /** Writes a heartbeat every few seconds, until `release` or `remove`. */
+  /** Writes a heartbeat every few seconds, until `markAbandoned` or `remove`. */
   startHeartbeats(clock: Clock): void {
     const beat = (): void => {
       this.state = { ...this.state, beat: (this.state.beat ?? 0) + 1 };
@@ -91,7 +91,7 @@ export class ProgressFile {
   }
 
   /** Stops and clears the heartbeat, so that another process can resume the backup at once. */
-  async release(): Promise<void> {
+  async markAbandoned(): Promise<void> {
     this.timer?.cancel();
     const { beat: _, ...state } = this.state;
     this.state = state;
@@ -165,11 +165,11 @@ export class ProgressFile {
 export async function startHeartbeat(store: Storage, id: string, clock: Clock): Promise<{ stop(): Promise<void> }> {
   let timer: Timer | undefined;
   let pendingSave: Promise<void> = Promise.resolve();
-  const beat = (number: number): void => {
-    pendingSave = store.put(progressPathOf(id), encodeJson({ beat: number }));
+  const beat = (beatCount: number): void => {
+    pendingSave = store.put(progressPathOf(id), encodeJson({ beat: beatCount }));
     // A failed write is ignored: the next heartbeat replaces it.
     pendingSave.catch(() => {});
-    timer = clock.after(heartbeatMs, () => beat(number + 1));
+    timer = clock.after(heartbeatMs, () => beat(beatCount + 1));
   };
   beat(0);
   await pendingSave;

@@ -17,7 +17,7 @@ import type { RingraftClient } from '../../../client/core/index.js';
 import type { CheckpointPart, CheckpointPieceHead, DecidedAttempt } from '../../../protocol/wire/index.js';
 import type { Storage } from '../../backup-targets/index.js';
 import { FileWriter } from '../data-files/file-writer.js';
-import type { FileContent } from '../manifest.js';
+import type { FileContentKind } from '../manifest.js';
 import type { ShardCheckpoint } from './cut.js';
 import type { ProgressFile, StreamName } from './progress-file.js';
 
@@ -27,7 +27,7 @@ const requestTimeoutMs = 10_000;
  * The default timeout for an unresponsive node. It outlasts a short partition, and the node keeps its checkpoints for
  * longer.
  */
-const defaultTimeoutMs = 60_000;
+const defaultRetryTimeoutMs = 60_000;
 const retryMs = 500;
 
 export type CopyingDeps = {
@@ -94,7 +94,7 @@ export class StreamCopier {
 
   /** Writes the remaining lines of all streams to files. */
   async copy(
-    contentKind: FileContent,
+    contentKind: FileContentKind,
     streams: readonly LineStream[],
     onStreamDone: () => void = () => {},
   ): Promise<void> {
@@ -127,7 +127,7 @@ export class StreamCopier {
     }
   }
 
-  private nextFileName(contentKind: FileContent): string {
+  private nextFileName(contentKind: FileContentKind): string {
     return `${contentKind}-${String(++this.lastFileNumber).padStart(5, '0')}.ndjson.gz`;
   }
 
@@ -161,7 +161,7 @@ type StreamOptions = {
 };
 
 /** The stream of one part of a shard's checkpoint. */
-export const streamOf = (
+export const checkpointPartStream = (
   deps: FetchDeps,
   cut: string,
   checkpoint: ShardCheckpoint,
@@ -194,7 +194,7 @@ type PartRequest = {
 };
 
 async function fetchChunk(
-  { client, clock, signal, retryTimeoutMs = defaultTimeoutMs }: FetchDeps,
+  { client, clock, signal, retryTimeoutMs = defaultRetryTimeoutMs }: FetchDeps,
   nodeId: string,
   { after, decided, ...requestFields }: PartRequest,
 ): Promise<LineChunk> {

@@ -1,7 +1,7 @@
 /** Writes lines into the data files of a backup. Each file is self-contained, gzipped, and listed with its checksum. */
 import { createHash } from 'node:crypto';
 import type { Storage } from '../../backup-targets/index.js';
-import { type BackupFile, type FileContent, filePathOf } from '../manifest.js';
+import { type BackupFile, type FileContentKind, filePathOf } from '../manifest.js';
 import { gzip } from './gzip.js';
 
 /** The uncompressed size at which a file is closed. */
@@ -44,7 +44,7 @@ export class FileWriter {
   constructor(
     private readonly storage: Storage,
     private readonly id: string,
-    private readonly contentKind: FileContent,
+    private readonly contentKind: FileContentKind,
     /** Returns a file name that no other writer uses. */
     private readonly nextFileName: () => string,
   ) {}

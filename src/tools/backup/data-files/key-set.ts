@@ -13,14 +13,14 @@ export class KeySet {
   private words = new Uint32Array(initialSlots * wordsPerKey);
   size = 0;
 
-  private get slots(): number {
+  private get slotCount(): number {
     return this.words.length / wordsPerKey;
   }
 
   /** Returns the offset of the slot that holds the hash, or of the free slot where it belongs. */
   private slotOffsetOf(hash: Uint32Array): number {
-    const { words, slots } = this;
-    for (let slot = (hash[0] as number) % slots; ; slot = (slot + 1) % slots) {
+    const { words, slotCount } = this;
+    for (let slot = (hash[0] as number) % slotCount; ; slot = (slot + 1) % slotCount) {
       const slotOffset = slot * wordsPerKey;
       const isFree = words[slotOffset + 3] === 0;
       if (isFree) return slotOffset;
@@ -33,7 +33,7 @@ export class KeySet {
   }
 
   add(bucket: number, key: Buffer): void {
-    if (this.size + 1 > this.slots * maxLoadFactor) this.grow();
+    if (this.size + 1 > this.slotCount * maxLoadFactor) this.grow();
     this.put(hashOf(bucket, key));
   }
 

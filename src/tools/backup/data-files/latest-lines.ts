@@ -18,16 +18,16 @@ export class LatestLines {
   private readonly orderedBuckets = new Map<number, Manifest['buckets'][number]>();
   private isNewestLayer = true;
 
-  /** `olderLayers` is the number of layers still to be read after the current one. */
-  constructor(private olderLayers: number) {}
+  /** `olderLayerCount` is the number of layers still to be read after the current one. */
+  constructor(private olderLayerCount: number) {}
 
   /** Whether the line is the latest for its key. Call it once per line. */
   acceptIfLatest(line: BackupLine): boolean {
-    if (this.isNewestLayer && this.olderLayers === 0) return true;
+    if (this.isNewestLayer && this.olderLayerCount === 0) return true;
     const key = keyIn(line);
     if (key === undefined) return true;
-    const isLatest = this.isNewestLayer || !this.isCovered(line.bucket, key);
-    if (isLatest && this.olderLayers > 0) this.seenKeys.add(line.bucket, key);
+    const isLatest = this.isNewestLayer || !this.isSuperseded(line.bucket, key);
+    if (isLatest && this.olderLayerCount > 0) this.seenKeys.add(line.bucket, key);
     return isLatest;
   }
 
@@ -37,12 +37,12 @@ export class LatestLines {
    */
   supersede(line: BackupLine): boolean {
     const key = keyIn(line);
-    if (key === undefined || this.olderLayers === 0 || this.isCovered(line.bucket, key)) return false;
+    if (key === undefined || this.olderLayerCount === 0 || this.isSuperseded(line.bucket, key)) return false;
     this.seenKeys.add(line.bucket, key);
     return true;
   }
 
-  private isCovered(bucket: number, key: Buffer): boolean {
+  private isSuperseded(bucket: number, key: Buffer): boolean {
     if (this.buckets.has(bucket)) return true;
     if (this.coveredArcs.length > 0) {
       const ringPosition = ringHash(toStoredKey(this.orderedBuckets.get(bucket) ?? {}, key));
@@ -55,7 +55,7 @@ export class LatestLines {
   nextLayer({ whole, buckets: layerBuckets = [] }: Pick<Manifest, 'whole'> & Partial<Pick<Manifest, 'buckets'>>): void {
     for (const bucket of layerBuckets) if (bucket.ordered === true) this.orderedBuckets.set(bucket.id, bucket);
     this.isNewestLayer = false;
-    this.olderLayers--;
+    this.olderLayerCount--;
     for (const id of whole?.buckets ?? []) this.buckets.add(id);
     append(this.coveredArcs, whole?.arcs ?? []);
   }

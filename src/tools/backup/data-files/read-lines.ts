@@ -3,7 +3,7 @@
 import { mapConcurrent, RingraftError } from '../../../base/index.js';
 import { maxConcurrentReads } from '../../backup-targets/index.js';
 import type { BackupChain } from '../chain.js';
-import type { BackupFile, ChainLayer, FileContent, Manifest } from '../manifest.js';
+import type { BackupFile, ChainLayer, FileContentKind, Manifest } from '../manifest.js';
 import { sha256Of } from './file-writer.js';
 import { gzip } from './gzip.js';
 import { LatestLines } from './latest-lines.js';
@@ -12,13 +12,13 @@ import { type BackupLine, keyIn, parseLines } from './line-format.js';
 /** Returns the files of one kind that have lines of any of the buckets. */
 export const filesWith = (
   { files }: Manifest,
-  contentKind: FileContent,
+  contentKind: FileContentKind,
   buckets: ReadonlySet<number>,
 ): readonly BackupFile[] =>
   files.filter((file) => file.holds === contentKind && file.buckets.some((id) => buckets.has(id)));
 
 /** Throws CORRUPT if the file is missing or its checksum is wrong. */
-async function readFile({ manifest: { id }, read }: ChainLayer, file: BackupFile): Promise<Buffer> {
+async function readVerifiedFile({ manifest: { id }, read }: ChainLayer, file: BackupFile): Promise<Buffer> {
   const bytes = await read(file.name);
   if (bytes === undefined) throw new RingraftError('CORRUPT', `file ${file.name} of backup ${id} is missing`);
   if (sha256Of(bytes) !== file.sha256) {
@@ -28,17 +28,21 @@ async function readFile({ manifest: { id }, read }: ChainLayer, file: BackupFile
 }
 
 export async function readLines(layer: ChainLayer, file: BackupFile): Promise<Iterable<BackupLine>> {
-  return parseLines((await gzip.decompress(await readFile(layer, file))).toString(), file.name);
+  return parseLines((await gzip.decompress(await readVerifiedFile(layer, file))).toString(), file.name);
 }
 
 type OnFile = (file: BackupFile) => void;
 
 /** Verifies exactly the files that a restore of the buckets needs. Throws CORRUPT for a missing or changed one. */
-export async function checkFiles(chain: BackupChain, buckets: ReadonlySet<number>, onFile: OnFile): Promise<void> {
+export async function verifyRequiredFiles(
+  chain: BackupChain,
+  buckets: ReadonlySet<number>,
+  onFile: OnFile,
+): Promise<void> {
   let needsLeaderless = true;
   for await (const layer of chain.layers()) {
-    const requiredContents: FileContent[] = ['keys', 'gone'];
-    if (layer === chain.newest) requiredContents.push('leases');
+    const requiredContents: FileContentKind[] = ['keys', 'gone'];
+    if (layer === chain.newestLayer) requiredContents.push('leases');
     if (needsLeaderless && layer.manifest.isLedAlone !== true) {
       requiredContents.push('merging');
       needsLeaderless = false;
@@ -47,7 +51,7 @@ export async function checkFiles(chain: BackupChain, buckets: ReadonlySet<number
       requiredContents.flatMap((contentKind) => filesWith(layer.manifest, contentKind, buckets)),
       maxConcurrentReads,
       async (file) => {
-        await readFile(layer, file);
+        await readVerifiedFile(layer, file);
         onFile(file);
       },
     );
@@ -55,7 +59,7 @@ export async function checkFiles(chain: BackupChain, buckets: ReadonlySet<number
 }
 
 /** Yields the latest line of each key of one bucket, a file at a time. */
-export async function* keyLines(
+export async function* latestKeyLines(
   chain: BackupChain,
   bucketId: number,
   onFile: OnFile,
@@ -73,10 +77,10 @@ export async function* keyLines(
 }
 
 /** Counts the leased keys of a bucket that have the prefix. */
-export async function countLeased({ newest }: BackupChain, bucketId: number, prefix: Buffer): Promise<number> {
+export async function countLeasedKeys({ newestLayer }: BackupChain, bucketId: number, prefix: Buffer): Promise<number> {
   let count = 0;
-  for (const file of filesWith(newest.manifest, 'leases', new Set([bucketId]))) {
-    for (const line of await readLines(newest, file)) {
+  for (const file of filesWith(newestLayer.manifest, 'leases', new Set([bucketId]))) {
+    for (const line of await readLines(newestLayer, file)) {
       if (line.bucket === bucketId && keyIn(line)?.subarray(0, prefix.length).equals(prefix) === true) count++;
     }
   }

@@ -4,17 +4,17 @@ import type { BackupChain } from '../chain.js';
 import { LatestLines } from '../data-files/latest-lines.js';
 import { type BackupLine, keyIn } from '../data-files/line-format.js';
 import { finishLayer, readLines } from '../data-files/read-lines.js';
-import { type FileContent, keyCountOf, type Manifest, totalBytesOf } from '../manifest.js';
+import { type FileContentKind, keyCountOf, type Manifest, totalBytesOf } from '../manifest.js';
 
 /** Up to this compressed size, the data files are read to count the keys exactly. */
-const maxReadBytes = 8 * 1024 * 1024;
+const maxExactCountBytes = 8 * 1024 * 1024;
 
 export type ChainSummary = {
   /** The manifest of the newest layer. */
   readonly manifest: Manifest;
   readonly keys: number;
   /** If false, `keys` is an upper bound, because a key may be in several layers. */
-  readonly isExact: boolean;
+  readonly isKeyCountExact: boolean;
   /** The number of records in the chain's full backup, in which no key repeats. */
   readonly fullBackupKeys: number;
   /** The names of the buckets that have records. */
@@ -27,7 +27,7 @@ const isLiveKey = (line: BackupLine): boolean =>
 /** Throws CORRUPT if a file that it reads is damaged. */
 export async function summarizeChain(chain: BackupChain): Promise<ChainSummary> {
   await initHash();
-  const { manifest } = chain.newest;
+  const { manifest } = chain.newestLayer;
   const buckets = new Set<number>(manifest.buckets.map(({ id }) => id));
   const usedBucketIds = new Set<number>();
   const latestLines = new LatestLines(chain.length - 1);
@@ -36,14 +36,14 @@ export async function summarizeChain(chain: BackupChain): Promise<ChainSummary> 
   let bytes = 0;
   let hasLeaderless = false;
   for await (const layer of chain.layers()) {
-    const countedContents: FileContent[] = layer === chain.newest ? ['keys', 'leases'] : ['keys'];
+    const countedContents: FileContentKind[] = layer === chain.newestLayer ? ['keys', 'leases'] : ['keys'];
     if (!hasLeaderless) countedContents.push('merging');
     hasLeaderless ||= layer.manifest.isLedAlone !== true;
     fullBackupKeys = keyCountOf(layer.manifest);
     bytes += totalBytesOf(layer.manifest);
     for (const file of layer.manifest.files.filter(({ holds }) => countedContents.includes(holds))) {
       for (const id of file.buckets) usedBucketIds.add(id);
-      if (bytes > maxReadBytes) {
+      if (bytes > maxExactCountBytes) {
         keys += file.records;
         continue;
       }
@@ -52,8 +52,8 @@ export async function summarizeChain(chain: BackupChain): Promise<ChainSummary> 
           keys++;
       }
     }
-    if (bytes <= maxReadBytes) await finishLayer(layer, latestLines, buckets, () => {});
+    if (bytes <= maxExactCountBytes) await finishLayer(layer, latestLines, buckets, () => {});
   }
   const bucketsInUse = manifest.buckets.filter(({ id }) => usedBucketIds.has(id)).map(({ name }) => name);
-  return { manifest, keys, fullBackupKeys, isExact: bytes <= maxReadBytes, bucketsInUse };
+  return { manifest, keys, fullBackupKeys, isKeyCountExact: bytes <= maxExactCountBytes, bucketsInUse };
 }

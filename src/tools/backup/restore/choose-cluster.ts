@@ -12,12 +12,12 @@ import { type BackupCluster, clustersIn, hasBackup, selectCluster } from '../clu
 import { isBackupId, type Manifest, manifestPathOf } from '../manifest.js';
 import { type ChainSummary, summarizeChain } from './chain-summary.js';
 import { findChainAt, timeOfId } from './find-chain.js';
-import { spareRevisions } from './key-restorer.js';
+import { revisionSafetyMargin } from './key-restorer.js';
 import { isUserBucket } from './restore.js';
 
 export type ClusterQuery = {
   /** The name of the cluster that is restored into. */
-  readonly target?: string | undefined;
+  readonly targetCluster?: string | undefined;
   /** The operator's choice, as `selectCluster` takes it. */
   readonly selector?: string | undefined;
   readonly backupId?: string | undefined;
@@ -52,7 +52,7 @@ async function candidateOf(
   const clusterBackupIds = new Set(cluster.backups.map(({ id }) => id));
   const recoveryPoints = [
     ...cluster.backups,
-    ...pointsIn(catalog.names).filter(({ backup }) => clusterBackupIds.has(backup)),
+    ...pointsIn(catalog.fileNames).filter(({ backup }) => clusterBackupIds.has(backup)),
   ];
   const takenAtMs = recoveryPoints.reduce(
     (latestMs, recoveryPoint) =>
@@ -60,7 +60,7 @@ async function candidateOf(
     0,
   );
   try {
-    const chain = await findChainAt(store, atMs, new Set(catalog.ids.filter((id) => !clusterBackupIds.has(id))));
+    const chain = await findChainAt(store, atMs, new Set(catalog.backupIds.filter((id) => !clusterBackupIds.has(id))));
     return { cluster, takenAtMs, summary: await summarizeChain(chain) };
   } catch (error) {
     if (!isRingraftError(error, 'CORRUPT')) throw error;
@@ -79,15 +79,20 @@ function isSuccessor(
   if (newer === undefined || older === undefined) return false;
   return (
     (cluster.backups[0] as Manifest).takenAtMs > takenAtMs &&
-    newer.manifest.revision >= older.manifest.revision + spareRevisions &&
-    (newer.isExact ? newer.keys : newer.fullBackupKeys) >= older.keys &&
+    newer.manifest.revision >= older.manifest.revision + revisionSafetyMargin &&
+    (newer.isKeyCountExact ? newer.keys : newer.fullBackupKeys) >= older.keys &&
     older.bucketsInUse.filter(isUserBucket).every((name) => newer.bucketsInUse.includes(name))
   );
 }
 
 /** Whether the operator may mean `older` instead of `newest`. */
-function isAlternative(older: ClusterCandidate, newest: ClusterCandidate, { target, bucket }: ClusterQuery): boolean {
-  if (newest.cluster.name === target && older.cluster.name !== target && newest.summary?.keys !== 0) return false;
+function isPlausibleAlternative(
+  older: ClusterCandidate,
+  newest: ClusterCandidate,
+  { targetCluster, bucket }: ClusterQuery,
+): boolean {
+  if (newest.cluster.name === targetCluster && older.cluster.name !== targetCluster && newest.summary?.keys !== 0)
+    return false;
   const { summary } = older;
   if (summary === undefined) return true;
   const hasData = bucket === undefined ? summary.bucketsInUse.length > 0 : summary.bucketsInUse.includes(bucket);
@@ -113,7 +118,7 @@ export async function chooseCluster(store: Storage, query: ClusterQuery): Promis
     };
   }
   const readableIds = backupsOutside(undefined);
-  const unreadable = catalog.ids.filter(
+  const unreadable = catalog.backupIds.filter(
     (id) => isBackupId(id) && timeOfId(id) <= atMs && !readableIds.has(id) && catalog.sizes.has(manifestPathOf(id)),
   );
   const eligibleClusters = clusters.filter(({ backups }) => backups.some(({ takenAtMs }) => takenAtMs <= atMs));
@@ -126,6 +131,6 @@ export async function chooseCluster(store: Storage, query: ClusterQuery): Promis
   const firstId = (newest.cluster.backups[0] as Manifest).id;
   const isAmbiguous =
     (newest.summary?.keys === 0 && unreadable.some((id) => id < firstId)) ||
-    candidates.some((older) => older !== newest && isAlternative(older, newest, query));
+    candidates.some((older) => older !== newest && isPlausibleAlternative(older, newest, query));
   return { excludedIds: backupsOutside(newest.cluster), candidates, unreadable, isAmbiguous };
 }

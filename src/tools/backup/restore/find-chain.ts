@@ -46,7 +46,10 @@ export async function findChainAt(
   const candidates = [
     ...backupIdsIn(names).map((id) => ({ id, point: undefined, atMs: timeOfId(id) })),
     ...points.map((point) => ({ id: point.backup, point, atMs: point.takenAtMs })),
-  ].filter((one) => !excludedIds?.has(one.id) && (one.atMs <= atMs || one.atMs === Number.POSITIVE_INFINITY));
+  ].filter(
+    (candidate) =>
+      !excludedIds?.has(candidate.id) && (candidate.atMs <= atMs || candidate.atMs === Number.POSITIVE_INFINITY),
+  );
   // Of two backups in the same second, the later one has the greater id and must come first, hence `reverse` below. A
   // backup's first point gives its exact time. A backup without points sorts at the end of its second, and its manifest
   // is checked for the exact time.
@@ -54,7 +57,9 @@ export async function findChainAt(
   const timeOf = ({ id, atMs: time, point }: (typeof candidates)[number]): number =>
     point === undefined ? (exactTimeById.get(id) ?? time + endOfSecondMs) : time;
   const skippedIds = new Set<string>();
-  for (const { id, point } of candidates.reverse().sort((one, other) => timeOf(other) - timeOf(one))) {
+  for (const { id, point } of candidates
+    .reverse()
+    .sort((candidate, otherCandidate) => timeOf(otherCandidate) - timeOf(candidate))) {
     const manifest = skippedIds.has(id) ? undefined : await manifestUnlessForeign(store, id);
     if (manifest === undefined && isBackupId(id)) skippedIds.add(id);
     if (manifest === undefined || (point === undefined && manifest.takenAtMs > atMs)) continue;

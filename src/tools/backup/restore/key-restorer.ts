@@ -25,7 +25,7 @@ import type { BackupFile, Manifest } from '../manifest.js';
 
 const keysPerBatch = 1000;
 const bytesPerBatch = 1024 * 1024;
-const batchesInFlight = 6;
+const maxBatchesInFlight = 6;
 const maxConcurrentFiles = 2;
 const writeTimeoutMs = 30_000;
 
@@ -33,25 +33,38 @@ const writeTimeoutMs = 30_000;
  * An upper bound on the revisions that a shard assigns per millisecond. The floor allows for them, because clients may
  * have seen revisions that the old cluster assigned after the backup.
  */
-const revisionsPerMs = 100;
-export const spareRevisions = 1_000_000;
-const maxFloor = 2 ** 46;
+const maxRevisionsPerMs = 100;
+export const revisionSafetyMargin = 1_000_000;
+const maxRevisionFloor = 2 ** 46;
 
 const revisionFloorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): number => {
-  const floor = revision + spareRevisions + revisionsPerMs * Math.max(0, nowMs - takenAtMs);
-  return floor < maxFloor ? floor : revision + spareRevisions;
+  const floor = revision + revisionSafetyMargin + maxRevisionsPerMs * Math.max(0, nowMs - takenAtMs);
+  return floor < maxRevisionFloor ? floor : revision + revisionSafetyMargin;
 };
 
 /** A key without versions, which only raises the revision floor. */
-const floorKey = (floor: number): RestoredKey => ({ key: Buffer.from('floor'), versions: [], floor, expiresAtMs: 0 });
+const floorRaisingKey = (floor: number): RestoredKey => ({
+  key: Buffer.from('floor'),
+  versions: [],
+  floor,
+  expiresAtMs: 0,
+});
 
 /**
  * Makes an ordered bucket continue above the one that it is about to replace. That one's sequence may have leapt past
  * the floor since the backup, as in a forced recovery.
  */
-export async function raiseFloorAbove(client: RingraftClient, replaced: MapBucket, target: string): Promise<void> {
-  const { head } = await orderedCallsOf(client).versions(replaced, 0, 0);
-  const [outcome] = await client.restoreMany(target, [floorKey(head.revision + spareRevisions)], writeTimeoutMs);
+export async function raiseRevisionFloorAbove(
+  client: RingraftClient,
+  replacedBucket: MapBucket,
+  targetBucket: string,
+): Promise<void> {
+  const { head } = await orderedCallsOf(client).versions(replacedBucket, 0, 0);
+  const [outcome] = await client.restoreMany(
+    targetBucket,
+    [floorRaisingKey(head.revision + revisionSafetyMargin)],
+    writeTimeoutMs,
+  );
   if (outcome?.ok === false) throw outcome.error;
 }
 
@@ -66,9 +79,9 @@ export type KeyRestorerDeps = {
 export type BucketNamesById = ReadonlyMap<number, string>;
 
 export class KeyRestorer {
-  private readonly inFlight = new InFlightWindow(batchesInFlight);
+  private readonly inFlight = new InFlightWindow(maxBatchesInFlight);
   private failure: unknown;
-  readonly counts = new Map<number, number>();
+  readonly restoredKeyCounts = new Map<number, number>();
   /** The number of leased keys that were not restored, by bucket id. */
   readonly leasedKeysSkipped = new Map<number, number>();
   private keepsLeasedRevisions = false;
@@ -78,23 +91,23 @@ export class KeyRestorer {
   constructor(
     private readonly deps: KeyRestorerDeps,
     private readonly chain: BackupChain,
-    private readonly targets: BucketNamesById,
+    private readonly targetBucketNames: BucketNamesById,
   ) {
-    this.floor = revisionFloorOf(chain.newest.manifest, deps.clock.wallMs());
+    this.floor = revisionFloorOf(chain.newestLayer.manifest, deps.clock.wallMs());
   }
 
   /**
    * Raises the revision floor of each ordered bucket and each shard by sending it a dummy key without versions, which is
    * not stored.
    */
-  async raiseFloors(): Promise<void> {
-    let target: string | undefined;
-    for (const { id, ordered } of this.chain.newest.manifest.buckets) {
-      const name = this.targets.get(id);
-      if (name === undefined || ordered !== true) target ??= name;
-      else await this.send(name, [floorKey(this.floor)]);
+  async raiseRevisionFloors(): Promise<void> {
+    let targetBucket: string | undefined;
+    for (const { id, ordered } of this.chain.newestLayer.manifest.buckets) {
+      const name = this.targetBucketNames.get(id);
+      if (name === undefined || ordered !== true) targetBucket ??= name;
+      else await this.restoreBatch(name, [floorRaisingKey(this.floor)]);
     }
-    if (target === undefined) return;
+    if (targetBucket === undefined) return;
     const { map } = await this.deps.client.map();
     const uncoveredShards = new Set(map.shards);
     const keys: RestoredKey[] = [];
@@ -107,11 +120,11 @@ export class KeyRestorer {
         keys.push({ key, versions: [], floor: this.floor, expiresAtMs: 0 });
       }
     }
-    await this.send(target, keys);
+    await this.restoreBatch(targetBucket, keys);
   }
 
   private get bucketIds(): ReadonlySet<number> {
-    return new Set(this.targets.keys());
+    return new Set(this.targetBucketNames.keys());
   }
 
   /** Restores the latest state of each key, reading the newest layer first. */
@@ -140,7 +153,8 @@ export class KeyRestorer {
     const nowMs = this.deps.clock.wallMs();
     for (const line of lines) {
       const { bucket } = line;
-      const key = this.targets.has(bucket) && isLatest(line) ? restoredKey(line, this.floor, nowMs) : undefined;
+      const key =
+        this.targetBucketNames.has(bucket) && isLatest(line) ? restoredKey(line, this.floor, nowMs) : undefined;
       if (key === undefined) continue;
       const batch = batchByBucket.get(bucket) ?? { keys: [], bytes: 0 };
       batchByBucket.set(bucket, batch);
@@ -158,9 +172,9 @@ export class KeyRestorer {
     while (this.inFlight.isFull) await this.inFlight.waitForAny();
     if (this.deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     if (this.failure !== undefined) throw this.failure;
-    const pendingSend = this.send(this.targets.get(bucket) as string, keys).then(
+    const pendingSend = this.restoreBatch(this.targetBucketNames.get(bucket) as string, keys).then(
       (leasedKeysSkipped) => {
-        this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + keys.length - leasedKeysSkipped);
+        this.restoredKeyCounts.set(bucket, (this.restoredKeyCounts.get(bucket) ?? 0) + keys.length - leasedKeysSkipped);
         this.leasedKeysSkipped.set(bucket, (this.leasedKeysSkipped.get(bucket) ?? 0) + leasedKeysSkipped);
       },
       (error: unknown) => {
@@ -171,34 +185,37 @@ export class KeyRestorer {
   }
 
   /** Returns the number of keys that were left out because their lease ended before they were written. */
-  private async send(target: string, keys: readonly RestoredKey[]): Promise<number> {
-    const outcomes = await this.write(target, keys);
+  private async restoreBatch(targetBucket: string, keys: readonly RestoredKey[]): Promise<number> {
+    const outcomes = await this.write(targetBucket, keys);
     for (const outcome of outcomes) {
       if (!outcome.ok && !isRingraftError(outcome.error, 'LEASE_OVER')) throw outcome.error;
     }
     return outcomes.filter(({ ok }) => !ok).length;
   }
 
-  private async write(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
+  private async write(targetBucket: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
     const { client } = this.deps;
     if (keys[0]?.lease === undefined || this.keepsLeasedRevisions)
-      return client.restoreMany(target, keys, writeTimeoutMs);
+      return client.restoreMany(targetBucket, keys, writeTimeoutMs);
     // Without the feature `leaseRecords`, a key's lease record is stored under the key's revision, so a restored one
     // could overwrite that of a live key. The keys therefore get new revisions, in the order of their old ones, which
     // preserves the order of a lock's waiters.
-    const pendingWrite = this.leasedWriteQueue.then(() => this.putInOrder(target, keys));
+    const pendingWrite = this.leasedWriteQueue.then(() => this.putInOrder(targetBucket, keys));
     this.leasedWriteQueue = pendingWrite.catch(() => {});
     return pendingWrite;
   }
 
-  private async putInOrder(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
+  private async putInOrder(targetBucket: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
     const { client, clock } = this.deps;
     const outcomes: Settled<unknown>[] = [];
     for (const { key, versions, lease, expiresAtMs } of keys) {
       const ttlOption = expiresAtMs > 0 && { ttlMs: Math.max(1, expiresAtMs - clock.wallMs()) };
       const options = { lease: lease as Buffer, ...ttlOption, timeoutMs: writeTimeoutMs };
       try {
-        outcomes.push({ ok: true, result: await client.put(target, key, (versions[0] as Version).value, options) });
+        outcomes.push({
+          ok: true,
+          result: await client.put(targetBucket, key, (versions[0] as Version).value, options),
+        });
       } catch (error) {
         if (!isRingraftError(error, 'LEASE_OVER')) throw error;
         outcomes.push({ ok: false, error });
@@ -209,7 +226,7 @@ export class KeyRestorer {
 
   /** Grants each lease again with its full TTL, and then restores the keys attached to it. */
   async restoreLeases(): Promise<void> {
-    const layer = this.chain.newest;
+    const layer = this.chain.newestLayer;
     this.keepsLeasedRevisions = supports(featureLevelOf((await this.deps.client.map()).map), 'leaseRecords');
     const bucketsWithTtl = new Set<number>(layer.manifest.buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
     const withoutBucketTtl = (line: BackupLine): BackupLine => {
@@ -219,10 +236,10 @@ export class KeyRestorer {
     for (const file of filesWith(layer.manifest, 'leases', this.bucketIds)) {
       const lines = Array.from(await readLines(layer, file), withoutBucketTtl);
       for (const line of lines) {
-        const target = this.targets.get(line.bucket);
+        const targetBucket = this.targetBucketNames.get(line.bucket);
         const name = leaseIn(line);
-        if (line.ttlMs === undefined || name === undefined || target === undefined) continue;
-        await this.deps.client.grant(target, name, line.ttlMs, { timeoutMs: writeTimeoutMs });
+        if (line.ttlMs === undefined || name === undefined || targetBucket === undefined) continue;
+        await this.deps.client.grant(targetBucket, name, line.ttlMs, { timeoutMs: writeTimeoutMs });
       }
       await this.restoreFile(lines);
       await this.waitForBatches();

@@ -35,7 +35,7 @@ function recordIn(line: BackupLine, lineNumber: number): ImportedRecord | undefi
 /** Returns the number of keys written. */
 export async function putRecords(
   { client, clock, signal }: RecordDeps,
-  target: string,
+  targetBucket: string,
   { lines, prefix, merge }: RecordSelection,
 ): Promise<number> {
   async function* batches(): AsyncGenerator<readonly ImportedRecord[]> {
@@ -45,7 +45,7 @@ export async function putRecords(
       yield records.filter(({ key }) => key.subarray(0, prefix.length).equals(prefix));
     }
   }
-  const result = await storeRecords(client, target, batches(), {
+  const result = await storeRecords(client, targetBucket, batches(), {
     timeoutMs: writeTimeoutMs,
     signal,
     merge: crdtKinds.find((kind) => kind === merge),

@@ -21,9 +21,9 @@ import {
   storedSettings,
 } from '../../../protocol/wire/index.js';
 import type { BackupChain } from '../chain.js';
-import { checkFiles, countLeased, keyLines, leaderlessLines } from '../data-files/read-lines.js';
+import { countLeasedKeys, latestKeyLines, leaderlessLines, verifyRequiredFiles } from '../data-files/read-lines.js';
 import { type BackupFile, isTemporaryBucket, temporaryBucketName } from '../manifest.js';
-import { KeyRestorer, type KeyRestorerDeps, raiseFloorAbove } from './key-restorer.js';
+import { KeyRestorer, type KeyRestorerDeps, raiseRevisionFloorAbove } from './key-restorer.js';
 import { putRecords } from './put-records.js';
 
 const managerTimeoutMs = 10_000;
@@ -32,7 +32,7 @@ export type RestoreOptions = {
   /** The bucket to restore. The default is all user buckets in the backup. */
   readonly bucket: string | undefined;
   /** A new name for the restored bucket. */
-  readonly as: string | undefined;
+  readonly newBucketName: string | undefined;
   /** If set, only keys with this prefix are restored, as new writes to an existing bucket. */
   readonly prefix: Buffer | undefined;
   /** Whether an existing bucket of the same name is replaced even if it has keys. */
@@ -73,7 +73,7 @@ export const isUserBucket = (name: string): boolean => !isTemporaryBucket(name) 
 
 const isLeaderless = ({ bucket }: RestoreTarget): boolean => bucket.mode === 'leaderless';
 
-const leftOutField = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
+const leasedLeftOutField = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
 
 type IndexProblems = Pick<RestoredBucket, 'indexesWithDuplicates' | 'indexesWithLongLists'>;
 
@@ -96,7 +96,7 @@ export type PlannedRestore = {
   readonly action: 'create' | 'replace' | 'write';
 };
 
-function selectBuckets({ newest: { manifest } }: BackupChain, { bucket }: RestoreOptions): readonly ShownBucket[] {
+function selectBuckets({ newestLayer: { manifest } }: BackupChain, { bucket }: RestoreOptions): readonly ShownBucket[] {
   const selectedBuckets = manifest.buckets.filter(({ name }) =>
     bucket === undefined ? isUserBucket(name) : name === bucket,
   );
@@ -115,17 +115,17 @@ export async function planRestore(
   options: RestoreOptions,
 ): Promise<readonly PlannedRestore[]> {
   const selectedBuckets = selectBuckets(chain, options);
-  const targets = selectedBuckets.map((bucket) => ({ bucket, name: options.as ?? bucket.name }));
-  const isPartial = options.prefix !== undefined;
-  if (isPartial) for (const { name } of targets) await client.bucketNamed(name);
-  else if (options.as !== undefined) checkNewBucketName(options.as);
-  const existingBuckets = isPartial ? [] : await checkTargetBuckets(client, targets, options.shouldReplace);
-  await checkFiles(chain, new Set(selectedBuckets.map(({ id }) => id)), (file) => {
+  const targets = selectedBuckets.map((bucket) => ({ bucket, name: options.newBucketName ?? bucket.name }));
+  const isPrefixRestore = options.prefix !== undefined;
+  if (isPrefixRestore) for (const { name } of targets) await client.bucketNamed(name);
+  else if (options.newBucketName !== undefined) checkNewBucketName(options.newBucketName);
+  const existingBuckets = isPrefixRestore ? [] : await checkTargetsReplaceable(client, targets, options.shouldReplace);
+  await verifyRequiredFiles(chain, new Set(selectedBuckets.map(({ id }) => id)), (file) => {
     if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     onFileChecked?.(file);
   });
   return targets.map(({ name }) => {
-    if (isPartial) return { bucket: name, action: 'write' };
+    if (isPrefixRestore) return { bucket: name, action: 'write' };
     return { bucket: name, action: findLiveBucket(existingBuckets, name) === undefined ? 'create' : 'replace' };
   });
 }
@@ -135,7 +135,7 @@ export async function restoreBackup(
   chain: BackupChain,
   options: RestoreOptions,
 ): Promise<readonly RestoredBucket[]> {
-  const { as, prefix } = options;
+  const { newBucketName, prefix } = options;
   await planRestore(deps, chain, options);
   deps.onBegin?.();
   const selectedBuckets = selectBuckets(chain, options);
@@ -143,34 +143,36 @@ export async function restoreBackup(
   const targets = selectedBuckets.map(
     (target): RestoreTarget => ({
       bucket: target,
-      name: as ?? target.name,
+      name: newBucketName ?? target.name,
       temporaryName: temporaryBucketName(target.id, runId),
     }),
   );
-  if (prefix !== undefined) return [await restoreKeys(deps, chain, targets[0] as RestoreTarget, prefix)];
-  const existingBuckets = await checkTargetBuckets(deps.client, targets, options.shouldReplace);
+  if (prefix !== undefined) return [await restoreKeysWithPrefix(deps, chain, targets[0] as RestoreTarget, prefix)];
+  const existingBuckets = await checkTargetsReplaceable(deps.client, targets, options.shouldReplace);
   try {
     for (const target of targets) await createTemporaryBucket(deps.client, target, existingBuckets);
-    const { counts, leasedKeysSkipped } = await fillBuckets(deps, chain, targets).catch(async (error: unknown) => {
-      if (isRingraftError(error, 'NOT_FOUND')) await checkTemporaryBuckets(deps.client, targets);
-      throw error;
-    });
+    const { restoredKeyCounts, leasedKeysSkipped } = await fillBuckets(deps, chain, targets).catch(
+      async (error: unknown) => {
+        if (isRingraftError(error, 'NOT_FOUND')) await checkTemporaryBucketsExist(deps.client, targets);
+        throw error;
+      },
+    );
     const indexProblems = new Map<number, IndexProblems>();
     for (const target of targets) indexProblems.set(target.bucket.id, await addIndexes(deps, target));
     if (deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     // The check is repeated: a client may have written to an empty bucket meanwhile.
-    const currentBuckets = await checkTargetBuckets(deps.client, targets, options.shouldReplace);
-    await checkTemporaryBuckets(deps.client, targets);
+    const currentBuckets = await checkTargetsReplaceable(deps.client, targets, options.shouldReplace);
+    await checkTemporaryBucketsExist(deps.client, targets);
     for (const { bucket, name, temporaryName } of targets) {
       const replacedBucket = findLiveBucket(currentBuckets, name);
       if (bucket.ordered === true && replacedBucket?.ordered === true)
-        await raiseFloorAbove(deps.client, replacedBucket, temporaryName);
+        await raiseRevisionFloorAbove(deps.client, replacedBucket, temporaryName);
     }
     await renameTemporaryBuckets(deps.client, targets);
     return targets.map(({ name, bucket: { id, mirror } }) => ({
       bucket: name,
-      keys: counts.get(id) ?? 0,
-      ...leftOutField(leasedKeysSkipped.get(id) ?? 0),
+      keys: restoredKeyCounts.get(id) ?? 0,
+      ...leasedLeftOutField(leasedKeysSkipped.get(id) ?? 0),
       ...(mirror && { followed: mirror.from }),
       ...indexProblems.get(id),
     }));
@@ -180,7 +182,7 @@ export async function restoreBackup(
   }
 }
 
-async function checkTemporaryBuckets(client: RingraftClient, targets: readonly RestoreTarget[]): Promise<void> {
+async function checkTemporaryBucketsExist(client: RingraftClient, targets: readonly RestoreTarget[]): Promise<void> {
   const { buckets } = await fetchBuckets(client, managerTimeoutMs);
   const missingTarget = targets.find(({ temporaryName }) => findLiveBucket(buckets, temporaryName) === undefined);
   if (missingTarget === undefined) return;
@@ -210,7 +212,7 @@ async function renameTemporaryBuckets(client: RingraftClient, targets: readonly 
   }
 }
 
-async function restoreKeys(
+async function restoreKeysWithPrefix(
   deps: KeyRestorerDeps,
   chain: BackupChain,
   target: RestoreTarget,
@@ -220,17 +222,17 @@ async function restoreKeys(
   const { merging } = await deps.client.bucketNamed(name);
   const lines = isLeaderless(target)
     ? leaderlessLines(chain, bucket.id, deps.onFile)
-    : keyLines(chain, bucket.id, deps.onFile);
-  const leftOut = await countLeased(chain, bucket.id, prefix);
+    : latestKeyLines(chain, bucket.id, deps.onFile);
+  const skippedLeasedCount = await countLeasedKeys(chain, bucket.id, prefix);
   const keys = await putRecords(deps, name, { lines, prefix, merge: merging?.kind });
-  return { bucket: name, keys, ...leftOutField(leftOut) };
+  return { bucket: name, keys, ...leasedLeftOutField(skippedLeasedCount) };
 }
 
 /**
  * Throws CONFLICT if a target bucket has keys and `shouldReplace` is false, or only one of the two buckets is ordered. Locks
  * would then move to other shards, which do not know who still holds them. Returns the cluster's buckets.
  */
-async function checkTargetBuckets(
+async function checkTargetsReplaceable(
   client: RingraftClient,
   targets: readonly Pick<RestoreTarget, 'name' | 'bucket'>[],
   shouldReplace: boolean,
@@ -302,24 +304,24 @@ async function fillBuckets(
   deps: KeyRestorerDeps,
   chain: BackupChain,
   targets: readonly RestoreTarget[],
-): Promise<Pick<KeyRestorer, 'counts' | 'leasedKeysSkipped'>> {
+): Promise<Pick<KeyRestorer, 'restoredKeyCounts' | 'leasedKeysSkipped'>> {
   const raftTargets = targets.filter((target) => !isLeaderless(target));
   const targetNames = new Map(raftTargets.map(({ bucket, temporaryName }) => [bucket.id, temporaryName]));
   const restorer = new KeyRestorer(deps, chain, targetNames);
-  await restorer.raiseFloors();
+  await restorer.raiseRevisionFloors();
   await restorer.restore();
-  const counts = new Map(restorer.counts);
+  const restoredKeyCounts = new Map(restorer.restoredKeyCounts);
   for (const { bucket, temporaryName } of targets.filter(isLeaderless)) {
     const lines = leaderlessLines(chain, bucket.id, deps.onFile);
-    counts.set(
+    restoredKeyCounts.set(
       bucket.id,
       await putRecords(deps, temporaryName, { lines, prefix: Buffer.alloc(0), merge: bucket.merge }),
     );
   }
   // Leases come last, because their TTLs start to run when they are restored.
   await restorer.restoreLeases();
-  for (const [id, count] of restorer.counts) counts.set(id, count);
-  return { counts, leasedKeysSkipped: restorer.leasedKeysSkipped };
+  for (const [id, count] of restorer.restoredKeyCounts) restoredKeyCounts.set(id, count);
+  return { restoredKeyCounts, leasedKeysSkipped: restorer.leasedKeysSkipped };
 }
 
 /**
@@ -330,7 +332,7 @@ async function addIndexes(
   { client, clock, signal }: KeyRestorerDeps,
   { bucket, temporaryName: name }: RestoreTarget,
 ): Promise<IndexProblems> {
-  const duplicateIndexes: string[] = [];
+  const indexesHavingDuplicates: string[] = [];
   const overfilledIndexes: string[] = [];
   for (const { name: index, on, unique } of bucket.indexes ?? []) {
     const indexSpec = { name, index, on };
@@ -343,11 +345,11 @@ async function addIndexes(
       if (hasDuplicates && unique === true && bucket.mirror === undefined) throw error;
       await runBucketCommand(client, { op: 'createIndex', ...indexSpec, unique: true }, managerTimeoutMs);
       await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, managerTimeoutMs);
-      (hasDuplicates ? duplicateIndexes : overfilledIndexes).push(index);
+      (hasDuplicates ? indexesHavingDuplicates : overfilledIndexes).push(index);
     }
   }
   return {
-    ...(duplicateIndexes.length > 0 && { indexesWithDuplicates: duplicateIndexes }),
+    ...(indexesHavingDuplicates.length > 0 && { indexesWithDuplicates: indexesHavingDuplicates }),
     ...(overfilledIndexes.length > 0 && { indexesWithLongLists: overfilledIndexes }),
   };
 }

@@ -7,7 +7,7 @@ import { sparkline } from './sparkline.js';
 
 const refreshMs = 500;
 const sparklineSeconds = 40;
-const barCells = 24;
+const progressBarWidth = 24;
 
 export type LiveViewState = {
   /** A short description of the workload. */
@@ -16,7 +16,7 @@ export type LiveViewState = {
   readonly startMs: number;
   readonly endMs: number;
   readonly measurements: Measurements;
-  readonly load: Pick<LoadGenerator, 'inFlight' | 'waiting'>;
+  readonly load: Pick<LoadGenerator, 'inFlight' | 'overdueCount'>;
 };
 
 const padColumn = (text: string): string => text.padStart(12);
@@ -28,14 +28,16 @@ function latencyLine(name: string, { p50, p99, p999 }: Pick<LatencyMs, 'p50' | '
 
 /** Returns the lines of the display. The row "last second" covers the last complete second. */
 export function liveLines({ title, nowMs, startMs, endMs, measurements, load }: LiveViewState): readonly string[] {
-  const { countFromMs, intervals, failed, unknown } = measurements;
-  const isWarmedUp = nowMs >= countFromMs;
-  const [fromMs, toMs] = isWarmedUp ? [countFromMs, endMs] : [startMs, countFromMs];
+  const { measureFromMs, intervals, failed, unknown } = measurements;
+  const isWarmedUp = nowMs >= measureFromMs;
+  const [fromMs, toMs] = isWarmedUp ? [measureFromMs, endMs] : [startMs, measureFromMs];
   const elapsedMs = Math.min(nowMs, toMs) - fromMs;
-  const progressBar = '█'.repeat(Math.floor((elapsedMs / Math.max(1, toMs - fromMs)) * barCells)).padEnd(barCells, '░');
+  const progressBar = '█'
+    .repeat(Math.floor((elapsedMs / Math.max(1, toMs - fromMs)) * progressBarWidth))
+    .padEnd(progressBarWidth, '░');
   const elapsedText = `${Math.floor(elapsedMs / 1000)} of ${((toMs - fromMs) / 1000).toFixed(0)} s`;
   const phaseText = !isWarmedUp ? ' of warm-up' : nowMs > endMs ? ', waiting for the last responses' : '';
-  const queuedText = load.waiting > 0 ? `, ${formatCount(load.waiting)} queued` : '';
+  const queuedText = load.overdueCount > 0 ? `, ${formatCount(load.overdueCount)} queued` : '';
   const headerLines = [
     `${title}  ${progressBar}  ${elapsedText}${phaseText}`,
     `${formatCount(load.inFlight)} in flight${queuedText}; ${formatCount(failed)} failed, ${formatCount(unknown)} unknown`,

@@ -13,7 +13,7 @@ import {
 import type { BenchResult, RateResult } from './result.js';
 
 /** From this CPU usage on, the report warns that the client may be the bottleneck. */
-const busyClientCores = 0.9;
+const clientCpuWarningCores = 0.9;
 
 const formatMs = (value: number): string => value.toFixed(2);
 
@@ -29,8 +29,8 @@ export function formatReport(result: BenchResult, colors: Colors): string {
   return [
     metricsTable(result, colors),
     ...(result.rate === undefined ? [] : [`${rateLine(result.rate)}\n`]),
-    ...minutesLines(result),
-    ...(result.clientCpuCores < busyClientCores ? [] : [clientCpuWarning(result.clientCpuCores)]),
+    ...firstAndLastMinuteLines(result),
+    ...(result.clientCpuCores < clientCpuWarningCores ? [] : [clientCpuWarning(result.clientCpuCores)]),
     ...(result.isInterrupted ? [`interrupted after measuring for ${result.seconds.toFixed(1)} s\n`] : []),
   ].join('');
 }
@@ -67,7 +67,7 @@ function rateLine({ asked, achieved, isKept, mostInFlight, mostWaiting, neverSen
   return `${verdictText}: ${formatCount(achieved)}/s of ${formatCount(asked)}/s (${achievedPercent} %), at most ${formatCount(mostInFlight)} in flight and ${formatCount(mostWaiting)} waiting${neverSentText}`;
 }
 
-function minutesLines({ minutes }: BenchResult): readonly string[] {
+function firstAndLastMinuteLines({ minutes }: BenchResult): readonly string[] {
   if (minutes === undefined) return [];
   const { first, last } = minutes;
   const { percent } = metricChange(first.p999, last.p999);

@@ -59,15 +59,15 @@ export type BenchRunInfo = {
  * The fraction of the requested rate that counts as sustained. It is below 1 because the number of operations in flight
  * may differ between the start and the end of the measurement.
  */
-const sustainedShare = 0.99;
+const minSustainedRateShare = 0.99;
 
 export function buildResult(measurements: Measurements, load: LoadGenerator, runInfo: BenchRunInfo): BenchResult {
   const { version, wallMs, nowMs, setting, isInterrupted, clientCpuSeconds } = runInfo;
   const { ok, failed, unknown, errors, intervals } = measurements;
-  const seconds = measurements.seconds(nowMs);
+  const seconds = measurements.measuredSeconds(nowMs);
   const perSecond = measurements.perSecond(nowMs);
   const requestedRate = setting.rate;
-  const minutes = measurements.minutes();
+  const minutes = measurements.firstAndLastMinute();
   return {
     format: benchFormat,
     version,
@@ -92,6 +92,6 @@ export function buildResult(measurements: Measurements, load: LoadGenerator, run
 
 function rateResult(load: LoadGenerator, requestedRate: number, achievedRate: number, seconds: number): RateResult {
   const { mostInFlight, mostWaiting, neverSent } = load;
-  const isSustained = neverSent === 0 && achievedRate * seconds + 1 >= sustainedShare * requestedRate * seconds;
+  const isSustained = neverSent === 0 && achievedRate * seconds + 1 >= minSustainedRateShare * requestedRate * seconds;
   return { asked: requestedRate, achieved: achievedRate, isKept: isSustained, mostInFlight, mostWaiting, neverSent };
 }

@@ -10,45 +10,45 @@ import { createOperation, type Workload } from './workload.js';
 
 export type BenchOptions = {
   readonly workload: Workload;
-  readonly pressure: LoadIntensity;
+  readonly intensity: LoadIntensity;
   readonly seconds: number;
   readonly warmupSeconds: number;
   readonly isLive: boolean;
   readonly version: string;
 };
 
-function benchSettingsOf({ workload, pressure, seconds, warmupSeconds }: BenchOptions): BenchSettings {
+function benchSettingsOf({ workload, intensity, seconds, warmupSeconds }: BenchOptions): BenchSettings {
   const { operation, bucket, valueBytes, keys, consistency } = workload;
-  const { type: loop, ...loadParameters } = pressure;
+  const { type: loop, ...loadParameters } = intensity;
   const readSettings = operation === 'put' ? {} : { consistency };
   return { loop, operation, bucket, ...loadParameters, valueBytes, keys, ...readSettings, seconds, warmupSeconds };
 }
 
-const titleOf = ({ workload, pressure }: BenchOptions): string =>
-  pressure.type === 'open'
-    ? `${workload.operation}, ${formatCount(pressure.rate)}/s`
-    : `${workload.operation}, ${formatCount(pressure.concurrency)} in flight`;
+const titleOf = ({ workload, intensity }: BenchOptions): string =>
+  intensity.type === 'open'
+    ? `${workload.operation}, ${formatCount(intensity.rate)}/s`
+    : `${workload.operation}, ${formatCount(intensity.concurrency)} in flight`;
 
 export async function runBench(
   client: RingraftClient,
   options: BenchOptions,
   { io, clock }: { readonly io: Io; readonly clock: Clock },
 ): Promise<BenchResult> {
-  const { workload, pressure: intensity, seconds, warmupSeconds } = options;
+  const { workload, intensity, seconds, warmupSeconds } = options;
   const loadRun = new LoadRun({
     clock,
     intensity,
     warmupSeconds,
     seconds,
-    operate: createOperation(client, workload),
+    runOperation: createOperation(client, workload),
     responseTimeoutMs: workload.timeoutMs,
     signal: io.signal,
   });
-  const { startMs, endMs, measurements, load } = loadRun;
+  const { startMs, endMs, measurements, generator } = loadRun;
   const view = new LiveView(io, clock, () => {
     const nowMs = clock.nowMs();
-    measurements.advance(nowMs);
-    return { title: titleOf(options), nowMs, startMs, endMs, measurements, load };
+    measurements.closeElapsedSeconds(nowMs);
+    return { title: titleOf(options), nowMs, startMs, endMs, measurements, load: generator };
   });
   if (options.isLive) view.start();
   try {
@@ -56,7 +56,7 @@ export async function runBench(
   } finally {
     view.stop();
   }
-  return buildResult(measurements, load, {
+  return buildResult(measurements, generator, {
     version: options.version,
     wallMs: clock.wallMs(),
     nowMs: clock.nowMs(),

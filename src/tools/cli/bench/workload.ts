@@ -19,7 +19,7 @@ export type Workload = {
 const keyOf = (keyNumber: number): Buffer => Buffer.from(numberedKey('bench', keyNumber));
 
 /** Writes every key once, so that reads find a value. */
-export async function loadKeys(
+export async function prepopulateKeys(
   client: RingraftClient,
   { bucket, valueBytes, keys, timeoutMs }: Workload,
   { signal, onLoaded }: { readonly signal: AbortSignal; readonly onLoaded: (keys: number) => void },

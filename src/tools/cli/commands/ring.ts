@@ -10,7 +10,7 @@ import { formatArcRange } from '../output/ring-arcs.js';
 import { plan } from './ring/plan.js';
 import { describeLayout, readLayout } from './ring/ring-layout.js';
 
-const defaultColumns = 80;
+const defaultTerminalWidth = 80;
 
 async function printRing(
   { io, args }: Context,
@@ -50,7 +50,7 @@ async function printRing(
     await write(io.out, `${pluralize(layout.leaving.size, 'shard')} ${verb} being moved; see \`kvctl shard moves\`\n`);
   }
   if (include.draw)
-    await write(io.out, `\n${drawRing(layout, Math.min(io.out.columns ?? defaultColumns, 120), colors)}`);
+    await write(io.out, `\n${drawRing(layout, Math.min(io.out.columns ?? defaultTerminalWidth, 120), colors)}`);
   if (!include.shards) return;
   const arcRows: (string | number)[][] = shards.map(({ id, start, end, replicas, leaving }) => [
     id,

@@ -1,6 +1,6 @@
 /** What data commands need to know about a bucket. An administrator reads the cluster map, and an application asks a node. */
 import { emptyBytes, failoverCodes, hasCode, RingraftError } from '../../../base/index.js';
-import { areLocksHeld, findLiveBucket, type MapBucket, type MergeKind } from '../../../protocol/wire/index.js';
+import { areLocksSuspended, findLiveBucket, type MapBucket, type MergeKind } from '../../../protocol/wire/index.js';
 import type { Context } from '../frame/context.js';
 
 export type BucketLookup = {
@@ -20,7 +20,7 @@ export async function lookUpBucket(context: Context, name: string, key: Buffer =
   const application = await context.connectApplication();
   if (application === undefined) {
     const { map } = await (await context.connect()).map(context.timeoutMs);
-    return { bucket: findLiveBucket(map.buckets, name), areLocksHeld: areLocksHeld(map, context.clock.wallMs()) };
+    return { bucket: findLiveBucket(map.buckets, name), areLocksHeld: areLocksSuspended(map, context.clock.wallMs()) };
   }
   const description = await application.describe(name, context.signal, key);
   if (description === undefined) throw cannotDescribeError();

@@ -16,10 +16,10 @@ export function withMajorityAdvice(error: unknown, advice: string): unknown {
   return new RingraftError(code, `${message}; ${advice}`, { happened, fields, cause: error });
 }
 
-const startAdvice = 'run `kvctl status` and start the nodes that are down (in a local cluster: `kvctl up`)';
+const startNodesAdvice = 'run `kvctl status` and start the nodes that are down (in a local cluster: `kvctl up`)';
 
 const lostMajorityAdvice = (advice: string): string =>
-  `${startAdvice}. Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;
+  `${startNodesAdvice}. Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;
 
 export const backupAdvice = (directory: string): string =>
   lostMajorityAdvice(`\`kvctl backup create --consistency one ${directory}\` saves what the remaining replicas have`);
@@ -30,7 +30,7 @@ export const exportAdvice = lostMajorityAdvice(
 
 const readAdvice = lostMajorityAdvice('`--consistency one` reads from the remaining replicas');
 
-const replicaAdvice =
+const noReplicaLeftAdvice =
   'if a shard has no replica left, `kvctl export --consistency one --partial` saves the other shards, and `kvctl cluster recover` continues with them';
 
 const withFailureAdvice = (command: CliCommand, adviceFor: (context: Context) => string): CliCommand => ({
@@ -43,9 +43,9 @@ const withFailureAdvice = (command: CliCommand, adviceFor: (context: Context) =>
 
 /** Wraps a read command so that its error suggests what to do when no leader responds. */
 export const withReadAdvice = (command: CliCommand): CliCommand =>
-  withFailureAdvice(command, ({ args }) => (args.consistency === 'one' ? replicaAdvice : readAdvice));
+  withFailureAdvice(command, ({ args }) => (args.consistency === 'one' ? noReplicaLeftAdvice : readAdvice));
 
-export const withWriteAdvice = (command: CliCommand): CliCommand => withFailureAdvice(command, () => startAdvice);
+export const withWriteAdvice = (command: CliCommand): CliCommand => withFailureAdvice(command, () => startNodesAdvice);
 
 /** Fetches a node's copy of the cluster map, which needs no manager. */
 export async function fetchNodeMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {

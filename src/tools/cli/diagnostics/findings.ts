@@ -58,7 +58,7 @@ function partlyReachableText({ node, hearing, deaf }: PartlyReachable): string {
   return `messages from ${node} reach ${hearing.join(', ')}, but not ${unreachedText}. Check the network and the NATS routes between them`;
 }
 
-function olderDiskText({ node, rebuilding }: Extract<NodeFinding, { readonly type: 'olderDisk' }>): string {
+function diskRollbackText({ node, rebuilding }: Extract<NodeFinding, { readonly type: 'olderDisk' }>): string {
   const progress =
     rebuilding === 0
       ? 'no replicas remain to be rebuilt. See its log for the outcome of each shard'
@@ -138,7 +138,7 @@ export function findingText(finding: HealthFinding): string {
     case 'lastBackup':
       return backupText(finding.backup);
     case 'olderDisk':
-      return olderDiskText(finding);
+      return diskRollbackText(finding);
     case 'aliveButSilent':
       return `${finding.node} does not respond to kvctl, although the manager reports it alive. If this persists, check its load and the NATS routes`;
     case 'deadButAnswering':

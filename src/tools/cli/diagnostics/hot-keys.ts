@@ -16,9 +16,9 @@ export type TrafficSummary = Rates & {
 /** The minimum share of all traffic for a key or tag to count as hot. */
 const minHotShare = 0.2;
 /** The minimum number of operations per second for anything to count as hot. */
-const minPerSecond = 100;
+const minHotOpsPerSecond = 100;
 /** A shard with fewer operations a second is not worth a split. */
-const minSplitPerSecond = 500;
+const minOpsPerSecondToSplit = 500;
 /**
  * A shard is too hot if its load exceeds this multiple of the average load per node. No placement of leaders can
  * balance it.
@@ -53,7 +53,7 @@ const tagsOf = ({ keys, tags }: NodeTraffic): readonly BusyKey[] =>
     );
 
 /** Sums the traffic of all nodes. Several nodes may serve reads of the same key. */
-export function trafficOf(nodes: readonly NodeTraffic[]): TrafficSummary {
+export function summarizeTraffic(nodes: readonly NodeTraffic[]): TrafficSummary {
   const keys = nodes.flatMap((node) => node.keys.map(decodeKeyTraffic));
   const shards = mergeByName(
     nodes.flatMap((node) => node.shards),
@@ -70,7 +70,8 @@ export function trafficOf(nodes: readonly NodeTraffic[]): TrafficSummary {
 
 const formatPercent = (fraction: number): string => `${Math.round(100 * fraction)} %`;
 
-const isHot = (rate: number, overallRate: number): boolean => rate >= minPerSecond && rate >= minHotShare * overallRate;
+const isHot = (rate: number, overallRate: number): boolean =>
+  rate >= minHotOpsPerSecond && rate >= minHotShare * overallRate;
 
 type KeyFormatter = (key: Buffer) => string;
 
@@ -118,7 +119,7 @@ function shardAdvice(traffic: TrafficSummary, map: ClusterMap): readonly string[
     const isDominatedByOneKey = [...traffic.keys, ...traffic.tags].some(
       (entry) => entry.shardId === shard.shardId && totalRate(entry) > rate / 2,
     );
-    return rate >= minSplitPerSecond && isOutlier && !isDominatedByOneKey;
+    return rate >= minOpsPerSecondToSplit && isOutlier && !isDominatedByOneKey;
   });
   return splittableShards.map(
     (shard) =>

@@ -5,11 +5,12 @@ import type { ReplicaMember, ShardFinding } from '../../health/index.js';
 import { differenceText } from './replica-differences.js';
 
 /** Names a replica by its node if that is known, otherwise by its id. */
-export const memberText = ({ replicaId, node }: ReplicaMember): string => node ?? `replica ${replicaId}`;
+export const replicaLabel = ({ replicaId, node }: ReplicaMember): string => node ?? `replica ${replicaId}`;
 
-const memberWithId = (member: ReplicaMember): string => `${member.replicaId} on ${memberText(member)}`;
+const replicaLabelWithId = (member: ReplicaMember): string => `${member.replicaId} on ${replicaLabel(member)}`;
 
-const membersWithIds = (members: readonly ReplicaMember[]): string => formatList(members.map(memberWithId)) || 'none';
+const replicaLabelsWithIds = (members: readonly ReplicaMember[]): string =>
+  formatList(members.map(replicaLabelWithId)) || 'none';
 
 type ClaimedLeaders = Extract<ShardFinding, { readonly type: 'leadersOfOneTerm' | 'olderLeaders' }>['leaders'];
 
@@ -35,13 +36,13 @@ export function shardFindingText(finding: ShardFinding): string {
     case 'replicasDiffer':
       return `its replicas are inconsistent: ${differenceText(finding)}`;
     case 'joint': {
-      const change = `adding ${membersWithIds(finding.coming)}, removing ${membersWithIds(finding.going)}`;
+      const change = `adding ${replicaLabelsWithIds(finding.coming)}, removing ${replicaLabelsWithIds(finding.going)}`;
       return `the voters are changing (${change}); meanwhile, writes need a majority of both the old and the new voters`;
     }
     case 'learner':
-      return `replica ${memberWithId(finding.member)} is a learner: it is catching up and does not vote yet`;
+      return `replica ${replicaLabelWithId(finding.member)} is a learner: it is catching up and does not vote yet`;
     case 'handOver':
-      return `leadership is being transferred to ${memberText(finding.to)}`;
+      return `leadership is being transferred to ${replicaLabel(finding.to)}`;
     case 'nodeDown':
       return `${finding.node} is down`;
     case 'nodeSilent':
@@ -63,13 +64,13 @@ export function shardFindingText(finding: ShardFinding): string {
     case 'leaderUnknown':
       return `${finding.node} knows of no leader`;
     case 'sentSnapshot':
-      return `${memberText(finding.member)} is far behind, and is catching up from a Raft snapshot`;
+      return `${replicaLabel(finding.member)} is far behind, and is catching up from a Raft snapshot`;
     case 'followerDeaf': {
       const lagSuffix = finding.entries === 0 ? '' : `, and ${lagText(finding.entries)}`;
-      return `${memberText(finding.member)} does not respond to the leader${lagSuffix}`;
+      return `${replicaLabel(finding.member)} does not respond to the leader${lagSuffix}`;
     }
     case 'followerBehind':
-      return `${memberText(finding.member)} ${lagText(finding.entries)}`;
+      return `${replicaLabel(finding.member)} ${lagText(finding.entries)}`;
     default:
       return assertNever(finding);
   }

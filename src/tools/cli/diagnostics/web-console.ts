@@ -3,7 +3,7 @@ import { bucketNameById, fetchTraffic } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { type ConsoleDeps, type HotKeysReport, startConsole } from '../../console/index.js';
 import { findingText } from './findings.js';
-import { hotSpotAdvice, trafficOf } from './hot-keys.js';
+import { hotSpotAdvice, summarizeTraffic } from './hot-keys.js';
 
 /**
  * The timeout for traffic statistics. It is short so that an unresponsive node does not stall the console's polling.
@@ -13,7 +13,7 @@ const maxHotKeys = 8;
 
 async function fetchHotKeys(client: RingraftClient, timeoutMs: number): Promise<HotKeysReport> {
   const { map, nodes } = await fetchTraffic(client, timeoutMs);
-  const traffic = trafficOf(nodes);
+  const traffic = summarizeTraffic(nodes);
   const keys = traffic.keys.slice(0, maxHotKeys);
   return {
     keys: keys.map(({ bucketId, ...rates }) => ({ ...rates, bucket: bucketNameById(map, bucketId) })),

@@ -7,18 +7,18 @@ import { type ClusterConfig, loadConfig } from '../../../protocol/config/index.j
 import {
   commandLineFor,
   defaultConfigName,
-  effectiveConfigOf,
+  effectiveConfigPathOf,
   isSecuredDirectory,
   type LocalProcesses,
   type LocalState,
+  localAdminConfig,
   localClusterAt,
-  localConfig,
   readBootstrappedCluster,
   readState,
   type StateSearch,
-  searchedText,
+  searchLocationText,
   searchStateDirectory,
-  serversOf,
+  serverUrlsOf,
   stateDirectoryName,
 } from '../../local-cluster/index.js';
 import type { Io } from '../../terminal/index.js';
@@ -29,7 +29,7 @@ type ClusterSelectionOptions = { readonly [Name in 'server' | 'cluster' | 'confi
 export type ConnectionTarget = Pick<ConnectRequest, 'config' | 'servers'> & { readonly cluster: string | undefined };
 
 export class ClusterSelection {
-  private search: StateSearch | undefined;
+  private cachedStateSearch: StateSearch | undefined;
   private isTakeoverChecked = false;
 
   constructor(
@@ -48,11 +48,11 @@ export class ClusterSelection {
   }
 
   get stateSearch(): StateSearch {
-    this.search ??= this.searchState();
-    return this.search;
+    this.cachedStateSearch ??= this.findStateDirectory();
+    return this.cachedStateSearch;
   }
 
-  private searchState(): StateSearch {
+  private findStateDirectory(): StateSearch {
     const ownSearch = { directory: this.ownStateDirectory, lastSearched: dirname(this.ownStateDirectory) };
     if (this.args.stateDir !== undefined) return ownSearch;
     if (this.args.config === undefined) return searchStateDirectory(process.cwd());
@@ -86,17 +86,17 @@ export class ClusterSelection {
    * Resolves the cluster to connect to. In order of precedence: the explicitly named servers, the local cluster, the
    * servers in `--config`.
    */
-  target(): ConnectionTarget {
+  resolveTarget(): ConnectionTarget {
     const localState = readState(this.stateSearch.directory);
     const servers = this.explicitServers;
-    if (servers !== undefined) return this.targetAt(servers, localState);
+    if (servers !== undefined) return this.targetForServers(servers, localState);
     const namedConfig = this.args.config === undefined ? undefined : loadConfig(this.configPath);
     if (localState !== undefined && (namedConfig === undefined || this.refersToLocal(localState, namedConfig))) {
       // The file that the local cluster was started from has no credentials for a secured nats-server, so prefer the
       // cluster's admin configuration.
       const config =
         namedConfig === undefined || this.configPath === localState.source
-          ? (localConfig(localState) ?? namedConfig)
+          ? (localAdminConfig(localState) ?? namedConfig)
           : namedConfig;
       return {
         config,
@@ -106,7 +106,8 @@ export class ClusterSelection {
     }
     if (namedConfig === undefined) throw this.noClusterError();
     const cluster = this.args.cluster ?? namedConfig.cluster;
-    if (localState === undefined && !this.isTakeoverChecked) this.checkNotTakenOver(cluster, namedConfig.nats.servers);
+    if (localState === undefined && !this.isTakeoverChecked)
+      this.checkAddressNotTakenOver(cluster, namedConfig.nats.servers);
     this.isTakeoverChecked = true;
     return { config: namedConfig, servers: namedConfig.nats.servers, cluster };
   }
@@ -115,11 +116,11 @@ export class ClusterSelection {
    * Throws if `--config` is the file of a stopped local cluster, and the local cluster of another directory would
    * respond instead. Most have the same name and port. Programs that the user started from the file are not affected.
    */
-  private checkNotTakenOver(cluster: string, servers: readonly string[]): void {
+  private checkAddressNotTakenOver(cluster: string, servers: readonly string[]): void {
     const { configPath } = this;
     const isEffectiveConfig = basename(dirname(configPath)) === stateDirectoryName;
     const directory = isEffectiveConfig ? dirname(configPath) : this.stateSearch.directory;
-    if (!existsSync(effectiveConfigOf(directory)) || readState(directory) !== undefined) return;
+    if (!existsSync(effectiveConfigPathOf(directory)) || readState(directory) !== undefined) return;
     const otherCluster = localClusterAt(cluster, servers);
     if (otherCluster === undefined || readState(otherCluster.stateDirectory)?.source === configPath) return;
     if (!isEffectiveConfig && readBootstrappedCluster(directory, configPath)?.source !== configPath) return;
@@ -138,7 +139,7 @@ export class ClusterSelection {
     if (cluster !== localState.cluster) return false;
     if (localState.source === undefined || [localState.source, localState.configPath].includes(this.configPath))
       return true;
-    return serversOf(localState).some((url) => nats.servers.includes(url));
+    return serverUrlsOf(localState).some((url) => nats.servers.includes(url));
   }
 
   /**
@@ -146,16 +147,16 @@ export class ClusterSelection {
    * the cluster name and the credentials, but never the servers: the user did not choose that file, and its default
    * server may belong to an unrelated system.
    */
-  private targetAt(servers: readonly string[], localState: LocalState | undefined): ConnectionTarget {
+  private targetForServers(servers: readonly string[], localState: LocalState | undefined): ConnectionTarget {
     const hasConfigFile = this.args.config !== undefined || existsSync(this.configPath);
     const config = hasConfigFile ? loadConfig(this.configPath) : undefined;
     const cluster = this.args.cluster ?? config?.cluster;
-    if (localState === undefined || !servers.every((url) => serversOf(localState).includes(url))) {
+    if (localState === undefined || !servers.every((url) => serverUrlsOf(localState).includes(url))) {
       return { config, servers, cluster };
     }
     // The administrator's login goes only to the running local cluster, and never replaces a login of the user's choice.
     const hasLogin = this.args.config !== undefined || config?.nats.tls !== undefined;
-    const login = hasLogin || !localState.brokers.some(this.isRunning) ? undefined : localConfig(localState);
+    const login = hasLogin || !localState.brokers.some(this.isRunning) ? undefined : localAdminConfig(localState);
     return { config: login ?? config, servers, cluster: cluster ?? localState.cluster };
   }
 
@@ -164,15 +165,15 @@ export class ClusterSelection {
    */
   private runningServers(localState: LocalState): readonly string[] {
     const brokers = localState.brokers.filter(this.isRunning);
-    if (brokers.length > 0) return serversOf({ ...localState, brokers });
+    if (brokers.length > 0) return serverUrlsOf({ ...localState, brokers });
     const message = 'the local cluster is no longer running. Start it with `kvctl up`, or select another with --server';
     throw new RingraftError('UNREACHABLE', message);
   }
 
   private noClusterError(): RingraftError {
-    const message = existsSync(effectiveConfigOf(this.stateSearch.directory))
+    const message = existsSync(effectiveConfigPathOf(this.stateSearch.directory))
       ? 'the local cluster is stopped. Start it with `kvctl up`, or select another with --server or --config'
-      : `no cluster found (${searchedText(this.stateSearch)}). Start one with \`kvctl up\`, or select one with --server or --config`;
+      : `no cluster found (${searchLocationText(this.stateSearch)}). Start one with \`kvctl up\`, or select one with --server or --config`;
     return new RingraftError('CONFIG', message);
   }
 }

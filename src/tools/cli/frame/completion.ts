@@ -84,7 +84,7 @@ export type CompletionLine = {
   /** `words` without the options and their values. */
   readonly operands: readonly string[];
   /** Returns the name of the option that `word` spells, if that option takes a free-form value. */
-  readonly optionWithText: (word: string) => string | undefined;
+  readonly freeTextOptionOf: (word: string) => string | undefined;
 };
 
 /**
@@ -92,12 +92,12 @@ export type CompletionLine = {
  * yargs.
  */
 function commandCandidates(word: string, commandNodes: readonly CommandNode[]): readonly string[] | undefined {
-  const primaryNames = commandNodes.map(({ names: nameListers }) => nameListers[0] as string);
+  const primaryNames = commandNodes.map(({ names: commandNames }) => commandNames[0] as string);
   // yargs treats `get` as complete, although it may become `getdel`.
   if (primaryNames.includes(word)) return primaryNames;
   return primaryNames.some((name) => name.startsWith(word))
     ? undefined
-    : commandNodes.flatMap(({ names: nameListers }) => nameListers);
+    : commandNodes.flatMap(({ names: commandNames }) => commandNames);
 }
 
 /**
@@ -105,12 +105,12 @@ function commandCandidates(word: string, commandNodes: readonly CommandNode[]): 
  * completion to yargs.
  */
 export function completionsFor(
-  { words, operands, optionWithText }: CompletionLine,
+  { words, operands, freeTextOptionOf }: CompletionLine,
   commands: readonly (CliCommand | CommandGroup)[],
 ): readonly string[] | CompletionNameKind | undefined {
   // Bash splits `--bucket=cities` into three words.
   const typedWords = words.filter((word) => word !== '=');
-  const option = optionWithText(typedWords.at(-2) ?? '');
+  const option = freeTextOptionOf(typedWords.at(-2) ?? '');
   if (option !== undefined) return nameKindByOption[option] ?? noCandidates;
   if (typedWords.at(-1)?.startsWith('-') === true) return undefined;
   if (operands.length === 2 && operands[0] === completionCommand) return shells;
@@ -133,7 +133,7 @@ const completionTimeout = '1s';
  * Prints the names that the cluster returns. Prints nothing, not even an error, if there is no cluster or it does not
  * respond in time.
  */
-export async function writeNames(
+export async function printCompletionNames(
   { kind, args }: CompletionNameRequest,
   io: Io,
   dependencies: CliDependencies,

@@ -24,10 +24,10 @@ import { mapSubject } from '../../../protocol/wire/index.js';
 import {
   type LocalProcesses,
   type LocalState,
-  localConfig,
+  localAdminConfig,
   readState,
   type StateSearch,
-  serversOf,
+  serverUrlsOf,
   systemProcesses,
 } from '../../local-cluster/index.js';
 import { escapeKeepingLines, type Io } from '../../terminal/index.js';
@@ -93,8 +93,8 @@ const keepAliveMs = 3_600_000;
 
 export class Context {
   private client: RingraftClient | undefined;
-  private application: ApplicationConnection | undefined;
-  private readonly selection: ClusterSelection;
+  private applicationConnection: ApplicationConnection | undefined;
+  private readonly clusterSelection: ClusterSelection;
   private discoveredCluster: string | undefined;
 
   constructor(
@@ -102,14 +102,14 @@ export class Context {
     readonly args: GlobalArguments,
     private readonly dependencies: CliDependencies,
   ) {
-    this.selection = new ClusterSelection(args, io.env, this.processes);
+    this.clusterSelection = new ClusterSelection(args, io.env, this.processes);
   }
 
   /**
    * Returns whether a value-taking option is on the command line. An environment variable does not count, because it
    * may be meant for other commands.
    */
-  isExplicit(option: string): boolean {
+  isOnCommandLine(option: string): boolean {
     return this.args.typedNames?.includes(option) === true;
   }
 
@@ -118,7 +118,7 @@ export class Context {
    * every command.
    */
   warnOfBucketOption(): void {
-    if (this.isExplicit('bucket')) this.warn('--bucket has no effect: this command applies to all buckets');
+    if (this.isOnCommandLine('bucket')) this.warn('--bucket has no effect: this command applies to all buckets');
   }
 
   warn(message: string): void {
@@ -138,7 +138,7 @@ export class Context {
   }
 
   get configPath(): string {
-    return this.selection.configPath;
+    return this.clusterSelection.configPath;
   }
 
   /** The directory with the state of the local cluster. It may belong to a parent of the working directory. */
@@ -147,15 +147,15 @@ export class Context {
   }
 
   get ownStateDirectory(): string {
-    return this.selection.ownStateDirectory;
+    return this.clusterSelection.ownStateDirectory;
   }
 
   get stateSearch(): StateSearch {
-    return this.selection.stateSearch;
+    return this.clusterSelection.stateSearch;
   }
 
   /** Returns a context that ignores the local clusters of other directories, for a command that creates a cluster. */
-  withoutSearch(): Context {
+  withoutParentSearch(): Context {
     return new Context(this.io, { ...this.args, stateDir: this.ownStateDirectory }, this.dependencies);
   }
 
@@ -209,8 +209,8 @@ export class Context {
     while (!this.signal.aborted) await this.pause(keepAliveMs);
   }
 
-  private target(): ConnectionTarget {
-    const target = this.selection.target();
+  private connectionTarget(): ConnectionTarget {
+    const target = this.clusterSelection.resolveTarget();
     return { ...target, cluster: target.cluster ?? this.discoveredCluster };
   }
 
@@ -221,8 +221,8 @@ export class Context {
 
   /** Asks the servers for the cluster's name only if no option or file gives it. */
   private async connectRequest(): Promise<ConnectRequest> {
-    const { cluster, ...login } = this.target();
-    const request = { ...login, timeoutMs: this.timeoutMs };
+    const { cluster, ...connectionSettings } = this.connectionTarget();
+    const request = { ...connectionSettings, timeoutMs: this.timeoutMs };
     if (cluster !== undefined) return { ...request, cluster };
     const ownClusterName = this.ownClusterName;
     const names = await this.dependencies.findClusterNames?.(request).catch((error: unknown) => {
@@ -237,13 +237,13 @@ export class Context {
   }
 
   /** The servers that kvctl connects to, and its configuration for them, if it has one. */
-  get login(): Pick<ConnectionTarget, 'config' | 'servers'> {
-    return this.target();
+  get connectionSettings(): Pick<ConnectionTarget, 'config' | 'servers'> {
+    return this.connectionTarget();
   }
 
   /** If only servers were given, the name is known once the command has connected. */
   get cluster(): string {
-    const cluster = this.target().cluster ?? this.ownClusterName;
+    const cluster = this.connectionTarget().cluster ?? this.ownClusterName;
     if (cluster !== undefined) return cluster;
     throw new RingraftError('CONFIG', 'the name of the cluster is required: give --cluster or --config');
   }
@@ -254,17 +254,22 @@ export class Context {
   }
 
   /** The state of the local cluster, if that is the target of this command. */
-  get local(): LocalState | undefined {
+  get localCluster(): LocalState | undefined {
     const state = readState(this.stateDirectory);
     if (state === undefined) return undefined;
-    const { servers, cluster = state.cluster } = this.target();
-    return cluster === state.cluster && serversOf(state).some((url) => servers.includes(url)) ? state : undefined;
+    const { servers, cluster = state.cluster } = this.connectionTarget();
+    return cluster === state.cluster && serverUrlsOf(state).some((url) => servers.includes(url)) ? state : undefined;
   }
 
   /** Opens a separate client for the local cluster, whatever the command's target is. The caller must close it. */
-  connectLocal(local: LocalState, timeoutMs: number): Promise<RingraftClient> {
-    const { cluster } = local;
-    return this.dependencies.connect({ config: localConfig(local), servers: serversOf(local), cluster, timeoutMs });
+  connectLocal(localCluster: LocalState, timeoutMs: number): Promise<RingraftClient> {
+    const { cluster } = localCluster;
+    return this.dependencies.connect({
+      config: localAdminConfig(localCluster),
+      servers: serverUrlsOf(localCluster),
+      cluster,
+      timeoutMs,
+    });
   }
 
   /** The client of a command that needs an administrator. */
@@ -285,24 +290,24 @@ export class Context {
 
   private isAdminDenied(error: unknown): error is RingraftError {
     if (!isRingraftError(error, 'DENIED')) return false;
-    const { cluster } = this.target();
+    const { cluster } = this.connectionTarget();
     return cluster !== undefined && error.fields.subject === mapSubject(cluster);
   }
 
   /** Returns undefined if the user is an administrator. */
   async connectApplication(): Promise<ApplicationConnection | undefined> {
-    if (this.application !== undefined) return this.application;
+    if (this.applicationConnection !== undefined) return this.applicationConnection;
     try {
       await this.connect();
     } catch (error) {
       if (!this.isAdminDenied(error) || this.dependencies.connectApplication === undefined) throw error;
-      this.application = await this.dependencies.connectApplication(await this.connectRequest());
+      this.applicationConnection = await this.dependencies.connectApplication(await this.connectRequest());
     }
-    return this.application;
+    return this.applicationConnection;
   }
 
   /** The client of a command on keys, which works with an application's login too. */
-  async connectKeys(): Promise<KeyClient> {
+  async connectKeyClient(): Promise<KeyClient> {
     return (await this.connectApplication())?.keyClient ?? this.connect();
   }
 
@@ -340,7 +345,9 @@ export class Context {
   readJetStreamBucket(bucket: string, server: string | undefined): AsyncIterable<JetStreamEntry> {
     const nats = this.findRemote(server);
     const { config, servers } =
-      server === undefined ? this.target() : { config: nats && { nats }, servers: nats?.servers ?? server.split(',') };
+      server === undefined
+        ? this.connectionTarget()
+        : { config: nats && { nats }, servers: nats?.servers ?? server.split(',') };
     return this.dependencies.readJetStream({ config, servers, timeoutMs: this.timeoutMs }, bucket);
   }
 
@@ -353,7 +360,7 @@ export class Context {
     from: string | undefined,
     credentialsFile: string | undefined,
   ): Promise<JetStreamStream> {
-    const { config, servers: ownServers } = this.target();
+    const { config, servers: ownServers } = this.connectionTarget();
     const remote = this.findRemote(from);
     if (from !== undefined && remote === undefined && !from.includes(':'))
       throw new RingraftError(
@@ -362,19 +369,19 @@ export class Context {
       );
     const servers = [...(from === undefined ? ownServers : (remote?.servers ?? from.split(',')))];
     const baseSettings = from === undefined ? config?.nats : remote;
-    const login =
+    const connectionSettings =
       credentialsFile === undefined
         ? baseSettings
         : { credentialsFile, ...(baseSettings?.tls && { tls: baseSettings.tls }) };
-    const request = { config: { nats: { ...login, servers } }, servers, timeoutMs: this.timeoutMs };
+    const request = { config: { nats: { ...connectionSettings, servers } }, servers, timeoutMs: this.timeoutMs };
     return this.dependencies.openJetStream(request, address);
   }
 
   async close(): Promise<void> {
     await this.client?.close();
-    await this.application?.close();
+    await this.applicationConnection?.close();
     this.client = undefined;
-    this.application = undefined;
+    this.applicationConnection = undefined;
   }
 
   parseKey(text: string): Buffer {

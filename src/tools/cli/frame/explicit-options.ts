@@ -65,7 +65,11 @@ export function refuseSentenceAsOption(maskedArgv: readonly string[], isValueMis
 }
 
 /** Throws a UsageError that names the option whose value would be lost. */
-export function refuseLostValues(parser: Argv, explicitOptions: readonly ExplicitOption[], args: Arguments): void {
+export function refuseDroppedOptionValues(
+  parser: Argv,
+  explicitOptions: readonly ExplicitOption[],
+  args: Arguments,
+): void {
   const positionals = positionalsOf(parser);
   for (const { name, value } of explicitOptions) {
     if (value === undefined) {

@@ -72,7 +72,7 @@ const foreignOptionHints: Readonly<Record<string, string>> = {
   '-w': jsonHint,
 };
 
-const ownHint = (hints: Readonly<Record<string, string>>, name: string): string | undefined =>
+const lookUpHint = (hints: Readonly<Record<string, string>>, name: string): string | undefined =>
   Object.hasOwn(hints, name) ? hints[name] : undefined;
 
 const addBucketHint = 'To add a bucket, use kvctl bucket create NAME';
@@ -84,9 +84,9 @@ export function hintForOption(option: string, command: string): string | undefin
   if (command === 'add' && ['--history', '--replicas', '--storage'].includes(option)) return addBucketHint;
   if (command === 'del' && ['-f', '--force'].includes(option)) return 'Leave it out, or use --yes with --prefix';
   // These commands listen on a port of their own.
-  if (['ui', 'exporter', 'up', 'init'].includes(command) && ownHint(foreignOptionHints, option) === serverHint)
+  if (['ui', 'exporter', 'up', 'init'].includes(command) && lookUpHint(foreignOptionHints, option) === serverHint)
     return undefined;
-  return ownHint(foreignOptionHints, option);
+  return lookUpHint(foreignOptionHints, option);
 }
 
 const bucketHint = 'Name a bucket with -b BUCKET';
@@ -103,7 +103,7 @@ const extraArgumentHints: Readonly<Record<string, string>> = {
 };
 
 /** For a command that got more arguments than it takes. */
-export const hintForExtraArgument = (command: string): string | undefined => ownHint(extraArgumentHints, command);
+export const hintForExtraArgument = (command: string): string | undefined => lookUpHint(extraArgumentHints, command);
 
 export const hintForMissingArgument = (command: string): readonly string[] =>
   command === 'add' ? [addBucketHint] : [];
@@ -122,7 +122,9 @@ export function ambiguityWarnings(argv: readonly string[], program: string | und
   const commandIndex = commandIndexOf(argv);
   const redisWarnings = argv
     .slice(0, commandIndex)
-    .flatMap((word, index) => (/^\d+$/.test(argv[index + 1] ?? '') ? (ownHint(redisOptionWarnings, word) ?? []) : []));
+    .flatMap((word, index) =>
+      /^\d+$/.test(argv[index + 1] ?? '') ? (lookUpHint(redisOptionWarnings, word) ?? []) : [],
+    );
   if (program === undefined || argv.includes('--')) return redisWarnings;
   const option = argv.slice(argv.indexOf(program, commandIndex + 2)).find((word) => /^--?[A-Za-z]\S*$/.test(word));
   if (option === undefined) return redisWarnings;

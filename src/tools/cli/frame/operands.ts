@@ -30,7 +30,7 @@ export function maskOperands(
   // yargs treats a final `help` as the help command, which would swallow a key or value.
   const isText = (word: string, index: number): boolean =>
     (word === 'help' && index >= firstOperandIndex) || word === completionOption || isDashedText(word);
-  const maskedOptions = joinRepeated(argv.slice(0, separatorIndex)).map((word, index) =>
+  const maskedOptions = joinRepeatedOptions(argv.slice(0, separatorIndex)).map((word, index) =>
     isText(word, index) ? mask(word) : word,
   );
   return { visible: [...maskedOptions, ...argv.slice(separatorIndex + 1).map(mask)], operands };
@@ -94,7 +94,7 @@ const isRepeatable = (option: string, value: string): boolean =>
 /**
  * Joins the values of each repeatable option into one comma-separated list, because yargs would keep only the last one.
  */
-function joinRepeated(argv: readonly string[]): string[] {
+function joinRepeatedOptions(argv: readonly string[]): string[] {
   const indexByOption = new Map<string, number>();
   const joinedArgv: string[] = [];
   for (let index = 0; index < argv.length; index++) {

@@ -17,19 +17,19 @@ export type FailedCommandLine = {
   readonly path: readonly CommandNode[];
 };
 
-const namesOf = (path: readonly CommandNode[]): string[] => path.map(({ names }) => names[0] as string);
+const commandNamesOf = (path: readonly CommandNode[]): string[] => path.map(({ names }) => names[0] as string);
 
-const helpCommandOf = (path: readonly CommandNode[]): string => ['kvctl', ...namesOf(path), '--help'].join(' ');
+const helpCommandOf = (path: readonly CommandNode[]): string => ['kvctl', ...commandNamesOf(path), '--help'].join(' ');
 
 const usageOf = (path: readonly CommandNode[]): string =>
-  `Usage: ${['kvctl', ...namesOf(path), path.at(-1)?.usage ?? ''].join(' ').trim()}`;
+  `Usage: ${['kvctl', ...commandNamesOf(path), path.at(-1)?.usage ?? ''].join(' ').trim()}`;
 
 const withDashes = (name: string): string => (name.length === 1 ? `-${name}` : `--${name}`);
 
 function unknownOptionMessage(option: string, { parser, path }: FailedCommandLine): string {
   const suggestion = option.length > 2 ? closestName(option.replace(/^-+/, ''), longOptionsOf(parser)) : undefined;
   const advice =
-    hintForOption(option, namesOf(path).join(' ')) ??
+    hintForOption(option, commandNamesOf(path).join(' ')) ??
     (suggestion === undefined ? undefined : `Did you mean --${suggestion}?`) ??
     (path.at(-1)?.positionals.length
       ? `${operandAdvice}; otherwise see ${helpCommandOf(path)}`
@@ -40,7 +40,7 @@ function unknownOptionMessage(option: string, { parser, path }: FailedCommandLin
 /** Returns the message for a usage error that yargs has reported as `message`. */
 export function usageErrorMessage(message: string, line: FailedCommandLine): string {
   const { parser, maskedArgv, path } = line;
-  const command = namesOf(path).join(' ');
+  const command = commandNamesOf(path).join(' ');
   const option = undeclaredOption(parser, maskedArgv);
   if (option !== undefined) return unknownOptionMessage(option, line);
   const [, extraArguments] = /^Unknown arguments?: (.*)/s.exec(message) ?? [];

@@ -35,7 +35,7 @@ export function createYargs(argv: readonly string[], shell: Shell | undefined): 
 }
 
 /** Keys and values are never parsed as numbers. If an option is repeated, the last value wins. */
-export const parserRules = {
+export const parserConfiguration = {
   'parse-numbers': false,
   'parse-positional-numbers': false,
   'duplicate-arguments-array': false,

@@ -1,6 +1,6 @@
 /** Bucket settings: their command-line options, parsing and display. */
 import { formatDuration } from '../../../base/index.js';
-import { formatSize } from '../../../base/text/index.js';
+import { formatExactSize } from '../../../base/text/index.js';
 import { parseSetting, type ShownBucket, toBucketDescription } from '../../../client/admin/index.js';
 import {
   type BucketSetting,
@@ -56,11 +56,11 @@ function settingText(bucket: ShownBucket, { name, kind, unsetText = '-' }: Bucke
   if (!value) return unsetText;
   if (kind === 'text' || kind === 'labels') return JSON.stringify(value);
   if (kind === 'duration') return formatDuration(Number(value));
-  return kind === 'size' ? formatSize(Number(value)) : String(value);
+  return kind === 'size' ? formatExactSize(Number(value)) : String(value);
 }
 
 /** Whether the setting is worth showing for this bucket. A quota is always shown with its policy, even `none`. */
-function isRelevant(bucket: ShownBucket, setting: BucketSetting): boolean {
+function isSettingRelevant(bucket: ShownBucket, setting: BucketSetting): boolean {
   if (setting.isLeaderless) return bucket.mode === 'leaderless';
   if (setting.name === 'evict') return bucket.maxBytes !== undefined;
   return setting.isBasic ?? usesSetting(bucket, setting);
@@ -70,7 +70,8 @@ function isRelevant(bucket: ShownBucket, setting: BucketSetting): boolean {
 export function bucketTable(buckets: readonly MapBucket[]) {
   const bucketViews = buckets.map(toBucketDescription);
   const settings = bucketSettingList.filter(
-    (setting) => setting.column && (setting.isBasic || bucketViews.some((bucket) => isRelevant(bucket, setting))),
+    (setting) =>
+      setting.column && (setting.isBasic || bucketViews.some((bucket) => isSettingRelevant(bucket, setting))),
   );
   return {
     columns: [
@@ -90,10 +91,11 @@ export function bucketTable(buckets: readonly MapBucket[]) {
  * Returns the name and value of each setting to show. Unless the bucket is leaderless, that includes the settings at
  * their defaults.
  */
-export function bucketLines(bucket: MapBucket): readonly (readonly [string, string])[] {
+export function bucketSettingRows(bucket: MapBucket): readonly (readonly [string, string])[] {
   const bucketView = toBucketDescription(bucket);
   const settings = bucketSettingList.filter(
-    (setting) => isRelevant(bucketView, setting) || (bucket.mode !== 'leaderless' && setting.default !== undefined),
+    (setting) =>
+      isSettingRelevant(bucketView, setting) || (bucket.mode !== 'leaderless' && setting.default !== undefined),
   );
   return [
     ['name', bucket.name],

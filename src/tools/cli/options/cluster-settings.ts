@@ -1,6 +1,13 @@
 /** Parses and formats the cluster settings that can change at runtime. Pure. */
 import { closestName, formatDuration, RingraftError } from '../../../base/index.js';
-import { formatSize, parseCount, parseDuration, parseSize, parseSwitch, parseZone } from '../../../base/text/index.js';
+import {
+  formatExactSize,
+  parseCount,
+  parseDuration,
+  parseSize,
+  parseSwitch,
+  parseZone,
+} from '../../../base/text/index.js';
 import { configJsonSchema } from '../../../protocol/config/index.js';
 import { type ClusterSettings, leadersSettings, receiversSettings } from '../../../protocol/wire/index.js';
 import { inCamelCase } from '../frame/command.js';
@@ -40,7 +47,7 @@ const settingSpecs: ClusterSettingSpecs = {
     name: 'snapshotBytesPerSecond',
     meaning: 'maximum rate at which a node sends Raft snapshots to other nodes',
     parse: parseSize,
-    format: formatSize,
+    format: formatExactSize,
   },
   leaderZones: {
     name: 'leaderZones',

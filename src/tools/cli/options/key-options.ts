@@ -42,7 +42,7 @@ export function warnIfStale(context: Context, readMetadata: Served): void {
   context.io.err.write(`kvctl: possibly stale: read with consistency ${consistency}${ageText}\n`);
 }
 
-export function reportMissing(context: Context, key: string): number {
+export function reportKeyNotFound(context: Context, key: string): number {
   context.io.err.write(`kvctl: NOT_FOUND: no such key: ${escapeToOneLine(key)}\n`);
   if (key.endsWith('*')) {
     context.io.err.write(

@@ -3,7 +3,7 @@
  * bucket name.
  */
 import { shellQuote } from '../../../base/text/index.js';
-import { warnIfBucket } from '../connection/bucket-hints.js';
+import { warnIfArgumentIsBucket } from '../connection/bucket-hints.js';
 import type { Arguments } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { prefixArgument } from './prefix.js';
@@ -39,5 +39,5 @@ export async function explainEmptyList(context: Context, args: Arguments): Promi
   warnOfPattern(context, args);
   if (argument === '0') {
     context.io.err.write('kvctl: 0 is read as a prefix, not as a cursor. Leave it out to select all keys\n');
-  } else if (argument !== undefined) await warnIfBucket(context, argument, 'a prefix');
+  } else if (argument !== undefined) await warnIfArgumentIsBucket(context, argument, 'a prefix');
 }

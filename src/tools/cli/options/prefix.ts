@@ -22,7 +22,7 @@ export const withPrefix = (parser: Argv): Argv =>
 
 export const prefixArgument = (args: Arguments): string | undefined => optionalStringArg(args, positionalName);
 
-export function prefixOf(context: Context, args: Arguments): { readonly prefix?: Buffer } {
+export function parsePrefixOption(context: Context, args: Arguments): { readonly prefix?: Buffer } {
   const [positional, option] = [prefixArgument(args), optionalStringArg(args, 'prefix')];
   // As with every option, the command line takes precedence over the environment variable.
   const isExplicit = option !== undefined && option !== context.io.env.KVCTL_PREFIX;

@@ -38,7 +38,7 @@ export const withOptionFlag = (parser: Argv, name: RequestOptionName): Argv =>
 type FlagChoices = {
   /** The conditions that have a flag. Default: none. */
   readonly conditions?: readonly RequestOptionName[];
-  readonly without?: readonly RequestOptionName[];
+  readonly excludedOptions?: readonly RequestOptionName[];
   /** The command is not for leaderless buckets, although its operation is. */
   readonly needsLeader?: true;
   /** Help texts that replace those of the table. */
@@ -48,13 +48,15 @@ type FlagChoices = {
 /** Declares the flags of an operation's options. A write has none for a kind of bucket that does not support it. */
 export function withRequestFlags(parser: Argv, name: OperationName, choices: FlagChoices = {}): Argv {
   const { access, merges, isLeaderlessOnly }: CatalogueEntry = operations[name];
-  const { conditions = [], without = [], needsLeader = merges?.length === 0, help = {} } = choices;
-  const suitsBuckets = (option: RequestOption): boolean =>
+  const { conditions = [], excludedOptions = [], needsLeader = merges?.length === 0, help = {} } = choices;
+  const suitsBucketKinds = (option: RequestOption): boolean =>
     option.isLeaderlessOnly ? !needsLeader : !isLeaderlessOnly || option.leaderlessRefusal === undefined;
   return requestOptionsOf(name)
-    .filter((option) => (option.isCondition ? conditions.includes(option.name) : !without.includes(option.name)))
-    .filter((option) => !option.refusedBy?.includes(name) && (access === 'read' || suitsBuckets(option)))
-    .reduce((withEarlier, option) => withFlag(withEarlier, option, help[option.name]), parser);
+    .filter((option) =>
+      option.isCondition ? conditions.includes(option.name) : !excludedOptions.includes(option.name),
+    )
+    .filter((option) => !option.refusedBy?.includes(name) && (access === 'read' || suitsBucketKinds(option)))
+    .reduce((configuredParser, option) => withFlag(configuredParser, option, help[option.name]), parser);
 }
 
 function parseFlag(context: Context, args: Arguments, option: RequestOption): unknown {
@@ -74,17 +76,20 @@ function parseFlag(context: Context, args: Arguments, option: RequestOption): un
 
 /** Reads and writes are parsed apart, because `--revision` is another option in each. */
 function parseFlags(context: Context, args: Arguments, access: CatalogueEntry['access']): object {
-  const hasAccess = ({ operations: scope }: RequestOption): boolean =>
+  const appliesToAccessKind = ({ operations: scope }: RequestOption): boolean =>
     typeof scope === 'string'
       ? scope === 'all' || scope === `${access}s`
       : scope.some((name) => operations[name].access === access);
-  const entries = requestOptions.filter(hasAccess).map((option) => [option.name, parseFlag(context, args, option)]);
+  const entries = requestOptions
+    .filter(appliesToAccessKind)
+    .map((option) => [option.name, parseFlag(context, args, option)]);
   return { timeoutMs: context.timeoutMs, ...Object.fromEntries(entries.filter(([, value]) => value !== undefined)) };
 }
 
-export function readOptions(context: Context, args: Arguments): ReadOptions {
+export function parseReadOptions(context: Context, args: Arguments): ReadOptions {
   const { consistency } = context.args;
   return { ...parseFlags(context, args, 'read'), ...(consistency !== undefined && { consistency }) };
 }
 
-export const writeOptions = (context: Context, args: Arguments): WriteOptions => parseFlags(context, args, 'write');
+export const parseWriteOptions = (context: Context, args: Arguments): WriteOptions =>
+  parseFlags(context, args, 'write');

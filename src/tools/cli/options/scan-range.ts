@@ -55,7 +55,7 @@ const keyRange = (gte: Buffer | undefined, lt: Buffer | undefined): ScanKeyRange
 const isSafeToCopy = (text: string): boolean => /^[^\p{C}\p{Z}]+( [^\p{C}\p{Z}]+)*$/u.test(text);
 
 /** Returns the shell-quoted options that make the same command continue after `key`. They are exact for any bytes. */
-export function nextPageOptions({ args: { keyEncoding } }: Context, key: Buffer): string {
+export function nextPageFlagsText({ args: { keyEncoding } }: Context, key: Buffer): string {
   const afterOption = (text: string): string => `--after${text.startsWith('-') ? '=' : ' '}${shellQuote(text)}`;
   const text = key.toString(keyEncoding);
   if (keyEncoding !== 'utf8' || (isUtf8(key) && isSafeToCopy(text))) return afterOption(text);

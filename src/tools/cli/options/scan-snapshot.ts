@@ -16,7 +16,11 @@ export function snapshotOptionOf(context: Context, args: Arguments): Pick<ScanOp
 }
 
 /** Ends the scan when the output is closed, as by `| head`. Its snapshot would otherwise stay until it expires. */
-export function releasedOnExit(context: Context, options: ScanOptions, items: AsyncIterable<ScanItem>): typeof items {
+export function releaseSnapshotOnExit(
+  context: Context,
+  options: ScanOptions,
+  items: AsyncIterable<ScanItem>,
+): typeof items {
   if (options.snapshot !== true) return items;
   const iterator = items[Symbol.asyncIterator]();
   context.beforeBrokenPipeExit(async () => void (await iterator.return?.()));

@@ -6,12 +6,12 @@ import { escapeToOneLine, exitCodeOf, exitCodes, json, write } from '../../termi
 import { type Arguments, optionalStringArg } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { unknownOutcomeMessage } from '../frame/failure.js';
-import { type Argv, parserRules } from '../frame/yargs.js';
+import { type Argv, parserConfiguration } from '../frame/yargs.js';
 import { keyFields } from './key-options.js';
 
 /** Enables variadic positional arguments. Without this, yargs keeps only the last one. */
 export const allowVariadic = (parser: Argv): Argv =>
-  parser.parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true });
+  parser.parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true });
 
 /**
  * The declaration of a variadic argument such as `[keys..]`. It clears yargs' default, which the help would show as an

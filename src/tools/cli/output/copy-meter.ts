@@ -16,7 +16,7 @@ export const sampleEveryMs = 1000;
 /** A large cluster is sampled less often. */
 export const sampleMsPerNode = 100;
 /** Without a terminal, every new note is a line of output. */
-const lineEveryMs = 5000;
+const progressLineIntervalMs = 5000;
 /** The rate is the average over about this time. */
 const rateWindowMs = 20_000;
 
@@ -29,7 +29,7 @@ type NodeSnapshotCounts = { readonly startedAtMs: number; readonly bytes: number
 const rateBetween = (first: CopySample, lastSample: CopySample): number =>
   Math.round((1000 * (lastSample.bytes - first.bytes)) / Math.max(1, lastSample.atMs - first.atMs));
 
-const remainingCopies = ({ moves, waitingMoves }: ClusterView): number =>
+const remainingReplicaCopies = ({ moves, waitingMoves }: ClusterView): number =>
   waitingMoves +
   moves.reduce((sum, { phase, to }) => sum + (phase === 'waiting' || phase === 'copying' ? to.length : 0), 0);
 
@@ -60,12 +60,12 @@ export class CopyMeter {
   async sample(view: ClusterView, isLast = false): Promise<void> {
     const nowMs = this.context.clock.nowMs();
     // The line that reports a finished move must not repeat old figures.
-    const hasMoved = remainingMoveCount(view) < this.movesAtLastSample && this.context.args.output !== 'json';
-    const sampleIntervalMs = Math.max(hasMoved ? 0 : sampleEveryMs, sampleMsPerNode * view.nodes.length);
+    const hasMoveFinished = remainingMoveCount(view) < this.movesAtLastSample && this.context.args.output !== 'json';
+    const sampleIntervalMs = Math.max(hasMoveFinished ? 0 : sampleEveryMs, sampleMsPerNode * view.nodes.length);
     if (!isLast && nowMs - this.lastSampledMs < sampleIntervalMs) return;
     this.lastSampledMs = nowMs;
     this.movesAtLastSample = remainingMoveCount(view);
-    if (hasMoved) this.lastShownMs = Number.NEGATIVE_INFINITY;
+    if (hasMoveFinished) this.lastShownMs = Number.NEGATIVE_INFINITY;
     const statuses = await statusesOfLiveNodes(this.client, view);
     for (const status of statuses) this.recordStatus(status);
     const currentSample = { atMs: this.context.clock.nowMs(), bytes: this.bytes };
@@ -76,11 +76,11 @@ export class CopyMeter {
     ];
     if (this.bytes === 0) return;
     if (isLast) this.progressText = '';
-    else this.showProgress(rateBetween(oldestSample, currentSample), this.bytesLeft(view, statuses));
+    else this.showProgress(rateBetween(oldestSample, currentSample), this.estimateBytesLeft(view, statuses));
   }
 
   /** The field for the command's JSON result. It is absent if no snapshot was copied. */
-  get result(): { readonly copied?: CopyTotals } {
+  get jsonFields(): { readonly copied?: CopyTotals } {
     const lastSample = this.recentSamples.at(-1) ?? this.firstSample;
     if (lastSample.bytes === 0) return {};
     const seconds = Math.round((lastSample.atMs - this.firstSample.atMs) / 100) / 10;
@@ -89,7 +89,7 @@ export class CopyMeter {
 
   /** Writes the totals to standard error, unless they are part of a JSON result. */
   printTotals(): void {
-    const { copied } = this.result;
+    const { copied } = this.jsonFields;
     if (copied === undefined || this.context.args.output === 'json') return;
     const { bytes, seconds, bytesPerSecond } = copied;
     const rateText = `${formatBytes(bytesPerSecond)}/s`;
@@ -107,19 +107,19 @@ export class CopyMeter {
     this.snapshotCount += snapshotCount - (isSameRun ? previous.snapshots : 0);
   }
 
-  private bytesLeft(view: ClusterView, statuses: readonly NodeStatus[]): number | undefined {
+  private estimateBytesLeft(view: ClusterView, statuses: readonly NodeStatus[]): number | undefined {
     const runningSnapshots = statuses.flatMap(({ sendingSnapshots = [] }) => sendingSnapshots);
     const copiedFraction = runningSnapshots.reduce((sum, { part = 0 }) => sum + part, 0);
     if (this.snapshotCount + copiedFraction < minCopiedFraction) return undefined;
     return Math.round(
-      (this.bytes / (this.snapshotCount + copiedFraction)) * Math.max(0, remainingCopies(view) - copiedFraction),
+      (this.bytes / (this.snapshotCount + copiedFraction)) * Math.max(0, remainingReplicaCopies(view) - copiedFraction),
     );
   }
 
   private showProgress(bytesPerSecond: number, bytesLeft: number | undefined): void {
     const { io, args } = this.context;
     const isJson = args.output === 'json';
-    if ((isJson || io.err.isTTY !== true) && this.lastSampledMs - this.lastShownMs < lineEveryMs) return;
+    if ((isJson || io.err.isTTY !== true) && this.lastSampledMs - this.lastShownMs < progressLineIntervalMs) return;
     this.lastShownMs = this.lastSampledMs;
     const { bytes } = this;
     const secondsLeft = bytesLeft === undefined || bytesPerSecond === 0 ? null : Math.ceil(bytesLeft / bytesPerSecond);

@@ -29,7 +29,7 @@ export async function statusesOfLiveNodes(
   ).flat();
 }
 
-export async function withSnapshots(client: NodeStatusClient, view: ClusterView): Promise<ViewWithSnapshots> {
+export async function withSnapshotProgress(client: NodeStatusClient, view: ClusterView): Promise<ViewWithSnapshots> {
   if (!view.moves.some(({ phase }) => phase === 'copying')) return view;
   const statuses = await statusesOfLiveNodes(client, view);
   const moves = view.moves.map((move) => {

@@ -42,5 +42,5 @@ export function printRepeatedly<T>(context: Context, { load, render, toJson }: R
       return isJson ? `${JSON.stringify({ error: { code, message, happened } })}\n` : `${code}: ${message}\n`;
     }
   };
-  return refreshUntilInterrupted(context, nextFrame, { isDated: !isJson });
+  return refreshUntilInterrupted(context, nextFrame, { showsTimestamp: !isJson });
 }

@@ -18,7 +18,7 @@ export class ActivityReporter {
   setActivity(activity: string | undefined): void {
     this.activity = activity;
     this.startedMs = this.clock.nowMs();
-    this.recordOutput();
+    this.restartSilenceTimer();
   }
 
   stop(): void {
@@ -26,12 +26,12 @@ export class ActivityReporter {
     this.timer?.cancel();
   }
 
-  recordOutput(): void {
+  restartSilenceTimer(): void {
     this.timer?.cancel();
     if (this.activity === undefined || this.isStopped) return;
     this.timer = this.clock.after(maxSilenceMs, () => {
       this.write(`  still ${this.activity} (${Math.round((this.clock.nowMs() - this.startedMs) / 1000)} s)\n`);
-      this.recordOutput();
+      this.restartSilenceTimer();
     });
   }
 }

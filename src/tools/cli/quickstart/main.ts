@@ -6,7 +6,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot, systemClock } from '../../../base/index.js';
 import { type ConnectRequest, connect, readChanges } from '../../../client/connection/index.js';
-import { isRunning, type LocalState, readState, serversOf, stopLocalCluster } from '../../local-cluster/index.js';
+import { isRunning, type LocalState, readState, serverUrlsOf, stopLocalCluster } from '../../local-cluster/index.js';
 import { openConsole } from '../diagnostics/web-console.js';
 import { ActivityReporter } from './activity-reporter.js';
 import { loadCities } from './cities.js';
@@ -28,7 +28,7 @@ const consoleTimeoutMs = 5000;
 
 const requestFor = (state: LocalState, timeoutMs: number): ConnectRequest => ({
   config: undefined,
-  servers: serversOf(state),
+  servers: serverUrlsOf(state),
   cluster: state.cluster,
   timeoutMs,
 });

@@ -38,11 +38,11 @@ const sideNodes = ['n1', 'n2'] as const;
 const timeoutMs = 10_000;
 const pollMs = 20;
 
-const directoryOf = (stateDirectory: string): string => join(stateDirectory, 'cut');
+const secondClusterDirectory = (stateDirectory: string): string => join(stateDirectory, 'cut');
 
 /** Kills and deletes the second cluster, including one left behind by an earlier run. */
 export async function removePartitionCluster(stateDirectory: string): Promise<void> {
-  const directory = directoryOf(stateDirectory);
+  const directory = secondClusterDirectory(stateDirectory);
   await killLocalCluster(directory);
   rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
 }
@@ -78,7 +78,7 @@ export async function runPartitionDemo(demo: PartitionDemo): Promise<string[][]>
 /** Starts the second cluster. If it does not come up, prints the reason and returns undefined. */
 async function startSecondCluster(demo: PartitionDemo): Promise<LocalState | undefined> {
   const { io, connect, configPath, stateDirectory, printLine, interrupted } = demo;
-  const directory = directoryOf(stateDirectory);
+  const directory = secondClusterDirectory(stateDirectory);
   const options = { configPath, stateDirectory: directory, port: 0, nodes: 3, shards: 1, fresh: true } as const;
   const startedMs = performance.now();
   try {
@@ -111,7 +111,7 @@ async function runScenario(
   await waitForValues(clients, [firstCart]);
   printLine(`  the cart of ${key}: "${firstCart}"`);
 
-  const faultTarget = localFaultTarget(directoryOf(stateDirectory), state, realSystem);
+  const faultTarget = localFaultTarget(secondClusterDirectory(stateDirectory), state, realSystem);
   const partitionFault = await injectFault(
     faultTarget,
     { kind: 'split', groups: [['n1'], ['n2', 'n3']] },

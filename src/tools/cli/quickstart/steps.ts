@@ -13,7 +13,7 @@ import { startProgress } from '../../terminal/index.js';
 import type { DataRecord, DataSet } from './data-set.js';
 
 const keysPerRead = 1000;
-const readsInFlight = 4;
+const maxReadsInFlight = 4;
 const failoverTimeoutMs = 20_000;
 
 export type TourStage = { readonly client: RingraftClient; readonly io: Io; readonly stateDirectory: string };
@@ -30,7 +30,7 @@ const throwIfInterrupted = (io: Io): void => {
 
 export type TimedCount = { readonly count: number; readonly seconds: number };
 
-export async function loadRecords(
+export async function storeDataSet(
   { client, io }: TourStage,
   { bucket, pluralNoun, records }: DataSet,
 ): Promise<TimedCount> {
@@ -78,7 +78,7 @@ export async function verifyRecords(
     progress.advance(batch.length);
   };
   const starts = Array.from({ length: Math.ceil(records.length / keysPerRead) }, (_, read) => read * keysPerRead);
-  await mapConcurrent(starts, readsInFlight, readFrom);
+  await mapConcurrent(starts, maxReadsInFlight, readFrom);
   progress.stop();
   throwIfInterrupted(io);
   check(wrongKeys.length === 0, `${wrongKeys.length} records are wrong or missing, the first: ${wrongKeys[0]}`);
@@ -185,8 +185,8 @@ export async function moveLeaders(
   while (performance.now() < deadlineMs) {
     throwIfInterrupted(io);
     const { map, leaders } = await mapWithLeaders(client, failoverTimeoutMs);
-    const isInMode = (leadingNodeOf(map) === undefined) === (leadersSetting === 'spread');
-    if (isInMode && map.shards.every(({ replicas }, index) => leaders[index] === replicas[0]?.nodeId))
+    const isLeaderModeApplied = (leadingNodeOf(map) === undefined) === (leadersSetting === 'spread');
+    if (isLeaderModeApplied && map.shards.every(({ replicas }, index) => leaders[index] === replicas[0]?.nodeId))
       return [...new Set(leaders.map(String))].sort();
     await new Promise((resolve) => setTimeout(resolve, 50));
   }

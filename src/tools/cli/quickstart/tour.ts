@@ -11,7 +11,7 @@ import {
   type Connect,
   killLocalCluster,
   type LocalState,
-  serverText,
+  serverUrlsText,
   startLocalCluster,
   stopLocalCluster,
   waitUntilReady,
@@ -24,8 +24,8 @@ import {
   CheckFailed,
   compareAndSwap,
   killLeader,
-  loadRecords,
   moveLeaders,
+  storeDataSet,
   type TourStage,
   verifyRecords,
   waitUntilCaughtUp,
@@ -71,7 +71,7 @@ function printerOf({ out, err, env }: Io): TourPrinter {
   const activityReporter = new ActivityReporter(systemClock, (line) => err.write(line));
   const printLine = (text: string): void => {
     out.write(`${text}\n`);
-    activityReporter.recordOutput();
+    activityReporter.restartSilenceTimer();
   };
   const setActivity: TourPrinter['setActivity'] = (activity) => activityReporter.setActivity(activity);
   return {
@@ -93,7 +93,7 @@ async function startCluster(
   await waitUntilReady(stateDirectory, state, connect);
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
   const ids = state.nodes.map(({ id }) => id).join(', ');
-  printLine(`  nats-server at ${serverText(state)}, nodes ${ids}, every shard has a leader (${seconds} s)`);
+  printLine(`  nats-server at ${serverUrlsText(state)}, nodes ${ids}, every shard has a leader (${seconds} s)`);
   return state;
 }
 
@@ -132,7 +132,7 @@ async function runSteps(stage: TourStage, data: DataSet, printer: TourPrinter): 
   const { map } = await stage.client.map();
   printHeading(`2. Load ${title}`);
   setActivity(hasProgressBar ? undefined : `loading ${pluralNoun}`);
-  const loaded = await loadRecords(stage, data);
+  const loaded = await storeDataSet(stage, data);
   const loadRate = `${formatCount(loaded.count / loaded.seconds)}/s`;
   const loadSummary = `${formatCount(loaded.count)} ${pluralNoun} in ${loaded.seconds.toFixed(1)} s`;
   printLine(`  ${loadSummary} (${loadRate}), each synced to disk on a majority of replicas`);
@@ -156,8 +156,8 @@ async function runSteps(stage: TourStage, data: DataSet, printer: TourPrinter): 
 
   printHeading('6. Read every record back');
   setActivity('moving leaders');
-  const packedSetting = leadingNodeOf(map) === undefined ? undefined : map.settings.leaders;
-  if (packedSetting !== undefined)
+  const originalLeadersSetting = leadingNodeOf(map) === undefined ? undefined : map.settings.leaders;
+  if (originalLeadersSetting !== undefined)
     printLine(
       `  one node led every shard; with leaders=spread, ${(await moveLeaders(stage, 'spread')).join(', ')} lead`,
     );
@@ -168,8 +168,10 @@ async function runSteps(stage: TourStage, data: DataSet, printer: TourPrinter): 
   printLine(
     `  ${formatCount(verified.count)} of ${formatCount(records.length)} records correct (${readRate}, linearizable)`,
   );
-  if (packedSetting !== undefined)
-    printLine(`  back to leaders=${packedSetting}: ${await moveLeaders(stage, packedSetting)} leads every shard`);
+  if (originalLeadersSetting !== undefined)
+    printLine(
+      `  back to leaders=${originalLeadersSetting}: ${await moveLeaders(stage, originalLeadersSetting)} leads every shard`,
+    );
   return [
     ['nodes, shards, replicas', `${map.nodes.length}, ${map.shards.length}, ${map.shards[0]?.replicas.length ?? 0}`],
     ['records stored', `${formatCount(loaded.count)} (${loadRate})`],
@@ -216,7 +218,7 @@ export async function runTour(tour: TourOptions): Promise<number> {
     client = await connect(state, 10_000);
     setActivity('preparing the data');
     const data = await tour.loadData();
-    const exampleKeys = await Promise.race([runSteps({ client, io, stateDirectory }, data, printer), aborted]);
+    const summaryRows = await Promise.race([runSteps({ client, io, stateDirectory }, data, printer), aborted]);
     if (includesPartition) printHeading('7. Partition a cluster, and write on both sides');
     setActivity('running the partition test');
     // `runPartitionDemo` is not raced against the interrupt, because it must stop its own cluster before it rejects.
@@ -224,7 +226,7 @@ export async function runTour(tour: TourOptions): Promise<number> {
     setActivity(undefined);
     printHeading('Summary');
     io.out.write(
-      table([{ name: 'WHAT' }, { name: 'FIGURE', right: true }], [...exampleKeys, ...partitionRows], colors),
+      table([{ name: 'WHAT' }, { name: 'FIGURE', right: true }], [...summaryRows, ...partitionRows], colors),
     );
     if (afterTour === 'end') return exitCodes.ok;
     printHeading(

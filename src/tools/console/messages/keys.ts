@@ -74,7 +74,7 @@ export type DisplayValue = {
   readonly isCut: boolean;
 };
 
-export type KeyValue = KeyRow & {
+export type KeyWithDisplayValues = KeyRow & {
   readonly shown: readonly DisplayValue[];
   /**
    * The causal context of a read from a leaderless bucket. A write with this context replaces the values that were

@@ -14,7 +14,7 @@ export type MirrorSummary = {
   readonly problem: string | null;
 };
 
-export type SlowSummary = {
+export type SlowOperationSummary = {
   readonly tookMs: number;
   readonly atMs: number;
   readonly operation: string;
@@ -28,4 +28,7 @@ export type SlowSummary = {
 };
 
 /** `silent` lists the nodes that did not respond. */
-export type SlowList = { readonly operations: readonly SlowSummary[]; readonly silent: readonly string[] };
+export type SlowOperationList = {
+  readonly operations: readonly SlowOperationSummary[];
+  readonly silent: readonly string[];
+};

@@ -125,7 +125,7 @@ export const commandDescriptions = {
 const field = { field: name };
 const member = { member: text, memberBase64: base64 };
 
-/** The variants of the POST request `merge`, by its field `op`. Each also has the fields of `crdtTarget`. */
+/** The variants of the POST request `merge`, by its field `op`. Each also has the fields of `crdtCommonFields`. */
 export const crdtDescriptions = {
   incr: { optional: { ...field, by: integer } },
   add: { optional: field, alternatives: [member] },
@@ -138,7 +138,7 @@ export const crdtDescriptions = {
 
 type CrdtOperation = keyof typeof crdtDescriptions;
 
-export const crdtTarget = {
+export const crdtCommonFields = {
   required: { ...bucket, op: oneOf(Object.keys(crdtDescriptions) as CrdtOperation[]) },
   alternatives: [keyAlternatives],
 } as const satisfies RequestDescription;
@@ -157,7 +157,7 @@ type FieldsOf<Description> = (Description extends { required: infer Group } ? Al
   (Description extends { optional: infer Group } ? OptionsOf<Group> : unknown) &
   (Description extends { alternatives: infer Groups } ? OneOfEach<Groups> : unknown);
 
-export type Queries = {
+export type ConsoleQueryFields = {
   readonly [Path in keyof typeof queryDescriptions]: FieldsOf<(typeof queryDescriptions)[Path]>;
 };
 
@@ -165,6 +165,6 @@ export type CrdtChange = {
   [Op in CrdtOperation]: { readonly op: Op } & FieldsOf<(typeof crdtDescriptions)[Op]>;
 }[CrdtOperation];
 
-export type AdminCommands = {
+export type ConsoleCommandFields = {
   readonly [Path in keyof typeof commandDescriptions]: FieldsOf<(typeof commandDescriptions)[Path]>;
-} & { readonly merge: FieldsOf<typeof crdtTarget> & CrdtChange };
+} & { readonly merge: FieldsOf<typeof crdtCommonFields> & CrdtChange };

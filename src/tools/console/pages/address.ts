@@ -8,7 +8,7 @@ function currentAddress(): PageAddress {
   return { view, query: new URLSearchParams(query) };
 }
 
-export function addressOf(view: string, fields: Readonly<Record<string, string | undefined>> = {}): string {
+export function viewUrlOf(view: string, fields: Readonly<Record<string, string | undefined>> = {}): string {
   const presentFields = Object.entries(fields).filter((field): field is [string, string] => (field[1] ?? '') !== '');
   return presentFields.length === 0 ? `#${view}` : `#${view}?${new URLSearchParams(presentFields)}`;
 }

@@ -1,6 +1,6 @@
 /** The frame around all views: the cluster's name, its health indicator and the navigation. */
 import { useEffect, useRef } from 'preact/hooks';
-import { addressOf, type PageAddress, useAddress } from './address.js';
+import { type PageAddress, useAddress, viewUrlOf } from './address.js';
 import { type PollState, usePolls } from './api/polls.js';
 import { BucketsView } from './buckets/buckets-view.js';
 import { ClusterView } from './cluster/cluster-view.js';
@@ -8,7 +8,7 @@ import { HealthBadge, HealthBanner, healthOf } from './cluster/health.js';
 import { KeysView } from './keys/keys-view.js';
 import { LocksView } from './locks-view.js';
 import { MirrorsView } from './mirrors-view.js';
-import { SlowView } from './slow-view.js';
+import { SlowLogView } from './slow-view.js';
 
 const views = [
   { name: '', title: 'Cluster' },
@@ -24,7 +24,7 @@ const dataViews = new Map([
   ['buckets', BucketsView],
   ['locks', LocksView],
   ['mirrors', MirrorsView],
-  ['slow', SlowView],
+  ['slow', SlowLogView],
 ]);
 
 function CurrentView({ view, query, polls }: PageAddress & { readonly polls: PollState }) {
@@ -62,7 +62,7 @@ export function App() {
   return (
     <>
       <header class="frame">
-        <a class="name" href={addressOf('')}>
+        <a class="name" href={viewUrlOf('')}>
           <img src="icon.svg" alt="" width="24" height="24" />
           <span>{name ?? 'Ringraft'}</span>
           <HealthBadge polls={polls} />
@@ -71,7 +71,7 @@ export function App() {
           {views.map(({ name: viewName, title }) => (
             <a
               key={viewName}
-              href={addressOf(viewName, bucketViews.includes(viewName) ? { bucket } : {})}
+              href={viewUrlOf(viewName, bucketViews.includes(viewName) ? { bucket } : {})}
               aria-current={viewName === view ? 'page' : undefined}
             >
               {title}

@@ -3,26 +3,26 @@ import { useState } from 'preact/hooks';
 import type { LeaseList, LeaseView, LockView } from '../messages/buckets.js';
 import type { ClusterSummary } from '../messages/cluster.js';
 import type { BucketSummary } from '../messages/keys.js';
-import { addressOf } from './address.js';
+import { viewUrlOf } from './address.js';
 import { sendCommand } from './api/http-client.js';
 import { useQuery } from './api/query-hooks.js';
 import { isReadOnly } from './buckets/bucket-kinds.js';
 import { BucketSelect, selectedBucketName } from './components/bucket-select.js';
 import { ConfirmDialog } from './components/confirm-dialog.js';
-import { Failure, TableHead } from './components/notices.js';
+import { ErrorMessage, TableHead } from './components/notices.js';
 import { SearchBox } from './components/search-box.js';
 import { RefreshButton } from './keys/key-results.js';
-import { ageText, counted, countText } from './quantities.js';
+import { countText, countWithNoun, durationText } from './quantities.js';
 
 /** Each refresh lists all leases of the bucket, so with more than this the user refreshes. */
-const maxRefreshedLeases = 2000;
-const refreshMs = ({ total }: LeaseList): number | undefined => (total > maxRefreshedLeases ? undefined : 2000);
+const maxLeasesForAutoRefresh = 2000;
+const refreshMs = ({ total }: LeaseList): number | undefined => (total > maxLeasesForAutoRefresh ? undefined : 2000);
 
 /** `onRevoke` asks the user for confirmation. */
 type Props = { readonly bucket: string; readonly onRevoke: (lease: LeaseView) => void };
 
 const timeLeftText = ({ leftMs, grantedMs }: LeaseView): string =>
-  `${ageText(leftMs)} of ${ageText(grantedMs)}`.replace(/(\d) /g, '$1\u00a0');
+  `${durationText(leftMs)} of ${durationText(grantedMs)}`.replace(/(\d) /g, '$1\u00a0');
 
 const RevokeButton = ({ lease, onRevoke }: Pick<Props, 'onRevoke'> & { readonly lease: LeaseView }) => (
   <button type="button" class="danger" onClick={() => onRevoke(lease)}>
@@ -30,7 +30,7 @@ const RevokeButton = ({ lease, onRevoke }: Pick<Props, 'onRevoke'> & { readonly 
   </button>
 );
 
-function Lock({ lock, onRevoke }: Props & { readonly lock: LockView }) {
+function LockCard({ lock, onRevoke }: Props & { readonly lock: LockView }) {
   const { name, kind, queue, holders, waiters, leader } = lock;
   const hiddenCount = holders + waiters - queue.length;
   return (
@@ -40,7 +40,7 @@ function Lock({ lock, onRevoke }: Props & { readonly lock: LockView }) {
         <span class="tag">{kind}</span>
       </h3>
       <p class="quiet">
-        {counted(holders, 'holder')}, {countText(waiters)} waiting
+        {countWithNoun(holders, 'holder')}, {countText(waiters)} waiting
         {leader === null ? null : (
           <>
             ; the leader's value is <code>{leader}</code>
@@ -77,7 +77,7 @@ function AttachedKeys({ bucket, lease }: { readonly bucket: string; readonly lea
     <ul class="attached">
       {keys.map(({ id, name }) => (
         <li key={id}>
-          <a class="key" href={addressOf('keys', { bucket, key: id })}>
+          <a class="key" href={viewUrlOf('keys', { bucket, key: id })}>
             {name}
           </a>
         </li>
@@ -88,7 +88,7 @@ function AttachedKeys({ bucket, lease }: { readonly bucket: string; readonly lea
   );
 }
 
-function Lease({ bucket, lease, onRevoke }: Props & { readonly lease: LeaseView }) {
+function LeaseRow({ bucket, lease, onRevoke }: Props & { readonly lease: LeaseView }) {
   const [isOpen, setIsOpen] = useState(false);
   const { id, name, keyCount } = lease;
   return (
@@ -102,7 +102,7 @@ function Lease({ bucket, lease, onRevoke }: Props & { readonly lease: LeaseView 
           'no keys'
         ) : (
           <button type="button" class="link" aria-expanded={isOpen} onClick={() => setIsOpen(!isOpen)}>
-            {counted(keyCount, 'key')}
+            {countWithNoun(keyCount, 'key')}
           </button>
         )}
       </td>
@@ -121,16 +121,16 @@ const TruncationNote = ({ shownCount, totalCount }: { readonly shownCount: numbe
     </p>
   ) : null;
 
-function Leases({ bucket, text }: { readonly bucket: string; readonly text: string }) {
+function LocksAndLeases({ bucket, text }: { readonly bucket: string; readonly text: string }) {
   const { response, failure, reload } = useQuery('leases', { bucket, text }, refreshMs);
   const [leaseToRevoke, onRevoke] = useState<LeaseView>();
   if (response === undefined)
-    return failure === undefined ? <p class="quiet hint">Looking ...</p> : <Failure text={failure} />;
+    return failure === undefined ? <p class="quiet hint">Looking ...</p> : <ErrorMessage text={failure} />;
   const { locks, leases, lockCount, leaseCount, warnings } = response;
   const emptyMessage = <p class="quiet">{text === '' ? 'None in this bucket.' : 'No name contains this text.'}</p>;
   return (
     <>
-      <Failure text={failure} />
+      <ErrorMessage text={failure} />
       {warnings.map((warning) => (
         <p key={warning} class="warning">
           {warning}
@@ -146,7 +146,7 @@ function Leases({ bucket, text }: { readonly bucket: string; readonly text: stri
         {lockCount === 0
           ? emptyMessage
           : locks.map((lock) => (
-              <Lock key={`${lock.kind} ${lock.name}`} bucket={bucket} lock={lock} onRevoke={onRevoke} />
+              <LockCard key={`${lock.kind} ${lock.name}`} bucket={bucket} lock={lock} onRevoke={onRevoke} />
             ))}
         <TruncationNote shownCount={locks.length} totalCount={lockCount} />
       </section>
@@ -159,7 +159,7 @@ function Leases({ bucket, text }: { readonly bucket: string; readonly text: stri
             <TableHead titles={['Lease', 'Attached', 'Time left', '']} />
             <tbody>
               {leases.map((lease) => (
-                <Lease key={lease.id} bucket={bucket} lease={lease} onRevoke={onRevoke} />
+                <LeaseRow key={lease.id} bucket={bucket} lease={lease} onRevoke={onRevoke} />
               ))}
             </tbody>
           </table>
@@ -169,7 +169,7 @@ function Leases({ bucket, text }: { readonly bucket: string; readonly text: stri
       {leaseToRevoke === undefined ? null : (
         <ConfirmDialog
           title="Revoke this lease?"
-          text={`This deletes the ${counted(leaseToRevoke.keyCount, 'key')} attached to it. If it holds a lock, the next client gets that lock, possibly before the holder notices.`}
+          text={`This deletes the ${countWithNoun(leaseToRevoke.keyCount, 'key')} attached to it. If it holds a lock, the next client gets that lock, possibly before the holder notices.`}
           name={leaseToRevoke.name}
           buttonLabel="Revoke"
           onConfirm={(typedText) =>
@@ -206,17 +206,17 @@ export function LocksView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & 
         <BucketSelect
           buckets={buckets}
           name={bucket}
-          addressOf={(otherBucket) => addressOf('locks', { bucket: otherBucket })}
+          addressOf={(otherBucket) => viewUrlOf('locks', { bucket: otherBucket })}
         />
         <SearchBox
           label="Name contains"
           placeholder="Name contains  ( / )"
           text={text}
-          addressOf={(typedText) => addressOf('locks', { bucket, text: typedText })}
+          addressOf={(typedText) => viewUrlOf('locks', { bucket, text: typedText })}
         />
       </div>
       {reason === undefined ? (
-        <Leases key={bucket} bucket={bucket} text={text} />
+        <LocksAndLeases key={bucket} bucket={bucket} text={text} />
       ) : (
         <p class="card quiet hint">{reason}</p>
       )}

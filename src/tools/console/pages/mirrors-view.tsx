@@ -1,9 +1,9 @@
 /** The mirrors of this cluster, with their state and replication lag. */
 import type { MirrorSummary } from '../messages/monitoring.js';
-import { addressOf } from './address.js';
+import { viewUrlOf } from './address.js';
 import { useQuery } from './api/query-hooks.js';
-import { Failure, TableHead } from './components/notices.js';
-import { ageText, countText } from './quantities.js';
+import { ErrorMessage, TableHead } from './components/notices.js';
+import { countText, durationText } from './quantities.js';
 
 const refreshMs = 2000;
 /** A mirror confirms every two seconds that it has caught up. One that has not for this long is not shown as healthy. */
@@ -16,7 +16,7 @@ const stateLabels = {
   fails: ['failing', 'bad'],
 } as const;
 
-const lagText = (ms: number): string => (ms < 10_000 ? `${(ms / 1000).toFixed(1)} sec` : ageText(ms));
+const lagText = (ms: number): string => (ms < 10_000 ? `${(ms / 1000).toFixed(1)} sec` : durationText(ms));
 
 function MirrorRow({ mirror, hasOtherSite }: { readonly mirror: MirrorSummary; readonly hasOtherSite: boolean }) {
   const { bucket, source, state, behindMs, otherBehindMs, changes, node, problem } = mirror;
@@ -26,7 +26,7 @@ function MirrorRow({ mirror, hasOtherSite }: { readonly mirror: MirrorSummary; r
     <>
       <tr>
         <th scope="row">
-          <a href={addressOf('keys', { bucket })}>{bucket}</a>
+          <a href={viewUrlOf('keys', { bucket })}>{bucket}</a>
         </th>
         <td data-title="Source" class="source">
           {source}
@@ -65,7 +65,7 @@ export function MirrorsView() {
   return (
     <section class="card">
       <h2>Mirrors</h2>
-      <Failure text={failure} />
+      <ErrorMessage text={failure} />
       {mirrors?.length === 0 ? (
         <p class="quiet">
           This cluster has no mirrors. <code>kvctl mirror create NAME --from SITE</code> creates one.

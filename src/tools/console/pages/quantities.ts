@@ -5,25 +5,25 @@ const unitFormat = (unit: string, maximumFractionDigits: number): Intl.NumberFor
 const byteUnits = ['kilobyte', 'megabyte', 'gigabyte', 'terabyte'];
 
 export function bytesText(bytes: number): string {
-  if (bytes < 1000) return counted(bytes, 'byte');
+  if (bytes < 1000) return countWithNoun(bytes, 'byte');
   const power = Math.min(byteUnits.length, Math.floor(Math.log10(bytes) / 3));
   const value = bytes / 1000 ** power;
   return unitFormat(byteUnits[power - 1] as string, value < 10 ? 1 : 0).format(value);
 }
 
 /** Formats the progress of a copy whose total is an estimate: `93 MB of about 372 MB`. */
-export const copiedText = (bytes: number, totalBytes: number | null): string =>
+export const copyProgressText = (bytes: number, totalBytes: number | null): string =>
   totalBytes === null ? bytesText(bytes) : `${bytesText(bytes)} of about ${bytesText(totalBytes)}`;
 
 export const countText = (count: number): string => count.toLocaleString('en');
 
 /** Formats a count with its noun: `1 replica`, `3 replicas`. */
-export const counted = (count: number, singular: string): string =>
+export const countWithNoun = (count: number, singular: string): string =>
   `${countText(count)} ${singular}${count === 1 ? '' : 's'}`;
 
 export const msText = (ms: number): string => `${ms > 0 && ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
-const ageUnits = [
+const durationUnits = [
   ['day', 2 * 86_400_000, 86_400_000],
   ['hour', 2 * 3_600_000, 3_600_000],
   ['minute', 120_000, 60_000],
@@ -31,9 +31,9 @@ const ageUnits = [
 ] as const;
 
 /** Formats a duration, such as `5 hr`. */
-export function ageText(ms: number): string {
-  const [unit, , unitMs] = ageUnits.find(([, minMs]) => ms >= minMs) ?? ageUnits[3];
+export function durationText(ms: number): string {
+  const [unit, , unitMs] = durationUnits.find(([, minMs]) => ms >= minMs) ?? durationUnits[3];
   return unitFormat(unit, 0).format(Math.floor(Math.max(0, ms) / unitMs));
 }
 
-export const clockText = (atMs: number): string => new Date(atMs).toLocaleTimeString('en-GB');
+export const timeOfDayText = (atMs: number): string => new Date(atMs).toLocaleTimeString('en-GB');

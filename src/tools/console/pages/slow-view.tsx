@@ -1,15 +1,15 @@
 /** The slow log: the slowest operations of the last hour, and where their time went. */
-import type { SlowSummary } from '../messages/monitoring.js';
-import { addressOf } from './address.js';
+import type { SlowOperationSummary } from '../messages/monitoring.js';
+import { viewUrlOf } from './address.js';
 import { useQuery } from './api/query-hooks.js';
-import { Failure, TableHead } from './components/notices.js';
-import { clockText, msText } from './quantities.js';
+import { ErrorMessage, TableHead } from './components/notices.js';
+import { msText, timeOfDayText } from './quantities.js';
 
 const refreshMs = 5000;
 
-const stepText = ({ ms, text }: SlowSummary['steps'][number]): string => `${msText(ms)} ${text}`;
+const stepText = ({ ms, text }: SlowOperationSummary['steps'][number]): string => `${msText(ms)} ${text}`;
 
-function SlowOperationRow({ slowOperation }: { readonly slowOperation: SlowSummary }) {
+function SlowOperationRow({ slowOperation }: { readonly slowOperation: SlowOperationSummary }) {
   const { tookMs, atMs, operation, bucket, id, name, shard, node, steps } = slowOperation;
   const [longestStep, ...otherSteps] = steps.toSorted((a, b) => b.ms - a.ms);
   return (
@@ -17,14 +17,14 @@ function SlowOperationRow({ slowOperation }: { readonly slowOperation: SlowSumma
       <th scope="row" class="figure">
         {msText(tookMs)}
       </th>
-      <td data-title="When">{clockText(atMs)}</td>
+      <td data-title="When">{timeOfDayText(atMs)}</td>
       <td data-title="Operation">{operation}</td>
       <td data-title="Bucket">{bucket}</td>
       <td data-title="Key" class="slow-key">
         {id === '' ? (
           '-'
         ) : (
-          <a class="key" title={name} href={addressOf('keys', { bucket, key: id })}>
+          <a class="key" title={name} href={viewUrlOf('keys', { bucket, key: id })}>
             {name}
           </a>
         )}
@@ -50,13 +50,13 @@ function SlowOperationRow({ slowOperation }: { readonly slowOperation: SlowSumma
   );
 }
 
-export function SlowView() {
+export function SlowLogView() {
   const { response, failure } = useQuery('slow', {}, () => refreshMs);
   const { operations = [], silent = [] } = response ?? {};
   return (
     <section class="card">
       <h2>The slowest operations of the last hour</h2>
-      <Failure text={failure} />
+      <ErrorMessage text={failure} />
       {silent.length === 0 ? null : (
         <p class="warning">No response from {silent.join(', ')}: operations may be missing.</p>
       )}

@@ -10,7 +10,13 @@ import { brokerOf, type Link, type LinkEffect, type LinkFault } from '../types.j
 import { type CommandRunner, mustRun } from './command-runner.js';
 import { findIptablesRestore, netnsHost } from './netns.js';
 import type { NetnsHost, NetnsPlan } from './netns-plan.js';
-import { hostTable, type LocalLink, queueLines, type RoutedLink, routerTable } from './netns-rules.js';
+import {
+  hostIptablesRules,
+  type LocalLink,
+  type RoutedLink,
+  routerIptablesRules,
+  tcCommandsByDevice,
+} from './netns-rules.js';
 
 type BrokerPorts = { readonly node: string; readonly clientPort: number; readonly leafPort?: number };
 
@@ -21,7 +27,7 @@ const linksOf = (nodes: readonly string[]): readonly Link[] =>
     { from: brokerOf(node), to: node },
   ]);
 
-const isDelay = ({ delayMs, jitterMs }: LinkEffect): boolean => (delayMs ?? 0) > 0 || (jitterMs ?? 0) > 0;
+const hasDelay = ({ delayMs, jitterMs }: LinkEffect): boolean => (delayMs ?? 0) > 0 || (jitterMs ?? 0) > 0;
 
 class NetnsBackEnd implements LinkBackEnd {
   readonly links: readonly Link[];
@@ -32,20 +38,20 @@ class NetnsBackEnd implements LinkBackEnd {
   constructor(
     private readonly plan: NetnsPlan,
     private readonly ports: readonly BrokerPorts[],
-    private readonly restoreProgram: string,
+    private readonly iptablesRestoreProgram: string,
     private readonly run: CommandRunner,
   ) {
     this.links = linksOf(plan.hosts.map(({ node }) => node));
   }
 
-  async check(effects: LinkFault['effects']): Promise<void> {
+  async checkSupported(effects: LinkFault['effects']): Promise<void> {
     for (const link of effects) {
       const { from, to, effect } = link;
-      if (this.isLocal(link) && (isDelay(effect) || effect.bytesPerSecond !== undefined)) {
+      if (this.isWithinOneHost(link) && (hasDelay(effect) || effect.bytesPerSecond !== undefined)) {
         const message = `${from} -> ${to} is inside one network namespace, so it cannot be delayed or throttled. Block it or add packet loss instead`;
         throw new RingraftError('BAD_REQUEST', message);
       }
-      if (isDelay(effect) && !(await this.canDelay())) {
+      if (hasDelay(effect) && !(await this.canDelay())) {
         throw new RingraftError(
           'BAD_REQUEST',
           'this kernel cannot delay packets: it lacks netem. Load the module sch_netem',
@@ -55,15 +61,15 @@ class NetnsBackEnd implements LinkBackEnd {
   }
 
   async apply(shapes: readonly ShapedLinkState[]): Promise<void> {
-    const routedLinks = shapes.filter((link) => !this.isLocal(link)).map((link) => this.toRoutedLink(link));
-    await this.replaceTable(this.plan.router, routerTable(routedLinks));
+    const routedLinks = shapes.filter((link) => !this.isWithinOneHost(link)).map((link) => this.toRoutedLink(link));
+    await this.replaceIptablesRules(this.plan.router, routerIptablesRules(routedLinks));
     for (const { node, namespace } of this.plan.hosts) {
       const localLinks: readonly LocalLink[] = shapes
         .filter(({ from, to }) => from === node || to === node)
         .map(({ to, shape }) => ({ direction: to === node ? 'toNode' : 'toBroker', shape }));
-      await this.replaceTable(namespace, hostTable(localLinks, this.brokerPortsOf(node)));
+      await this.replaceIptablesRules(namespace, hostIptablesRules(localLinks, this.brokerPortsOf(node)));
     }
-    for (const [device, lines] of queueLines(routedLinks)) await this.replaceQueues(device, lines.join('\n'));
+    for (const [device, lines] of tcCommandsByDevice(routedLinks)) await this.replaceTcQueues(device, lines.join('\n'));
   }
 
   /** Kills the sockets on both hosts. The kernel notifies the peer with a TCP reset, but a partition may drop that. */
@@ -71,7 +77,7 @@ class NetnsBackEnd implements LinkBackEnd {
     const resetConnections = new Set<string>();
     for (const link of links) {
       for (const [localHost, peer] of this.hostPairsOf(link)) {
-        const filter = this.isLocal(link) ? this.localFilter(link) : ['dst', peer.address];
+        const filter = this.isWithinOneHost(link) ? this.brokerPortFilter(link) : ['dst', peer.address];
         const command = ['ip', 'netns', 'exec', localHost.namespace, 'ss', '-HntK', 'state', 'established', ...filter];
         const { code, stdout, stderr } = await this.run(command);
         if (code !== 0 || /not supported/i.test(stderr)) {
@@ -90,16 +96,16 @@ class NetnsBackEnd implements LinkBackEnd {
   async close(): Promise<void> {}
 
   /** Removes the rules and queues that an earlier fault server left in these namespaces. */
-  async clear(): Promise<void> {
+  async clearRulesAndQueues(): Promise<void> {
     for (const { device } of this.plan.hosts) {
       await this.run(['tc', '-n', this.plan.router, 'qdisc', 'delete', 'dev', device, 'root']);
     }
     for (const name of [this.plan.router, ...this.plan.hosts.map(({ namespace }) => namespace)]) {
-      await this.replaceTable(name, hostTable([], []));
+      await this.replaceIptablesRules(name, hostIptablesRules([], []));
     }
   }
 
-  private isLocal({ from, to }: Link): boolean {
+  private isWithinOneHost({ from, to }: Link): boolean {
     return from === brokerOf(to) || to === brokerOf(from);
   }
 
@@ -129,7 +135,7 @@ class NetnsBackEnd implements LinkBackEnd {
         ];
   }
 
-  private localFilter({ from, to }: Link): readonly string[] {
+  private brokerPortFilter({ from, to }: Link): readonly string[] {
     const { node } = this.hostOf(from === brokerOf(to) ? to : from);
     return this.brokerPortsOf(node)
       .flatMap((port) => ['or', 'dport', '=', `:${port}`])
@@ -147,13 +153,13 @@ class NetnsBackEnd implements LinkBackEnd {
     return this.hasNetem;
   }
 
-  private async replaceTable(namespace: string, table: string): Promise<void> {
+  private async replaceIptablesRules(namespace: string, table: string): Promise<void> {
     if (this.appliedConfig.get(namespace) === table) return;
-    await mustRun(this.run, ['ip', 'netns', 'exec', namespace, this.restoreProgram], table);
+    await mustRun(this.run, ['ip', 'netns', 'exec', namespace, this.iptablesRestoreProgram], table);
     this.appliedConfig.set(namespace, table);
   }
 
-  private async replaceQueues(device: string, lines: string): Promise<void> {
+  private async replaceTcQueues(device: string, lines: string): Promise<void> {
     const appliedLines = this.appliedConfig.get(device) ?? '';
     if (appliedLines === lines) return;
     const { router } = this.plan;
@@ -182,6 +188,6 @@ export async function openNetnsBackEnd(
   run: CommandRunner,
 ): Promise<LinkBackEnd> {
   const backEnd = new NetnsBackEnd(plan, ports, await findIptablesRestore(run), run);
-  await backEnd.clear();
+  await backEnd.clearRulesAndQueues();
   return backEnd;
 }

@@ -31,21 +31,21 @@ export type NetnsPlan = {
 
 /** A /24 holds 64 subnets of four addresses, and the first one is for the root namespace. */
 const maxHosts = 63;
-const maxTries = 1000;
+const maxSubnetTries = 1000;
 
-const toNumber = (address: string): number =>
+const ipv4ToNumber = (address: string): number =>
   address.split('.').reduce((number, part) => number * 256 + Number(part), 0);
 
 /** Parses `a.b.c.d/bits`, or a single address. */
-function rangeOf(subnet: string): { readonly first: number; readonly last: number } {
+function addressRangeOf(subnet: string): { readonly first: number; readonly last: number } {
   const [address = '', bits = '32'] = subnet.split('/');
   const size = 2 ** (32 - Number(bits));
-  const first = Math.floor(toNumber(address) / size) * size;
+  const first = Math.floor(ipv4ToNumber(address) / size) * size;
   return { first, last: first + size - 1 };
 }
 
-export function overlaps(firstSubnet: string, otherSubnet: string): boolean {
-  const [a, b] = [rangeOf(firstSubnet), rangeOf(otherSubnet)];
+export function subnetsOverlap(firstSubnet: string, otherSubnet: string): boolean {
+  const [a, b] = [addressRangeOf(firstSubnet), addressRangeOf(otherSubnet)];
   return a.first <= b.last && b.first <= a.last;
 }
 
@@ -57,10 +57,10 @@ export function planNetns(nodes: readonly string[], occupiedSubnets: readonly st
     throw new RingraftError('BAD_REQUEST', `a cluster in network namespaces can have at most ${maxHosts} nodes`);
   }
   const id = random.nextU32().toString(16).padStart(8, '0');
-  for (let attempt = 0; attempt < maxTries; attempt++) {
+  for (let attempt = 0; attempt < maxSubnetTries; attempt++) {
     const prefix = `10.${randomBetween(random, 0, 255)}.${randomBetween(random, 0, 255)}`;
     const subnet = `${prefix}.0/24`;
-    if (occupiedSubnets.some((otherSubnet) => overlaps(subnet, otherSubnet))) continue;
+    if (occupiedSubnets.some((otherSubnet) => subnetsOverlap(subnet, otherSubnet))) continue;
     return {
       id,
       router: `rr-${id}-router`,

@@ -13,12 +13,12 @@ export type RoutedLink = {
 /** A link between a node and its broker, inside one namespace. */
 export type LocalLink = { readonly direction: 'toBroker' | 'toNode'; readonly shape: LinkShape };
 
-const probability = (share: number): string => share.toFixed(6);
+const formatProbability = (share: number): string => share.toFixed(6);
 
 /** Returns the end of an iptables rule that drops the shape's lost packets, or undefined if it loses none. */
 function dropRuleOf({ cut, lossShare }: LinkShape): string | undefined {
   if (cut) return '-j DROP';
-  if (lossShare > 0) return `-m statistic --mode random --probability ${probability(lossShare)} -j DROP`;
+  if (lossShare > 0) return `-m statistic --mode random --probability ${formatProbability(lossShare)} -j DROP`;
   return undefined;
 }
 
@@ -28,7 +28,7 @@ const filterTable = (rules: readonly string[]): string =>
     '\n',
   );
 
-export const routerTable = (links: readonly RoutedLink[]): string =>
+export const routerIptablesRules = (links: readonly RoutedLink[]): string =>
   filterTable(
     links.flatMap(({ fromAddress, toAddress, shape }) => {
       const dropRule = dropRuleOf(shape);
@@ -36,7 +36,7 @@ export const routerTable = (links: readonly RoutedLink[]): string =>
     }),
   );
 
-export const hostTable = (links: readonly LocalLink[], brokerPorts: readonly number[]): string =>
+export const hostIptablesRules = (links: readonly LocalLink[], brokerPorts: readonly number[]): string =>
   filterTable(
     links.flatMap(({ direction, shape }) => {
       const dropRule = dropRuleOf(shape);
@@ -55,7 +55,7 @@ const needsNetem = ({ delayMs, jitterMs }: LinkShape): boolean => delayMs > 0 ||
 
 const needsQueue = (shape: LinkShape): boolean => needsNetem(shape) || Number.isFinite(shape.bytesPerSecond);
 
-function classLines({ fromAddress, device, shape }: RoutedLink, classIndex: number): readonly string[] {
+function tcClassCommands({ fromAddress, device, shape }: RoutedLink, classIndex: number): readonly string[] {
   const id = (firstClassId + classIndex).toString(16);
   // In tc, `bps` means bytes per second.
   const rate = Number.isFinite(shape.bytesPerSecond) ? `${Math.ceil(shape.bytesPerSecond)}bps` : unlimitedRate;
@@ -71,7 +71,7 @@ function classLines({ fromAddress, device, shape }: RoutedLink, classIndex: numb
  * Returns the tc commands for the outgoing traffic of each router interface. They are empty if the interface needs no
  * queue.
  */
-export function queueLines(links: readonly RoutedLink[]): ReadonlyMap<string, readonly string[]> {
+export function tcCommandsByDevice(links: readonly RoutedLink[]): ReadonlyMap<string, readonly string[]> {
   const devices = [...new Set(links.map(({ device }) => device))];
   return new Map(
     devices.map((device) => {
@@ -81,7 +81,7 @@ export function queueLines(links: readonly RoutedLink[]): ReadonlyMap<string, re
         `qdisc add dev ${device} root handle 1: htb default 1`,
         `class add dev ${device} parent 1: classid 1:1 htb rate ${unlimitedRate} quantum 60000`,
       ];
-      return [device, [...rootCommands, ...queuedLinks.flatMap(classLines)]];
+      return [device, [...rootCommands, ...queuedLinks.flatMap(tcClassCommands)]];
     }),
   );
 }

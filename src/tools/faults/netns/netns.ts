@@ -14,14 +14,14 @@ async function occupiedSubnets(run: CommandRunner): Promise<readonly string[]> {
   return routes.flatMap(({ dst }) => (dst === undefined || dst === 'default' ? [] : [dst]));
 }
 
-const restorePrograms = ['iptables-legacy-restore', 'iptables-restore'] as const;
+const iptablesRestorePrograms = ['iptables-legacy-restore', 'iptables-restore'] as const;
 
 /**
  * Prefers the legacy iptables, which also works on kernels without nftables. Rejects with BAD_REQUEST if neither is
  * installed.
  */
 export async function findIptablesRestore(run: CommandRunner): Promise<string> {
-  for (const program of restorePrograms) if ((await run([program, '--version'])).code === 0) return program;
+  for (const program of iptablesRestorePrograms) if ((await run([program, '--version'])).code === 0) return program;
   throw new RingraftError('BAD_REQUEST', 'iptables is not installed (Debian: apt-get install iptables)');
 }
 
@@ -29,7 +29,7 @@ export async function findIptablesRestore(run: CommandRunner): Promise<string> {
  * Plans names and addresses that are free on this machine. It creates nothing: record the plan, then call `setUpNetns`.
  * Rejects with BAD_REQUEST if the required programs are missing.
  */
-export async function prepareNetns(
+export async function planFreeNetns(
   nodes: readonly string[],
   random: Random,
   run: CommandRunner = runCommand,
@@ -106,7 +106,7 @@ export function netnsHost({ hosts }: NetnsPlan, node: string): NetnsHost {
 }
 
 /** The prefix that runs a command in a host's namespace. The command keeps the process id. */
-export const commandPrefix = (plan: NetnsPlan, node: string): readonly string[] => [
+export const netnsExecPrefix = (plan: NetnsPlan, node: string): readonly string[] => [
   'ip',
   'netns',
   'exec',

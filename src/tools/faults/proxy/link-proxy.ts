@@ -56,8 +56,8 @@ export class LinkProxy {
   }
 
   /** Call this after the shape of either link has changed. */
-  reshape(): void {
-    for (const connection of this.connections) connection.reshape();
+  onShapeChanged(): void {
+    for (const connection of this.connections) connection.onShapeChanged();
   }
 
   /** Resets all connections, and returns their number. */

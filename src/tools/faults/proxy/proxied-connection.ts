@@ -14,8 +14,8 @@ export type ProxyTarget = { readonly host: string; readonly port: number };
 
 export class ProxiedConnection {
   private readonly upstream = new Socket({ allowHalfOpen: true });
-  private readonly forward: Pump;
-  private readonly backward: Pump;
+  private readonly forwardPump: Pump;
+  private readonly backwardPump: Pump;
   private state: 'waiting' | 'dialling' | 'open' = 'waiting';
   private isClosed = false;
 
@@ -27,8 +27,8 @@ export class ProxiedConnection {
     private readonly onClosed: () => void,
   ) {
     const { downstream: downstreamSocket, upstream: upstreamSocket } = this;
-    this.forward = new Pump(downstreamSocket, upstreamSocket, links.forward, clock);
-    this.backward = new Pump(upstreamSocket, downstreamSocket, links.backward, clock);
+    this.forwardPump = new Pump(downstreamSocket, upstreamSocket, links.forward, clock);
+    this.backwardPump = new Pump(upstreamSocket, downstreamSocket, links.backward, clock);
     for (const socket of [downstreamSocket, upstreamSocket]) {
       // Errors are handled by the 'close' event that follows.
       socket.on('error', () => {});
@@ -38,41 +38,41 @@ export class ProxiedConnection {
     downstreamSocket.on('end', () => {
       if (this.state === 'waiting') this.destroy();
     });
-    this.dial();
+    this.dialIfLinksOpen();
   }
 
   /** Call this after the shape of either link has changed. */
-  reshape(): void {
-    this.dial();
-    this.forward.reshape();
-    this.backward.reshape();
+  onShapeChanged(): void {
+    this.dialIfLinksOpen();
+    this.forwardPump.onShapeChanged();
+    this.backwardPump.onShapeChanged();
   }
 
   reset(): void {
     this.downstream.resetAndDestroy();
     if (this.state === 'waiting') this.upstream.destroy();
     else this.upstream.resetAndDestroy();
-    this.forward.discard();
-    this.backward.discard();
+    this.forwardPump.discard();
+    this.backwardPump.discard();
   }
 
   destroy(): void {
     this.downstream.destroy();
     this.upstream.destroy();
-    this.forward.discard();
-    this.backward.discard();
+    this.forwardPump.discard();
+    this.backwardPump.discard();
   }
 
   /** A TCP handshake needs both directions. If either is cut, the connection waits, as it would for retransmissions. */
-  private dial(): void {
-    const { forward, backward } = this.links;
-    if (this.state !== 'waiting' || this.isClosed || forward.shape.cut || backward.shape.cut) return;
+  private dialIfLinksOpen(): void {
+    const { forward: forwardPump, backward: backwardPump } = this.links;
+    if (this.state !== 'waiting' || this.isClosed || forwardPump.shape.cut || backwardPump.shape.cut) return;
     this.state = 'dialling';
     this.upstream.setNoDelay(true);
     this.upstream.connect(this.target.port, this.target.host, () => {
       this.state = 'open';
-      this.forward.open();
-      this.backward.open();
+      this.forwardPump.open();
+      this.backwardPump.open();
     });
   }
 
@@ -84,8 +84,8 @@ export class ProxiedConnection {
     }
     if (this.isClosed || !this.downstream.destroyed || !this.upstream.destroyed) return;
     this.isClosed = true;
-    this.forward.discard();
-    this.backward.discard();
+    this.forwardPump.discard();
+    this.backwardPump.discard();
     this.onClosed();
   }
 }

@@ -33,12 +33,13 @@ class ProxyBackEnd implements LinkBackEnd {
   }
 
   /** A proxy supports every effect. */
-  async check(): Promise<void> {}
+  async checkSupported(): Promise<void> {}
 
   async apply(shapes: readonly ShapedLinkState[]): Promise<void> {
     // All shapes are set first, so that no proxy dials through a half-applied partition.
     const changedLinks = this.proxiedLinks.filter((link) => setShape(link, shapes));
-    for (const { proxy, links } of this.pairs) if (links.some((link) => changedLinks.includes(link))) proxy.reshape();
+    for (const { proxy, links } of this.pairs)
+      if (links.some((link) => changedLinks.includes(link))) proxy.onShapeChanged();
   }
 
   async reset(linksToReset: readonly Link[]): Promise<number> {

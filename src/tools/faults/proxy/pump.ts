@@ -38,9 +38,9 @@ export class Pump {
     private readonly clock: Clock,
   ) {
     source.on('data', (chunk: Buffer) => this.onData(chunk));
-    source.on('end', () => this.finish('end'));
+    source.on('end', () => this.enqueueClose('end'));
     source.on('close', () => {
-      if (!this.hasEnded || !source.writableFinished) this.finish('reset');
+      if (!this.hasEnded || !source.writableFinished) this.enqueueClose('reset');
     });
     target.on('drain', () => this.flush());
     target.on('close', () => this.discard());
@@ -53,7 +53,7 @@ export class Pump {
   }
 
   /** Reschedules the buffered data after the link's shape has changed. */
-  reshape(): void {
+  onShapeChanged(): void {
     this.lastDueMs = 0;
     const nowMs = this.clock.nowMs();
     for (const buffered of this.buffered) buffered.dueMs = this.dueMs(buffered.item, buffered.arrivedMs, nowMs);
@@ -89,7 +89,7 @@ export class Pump {
     this.flush();
   }
 
-  private finish(item: 'end' | 'reset'): void {
+  private enqueueClose(item: 'end' | 'reset'): void {
     this.hasEnded = true;
     if (this.isTargetClosed) return;
     this.enqueue(item);
@@ -119,7 +119,7 @@ export class Pump {
     // Delivering a reset may have discarded the buffer.
     if (this.isTargetClosed) return;
     this.buffered.splice(0, deliveredCount);
-    this.schedule(nowMs);
+    this.scheduleNextFlush(nowMs);
     this.applyBackpressure();
   }
 
@@ -129,7 +129,7 @@ export class Pump {
     else this.target.write(item);
   }
 
-  private schedule(nowMs: number): void {
+  private scheduleNextFlush(nowMs: number): void {
     this.timer?.cancel();
     this.timer = undefined;
     const [nextItem] = this.buffered;

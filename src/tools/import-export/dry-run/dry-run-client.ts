@@ -3,7 +3,7 @@
  *
  * Invariant: it sends only reads. Even a write whose condition cannot hold could evict keys from a cache.
  */
-import { emptyBytes, isRingraftError, mapKey, RingraftError } from '../../../base/index.js';
+import { bytesToMapKey, emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
 import type {
   BatchOperation,
@@ -66,8 +66,8 @@ const maxTrackedBytes = 48 * 1024 * 1024;
 export class DryRunClient implements ImportClient {
   /** What the real import may refuse although the dry run does not. */
   readonly skippedChecks = new Set<string>();
-  private quota: QuotaForecast | undefined;
-  private indexes: readonly UniqueForecast[];
+  private quotaForecast: QuotaForecast | undefined;
+  private uniqueForecasts: readonly UniqueForecast[];
   /** The size of each key that would have been written. It is kept only for a quota or `ifAbsent`. */
   private readonly writtenBytes = new Map<string, number>();
   private readonly trackedUsage = { rows: 0, bytes: 0 };
@@ -80,15 +80,15 @@ export class DryRunClient implements ImportClient {
   /** Without a target, only the limits of every cluster are checked. */
   constructor(private readonly target: DryRunTarget | undefined) {
     const bucket = target?.bucket;
-    this.quota = bucket?.maxBytes === undefined ? undefined : new QuotaForecast(bucket, target?.shards);
-    this.indexes =
+    this.quotaForecast = bucket?.maxBytes === undefined ? undefined : new QuotaForecast(bucket, target?.shards);
+    this.uniqueForecasts =
       bucket?.indexes?.filter(enforcesUniqueness).map((index) => new UniqueForecast(bucket.name, index)) ?? [];
     if (bucket === undefined) return;
     if (target?.shards === undefined) this.skippedChecks.add('whether this login may write');
     if (bucket.merging !== undefined && bucket.merging.kind !== 'newest') {
       this.skippedChecks.add('whether the values merge with those that the keys already have');
     }
-    if (this.quota === undefined) return;
+    if (this.quotaForecast === undefined) return;
     if (bucket.history !== undefined || bucket.ordered)
       this.skippedChecks.add('the exact part of the quota that versions use');
     if (target?.shards === undefined && !bucket.ordered) this.skippedChecks.add("each shard's share of the quota");
@@ -109,7 +109,9 @@ export class DryRunClient implements ImportClient {
     const writes = operations.map(writeOf);
     const isOneKey = writes.length > 1 && writes.every(({ key }) => key.equals((writes[0] as DryRunWrite).key));
     this.previousCheck ??= this.measureQuota();
-    const pendingCheck = this.previousCheck.then(() => this.checkWrites(isOneKey ? [mergeWrites(writes)] : writes));
+    const pendingCheck = this.previousCheck.then(() =>
+      this.predictWriteErrors(isOneKey ? [mergeWrites(writes)] : writes),
+    );
     this.previousCheck = pendingCheck;
     const errors = await pendingCheck;
     return writes.map((_, position): Settled<unknown> => {
@@ -121,11 +123,14 @@ export class DryRunClient implements ImportClient {
   private async measureQuota(): Promise<void> {
     if (this.target === undefined) return;
     const { client, timeoutMs } = this.target;
-    await this.unlessDenied(this.quota?.measure(client, timeoutMs), 'how much of the quota is already used');
+    await this.skipCheckIfDenied(
+      this.quotaForecast?.measure(client, timeoutMs),
+      'how much of the quota is already used',
+    );
   }
 
   /** A login that is limited to some keys may write them, but may not read the whole bucket. */
-  private async unlessDenied(pendingRead: Promise<void> | undefined, checkName: string): Promise<void> {
+  private async skipCheckIfDenied(pendingRead: Promise<void> | undefined, checkName: string): Promise<void> {
     try {
       await pendingRead;
     } catch (error) {
@@ -134,41 +139,41 @@ export class DryRunClient implements ImportClient {
     }
   }
 
-  private async checkWrites(writes: readonly DryRunWrite[]): Promise<readonly (Error | undefined)[]> {
+  private async predictWriteErrors(writes: readonly DryRunWrite[]): Promise<readonly (Error | undefined)[]> {
     const { target } = this;
     const errors: (Error | undefined)[] = writes.map((write) => checkLimits(write, target ?? {}));
     if (target === undefined) return errors;
     for (const [position, write] of writes.entries()) {
-      if (write.key.length > this.longestAcceptedKey) errors[position] ??= await this.checkKeyLength(target, write.key);
-      if (errors[position] === undefined) this.recordUnknownLimit(target, write);
+      if (write.key.length > this.longestAcceptedKey) errors[position] ??= await this.probeKeyLength(target, write.key);
+      if (errors[position] === undefined) this.noteUncheckedValueLimit(target, write);
     }
     const validWrites = writes.filter((_, position) => errors[position] === undefined);
-    this.reserveMemory(validWrites);
+    this.trackMemoryOrStopChecks(validWrites);
     const storedSizes = await this.readStoredSizes(target, validWrites);
-    for (const index of this.indexes) {
-      const lookups = index.lookUp(target.client, validWrites.map(pairOf), target.timeoutMs);
-      await this.unlessDenied(lookups, 'the unique values of the stored keys');
+    for (const index of this.uniqueForecasts) {
+      const lookups = index.prefetchOwners(target.client, validWrites.map(pairOf), target.timeoutMs);
+      await this.skipCheckIfDenied(lookups, 'the unique values of the stored keys');
     }
-    return writes.map((write, position) => errors[position] ?? this.apply(write, storedSizes.get(write)));
+    return writes.map((write, position) => errors[position] ?? this.simulateWrite(write, storedSizes.get(write)));
   }
 
   /** When the memory is used up, ends the checks that need all earlier rows: they would refuse valid ones. */
-  private reserveMemory(writes: readonly DryRunWrite[]): void {
-    const { indexes, quota } = this;
+  private trackMemoryOrStopChecks(writes: readonly DryRunWrite[]): void {
+    const { uniqueForecasts, quotaForecast } = this;
     const checks = [
-      ...(indexes.length > 0 ? ['unique indexes'] : []),
-      ...(quota === undefined ? [] : ['the quota']),
+      ...(uniqueForecasts.length > 0 ? ['unique indexes'] : []),
+      ...(quotaForecast === undefined ? [] : ['the quota']),
       ...(writes[0]?.ifAbsent ? ['repeated keys'] : []),
     ];
     if (checks.length === 0 || this.isMemoryFull) return;
     if (this.trackedUsage.bytes > maxTrackedBytes) {
       this.skippedChecks.add(`${checks.join(' and ')} beyond the first ${pluralize(this.trackedUsage.rows, 'row')}`);
-      [this.isMemoryFull, this.indexes, this.quota] = [true, [], undefined];
+      [this.isMemoryFull, this.uniqueForecasts, this.quotaForecast] = [true, [], undefined];
       return;
     }
     this.trackedUsage.rows += writes.length;
     for (const pair of writes.map(pairOf)) {
-      this.trackedUsage.bytes += indexes.reduce(
+      this.trackedUsage.bytes += uniqueForecasts.reduce(
         (sum, index) => sum + index.memoryBytesFor(pair),
         mapEntryBytes(pair.key.length),
       );
@@ -176,7 +181,7 @@ export class DryRunClient implements ImportClient {
   }
 
   /** Only the nodes know `limits.maxKeyBytes`, and they apply it to reads too. */
-  private async checkKeyLength({ client, bucket, timeoutMs }: DryRunTarget, key: Buffer): Promise<Error | undefined> {
+  private async probeKeyLength({ client, bucket, timeoutMs }: DryRunTarget, key: Buffer): Promise<Error | undefined> {
     if (key.length >= (this.shortestRefusedKey?.bytes ?? Number.POSITIVE_INFINITY))
       return this.shortestRefusedKey?.error;
     try {
@@ -190,7 +195,7 @@ export class DryRunClient implements ImportClient {
     }
   }
 
-  private recordUnknownLimit({ configured, maxPayloadBytes = 0 }: DryRunTarget, { parts }: DryRunWrite): void {
+  private noteUncheckedValueLimit({ configured, maxPayloadBytes = 0 }: DryRunTarget, { parts }: DryRunWrite): void {
     if (configured !== undefined) return;
     const mayExceedLimit =
       maxPayloadBytes < largePayloadBytes && parts.some(({ value }) => value.length > defaultMaxValueBytes);
@@ -209,7 +214,7 @@ export class DryRunClient implements ImportClient {
   ): Promise<ReadonlyMap<DryRunWrite, number | Error>> {
     const { client, bucket, shards, timeoutMs } = target;
     const writesToLookUp = writes.filter(
-      ({ ifAbsent }) => ifAbsent || this.quota !== undefined || shards === undefined,
+      ({ ifAbsent }) => ifAbsent || this.quotaForecast !== undefined || shards === undefined,
     );
     const keys = writesToLookUp.map(({ key }) => key);
     const outcomes = keys.length === 0 ? [] : await client.getMany(bucket.name, keys, { timeoutMs });
@@ -222,18 +227,20 @@ export class DryRunClient implements ImportClient {
   }
 
   /** `stored` is the size of the key with its value in the bucket, or 0 if it does not exist. */
-  private apply(write: DryRunWrite, storedSize: number | Error = 0): Error | undefined {
+  private simulateWrite(write: DryRunWrite, storedSize: number | Error = 0): Error | undefined {
     if (typeof storedSize !== 'number') return storedSize;
     const pair = pairOf(write);
-    const name = mapKey(pair.key);
+    const name = bytesToMapKey(pair.key);
     const oldBytes = this.writtenBytes.get(name) ?? storedSize;
     if (write.ifAbsent && oldBytes > 0) return new RingraftError('CONFLICT', 'the key already exists');
     const bytes = pair.key.length + pair.value.length;
-    const duplicateError = this.indexes.map((index) => index.checkUnique(pair)).find((error) => error !== undefined);
-    const refusal = duplicateError ?? this.quota?.admit(pair.key, bytes, oldBytes);
+    const duplicateError = this.uniqueForecasts
+      .map((index) => index.checkUnique(pair))
+      .find((error) => error !== undefined);
+    const refusal = duplicateError ?? this.quotaForecast?.admit(pair.key, bytes, oldBytes);
     if (refusal !== undefined) return refusal;
-    for (const index of this.indexes) index.add(pair);
-    if (!this.isMemoryFull && (write.ifAbsent || this.quota !== undefined)) this.writtenBytes.set(name, bytes);
+    for (const index of this.uniqueForecasts) index.add(pair);
+    if (!this.isMemoryFull && (write.ifAbsent || this.quotaForecast !== undefined)) this.writtenBytes.set(name, bytes);
     return undefined;
   }
 }

@@ -9,11 +9,11 @@ import {
   maxFieldBytes,
   maxLargeValueBytes,
   maxOrdinaryValueBytes,
+  maxPayloadForLeaderlessKey,
+  maxPayloadNeededForValue,
   maxSiblings,
   maxTtlMs,
   needsPayloadMessage,
-  payloadForLeaderlessKey,
-  payloadForValue,
 } from '../../../protocol/wire/index.js';
 
 /** A value or, in a leaderless bucket of sets or maps, a member or the value of a field. */
@@ -66,7 +66,7 @@ function checkValueSize(
   const hasDefaultLimit = configured !== undefined && configured.maxValueBytes === undefined;
   if (bytes <= (hasDefaultLimit ? defaultMaxValueBytes : maxOrdinaryValueBytes) && bytes < maxPayloadBytes)
     return undefined;
-  const neededBytes = Math.max(payloadForValue(bytes, bucket?.merging !== undefined), 2 * bytes);
+  const neededBytes = Math.max(maxPayloadNeededForValue(bytes, bucket?.merging !== undefined), 2 * bytes);
   return tooLarge('value', bytes, `which ${needsPayloadMessage(neededBytes)}`);
 }
 
@@ -90,7 +90,7 @@ function checkLeaderlessWrite({ parts, ifAbsent }: DryRunWrite, limits: DryRunLi
       sum + leaderlessEntryBytes(value.length + fieldBytes, isMember, (ttlMs || bucket.ttlMs) > 0),
     0,
   );
-  const neededBytes = payloadForLeaderlessKey(bytes);
+  const neededBytes = maxPayloadForLeaderlessKey(bytes);
   return neededBytes > maxPayloadBytes
     ? tooLarge('leaderless key', bytes, `which ${needsPayloadMessage(neededBytes)}`)
     : undefined;

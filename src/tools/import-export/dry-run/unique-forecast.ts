@@ -1,16 +1,16 @@
 /** Predicts which key would hold each value of a unique index during an import. */
-import { mapKey, RingraftError } from '../../../base/index.js';
+import { bytesToMapKey, RingraftError } from '../../../base/index.js';
 import type { KeyClient } from '../../../client/core/index.js';
 import {
   type IndexSource,
   indexedValues,
-  maxElements,
+  maxIndexedElements,
   parseIndexSource,
   type Scalar,
   tooManyElementsMessage,
 } from '../../../protocol/indexes/index.js';
 import type { BucketIndex } from '../../../protocol/wire/index.js';
-import { quoted } from '../record.js';
+import { quotedExcerpt } from '../record.js';
 
 const maxLookupsInFlight = 32;
 
@@ -35,20 +35,20 @@ export class UniqueForecast {
   }
 
   /** Looks up which stored keys hold the values of these pairs. */
-  async lookUp(client: Pick<KeyClient, 'find'>, pairs: readonly Pair[], timeoutMs: number): Promise<void> {
+  async prefetchOwners(client: Pick<KeyClient, 'find'>, pairs: readonly Pair[], timeoutMs: number): Promise<void> {
     const ownerOf = async (conditions: { readonly eq?: Scalar }): Promise<string | null> => {
       const matches = client.find(
         this.bucket,
         { [this.index.name]: conditions },
         { keysOnly: true, limit: 1, timeoutMs },
       );
-      for await (const { key } of matches) return mapKey(key);
+      for await (const { key } of matches) return bytesToMapKey(key);
       return null;
     };
     this.isIndexEmpty ??= (await ownerOf({})) === null;
     if (this.isIndexEmpty) return;
     const uncachedValues = pairs
-      .flatMap((pair) => this.valuesOf(pair).slice(0, maxElements))
+      .flatMap((pair) => this.valuesOf(pair).slice(0, maxIndexedElements))
       .filter((value) => !this.owners.has(value));
     for (let offset = 0; offset < uncachedValues.length; offset += maxLookupsInFlight) {
       const valueBatch = uncachedValues.slice(offset, offset + maxLookupsInFlight);
@@ -58,14 +58,14 @@ export class UniqueForecast {
 
   checkUnique(pair: Pair): RingraftError | undefined {
     const values = this.valuesOf(pair);
-    if (values.length > maxElements) return new RingraftError('TOO_LARGE', tooManyElementsMessage(this.index));
+    if (values.length > maxIndexedElements) return new RingraftError('TOO_LARGE', tooManyElementsMessage(this.index));
     for (const value of values) {
       const owner = this.owners.get(value) ?? null;
-      if (owner === null || owner === mapKey(pair.key)) continue;
+      if (owner === null || owner === bytesToMapKey(pair.key)) continue;
       const ownerValues = this.valuesByKey.get(owner);
       if (ownerValues?.includes(value) === false) continue;
-      const ownerText = `key ${quoted(Buffer.from(owner, 'latin1').toString())} ${ownerValues === undefined ? 'in the bucket' : 'earlier in the file'}`;
-      const formattedValue = typeof value === 'string' ? quoted(value) : value;
+      const ownerText = `key ${quotedExcerpt(Buffer.from(owner, 'latin1').toString())} ${ownerValues === undefined ? 'in the bucket' : 'earlier in the file'}`;
+      const formattedValue = typeof value === 'string' ? quotedExcerpt(value) : value;
       return new RingraftError(
         'NOT_UNIQUE',
         `${ownerText} already has the value ${formattedValue} in unique index ${this.index.name}`,
@@ -79,7 +79,7 @@ export class UniqueForecast {
   }
 
   add(pair: Pair): void {
-    const [name, values] = [mapKey(pair.key), this.valuesOf(pair)];
+    const [name, values] = [bytesToMapKey(pair.key), this.valuesOf(pair)];
     this.valuesByKey.set(name, values);
     for (const value of values) this.owners.set(value, name);
   }

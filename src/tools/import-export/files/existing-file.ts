@@ -15,7 +15,7 @@ import { highest } from '../../../base/index.js';
  * Whether the path names a file descriptor. `/dev/stderr` can point to a log file, which must be appended to and never
  * replaced.
  */
-export const isDescriptor = (path: string): boolean => /^\/(dev\/(std|fd\/)|proc\/)/.test(resolve(path));
+export const isFileDescriptorPath = (path: string): boolean => /^\/(dev\/(std|fd\/)|proc\/)/.test(resolve(path));
 
 async function digestOf(path: string): Promise<string> {
   const hash = createHash('sha256');
@@ -42,7 +42,7 @@ export class ExistingFile {
   /** Returns undefined if the path has no content that could be lost. */
   static async find(path: string): Promise<ExistingFile | undefined> {
     const stats = await stat(path).catch(() => undefined);
-    if (stats?.isFile() !== true || stats.size === 0 || isDescriptor(path)) return undefined;
+    if (stats?.isFile() !== true || stats.size === 0 || isFileDescriptorPath(path)) return undefined;
     const stem = await access(dirname(path), constants.W_OK).then(
       () => path,
       () => join(tmpdir(), basename(path)),
@@ -59,7 +59,7 @@ export class ExistingFile {
    * Replaces the content by copying, not renaming, so that the file keeps its owner and links. Returns the path of the
    * backup, or undefined if the content is unchanged.
    */
-  async replace(): Promise<string | undefined> {
+  async replaceWithBackup(): Promise<string | undefined> {
     const { partialPath } = this;
     const path = this.path;
     const hasSameSize = (await stat(partialPath)).size === this.stats.size;

@@ -94,17 +94,17 @@ async function* gunzipped(chunks: Chunks): AsyncGenerator<Buffer> {
  * Chooses the encoding by, in order: the byte-order mark, the user's option, the zero bytes typical of UTF-16. The
  * default is UTF-8.
  */
-export function encodingOf(head: Buffer, requestedEncoding: string | undefined): string {
+export function detectEncoding(head: Buffer, requestedEncoding: string | undefined): string {
   const bomEncoding = encodingFromBom(head);
   if (bomEncoding !== undefined) return bomEncoding;
-  if (requestedEncoding !== undefined) return knownEncoding(requestedEncoding);
+  if (requestedEncoding !== undefined) return resolveEncodingName(requestedEncoding);
   const [first = 1, second = 1, third = 1, fourth = 1] = head;
   if (first !== 0 && second === 0 && third !== 0 && fourth === 0) return 'utf-16le';
   if (first === 0 && second !== 0 && third === 0 && fourth !== 0) return 'utf-16be';
   return 'utf-8';
 }
 
-function knownEncoding(name: string): string {
+function resolveEncodingName(name: string): string {
   try {
     return new TextDecoder(name.trim()).encoding;
   } catch {
@@ -210,13 +210,13 @@ async function* decodeOtherEncoding(chunks: Chunks, encoding: string): AsyncGene
  * Whether the text starts like HTML or XML. A download often yields an error page, login form or preview instead of the
  * file.
  */
-export const isWebPage = (text: string): boolean =>
+export const looksLikeMarkup = (text: string): boolean =>
   /^\s*(<(!doctype\s|\?xml\s|!--)|<(html|head|body|meta|title|script|h1|div|table|br|p|a)(\s|\/?>(?![,;\t|])))/i.test(
     text,
   );
 
 /**
- * A stricter test than `isWebPage`, for a line that also parses as a row. A table about HTML can have single tags as
+ * A stricter test than `looksLikeMarkup`, for a line that also parses as a row. A table about HTML can have single tags as
  * keys.
  */
 export const isFullWebPage = (line: string): boolean =>

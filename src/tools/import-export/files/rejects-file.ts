@@ -8,7 +8,7 @@ import { messageOf, RingraftError } from '../../../base/index.js';
 import { formatCount, pluralize } from '../../../base/text/index.js';
 import { escapeKeepingLines, escaperForPath, type Io } from '../../terminal/index.js';
 import type { BadRecord, ImportSource, ParsedRecord, RecordGroups } from '../record.js';
-import { ExistingFile, isDescriptor } from './existing-file.js';
+import { ExistingFile, isFileDescriptorPath } from './existing-file.js';
 
 const maxShownReasons = 10;
 
@@ -32,10 +32,10 @@ export class RejectsFile {
     private readonly path: string,
     private readonly existingFile: ExistingFile | undefined,
     private readonly isInput: boolean,
-    private readonly source: Pick<ImportSource, 'frame' | 'optionsToRepeat'>,
+    private readonly source: Pick<ImportSource, 'rejectsFraming' | 'reimportOptions'>,
   ) {
     this.escapeText = escaperForPath(path);
-    const options = { flags: isDescriptor(path) ? 'a' : 'w', mode: existingFile?.stats.mode ?? 0o666 };
+    const options = { flags: isFileDescriptorPath(path) ? 'a' : 'w', mode: existingFile?.stats.mode ?? 0o666 };
     this.file = createWriteStream(existingFile?.partialPath ?? path, options).on('error', (error) => {
       this.failure = error;
     });
@@ -48,7 +48,7 @@ export class RejectsFile {
   }
 
   readonly add = ({ source, error }: BadRecord): void => {
-    const { opening = '', separator = '' } = this.source.frame ?? {};
+    const { opening = '', separator = '' } = this.source.rejectsFraming ?? {};
     this.file.write(this.escapeText(`${this.count++ === 0 ? opening : separator}${source}\n`));
     if (this.reasons.length < maxShownReasons) this.reasons.push(error.message);
   };
@@ -63,7 +63,7 @@ export class RejectsFile {
   }
 
   async close(err: Io['err'], outcome: ImportOutcome): Promise<void> {
-    this.file.end(this.count === 0 ? '' : (this.source.frame?.closing ?? ''));
+    this.file.end(this.count === 0 ? '' : (this.source.rejectsFraming?.closing ?? ''));
     await this.closed;
     this.throwIfFailed();
     const writtenPath = await this.moveIntoPlace(err, outcome).catch((error: unknown) => {
@@ -73,7 +73,7 @@ export class RejectsFile {
     if (this.count === 0) return;
     const omittedCount = this.count - this.reasons.length;
     const reasons = [...this.reasons, ...(omittedCount === 0 ? [] : [`and ${formatCount(omittedCount)} more`])];
-    const options = this.source.optionsToRepeat?.();
+    const options = this.source.reimportOptions?.();
     const importHint = options === undefined ? '' : ` (import it with ${options})`;
     err.write(
       `${pluralize(this.count, 'record')} rejected and written to ${writtenPath}${importHint}:\n  ${escapeKeepingLines(reasons.join('\n  '))}\n`,
@@ -90,7 +90,7 @@ export class RejectsFile {
       err.write(`${this.path} was not changed (${purpose})\n`);
       return existingFile.partialPath;
     }
-    const backup = await existingFile.replace();
+    const backup = await existingFile.replaceWithBackup();
     if (backup !== undefined) err.write(`the previous content of ${this.path} was moved to ${backup} (${purpose})\n`);
     return this.path;
   }

@@ -1,4 +1,4 @@
-import { maxSourceLength } from '../record.js';
+import { maxRecordTextLength } from '../record.js';
 
 /**
  * From this length on the window doubles when it grows, so that a long record is not searched and copied again for each
@@ -32,10 +32,10 @@ export class TextWindow {
   }
 
   /** Reads at least one more chunk. Offsets into `text` are invalid afterwards. */
-  async extend(): Promise<void> {
+  async readMore(): Promise<void> {
     this.throwIfUnreadable();
     const { length } = this;
-    await this.read();
+    await this.readChunk();
     if (length >= longRecordLength) await this.fill(2 * length);
   }
 
@@ -50,8 +50,8 @@ export class TextWindow {
 
   /** Reads until the window has `length` characters, or can hold the longest record with its line ending. */
   private async fill(length: number): Promise<void> {
-    const targetLength = Math.min(length, maxSourceLength + 2);
-    while (this.length < targetLength && !this.isLast && this.failure === undefined) await this.read();
+    const targetLength = Math.min(length, maxRecordTextLength + 2);
+    while (this.length < targetLength && !this.isLast && this.failure === undefined) await this.readChunk();
   }
 
   throwIfUnreadable(): void {
@@ -62,7 +62,7 @@ export class TextWindow {
     await this.chunks.return?.();
   }
 
-  private async read(): Promise<void> {
+  private async readChunk(): Promise<void> {
     try {
       const next = await this.chunks.next();
       this.isLast = next.done === true;

@@ -4,7 +4,7 @@ import { decodeText, formatCount, pluralize } from '../../../base/text/index.js'
 import { utf8Of } from '../fields.js';
 import { errorAtLine, type ImportReporter, type ParsedRecord, type RecordFraming } from '../record.js';
 import { consulFields, etcdFields } from './json-kind.js';
-import { elementsOf, expectEnd, membersOf, recordIn } from './json-records.js';
+import { elementsOf, expectEnd, membersOf, parseRecord } from './json-records.js';
 import type { JsonStreamReader, JsonValueText } from './json-text.js';
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -46,12 +46,12 @@ function unknownFieldReporter(
   };
 }
 
-const pairIn = (
+const parsePairRecord = (
   jsonValue: JsonValueText,
   onField: (name: string) => void,
   decodePair: (fields: Fields) => readonly [Buffer, Buffer],
 ): ParsedRecord =>
-  recordIn(jsonValue, (row) => {
+  parseRecord(jsonValue, (row) => {
     const { fields, line } = row;
     for (const name of Object.keys(fields)) onField(name);
     const [key, value] = decodePair(fields);
@@ -80,7 +80,7 @@ export async function* readEtcd(json: JsonStreamReader, { notify }: ImportReport
     for await (const jsonValue of elementsOf(json)) {
       readCount++;
       const leasedBefore = leasedCount;
-      const pair = pairIn(jsonValue, onField, (fields) => {
+      const pair = parsePairRecord(jsonValue, onField, (fields) => {
         const keyAndValue = [
           fromBase64(fields.key, 'key', jsonValue.line),
           fromBase64(fields.value, 'value', jsonValue.line),
@@ -109,7 +109,7 @@ export async function* readConsul(json: JsonStreamReader, { notify }: ImportRepo
   const onField = unknownFieldReporter(consulFields, notify);
   let [flaggedCount, scopedCount, emptyCount] = [0, 0, 0];
   for await (const jsonValue of elementsOf(json)) {
-    yield pairIn(jsonValue, onField, (fields) => {
+    yield parsePairRecord(jsonValue, onField, (fields) => {
       const key = fields.key ?? fields.Key;
       if (typeof key !== 'string') throw errorAtLine(jsonValue.line, 'the key is missing');
       if (!('value' in fields || 'Value' in fields)) emptyCount++;

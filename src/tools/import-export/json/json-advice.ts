@@ -6,7 +6,7 @@ import { elementsIn, endOfObject, membersIn } from './json-text.js';
 
 const maxSampledRows = 1000;
 const maxSampledFields = 200;
-const maxDepth = 3;
+const maxListSearchDepth = 3;
 
 export type JsonList = { readonly path: JsonPath; readonly text: string };
 
@@ -17,7 +17,7 @@ function listsIn(text: string, parentPath: JsonPath): readonly JsonList[] {
   return addressableMembers(text).flatMap(([name, value]) => {
     const path = [...parentPath, name];
     if (/^\[\s*\{/.test(value)) return [{ path, text: value }];
-    return path.length < maxDepth ? listsIn(value, path) : [];
+    return path.length < maxListSearchDepth ? listsIn(value, path) : [];
   });
 }
 

@@ -1,6 +1,6 @@
 /** Chooses the reader for a JSON file. */
 import { RingraftError } from '../../../base/index.js';
-import { type ColumnOptions, namesStandardColumns, rowReader } from '../fields.js';
+import { type ColumnOptions, rowReader, usesStandardColumnNames } from '../fields.js';
 import type { AdviceOptions } from '../key-advice.js';
 import {
   type BadRecord,
@@ -8,7 +8,7 @@ import {
   type ImportSource,
   inGroups,
   isBadRecord,
-  maxSourceLength,
+  maxRecordTextLength,
   type ParsedRecord,
   type RecordFraming,
   type RecordGroups,
@@ -16,7 +16,7 @@ import {
 import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
 import { isGeoJson, jsonKeyAdvice, longestList } from './json-advice.js';
 import {
-  hasKeysOnly,
+  isEtcdKeysOnlyOutput,
   isKvctlExport,
   isMongoExport,
   type JsonKind,
@@ -24,7 +24,14 @@ import {
   jsonKindOf,
   pathsOfRows,
 } from './json-kind.js';
-import { ambiguousListsError, readLines, readList, readMap, readSequence, readWrapped } from './json-records.js';
+import {
+  ambiguousListsError,
+  readConcatenatedObjects,
+  readJsonArray,
+  readMap,
+  readNdjson,
+  readWrappedRows,
+} from './json-records.js';
 import { endOfObject, hasSecondValue, JsonStreamReader, membersIn } from './json-text.js';
 
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
@@ -45,7 +52,7 @@ const wrappedFrame = (path: JsonPath): RecordFraming => ({
 
 /** Reports `--key` and `--value` for a format that has fixed key and value fields. */
 export function warnOfUnusedColumns(formatName: string, { key = 'key', value = 'value', notify }: JsonOptions): void {
-  if (!namesStandardColumns({ key, value }))
+  if (!usesStandardColumnNames({ key, value }))
     notify(`--key and --value are ignored, because the input has no columns: it is ${formatName}`);
 }
 
@@ -58,7 +65,7 @@ const mayHaveKeyLater = (head: string, key: string | undefined): boolean =>
   endOfObject(head) >= head.length &&
   !pathsOfRows(membersIn(head), key).some(([name]) => name === 'data');
 
-function kindOf(head: string, format: JsonFormat | undefined, { rows, key }: JsonOptions): JsonKind {
+function chooseJsonKind(head: string, format: JsonFormat | undefined, { rows, key }: JsonOptions): JsonKind {
   if (rows !== undefined) return { type: 'wrapped', paths: [rows.split('.')] };
   if (format === 'map') return { type: 'map', listName: undefined };
   // The export of an empty bucket is an empty file.
@@ -94,7 +101,7 @@ function warnOfInnerRows(head: string, options: JsonOptions): void {
  * Suggests `--rows` and `--key` for an object that is read as a map, if it seems to wrap a list of rows. GeoJSON always
  * does, so it is refused unless a format is given. Returns whether it warned.
  */
-function warnOfList(
+function warnIfMapWrapsRows(
   head: string,
   format: JsonFormat | undefined,
   listName: string | undefined,
@@ -120,11 +127,11 @@ export function openJson(
   format: JsonFormat | undefined,
   userOptions: JsonOptions,
 ): ImportSource {
-  const isFullExport = namesStandardColumns(userOptions) && isKvctlExport(head);
+  const isFullExport = usesStandardColumnNames(userOptions) && isKvctlExport(head);
   const effectiveOptions = isFullExport
     ? { ...userOptions, key: undefined, value: undefined }
     : withMongoKey(head, format, userOptions);
-  const kind = kindOf(head, format, effectiveOptions);
+  const kind = chooseJsonKind(head, format, effectiveOptions);
   const rowsPath = (kind.type === 'wrapped' && kind.paths[0]) || [];
   const options = { ...effectiveOptions, keyAdvice: () => jsonKeyAdvice(head, rowsPath, effectiveOptions) };
   if (kind.type === 'lines' || kind.type === 'sequence') warnOfInnerRows(head, options);
@@ -135,30 +142,30 @@ export function openJson(
   if (kind.type === 'lines')
     return {
       description: 'NDJSON',
-      records: withKeyCheck(readLines(text, rowReader(options), options.fromLine)),
-      frame: rowsFrame,
+      records: withKeyCheck(readNdjson(text, rowReader(options), options.fromLine)),
+      rejectsFraming: rowsFrame,
     };
   const json = new JsonStreamReader(text);
   const openedSource = (
     formatName: string,
     records: AsyncIterable<ParsedRecord>,
-    frame: RecordFraming | undefined,
+    rejectsFraming: RecordFraming | undefined,
   ): ImportSource => ({
     description: formatName,
     records: withKeyCheck(inGroups(records)),
-    frame,
+    rejectsFraming,
   });
   switch (kind.type) {
     case 'sequence':
-      return openedSource('objects in JSON', readSequence(json, rowReader(options)), rowsFrame);
+      return openedSource('objects in JSON', readConcatenatedObjects(json, rowReader(options)), rowsFrame);
     case 'list':
-      return openedSource('a list in JSON', readList(json, rowReader(options)), rowsFrame);
+      return openedSource('a list in JSON', readJsonArray(json, rowReader(options)), rowsFrame);
     case 'consul':
       warnOfUnusedColumns('a Consul export', options);
       return openedSource('an export of Consul', readConsul(json, options), listFrame);
     case 'etcd':
       warnOfUnusedColumns('an etcd export', options);
-      if (hasKeysOnly(head))
+      if (isEtcdKeysOnlyOutput(head))
         options.notify(
           'the first keys have no values, and are stored with empty ones. If etcdctl ran with --keys-only, export again without it',
         );
@@ -167,11 +174,11 @@ export function openJson(
       const [path = [], secondPath] = kind.paths;
       if (secondPath !== undefined) throw ambiguousListsError(1, path, secondPath, options);
       const isDetected = options.rows === undefined;
-      const records = readWrapped(json, rowReader(options), { ...options, path, isDetected });
+      const records = readWrappedRows(json, rowReader(options), { ...options, path, isDetected });
       return openedSource(`a list in ${path.join('.')} of JSON`, records, isDetected ? rowsFrame : wrappedFrame(path));
     }
     case 'map': {
-      const mayBeMisread = warnOfList(head, format, kind.listName, options);
+      const mayBeMisread = warnIfMapWrapsRows(head, format, kind.listName, options);
       const asMembers = format !== undefined || options.key !== undefined || options.value !== undefined;
       const records = readMap(json, options, asMembers);
       return { ...openedSource('an object in JSON', records, asMembers ? mapFrame : undefined), mayBeMisread };
@@ -199,7 +206,7 @@ async function* requireKeyOption(groups: RecordGroups): RecordGroups {
       } else {
         bufferedRows = [...bufferedRows, ...group];
         bufferedLength += group.reduce((sum, { source }) => sum + source.length, 0);
-        if (bufferedRows.length >= maxBufferedRows || bufferedLength > maxSourceLength) break;
+        if (bufferedRows.length >= maxBufferedRows || bufferedLength > maxRecordTextLength) break;
         // The empty group lets the caller notice Ctrl-C.
         yield [];
       }

@@ -16,10 +16,10 @@ export type JsonPath = readonly string[];
 
 const normalizeName = (name: string): string => name.trim().toLowerCase();
 /** Ids may be hexadecimal. */
-const isCount = (text: string): boolean => /^"?(0x)?[\da-f]*"?$/.test(text);
+const isNumberOrHexId = (text: string): boolean => /^"?(0x)?[\da-f]*"?$/.test(text);
 const hasOnly = (members: readonly JsonMember[], knownNames: readonly string[]): boolean =>
   members.every(([name]) => knownNames.includes(name));
-const memberOf = (members: readonly JsonMember[], requestedName: string): string | undefined =>
+const memberValueOf = (members: readonly JsonMember[], requestedName: string): string | undefined =>
   members.find(([name]) => name === requestedName)?.[1];
 
 /** The fields of `consul kv export` (`impexp.Entry`), then those of the HTTP API (`api.KVPair`). */
@@ -40,7 +40,7 @@ export const consulFields: readonly string[] = [
   'Session',
 ];
 
-/** The fields of etcd's `RangeResponse`, `ResponseHeader` and `KeyValue`. */
+/** The fields of etcd's `RangeResponse`, `ResponseHeader` and `KeyWithDisplayValues`. */
 export const etcdFields = {
   response: ['header', 'kvs', 'more', 'count'],
   header: ['cluster_id', 'member_id', 'revision', 'raft_term'],
@@ -70,34 +70,37 @@ function isConsul(text: string): boolean {
   const names = (entries[0] ?? []).map(([name]) => normalizeName(name));
   if (!['key', 'flags', 'value'].every((name) => names.includes(name))) return false;
   const values = entries
-    .filter((entry) => memberOf(entry, 'ModifyIndex') === undefined)
-    .map((entry) => memberOf(entry, 'value') ?? memberOf(entry, 'Value') ?? '""')
+    .filter((entry) => memberValueOf(entry, 'ModifyIndex') === undefined)
+    .map((entry) => memberValueOf(entry, 'value') ?? memberValueOf(entry, 'Value') ?? '""')
     .filter((value) => value !== '""' && value !== 'null');
   return entries.every((entry) => entry.every(isConsulField)) && !(values.length > 0 && values.every(isPlainWord));
 }
 
 function isEtcd(members: readonly JsonMember[]): boolean {
-  const header = membersIn(memberOf(members, 'header') ?? '');
-  const kvs = memberOf(members, 'kvs');
+  const header = membersIn(memberValueOf(members, 'header') ?? '');
+  const kvs = memberValueOf(members, 'kvs');
   const pairs = elementsIn(kvs ?? '').map(membersIn);
   const isHeader =
-    header.length > 0 && hasOnly(header, etcdFields.header) && header.every(([, value]) => isCount(value));
+    header.length > 0 && hasOnly(header, etcdFields.header) && header.every(([, value]) => isNumberOrHexId(value));
   // A script may have added fields to a response.
-  if (memberOf(header, 'cluster_id') !== undefined && memberOf(pairs[0] ?? [], 'create_revision') !== undefined)
+  if (
+    memberValueOf(header, 'cluster_id') !== undefined &&
+    memberValueOf(pairs[0] ?? [], 'create_revision') !== undefined
+  )
     return true;
   if (!isHeader || !hasOnly(members, etcdFields.response)) return false;
-  if (kvs === undefined) return memberOf(header, 'cluster_id') !== undefined;
+  if (kvs === undefined) return memberValueOf(header, 'cluster_id') !== undefined;
   const [first] = pairs;
   if (first === undefined) return kvs.startsWith('[');
-  const key = memberOf(first, 'key') ?? '';
-  const isLookAlike = isPlainWord(key) && memberOf(first, 'create_revision') === undefined;
+  const key = memberValueOf(first, 'key') ?? '';
+  const isLookAlike = isPlainWord(key) && memberValueOf(first, 'create_revision') === undefined;
   return hasOnly(first, etcdFields.pair) && isBase64(key) && !isLookAlike;
 }
 
 /** Whether this looks like the output of `etcdctl get --keys-only`, which is identical to that for empty values. */
-export function hasKeysOnly(head: string): boolean {
-  const pairs = elementsIn(memberOf(membersIn(head), 'kvs') ?? '');
-  return pairs.length > 1 && pairs.every((pair) => memberOf(membersIn(pair), 'value') === undefined);
+export function isEtcdKeysOnlyOutput(head: string): boolean {
+  const pairs = elementsIn(memberValueOf(membersIn(head), 'kvs') ?? '');
+  return pairs.length > 1 && pairs.every((pair) => memberValueOf(membersIn(pair), 'value') === undefined);
 }
 
 /**
@@ -115,7 +118,7 @@ function isRow(text: string, keyColumn: string | undefined): boolean {
 /** Without `--key`, an object is imported as a map unless its array has one of these names. */
 const commonListNames = ['data', 'items', 'rows', 'records', 'results', 'entries'];
 /** The names of the metadata fields that web APIs put beside their rows. */
-const envelopeName =
+const envelopeFieldPattern =
   /^_?(total|count|num|size|limit|offset|(per|has|is)?_?(page|more|next|prev|last)|pagin|cursor|meta|links|status|success|ok$|error|object$|kind$)/i;
 const maxWrapperDepth = 3;
 
@@ -125,7 +128,7 @@ const maxWrapperDepth = 3;
  */
 const isMapWithList = (members: readonly JsonMember[], paths: readonly JsonPath[]): boolean =>
   paths.every(([name = '']) => normalizeName(name) !== 'data') &&
-  members.some(([name]) => !envelopeName.test(name) && !paths.some(([list]) => list === name));
+  members.some(([name]) => !envelopeFieldPattern.test(name) && !paths.some(([list]) => list === name));
 
 /**
  * A truncated object may have its key field in the missing part. It counts as a row if several sibling members are
@@ -157,7 +160,7 @@ export function isMongoExport(head: string): boolean {
   const text = head.trimStart();
   const members = membersIn(elementsIn(text)[0] ?? text);
   return (
-    /^\{\s*"\$oid"/.test(memberOf(members, '_id') ?? '') &&
+    /^\{\s*"\$oid"/.test(memberValueOf(members, '_id') ?? '') &&
     !members.some(([name]) => /^key(b64)?$/.test(normalizeName(name)))
   );
 }

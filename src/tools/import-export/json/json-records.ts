@@ -8,8 +8,8 @@ import {
   errorAtLine,
   type ImportReporter,
   jsonTooDeepError,
-  maxDepth,
-  maxSourceLength,
+  maxJsonDepth,
+  maxRecordTextLength,
   type ParsedRecord,
   recordTooLongError,
   withAdvice,
@@ -21,13 +21,13 @@ import {
   type JsonValueText,
   membersIn,
   onOneLine,
+  parseStringOnlyObject,
   rawFields,
-  textFields,
 } from './json-text.js';
 
 function parseJsonValue({ text, line }: JsonValueText): unknown {
   // Parsing very deeply nested JSON can crash the process.
-  if (text.length > maxDepth && depthOf(text) > maxDepth) throw jsonTooDeepError(line);
+  if (text.length > maxJsonDepth && depthOf(text) > maxJsonDepth) throw jsonTooDeepError(line);
   try {
     return JSON.parse(text);
   } catch (cause) {
@@ -45,7 +45,7 @@ class JsonRow implements InputRow {
 
   constructor(jsonValue: JsonValueText) {
     let isRepeated = false;
-    const stringFields = textFields(jsonValue.text, () => {
+    const stringFields = parseStringOnlyObject(jsonValue.text, () => {
       isRepeated = true;
     });
     const fields = stringFields ?? parseJsonValue(jsonValue);
@@ -79,7 +79,7 @@ class JsonRow implements InputRow {
   }
 }
 
-export function recordIn(jsonValue: JsonValueText, readRow: RowReader): ParsedRecord {
+export function parseRecord(jsonValue: JsonValueText, readRow: RowReader): ParsedRecord {
   try {
     return readRow(new JsonRow(jsonValue));
   } catch (error) {
@@ -104,16 +104,16 @@ const isBlankText = (text: string): boolean => !/\S/.test(text);
 const lineTooLong = (line: number): RingraftError =>
   recordTooLongError(line, `, or use --from-line ${line + 1} to start after this line`);
 
-export async function* readLines(
+export async function* readNdjson(
   text: AsyncIterable<string>,
   readRow: RowReader,
   fromLine = 1,
 ): AsyncGenerator<readonly ParsedRecord[]> {
   let linesBefore = 0;
-  for await (const lines of linesOf(text, maxSourceLength, lineTooLong, fromLine)) {
+  for await (const lines of linesOf(text, maxRecordTextLength, lineTooLong, fromLine)) {
     const group: ParsedRecord[] = [];
     for (const [index, lineText] of lines.entries()) {
-      if (!isBlankText(lineText)) group.push(recordIn({ text: lineText, line: linesBefore + index + 1 }, readRow));
+      if (!isBlankText(lineText)) group.push(parseRecord({ text: lineText, line: linesBefore + index + 1 }, readRow));
     }
     yield group;
     linesBefore += lines.length;
@@ -121,8 +121,11 @@ export async function* readLines(
 }
 
 /** Reads concatenated objects, each of which may span several lines. */
-export async function* readSequence(json: JsonStreamReader, readRow: RowReader): AsyncGenerator<ParsedRecord> {
-  while ((await json.peek()) !== undefined) yield recordIn(await json.readValue(), readRow);
+export async function* readConcatenatedObjects(
+  json: JsonStreamReader,
+  readRow: RowReader,
+): AsyncGenerator<ParsedRecord> {
+  while ((await json.peek()) !== undefined) yield parseRecord(await json.readValue(), readRow);
 }
 
 /** Yields the elements of the array at the reader's position. */
@@ -144,8 +147,8 @@ export async function expectEnd(json: JsonStreamReader): Promise<void> {
   );
 }
 
-export async function* readList(json: JsonStreamReader, readRow: RowReader): AsyncGenerator<ParsedRecord> {
-  for await (const jsonValue of elementsOf(json)) yield recordIn(jsonValue, readRow);
+export async function* readJsonArray(json: JsonStreamReader, readRow: RowReader): AsyncGenerator<ParsedRecord> {
+  for await (const jsonValue of elementsOf(json)) yield parseRecord(jsonValue, readRow);
   await expectEnd(json);
 }
 
@@ -189,7 +192,7 @@ const maxShownMembers = 10;
 /**
  * Reads the rows of `{"data":[...],"total":2}`, or of several such objects in sequence, such as the pages of an API.
  */
-export async function* readWrapped(
+export async function* readWrappedRows(
   json: JsonStreamReader,
   readRow: RowReader,
   wrapperOptions: WrapperOptions,
@@ -199,7 +202,7 @@ export async function* readWrapped(
   async function* readAtDepth(depth: number): AsyncGenerator<ParsedRecord> {
     const requestedName = path[depth];
     if (requestedName === undefined) {
-      for await (const jsonValue of elementsOf(json)) yield recordIn(jsonValue, readRow);
+      for await (const jsonValue of elementsOf(json)) yield parseRecord(jsonValue, readRow);
       return;
     }
     const seenNames: string[] = [];

@@ -8,12 +8,12 @@ import {
   detachString,
   errorAtLine,
   jsonTooDeepError,
-  maxDepth,
-  maxSourceLength,
+  maxJsonDepth,
+  maxRecordTextLength,
   recordTooLongError,
 } from '../record.js';
 
-const isBlank = (code: number): boolean => code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
+const isWhitespaceCode = (code: number): boolean => code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
 const [quote, backslash, comma, colon] = [0x22, 0x5c, 0x2c, 0x3a];
 const isOpening = (code: number): boolean => code === 0x7b || code === 0x5b;
 const isClosing = (code: number): boolean => code === 0x7d || code === 0x5d;
@@ -90,7 +90,7 @@ export const hasSecondValue = (text: string): boolean => skipBlanks(text, endOfO
 
 function skipBlanks(text: string, from: number): number {
   let offset = from;
-  while (isBlank(text.charCodeAt(offset))) offset++;
+  while (isWhitespaceCode(text.charCodeAt(offset))) offset++;
   return offset;
 }
 
@@ -102,7 +102,7 @@ const hasEscapeOrControl = /[\\\p{Cc}]/u;
  * path saves memory: V8 keeps each short string from `JSON.parse` until the heap fills up, about 40 MB for a million
  * short keys.
  */
-export function textFields(text: string, onRepeated?: () => void): Record<string, string> | undefined {
+export function parseStringOnlyObject(text: string, onRepeated?: () => void): Record<string, string> | undefined {
   const fields: Record<string, string> = {};
   let offset = skipBlanks(text, 0);
   /** Parses the string at `offset`, and advances `offset` past it. */
@@ -164,7 +164,7 @@ export function onOneLine(text: string): string {
   for (let offset = 0; offset < text.length; offset++) {
     const code = text.charCodeAt(offset);
     if (code === quote) offset = endOfString(text, offset) - 1;
-    else if (isBlank(code)) {
+    else if (isWhitespaceCode(code)) {
       if (offset > from) segments.push(text.slice(from, offset));
       from = offset + 1;
     }
@@ -191,7 +191,7 @@ export class JsonStreamReader {
     for (;;) {
       for (; window.offset < window.text.length; window.offset++) {
         const code = window.text.charCodeAt(window.offset);
-        if (!isBlank(code)) return window.text[window.offset];
+        if (!isWhitespaceCode(code)) return window.text[window.offset];
         if (code === 0x0a) this.line++;
       }
       if (!(await this.readMore())) return undefined;
@@ -213,7 +213,7 @@ export class JsonStreamReader {
     let depth = 0;
     let isInString = false;
     for (let length = 0; ; length++) {
-      if (length > maxSourceLength) throw recordTooLongError(line);
+      if (length > maxRecordTextLength) throw recordTooLongError(line);
       while (window.offset + length >= window.text.length) {
         if (await this.readMore()) continue;
         if (depth === 0 && !isInString && length > 0) return this.consume(length, line);
@@ -228,9 +228,10 @@ export class JsonStreamReader {
         }
       } else if (code === quote) isInString = true;
       else if (isOpening(code)) {
-        if (++depth > maxDepth) throw jsonTooDeepError(line);
+        if (++depth > maxJsonDepth) throw jsonTooDeepError(line);
       } else if (depth === 0) {
-        if (isClosing(code) || code === comma || code === colon || isBlank(code)) return this.consume(length, line);
+        if (isClosing(code) || code === comma || code === colon || isWhitespaceCode(code))
+          return this.consume(length, line);
       } else if (isClosing(code) && --depth === 0) return this.consume(length + 1, line);
     }
   }
@@ -262,7 +263,7 @@ export class JsonStreamReader {
   /** Reads more input and keeps the unconsumed text. Returns false at the end of the input. */
   private async readMore(): Promise<boolean> {
     if (this.window.isLast) return false;
-    await this.window.extend();
+    await this.window.readMore();
     return true;
   }
 }

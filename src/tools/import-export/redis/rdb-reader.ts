@@ -1,6 +1,6 @@
 /** Decodes the length and string encodings of a Redis RDB file. */
 import { RingraftError } from '../../../base/index.js';
-import { maxSourceLength } from '../record.js';
+import { maxRecordTextLength } from '../record.js';
 import type { ByteSource } from './byte-source.js';
 
 export const damagedDumpError = (reason: string): RingraftError =>
@@ -42,7 +42,7 @@ export class RdbReader {
   /** Reads a string. If it is longer than any record can be, only the first `headBytes` are kept. */
   async string(headBytes = 0): Promise<RedisString> {
     const { length, isEncoded } = await this.readLengthOrEncoding();
-    if (!isEncoded && length > maxSourceLength)
+    if (!isEncoded && length > maxRecordTextLength)
       return { bytes: await this.readPrefix(length, headBytes), fullLength: length };
     // The bytes are copied, because a view would keep its whole chunk in memory.
     if (!isEncoded) return { bytes: Buffer.from(await this.read(length)) };
@@ -54,7 +54,7 @@ export class RdbReader {
     const bytes = await this.length();
     if (bytes > maxRedisStringBytes) throw damagedDumpError(`invalid string length ${bytes}`);
     // In the worst case LZF uses one control byte per data byte, so twice `headBytes` are read.
-    if (bytes > maxSourceLength) {
+    if (bytes > maxRecordTextLength) {
       const start = await this.readPrefix(compressedBytes, 2 * headBytes + maxLzfRunBytes);
       return { bytes: decompressLzf(start, headBytes, true), fullLength: bytes };
     }

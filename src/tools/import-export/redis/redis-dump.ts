@@ -4,7 +4,7 @@ import type { Chunks } from '../files/input.js';
 import { ByteSource } from './byte-source.js';
 import { damagedDumpError, RdbReader } from './rdb-reader.js';
 import { appendOnlyRefusal, beginsWithCommand } from './redis-append-only.js';
-import { nonStringTypes, type RdbDialect, skipModuleParts } from './redis-values.js';
+import { type RdbDialect, skipModuleParts, skippersByDialect } from './redis-values.js';
 
 export type DumpKey = {
   readonly database: number;
@@ -19,7 +19,7 @@ export type DumpKey = {
 
 const headerBytes = 9;
 
-export const isDump = (head: Buffer): boolean =>
+export const hasRdbMagic = (head: Buffer): boolean =>
   /^(REDIS\d{4}|VALKEY\d{3}\xfa)/.test(head.toString('latin1', 0, headerBytes + 1));
 
 /** The opcodes of the RDB records that are not keys. */
@@ -62,7 +62,7 @@ export class RedisDump {
   functionLibraries = 0;
   private readonly bytes: ByteSource;
   private readonly rdb: RdbReader;
-  private readonly templates = new Map<number, number>();
+  private readonly hashTemplateFieldCounts = new Map<number, number>();
   private dialect: RdbDialect = 'Redis';
   private version = 0;
   private database = 0;
@@ -107,11 +107,11 @@ export class RedisDump {
       const { bytes, fullLength } = await rdb.string();
       return { database, key, keyBytes, type: 'string', value: fullLength ?? bytes, expiresAtMs };
     }
-    const typeSkipper = nonStringTypes[this.dialect][type];
+    const typeSkipper = skippersByDialect[this.dialect][type];
     if (typeSkipper === undefined) throw this.unknownError(`value type ${type}`);
     const [name, skip] = typeSkipper;
     const { bytes: key, fullLength: keyBytes } = await rdb.string(keyHeadBytes);
-    await skip(rdb, this.templates);
+    await skip(rdb, this.hashTemplateFieldCounts);
     return { database, key, keyBytes, type: name, value: undefined, expiresAtMs };
   }
 
@@ -172,8 +172,9 @@ export class RedisDump {
     const id = await this.rdb.length();
     const fields = await this.rdb.length();
     await this.rdb.skipStrings(fields);
-    this.templates.set(id, fields);
-    if (this.templates.size > maxTemplates) throw damagedDumpError(`it has more than ${maxTemplates} hash templates`);
+    this.hashTemplateFieldCounts.set(id, fields);
+    if (this.hashTemplateFieldCounts.size > maxTemplates)
+      throw damagedDumpError(`it has more than ${maxTemplates} hash templates`);
   }
 
   /** From version 5 on a dump ends with the CRC-64 of all bytes before it, or with zeros under `rdbchecksum no`. */

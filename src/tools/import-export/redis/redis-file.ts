@@ -16,12 +16,12 @@ import {
   errorAtLine,
   type ImportReporter,
   inGroups,
-  maxSourceSizeText,
+  maxRecordSizeText,
   type ParsedRecord,
   type RecordGroups,
 } from '../record.js';
 import { refuseAppendOnlyContent } from './redis-append-only.js';
-import { type DumpKey, isDump, RedisDump } from './redis-dump.js';
+import { type DumpKey, hasRdbMagic, RedisDump } from './redis-dump.js';
 import { SkippedRedisKeys } from './skipped-keys.js';
 
 export type RedisOptions = ImportReporter & {
@@ -40,12 +40,12 @@ const compressedDumpMagic = Buffer.of(...Buffer.from('VCS'), 1);
 /** Whether the input is an RDB dump. Throws if it is another kind of Redis or Valkey file. */
 export function isRedisFile(head: Buffer): boolean {
   refuseAppendOnlyContent(head);
-  if (!head.subarray(0, compressedDumpMagic.length).equals(compressedDumpMagic)) return isDump(head);
+  if (!head.subarray(0, compressedDumpMagic.length).equals(compressedDumpMagic)) return hasRdbMagic(head);
   const advice = 'Save it again after `CONFIG SET rdbcompression no`';
   throw new RingraftError('BAD_REQUEST', `cannot import a dump that Valkey compressed as a whole. ${advice}`);
 }
 
-const keysBetweenPauses = 10_000;
+const keysPerYield = 10_000;
 
 export async function* readRedis(chunks: Chunks, options: RedisOptions): RecordGroups {
   const passes = await readTwice(chunks, options.path === '-' ? undefined : options.path);
@@ -53,7 +53,7 @@ export async function* readRedis(chunks: Chunks, options: RedisOptions): RecordG
     let verifiedCount = 0;
     for await (const _ of new RedisDump(passes.first).keys()) {
       // Yield an empty group now and then, so that the caller can notice Ctrl-C during the verification.
-      if (++verifiedCount % keysBetweenPauses === 0) yield [];
+      if (++verifiedCount % keysPerYield === 0) yield [];
     }
     yield* inGroups(readStringKeys(new RedisDump(passes.second), options));
   } finally {
@@ -69,7 +69,7 @@ function oversizedRecord({ key, keyBytes, value }: DumpKey, line: number): BadRe
   const valueBytes = typeof value === 'number' ? value : value?.length;
   const sizeText = keyBytes === undefined ? `a value of ${valueBytes}` : `a key of ${keyBytes}`;
   const name = isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
-  const error = errorAtLine(line, `${sizeText} bytes exceeds the maximum record size of ${maxSourceSizeText}`);
+  const error = errorAtLine(line, `${sizeText} bytes exceeds the maximum record size of ${maxRecordSizeText}`);
   return { key, line, error, source: JSON.stringify({ ...name, keyBytes, valueBytes }) };
 }
 

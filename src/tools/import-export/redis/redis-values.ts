@@ -38,9 +38,9 @@ const numbers =
   (rdb) =>
     rdb.skipLengths(count);
 const time = bytes(timeBytes);
-const streamIds: ValueSkipper = async (rdb) => rdb.skip(streamIdBytes * (await rdb.length()));
+const skipStreamIds: ValueSkipper = async (rdb) => rdb.skip(streamIdBytes * (await rdb.length()));
 
-const scoreAsText: ValueSkipper = async (rdb) => {
+const skipTextScore: ValueSkipper = async (rdb) => {
   const length = await rdb.byte();
   // The lengths 253 to 255 stand for NaN and the two infinities, and no digits follow them.
   if (length < 253) await rdb.skip(length);
@@ -50,7 +50,7 @@ function stream(version: 1 | 2 | 3 | 4 | 5): ValueSkipper {
   const sinceVersion = (minVersion: number, ...skippers: readonly ValueSkipper[]): readonly ValueSkipper[] =>
     version >= minVersion ? skippers : [];
   const pendingEntries = listOf(bytes(streamIdBytes), time, numbers(1));
-  const consumers = listOf(string, time, ...sinceVersion(3, time), streamIds);
+  const consumers = listOf(string, time, ...sinceVersion(3, time), skipStreamIds);
   // From version 5 of the stream encoding on, a consumer group ends with the entries that XNACK released.
   const groups = listOf(
     string,
@@ -58,7 +58,7 @@ function stream(version: 1 | 2 | 3 | 4 | 5): ValueSkipper {
     ...sinceVersion(2, numbers(1)),
     pendingEntries,
     consumers,
-    ...sinceVersion(5, streamIds),
+    ...sinceVersion(5, skipStreamIds),
   );
   const idempotentProducers = sequenceOf(numbers(2), listOf(string, listOf(string, numbers(2))), numbers(2));
   return sequenceOf(
@@ -83,7 +83,7 @@ const array: ValueSkipper = async (rdb) => {
   }
 };
 
-const templateValues: ValueSkipper = async (rdb, templates) => {
+const skipTemplateValues: ValueSkipper = async (rdb, templates) => {
   const id = await rdb.length();
   const fields = templates.get(id);
   if (fields === undefined) throw damagedDumpError(`a hash refers to template ${id}, which the file does not have`);
@@ -103,10 +103,10 @@ export async function skipModuleParts(rdb: RdbReader): Promise<void> {
   }
 }
 
-const sharedTypes: SkippersByType = {
+const commonSkippersByType: SkippersByType = {
   1: ['list', listOf(string)],
   2: ['set', listOf(string)],
-  3: ['sorted set', listOf(string, scoreAsText)],
+  3: ['sorted set', listOf(string, skipTextScore)],
   4: ['hash', listOf(string, string)],
   5: ['sorted set', listOf(string, bytes(8))],
   7: ['module value', sequenceOf(numbers(1), skipModuleParts)],
@@ -126,9 +126,9 @@ const sharedTypes: SkippersByType = {
 };
 
 /** The types other than strings, by their numbers in `rdb.h` of each product. */
-export const nonStringTypes: Readonly<Record<RdbDialect, SkippersByType>> = {
+export const skippersByDialect: Readonly<Record<RdbDialect, SkippersByType>> = {
   Redis: {
-    ...sharedTypes,
+    ...commonSkippersByType,
     // Hashes whose fields expire. Only release candidates of Redis 7.4 wrote 22 and 23.
     22: ['hash', listOf(numbers(1), string, string)],
     23: ['hash', string],
@@ -139,10 +139,10 @@ export const nonStringTypes: Readonly<Record<RdbDialect, SkippersByType>> = {
     28: ['array', array],
     // Hashes whose field names are in a template.
     30: ['hash', string],
-    32: ['hash', templateValues],
+    32: ['hash', skipTemplateValues],
   },
   Valkey: {
-    ...sharedTypes,
+    ...commonSkippersByType,
     22: ['hash', listOf(string, string, time)],
     23: ['path hash', listOf(string, listOf(string, string))],
   },

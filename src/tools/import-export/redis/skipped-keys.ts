@@ -29,7 +29,7 @@ const formatKey = (key: Buffer): string =>
 const firstLinePattern = /^\{"key(B64)?":"([^\n]{60000}|[^\n]*","database":\d+,"type":"[^"]*","reason":"\w+"\}\n)/;
 
 /** Throws if the file has content other than the list of an earlier import. */
-export async function refuseToOverwrite(path: string): Promise<void> {
+export async function refuseIfUnrelatedFile(path: string): Promise<void> {
   const stats = await stat(path).catch(() => undefined);
   if (stats?.isFile() !== true || stats.size === 0) return;
   const file = createReadStream(path);

@@ -7,7 +7,7 @@
  * 3. Detection chooses `number` only if no cell of the column may be a code, such as `007`, `+47`, `1e5` or a long id.
  */
 import { RingraftError } from '../../../base/index.js';
-import { detachString, errorAtLine, quoted } from '../record.js';
+import { detachString, errorAtLine, quotedExcerpt } from '../record.js';
 
 const columnTypes = ['number', 'boolean', 'string'] as const;
 export type ColumnType = (typeof columnTypes)[number];
@@ -66,7 +66,7 @@ export function cellAsJson({ column, cell, line }: TypedCell, type: ColumnType, 
   const fix = needsComma
     ? 'If the comma is a decimal comma, add --decimal-comma'
     : 'Correct the cell, or give the column the type string';
-  throw errorAtLine(line, `${quoted(cell)} in column ${quoted(column)} is not a ${type}. ${fix}`);
+  throw errorAtLine(line, `${quotedExcerpt(cell)} in column ${quotedExcerpt(column)} is not a ${type}. ${fix}`);
 }
 
 /** A 64-bit float holds this many decimal digits exactly. */
@@ -88,64 +88,64 @@ export class ColumnSurvey {
   private booleanCount = 0;
   private otherCount = 0;
   /** The first cell that the type `number` would refuse. */
-  private textCell: string | undefined;
+  private firstNonNumericCell: string | undefined;
   /** The first cell such as `NA`. */
-  private missingCell: string | undefined;
+  private firstNullLikeCell: string | undefined;
   /** The first number that may be a code, with the reason. */
-  private suspectNumber: string | undefined;
+  private firstCodeLikeNumber: string | undefined;
   /** What the type `number` would drop from the cells. */
   readonly lostFormatting = new Set<string>();
   /** The first cell such as `1.10`. It is a price if all cells have as many decimals, and may otherwise be a version. */
-  private paddedCell: string | undefined;
+  private firstTrailingZeroCell: string | undefined;
   private decimals: number | undefined;
   private hasMixedDecimals = false;
   /** The first cell such as `1.234`. It matters only as long as no other cell shows that the mark is a decimal one. */
-  private groupedCell: string | undefined;
+  private firstThousandsLikeCell: string | undefined;
   private hasClearDecimals = false;
 
-  /** `mayGroupDigits` says that the decimal mark may separate thousands in this file. */
+  /** `mayHaveThousandsSeparator` says that the decimal mark may separate thousands in this file. */
   constructor(
     readonly name: string,
     private readonly decimalMark: '.' | ',',
-    private readonly mayGroupDigits = false,
+    private readonly mayHaveThousandsSeparator = false,
   ) {}
 
   add(cell: string | null | undefined, line: number): void {
     const text = cell?.trim() ?? '';
     if (text === '') return;
-    const describeCell = (): string => detachString(`${quoted(text)} in line ${line}`);
+    const describeCell = (): string => detachString(`${quotedExcerpt(text)} in line ${line}`);
     const json = numberIn(text, this.decimalMark);
     if (json === undefined && missingValuePattern.test(text)) {
-      this.missingCell ??= describeCell();
+      this.firstNullLikeCell ??= describeCell();
       return;
     }
     if (json === undefined) {
       if (/^(true|false)$/i.test(text)) this.booleanCount++;
       else this.otherCount++;
-      this.textCell ??= describeCell();
+      this.firstNonNumericCell ??= describeCell();
       return;
     }
     this.numberCount++;
     if (text.startsWith('+')) this.lostFormatting.add('plus signs');
     if (/^[+-]?0\d/.test(text)) this.lostFormatting.add('leading zeros');
-    const suspectReason = this.suspectNumber === undefined ? notNumberReason(text, json) : undefined;
-    if (suspectReason !== undefined) this.suspectNumber = `${describeCell()} ${suspectReason}`;
+    const suspectReason = this.firstCodeLikeNumber === undefined ? notNumberReason(text, json) : undefined;
+    if (suspectReason !== undefined) this.firstCodeLikeNumber = `${describeCell()} ${suspectReason}`;
     const fraction = json.split('.')[1];
     if (fraction === undefined) return;
     this.decimals ??= fraction.length;
     this.hasMixedDecimals ||= this.decimals !== fraction.length;
-    if (fraction.length > 1 && fraction.endsWith('0')) this.paddedCell ??= describeCell();
-    if (/^-?[1-9]\d{0,2}\.\d{3}$/.test(json)) this.groupedCell ??= describeCell();
+    if (fraction.length > 1 && fraction.endsWith('0')) this.firstTrailingZeroCell ??= describeCell();
+    if (/^-?[1-9]\d{0,2}\.\d{3}$/.test(json)) this.firstThousandsLikeCell ??= describeCell();
     else this.hasClearDecimals = true;
   }
 
   /** Whether the type `number` would accept every cell. */
   get canBeNumbers(): boolean {
-    return this.textCell === undefined;
+    return this.firstNonNumericCell === undefined;
   }
 
   get type(): ColumnType {
-    return this.missingCell === undefined ? this.typeWithNulls : 'string';
+    return this.firstNullLikeCell === undefined ? this.typeWithNulls : 'string';
   }
 
   /** The type if cells such as `NA` are missing values, as they are in a column that `--types` names. */
@@ -157,16 +157,20 @@ export class ColumnSurvey {
   /** Why the column is no number column, if at least half of its cells are numbers. */
   get reasonForText(): string | undefined {
     if (this.numberCount === 0 || this.numberCount < this.booleanCount + this.otherCount) return undefined;
-    return this.suspectReason ?? (this.missingCell && `${this.missingCell} is not a number`);
+    return this.suspectReason ?? (this.firstNullLikeCell && `${this.firstNullLikeCell} is not a number`);
   }
 
   private get suspectReason(): string | undefined {
-    if (this.textCell !== undefined) return `${this.textCell} is not a number`;
-    if (this.suspectNumber !== undefined) return this.suspectNumber;
-    if (this.paddedCell !== undefined && (this.hasMixedDecimals || /version|release|^ver$/i.test(this.name))) {
-      return `${this.paddedCell} may be a version`;
+    if (this.firstNonNumericCell !== undefined) return `${this.firstNonNumericCell} is not a number`;
+    if (this.firstCodeLikeNumber !== undefined) return this.firstCodeLikeNumber;
+    if (
+      this.firstTrailingZeroCell !== undefined &&
+      (this.hasMixedDecimals || /version|release|^ver$/i.test(this.name))
+    ) {
+      return `${this.firstTrailingZeroCell} may be a version`;
     }
-    const mayBeGrouped = this.mayGroupDigits && this.groupedCell !== undefined && !this.hasClearDecimals;
-    return mayBeGrouped ? `${this.groupedCell} may have a thousands separator` : undefined;
+    const mayBeGrouped =
+      this.mayHaveThousandsSeparator && this.firstThousandsLikeCell !== undefined && !this.hasClearDecimals;
+    return mayBeGrouped ? `${this.firstThousandsLikeCell} may have a thousands separator` : undefined;
   }
 }

@@ -6,7 +6,7 @@
  */
 import { pluralize, shellQuote } from '../../../base/text/index.js';
 import type { TextWindow } from '../files/text-window.js';
-import { quoted } from '../record.js';
+import { quotedExcerpt } from '../record.js';
 import type { TableLayout, TableOptions } from './table-layout.js';
 import type { SplitRow, TableDialect } from './table-rows.js';
 import { beginsWithTotal, maxFooterLength, maxFooterRows, TotalsDetector } from './totals-detector.js';
@@ -29,10 +29,10 @@ export class NonRowDetector {
   /** Whether a row that looks like data follows that one. */
   private hasDataInFooter = false;
   /** Whether the first row has a space after a delimiter. Otherwise such a space is a sign of prose. */
-  private isPadded: boolean | undefined;
+  private hasSpaceAfterDelimiter: boolean | undefined;
   /** The first comment of several lines. */
-  private longComment: string | undefined;
-  private longCommentCount = 0;
+  private firstMultilineComment: string | undefined;
+  private multilineCommentCount = 0;
   /** The line below the last imported row. */
   private nextLine: number | undefined;
   private readonly totals = new TotalsDetector();
@@ -58,16 +58,16 @@ export class NonRowDetector {
     return source[1] === ' ' || cells.length === 1 || (!isValidRow && cells.length < this.width);
   }
 
-  /** Whether `skipsTotal` needs more text below the row. */
+  /** Whether `skipIfTotalRow` needs more text below the row. */
   needsTextBelow({ cells, next }: SplitRow, window: TextWindow): boolean {
     return !window.isLast && window.text.length - next <= maxFooterLength && beginsWithTotal(cells);
   }
 
   /** Whether a row is skipped as a total. `window` is at the line below it. */
-  skipsTotal(source: string, cells: Cells, line: number, window: TextWindow, dialect: TableDialect): boolean {
+  skipIfTotalRow(source: string, cells: Cells, line: number, window: TextWindow, dialect: TableDialect): boolean {
     if (this.options.toLine !== undefined || !this.totals.isTotalRow(cells, window, window.offset, dialect))
       return false;
-    this.skippedTotals.push({ text: quoted(source), line, lastLine: window.line - 1 });
+    this.skippedTotals.push({ text: quotedExcerpt(source), line, lastLine: window.line - 1 });
     return true;
   }
 
@@ -78,15 +78,15 @@ export class NonRowDetector {
 
   onComment(line: number, lines: number): void {
     if (lines === 1) return;
-    this.longComment ??= `lines ${line} to ${line + lines - 1}`;
-    this.longCommentCount++;
+    this.firstMultilineComment ??= `lines ${line} to ${line + lines - 1}`;
+    this.multilineCommentCount++;
   }
 
   onImported(source: string, cells: Cells, line: number, lines: number): void {
-    const newSuspectRows = (): SuspectRows => ({ line, text: quoted(source), count: 0 });
+    const newSuspectRows = (): SuspectRows => ({ line, text: quotedExcerpt(source), count: 0 });
     const isShort = cells.length < this.width;
     const hasSpace = source.includes(`${this.layout.delimiter} `);
-    this.isPadded ??= hasSpace;
+    this.hasSpaceAfterDelimiter ??= hasSpace;
     const mark = commentMarkOf(source);
     const matchesLeadingComments = mark === '#' && this.layout.hasComments && this.options.comment === undefined;
     const isCommentLike = mark !== undefined && (matchesLeadingComments || isShort || source[mark.length] === ' ');
@@ -94,9 +94,9 @@ export class NonRowDetector {
       const comments = this.commentLikeRows.get(mark) ?? newSuspectRows();
       comments.count++;
       this.commentLikeRows.set(mark, comments);
-    } else this.totals.onData(cells);
+    } else this.totals.recordDataRow(cells);
     const isSeparated = (this.footerLikeRows !== undefined && !this.hasDataInFooter) || line !== this.nextLine;
-    const isProse = hasSpace && !this.isPadded && (isSeparated || isShort);
+    const isProse = hasSpace && !this.hasSpaceAfterDelimiter && (isSeparated || isShort);
     const isFooterLike =
       beginsWithTotal(cells) ||
       remarkPattern.test(cells[0] ?? '') ||
@@ -115,13 +115,13 @@ export class NonRowDetector {
   /** The end of the error message for an invalid row. `window` is at the line below it. */
   adviceFor(source: string, cells: Cells, line: number, window: TextWindow): string {
     const mark = commentMarkOf(source);
-    if (mark !== undefined) return `. If ${quoted(source)} is a comment, add ${commentOption(mark)}`;
+    if (mark !== undefined) return `. If ${quotedExcerpt(source)} is a comment, add ${commentOption(mark)}`;
     if (countFilledCells(cells) >= this.width || this.nextLine === undefined || window.length > maxFooterLength)
       return '';
     const linesBelow = window.text.slice(window.offset).split(/[\r\n]+/);
     if (linesBelow.some((text) => countFilledCells(text.split(this.layout.delimiter)) >= this.width)) return '';
     const firstLine = this.hasDataInFooter ? line : (this.footerLikeRows?.line ?? line);
-    return `. If ${quoted(source)} is a footer, add ${this.optionToSkipFrom(firstLine)}`;
+    return `. If ${quotedExcerpt(source)} is a footer, add ${this.optionToSkipFrom(firstLine)}`;
   }
 
   notes(): readonly string[] {
@@ -130,12 +130,14 @@ export class NonRowDetector {
       const rows = `${pluralize(count, 'line')} beginning with ${mark} as data, such as ${text} in line ${line}`;
       return `read ${rows}. To skip such lines as comments, import with ${commentOption(mark)}`;
     });
-    if (this.longComment !== undefined) {
+    if (this.firstMultilineComment !== undefined) {
       const advice = "To skip only the lines that begin with #, import with --comment '#'";
       const moreText =
-        this.longCommentCount > 1 ? `, and ${pluralize(this.longCommentCount - 1, 'later comment')} likewise` : '';
+        this.multilineCommentCount > 1
+          ? `, and ${pluralize(this.multilineCommentCount - 1, 'later comment')} likewise`
+          : '';
       notes.push(
-        `warning: skipped ${this.longComment} as one comment, because a quotation mark encloses them${moreText}. ${advice}`,
+        `warning: skipped ${this.firstMultilineComment} as one comment, because a quotation mark encloses them${moreText}. ${advice}`,
       );
     }
     for (const { text, line, lastLine } of this.skippedTotals) {

@@ -3,7 +3,7 @@
  * text: `27" monitor`, `"Heroes"`, JSON. Spreadsheets and CSV libraries quote as in CSV. The file is read literally
  * unless its rows show CSV quoting.
  */
-import { rowAt, type SplitRow, type TextSlice } from './table-rows.js';
+import { parseRowAt, type SplitRow, type TextSlice } from './table-rows.js';
 
 /** The quoting that a row suggests. `either` means that both readings work, with different results. */
 type QuotingVerdict = 'csv' | 'none' | 'either';
@@ -48,7 +48,7 @@ export const possibleStyles = (text: string): readonly QuotingStyle[] =>
   /[\r\n]/.exec(text)?.[0] === '\r' ? [quoteAllTextStyle, quoteCommasStyle] : [quoteAllTextStyle];
 
 /** The styles that remain possible after a row. */
-export const stylesAfter = (styles: readonly QuotingStyle[], { cells }: SplitRow): readonly QuotingStyle[] =>
+export const stylesFittingRow = (styles: readonly QuotingStyle[], { cells }: SplitRow): readonly QuotingStyle[] =>
   styles.length === 0 ? styles : styles.filter(({ fits }) => cells.every((cell) => fits(cell ?? '')));
 
 /**
@@ -66,18 +66,18 @@ export function quotingEvidence(
   const evidence = { csv: 0, none: 0, either: 0, lines: 0 };
   let [styles, maxQuotedCells] = [earlierStyles, 0];
   for (let offset = from; offset < Math.min(to, text.length); ) {
-    const literalRow = rowAt(source, offset, literalTabs) as SplitRow;
+    const literalRow = parseRowAt(source, offset, literalTabs) as SplitRow;
     let row = literalRow;
     if (text.slice(offset, literalRow.end).includes('"')) {
-      const quotedRow = rowAt(source, offset, quotedTabs) as SplitRow;
-      const verdict = verdictOn(text.slice(offset, quotedRow.end), literalRow, quotedRow, width);
+      const quotedRow = parseRowAt(source, offset, quotedTabs) as SplitRow;
+      const verdict = quotingVerdictOf(text.slice(offset, quotedRow.end), literalRow, quotedRow, width);
       evidence[verdict]++;
       if (verdict !== 'none') row = quotedRow;
       // A consistent quoting style is too weak as evidence to justify joining lines that may be separate rows.
       if (verdict === 'either' && quotedRow.lines > 1) styles = [];
       maxQuotedCells = Math.max(maxQuotedCells, row.quotedCells ?? 0);
     }
-    styles = stylesAfter(styles, literalRow);
+    styles = stylesFittingRow(styles, literalRow);
     offset = row.next;
     evidence.lines += row.lines;
   }
@@ -85,7 +85,7 @@ export function quotingEvidence(
   return hasStyle ? { ...evidence, csv: evidence.csv + evidence.either, either: 0 } : evidence;
 }
 
-function verdictOn(row: string, literalRow: SplitRow, quotedRow: SplitRow, width: number): QuotingVerdict {
+function quotingVerdictOf(row: string, literalRow: SplitRow, quotedRow: SplitRow, width: number): QuotingVerdict {
   if (quotedRow.fault !== undefined || quotedRow.hasBareQuote === true) return 'none';
   if (quotedRow.lines > 1) {
     if (quotedRow.cells.length > width) return 'none';

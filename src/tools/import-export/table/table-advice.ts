@@ -1,7 +1,12 @@
 /** Finds the options that a table without a key column needs. */
-import { type AddedOptions, type AdviceOptions, bestKey, hasControlCharacters, keyAdvice } from '../key-advice.js';
 import {
-  findsHeader,
+  type AddedOptions,
+  type AdviceOptions,
+  bestKeyColumn,
+  hasControlCharacters,
+  keyAdvice,
+} from '../key-advice.js';
+import {
   isComment,
   isFollowedByBlank,
   mayBeTitle,
@@ -10,8 +15,9 @@ import {
   type TableLayout,
   type TableOptions,
   type TopRow,
+  wouldDetectHeader,
 } from './table-layout.js';
-import { rowAt } from './table-rows.js';
+import { parseRowAt } from './table-rows.js';
 import { TableSurvey } from './table-survey.js';
 
 const maxSampledColumns = 200;
@@ -39,7 +45,7 @@ export function tableKeyAdvice(
   layout: TableLayout,
   options: TableOptions & AdviceOptions & { readonly value?: string | undefined },
 ): TableAdvice | undefined {
-  const { topRows, heading } = layout;
+  const { topRows, header: heading } = layout;
   const rows = topRows.filter((row) => !isComment(row));
   const width = mostCommonWidth(rows);
   const isHeaderSpecified = heading === undefined || options.hasHeading === true || options.skipLines !== undefined;
@@ -56,7 +62,7 @@ export function tableKeyAdvice(
   const header = isData ? undefined : isCommentedHeader ? rowAbove : firstRow;
   const { delimiter } = header ?? firstRow;
   const cellsOf = ({ source }: TopRow) =>
-    rowAt({ text: source, isLast: true }, 0, { delimiter, quoting: options.quoting ?? 'csv' })?.cells ?? [];
+    parseRowAt({ text: source, isLast: true }, 0, { delimiter, quoting: options.quoting ?? 'csv' })?.cells ?? [];
   const dataRows = rows.filter(({ line }) => line > (header?.line ?? firstRow.line - 1)).map(cellsOf);
   const columnNumbers = Array.from({ length: width }, (_, index) => String(index + 1));
   const names =
@@ -69,10 +75,10 @@ export function tableKeyAdvice(
     name,
     cells: dataRows.filter(({ length }) => length > 1).map((row) => row[index] ?? undefined),
   }));
-  const bestColumn = bestKey(columns);
+  const bestColumn = bestKeyColumn(columns);
   const keys = bestColumn === undefined ? nonEmptyNames : [bestColumn.name];
   const isHeaderDetected =
-    header === undefined ? firstRow === rows[0] : findsHeader(header, topRows, { ...options, key: keys[0] });
+    header === undefined ? firstRow === rows[0] : wouldDetectHeader(header, topRows, { ...options, key: keys[0] });
   const topRow = header ?? firstRow;
   const otherOptions: AddedOptions = {
     ...(!isHeaderSpecified && !isHeaderDetected && topRow.line > 1 && { 'skip-lines': String(topRow.line - 1) }),
@@ -86,7 +92,7 @@ export function tableKeyAdvice(
       }),
   };
   const survey = new TableSurvey(
-    columns.map(({ name }, index) => ({ name, at: index })),
+    columns.map(({ name }, index) => ({ name, columnIndex: index })),
     delimiter,
     false,
   );

@@ -4,8 +4,8 @@
  * Invariant: a missing cell is not invented, and a cell that has no column is not dropped.
  */
 import { messageOf, RingraftError, unknownNameMessage } from '../../../base/index.js';
-import { exportHeadings, withBareFormulas } from '../export-text.js';
-import { type ColumnOptions, type InputRow, namesStandardColumns, type RowReader, rowReader } from '../fields.js';
+import { decodeFormulaCells, exportHeaderRows } from '../export-text.js';
+import { type ColumnOptions, type InputRow, type RowReader, rowReader, usesStandardColumnNames } from '../fields.js';
 import type { AdviceOptions } from '../key-advice.js';
 import { errorAtLine, type ImportedRecord, type ImportReporter } from '../record.js';
 import { type ColumnType, cellAsJson } from './column-types.js';
@@ -18,7 +18,7 @@ import {
   type TableOptions,
 } from './table-layout.js';
 import { maxCells } from './table-rows.js';
-import { columnList, TableSurvey, typeItem } from './table-survey.js';
+import { columnList, TableSurvey, typesOptionItem } from './table-survey.js';
 
 type Cells = readonly (string | null)[];
 
@@ -87,7 +87,7 @@ export class TableColumns {
   private readonly unnamedIndexes = new Set<number>();
   private readonly namedIndexes: readonly number[];
   /** The names in the header. Empty if the columns are only numbered. */
-  private readonly headingNames: ReadonlySet<string>;
+  private readonly headerNames: ReadonlySet<string>;
   private readonly readRow: RowReader;
   /** Transforms the raw cells into those that `readRow` expects. */
   private readonly prepareCells: (cells: Cells) => Cells = (cells) => cells;
@@ -100,8 +100,8 @@ export class TableColumns {
     const options = isMongo ? { ...userOptions, key: '_id' } : userOptions;
     this.width = layout.names.length;
     this.namedWidth = layout.names.findLastIndex((name) => name !== '') + 1;
-    this.isExport = exportHeadings.has(layout.names.join());
-    const isPair = layout.heading === undefined && layout.names.join() === '1,2' && options.key === undefined;
+    this.isExport = exportHeaderRows.has(layout.names.join());
+    const isPair = layout.header === undefined && layout.names.join() === '1,2' && options.key === undefined;
     const names = isPair ? ['key', 'value'] : [...layout.names];
     // Some programs write row numbers in an unnamed first column. It keeps its empty name.
     const rowNumberIndex = options.key === undefined ? 0 : names.indexOf('');
@@ -114,9 +114,9 @@ export class TableColumns {
     if (key === undefined) names[0] = (names[0] ?? '').replace(/^#+\s*/, '');
     this.names = names;
     this.namedIndexes = [...names.keys()].filter((index) => !this.unnamedIndexes.has(index));
-    this.headingNames = new Set(layout.names.every(isColumnNumber) ? [] : layout.names);
+    this.headerNames = new Set(layout.names.every(isColumnNumber) ? [] : layout.names);
     this.keyIndex = indexOfColumn(names, key ?? 'key');
-    const isFullExport = this.isExport && namesStandardColumns({ key, value });
+    const isFullExport = this.isExport && usesStandardColumnNames({ key, value });
     const keyAdvice = key === undefined ? () => tableKeyAdvice(layout, userOptions)?.text : undefined;
     this.readRow = rowReader({
       ...options,
@@ -125,7 +125,7 @@ export class TableColumns {
     });
     const isText = options.keyEncoding === 'utf8' && options.valueEncoding === 'utf8';
     if (isFullExport) this.prepareCells = withoutDefaultEncoding;
-    else if (this.isExport && key !== undefined && isText) this.prepareCells = withBareFormulas;
+    else if (this.isExport && key !== undefined && isText) this.prepareCells = decodeFormulaCells;
     else if (isMongo) {
       userOptions.notify('the keys come from column _id, without ObjectId(...). Use --key to choose another column');
       this.prepareCells = (cells) =>
@@ -137,14 +137,18 @@ export class TableColumns {
     const duplicateName = names.find((name) => seenNames.size === seenNames.add(name).size);
     if (duplicateName === undefined) return;
     const remedy = 'Rename all columns with --header --columns NAME,NAME,...';
-    throw errorAtLine(layout.heading?.line ?? 1, `two columns are named ${JSON.stringify(duplicateName)}. ${remedy}`);
+    throw errorAtLine(layout.header?.line ?? 1, `two columns are named ${JSON.stringify(duplicateName)}. ${remedy}`);
   }
 
   /** The types as items of `--types`. */
-  get typeItems(): readonly string[] {
-    const typedColumns = this.names.map((name, index) => ({ name, at: index, type: this.types.get(name) ?? 'string' }));
+  get typesOptionItems(): readonly string[] {
+    const typedColumns = this.names.map((name, index) => ({
+      name,
+      columnIndex: index,
+      type: this.types.get(name) ?? 'string',
+    }));
     const items = typedColumns.filter(({ type }) => type !== 'string');
-    return (items.length > 0 ? items : typedColumns.slice(0, 1)).map((column) => typeItem(column, column.type));
+    return (items.length > 0 ? items : typedColumns.slice(0, 1)).map((column) => typesOptionItem(column, column.type));
   }
 
   /** Returns the survey of the columns that get no type here. */
@@ -167,7 +171,7 @@ export class TableColumns {
       assignedTypes.set(name, type);
     }
     if (detectedTypes !== undefined || types?.isAuto === false) return undefined;
-    const columns = this.namedIndexes.map((index) => ({ name: names[index] as string, at: index }));
+    const columns = this.namedIndexes.map((index) => ({ name: names[index] as string, columnIndex: index }));
     const untypedColumns = columns.filter(({ name }) => !assignedTypes.has(name));
     return new TableSurvey(untypedColumns, this.layout.delimiter, hasDecimalComma);
   }
@@ -188,7 +192,7 @@ export class TableColumns {
   };
 
   /** Throws BAD_REQUEST with the line number. */
-  record(cells: Cells, line: number, source: string): ImportedRecord {
+  toRecord(cells: Cells, line: number, source: string): ImportedRecord {
     // Spreadsheets omit trailing empty cells in some rows, and add them in others.
     const hasExtraCells = cells.length > this.width && cells.findLastIndex((cell) => cell !== '') >= this.width;
     if (hasExtraCells || cells.length < Math.min(this.width, this.isExport ? minExportCells : 2)) {
@@ -211,11 +215,11 @@ export class TableColumns {
    * Whether a row repeats the header, as happens in concatenated files. Throws if it is a header with fewer columns or
    * another order. A row of one cell never counts: a word list can contain the word in its header.
    */
-  isHeading(cells: Cells, line: number): boolean {
+  isRepeatedHeader(cells: Cells, line: number): boolean {
     const { names } = this.layout;
     if (cells.length > names.length || cells.length === 1) return false;
     const nameAt = (index: number): string => (cells[index] ?? '').trim().replace(/^"(.*)"$/, '$1');
-    if (!cells.every((_, index) => this.headingNames.has(nameAt(index)))) return false;
+    if (!cells.every((_, index) => this.headerNames.has(nameAt(index)))) return false;
     if (names.every((name, index) => name === nameAt(index))) return true;
     if (new Set(cells).size < cells.length || (cells.length < names.length && cells.includes(''))) return false;
     const remedy = `Import each table separately, using --to-line ${line - 1} for the first. If this line is a row, skip the header with --skip-lines and --no-header`;
@@ -241,19 +245,19 @@ export class TableColumns {
    * rejected row by row.
    */
   private missingColumnError(key: string | undefined): RingraftError {
-    const { heading } = this.layout;
+    const { header } = this.layout;
     const advice = key === undefined ? tableKeyAdvice(this.layout, this.userOptions) : undefined;
-    if (heading === undefined) {
+    if (header === undefined) {
       const remedy = advice?.text ?? 'Choose among them with --key and --value';
       return new RingraftError('BAD_REQUEST', `the table has the columns ${this.names.join(', ')}. ${remedy}`);
     }
-    if (heading.line > 1 && /^\s*[{[]/.test(heading.source)) {
+    if (header.line > 1 && /^\s*[{[]/.test(header.source)) {
       return errorAtLine(
-        heading.line,
+        header.line,
         'JSON seems to begin here. Remove the lines above it, because JSON has no comments',
       );
     }
-    const line = heading.line + heading.lines;
+    const line = header.line + header.lines;
     // A table with one of the standard columns may only have misspelled the other, which the reader's error points out.
     if (advice !== undefined && !this.names.some((name) => /^(key|value)(b64)?$/i.test(name))) {
       const { header, text } = advice;
@@ -275,7 +279,7 @@ export class TableColumns {
         : 'if it is a row, use --no-header, and if it is a title, use --skip-lines';
     // The reader's error then ends in the command to run.
     if (advice !== undefined) return new RingraftError('BAD_REQUEST', message, { fields: { line } });
-    const fullMessage = `${message}${message.endsWith('?') ? '' : '.'} Line ${heading.line} was read as the header: ${hint}`;
+    const fullMessage = `${message}${message.endsWith('?') ? '' : '.'} Line ${header.line} was read as the header: ${hint}`;
     return new RingraftError('BAD_REQUEST', fullMessage, { fields: { line } });
   }
 }

@@ -8,9 +8,9 @@
 import { highest, isRingraftError, RingraftError } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
 import type { TextWindow } from '../files/text-window.js';
-import { errorAtLine, quoted } from '../record.js';
+import { errorAtLine, quotedExcerpt } from '../record.js';
 import type { RequestedTypes } from './column-types.js';
-import { lineAt, type Quoting, rowAt, type SplitRow, type TextSlice } from './table-rows.js';
+import { lineExtentAt, parseRowAt, type Quoting, type SplitRow, type TextSlice } from './table-rows.js';
 
 /** The user's options for a table. An undefined option is detected from the file. */
 export type TableOptions = {
@@ -45,7 +45,7 @@ export type TopRow = SplitRow & {
 
 export type TableLayout = {
   readonly delimiter: string;
-  readonly heading: TopRow | undefined;
+  readonly header: TopRow | undefined;
   /** Excel's `sep=;` line with its line ending, or an empty string. */
   readonly delimiterLine: string;
   /** The column names, or the column numbers if there are no names. */
@@ -65,8 +65,8 @@ const declaredDelimiter = /^sep=(.)(\r\n|\n|\r)/;
  * The maximum length of the header. It allows thousands of columns, but keeps the cells of an endless line from filling
  * the memory.
  */
-const maxHeadingLength = 1024 * 1024;
-const minTopLength = 32 * 1024;
+const maxHeaderSearchLength = 1024 * 1024;
+const minLookAheadLength = 32 * 1024;
 const maxTopRows = 1000;
 /** The maximum number of title lines above the header, not counting comments. More are probably another table. */
 const maxTitleRows = 10;
@@ -75,8 +75,8 @@ const normalizeName = (name: string): string => name.trim().toLowerCase();
 const withoutQuoted = (text: string): string => text.replace(/"[^"]*"/g, '');
 export const isComment = ({ source, hasCommentMark }: TopRow): boolean =>
   hasCommentMark || /^"?\s*(#|\/\/|--\s|%)/.test(source);
-const filledCells = ({ names }: TopRow): number => names.filter((name) => name !== '').length;
-const isNextTo = (upper: TopRow, lower: TopRow): boolean => upper.line + upper.lines === lower.line;
+const filledCellCount = ({ names }: TopRow): number => names.filter((name) => name !== '').length;
+const isDirectlyAbove = (upper: TopRow, lower: TopRow): boolean => upper.line + upper.lines === lower.line;
 export const namedWidth = ({ names }: TopRow): number => names.findLastIndex((name) => name !== '') + 1;
 export const isColumnNumber = (name: string | undefined): boolean => name !== undefined && /^[1-9]\d*$/.test(name);
 
@@ -97,49 +97,49 @@ export function hasRequiredColumns(names: readonly string[], { key, value }: Key
 /** Leaves the window at the first data row. Returns undefined if the file has no rows. */
 export async function readLayout(window: TextWindow, userOptions: LayoutOptions): Promise<TableLayout | undefined> {
   const hasSkippedComments = await skipLines(window, userOptions.skipLines ?? 0);
-  await window.lookAhead(minTopLength);
+  await window.lookAhead(minLookAheadLength);
   const [delimiterLine = '', fileDelimiter] =
     declaredDelimiter.exec(window.text.slice(window.offset, window.offset + 7)) ?? [];
   if (fileDelimiter !== undefined) window.consume({ next: window.offset + delimiterLine.length, lines: 1 });
   const options = { ...userOptions, delimiter: userOptions.delimiter ?? fileDelimiter };
   let rows = topRows(window, options);
   if (!window.isLast && rows.every(isComment)) {
-    await window.lookAhead(maxHeadingLength / 2);
+    await window.lookAhead(maxHeaderSearchLength / 2);
     rows = topRows(window, options);
   }
   if (rows.length === 0) {
     window.throwIfUnreadable();
-    if (window.isLast && window.length <= maxHeadingLength) return undefined;
+    if (window.isLast && window.length <= maxHeaderSearchLength) return undefined;
     throw errorAtLine(
       window.line,
-      `no header found in the first ${maxHeadingLength / 1024 / 1024} MiB. Check that the file has line breaks`,
+      `no header found in the first ${maxHeaderSearchLength / 1024 / 1024} MiB. Check that the file has line breaks`,
     );
   }
-  const hasHeading = options.hasHeading ?? options.columns === undefined;
-  if (!hasHeading && options.delimiter === undefined) {
+  const hasHeader = options.hasHeading ?? options.columns === undefined;
+  if (!hasHeader && options.delimiter === undefined) {
     rows = topRows(window, { ...options, delimiter: delimiterOfData(rows) });
     if (rows.length === 0) return undefined;
   }
-  const firstRow = hasHeading ? findHeader(rows, options) : firstDataRow(rows, options);
-  if (!hasHeading && options.skipLines === undefined) refuseIfTitle(firstRow, rows);
+  const firstRow = hasHeader ? findHeader(rows, options) : firstDataRow(rows, options);
+  if (!hasHeader && options.skipLines === undefined) refuseIfMayBeTitle(firstRow, rows);
   const skippedRowCount = rows.indexOf(firstRow);
   const [{ source }] = rows as [TopRow];
   if (skippedRowCount > 0) {
     options.notify(
-      `skipped ${pluralize(skippedRowCount, 'title or comment line')} above line ${firstRow.line}, starting with ${quoted(source)}`,
+      `skipped ${pluralize(skippedRowCount, 'title or comment line')} above line ${firstRow.line}, starting with ${quotedExcerpt(source)}`,
     );
   }
   window.line = firstRow.line;
-  window.consume(hasHeading ? firstRow : { next: firstRow.from, lines: 0 });
+  window.consume(hasHeader ? firstRow : { next: firstRow.from, lines: 0 });
   const columnNumbers = () =>
     Array.from({ length: mostCommonWidth(rows.slice(skippedRowCount)) }, (_, index) => String(index + 1));
-  const names = options.columns ?? (hasHeading ? firstRow.names : columnNumbers());
+  const names = options.columns ?? (hasHeader ? firstRow.names : columnNumbers());
   const hasComments = rows.slice(0, skippedRowCount).some((row) => row.source.startsWith('#'));
   return {
     hasComments,
     hasSkippedComments,
     delimiter: firstRow.delimiter,
-    heading: hasHeading ? firstRow : undefined,
+    header: hasHeader ? firstRow : undefined,
     delimiterLine,
     names,
     topRows: rows,
@@ -156,12 +156,12 @@ async function skipLines(window: TextWindow, count: number): Promise<boolean> {
         `--skip-lines ${count} is too high: the file has ${pluralize(window.line - 1, 'line')}`,
       );
     }
-    const line = window.length === 0 ? undefined : lineAt(window, window.offset);
+    const line = window.length === 0 ? undefined : lineExtentAt(window, window.offset);
     hasComments ||= window.text.startsWith('#', window.offset);
     if (line !== undefined) window.consume(line);
-    else if (window.length > maxHeadingLength)
+    else if (window.length > maxHeaderSearchLength)
       throw errorAtLine(window.line, 'the line is too long for --skip-lines. Check that the file has line breaks');
-    else await window.extend();
+    else await window.readMore();
   }
   return hasComments;
 }
@@ -170,11 +170,11 @@ async function skipLines(window: TextWindow, count: number): Promise<boolean> {
 function topRows(window: TextWindow, options: LayoutOptions): readonly TopRow[] {
   const rows: TopRow[] = [];
   let { offset, line } = window;
-  while (rows.length < maxTopRows && offset < window.text.length && offset - window.offset < maxHeadingLength) {
+  while (rows.length < maxTopRows && offset < window.text.length && offset - window.offset < maxHeaderSearchLength) {
     if (rows.length > 0 && line > (options.toLine ?? line)) break;
     const row = topRow(window, offset, line, options);
     if (row === undefined) break;
-    if (filledCells(row) > 0) rows.push(row);
+    if (filledCellCount(row) > 0) rows.push(row);
     offset = row.next;
     line += row.lines;
   }
@@ -183,13 +183,13 @@ function topRows(window: TextWindow, options: LayoutOptions): readonly TopRow[] 
 
 /** Splits a row at the delimiter that yields the wanted columns, or else at the most frequent one outside quotes. */
 function topRow(text: TextSlice, from: number, line: number, options: LayoutOptions): TopRow | undefined {
-  const firstLine = lineAt(text, from);
-  if (firstLine === undefined || firstLine.end - from > maxHeadingLength) return undefined;
+  const firstLine = lineExtentAt(text, from);
+  if (firstLine === undefined || firstLine.end - from > maxHeaderSearchLength) return undefined;
   const hasCommentMark = options.comment !== undefined && text.text.startsWith(options.comment, from);
   const split = (delimiter: string): TopRow => {
-    const parsed = rowAt(text, from, { delimiter, quoting: options.quoting ?? 'csv' });
+    const parsed = parseRowAt(text, from, { delimiter, quoting: options.quoting ?? 'csv' });
     const isUsable = parsed !== undefined && parsed.fault === undefined;
-    const row = isUsable ? parsed : (rowAt(text, from, { delimiter, quoting: 'none' }) as SplitRow);
+    const row = isUsable ? parsed : (parseRowAt(text, from, { delimiter, quoting: 'none' }) as SplitRow);
     const names = row.cells.map((cell) => (cell ?? '').trim());
     return {
       ...row,
@@ -238,15 +238,15 @@ function delimiterOfData(rows: readonly TopRow[]): string {
   const choicesText = `${JSON.stringify(best)} or ${JSON.stringify(runnerUp)}`;
   throw errorAtLine(
     first.line,
-    `the delimiter in ${quoted(first.source)} may be ${choicesText}. Choose one with --delimiter`,
+    `the delimiter in ${quotedExcerpt(first.source)} may be ${choicesText}. Choose one with --delimiter`,
   );
 }
 
 function findHeader(rows: readonly TopRow[], options: LayoutOptions): TopRow {
-  const likeliestRow = rows.find((row) => !isComment(row) && filledCells(row) > 1) ?? (rows[0] as TopRow);
+  const likeliestRow = rows.find((row) => !isComment(row) && filledCellCount(row) > 1) ?? (rows[0] as TopRow);
   const matchingRows = rows.filter(({ names }) => hasRequiredColumns(names, options));
   const isByPosition = isColumnNumber(options.key) && (options.value === undefined || isColumnNumber(options.value));
-  if (isByPosition && options.hasHeading === undefined) refuseIfData(likeliestRow, options);
+  if (isByPosition && options.hasHeading === undefined) refuseIfMayBeData(likeliestRow, options);
   if (options.hasHeading === true && (isByPosition || options.columns !== undefined)) {
     return options.skipLines === undefined
       ? requireUnambiguousHeader(requireOnlyTitlesAbove(likeliestRow, rows), rows)
@@ -264,7 +264,11 @@ function findHeader(rows: readonly TopRow[], options: LayoutOptions): TopRow {
 }
 
 /** Whether an import with these options takes `header` for the header. */
-export function findsHeader(header: TopRow, rows: readonly TopRow[], options: TableOptions & KeyValueColumns): boolean {
+export function wouldDetectHeader(
+  header: TopRow,
+  rows: readonly TopRow[],
+  options: TableOptions & KeyValueColumns,
+): boolean {
   try {
     return findHeader(rows, { ...options, notify: () => {} }) === header;
   } catch (error) {
@@ -286,11 +290,11 @@ function canBeHeader(row: TopRow, rows: readonly TopRow[]): boolean {
  * Throws if the row may be data. `--key 1` can mean a column named 1, or the first column of a file with or without a
  * header.
  */
-function refuseIfData(row: TopRow, options: LayoutOptions): void {
+function refuseIfMayBeData(row: TopRow, options: LayoutOptions): void {
   const { names } = row;
   const mayBeFirstId = names[Number(options.key) - 1] === options.key && names.some((name) => /\D/.test(name));
   if (!hasRequiredColumns(names, options) || mayBeFirstId) {
-    throw errorAtLine(row.line, `${quoted(row.source)} may be a header or a row. Add --header or --no-header`);
+    throw errorAtLine(row.line, `${quotedExcerpt(row.source)} may be a header or a row. Add --header or --no-header`);
   }
   if (Number(options.key) > names.length) return;
   options.notify(
@@ -301,12 +305,14 @@ function refuseIfData(row: TopRow, options: LayoutOptions): void {
 /** Whether a blank line follows the row, in a file that is not double-spaced throughout. */
 export function isFollowedByBlank(row: TopRow, rows: readonly TopRow[]): boolean {
   const [rowBelow, ...laterRows] = rows.slice(rows.indexOf(row) + 1);
-  if (rowBelow === undefined || isNextTo(row, rowBelow)) return false;
-  return laterRows.length === 0 || laterRows.some((next, index) => isNextTo(laterRows[index - 1] ?? rowBelow, next));
+  if (rowBelow === undefined || isDirectlyAbove(row, rowBelow)) return false;
+  return (
+    laterRows.length === 0 || laterRows.some((next, index) => isDirectlyAbove(laterRows[index - 1] ?? rowBelow, next))
+  );
 }
 
 export function mayBeTitle(row: TopRow, { delimiter, source }: TopRow): boolean {
-  if (filledCells(row) === 1 || row.names[0]?.endsWith(':') === true) return true;
+  if (filledCellCount(row) === 1 || row.names[0]?.endsWith(':') === true) return true;
   const isProse = withoutQuoted(row.source).includes(`${delimiter} `) && !source.includes(`${delimiter} `);
   return isProse || row.delimiter !== delimiter;
 }
@@ -315,60 +321,60 @@ export function mayBeTitle(row: TopRow, { delimiter, source }: TopRow): boolean 
  * Throws unless the header is unambiguous, for cases where no column name confirms it. Mistaking a title for the header
  * would store the real header as data; mistaking a data row for it would lose that row.
  */
-function requireUnambiguousHeader(heading: TopRow, rows: readonly TopRow[]): TopRow {
-  const index = rows.indexOf(heading);
+function requireUnambiguousHeader(header: TopRow, rows: readonly TopRow[]): TopRow {
+  const index = rows.indexOf(header);
   const [rowAbove, rowBelow] = [rows[index - 1], rows[index + 1]];
   const ambiguityError = (upper: TopRow, lower: TopRow): RingraftError => {
-    const choices = [upper, lower].map(({ line, source }) => `--skip-lines ${line - 1} for ${quoted(source)}`);
+    const choices = [upper, lower].map(({ line, source }) => `--skip-lines ${line - 1} for ${quotedExcerpt(source)}`);
     return errorAtLine(upper.line, `cannot tell which line is the header. Use ${choices.join(', or ')}`);
   };
-  if (rowAbove !== undefined && isNextTo(rowAbove, heading) && namedWidth(rowAbove) >= namedWidth(heading)) {
-    if (rowAbove.delimiter === heading.delimiter || filledCells(rowAbove) === 1)
-      throw ambiguityError(rowAbove, heading);
+  if (rowAbove !== undefined && isDirectlyAbove(rowAbove, header) && namedWidth(rowAbove) >= namedWidth(header)) {
+    if (rowAbove.delimiter === header.delimiter || filledCellCount(rowAbove) === 1)
+      throw ambiguityError(rowAbove, header);
   }
   if (rowBelow === undefined) {
     // In a table of one column, the last row can be the only line with a delimiter.
-    const firstRow = rows.find((row) => !isComment(row)) ?? heading;
-    if (firstRow !== heading) throw ambiguityError(firstRow, heading);
-    return heading;
+    const firstRow = rows.find((row) => !isComment(row)) ?? header;
+    if (firstRow !== header) throw ambiguityError(firstRow, header);
+    return header;
   }
-  if (isFollowedByBlank(heading, rows)) {
-    throw ambiguityError(heading, rows.slice(index + 1).find((row) => !isFollowedByBlank(row, rows)) ?? rowBelow);
+  if (isFollowedByBlank(header, rows)) {
+    throw ambiguityError(header, rows.slice(index + 1).find((row) => !isFollowedByBlank(row, rows)) ?? rowBelow);
   }
   // A row with decimal commas can seem to have another delimiter.
-  const sharesDelimiter = withoutQuoted(rowBelow.source).includes(heading.delimiter);
+  const sharesDelimiter = withoutQuoted(rowBelow.source).includes(header.delimiter);
   const isTitle =
-    filledCells(heading) > 1 &&
-    mayBeTitle(heading, sharesDelimiter ? { ...rowBelow, delimiter: heading.delimiter } : rowBelow);
-  const isNarrow = rowBelow.delimiter === heading.delimiter && namedWidth(heading) < namedWidth(rowBelow);
-  if (isTitle || isNarrow) throw ambiguityError(heading, rowBelow);
-  return heading;
+    filledCellCount(header) > 1 &&
+    mayBeTitle(header, sharesDelimiter ? { ...rowBelow, delimiter: header.delimiter } : rowBelow);
+  const isNarrow = rowBelow.delimiter === header.delimiter && namedWidth(header) < namedWidth(rowBelow);
+  if (isTitle || isNarrow) throw ambiguityError(header, rowBelow);
+  return header;
 }
 
-function requireOnlyTitlesAbove(heading: TopRow, rows: readonly TopRow[]): TopRow {
-  const { line } = heading;
-  const rowsAbove = rows.slice(0, rows.indexOf(heading)).filter((row) => !isComment(row));
+function requireOnlyTitlesAbove(header: TopRow, rows: readonly TopRow[]): TopRow {
+  const { line } = header;
+  const rowsAbove = rows.slice(0, rows.indexOf(header)).filter((row) => !isComment(row));
   // Statistical offices write pairs such as `"Last updated","2024-06-28"`, and then a blank line, above a wider table.
   const lastRowAbove = rowsAbove.at(-1);
   const isDetail = (row: TopRow): boolean =>
     lastRowAbove !== undefined &&
     isFollowedByBlank(lastRowAbove, rows) &&
     namedWidth(row) === 2 &&
-    namedWidth(heading) > 2;
-  const dataRow = rowsAbove.find((row, index) => !(mayBeTitle(row, heading) || isDetail(row)) || index >= maxTitleRows);
-  if (dataRow === undefined) return heading;
+    namedWidth(header) > 2;
+  const dataRow = rowsAbove.find((row, index) => !(mayBeTitle(row, header) || isDetail(row)) || index >= maxTitleRows);
+  if (dataRow === undefined) return header;
   const advice = `Use --skip-lines ${line - 1} to skip the lines above it, or --no-header to import all lines`;
   throw errorAtLine(
     dataRow.line,
-    `${quoted(dataRow.source)} may be a row, but the header seems to be in line ${line}. ${advice}`,
+    `${quotedExcerpt(dataRow.source)} may be a row, but the header seems to be in line ${line}. ${advice}`,
   );
 }
 
-function refuseIfTitle(row: TopRow, rows: readonly TopRow[]): void {
+function refuseIfMayBeTitle(row: TopRow, rows: readonly TopRow[]): void {
   const rowBelow = rows[rows.indexOf(row) + 1];
   if (rowBelow === undefined || !isFollowedByBlank(row, rows) || !mayBeTitle(row, rowBelow)) return;
   const advice = `Use --skip-lines ${rowBelow.line - 1} to skip it, or --skip-lines ${row.line - 1} to import it`;
-  throw errorAtLine(row.line, `${quoted(row.source)} may be a title or a row. ${advice}`);
+  throw errorAtLine(row.line, `${quotedExcerpt(row.source)} may be a title or a row. ${advice}`);
 }
 
 /** In a file without a header, only comments are skipped. `#ff0000,red` is a row, and `# of items,12` may be one. */
@@ -384,7 +390,7 @@ function firstDataRow(rows: readonly TopRow[], { skipLines }: TableOptions): Top
   if (candidateRow === dataRow || (candidateRow === first && (skipLines !== undefined || !isProse(candidateRow))))
     return candidateRow;
   const advice = `Use --skip-lines ${dataRow.line - 1} to skip the comments, or --skip-lines ${candidateRow.line - 1} to import it`;
-  throw errorAtLine(candidateRow.line, `${quoted(candidateRow.source)} may be a comment or a row. ${advice}`);
+  throw errorAtLine(candidateRow.line, `${quotedExcerpt(candidateRow.source)} may be a comment or a row. ${advice}`);
 }
 
 /** On a tie, returns the number that occurs first. */

@@ -6,28 +6,28 @@
  */
 import { append, isRingraftError, type RingraftError } from '../../../base/index.js';
 import { pluralize } from '../../../base/text/index.js';
-import { isFullWebPage, isWebPage } from '../files/input.js';
+import { isFullWebPage, looksLikeMarkup } from '../files/input.js';
 import { TextWindow } from '../files/text-window.js';
 import {
   badRecord,
   errorAtLine,
   type ImportSource,
-  maxSourceLength,
+  maxRecordTextLength,
   type ParsedRecord,
   recordTooLongError,
   withAdvice,
 } from '../record.js';
 import { NonRowDetector } from './non-row-detector.js';
-import { possibleStyles, type QuotingStyle, quotingEvidence, stylesAfter } from './tab-quoting.js';
+import { possibleStyles, type QuotingStyle, quotingEvidence, stylesFittingRow } from './tab-quoting.js';
 import { type TableColumnOptions, TableColumns } from './table-columns.js';
 import { readLayout, type TableLayout } from './table-layout.js';
 import {
-  balancedLines,
   countQuotes,
-  lineAt,
+  extentUntilQuotesBalance,
+  lineExtentAt,
   nullMark,
+  parseRowAt,
   type RowExtent,
-  rowAt,
   type SplitRow,
   type TableDialect,
 } from './table-rows.js';
@@ -41,32 +41,32 @@ export type TableReaderOptions = TableColumnOptions & Rereading;
 export type OpenedTable = ImportSource & { readonly columns?: TableColumns };
 
 /**
- * The length of text that is searched for evidence of quoting at a time. `evidenceLookAheadLength` is greater, because
+ * The length of text that is searched for evidence of quoting at a time. `quotingLookAheadLength` is greater, because
  * a cell that begins in this text may be as long as a value.
  */
-const evidenceLength = 256 * 1024;
-const evidenceLookAheadLength = evidenceLength + 1024 * 1024;
+const quotingSampleLength = 256 * 1024;
+const quotingLookAheadLength = quotingSampleLength + 1024 * 1024;
 /** The number of rows examined after an unclosed quotation mark, to decide whether it is a stray one. */
 const maxRowsAfterStrayQuote = 32;
 const maxGroupRows = 1024;
 /** The maximum length of a line of dashes below the header. It equals that of the header. */
-const maxRuleLength = 1024 * 1024;
+const maxDashedLineLength = 1024 * 1024;
 /** The longest row, plus a carriage return that may be the first half of a CRLF. */
-const maxWindowLength = maxSourceLength + 1;
+const maxWindowLength = maxRecordTextLength + 1;
 
 export async function openTable(text: AsyncIterable<string>, options: TableReaderOptions): Promise<OpenedTable> {
   const window = new TextWindow(text);
   const layout = await readLayout(window, options);
   if (layout === undefined) return { description: 'an empty table', records: noRecords() };
-  const { delimiter, heading, delimiterLine } = layout;
+  const { delimiter, header, delimiterLine } = layout;
   const table = new TableReader(window, layout, options);
   const name = { ',': 'commas', ';': 'semicolons', '\t': 'tabs' }[delimiter] ?? JSON.stringify(delimiter);
   return {
     description: `a table with ${name}`,
     records: table.records(),
     columns: table.columns,
-    frame: { opening: heading === undefined ? delimiterLine : `${delimiterLine}${heading.source}\n` },
-    optionsToRepeat: () => table.optionsToRepeat,
+    rejectsFraming: { opening: header === undefined ? delimiterLine : `${delimiterLine}${header.source}\n` },
+    reimportOptions: () => table.optionsToRepeat,
   };
 }
 
@@ -90,7 +90,7 @@ class TableReader {
   /** The first line from which rows were read literally although they could also be read as quoted. */
   private firstAmbiguousLine: number | undefined;
   /** The quoting styles that all rows so far follow. */
-  private styles: readonly QuotingStyle[];
+  private quotingStyles: readonly QuotingStyle[];
   private hasLateQuoting = false;
   private escapedRows = 0;
   private shortRows = 0;
@@ -102,21 +102,21 @@ class TableReader {
     private readonly layout: TableLayout,
     private readonly options: TableReaderOptions,
   ) {
-    const { delimiter, heading } = layout;
+    const { delimiter, header } = layout;
     this.columns = new TableColumns(layout, options);
     this.nonRowDetector = new NonRowDetector(options, layout, this.columns.namedWidth);
-    const isQuoted = delimiter !== '\t' || this.columns.isExport || (heading?.quotedCells ?? 0) > 0;
+    const isQuoted = delimiter !== '\t' || this.columns.isExport || (header?.quotedCells ?? 0) > 0;
     const hasLineFeeds =
-      heading === undefined ? window.text.includes('\n', window.offset) : window.text[heading.next - 1] === '\n';
+      header === undefined ? window.text.includes('\n', window.offset) : window.text[header.next - 1] === '\n';
     this.dialect = { delimiter, quoting: options.quoting ?? (isQuoted ? 'csv' : 'none'), hasLineFeeds };
     this.mustDetectQuoting = options.quoting === undefined && !isQuoted;
     this.isQuotingDecided = !this.mustDetectQuoting;
-    this.styles = this.mustDetectQuoting ? possibleStyles(window.text) : [];
-    if (heading === undefined) return;
-    if (heading.fault !== undefined && this.dialect.quoting !== 'none') {
-      throw this.malformedError(heading.line, heading.fault);
+    this.quotingStyles = this.mustDetectQuoting ? possibleStyles(window.text) : [];
+    if (header === undefined) return;
+    if (header.fault !== undefined && this.dialect.quoting !== 'none') {
+      throw this.malformedError(header.line, header.fault);
     }
-    const isPadded = heading.cells.length > 1 && heading.cells.slice(1).every((cell) => cell?.[0] === ' ');
+    const isPadded = header.cells.length > 1 && header.cells.slice(1).every((cell) => cell?.[0] === ' ');
     if (isPadded && delimiter.length === 1 && delimiter !== '\t') {
       options.notify(
         `the spaces after each delimiter are stored as part of the cells. To drop them, use --delimiter '${delimiter} '`,
@@ -139,19 +139,20 @@ class TableReader {
         if (reason !== undefined) {
           if (this.skipLine(reason)) continue;
           yield group.splice(0);
-          await window.extend();
+          await window.readMore();
           continue;
         }
-        const row = window.length === 0 ? undefined : rowAt(window, window.offset, this.dialect);
+        const row = window.length === 0 ? undefined : parseRowAt(window, window.offset, this.dialect);
         // The rows of a group are slices of the window's text and keep it in memory, so the group is yielded before
         // more is read.
         const needsText =
           row === undefined ? window.length <= maxWindowLength : this.nonRowDetector.needsTextBelow(row, window);
-        const needsMoreInput = needsText || row === undefined || row.fault !== undefined || this.needsEvidence(row);
+        const needsMoreInput =
+          needsText || row === undefined || row.fault !== undefined || this.needsQuotingDetection(row);
         if (needsMoreInput || group.length >= maxGroupRows) yield group.splice(0);
-        if (needsText) await window.extend();
+        if (needsText) await window.readMore();
         else if (row === undefined || row.fault !== undefined) append(group, await this.consumeMalformedRow(row));
-        else if (needsMoreInput) yield* this.examineQuoting();
+        else if (needsMoreInput) yield* this.detectQuoting();
         else this.acceptRow(row, group);
       }
     } catch (error) {
@@ -167,7 +168,7 @@ class TableReader {
   /** Consumes the current line. Returns false if more text is needed to find its end. */
   private skipLine(reason: string): boolean {
     const { window } = this;
-    const line = lineAt(window, window.offset);
+    const line = lineExtentAt(window, window.offset);
     if (line === undefined && window.length > maxWindowLength) throw recordTooLongError(window.line);
     if (line === undefined) return false;
     if (line.end > window.offset) this.options.onSkipped?.(reason, 1);
@@ -179,7 +180,7 @@ class TableReader {
     const { window, columns } = this;
     const { line } = window;
     const source = window.text.slice(window.offset, row.end);
-    if (source.length > maxSourceLength) throw recordTooLongError(line);
+    if (source.length > maxRecordTextLength) throw recordTooLongError(line);
     window.consume(row);
     if (row.cells.every((cell) => (row.quotedCells ? cell : cell?.trim()) === '')) {
       if (source.trim() !== '' || row.cells.length > 1) this.emptyRows++;
@@ -187,23 +188,23 @@ class TableReader {
     }
     const isComment = this.nonRowDetector.isComment(source, row.cells, true);
     if (isComment) this.nonRowDetector.onComment(line, row.lines);
-    if (isComment || columns.isHeading(row.cells, line)) {
+    if (isComment || columns.isRepeatedHeader(row.cells, line)) {
       this.options.onSkipped?.(isComment ? 'comment' : 'repeated heading', 1);
       return;
     }
     // In a file of keys and values, `total` is a key like any other.
     const mayHaveTotals = this.options.key !== undefined && this.options.value === undefined && !columns.isExport;
-    if (mayHaveTotals && this.nonRowDetector.skipsTotal(source, row.cells, line, window, this.dialect)) {
+    if (mayHaveTotals && this.nonRowDetector.skipIfTotalRow(source, row.cells, line, window, this.dialect)) {
       this.options.onSkipped?.('footer', 1);
       return;
     }
     // Refuse a row that looks like a web page, except in an export: that may have any key, and its `end` marker shows
     // whether it is complete.
     if (columns.keyIndex === 0 && !columns.isExport && isFullWebPage(source)) throw webPageError(line);
-    this.styles = stylesAfter(this.styles, row);
+    this.quotingStyles = stylesFittingRow(this.quotingStyles, row);
     try {
       this.refuseDashedLine(source, line);
-      const record = columns.record(this.cellsOf(row, source), line, source);
+      const record = columns.toRecord(this.cellsOf(row, source), line, source);
       const advice =
         record.key.length === 0 && !columns.isExport
           ? this.nonRowDetector.adviceFor(source, row.cells, line, window)
@@ -217,7 +218,7 @@ class TableReader {
         this.firstShortLine ??= line;
       }
     } catch (error) {
-      if (isWebPage(source)) throw webPageError(line);
+      if (looksLikeMarkup(source)) throw webPageError(line);
       const rejectedRecord = badRecord(line, source, error);
       const advice =
         rejectedRecord.error.fields.option === 'key'
@@ -235,9 +236,9 @@ class TableReader {
 
   /** Markdown, psql and sqlcmd draw a line of dashes below the heading. */
   private refuseDashedLine(source: string, line: number): void {
-    const { heading, delimiter } = this.layout;
-    if (heading === undefined || line !== heading.line + heading.lines || this.columns.width === 1) return;
-    if (source.length > maxRuleLength) return;
+    const { header, delimiter } = this.layout;
+    if (header === undefined || line !== header.line + header.lines || this.columns.width === 1) return;
+    if (source.length > maxDashedLineLength) return;
     const dashes = source.replaceAll(delimiter, ' ');
     if (/[^ :+-]/.test(dashes) || !/--[ :+]+--/.test(dashes)) return;
     const advice = `Use --from-line ${line + 1} to start below it; spaces that align the cells are then stored too`;
@@ -256,7 +257,7 @@ class TableReader {
     return cells;
   }
 
-  private needsEvidence(row: SplitRow): boolean {
+  private needsQuotingDetection(row: SplitRow): boolean {
     const window = this.window;
     return (
       !this.isQuotingDecided &&
@@ -265,15 +266,15 @@ class TableReader {
     );
   }
 
-  private async *examineQuoting(): AsyncGenerator<readonly ParsedRecord[]> {
+  private async *detectQuoting(): AsyncGenerator<readonly ParsedRecord[]> {
     const { window } = this;
-    await window.lookAhead(evidenceLookAheadLength);
+    await window.lookAhead(quotingLookAheadLength);
     const { csv, none, lines } = quotingEvidence(
       window.text,
       window.offset,
-      window.offset + evidenceLength,
+      window.offset + quotingSampleLength,
       this.columns.width,
-      this.styles,
+      this.quotingStyles,
     );
     this.lastExaminedLine = window.line + lines - 1;
     const isFirstAmbiguity = csv + none === 0 && this.firstAmbiguousLine === undefined;
@@ -317,7 +318,7 @@ class TableReader {
     const { window } = this;
     const { line } = window;
     const extent = this.dialect.quoting === 'csv' ? await this.extentOfMisquoted() : row;
-    if (extent === undefined || extent.end - window.offset > maxSourceLength) throw recordTooLongError(line);
+    if (extent === undefined || extent.end - window.offset > maxRecordTextLength) throw recordTooLongError(line);
     const source = window.text.slice(window.offset, extent.end);
     window.consume(extent);
     if (extent.lines === 1 && source.startsWith('# ') && this.nonRowDetector.isComment(source, [], false)) {
@@ -343,13 +344,13 @@ class TableReader {
    */
   private async extentOfMisquoted(): Promise<RowExtent | undefined> {
     const { window } = this;
-    await window.lookAhead(evidenceLength);
-    const firstLine = lineAt(window, window.offset);
+    await window.lookAhead(quotingSampleLength);
+    const firstLine = lineExtentAt(window, window.offset);
     if (firstLine !== undefined && this.wouldEncloseRows(firstLine)) return firstLine;
     for (;;) {
-      const lines = balancedLines(window, window.offset);
+      const lines = extentUntilQuotesBalance(window, window.offset);
       if (lines !== undefined || window.length > maxWindowLength) return lines;
-      await window.extend();
+      await window.readMore();
     }
   }
 
@@ -359,9 +360,9 @@ class TableReader {
     let quotes = countQuotes(window.text.slice(window.offset, firstLine.end));
     let [offset, rows, fullWidthRows] = [firstLine.next, 0, 0];
     while (quotes % 2 === 1 && rows < maxRowsAfterStrayQuote && offset < window.text.length) {
-      const quotedRow = rowAt(window, offset, dialect);
+      const quotedRow = parseRowAt(window, offset, dialect);
       const isWellFormed = quotedRow !== undefined && quotedRow.fault === undefined;
-      const row = isWellFormed ? quotedRow : rowAt(window, offset, { ...dialect, quoting: 'none' });
+      const row = isWellFormed ? quotedRow : parseRowAt(window, offset, { ...dialect, quoting: 'none' });
       if (row === undefined) break;
       if (row.end > offset) rows++;
       if (row.end > offset && row.cells.length === columns.width) fullWidthRows++;

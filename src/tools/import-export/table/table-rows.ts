@@ -42,7 +42,7 @@ const anyLineEnd = /\r\n|\n|\r/g;
 const lineFeed = /\r?\n/g;
 
 /** Returns undefined if more text is needed to find the end of the line. */
-export function lineAt({ text, isLast }: TextSlice, from: number, lineEnds = anyLineEnd): RowExtent | undefined {
+export function lineExtentAt({ text, isLast }: TextSlice, from: number, lineEnds = anyLineEnd): RowExtent | undefined {
   lineEnds.lastIndex = from;
   const match = lineEnds.exec(text);
   if (match === null) return isLast ? { end: text.length, next: text.length, lines: 1 } : undefined;
@@ -80,14 +80,14 @@ function cellsIn(line: string, delimiter: string): readonly string[] {
 }
 
 /** Returns undefined if more text is needed to find the end of the row. */
-export function rowAt(source: TextSlice, from: number, dialect: TableDialect): SplitRow | undefined {
+export function parseRowAt(source: TextSlice, from: number, dialect: TableDialect): SplitRow | undefined {
   const { delimiter, quoting, hasLineFeeds = false } = dialect;
   const lineEnds = hasLineFeeds && quoting !== 'csv' ? lineFeed : anyLineEnd;
-  const line = lineAt(source, from, lineEnds);
+  const line = lineExtentAt(source, from, lineEnds);
   if (line === undefined) return undefined;
   const text = source.text.slice(from, line.end);
-  if (quoting === 'csv' && text.includes('"')) return quotedRow(source, from, delimiter, line);
-  if (quoting === 'backslash' && text.includes('\\')) return escapedRow(source, from, delimiter, lineEnds);
+  if (quoting === 'csv' && text.includes('"')) return parseQuotedRow(source, from, delimiter, line);
+  if (quoting === 'backslash' && text.includes('\\')) return parseEscapedRow(source, from, delimiter, lineEnds);
   return { end: line.end, next: line.next, lines: 1, cells: cellsIn(text, delimiter) };
 }
 
@@ -104,7 +104,12 @@ function endOfCell(text: string, from: number, delimiter: string): number {
   return offset < 0 ? text.length : offset;
 }
 
-function quotedRow(source: TextSlice, from: number, delimiter: string, firstLine: RowExtent): SplitRow | undefined {
+function parseQuotedRow(
+  source: TextSlice,
+  from: number,
+  delimiter: string,
+  firstLine: RowExtent,
+): SplitRow | undefined {
   const { text, isLast } = source;
   const cells: string[] = [];
   const malformedRow = (reason: string): SplitRow => ({
@@ -127,7 +132,7 @@ function quotedRow(source: TextSlice, from: number, delimiter: string, firstLine
     }
     const closingOffset = closingQuote(text, offset);
     if (closingOffset < 0) return isLast ? malformedRow('has no closing quotation mark') : undefined;
-    if (closingOffset > line.end) line = lineAt(source, closingOffset);
+    if (closingOffset > line.end) line = lineExtentAt(source, closingOffset);
     if (line === undefined) return undefined;
     if (upToLineEnd.length < line.end) upToLineEnd = text.slice(0, line.end);
     if (endOfCell(upToLineEnd, closingOffset + 1, delimiter) > closingOffset + 1) {
@@ -150,11 +155,11 @@ export const countQuotes = (text: string): number => countMatches(text, quotatio
  * Returns the lines from `from` until their quotation marks pair up or the file ends. Returns undefined if more text is
  * needed.
  */
-export function balancedLines(source: TextSlice, from: number): RowExtent | undefined {
+export function extentUntilQuotesBalance(source: TextSlice, from: number): RowExtent | undefined {
   const { text } = source;
   let [offset, quotes] = [from, 0];
   for (let lines = 1; ; lines++) {
-    const line = lineAt(source, offset);
+    const line = lineExtentAt(source, offset);
     if (line === undefined) return undefined;
     quotes += countQuotes(text.slice(offset, line.end));
     if (quotes % 2 === 0 || (source.isLast && line.next === text.length)) return { ...line, lines };
@@ -181,16 +186,16 @@ const escapes: Readonly<Record<string, string>> = {
 
 export const nullMark = '\\N';
 
-function escapedRow(source: TextSlice, from: number, delimiter: string, lineEnds: RegExp): SplitRow | undefined {
+function parseEscapedRow(source: TextSlice, from: number, delimiter: string, lineEnds: RegExp): SplitRow | undefined {
   const { text } = source;
   const rawCells: string[] = [];
-  let line = lineAt(source, from, lineEnds);
+  let line = lineExtentAt(source, from, lineEnds);
   if (line === undefined) return undefined;
   let cellStart = from;
   for (let offset = from; offset < line.end; offset++) {
     if (text[offset] === '\\') {
       offset++;
-      if (offset === line.end && text[offset] === '\n') line = lineAt(source, line.next, lineEnds);
+      if (offset === line.end && text[offset] === '\n') line = lineExtentAt(source, line.next, lineEnds);
       if (line === undefined) return undefined;
     } else if (text.startsWith(delimiter, offset)) {
       addCell(rawCells, text.slice(cellStart, offset));

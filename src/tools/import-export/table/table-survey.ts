@@ -1,40 +1,40 @@
 /** Detects which columns of a table hold numbers or booleans, and tells the user how they are stored. */
 import { formatCount, shellQuote } from '../../../base/text/index.js';
 import { hasControlCharacters } from '../key-advice.js';
-import { quoted } from '../record.js';
+import { quotedExcerpt } from '../record.js';
 import { ColumnSurvey, type ColumnType } from './column-types.js';
 
 /** A column with its index among the cells of a row. */
-export type IndexedColumn = { readonly name: string; readonly at: number };
+export type IndexedColumn = { readonly name: string; readonly columnIndex: number };
 
 type SurveyedColumn = IndexedColumn & {
   readonly survey: ColumnSurvey;
   /** Reads the column with a decimal comma, unless `--decimal-comma` was given. */
-  readonly commaSurvey: ColumnSurvey | undefined;
+  readonly decimalCommaSurvey: ColumnSurvey | undefined;
 };
 
 const maxShownColumns = 10;
 
 export function columnList(names: readonly string[]): string {
   const hiddenCount = names.length - maxShownColumns;
-  const formattedNames = names.slice(0, maxShownColumns).map(quoted).join(', ');
+  const formattedNames = names.slice(0, maxShownColumns).map(quotedExcerpt).join(', ');
   return `${names.length === 1 ? 'column' : 'columns'} ${formattedNames}${hiddenCount > 0 ? ` and ${formatCount(hiddenCount)} more` : ''}`;
 }
 
 const namesOf = (columns: readonly IndexedColumn[]): string => columnList(columns.map(({ name }) => name));
 
 /** How `--types` names a column. A comma would end the item. */
-export const typeItem = ({ name, at: index }: IndexedColumn, type: ColumnType): string =>
+export const typesOptionItem = ({ name, columnIndex: index }: IndexedColumn, type: ColumnType): string =>
   `${/^$|,/.test(name) || hasControlCharacters(name) ? index + 1 : name}:${type}`;
 
-const needsComma = ({ survey, commaSurvey }: SurveyedColumn): boolean =>
-  survey.typeWithNulls === 'string' && commaSurvey?.typeWithNulls === 'number';
+const needsDecimalComma = ({ survey, decimalCommaSurvey }: SurveyedColumn): boolean =>
+  survey.typeWithNulls === 'string' && decimalCommaSurvey?.typeWithNulls === 'number';
 
 function numberAdvice(column: SurveyedColumn): string {
   const { canBeNumbers, lostFormatting } = column.survey;
   if (!canBeNumbers) return '';
   const loss = lostFormatting.size === 0 ? '' : ` (which drops ${[...lostFormatting].join(' and ')})`;
-  return `. To store numbers, add ${shellQuote(typeItem(column, 'number'))} to --types${loss}`;
+  return `. To store numbers, add ${shellQuote(typesOptionItem(column, 'number'))} to --types${loss}`;
 }
 
 export class TableSurvey {
@@ -46,22 +46,22 @@ export class TableSurvey {
       ...column,
       // Spreadsheets write semicolons in the countries where a point separates thousands.
       survey: new ColumnSurvey(column.name, hasDecimalComma ? ',' : '.', !hasDecimalComma && delimiter === ';'),
-      commaSurvey: hasDecimalComma ? undefined : new ColumnSurvey(column.name, ',', true),
+      decimalCommaSurvey: hasDecimalComma ? undefined : new ColumnSurvey(column.name, ',', true),
     }));
   }
 
   add(cells: readonly (string | null)[], line: number): void {
     this.rows++;
-    for (const { at: index, survey, commaSurvey } of this.columns) {
+    for (const { columnIndex: index, survey, decimalCommaSurvey } of this.columns) {
       if (index >= cells.length) return;
       survey.add(cells[index], line);
-      commaSurvey?.add(cells[index], line);
+      decimalCommaSurvey?.add(cells[index], line);
     }
   }
 
   /** The detected types, by the index of the column. */
   get types(): ReadonlyMap<number, ColumnType> {
-    return new Map(this.columns.map(({ at: index, survey }) => [index, survey.type]));
+    return new Map(this.columns.map(({ columnIndex: index, survey }) => [index, survey.type]));
   }
 
   /** The report of `--types auto`. */
@@ -70,9 +70,9 @@ export class TableSurvey {
       const columns = this.columns.filter(({ survey }) => survey.type === type);
       return columns.length === 0 ? [] : [`stored as ${type}s: ${namesOf(columns)}`];
     });
-    const commaColumns = this.columns.filter(needsComma);
+    const commaColumns = this.columns.filter(needsDecimalComma);
     const textColumns = this.columns.filter(
-      (column) => !needsComma(column) && column.survey.reasonForText !== undefined,
+      (column) => !needsDecimalComma(column) && column.survey.reasonForText !== undefined,
     );
     const reasons = textColumns
       .slice(0, maxShownColumns)
@@ -102,17 +102,18 @@ export class TableSurvey {
 
   /** The columns that `--types` would change, and the options that do so. The key column alone is not worth them. */
   typedColumns(keyIndex: number): Readonly<Record<'what' | 'names' | 'options', string>> | undefined {
-    const isTyped = (column: SurveyedColumn): boolean => column.survey.typeWithNulls !== 'string' || needsComma(column);
-    const columns = this.columns.filter((column) => column.at !== keyIndex && isTyped(column));
+    const isTyped = (column: SurveyedColumn): boolean =>
+      column.survey.typeWithNulls !== 'string' || needsDecimalComma(column);
+    const columns = this.columns.filter((column) => column.columnIndex !== keyIndex && isTyped(column));
     if (columns.length === 0) return undefined;
     const booleanCount = columns.filter(({ survey }) => survey.typeWithNulls === 'boolean').length;
     const what = booleanCount === 0 ? 'numbers' : booleanCount === columns.length ? 'booleans' : 'numbers and booleans';
     // Detection takes `NA` for text, so such a column must be named.
     const explicitTypes = columns.flatMap((column) => {
-      const { type, typeWithNulls } = (needsComma(column) && column.commaSurvey) || column.survey;
-      return type === typeWithNulls ? [] : [typeItem(column, typeWithNulls)];
+      const { type, typeWithNulls } = (needsDecimalComma(column) && column.decimalCommaSurvey) || column.survey;
+      return type === typeWithNulls ? [] : [typesOptionItem(column, typeWithNulls)];
     });
-    const options = `--types ${shellQuote(['auto', ...explicitTypes].join())}${columns.some(needsComma) ? ' --decimal-comma' : ''}`;
+    const options = `--types ${shellQuote(['auto', ...explicitTypes].join())}${columns.some(needsDecimalComma) ? ' --decimal-comma' : ''}`;
     return { what, names: namesOf(columns), options };
   }
 }

@@ -1,5 +1,5 @@
 /** Recognizes the rows of totals that end a table, from the rows above them and the text below. */
-import { rowAt, type TableDialect, type TextSlice } from './table-rows.js';
+import { parseRowAt, type TableDialect, type TextSlice } from './table-rows.js';
 
 type Cells = readonly (string | null)[];
 
@@ -27,7 +27,7 @@ export class TotalsDetector {
   /** The indexes of the columns that all data rows so far fill. */
   private alwaysFilledColumns: readonly number[] | undefined;
 
-  onData(cells: Cells): void {
+  recordDataRow(cells: Cells): void {
     this.alwaysFilledColumns = (this.alwaysFilledColumns ?? [...cells.keys()]).filter((index) =>
       isFilled(cells[index]),
     );
@@ -41,7 +41,7 @@ export class TotalsDetector {
     if (textBelow.text.length - next > maxFooterLength || !beginsWithTotal(cells)) return false;
     if (!cells.some(isNumeric) || !this.alwaysFilledColumns?.some((index) => !isFilled(cells[index]))) return false;
     for (let [index, rows] = [next, 1]; index < textBelow.text.length; ) {
-      const row = rowAt(textBelow, index, dialect);
+      const row = parseRowAt(textBelow, index, dialect);
       if (row === undefined) return false;
       index = row.next;
       if (!row.cells.some(isFilled)) continue;

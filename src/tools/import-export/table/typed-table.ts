@@ -31,14 +31,19 @@ export async function openTypedTable(passes: TextPasses, options: TableReaderOpt
     }
   }
   // The few rows of a rejects file may suggest other types.
-  const optionsToRepeat = (): string | undefined => {
-    const types = secondPass?.columns?.typeItems ?? [];
-    const quoting = secondPass?.optionsToRepeat?.();
+  const reimportOptions = (): string | undefined => {
+    const types = secondPass?.columns?.typesOptionItems ?? [];
+    const quoting = secondPass?.reimportOptions?.();
     const flags = [
       ...(quoting === undefined ? [] : [quoting]),
       ...(types.length === 0 ? [] : [`--types ${shellQuote(types.join())}`]),
     ];
     return flags.length === 0 ? undefined : flags.join(' ');
   };
-  return { description: firstPass.description, frame: firstPass.frame, records: records(), optionsToRepeat };
+  return {
+    description: firstPass.description,
+    rejectsFraming: firstPass.rejectsFraming,
+    records: records(),
+    reimportOptions,
+  };
 }

@@ -6,16 +6,16 @@ import { dirname, join } from 'node:path';
 import { packageRoot } from '../../../../src/base/index.js';
 import { connect } from '../../../../src/client/connection/index.js';
 import {
-  allocatorSettings,
-  brokerSettings,
+  allocatorEnv,
+  brokerEnv,
   type Connect,
   freePorts,
   kvdPath,
   type LocalState,
-  localConfig,
+  localAdminConfig,
   realSystem,
-  serversOf,
-  smallNodeSettings,
+  serverUrlsOf,
+  smallNodeEnv,
   startDetached,
   startLocalCluster,
   stopLocalCluster,
@@ -70,10 +70,10 @@ const portsFor = ({ otherBuild, tunesBrokers }: RingraftSetup) => ({
           : argumentsFor(otherBuild, args).map((arg) => (arg === kvdPath() ? otherBuild.kvd : arg)),
         logPath,
         {
-          ...allocatorSettings,
-          ...smallNodeSettings,
+          ...allocatorEnv,
+          ...smallNodeEnv,
           ...environmentAsShipped(process.env),
-          ...(tunesBrokers && brokerSettings(availableParallelism())),
+          ...(tunesBrokers && brokerEnv(availableParallelism())),
           ...(otherBuild && rocksdbEnvironment()),
         },
       ),
@@ -148,7 +148,7 @@ export class RingraftPeer implements BenchmarkPeer {
     const version = natsServer?.version ?? '';
     const brokersText =
       this.brokers === 1 ? `one nats-server ${version}` : `a cluster of ${brokers} nats-servers ${version}`;
-    const tuningText = tunesBrokers ? ` with GOMAXPROCS=${brokerSettings(availableParallelism()).GOMAXPROCS}` : '';
+    const tuningText = tunesBrokers ? ` with GOMAXPROCS=${brokerEnv(availableParallelism()).GOMAXPROCS}` : '';
     this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${brokersText}${tuningText}; a write is acknowledged when a majority has synced it to disk`;
   }
 
@@ -212,14 +212,14 @@ export class RingraftPeer implements BenchmarkPeer {
     this.state = state;
     const { cluster } = state;
     const connectTo: Connect = (currentState, timeoutMs) =>
-      connect({ config: localConfig(currentState), servers: serversOf(currentState), cluster, timeoutMs });
+      connect({ config: localAdminConfig(currentState), servers: serverUrlsOf(currentState), cluster, timeoutMs });
     const statuses = await waitUntilReady(directory, state, connectTo);
     // Release 0.1 does not report its engine, and has no fallback.
     if (statuses.some(({ engine }) => engine === 'classic-level')) this.caveats.add('runs on LevelDB, not RocksDB');
     if (otherBuild === undefined && hasLeafLinks && !(await waitForSingleReceiver(state, connectTo)))
       this.caveats.add('in at least one repeat, several nodes received requests');
     const configFile = secureDirectory && join(secureDirectory, configFileOf(applicationUser(applicationName)));
-    return { peer: this.name, servers: serversOf(state), ...(configFile && { configFile }) };
+    return { peer: this.name, servers: serverUrlsOf(state), ...(configFile && { configFile }) };
   }
 
   servers(): readonly ServerProcess[] {

@@ -98,7 +98,7 @@ export class ChaosWatcher {
 
   private scheduleConfirm(changes: ChangePageReader): void {
     const confirmTimer = this.deps.clock.after(confirmIntervalMs, () => {
-      this.pendingConfirm = { requestedMs: this.deps.nowMs(), number: changes.confirm() };
+      this.pendingConfirm = { requestedMs: this.deps.nowMs(), number: changes.requestCatchUpCheck() };
     });
     this.timers = [...this.timers.slice(0, 1), confirmTimer];
   }

@@ -242,9 +242,9 @@ test(
   clusterScenario({ founders: 3, shards: 2 }, async (t, s) => {
     await s.start();
     const manager = s.cluster.manager.cluster?.['manager']?.['manager'] as Manager;
-    const step = manager['step'];
+    const step = manager['reconcile'];
     let steps = 0;
-    manager['step'] = () => {
+    manager['reconcile'] = () => {
       steps++;
       return step.call(manager);
     };

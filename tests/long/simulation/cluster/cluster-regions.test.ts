@@ -7,7 +7,7 @@ import test from '#ava';
 import type { ReadOptions } from '../../../../src/client/core/index.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { allShards } from '../../../../src/protocol/wire/index.js';
-import { spreadWarnings } from '../../../../src/tools/ring-view/index.js';
+import { failureDomainWarnings } from '../../../../src/tools/ring-view/index.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
 import { scenarioBucket } from '../../../simulation/scenarios/scenario-client.js';
 
@@ -39,7 +39,7 @@ test(
     setApart(s, 'eu');
     await s.start();
     await s.fill(20);
-    t.deepEqual(spreadWarnings(s.map), []);
+    t.deepEqual(failureDomainWarnings(s.map), []);
     for (const [at, side] of [
       ['n1', 'n2'],
       ['n3', 'n4'],

@@ -15,11 +15,11 @@ function forget(bench: LeaderlessBench): () => boolean {
   const node = bench.nodes[0] as SimNode;
   const atMs = bench.nodes[0]?.process?.clock.nowMs() ?? 0;
   let isSettled = false;
-  const { sites } = node.host ?? {};
+  const { siteTombstones } = node.host ?? {};
   node.process?.run(() => {
-    void sites?.waitUntilStable(new AbortController().signal).then((events) => {
+    void siteTombstones?.waitUntilStable(new AbortController().signal).then((events) => {
       isSettled = events !== undefined;
-      if (isSettled) node.process?.run(() => sites.dropTombstones(benchBucket, atMs));
+      if (isSettled) node.process?.run(() => siteTombstones.dropTombstones(benchBucket, atMs));
     });
   });
   return () => isSettled;

@@ -79,7 +79,7 @@ test(
       for (let round = 0; round < 4; round++) {
         await s.fill(5, 1000, `missed-${round}`);
         await s.runFor(15);
-        t.true(core.log.packed.count >= 5 * (round + 1), 'soon, where much is written');
+        t.true(core.log.packedEntries.count >= 5 * (round + 1), 'soon, where much is written');
       }
       old.crash(true);
       await untilCaughtUp(s, lagging);

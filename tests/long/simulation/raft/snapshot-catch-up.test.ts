@@ -82,7 +82,7 @@ test(
     const node = await restartFarBehind(s);
     const resume = holdInstallation(node);
     preferred.crash(true);
-    await s.until(() => s.groupOf(node, s.shard)?.isInstalling === true, 20_000, 'the installation begins');
+    await s.until(() => s.groupOf(node, s.shard)?.isInstallingSnapshot === true, 20_000, 'the installation begins');
     preferred.start();
     s.world.schedule(4000, resume);
     await writeUntil(s, 'it catches up', () => s.leaderOf(s.shard) === preferred && hasCaughtUp(s, node));
@@ -134,7 +134,7 @@ test(
     node.machine.faults.engineWriteMs = 30_000;
     await writeUntilRetained(s);
     await s.runFor(45_000);
-    t.true(s.group(node, s.shard).isInstalling);
+    t.true(s.group(node, s.shard).isInstallingSnapshot);
     node.machine.faults.engineWriteMs = 400_000;
     await s.runFor(275_000);
     t.is(counterOf(s.leader(), 'catchUps'), 1);

@@ -4,7 +4,7 @@
  * Method: simulated scenarios (`scenario.ts`).
  */
 import test from '#ava';
-import { stepHeaders, stepOf } from '../../../../src/node/multiraft/snapshots/snapshot-transfer.js';
+import { parseTransferStep, stepHeaders } from '../../../../src/node/multiraft/snapshots/snapshot-transfer.js';
 import { hasCaughtUp, untilCaughtUp } from '../../../simulation/scenarios/raft/snapshot-scenario.js';
 import { type Scenario, scenario } from '../../../simulation/scenarios/scenario.js';
 import type { SimDelivery } from '../../../simulation/world/network.js';
@@ -254,7 +254,7 @@ test(
     await leaveBehind(s, [node]);
     let changed = 0;
     s.traffic.dropMatching(({ message }) => {
-      const step = stepOf(message);
+      const step = parseTransferStep(message);
       if (changed > 0 || step?.kind !== 'chunk' || step.sequence !== 5) return false;
       changed++;
       step.body[step.body.length - 1] = (step.body.at(-1) as number) ^ 1;
@@ -337,7 +337,7 @@ const moments: Readonly<Record<string, (s: Scenario, node: SimNode, dies: () => 
   },
   'it is being installed': (s, node, dies) => {
     const exists = (): void => {
-      if (s.groupOf(node, s.shard)?.isInstalling === true) s.world.schedule(0.05, dies);
+      if (s.groupOf(node, s.shard)?.isInstallingSnapshot === true) s.world.schedule(0.05, dies);
       else s.world.schedule(0.01, exists);
     };
     exists();
@@ -378,7 +378,7 @@ test(
       await leaveBehind(s, [node]);
       const before = installed(s);
       node.start();
-      await s.until(() => s.groupOf(node, s.shard)?.isInstalling === true, 20_000, 'an installation begins');
+      await s.until(() => s.groupOf(node, s.shard)?.isInstallingSnapshot === true, 20_000, 'an installation begins');
       await s.runFor(ms);
       if (installed(s) > before) survived++;
       node.crash(s.world.chance(0.5));

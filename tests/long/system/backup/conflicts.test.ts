@@ -33,7 +33,7 @@ await cluster.output('backup', 'create', directory);
 const exported = (bucket: string): Promise<string> => cluster.output('export', '-b', bucket, '--revisions');
 
 /** Restores `default` under that name, and runs `meanwhile` once the first keys are restored. */
-async function restoreAround(as: string, shouldReplace: boolean, meanwhile: () => Promise<unknown>) {
+async function restoreAround(newBucketName: string, shouldReplace: boolean, meanwhile: () => Promise<unknown>) {
   const client = await cluster.client();
   const restoreMany = client.restoreMany.bind(client);
   let between: Promise<unknown> | undefined;
@@ -46,7 +46,7 @@ async function restoreAround(as: string, shouldReplace: boolean, meanwhile: () =
   };
   const deps = { client, clock: systemClock, random: systemRandom, signal: new AbortController().signal, onFile() {} };
   const chain = await findChainAt(openStorage(directory, { env: {} }));
-  return restoreBackup(deps, chain, { bucket: 'default', as, prefix: undefined, shouldReplace });
+  return restoreBackup(deps, chain, { bucket: 'default', newBucketName, prefix: undefined, shouldReplace });
 }
 
 t.test('what is written during a restore is not replaced unless the operator asked for it', async (t) => {
@@ -108,7 +108,7 @@ t.test('an interrupted backup is resumed, and does not count as a backup until t
   });
   t.ok(isGoneOnWith);
   t.equal(manifest.id, unfinished?.id);
-  t.same(await verifyLayer((await openChain(storage, manifest)).newest), []);
+  t.same(await verifyLayer((await openChain(storage, manifest)).newestLayer), []);
   t.equal(
     keyCountOf(manifest),
     JSON.parse(await cluster.output('backup', 'create', directory, '--full', '-o', 'json')).records,

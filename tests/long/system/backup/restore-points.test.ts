@@ -42,7 +42,7 @@ function startArchive(): { stop(): Promise<void> } {
     random: systemRandom,
     signal: ending.signal,
     intervalMs: 300,
-    renewMs: 3000,
+    backupIntervalMs: 3000,
     store: openStorage(directory, { env: {} }),
     onPoint: (point) => void points.push(point),
     onBackup: () => void backups++,

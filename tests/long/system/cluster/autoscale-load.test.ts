@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from '#tap';
 import { shellQuote } from '../../../../src/base/text/index.js';
 import { connect } from '../../../../src/client/sdk/index.js';
-import { readState, serversOf, systemProcesses } from '../../../../src/tools/local-cluster/index.js';
+import { readState, serverUrlsOf, systemProcesses } from '../../../../src/tools/local-cluster/index.js';
 import { kvctlPath, runProgram } from '../../../support/cluster.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
@@ -80,7 +80,7 @@ t.test('nodes join when the load rises, and are drained and stopped when it fall
     try {
       await kvctl('up');
       const local = () => readState(join(cwd, '.ringraft')) as NonNullable<ReturnType<typeof readState>>;
-      const store = await connect({ servers: [...serversOf(local())], timeout: '60s' });
+      const store = await connect({ servers: [...serverUrlsOf(local())], timeout: '60s' });
       endings.unshift(() => store.close());
       const bucket = store.bucket('default');
       let [round, isLoaded] = [0, true];

@@ -9,7 +9,7 @@ import {
   flaky,
   type NetnsPlan,
   oneWay,
-  prepareNetns,
+  planFreeNetns,
   runCommand,
   setUpNetns,
   slowConsumer,
@@ -30,7 +30,7 @@ import { until } from '../../../support/until.js';
 async function make(): Promise<NetnsPlan | string> {
   if (process.getuid?.() !== 0) return 'takes root';
   try {
-    const plan = await prepareNetns(nodes, systemRandom);
+    const plan = await planFreeNetns(nodes, systemRandom);
     await setUpNetns(plan);
     return plan;
   } catch (error) {

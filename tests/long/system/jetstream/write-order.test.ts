@@ -7,7 +7,7 @@
 import { connect } from 'nats';
 import t from '#tap';
 import { leadingNodeOf, successorOf } from '../../../../src/protocol/wire/index.js';
-import { leafPortAt } from '../../../../src/tools/local-cluster/broker-cluster.js';
+import { leafPortConfig } from '../../../../src/tools/local-cluster/broker-cluster.js';
 import { freePorts } from '../../../../src/tools/local-cluster/index.js';
 import { meshConfigs } from '../../../measure/cluster/nats-mesh.js';
 import { TestCluster } from '../../../support/cluster.js';
@@ -20,7 +20,7 @@ const sendEveryMs = 5;
 const statusTimeoutMs = 2000;
 
 const mesh = await meshConfigs(3);
-const leaves = (await freePorts(3)).map((port) => leafPortAt(port));
+const leaves = (await freePorts(3)).map((port) => leafPortConfig(port));
 const [natsConfig = '', ...otherConfigs] = mesh.map(({ text }, at) => `${text}\n${leaves[at]?.text}`);
 const cluster = await TestCluster.create({ shards: 4, natsConfig, settings: { buckets } });
 const others = await Promise.all(otherConfigs.map((text) => startNatsServer(text)));

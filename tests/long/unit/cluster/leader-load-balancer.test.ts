@@ -53,7 +53,7 @@ class Fixture {
       bus: { maxPayloadBytes: 2 ** 20 },
       onFatal,
       requestStatus: () => {},
-      raftView: { silenceMsOf: () => 0, isDisplaced: () => false, hasUnfitDisk: () => false },
+      raftView: { silenceMsOf: () => 0, hasLostMostLeaderships: () => false, hasUnfitDisk: () => false },
     };
     this.manager = await clock.until(Manager.start(deps, keeping, async () => founding));
     await clock.advance(2000);
@@ -68,7 +68,7 @@ class Fixture {
   }
 
   async set(settings: Partial<ClusterSettings>): Promise<void> {
-    await this.clock.until(this.manager.keeper.change((map) => orders.changeSettings(map, settings)));
+    await this.clock.until(this.manager.mapKeeper.change((map) => orders.changeSettings(map, settings)));
     await this.clock.advance(2000);
   }
 

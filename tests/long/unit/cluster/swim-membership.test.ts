@@ -116,7 +116,7 @@ test('a node that leaves has the state left, not dead, everywhere, and keeps it'
     const [leaver, missedIt] = cluster.names as Names3;
     cluster.cutBetween([leaver], [missedIt]);
     const { detector } = cluster.at(leaver);
-    detector.leave();
+    detector.announceLeave();
     await cluster.periods(0.1);
     detector.stop();
     cluster.crash(leaver);

@@ -7,7 +7,7 @@ import {
   type DecodedRecord,
   decodeBatchHeader,
   decodeRecord,
-  recordSeed,
+  recordCrcSeed,
   writeEntries,
   writeHardState,
 } from '../../../../src/storage/wal/record.js';
@@ -36,7 +36,7 @@ function recordsOf({ chunks }: SealedBatch): DecodedRecord[] {
   const header = decodeBatchHeader(bytes, 0);
   const records: DecodedRecord[] = [];
   for (let at = batchHeaderBytes; at < bytes.length; ) {
-    const decoded = decodeRecord(bytes, at, bytes.length, recordSeed(header?.number ?? 0));
+    const decoded = decodeRecord(bytes, at, bytes.length, recordCrcSeed(header?.number ?? 0));
     if (decoded === undefined) throw new Error(`no record at ${at} of ${bytes.length}`);
     records.push(decoded.record);
     at = decoded.nextOffset;

@@ -65,8 +65,8 @@ test('every prefix of the last segment recovers all batches acknowledged before 
     const disk = changed(image, segment, (bytes) => bytes.fill(0, cut));
     const wal = await openLog(disk, { segmentBytes });
     const expected = inLast.filter((batch) => batch.end <= cut).pop() ?? before;
-    const found = textsOf(wal.recovered.get(one));
-    t.is(wal.recovered.get(one)?.damage, undefined, `cut at ${cut}`);
+    const found = textsOf(wal.recoveredGroups.get(one));
+    t.is(wal.recoveredGroups.get(one)?.damage, undefined, `cut at ${cut}`);
     // A batch that ends in zero bytes may be complete before its last byte is written.
     t.true(found.length >= expected.texts.length && found.length <= expected.texts.length + 1, `cut at ${cut}`);
     t.deepEqual(found.slice(0, expected.texts.length), expected.texts);
@@ -88,7 +88,7 @@ test('pitfall 35: after any single flipped bit all acknowledged data are there o
     const disk = MemoryDisk.fromImage(image);
     disk.flipBit(path, bit);
     const wal = await openLog(disk, { segmentBytes });
-    const group = wal.recovered.get(one);
+    const group = wal.recoveredGroups.get(one);
     const found = textsOf(group);
     if (group === undefined || group.damage !== undefined) {
       reported++;
@@ -99,7 +99,7 @@ test('pitfall 35: after any single flipped bit all acknowledged data are there o
     if (found.length === texts.length) {
       whole++;
       t.deepEqual(found, texts);
-      t.is(wal.recovered.get(two)?.damage, undefined);
+      t.is(wal.recoveredGroups.get(two)?.damage, undefined);
       continue;
     }
     // A damaged last batch cannot be distinguished from a torn one, so it is truncated and reported.
@@ -121,8 +121,8 @@ test('pitfall 35: a file that is corrupt in the middle stays unmodified across r
   const before = disk.image().get(segment) as Buffer;
   for (let restart = 0; restart < 3; restart++) {
     const wal = await openLog(disk, { segmentBytes });
-    t.regex(wal.recovered.get(one)?.damage ?? '', /is unreadable/);
-    t.regex(wal.recovered.get(two)?.damage ?? '', /is unreadable/);
+    t.regex(wal.recoveredGroups.get(one)?.damage ?? '', /is unreadable/);
+    t.regex(wal.recoveredGroups.get(two)?.damage ?? '', /is unreadable/);
     t.deepEqual(disk.image().get(segment), before);
     wal.appendHardState(two, { currentTerm: 100 + restart, votedFor: replicaId(1), commitIndex: 0 });
     await commitLog(wal);
@@ -140,20 +140,20 @@ test('a damaged group is healthy again once a snapshot has replaced its log', as
   wal.appendEntries(one, entriesOf(51, ['new'], 3));
   await commitLog(wal);
   disk.crash();
-  const { recovered } = await openLog(disk, { segmentBytes });
-  t.is(recovered.get(one)?.damage, undefined);
-  t.deepEqual(textsOf(recovered.get(one)), ['51:new']);
-  t.not(recovered.get(two)?.damage, undefined);
+  const { recoveredGroups } = await openLog(disk, { segmentBytes });
+  t.is(recoveredGroups.get(one)?.damage, undefined);
+  t.deepEqual(textsOf(recoveredGroups.get(one)), ['51:new']);
+  t.not(recoveredGroups.get(two)?.damage, undefined);
 });
 
 test('pitfall 35: a segment missing in the middle is reported, for every group', async (t) => {
   const { image } = await writtenLog(20);
   const [, second] = [...image.keys()].sort();
   const disk = changed(image, second as string, () => undefined);
-  const { recovered, notes } = await openLog(disk, { segmentBytes });
+  const { recoveredGroups, notes } = await openLog(disk, { segmentBytes });
   t.regex(notes.join(), /missing/);
-  t.not(recovered.get(one)?.damage, undefined);
-  t.not(recovered.get(two)?.damage, undefined);
+  t.not(recoveredGroups.get(one)?.damage, undefined);
+  t.not(recoveredGroups.get(two)?.damage, undefined);
 });
 
 test('a last batch that goes missing below a known commit index is damage, not a torn tail', async (t) => {
@@ -168,7 +168,7 @@ test('a last batch that goes missing below a known commit index is damage, not a
   const [path, bytes] = [...disk.image()].find(([name]) => name.startsWith(walDirectory)) as [string, Buffer];
   disk.flipBit(path, bytes.lastIndexOf('b') * 8);
   disk.crash();
-  const { recovered } = await openLog(disk);
-  t.regex(recovered.get(one)?.damage ?? '', /but entry \d+ was committed/);
-  t.is(recovered.get(two)?.damage, undefined);
+  const { recoveredGroups } = await openLog(disk);
+  t.regex(recoveredGroups.get(one)?.damage ?? '', /but entry \d+ was committed/);
+  t.is(recoveredGroups.get(two)?.damage, undefined);
 });

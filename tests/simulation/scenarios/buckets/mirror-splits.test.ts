@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { runBucketCommand } from '../../../../src/client/admin/index.js';
-import { ClusterTarget, ShardLayoutChangedError } from '../../../../src/client/mirror/cluster-target.js';
-import { withCurrentTarget } from '../../../../src/client/mirror/current-target.js';
+import { LocalMirrorTarget, ShardLayoutChangedError } from '../../../../src/client/mirror/cluster-target.js';
+import { retryOnShardSplit } from '../../../../src/client/mirror/current-target.js';
 import {
   hasDiverged,
   MirrorDivergedError,
@@ -15,7 +15,7 @@ import {
 } from '../../../../src/client/mirror/follower.js';
 import { noProgress } from '../../../../src/client/mirror/progress.js';
 import { progressKeysOf } from '../../../../src/client/mirror/progress-keys.js';
-import { endMirror, readProgress } from '../../../../src/client/mirror/promotion.js';
+import { markAllShardsEnded, readAllShardProgress } from '../../../../src/client/mirror/promotion.js';
 import { requestResync } from '../../../../src/client/mirror/resync.js';
 import { type MapBucket, mirrorsBucket } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -39,7 +39,7 @@ async function mirrorIn(s: ClusterScenario, settings: { readonly ordered?: true 
   await s.wait(runBucketCommand(client, { op: 'createBucket', name: mirrorsBucket }, 5000));
   await s.wait(runBucketCommand(client, { op: 'createBucket', name: 'copy', mirror, ...settings }, 5000));
   const bucket: MapBucket = await s.wait(client.bucketNamed('copy'));
-  const target = (map = s.map) => new ClusterTarget({ ...deps, bucket, map });
+  const target = (map = s.map) => new LocalMirrorTarget({ ...deps, bucket, map });
   const opened: (string | undefined)[] = [];
   /** Resolves with the error that ends the follower. */
   const follow = (pages: MirroredPage[], map = s.map): Promise<unknown> => {
@@ -122,15 +122,15 @@ test(
     t.true(await s.wait(hasDiverged(target())));
     t.true((await follow([])) instanceof MirrorDivergedError);
 
-    await s.wait(withCurrentTarget(deps, bucket, requestResync));
+    await s.wait(retryOnShardSplit(deps, bucket, requestResync));
     await grow(6);
     t.true((await follow([pageOf('3', keysNamed('a'), { isCaughtUp: true })])) instanceof Crash);
     t.is(opened.at(-1), undefined);
     t.deepEqual(await keys(), keysNamed('a'));
 
-    await s.wait(withCurrentTarget(deps, bucket, endMirror));
+    await s.wait(retryOnShardSplit(deps, bucket, markAllShardsEnded));
     await grow(8);
-    t.true((await s.wait(readProgress(target()))).every(({ isEnded }) => isEnded));
+    t.true((await s.wait(readAllShardProgress(target()))).every(({ isEnded }) => isEnded));
     t.true((await follow([])) instanceof MirrorEndedError);
   }),
 );

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { levelFor, packageRoot } from '../../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../../src/client/admin/index.js';
-import { checkResync, createMirror, type MirroredBucket } from '../../../../src/client/mirror/index.js';
+import { createMirror, type MirroredBucket, refuseLeaderlessResync } from '../../../../src/client/mirror/index.js';
 import type { BucketAdminCommand, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../cluster-scenario.js';
 
@@ -59,7 +59,8 @@ test(
       'leaderless bucket + snapshot scan': () => client.count('merging', { snapshot: true }),
       'snapshot scan + level `one` or `available`': () => client.count('default', { snapshot: true, available: true }),
       'snapshot scan + index query': () => client.findCount('default', { email: 'a' }, { snapshot: true } as object),
-      'leaderless bucket + `mirror resync`': async () => checkResync({ ...merging, mirror } as MirroredBucket),
+      'leaderless bucket + `mirror resync`': async () =>
+        refuseLeaderlessResync({ ...merging, mirror } as MirroredBucket),
       'ordered bucket + leaderless mode': () =>
         order({ op: 'createBucket', name: 'o', ordered: true, mode: 'leaderless' }),
       'ordered bucket + eviction': () =>

@@ -73,23 +73,23 @@ async function costOf(s: ClusterScenario, work: () => Promise<unknown>): Promise
 
 /** Changes all clients of the process, so only a serial test may call it. */
 async function asRelease02<T>(work: () => Promise<T>): Promise<T> {
-  const { check } = UniqueChecks.prototype;
+  const { withUniquenessChecks } = UniqueChecks.prototype;
   const strip = ({ checkedIndexes: _, ...operation }: TransactionOperation): TransactionOperation => operation;
   const first256 = (_: string, part: unknown): unknown => (Array.isArray(part) ? part.slice(0, 256) : part);
   const cut = (one: TransactionOperation): TransactionOperation => ({
     ...one,
     value: Buffer.from(JSON.stringify(JSON.parse(one.value.toString(), first256))),
   });
-  UniqueChecks.prototype.check = async function (this: UniqueChecks, asked, options) {
+  UniqueChecks.prototype.withUniquenessChecks = async function (this: UniqueChecks, asked, options) {
     // The old client checks only the part of a list that the index holds.
-    const checked = await check.call(this, { ...asked, thenDo: asked.thenDo.map(cut) }, options);
+    const checked = await withUniquenessChecks.call(this, { ...asked, thenDo: asked.thenDo.map(cut) }, options);
     const givenAs = ({ place }: TransactionOperation) => asked.thenDo.find((one) => one.place === place);
     return { ...checked, thenDo: checked.thenDo.map((one) => ({ ...strip(one), value: (givenAs(one) ?? one).value })) };
   };
   try {
     return await work();
   } finally {
-    UniqueChecks.prototype.check = check;
+    UniqueChecks.prototype.withUniquenessChecks = withUniquenessChecks;
   }
 }
 

@@ -102,8 +102,8 @@ test(
     const shard = s.map.shards[0] as MapShard;
     await s.manage({ op: 'split', shard: shard.id, at: defaultSplitPosition(shard) });
     const chain = await findChain(store, undefined);
-    const restore = (bucket: string, as: string) =>
-      restoreBackup(deps, chain, { bucket, as, prefix: undefined, shouldReplace: false });
+    const restore = (bucket: string, newBucketName: string) =>
+      restoreBackup(deps, chain, { bucket, newBucketName, prefix: undefined, shouldReplace: false });
     for (const kind of Object.keys(kinds)) {
       await s.wait(restore(kind, `${kind}-copy`));
       await s.wait(withoutPages(s, () => restore(kind, `${kind}-copy-singly`)));

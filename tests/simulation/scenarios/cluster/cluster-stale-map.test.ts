@@ -38,7 +38,7 @@ test(
     if (group === undefined || successor === undefined) throw new Error('no replica');
     first.process?.run(() => {
       group.raft.transferLeadership(successor, first.process?.clock.nowMs() ?? 0);
-      first.host?.wake(group);
+      first.host?.markGroupForTurn(group);
     });
     await s.until(() => s.cluster.leaderOf(shard.id) === second, 2000, 'the other one leads');
     first.crash(false);

@@ -23,9 +23,9 @@ import {
 } from './older-disk-scenarios.js';
 
 function ignoreLogMarks(t: ExecutionContext): void {
-  const { onMarks } = RollbackDetector.prototype;
-  RollbackDetector.prototype.onMarks = () => {};
-  t.teardown(() => setReadonly(RollbackDetector.prototype, 'onMarks', onMarks));
+  const { onLogMarks } = RollbackDetector.prototype;
+  RollbackDetector.prototype.onLogMarks = () => {};
+  t.teardown(() => setReadonly(RollbackDetector.prototype, 'onLogMarks', onLogMarks));
 }
 
 for (const [part, pauseMs] of [

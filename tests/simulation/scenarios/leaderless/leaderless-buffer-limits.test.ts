@@ -29,9 +29,9 @@ test.serial('changes that exceed one message are reported as forgotten, not skip
     for (const key of some) await bench.put(stranger, key, 'x'.repeat(5000));
   };
   await put(keys.slice(0, 2));
-  t.like(await find(), { keys: { length: 2 }, shards: [{ isForgotten: false }] });
+  t.like(await find(), { keys: { length: 2 }, shards: [{ needsFullListing: false }] });
   await put(keys.slice(2, 30));
-  t.like(await find(), { keys: { length: 0 }, shards: [{ isForgotten: true }] });
+  t.like(await find(), { keys: { length: 0 }, shards: [{ needsFullListing: true }] });
 });
 
 test.serial(

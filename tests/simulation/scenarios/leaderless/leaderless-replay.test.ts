@@ -12,7 +12,7 @@ const copyOn = ({ host }: SimNode): StoredReplica => host?.['leaderless']?.local
 
 const waysToLogClock = {
   'a rollback is found': (copy: StoredReplica) => copy.setComplete(false),
-  'the copy adopts a clock': (copy: StoredReplica) => copy.adopt(copy.state.clock, true),
+  'the copy adopts a clock': (copy: StoredReplica) => copy.adoptClock(copy.state.clock, true),
 };
 
 for (const [when, logClock] of Object.entries(waysToLogClock)) {

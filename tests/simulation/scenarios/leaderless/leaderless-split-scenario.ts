@@ -35,7 +35,7 @@ export class LeaderlessSplitScenario {
 
   /** While its splits are delayed, the node behaves as if it had not heard of them. */
   delaySplits(node: string, isDelayed: boolean): void {
-    this.leaderlessAt(node)['splitter']['isRunning'] = isDelayed;
+    this.leaderlessAt(node)['replicaSplitter']['isRunning'] = isDelayed;
     this.s.node(node).process?.run(() => this.leaderlessAt(node).onMap());
   }
 

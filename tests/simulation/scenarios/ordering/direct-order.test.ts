@@ -8,7 +8,7 @@ import { abortSignal, type ReadOptions, type WriteOptions } from '../../../../sr
 import { connectClient } from '../../../../src/client/direct/index.js';
 import { stampedCallsOf } from '../../../../src/client/routing/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
-import { decodeOperationBatch, nodeSubject, type Operation } from '../../../../src/protocol/wire/index.js';
+import { decodeOperationBatch, nodeOperationsSubject, type Operation } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 
 const small = { shards: 1, seeds: [1] };
@@ -27,7 +27,7 @@ async function begin(s: ClusterScenario, settings = {}) {
   const link = { messages: 0, fate: (_operations: Operation[]): Fate => 'delivered' };
   const nowhere = bus.newInbox();
   bus.publish = (lane, subject, payload, options) => {
-    const isBatch = s.map.nodes.some(({ id }) => subject === nodeSubject('sim', id));
+    const isBatch = s.map.nodes.some(({ id }) => subject === nodeOperationsSubject('sim', id));
     const operations = isBatch ? decodeOperationBatch(payload).operations : [];
     if (operations.length > 0) link.messages++;
     const outcome = operations.length > 0 ? link.fate(operations) : 'delivered';

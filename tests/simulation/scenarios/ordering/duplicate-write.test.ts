@@ -8,7 +8,7 @@ import {
   codeNumber,
   decodeResultBatch,
   encodeOperationBatch,
-  nodeSubject,
+  nodeOperationsSubject,
   type Operation,
   type OperationResult,
   okCode,
@@ -28,7 +28,7 @@ function bareConnection(s: Scenario, node: NodeId) {
   const send = (requestId: number, fields: Partial<Operation> = {}, to = node): void => {
     const operations = [putOperation({ requestId, sequence: requestId, ...fields })];
     const batch = { clientId: '12345678', ackedBelow: 1, mapEpoch: s.map.epoch, operations };
-    bus.publish('client', nodeSubject(s.map.cluster, to), encodeOperationBatch(batch), { replyTo });
+    bus.publish('client', nodeOperationsSubject(s.map.cluster, to), encodeOperationBatch(batch), { replyTo });
   };
   return { send, results };
 }

@@ -13,7 +13,7 @@ import {
   type MapBucket,
   maxSessionReadBytes,
   maxSessionValueBytes,
-  nodeSubject,
+  nodeOperationsSubject,
   type Operation,
   OperationKind,
   type OperationResult,
@@ -68,7 +68,7 @@ async function begin(s: ClusterScenario) {
     });
     const { id } = s.cluster.leaderOf(1 as ShardId) as SimNode;
     const payload = encodeOperationBatch({ clientId: '12345678', ackedBelow, mapEpoch: s.map.epoch, operations });
-    bus.publish('client', nodeSubject(s.map.cluster, id), payload, { replyTo });
+    bus.publish('client', nodeOperationsSubject(s.map.cluster, id), payload, { replyTo });
     return Promise.all(
       operations.map(({ requestId }) => new Promise<OperationResult>((resolve) => waiting.set(requestId, resolve))),
     );

@@ -264,13 +264,13 @@ test.serial(
     await s.start();
     await createUniqueIndex(s, 'email');
     await order(s, { op: 'configureBucket', name, maxBytes: 1000 });
-    const { check } = UniqueChecks.prototype;
-    UniqueChecks.prototype.check = async function (this: UniqueChecks, asked, timeoutMs) {
+    const { withUniquenessChecks } = UniqueChecks.prototype;
+    UniqueChecks.prototype.withUniquenessChecks = async function (this: UniqueChecks, asked, timeoutMs) {
       await s.client.raw.put(name, 'filler', 'x'.repeat(990));
-      return check.call(this, asked, timeoutMs);
+      return withUniquenessChecks.call(this, asked, timeoutMs);
     };
     const refusal = await put(s, 'anna', user('a'), 'anna').finally(() => {
-      UniqueChecks.prototype.check = check;
+      UniqueChecks.prototype.withUniquenessChecks = withUniquenessChecks;
     });
     t.is((await read(s, 'filler'))?.length, 990);
     t.like(refusal, { code: 'BUCKET_FULL', happened: 'no' });

@@ -11,7 +11,7 @@ import type { WriteSink } from '../../../../src/node/jetstream-api/receiver/inta
 import { ReorderBuffer } from '../../../../src/node/jetstream-api/receiver/reorder-buffer.js';
 import type { Fence, Tenure } from '../../../../src/node/jetstream-api/receiver/tenure.js';
 import { WriteSubjects } from '../../../../src/node/jetstream-api/receiver/write-subjects.js';
-import { fixedReception } from '../../../../src/node/reception/index.js';
+import { alwaysSubscribedReception } from '../../../../src/node/reception/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { Network } from '../../world/network.js';
 import { SimLeaf } from '../../world/sim-leaf.js';
@@ -69,7 +69,7 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
     const bus = network.connect(nodeId, process);
     const subjects = new WriteSubjects();
     subjects.add('$KV.>', 'kv');
-    const reception = { ...fixedReception(bus) };
+    const reception = { ...alwaysSubscribedReception(bus) };
     const leaf = hasLeaf ? new SimLeaf(network, bus) : undefined;
     leaf?.followServer('n1');
     const ports = { bus, clock: process.clock, logger: silentLogger, leaf, reception, subjects, sink: sinkOf(process) };
@@ -259,7 +259,7 @@ test('a write may follow its copy slowly, but is refused once a later write has 
   const buffer = new ReorderBuffer(clock, ({ message }) => delivered.push(message.subject));
   const add = (subject: string) => buffer.add({ message: messageOf(subject), arrivedMs: 0 });
   buffer.start([]);
-  for (const subject of ['slow', 'passed', 'third', 'fourth']) buffer.reserve(messageOf(subject));
+  for (const subject of ['slow', 'passed', 'third', 'fourth']) buffer.reserveSlot(messageOf(subject));
   await world.runUntil(500);
   t.true(add('slow') && add('fourth') && add('third'));
   await world.runUntil(600);
@@ -273,13 +273,13 @@ test('a write that overtakes its copy takes the turn of the copy, and one withou
   const { clock } = new SimProcess('n1', world, { rate: 1, wallOffsetMs: 0 });
   const buffer = new ReorderBuffer(clock, ({ message }) => delivered.push(message.subject));
   const writeOf = (subject: string) => ({ message: messageOf(subject), arrivedMs: 0 });
-  buffer.reserve(messageOf('b'));
+  buffer.reserveSlot(messageOf('b'));
   buffer.start([...'bad'].map(writeOf), 2);
   for (const subject of 'ce') buffer.add(writeOf(subject));
-  for (const subject of 'cde') buffer.reserve(messageOf(subject));
+  for (const subject of 'cde') buffer.reserveSlot(messageOf(subject));
   t.is(delivered.join(''), 'abcde');
   for (const subject of 'fg') buffer.add(writeOf(subject));
-  buffer.reserve(messageOf('g'));
+  buffer.reserveSlot(messageOf('g'));
   await world.runUntil(100);
   t.is(delivered.join(''), 'abcdefg');
 });

@@ -176,7 +176,7 @@ test(
       const { raft } = s.group(from, s.shard);
       from.process?.run(() => {
         raft.transferLeadership(s.group(from, s.shard).voterOn(to.id), from.process?.clock.nowMs() ?? 0);
-        from.host?.wake(s.group(from, s.shard));
+        from.host?.markGroupForTurn(s.group(from, s.shard));
       });
       await s.until(() => s.leaderOf(s.shard) === to, 100, 'the other leads');
       t.true((await s.put('a', `${n}`)) < 100);

@@ -19,7 +19,7 @@ function change(s: Scenario, target: MembershipTarget): void {
   leader.process?.run(() => {
     const proposed = group.raft.proposeConfiguration(target);
     if (typeof proposed === 'string') throw new Error(proposed);
-    leader.host?.wake(group);
+    leader.host?.markGroupForTurn(group);
   });
 }
 

@@ -217,7 +217,7 @@ async function changeManagers(s: ClusterScenario, count: number): Promise<void> 
     if (group === undefined || successor === undefined) throw new Error('the manager has no successor');
     process?.run(() => {
       group.raft.transferLeadership(group.voterOn(successor.id), process.clock.nowMs());
-      host?.wake(group);
+      host?.markGroupForTurn(group);
     });
     await s.until(() => !group.raft.isLeader, 5000, 'the manager steps down');
     await s.wait(admin.manage({ op: 'settings', set: { maxMoves: 20 + (at % 2) } }));

@@ -15,7 +15,7 @@ export const nodeIds = (...names: string[]): NodeId[] => names.map(nodeId);
 export function recoveryOf(
   s: ClusterScenario,
   lost: readonly NodeId[],
-  mayEmpty = false,
+  mayEmptyLostShards = false,
   signal = new AbortController().signal,
 ): ForcedRecovery {
   const { clock } = new SimProcess('operator', s.world, { rate: 1, wallOffsetMs: 0 });
@@ -26,7 +26,7 @@ export function recoveryOf(
     timeoutMs: 3000,
     random: s.world.fork(),
     lost,
-    mayEmpty,
+    mayEmptyLostShards,
   });
 }
 

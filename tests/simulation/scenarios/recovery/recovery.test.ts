@@ -13,7 +13,7 @@ import type { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { defaultSplitPosition, generationOf, type MapShard, maxFrozenMs } from '../../../../src/protocol/wire/index.js';
-import { findDuplicates } from '../../../../src/tools/recovery/index.js';
+import { findUniqueIndexViolations } from '../../../../src/tools/recovery/index.js';
 import { RecoveryMapBuilder } from '../../../../src/tools/recovery/recovery-map.js';
 import { validatePair } from '../../store/checkers/pairs.js';
 import { Timeline } from '../../store/oracle/oracle.js';
@@ -333,7 +333,7 @@ test(
     ];
     await s.wait(client.put('default', first, '{"email":"a@x"}'));
     await s.untilSettled('all replicas have the first key');
-    t.deepEqual(await s.wait(findDuplicates(client, s.map)), []);
+    t.deepEqual(await s.wait(findUniqueIndexViolations(client, s.map)), []);
     // From here on the survivor hears nothing of the first key's shard.
     const survivor = s.cluster.founders.find((node) => node !== s.cluster.leaderOf(shard1)) as SimNode;
     const deaf = [...(survivor.host as Host).replicas()].find(({ shardId }) => shardId === shard1);
@@ -345,7 +345,7 @@ test(
     loseNodes(s, lost);
     await recover(s, lost);
     await s.wait(client.map());
-    const found = await s.wait(findDuplicates(client, s.map));
+    const found = await s.wait(findUniqueIndexViolations(client, s.map));
     t.like(found, [{ bucket: 'default', index: 'email', count: 1 }]);
     for (const key of [first, second]) t.true(describeDuplicates(found[0] as DuplicateIndexValues).includes(key));
     await rejoinEmpty(s, lost);

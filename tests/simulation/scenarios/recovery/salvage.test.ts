@@ -26,7 +26,7 @@ const partsOf = ({ client: { raw, process } }: ClusterScenario) => ({
 
 async function survivorsOf(s: ClusterScenario): Promise<Survivors> {
   const { map } = await s.wait(s.client.raw.map());
-  return s.wait(Survivors.find({ ...partsOf(s), isPartial: false, warn: () => {} }, map));
+  return s.wait(Survivors.find({ ...partsOf(s), allowsMissingRanges: false, warn: () => {} }, map));
 }
 
 async function countKeys(survivors: Survivors): Promise<number> {
@@ -132,7 +132,7 @@ test(
     for (const node of lost) s.node(node).start();
     await s.untilSettled('the lost nodes are back');
     const deps = { ...partsOf(s), random: s.world.fork(), onFile: () => {} };
-    const options = { bucket: 'default', as: 'saved', prefix: undefined, shouldReplace: false };
+    const options = { bucket: 'default', newBucketName: 'saved', prefix: undefined, shouldReplace: false };
     const restored = await withGzipAtOnce(s, async () =>
       restoreBackup(deps, await openChain(store, manifest), options),
     );

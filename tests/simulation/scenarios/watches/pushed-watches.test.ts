@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { pause, systemClock } from '../../../../src/base/index.js';
-import { maxReferringWatches } from '../../../../src/node/api/watch/watch-stream.js';
-import { maxUnusedResponses } from '../../../../src/node/watch/watch-source.js';
+import { maxWatchesForLeaderHint } from '../../../../src/node/api/watch/watch-stream.js';
+import { maxUnusedFeedResponses } from '../../../../src/node/watch/watch-source.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
-import { cancelHeader, leaderHeader, parseStreamMark, streamHeader } from '../../../../src/protocol/wire/index.js';
+import { cancelHeader, leaderHeader, parseStreamPosition, streamHeader } from '../../../../src/protocol/wire/index.js';
 import { SimProcess } from '../../world/sim-process.js';
 import type { ClusterScenario } from '../cluster-scenario.js';
 import { bucketKinds, logins, storeScenario } from '../store-scenario.js';
@@ -16,7 +16,7 @@ type Program = Parameters<Parameters<typeof storeScenario>[1]>[2];
 
 const prefix = 'web.';
 const keysOf = (count: number, from = 0): string[] => Array.from({ length: count }, (_, at) => `web.${from + at}`);
-const isPushed = ({ headers }: BusMessage): boolean => parseStreamMark(headers)?.hasMore === true;
+const isPushed = ({ headers }: BusMessage): boolean => parseStreamPosition(headers)?.hasMore === true;
 const watchRequests = ({ bus }: Program): number =>
   bus.sentSubjects.filter((subject) => subject.includes('.watch')).length;
 const waitingAt = (s: ClusterScenario, node: string) => s.node(node).services?.running?.watches.waitingCount ?? 0;
@@ -168,7 +168,7 @@ test.serial(
       const responses = plainWatch(s, name, { prefix, since: await tokenAt(s, name) }, { [streamHeader]: '4000' });
       await s.runFor(20);
       await putEach(s, program, name, keysOf(40));
-      const marks = responses.map(({ headers }) => parseStreamMark(headers));
+      const marks = responses.map(({ headers }) => parseStreamPosition(headers));
       const pushed = responses.slice(0, -1);
       t.deepEqual(
         marks.map((mark) => [mark?.number, mark?.hasMore]),
@@ -262,7 +262,7 @@ for (const name of ['sharded', 'ordered']) {
       const { other } = rolesIn(s);
       const last = plainWatch(s, name, { prefix, since: await tokenAt(s, name, other) }, {}, other);
       await s.runFor(100);
-      await putEach(s, program, name, keysOf(maxUnusedResponses + 10));
+      await putEach(s, program, name, keysOf(maxUnusedFeedResponses + 10));
       await s.runFor(1500);
       let sent = 0;
       s.cluster.network.intercept = ({ message }) => {
@@ -273,7 +273,7 @@ for (const name of ['sharded', 'ordered']) {
       t.is(sent, 0);
       const rest = plainWatch(s, name, { prefix, since: JSON.parse(String(last[0]?.payload)).since }, {}, other);
       await s.runFor(500);
-      t.deepEqual(eventKeys([...last, ...rest]), [...keysOf(maxUnusedResponses + 10), ...keysOf(5, 1000)]);
+      t.deepEqual(eventKeys([...last, ...rest]), [...keysOf(maxUnusedFeedResponses + 10), ...keysOf(5, 1000)]);
     }),
   );
 
@@ -317,7 +317,7 @@ test.serial(
     };
     t.is(await referral(), leader);
     const since = await tokenAt(s, 'sharded', other);
-    for (let at = 0; at <= maxReferringWatches; at++) plainWatch(s, 'sharded', { prefix, since }, {}, other);
+    for (let at = 0; at <= maxWatchesForLeaderHint; at++) plainWatch(s, 'sharded', { prefix, since }, {}, other);
     await s.runFor(100);
     t.is(await referral(), undefined);
   }),

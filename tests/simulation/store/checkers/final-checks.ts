@@ -5,7 +5,7 @@ import { type BucketId, isRingraftError, messageOf, systemBucketId } from '../..
 import { runBucketCommand } from '../../../../src/client/admin/index.js';
 import { lock } from '../../../../src/client/locks/index.js';
 import { gatesBucketId, leaderlessShards, type MapBucket } from '../../../../src/protocol/wire/index.js';
-import { decodeExpiryKey, SystemKind } from '../../../../src/storage/state-machine/records/keys.js';
+import { decodeExpiryHintKey, SystemKind } from '../../../../src/storage/state-machine/records/keys.js';
 import { engineDelayMs } from '../../checkers/convergence.js';
 import { Violation } from '../../checkers/raft-checks.js';
 import { leaderlessUnsettledReason } from '../../workloads/leaderless-buckets.js';
@@ -242,7 +242,7 @@ function findLeftovers({ cluster }: SimSite, settledAtMs: number): string | unde
     const tag = String.fromCharCode(key[0] as number);
     if (tag === 'L') return isLeftover(key.subarray(1));
     // An expiry hint stays until its time, and a follower's a little longer.
-    if (tag === 'x') return decodeExpiryKey(key).expiresAtMs < wallStartMs + settledAtMs;
+    if (tag === 'x') return decodeExpiryHintKey(key).expiresAtMs < wallStartMs + settledAtMs;
     if (tag === 's') return leaseKinds.includes(key[3]);
     if (tag === 'o') return true;
     // The gates of unique values are a fixed number of keys that all buckets share.

@@ -5,7 +5,7 @@ import { emptyBucketHead, Mark } from '../../../../src/protocol/wire/index.js';
 import {
   bucketOfDataKey,
   isOnArc,
-  ringOfDataKey,
+  ringPositionOfDataKey,
   userKeyOfDataKey,
 } from '../../../../src/storage/state-machine/records/keys.js';
 import {
@@ -24,7 +24,9 @@ const bucketOfOrderKey = (key: Buffer): BucketId => key.readUInt16BE(5) as Bucke
 /** Each replica removes the head of a dropped bucket in its own time. */
 export const liveHeadsOf = (shard: ShardState) =>
   Object.fromEntries(
-    shard.heads.bucketIds.filter((id) => !shard.hasDropped(id)).map((id) => [id, { ...shard.heads.headOf(id) }]),
+    shard.bucketHeads.bucketIds
+      .filter((id) => !shard.hasDropped(id))
+      .map((id) => [id, { ...shard.bucketHeads.headOf(id) }]),
   );
 
 /** The shards must have no pending engine writes. */
@@ -43,10 +45,10 @@ export function checkRevisionIndexes({ id, machine }: SimNode, shards: readonly 
         .map(([key, name]) => `${bucketOfOrderKey(key)} ${revisionOfIndexKey(key)} ${name}`),
     );
     const totals = new Map<BucketId, { keys: number; versions: number; bytes: number }>();
-    for (const bucketId of shard.heads.bucketIds) totals.set(bucketId, { keys: 0, versions: 0, bytes: 0 });
+    for (const bucketId of shard.bucketHeads.bucketIds) totals.set(bucketId, { keys: 0, versions: 0, bytes: 0 });
     for (const [key, record] of records) {
       const bucketId = bucketOfDataKey(key);
-      if (!isOnArc(ringOfDataKey(key), shard.arc) || shard.hasDropped(bucketId)) continue;
+      if (!isOnArc(ringPositionOfDataKey(key), shard.arc) || shard.hasDropped(bucketId)) continue;
       const name = userKeyOf(userKeyOfDataKey(key));
       const total = totals.get(bucketId) ?? fail(`bucket ${bucketId} has ${name}, and no head`);
       for (const [index, { revision, mark, value }] of [
@@ -54,7 +56,8 @@ export function checkRevisionIndexes({ id, machine }: SimNode, shards: readonly 
       ].entries()) {
         if (!indexEntries.delete(`${bucketId} ${revision} ${name}`))
           fail(`the index lacks ${bucketId} ${revision} ${name}`);
-        if (revision > (shard.heads.headOf(bucketId)?.revision ?? 0)) fail(`${name} at ${revision} is above the head`);
+        if (revision > (shard.bucketHeads.headOf(bucketId)?.revision ?? 0))
+          fail(`${name} at ${revision} is above the head`);
         if (mark === Mark.Hidden) continue;
         total.keys += Number(index === 0);
         total.versions++;
@@ -63,7 +66,7 @@ export function checkRevisionIndexes({ id, machine }: SimNode, shards: readonly 
     }
     if (indexEntries.size > 0) fail(`no record has ${[...indexEntries]}`);
     for (const [bucketId, total] of totals) {
-      const { keys, versions, bytes, revision } = shard.heads.headOf(bucketId) ?? emptyBucketHead;
+      const { keys, versions, bytes, revision } = shard.bucketHeads.headOf(bucketId) ?? emptyBucketHead;
       if (revision > shard.revision) fail(`bucket ${bucketId} is at ${revision}, above its shard`);
       if (!shard.hasDropped(bucketId) && !isDeepStrictEqual({ keys, versions, bytes }, total))
         fail(

@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ShardId } from '../../../../src/base/index.js';
 import { dataRange, userKeyOfDataKey } from '../../../../src/storage/state-machine/records/keys.js';
-import { decodeValue, valueIn, versionsIn } from '../../../../src/storage/state-machine/records/stored-values.js';
+import { decodeValue, encodedHistoryIn, valueIn } from '../../../../src/storage/state-machine/records/stored-values.js';
 import { loadShard } from '../../../../src/storage/state-machine/shards/shard-loader.js';
 import { ShardState } from '../../../../src/storage/state-machine/shards/shard-state.js';
 import type { StateMachine } from '../../../../src/storage/state-machine/state-machine.js';
@@ -16,7 +16,7 @@ const shardsOf = ({ store }: SimNode): readonly ShardState[] =>
   store === undefined ? [] : [...store['shards'].values()];
 
 const isFlushed = (shard: ShardState): boolean =>
-  shard.pending === undefined &&
+  shard.pendingWrites === undefined &&
   shard.inFlightWrites.length === 0 &&
   !shard.isApplying &&
   !shard.isInTransition &&
@@ -32,7 +32,7 @@ function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
     leases: leases.sort(),
     locks: [...shard.transactions.locks].map(({ bucketId, key }) => `${bucketId} ${key}`).sort(),
     uniqueFields: shard.uniqueFields.encode().toString('hex'),
-    cuts: shard.cuts.encode().toString('hex'),
+    cuts: shard.backupCuts.encode().toString('hex'),
     droppedBuckets: shard.droppedBuckets.ranges,
     heads: liveHeadsOf(shard),
   };
@@ -80,14 +80,14 @@ export function checkHeads(nodes: readonly SimNode[]): void {
 export function checkTallies(node: SimNode): void {
   const { engine, valueDisk } = node.machine;
   for (const shard of shardsOf(node).filter(isFlushed)) {
-    for (const [bucketId, tally] of shard.tallies ?? []) {
+    for (const [bucketId, tally] of shard.quotaTallies ?? []) {
       if (tally.state !== 'counted') continue;
       const { gte, lt } = dataRange(bucketId, shard.arc.start, shard.arc.end);
       let bytes = 0;
       for (const [key, record] of engine.dump()) {
         if (key.compare(gte) < 0 || key.compare(lt) >= 0) continue;
         const stored = decodeValue(valueDisk.resolve(record));
-        bytes += userKeyOfDataKey(key).length + valueIn(stored).length + versionsIn(stored).length;
+        bytes += userKeyOfDataKey(key).length + valueIn(stored).length + encodedHistoryIn(stored).length;
       }
       if (bytes !== tally.bytes)
         throw new Violation(

@@ -145,7 +145,7 @@ export class Disaster {
     cluster.onMapSaved = onSaved;
     /** A joining node may be only in a map that a survivor has in its log. The command then names it. */
     const silentNodes = new Set<string | undefined>();
-    let mayEmpty = world.chance(0.5);
+    let mayEmptyLostShards = world.chance(0.5);
     await this.retry((attempt) =>
       site.asAdministrator(async (client, { clock }) => {
         const abortController = new AbortController();
@@ -167,7 +167,7 @@ export class Disaster {
           timeoutMs: commandTimeoutMs,
           random: world.fork(),
         };
-        const recovery = new ForcedRecovery({ ...options, lost, mayEmpty });
+        const recovery = new ForcedRecovery({ ...options, lost, mayEmptyLostShards });
         const plan = await recovery.plan().catch((error: Error) => {
           silentNodes.add(/^(\w+) does not respond/.exec(error.message)?.[1]);
           throw error;
@@ -184,7 +184,7 @@ export class Disaster {
         }
         const servingMap = await recovery.waitUntilServing(generationOf(cluster.map), 10_000);
         if (servingMap?.shards.every(({ isLost }) => isLost !== true) === true) return;
-        mayEmpty = true;
+        mayEmptyLostShards = true;
         await pause(clock, world.between(0, 1000));
         throw new RingraftError('NO_LEADER', 'some ranges are still unavailable');
       }),

@@ -141,7 +141,7 @@ export class Operator {
       case 'backup':
         return this.backUp();
       case 'restore-as':
-        return this.restore(kind, bucket, { as: `${bucket}-copy` });
+        return this.restore(kind, bucket, { newBucketName: `${bucket}-copy` });
       case 'restore-replace':
         return this.restore(kind, bucket, site.world.chance(0.3) ? { bucket: undefined } : {});
       case 'restore-keys':
@@ -300,7 +300,13 @@ export class Operator {
   private async restoreWith(options: Partial<RestoreOptions>): Promise<readonly string[]> {
     const { site } = this;
     const chain = await findChain(this.storage, undefined);
-    const fullOptions = { bucket: undefined, as: undefined, prefix: undefined, shouldReplace: true, ...options };
+    const fullOptions = {
+      bucket: undefined,
+      newBucketName: undefined,
+      prefix: undefined,
+      shouldReplace: true,
+      ...options,
+    };
     const random = site.world.fork();
     const restoredBuckets = await runAsOperator(site, (deps) =>
       restoreBackup({ ...deps, random, onFile: () => {} }, chain, fullOptions),
@@ -328,12 +334,12 @@ export class Operator {
    */
   private async restoreKeys(bucket: string): Promise<boolean> {
     const { site, run } = this;
-    const as = `${bucket}-keys`;
-    if (site.eras.currentOf(as) === undefined) {
-      const request = { op: 'createBucket', name: as, ...this.drawNewSettings(as) } as const;
+    const newBucketName = `${bucket}-keys`;
+    if (site.eras.currentOf(newBucketName) === undefined) {
+      const request = { op: 'createBucket', name: newBucketName, ...this.drawNewSettings(newBucketName) } as const;
       await runAsOperator(site, ({ client }) => runBucketCommand(client, request, commandTimeoutMs));
     }
-    await this.restoreWith({ bucket, as, prefix: Buffer.from(run.world.pick(['{', 'k'])) });
+    await this.restoreWith({ bucket, newBucketName, prefix: Buffer.from(run.world.pick(['{', 'k'])) });
     run.effects.record('restore-keys', bucket);
     return true;
   }

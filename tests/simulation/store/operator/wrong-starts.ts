@@ -37,7 +37,7 @@ export async function startDuplicate(
   await expectRefusal(site, duplicate, 'duplicate');
   const { incarnation } = host.status;
   const misledPeer = cluster.members.find(
-    (peer) => (peer.cluster?.detector.member(node.id)?.incarnation ?? 0) > incarnation,
+    (peer) => (peer.cluster?.failureDetector.member(node.id)?.incarnation ?? 0) > incarnation,
   );
   if (node.host !== host || misledPeer !== undefined)
     throw new Violation('duplicate', `${duplicate.name} has displaced ${node.id} at ${(misledPeer ?? node).id}`);

@@ -61,7 +61,7 @@ export class OrderedRecorder {
     private readonly deps: OrderedRecorderDeps,
     writer: OrderedWriter,
   ) {
-    const { restore, replay, skipToRevision, advanceToCopied, raiseRevision } = writer;
+    const { restore, replay, skipToRevision, advanceToCopiedRevision, raiseRevision } = writer;
     const withOrigin = (origin: SequenceEntry['origin'], work: () => void): void => {
       this.origin = origin;
       work();
@@ -75,9 +75,9 @@ export class OrderedRecorder {
       recordSkip(shard, keyName, revision);
       withOrigin('replay', () => skipToRevision.call(writer, shard, keyName, revision));
     };
-    writer.advanceToCopied = (shard, keyName, range) => {
+    writer.advanceToCopiedRevision = (shard, keyName, range) => {
       recordSkip(shard, keyName, range.upTo);
-      advanceToCopied.call(writer, shard, keyName, range);
+      advanceToCopiedRevision.call(writer, shard, keyName, range);
     };
     writer.raiseRevision = (shard, keyName, floor) => {
       if (this.origin === 'write')

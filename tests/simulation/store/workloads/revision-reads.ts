@@ -5,7 +5,7 @@
  * 2. It returns only selected versions that the bucket retained during the call, in order and as they were written.
  * 3. In the range that it covers, it leaves out no version that was retained throughout.
  */
-import { isOrdered, type OrderedReads, retainedVersions } from '../../../../src/node/watch/index.js';
+import { isOrdered, type OrderedReads, retainedVersionsQuery } from '../../../../src/node/watch/index.js';
 import { KeyChange, type VersionPage } from '../../../../src/protocol/wire/index.js';
 import type { SimProcess } from '../../world/sim-process.js';
 import { CheckedCall } from '../checkers/reads.js';
@@ -64,7 +64,7 @@ async function readOnce(run: StoreRun, site: SimSite, process: SimProcess, reads
   const isExact = prefix === 'hot-1';
   const selects = (key: string): boolean => (isExact ? key === prefix : key.startsWith(prefix));
   const requiredEntries = retained.filter(({ key, revision }) => revision > after && selects(key));
-  const query = { ...retainedVersions, after, maxCount: world.pick([1, 1, 5, retainedVersions.maxCount]) };
+  const query = { ...retainedVersionsQuery, after, maxCount: world.pick([1, 1, 5, retainedVersionsQuery.maxCount]) };
   const page = await reads.read(era.bucket, { prefix: Buffer.from(prefix), isExact }, query, timeoutMs);
   call.check('revision read', ({ oracle }) => {
     const problem = validatePage(oracle.sequence, { after, newestRevision, retained: requiredEntries, selects }, page);

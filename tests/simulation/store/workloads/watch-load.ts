@@ -102,7 +102,7 @@ export class StoreWatchLoad {
     );
     const calls = new Map<number, CheckedCall>();
     const confirm = (): void => {
-      calls.set(reader.confirm(), this.newCall());
+      calls.set(reader.requestCatchUpCheck(), this.newCall());
       timer = clock.after(program.between(100, 1500), confirm);
     };
     let timer = clock.after(program.between(0, 500), confirm);

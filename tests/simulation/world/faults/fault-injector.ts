@@ -288,7 +288,7 @@ export class FaultInjector {
         const { process } = owner;
         process.run(() => {
           group.raft.transferLeadership(to, process.clock.nowMs());
-          owner.host?.wake(group);
+          owner.host?.markGroupForTurn(group);
         });
         return () => {};
       }

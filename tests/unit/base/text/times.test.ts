@@ -1,6 +1,6 @@
 /** Goal: points in time are read as people and kvctl write them, and impossible or ambiguous ones are refused. */
 import test from '#ava';
-import { formatTime, parseLatestTime, parseTime } from '../../../../src/base/text/times.js';
+import { formatTime, parseTime, parseUpperBoundTime } from '../../../../src/base/text/times.js';
 import { fc } from '../../../support/fast-check.js';
 
 const read = (text: string): number => parseTime(text, '--at');
@@ -83,13 +83,13 @@ test('every time that kvctl prints is read back, and as an upper bound includes 
     const property = fc.property(fc.oneof(near, fc.integer({ min: 1e12, max: 4e12 })), (atMs) => {
       const secondMs = atMs - (atMs % 1000);
       t.is(read(formatTime(atMs)), secondMs);
-      t.is(parseLatestTime(formatTime(atMs), '--at'), secondMs + 999);
-      t.is(parseLatestTime(new Date(atMs).toISOString(), '--at'), atMs);
+      t.is(parseUpperBoundTime(formatTime(atMs), '--at'), secondMs + 999);
+      t.is(parseUpperBoundTime(new Date(atMs).toISOString(), '--at'), atMs);
     });
     inZone(zone, () => fc.assert(property));
   }
-  t.is(parseLatestTime('2026-12-18T10-15-00Z', '--at'), morning + 999);
-  t.is(parseLatestTime('2026-12-18T10:15:00Z', '--at'), morning);
+  t.is(parseUpperBoundTime('2026-12-18T10-15-00Z', '--at'), morning + 999);
+  t.is(parseUpperBoundTime('2026-12-18T10:15:00Z', '--at'), morning);
 });
 
 test('a day without a time of day, and ten digits that may be a day and an hour, are refused with the cause', (t) => {

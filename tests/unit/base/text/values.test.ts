@@ -2,8 +2,14 @@
 import test from '#ava';
 import { formatDuration, nodeId } from '../../../../src/base/index.js';
 import { parseNodeId, parseWeight } from '../../../../src/base/text/nodes.js';
-import { formatAge, formatCount, parseCount, parseDuration, parseId } from '../../../../src/base/text/quantities.js';
-import { formatBytes, formatSize, parseByteRate, parseSize } from '../../../../src/base/text/sizes.js';
+import {
+  formatAge,
+  formatCount,
+  parseCount,
+  parseDuration,
+  parseNumericId,
+} from '../../../../src/base/text/quantities.js';
+import { formatBytes, formatExactSize, parseByteRate, parseSize } from '../../../../src/base/text/sizes.js';
 import { parseSwitch } from '../../../../src/base/text/switches.js';
 import { fc } from '../../../support/fast-check.js';
 
@@ -39,7 +45,7 @@ test('counts are whole numbers within bounds', (t) => {
   t.is(parseCount('0', 'n'), 0);
   t.is(parseCount('12', 'n', 12), 12);
   t.is(parseCount('1,234,567', 'n'), 1_234_567);
-  t.throws(() => parseId('1,100', 'the shard'), { message: /whole number/ });
+  t.throws(() => parseNumericId('1,100', 'the shard'), { message: /whole number/ });
   for (const text of ['', '1,5', '0,100', '1,0000', '1000,000', '-1', '1.5', '1e3', '0x10', ' 1', '9007199254740993']) {
     t.throws(() => parseCount(text, 'n'), { message: /whole number/ }, text);
   }
@@ -97,15 +103,15 @@ test('a value formatted for input parses back to the same value', (t) => {
       t.true(Math.abs(parseSize(formatBytes(value)) - value) <= 0.05 * value, formatBytes(value));
       const unitMs = parseDuration(formatAge(value).replace(/^\S+/, '1'));
       t.true(Math.abs(parseDuration(formatAge(value)) - value) < unitMs, formatAge(value));
-      t.is(parseSize(formatSize(value)), value);
+      t.is(parseSize(formatExactSize(value)), value);
       t.is(parseDuration(formatDuration(value)), value);
     }),
   );
   t.deepEqual(
-    [formatSize(2 ** 26), formatSize(1e8), formatSize(65_537), formatSize(0)],
+    [formatExactSize(2 ** 26), formatExactSize(1e8), formatExactSize(65_537), formatExactSize(0)],
     ['64MiB', '100MB', '65537B', '0B'],
   );
-  t.deepEqual([2 ** 40, 1e12, 2e9].map(formatSize), ['1TiB', '1TB', '2GB']);
+  t.deepEqual([2 ** 40, 1e12, 2e9].map(formatExactSize), ['1TiB', '1TB', '2GB']);
   t.deepEqual([60_000, 90_000, 1500, 86_400_000].map(formatDuration), ['1m', '90s', '1500ms', '1d']);
 });
 

@@ -74,7 +74,7 @@ test('the calls of a batch that have their results no longer count in admission 
     for (const key of keys) void outcomeOf(client.incr('default', key));
     await clock.advance(50);
   }
-  t.is(service.responder.refusals.counters.apiBusy, 0);
+  t.is(service.responder.refusalCounts.counters.apiBusy, 0);
 });
 
 test('if the response is lost, reads are retried, and writes are not and may have happened', async (t) => {

@@ -1,7 +1,7 @@
 /** Goal: a client is not referred again and again to a node that it cannot reach. Method: fake nodes, and a virtual clock. */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
-import { LiveNodes, suspicionPeriodMs } from '../../../../src/client/api/watch/live-nodes.js';
+import { addressingAfterLossMs, LiveNodes } from '../../../../src/client/api/watch/live-nodes.js';
 import { watchedBucket } from '../../../support/fakes/watch-node.js';
 
 test('after a lost request, a referral is followed only to a node that the discovery has found', async (t) => {
@@ -14,6 +14,6 @@ test('after a lost request, a referral is followed only to a node that the disco
   await clock.advance(1000);
   reached.kill();
   t.deepEqual(followed(), []);
-  await clock.advance(suspicionPeriodMs);
+  await clock.advance(addressingAfterLossMs);
   t.deepEqual(followed(), ['n1']);
 });

@@ -6,7 +6,7 @@
 import test from '#ava';
 import { pause, RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import { errorOf, parseError } from '../../../../src/client/api/responses.js';
+import { parseError, toRingraftError } from '../../../../src/client/api/responses.js';
 import { abortSignal, type WriteOptions } from '../../../../src/client/core/index.js';
 import { errorResponse } from '../../../../src/node/api/responses/response.js';
 import type { Bus } from '../../../../src/protocol/transport/index.js';
@@ -217,11 +217,17 @@ test('the reason for an error comes from its fields, and from its message only i
   ] as const;
   for (const [code, fields] of reasons) {
     const response = errorResponse('raw', new RingraftError(code, 'any text', { fields }));
-    t.like(errorOf(parseError({ ...response, subject: '', replyTo: undefined, noResponders: false }) ?? {}, 'b'), {
-      fields,
-    });
+    t.like(
+      toRingraftError(parseError({ ...response, subject: '', replyTo: undefined, noResponders: false }) ?? {}, 'b'),
+      {
+        fields,
+      },
+    );
   }
-  t.is(errorOf({ code: 'NOT_UNIQUE', message: 'another key has the same email (a@b)' }, 'b').fields.index, 'email');
+  t.is(
+    toRingraftError({ code: 'NOT_UNIQUE', message: 'another key has the same email (a@b)' }, 'b').fields.index,
+    'email',
+  );
 });
 
 test('a lost read is sent again although a write without a request id follows it', async (t) => {

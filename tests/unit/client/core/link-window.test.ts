@@ -17,5 +17,5 @@ test('bytes that an earlier confirmation has waited for are no sign of a fast li
   window.add(40_000, 0);
   await clock.advance(400);
   window.add(250_000, 400);
-  t.false(window.isOpen);
+  t.false(window.hasCapacity);
 });

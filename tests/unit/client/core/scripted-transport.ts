@@ -41,7 +41,7 @@ export class ScriptedClient extends CoreClient {
     const record = (calls: readonly AnyCall[]) => {
       this.turns.push(calls);
       for (const call of calls) {
-        call.attempt = {
+        call.transportHandle = {
           cancel: () => {
             this.cancelled.push(call);
             return 'unknown';

@@ -1,16 +1,16 @@
 import test from '#ava';
-import { LiveList, type LiveListItem } from '../../../../src/client/core/collections/live-list.js';
+import { InFlightList, type InFlightListItem } from '../../../../src/client/core/collections/live-list.js';
 
-type Named = LiveListItem & { readonly name: string };
+type Named = InFlightListItem & { readonly name: string };
 
-function listOf(names: string): { list: LiveList<Named>; items: Named[] } {
-  const list = new LiveList<Named>();
+function listOf(names: string): { list: InFlightList<Named>; items: Named[] } {
+  const list = new InFlightList<Named>();
   const items = Array.from(names, (name) => ({ name, slot: -1 }));
   for (const item of items) list.add(item);
   return { list, items };
 }
 
-const namesOf = (list: LiveList<Named>): string =>
+const namesOf = (list: InFlightList<Named>): string =>
   list.all
     .map(({ name }) => name)
     .sort()

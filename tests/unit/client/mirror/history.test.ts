@@ -20,7 +20,7 @@ import {
   noProgress,
 } from '../../../../src/client/mirror/progress.js';
 import { requestResync } from '../../../../src/client/mirror/resync.js';
-import { encodeToken, highestRevision, withoutLineage } from '../../../../src/node/watch/resume-token.js';
+import { encodeToken, highestTokenRevision, withoutLineage } from '../../../../src/node/watch/resume-token.js';
 
 class Target {
   readonly shards = 1;
@@ -178,7 +178,7 @@ test('a token without its lineage is the token of release 0.2', (t) => {
   };
   const identity = { cluster: '1'.repeat(16), bucket: '2'.repeat(16) };
   const token = encodeToken({ ...place, identity, failoverNumbers: [8, 9] });
-  t.deepEqual([withoutLineage(token), highestRevision(token)], [encodeToken(place), 2 ** 33]);
+  t.deepEqual([withoutLineage(token), highestTokenRevision(token)], [encodeToken(place), 2 ** 33]);
 });
 
 test('the keys of locks are found by their names, and no others', async (t) => {

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import {
-  decodeOtherSite,
+  decodeOtherSiteProgress,
   encodeSettledToken,
   OtherSiteTracker,
 } from '../../../../src/client/mirror/other-site-tracker.js';
@@ -26,23 +26,23 @@ function node() {
 
 test('a site that sends a token has everything that existed when the token was issued', async (t) => {
   const { clock, notes, sites } = node();
-  sites.onRequest(bucket, undefined, undefined);
+  sites.recordProgressFromRequest(bucket, undefined, undefined);
   sites.onPageSent(bucket, { since: 'first', isCaughtUp: true });
   const toldMs = clock.wallMs();
   await clock.advance(5000);
   sites.onPageSent(bucket, { since: 'more', isCaughtUp: false });
-  sites.onRequest(bucket, 'more', undefined);
+  sites.recordProgressFromRequest(bucket, 'more', undefined);
   t.deepEqual(notes, [], 'it lacks something');
-  sites.onRequest(bucket, 'first', encodeSettledToken('zero', clock.wallMs()));
-  t.deepEqual(decodeOtherSite(Buffer.from(notes[0] ?? '')), { wholeMs: toldMs, settled: 'zero' });
+  sites.recordProgressFromRequest(bucket, 'first', encodeSettledToken('zero', clock.wallMs()));
+  t.deepEqual(decodeOtherSiteProgress(Buffer.from(notes[0] ?? '')), { wholeMs: toldMs, settled: 'zero' });
 });
 
 test('with clock skew nothing is reported as settled, because that partly depends on time', async (t) => {
   const { clock, notes, sites } = node();
   sites.onPageSent(bucket, { since: 'first', isCaughtUp: true });
-  sites.onRequest(bucket, 'first', encodeSettledToken('zero', clock.wallMs() - 60_000));
-  t.is(decodeOtherSite(Buffer.from(notes[0] ?? ''))?.settled, undefined);
+  sites.recordProgressFromRequest(bucket, 'first', encodeSettledToken('zero', clock.wallMs() - 60_000));
+  t.is(decodeOtherSiteProgress(Buffer.from(notes[0] ?? ''))?.settled, undefined);
   await clock.advance(5000);
-  sites.onRequest(bucket, 'first', 'nonsense');
-  t.is(decodeOtherSite(Buffer.from(notes[1] ?? ''))?.settled, undefined);
+  sites.recordProgressFromRequest(bucket, 'first', 'nonsense');
+  t.is(decodeOtherSiteProgress(Buffer.from(notes[1] ?? ''))?.settled, undefined);
 });

@@ -13,11 +13,11 @@ test('a problem stays reported until the next page arrives', async (t) => {
     { id: 2 as BucketId, name: 'orders' },
   );
   const page = { wholeMs: 5, isCopying: false, changes: 1 };
-  said.update(page);
+  said.recordProgress(page);
   await said.reportProblem('paris is gone');
   await clock.advance(2000);
   t.deepEqual(problems, ['paris is gone', 'paris is gone']);
-  said.update(page);
+  said.recordProgress(page);
   await clock.advance(2000);
   t.deepEqual(problems.slice(2), [undefined]);
 });

@@ -9,10 +9,10 @@ import { KvClusterClient } from '../../../../src/client/nats-kv/cluster-client.j
 import { type NatsConnection, type NatsMessage, NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
 import { Requester } from '../../../../src/client/nats-kv/requester.js';
 import {
+  callOrderHeader,
   decodeRawBatch,
   errorHeaders,
   keepsOrderHeader,
-  orderHeader,
   type RawWrite,
   rawBatchHeader,
 } from '../../../../src/protocol/wire/index.js';
@@ -51,7 +51,7 @@ class Connection implements NatsConnection {
     const requester = new Requester(this, 'kv', this.clock, seededRandom(1));
     return new KvBucket({
       requester,
-      cluster: new KvClusterClient(requester, 'c'),
+      clusterClient: new KvClusterClient(requester, 'c'),
       name: 'b',
       codec,
       timeoutMs: undefined,
@@ -107,7 +107,7 @@ class Connection implements NatsConnection {
   }
 
   get fences(): boolean[] {
-    return this.writes.map(({ headers }) => headers[orderHeader]?.endsWith('!') === true);
+    return this.writes.map(({ headers }) => headers[callOrderHeader]?.endsWith('!') === true);
   }
 }
 
@@ -253,11 +253,11 @@ test('below level 16 a few calls keep their order, and the last put of a burst p
   t.deepEqual(new Set(await putAll(300)), new Set(['ok']));
   t.is(nats.applied.at(-1), '299');
   t.true(nats.clock.nowMs() < 100);
-  t.true(nats.writes.every(({ headers }) => headers[orderHeader] === undefined));
+  t.true(nats.writes.every(({ headers }) => headers[callOrderHeader] === undefined));
   nats.keepsOrder = true;
   await nats.clock.advance(10_000);
   await putAll(1);
-  t.truthy(nats.writes.at(-1)?.headers[orderHeader], 'an upgrade is noticed');
+  t.truthy(nats.writes.at(-1)?.headers[callOrderHeader], 'an upgrade is noticed');
 });
 
 test('drain and close let the writes that wait for their key go first, but not for ever', async (t) => {

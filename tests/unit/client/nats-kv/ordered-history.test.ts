@@ -19,7 +19,7 @@ async function historyOf(keys: readonly string[], current: Record<string, number
   const page = { events, since: '1', caughtUp: true, sequence: { ttlMs: 0, nowMs: 1 } };
   const requester = {
     clock,
-    checkBucket: async () => ({ isOrdered: true }),
+    fetchBucketKind: async () => ({ isOrdered: true }),
     findLiveNode: async () => undefined,
     request: async () => ({ data: Buffer.from(JSON.stringify(page)), headers: new Map() }),
   };

@@ -430,7 +430,7 @@ test('a reader that has confirmed an empty listing goes on from its token, and d
   const { watcher, start, clock } = watchedBucket();
   const node = start('n1');
   const reader = watcher.openReader({ bucket: 'default', prefix: Buffer.alloc(0), isExact: false }, undefined);
-  reader.confirm();
+  reader.requestCatchUpCheck();
   const confirmed = reader.next();
   await clock.advance(10);
   const { since } = await confirmed;

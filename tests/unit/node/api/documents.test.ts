@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { errorCodes, RingraftError } from '../../../../src/base/index.js';
-import { maxSpan } from '../../../../src/client/routing/pipeline/sequence-window.js';
+import { maxSequenceWindowSize } from '../../../../src/client/routing/pipeline/sequence-window.js';
 import { defaultLimits } from '../../../../src/node/api/admission/admission.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { maxScanLimit } from '../../../../src/node/api/ranges/scan.js';
@@ -14,7 +14,12 @@ import { statusOf } from '../../../../src/node/api/responses/status-codes.js';
 import { headersByField, withOperationTables } from '../../../../src/protocol/operations/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import { maxHeaderBytes } from '../../../../src/protocol/transport/index.js';
-import { codeNumber, errorHeaders, maxPublicBatch, responseHeaders } from '../../../../src/protocol/wire/index.js';
+import {
+  codeNumber,
+  errorHeaders,
+  maxPublicBatchOperations,
+  responseHeaders,
+} from '../../../../src/protocol/wire/index.js';
 import { exitCodeOf } from '../../../../src/tools/terminal/exit-codes.js';
 
 const read = (...path: string[]): string => readFileSync(join(process.cwd(), ...path), 'utf8');
@@ -101,7 +106,7 @@ test('docs/api.md has every endpoint in every form, and the actual limits', (t) 
   const limits = readFileSync('docs/internals/limits.md', 'utf8');
   t.true(limits.includes(`| API requests in progress | ${maxRequests.toLocaleString('en-US')}`));
   t.true(limits.includes(`| bytes of API requests in progress | ${maxBytes / 2 ** 20} MiB`));
-  t.true(api.includes(`up to ${maxPublicBatch} requests as above`));
+  t.true(api.includes(`up to ${maxPublicBatchOperations} requests as above`));
   t.true(api.includes(`headers of more than ${maxHeaderBytes} bytes`));
   t.true(api.includes(`1 to ${maxScanLimit}, default 100`));
 });
@@ -126,5 +131,5 @@ test('docs/api.md names every header', (t) => {
 });
 
 test('docs/internals/protocol.md names the bound of the window', (t) => {
-  t.true(protocol.includes(`(${maxSpan} in the`));
+  t.true(protocol.includes(`(${maxSequenceWindowSize} in the`));
 });

@@ -51,7 +51,7 @@ const requests = fc.record({
 });
 
 const countsOf = ({ service }: ServiceFixture) => ({
-  refusals: service.responder.refusals.counters,
+  refusals: service.responder.refusalCounts.counters,
   endpoints: service.statistics.map(({ name, requests, errors, lastError }) => ({ name, requests, errors, lastError })),
 });
 

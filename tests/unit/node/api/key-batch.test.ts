@@ -5,13 +5,13 @@
 import test from '#ava';
 import { levelFor } from '../../../../src/base/index.js';
 import {
+  callOrderHeader,
   decodePublicResponse,
   encodePublicRequest,
   formatCallOrder,
   keyBatchHeader,
   OperationKind,
   OrderRefusal,
-  orderHeader,
   type PublicKeyRequest,
   parseCallOrder,
 } from '../../../../src/protocol/wire/index.js';
@@ -45,7 +45,7 @@ test('a key’s batch is refused whole if its subject does not permit an operati
   ] as const;
   for (const [subject, ops, code] of refused)
     t.like((await send(subject, ops)).error, { code, happened: 'no' }, subject);
-  for (const headers of [{ 'Kv-Ttl': '5' }, { [orderHeader]: '7 1' }])
+  for (const headers of [{ 'Kv-Ttl': '5' }, { [callOrderHeader]: '7 1' }])
     t.is((await send('kv.put.default.k', [put, put], headers)).error?.code, 'BAD_REQUEST');
   t.deepEqual(cluster.appliedWrites, []);
   t.like((await send('kv.txn.default.k', [put, { op: 'what' }, get])).results, [
@@ -90,7 +90,7 @@ test('a write with a request id that was refused for now is fenced before the ne
     return clientId.length > 0 ? refusal(requestId, 'BUSY') : result(requestId, { revision: isFenced ? 2 : 1 });
   };
   const body = encodePublicRequest('KvKeyBatchRequest', { ops: [{ ...put, requestId: 'once', timeoutMs: 8 }, put] });
-  const { message } = await request('kv.put.default.k', body, { [keyBatchHeader]: 'true', [orderHeader]: '7 1 1' });
+  const { message } = await request('kv.put.default.k', body, { [keyBatchHeader]: 'true', [callOrderHeader]: '7 1 1' });
   t.like(decodePublicResponse('KvBatchAnswer', message.payload).results, [
     { error: { happened: 'no' } },
     { revision: 2 },
@@ -118,5 +118,5 @@ test('the order header survives a round trip, and an invalid one is refused', as
   t.deepEqual(parseCallOrder(formatCallOrder(calls), 3), calls);
   const { request } = await startServiceFixture();
   for (const text of ['', '7', '0 1', '7 0', '7 -1', '7 1 1', '7 1.5', `${2 ** 48} 1`])
-    t.regex((await request('kv.put.default.k', 'v', { [orderHeader]: text })).body, /BAD_REQUEST/, text);
+    t.regex((await request('kv.put.default.k', 'v', { [callOrderHeader]: text })).body, /BAD_REQUEST/, text);
 });

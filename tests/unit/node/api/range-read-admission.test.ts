@@ -65,7 +65,7 @@ test('a queued count is dropped at its timeout', async (t) => {
   const { bus, request, clock, service } = await slowFixture();
   const running = Array.from({ length: 4 }, () => bus.request('kv.count.default', Buffer.alloc(0)));
   t.is(codeIn((await request('kv.count.default', { timeoutMs: 500 })).body), 'TIMEOUT');
-  t.like(service.rangeReads.counters, { apiScansDropped: 1 });
+  t.like(service.rangeReadAdmission.counters, { apiScansDropped: 1 });
   await clock.until(Promise.all(running));
 });
 
@@ -104,7 +104,7 @@ test('excess scans wait, slow counts get BUSY, and no point operation is delayed
   const counts = Array.from({ length: 600 }, () => bus.request('kv.count.default', Buffer.alloc(0)));
   await clock.advance(150);
   t.is(cluster.scanRequests, 64 + 4);
-  t.like(service.rangeReads.counters, { apiScansWaiting: 1200 - 68, apiScansRefused: 0 });
+  t.like(service.rangeReadAdmission.counters, { apiScansWaiting: 1200 - 68, apiScansRefused: 0 });
   t.is((await request('kv.get.default.k00')).body, 'v');
   const codes = (await clock.until(Promise.all([...scans, ...counts]))).map(({ payload }) => codeIn(payload));
   t.is(codes.filter((code) => code === undefined).length, 600 + 4);

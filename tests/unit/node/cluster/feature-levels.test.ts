@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { FeatureLevels } from '../../../../src/node/cluster/feature-levels.js';
+import { FeatureLevelUpgrader } from '../../../../src/node/cluster/feature-levels.js';
 import { applyChange } from '../../../../src/node/cluster/map/map-changes.js';
 import {
   type AdminRequest,
@@ -31,7 +31,7 @@ class Fixture {
   readonly bus = new LocalBus(this.clock);
   readonly nodes = new Map<NodeId, FakeNode | AdminResponse>();
   readonly raisedAtMs: number[] = [];
-  readonly levels: FeatureLevels;
+  readonly levels: FeatureLevelUpgrader;
 
   constructor(
     public map: ClusterMap,
@@ -45,7 +45,7 @@ class Fixture {
       this.map = applyChange(this.map, { ...draft, epoch: this.map.epoch + 1, atMs: 0 });
     };
     const { clock, bus } = this;
-    this.levels = new FeatureLevels({ clock, bus, highestLevel, map: () => this.map, onReadyToRaise });
+    this.levels = new FeatureLevelUpgrader({ clock, bus, highestLevel, map: () => this.map, onReadyToRaise });
   }
 
   /** Adds a node that supports level 2 and has a new directory. */

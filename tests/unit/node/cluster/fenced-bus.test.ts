@@ -11,7 +11,13 @@ import { aMap, n1, n2 } from './fake-system.js';
 const mapOf = (digit: string, level = 16) =>
   aMap(1, [n1, n2], { level, lineage: { cluster: digit.repeat(16), buckets: {}, removed: [] } });
 
-const ofClients = [wire.mapSubject, wire.managerSubject, wire.adminSubject, wire.nodeSubject, wire.scanSubject];
+const ofClients = [
+  wire.mapSubject,
+  wire.managerSubject,
+  wire.adminSubject,
+  wire.nodeOperationsSubject,
+  wire.scanSubject,
+];
 const ofNodes = [
   wire.raftSubject,
   wire.raftPartSubject,
@@ -71,6 +77,6 @@ test("a peer's scoped message makes a node switch, and a client's does not", asy
     bus.subscribe('client', subject, () => {});
     plain.publish('client', `${subject}@aaaaaaaaaaaaaaaa`, emptyBytes);
     await clock.advance(10);
-    t.is(bus.route('_kv.test.raft.n2'), route);
+    t.is(bus.outgoingSubjectOf('_kv.test.raft.n2'), route);
   }
 });

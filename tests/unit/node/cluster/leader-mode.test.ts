@@ -32,7 +32,7 @@ async function start(more: Partial<ClusterMap> = {}, shards = 6): Promise<Fixtur
 }
 
 async function set(f: Fixture, values: Partial<ClusterSettings>): Promise<void> {
-  await f.clock.until(f.manager.keeper.change((map) => changeSettings(map, values)));
+  await f.clock.until(f.manager.mapKeeper.change((map) => changeSettings(map, values)));
   await f.clock.advance(stepMs);
 }
 
@@ -52,9 +52,9 @@ async function serve(
       new LoadReporter({
         clock: f.clock,
         map: () => f.map,
-        takeWork: () => ({ operations: node === n1 ? 4 * perSecond : 0, shards: [] }),
+        takeWorkload: () => ({ operations: node === n1 ? 4 * perSecond : 0, shards: [] }),
         takeLagMs: () => lagMs,
-        program: () => ({ eventLoopMs: node === n1 ? busy * f.clock.nowMs() : 0, machine: machineOf(node) }),
+        processStats: () => ({ eventLoopMs: node === n1 ? busy * f.clock.nowMs() : 0, machine: machineOf(node) }),
         ledShards: () => new Set(),
         bytesOf: async () => undefined,
         send: (report) => {
@@ -147,7 +147,7 @@ test('neither a pause nor a manual transfer replaces the leading node, but a las
   f.raftSight.silenceMsOf = (node) => (node === n3 ? 0 : 900);
   await f.clock.advance(stepMs);
   f.raftSight.silenceMsOf = () => 0;
-  f.raftSight.isDisplaced = (node) => node === n1;
+  f.raftSight.hasLostMostLeaderships = (node) => node === n1;
   await f.clock.advance(8000);
   t.is(f.map.epoch, epoch);
   await f.clock.advance(4000);
@@ -159,12 +159,14 @@ test('a join and a drain never pass the leaders from node to node', async (t) =>
   f.changes.length = 0;
   f.watch.see(n4, 'alive');
   await f.clock.until(
-    f.manager.keeper.change((map) => joinNode(map, { op: 'join', node: { id: n4, zone: 'z', weight: 1, level: 16 } })),
+    f.manager.mapKeeper.change((map) =>
+      joinNode(map, { op: 'join', node: { id: n4, zone: 'z', weight: 1, level: 16 } }),
+    ),
   );
   await f.untilSettled();
   t.like(leadersViewOf(f.map), { mode: 'spread', reason: 'replicas' });
   t.deepEqual(preferred(f), [...three, n4]);
-  await f.clock.until(f.manager.keeper.change((map) => drainNode(map, n1)));
+  await f.clock.until(f.manager.mapKeeper.change((map) => drainNode(map, n1)));
   await f.untilSettled();
   t.deepEqual(preferred(f), [n2]);
   t.is(f.changes.filter(({ kind, shards = [] }) => kind === 'leadersPacked' && shards.length > 0).length, 1);
@@ -174,7 +176,7 @@ test('leaders are spread over a preferred zone in which no node has every shard'
   const f = await start();
   f.watch.see(n4, 'alive');
   await f.clock.until(
-    f.manager.keeper.change((map) =>
+    f.manager.mapKeeper.change((map) =>
       joinNode(map, { op: 'join', node: { id: n4, zone: 'z-n3', weight: 1, level: 16 } }),
     ),
   );

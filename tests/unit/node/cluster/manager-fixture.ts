@@ -26,7 +26,11 @@ export class Fixture {
   readonly fatal: unknown[] = [];
   readonly system = new FakeSystem();
   onStatusRequest: (node: NodeId, shardId: ShardId) => void = () => {};
-  readonly raftSight: RaftLivenessView = { silenceMsOf: () => 0, isDisplaced: () => false, hasUnfitDisk: () => false };
+  readonly raftSight: RaftLivenessView = {
+    silenceMsOf: () => 0,
+    hasLostMostLeaderships: () => false,
+    hasUnfitDisk: () => false,
+  };
   manager = undefined as unknown as Manager;
 
   private constructor(readonly watch: FakeWatch) {}

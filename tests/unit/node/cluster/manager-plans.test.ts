@@ -66,12 +66,12 @@ test('a drain may be cancelled at any moment: every node ends with its share, wi
       const clock = new VirtualClock();
       const manager = await begin(clock);
       await clock.advance(1000);
-      await manager.keeper.change((map) => drainNode(map, node));
+      await manager.mapKeeper.change((map) => drainNode(map, node));
       for (let atMs = 0; atMs < waitMs; atMs += 250) {
         await clock.advance(250);
         if (atMs % 500 === 0) finishMoves(manager);
       }
-      await manager.keeper.change((map) => recommission(map, node));
+      await manager.mapKeeper.change((map) => recommission(map, node));
       for (let step = 0; step < 60; step++) {
         await clock.advance(300);
         finishMoves(manager);

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { bucketId, seededRandom } from '../../../../src/base/index.js';
 import { ManagerServer } from '../../../../src/node/cluster/manager-server.js';
-import { checkMap } from '../../../../src/node/cluster/map/map-changes.js';
+import { assertMapInvariants } from '../../../../src/node/cluster/map/map-changes.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
@@ -205,7 +205,7 @@ test('any JSON request gets a response, the node keeps running, and the map stay
       t.is(typeof response, 'object');
       if ('error' in response) t.regex(response.error.code, /^(BAD_REQUEST|NOT_FOUND|WRONG_SHARD|CONFLICT|BUSY)$/);
       const map = adopted.at(-1);
-      if (map !== undefined) checkMap(map);
+      if (map !== undefined) assertMapInvariants(map);
     }),
     { numRuns: 300 },
   );

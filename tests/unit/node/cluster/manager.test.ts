@@ -61,7 +61,7 @@ test('the replicas of a dead node move to other nodes, maxMoves at a time, until
 
 test('replicas of a node that drains move away, and then it is drained', async (t) => {
   const fixture = await Fixture.start(five(6));
-  await fixture.manager.keeper.change((map) => ({
+  await fixture.manager.mapKeeper.change((map) => ({
     kind: 'nodeChanged',
     summary: '',
     nodes: map.nodes.filter(({ id }) => id === n1).map((node) => ({ ...node, condition: 'draining' })),
@@ -81,7 +81,7 @@ async function oneMove(): Promise<Fixture> {
   const spread = aMap(4, [n1, n2, n3, n4], { nodes: [n1, n2, n3, n4, n5].map((id) => aMapNode(id)) });
   const still = { ...spread, settings: { ...defaultClusterSettings, rebalance: false } };
   const fixture = await Fixture.start(still);
-  await fixture.manager.keeper.change((map) => {
+  await fixture.manager.mapKeeper.change((map) => {
     const [shard] = moving(map, 1, [n5, n2, n3], [n1]).shards;
     return { kind: 'moveBegan', summary: '', shards: [shard as MapShard] };
   });
@@ -188,7 +188,7 @@ test('without a target node no move starts, the view says why, and a new node is
     'n3 is down',
   ]);
   fixture.watch.see(n4, 'alive');
-  await fixture.manager.keeper.change(() => ({ kind: 'nodeJoined', summary: '', nodes: [aMapNode(n4)] }));
+  await fixture.manager.mapKeeper.change(() => ({ kind: 'nodeJoined', summary: '', nodes: [aMapNode(n4)] }));
   await fixture.untilSettled();
   for (const { id } of [fixture.map.system, ...fixture.map.shards])
     t.true(replicaNodesOf(fixture.shard(id)).includes(n4));
@@ -217,11 +217,11 @@ test('leaders are balanced once nothing moves, once per set of nodes, and again 
   t.deepEqual(fixture.kinds(), ['founded', 'leadersSpread']);
   t.deepEqual(settledKinds(fixture), ['founded']);
   const undo = fixture.map.shards.map((shard) => ({ ...shard, replicas: [n1, n2, n3].map((nodeId) => ({ nodeId })) }));
-  await fixture.manager.keeper.change(() => ({ kind: 'settingsChanged', summary: '', shards: undo }));
+  await fixture.manager.mapKeeper.change(() => ({ kind: 'settingsChanged', summary: '', shards: undo }));
   await fixture.clock.advance(8 * stepMs);
   t.is(fixture.kinds().at(-1), 'settingsChanged', 'an order about leaders is not undone');
   const settings = { ...defaultClusterSettings, leaderZones: ['elsewhere'] };
-  await fixture.manager.keeper.change(() => ({ kind: 'settingsChanged', summary: '', settings }));
+  await fixture.manager.mapKeeper.change(() => ({ kind: 'settingsChanged', summary: '', settings }));
   await fixture.clock.advance(8 * stepMs);
   t.is(fixture.kinds().at(-1), 'leadersSpread');
 });
@@ -232,9 +232,9 @@ test('however often the manager is woken, it runs one step at a time and keeps o
   let atOnce = 0;
   let max = 0;
   let steps = 0;
-  const { keeper } = fixture.manager;
-  const change = keeper.change.bind(keeper);
-  keeper.change = async (draft) => {
+  const { mapKeeper } = fixture.manager;
+  const change = mapKeeper.change.bind(mapKeeper);
+  mapKeeper.change = async (draft) => {
     max = Math.max(max, ++atOnce);
     steps++;
     try {

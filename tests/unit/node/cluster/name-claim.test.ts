@@ -33,7 +33,10 @@ function fixture() {
       cluster: 'test',
       nodeId: n1,
       stopping: stop.signal,
-      nodeMetadata: { lastIncarnation: async () => ({ incarnation }), nextIncarnation: async () => incarnation + 1 },
+      nodeMetadata: {
+        lastIncarnation: async () => ({ incarnation }),
+        allocateIncarnation: async () => incarnation + 1,
+      },
       location: { pid: incarnation, host: 'box', directory: '/data' },
     });
     const process = { name, stop, state: 'waits' };

@@ -31,9 +31,9 @@ class Fixture {
     this.reporter = new LoadReporter({
       clock,
       map: () => this.map,
-      takeWork: () => this.meter.take(),
+      takeWorkload: () => this.meter.take(),
       takeLagMs: () => 0,
-      program: () => this,
+      processStats: () => this,
       ledShards: () => new Set(this.map.shards.map(({ id }) => id)),
       bytesOf: async ({ id }) => {
         this.measured++;
@@ -64,7 +64,7 @@ class Fixture {
   readonly work = (): void => {
     for (let at = 0; at < 1000; at++) this.meter.recordLeaderOperation(first, this.nowMs + at, false);
     for (let at = 0; at < 500; at++) this.meter.recordLeaderOperation(second, at % 5 < 2 ? 100 + at : 7, true);
-    for (let at = 0; at < 100; at++) this.meter.recordReplicaOperation();
+    for (let at = 0; at < 100; at++) this.meter.recordAnyReplicaOperation();
     this.processorMs += 400;
   };
 }

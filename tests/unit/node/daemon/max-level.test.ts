@@ -1,7 +1,7 @@
 /** Goal: a limit on a node's feature level is applied as given, or refused. tests/upgrade/stages.test.ts shows its effect. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
-import { checkMaxLevel, parseDaemonFlags } from '../../../../src/node/daemon/index.js';
+import { checkMaxFeatureLevel, parseDaemonFlags } from '../../../../src/node/daemon/index.js';
 
 const flagsWith = (value: string | undefined) => parseDaemonFlags(['--node', 'n1'], { RINGRAFT_MAX_LEVEL: value });
 
@@ -19,8 +19,8 @@ test('a value that is no level is refused', (t) => {
 });
 
 test('a limit below the level of the data directory is refused', (t) => {
-  t.notThrows(() => checkMaxLevel(14, 14));
-  t.throws(() => checkMaxLevel(13, 14), {
+  t.notThrows(() => checkMaxFeatureLevel(14, 14));
+  t.throws(() => checkMaxFeatureLevel(13, 14), {
     code: 'CONFIG',
     message: /is 13, but the data directory has feature level 14/,
   });

@@ -25,7 +25,7 @@ function fixture() {
     },
   };
   const bound = { boundBytes: 256 * mebibyte, highWaterBytes: 200 * mebibyte, idleBytes: 90 * mebibyte };
-  const limits = { maxInflightBytes: 1000, maxUnloggedBytes: mebibyte, maxPendingWriteBytes: mebibyte };
+  const limits = { maxInflightBytes: 1000, maxWalBacklogBytes: mebibyte, maxPendingWriteBytes: mebibyte };
   const guard = new MemoryGuard(
     { clock, logger: silentLogger, gauge },
     { ...bound, ...limits, cacheBytes: 32 * mebibyte, tableIndexBytes: 8 * mebibyte, writeBufferBytes: 12 * mebibyte },

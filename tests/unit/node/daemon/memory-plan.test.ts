@@ -34,10 +34,10 @@ test('a larger cache is cut to half of the machine, and to 16 GiB, with a warnin
 
 test('eviction orders take at most half of the heap together, and fit into a Map', (t) => {
   for (const boundBytes of [undefined, 64 * gibibyte]) {
-    const { orderBytes, policyBytes } = planOf(16 * gibibyte, 64 * gibibyte, boundBytes, gibibyte).store;
-    t.deepEqual([orderBytes, policyBytes], [256 * mebibyte, 256 * mebibyte]);
+    const { evictionOrderBytes, policyBytes } = planOf(16 * gibibyte, 64 * gibibyte, boundBytes, gibibyte).store;
+    t.deepEqual([evictionOrderBytes, policyBytes], [256 * mebibyte, 256 * mebibyte]);
     const roomy = planOf(16 * gibibyte, 64 * gibibyte, boundBytes, 32 * gibibyte).store;
-    t.deepEqual([roomy.orderBytes, roomy.policyBytes], [768 * mebibyte, 768 * mebibyte]);
+    t.deepEqual([roomy.evictionOrderBytes, roomy.policyBytes], [768 * mebibyte, 768 * mebibyte]);
   }
 });
 

@@ -6,7 +6,7 @@ import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { isRingraftError, type ShardId, systemClock } from '../../../../src/base/index.js';
-import { type OpenedState, openState, type StateDeps, StateDirectory } from '../../../../src/node/daemon/index.js';
+import { type OpenedState, type OpenStateDeps, openState, StateDirectory } from '../../../../src/node/daemon/index.js';
 import type { LogSummary } from '../../../../src/node/multiraft/index.js';
 import { type EngineType, engineTypes, openEngine } from '../../../../src/storage/engine/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -16,9 +16,9 @@ import { corruptFile, removeTable, tablesIn } from '../../../support/storage/tab
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const allShards = [0, 1, 2, 3, 4] as ShardId[];
-const usualLog: LogSummary = { hasReplicas: true, hasData: true, soleReplicas: [] };
+const usualLog: LogSummary = { hasReplicas: true, hasData: true, soleVoterShardIds: [] };
 
-const partsFor = (type: EngineType, directory: string, more: Partial<StateDeps> = {}): StateDeps => ({
+const partsFor = (type: EngineType, directory: string, more: Partial<OpenStateDeps> = {}): OpenStateDeps => ({
   clock: systemClock,
   logger: silentLogger,
   stateDirectory: new StateDirectory(directory),
@@ -54,7 +54,7 @@ const withState = (type: EngineType, work: (directory: string) => Promise<void>)
   });
 
 /** Opens the state, and returns its content and the shards that were lost. */
-async function opened(deps: StateDeps) {
+async function opened(deps: OpenStateDeps) {
   const state = await openState(deps);
   if (state === undefined) throw new Error('it was told to stop');
   const { engine, isDamaged, lostStateReason } = state;
@@ -117,7 +117,7 @@ for (const type of engineTypes) {
       t.deepEqual(found.slice(0, 3), [0, 0, 0]);
       t.true((found[3] as number) > 0);
       await deps.stateDirectory.resetCrashCount();
-      t.is(await deps.stateDirectory.beginIncarnation(), 0);
+      t.is(await deps.stateDirectory.incrementCrashCount(), 0);
     }));
 
   test(`${type}: if a data file or the manifest is missing, the node starts with what is left`, (t) =>
@@ -138,8 +138,8 @@ for (const type of engineTypes) {
       const expected = pairsOf(type);
       const place = new StateDirectory(directory);
       place.requestRenewal('a value does not match its checksum');
-      const sole = { ...usualLog, soleReplicas: [2 as ShardId] };
-      const blockers: Partial<StateDeps>[] = [
+      const sole = { ...usualLog, soleVoterShardIds: [2 as ShardId] };
+      const blockers: Partial<OpenStateDeps>[] = [
         { readLogMetadata: () => Promise.resolve(sole) },
         { freeBytes: () => Promise.resolve(1000) },
       ];

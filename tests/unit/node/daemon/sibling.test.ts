@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { Sibling } from '../../../../src/node/daemon/processes/sibling.js';
+import { SiblingMembership } from '../../../../src/node/daemon/processes/sibling.js';
 import type { ManagerRequest } from '../../../../src/protocol/wire/index.js';
 import { silentLogger as logger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -20,7 +20,7 @@ test('a new sibling sends no command to another cluster of the same name', async
     requested.add(op);
     return { map: aMap(1, [n1, n2, n3], { level: 16, foundingId }) };
   };
-  const sibling = new Sibling(
+  const sibling = new SiblingMembership(
     {
       clock,
       logger,

@@ -8,12 +8,12 @@ import test from '#ava';
 import type { Logger } from '../../../../src/base/index.js';
 import { FaultFile } from '../../../../src/node/faults/index.js';
 import {
+  type ActiveFaultsReport,
+  faultsReportPathOf,
   mergeNodeFaults,
   type NodeFaults,
-  type NodeFaultsSeen,
   parseNodeFaults,
-  readNodeFaultsSeen,
-  seenPathOf,
+  readActiveFaultsReport,
   writeNodeFaults,
 } from '../../../../src/protocol/node-faults/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
@@ -26,7 +26,7 @@ type Followed = {
   readonly lines: readonly string[];
   /** Lets the node poll the file `count` times. */
   readonly looks: (count: number) => Promise<void>;
-  readonly seen: () => Promise<NodeFaultsSeen>;
+  readonly seen: () => Promise<ActiveFaultsReport>;
 };
 
 const following = (body: (followed: Followed) => Promise<void>): Promise<void> =>
@@ -45,8 +45,8 @@ const following = (body: (followed: Followed) => Promise<void>): Promise<void> =
         while (clock.pendingTimers === 0) await new Promise((resolve) => setImmediate(resolve));
       }
     };
-    const seen = async (): Promise<NodeFaultsSeen> => {
-      const found = await readNodeFaultsSeen(path);
+    const seen = async (): Promise<ActiveFaultsReport> => {
+      const found = await readActiveFaultsReport(path);
       if (found === undefined) throw new Error('the node has said nothing');
       return found;
     };
@@ -119,9 +119,9 @@ test('counters are reported at most every 100 ms', (t) =>
     await looks(1);
     t.is((await seen()).refusedWrites, 2);
     t.is((await seen()).delayedWrites, 7);
-    rmSync(seenPathOf(path));
+    rmSync(faultsReportPathOf(path));
     await looks(4);
-    t.is(await readNodeFaultsSeen(path), undefined, 'without news nothing is written');
+    t.is(await readActiveFaultsReport(path), undefined, 'without news nothing is written');
   }));
 
 test('several faults of a node combine: any full disk, all delays, all offsets', (t) => {

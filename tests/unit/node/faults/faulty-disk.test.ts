@@ -76,7 +76,7 @@ test('a log on a full disk goes on to the end of its segments, then waits, and l
   t.true(last.isDone());
   t.false(wal.isFull);
   memory.crash();
-  t.deepEqual(textsOf((await openLog(memory)).recovered.get(one)), texts);
+  t.deepEqual(textsOf((await openLog(memory)).recoveredGroups.get(one)), texts);
 });
 
 test('a slow disk completes every write after the delay, and not before it is durable', async (t) => {

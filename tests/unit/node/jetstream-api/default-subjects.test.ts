@@ -2,7 +2,7 @@
 import test from '#ava';
 import { DefaultSubjects } from '../../../../src/node/jetstream-api/default-subjects.js';
 import { WriteSubjects } from '../../../../src/node/jetstream-api/receiver/write-subjects.js';
-import { fixedReception } from '../../../../src/node/reception/index.js';
+import { alwaysSubscribedReception } from '../../../../src/node/reception/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 type Handler = (message: object) => void;
@@ -34,7 +34,7 @@ function start(keepsStreams = false) {
   };
   const handle = ({ subject }: { subject: string }) => handled.push(subject);
   const writeSubjects = new WriteSubjects();
-  const reception = fixedReception(bus as never);
+  const reception = alwaysSubscribedReception(bus as never);
   const deps = { bus, clock, logger: silentLogger, cluster: 'own', handle, canReplyTo: () => true };
   const subjects = new DefaultSubjects({ ...deps, reception, writeSubjects } as never);
   writeSubjects.subscribeAll((subject, queue) =>

@@ -7,16 +7,16 @@ const entries = (op: ConsumerEntry['op'], keys: string): ConsumerEntry[] =>
   [...keys].map((key) => ({ op, key, revision: 1, value: undefined, valueBytes: 0 }));
 
 test('the consumer with the most keys forgets them', (t) => {
-  const pool = { members: new Set<ConsumerKnownKeys>(), freeBytes: 6 * 65 };
+  const pool = { trackers: new Set<ConsumerKnownKeys>(), freeBytes: 6 * 65 };
   const [large, small] = [new ConsumerKnownKeys(pool), new ConsumerKnownKeys(pool)];
   large.record(entries('put', 'abcd'));
   small.record(entries('put', 'abab'));
   t.is(pool.freeBytes, 0);
   small.record([...entries('put', 'cd'), ...entries('del', 'ax')]);
-  t.deepEqual([large.isForgotten, small.isForgotten], [true, false]);
+  t.deepEqual([large.hasDiscardedKeys, small.hasDiscardedKeys], [true, false]);
   small.beginListing();
   small.record(entries('put', 'c'));
   t.deepEqual(small.unlistedKeys, ['b', 'd']);
-  for (const known of [large, small]) known.forget();
+  for (const known of [large, small]) known.discardKeys();
   t.is(pool.freeBytes, 6 * 65);
 });

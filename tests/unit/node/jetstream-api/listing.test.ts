@@ -16,9 +16,9 @@ test('only the first values are kept, and a page is measured with the values tha
   const listing = new Listing(new ConsumerMemoryBudget(300_000, () => false), true);
   for (const key of 'abcdefg') listing.setNewest(put(key, 100_000));
   listing.setNewest({ op: 'del', key: 'g', revision: 2, value: undefined, valueBytes: 0 });
-  listing.seal(0);
+  listing.sortForDelivery(0);
   t.is(listing.count, 7);
-  const page = () => listing.take().map(({ key, value }) => `${key}${value === undefined ? '' : '+'}`);
+  const page = () => listing.takePage().map(({ key, value }) => `${key}${value === undefined ? '' : '+'}`);
   t.deepEqual([page(), page(), page(), listing.count], [['a+', 'b+', 'c'], ['d', 'e', 'f'], ['g'], 0]);
 });
 
@@ -36,8 +36,8 @@ test('a listing is TOO_LARGE on its own, and BUSY beside others until they give 
   t.throws(() => second.setNewest(put('b', 6000)), { code: 'BUSY' });
   idle = first;
   second.setNewest(put('b', 6000));
-  second.seal(0);
-  t.deepEqual([first.keys, second.take().length], [[], 1]);
+  second.sortForDelivery(0);
+  t.deepEqual([first.keys, second.takePage().length], [[], 1]);
   t.notThrows(() => first.setNewest(put('c', 9800)));
 });
 
@@ -46,8 +46,8 @@ test('after an interruption at any point, the entries that the client lacks come
     const listing = new Listing(new ConsumerMemoryBudget(1e6, () => false), false);
     // As in three shards, each revision occurs three times.
     for (let at = 0; at < 12; at++) listing.setNewest({ ...put(`key${(at * 5) % 12}`, 1), revision: 1 + (at % 4) });
-    listing.seal(startRevision);
-    return listing.take();
+    listing.sortForDelivery(startRevision);
+    return listing.takePage();
   };
   const whole = listed(0);
   for (let received = 1; received < whole.length; received++) {

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
-import { streamInfo } from '../../../../src/node/jetstream-api/stream-info.js';
+import { handleStreamInfo } from '../../../../src/node/jetstream-api/stream-info.js';
 import type { JetStreamDeps } from '../../../../src/node/jetstream-api/streams.js';
 import { echoMetadataKey, encodeEchoedSettings, normalizeBucket } from '../../../../src/protocol/wire/index.js';
 
@@ -102,6 +102,6 @@ test('the hidden settings of a sharded bucket are no labels, and outlast an upda
 
 test('while the manager may be of release 0.3, the info has the field by which its kvctl knows Ringraft', async (t) => {
   const fieldAt = async (level: number) =>
-    Reflect.get(await streamInfo(depsOf({}, true, level), 'KV_b', {}), 'served_by');
+    Reflect.get(await handleStreamInfo(depsOf({}, true, level), 'KV_b', {}), 'served_by');
   t.deepEqual([await fieldAt(15), await fieldAt(16)], ['ringraft', undefined]);
 });

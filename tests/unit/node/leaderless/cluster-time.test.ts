@@ -21,7 +21,7 @@ function newNode(errorMs = 0, peers = [n2, n3]) {
     after: () => ({ cancel: () => {} }),
     defer: () => {},
   });
-  time.refresh(peers);
+  time.updatePeers(peers);
   const read = (node = n2, offMs = 0): void => time.recordReading(node, trueMs() + offMs, state.nowMs);
   return { state, trueMs, time, read, times: new HybridClock(time) };
 }
@@ -43,7 +43,7 @@ for (const errorMs of [5000, -5000, 20_000 * hourMs, -20_000 * hourMs]) {
     state.errorMs = errorMs;
     state.nowMs += 60_000;
     t.is(times.next(), trueMs() * 1000);
-    time.refresh([n2]);
+    time.updatePeers([n2]);
     t.deepEqual([time.wallMs(), time.errorMs], [trueMs(), errorMs]);
     state.errorMs = 0;
     t.is(time.errorMs, 0);
@@ -56,7 +56,7 @@ test('cluster time moves when a majority of the clocks move', (t) => {
   read(n2, hourMs);
   t.is(time.wallMs(), trueMs());
   state.errorMs = hourMs;
-  time.refresh([n2, n3]);
+  time.updatePeers([n2, n3]);
   t.deepEqual([time.wallMs(), time.errorMs], [trueMs() + hourMs, 0]);
 });
 
@@ -82,9 +82,9 @@ test('a wrong clock that is not read again makes no majority with the next wrong
   const { state, time, read, trueMs } = newNode();
   read(n2);
   read(n3, hourMs);
-  t.deepEqual(time.takeOutliers(), [n3]);
+  t.deepEqual(time.discardOutlierReadings(), [n3]);
   state.errorMs = hourMs;
-  time.refresh([n2, n3]);
+  time.updatePeers([n2, n3]);
   t.is(time.wallMs(), trueMs());
 });
 
@@ -102,20 +102,20 @@ test('values are removed up to a time that a majority of the replicas has just s
 test('a node without peers follows its clock, and removes nothing by a jump until that has lasted an hour', (t) => {
   const { state, time, trueMs } = newNode(0, []);
   state.errorMs = 24 * hourMs;
-  time.refresh([]);
+  time.updatePeers([]);
   t.is(time.wallMs(), trueMs() + 24 * hourMs);
   t.is(time.expiredUpToMs([n1], n1), trueMs() + 1000);
   state.nowMs += hourMs + 1;
-  time.refresh([]);
+  time.updatePeers([]);
   t.is(time.expiredUpToMs([n1], n1), trueMs() + 24 * hourMs);
 });
 
 test('a node that starts alone with a clock behind its data knows the time once the clock is set', (t) => {
   const { state, time, trueMs } = newNode(-hourMs);
   time.raiseFloor(trueMs());
-  t.deepEqual([time.isUnknown, time.errorMs], [true, -hourMs]);
+  t.deepEqual([time.isTimeUnknown, time.errorMs], [true, -hourMs]);
   state.errorMs = 0;
-  t.deepEqual([time.isUnknown, time.wallMs()], [false, trueMs()]);
+  t.deepEqual([time.isTimeUnknown, time.wallMs()], [false, trueMs()]);
 });
 
 test('timestamps grow, follow observed ones unless those are far ahead, and return after a clock is corrected', (t) => {
@@ -133,5 +133,5 @@ test('timestamps grow, follow observed ones unless those are far ahead, and retu
 test('replicas are compared as of the clock that is furthest ahead', (t) => {
   const { times, trueMs } = newNode();
   times.recordPeerTime(n2, trueMs() + hourMs);
-  t.is(times.latestMs, trueMs() + hourMs);
+  t.is(times.fastestWallClockMs, trueMs() + hourMs);
 });

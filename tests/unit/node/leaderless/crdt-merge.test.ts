@@ -52,7 +52,7 @@ function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, 
   });
   const stateOf = (copy: ReplicaState): State => ({
     object: copy['objects'].find(key),
-    seen: copy.seenOf(key),
+    seen: copy.seenDotsOf(key),
   });
   for (const [at, [from, to, drawn]] of all.entries()) {
     const [copy, other] = [copies[from] as ReplicaState, copies[to] as ReplicaState];
@@ -70,7 +70,7 @@ function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, 
     } else {
       const { object, seen: seenDots } = stateOf(copy);
       const dots = object.entries.flatMap(({ actor, number }) => [actor, number]);
-      other.receive({ seenDots, items: [{ key, dots, object }] });
+      other.mergeUpdateBatch({ seenDots, items: [{ key, dots, object }] });
     }
   }
   return copies.map(stateOf) as [State, State, State];

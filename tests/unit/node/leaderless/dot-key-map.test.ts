@@ -18,8 +18,8 @@ test('the latest of the dots that every replica has are remembered', (t) => {
   log.maxRecentDots = 1000;
   for (let at = 1; at <= 3000; at++) {
     log.record(7, at, keyOf(at));
-    if (at % 10 === 0) log.takeRecords();
-    if (at % 30 === 0) log.release();
+    if (at % 10 === 0) log.closeChunkAndTakeWrites();
+    if (at % 30 === 0) log.dropAllAsReplicated();
   }
   const numbers = known(log);
   t.is(log.size, 0, 'no replica needs them');

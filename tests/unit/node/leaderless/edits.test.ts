@@ -13,7 +13,7 @@ import {
   hasSameEntries,
   mergeObjects,
 } from '../../../../src/node/leaderless/crdt/crdt-object.js';
-import { fieldEdits } from '../../../../src/node/leaderless/crdt/edits.js';
+import { groupEditsByField } from '../../../../src/node/leaderless/crdt/edits.js';
 import { readViewOf } from '../../../../src/node/leaderless/crdt/read-view.js';
 import { emptyVector } from '../../../../src/node/leaderless/crdt/version-vector.js';
 import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
@@ -68,7 +68,7 @@ class Key {
     return this.write({
       kind: Edit,
       context,
-      edits: fieldEdits(decodeEdit(encodeEdit(parts)), this.merge, emptyBytes),
+      edits: groupEditsByField(decodeEdit(encodeEdit(parts)), this.merge, emptyBytes),
     });
   }
 

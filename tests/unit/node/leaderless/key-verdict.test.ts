@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { evaluateKey, laggingNodes } from '../../../../src/node/leaderless/anti-entropy/key-verdict.js';
+import { compareKeyReplicas, laggingNodes } from '../../../../src/node/leaderless/anti-entropy/key-verdict.js';
 import type { KeyReplicaView } from '../../../../src/node/leaderless/coordinator/reads.js';
 import { blankEntry, type CrdtEntry, EntryKind } from '../../../../src/node/leaderless/crdt/entry.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
@@ -29,7 +29,7 @@ const view = (node: string, seen: number, ...entries: readonly CrdtEntry[]): Key
   isDurable: true,
 });
 
-const judge = (now: readonly KeyReplicaView[], before = now) => evaluateKey(before, now, 3, nowMs);
+const judge = (now: readonly KeyReplicaView[], before = now) => compareKeyReplicas(before, now, 3, nowMs);
 
 test.before(initHash);
 

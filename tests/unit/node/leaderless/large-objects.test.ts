@@ -52,7 +52,7 @@ test('no key is read for a caller that has given up', async (t) => {
 test('a small write to a large key is refused while memory is full, a delete is not, and both are while the store is behind', (t) => {
   const store = {
     pendingWriteBytes: 0,
-    reader: { cachedStoredBytes: () => 250_000 } as unknown as LeaderlessStore['reader'],
+    valueReader: { cachedStoredBytes: () => 250_000 } as unknown as LeaderlessStore['valueReader'],
   };
   const memory = { writeRefusalReason: (bytes: number) => `no space for ${bytes}` };
   const large = new LargeObjectAdmission({ clock: new VirtualClock(), store, memory, maxPendingWriteBytes: 10 });
@@ -68,7 +68,7 @@ test('a small write to a large key is refused while memory is full, a delete is 
 test('uncached keys wait for a turn only while the engine returns one large object after another', (t) => {
   const store = {
     pendingWriteBytes: 0,
-    reader: { cachedStoredBytes: () => undefined } as unknown as LeaderlessStore['reader'],
+    valueReader: { cachedStoredBytes: () => undefined } as unknown as LeaderlessStore['valueReader'],
   };
   const large = new LargeObjectAdmission({ clock: new VirtualClock(), store, maxPendingWriteBytes: 10 });
   const request = (more?: Partial<CoordinatedRequest>) =>

@@ -82,7 +82,7 @@ async function startNode(t: ExecutionContext) {
 
 async function sync(copy: StoredReplica, name: string): Promise<void> {
   await copy.lock();
-  await copy.receiveRange(stretchWith(name), []);
+  await copy.applySyncRange(stretchWith(name), []);
   copy.unlock();
 }
 
@@ -117,7 +117,7 @@ test('a replica does not leave in the middle of a stretch', async (t) => {
   copies.remove(testShard);
   await held;
   copies.remove(testShard);
-  await copy.receiveRange(stretchWith('key'), []);
+  await copy.applySyncRange(stretchWith('key'), []);
   copy.unlock();
   t.false(copy.isRemoved);
   t.deepEqual(await valuesOf(copy, 'key'), ['key']);
@@ -125,5 +125,5 @@ test('a replica does not leave in the middle of a stretch', async (t) => {
 
 test('a replica that stays must be held for a stretch', async (t) => {
   const copy = await (await startNode(t)).replica();
-  t.throws(() => copy.receiveRange(stretchWith('key'), []), { instanceOf: AssertionError });
+  t.throws(() => copy.applySyncRange(stretchWith('key'), []), { instanceOf: AssertionError });
 });

@@ -62,7 +62,7 @@ class Node {
 
   receive(name: string, from: Node, dots: readonly number[]): void {
     const items = [{ key: this.key(name), dots, object: from.objectOf(name) }];
-    this.copy.receive({ seenDots: from.copy.clock.base, items });
+    this.copy.mergeUpdateBatch({ seenDots: from.copy.clock.base, items });
   }
 }
 

@@ -6,7 +6,7 @@ import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import {
   type CausalContext,
-  contextAfter,
+  contextAfterWrite,
   contextOf,
   encodeCausalContext,
   encodeContextAfter,
@@ -76,11 +76,11 @@ class Side {
     const dots = [...clock.ranges()].flatMap(([actor, first, last]) =>
       Array.from({ length: last - first + 1 }, (_, at) => [actor, first + at]).flat(),
     );
-    other.copy.receive({ seenDots: clock.base, items: [{ key, dots, object: this.object }] });
+    other.copy.mergeUpdateBatch({ seenDots: clock.base, items: [{ key, dots, object: this.object }] });
   }
 
   get context(): CausalContext {
-    return contextOf(this.object, this.copy.seenOf(key));
+    return contextOf(this.object, this.copy.seenDotsOf(key));
   }
 
   view(field = ''): ReadView {
@@ -132,7 +132,7 @@ test('siblings: a writer that continues from its own write keeps the values it h
   a.do(Put, 'of another');
   const mine = a.do(Put, 'mine', { context: b.context });
   t.is(a.view().values.length, 2);
-  a.do(Put, 'mine again', { context: contextAfter(undefined, mine) });
+  a.do(Put, 'mine again', { context: contextAfterWrite(undefined, mine) });
   t.deepEqual(a.view().values.map(String).sort(), ['mine again', 'of another']);
 });
 
@@ -321,17 +321,20 @@ test('a filled replica adopts a clock once it has all that its source had at the
   const first = writer.do(Enable);
   const second = writer.do(Enable);
   const late = { seenDots: new Map(), items: [{ key, dots: first.dots, object: first.object }] };
-  from.copy.receive({ seenDots: new Map(), items: [{ key, dots: second.dots, object: second.object }] });
+  from.copy.mergeUpdateBatch({ seenDots: new Map(), items: [{ key, dots: second.dots, object: second.object }] });
   const clock = from.copy.clock.copy();
   into.copy.fullSync = { seenDots: clock.base, isDone: () => true };
   // From now on the source's clock implies that the first write was replaced, but its object does not.
-  from.copy.receive({ seenDots: writer.copy.clock.base, items: [{ key, dots: first.dots, object: second.object }] });
+  from.copy.mergeUpdateBatch({
+    seenDots: writer.copy.clock.base,
+    items: [{ key, dots: first.dots, object: second.object }],
+  });
   const { object } = from.do(Enable);
-  into.copy.receiveRange(from.copy.clock.base, [{ key, dots: [], object }], []);
-  t.false(into.copy.adopt(clock));
+  into.copy.mergeSyncRange(from.copy.clock.base, [{ key, dots: [], object }], []);
+  t.false(into.copy.adoptClock(clock));
   from.tell(into);
-  t.true(into.copy.adopt(clock));
-  into.copy.receive(late);
+  t.true(into.copy.adoptClock(clock));
+  into.copy.mergeUpdateBatch(late);
   into.do(Disable);
   t.is(into.get(), 'false');
   t.true(into.isEmpty);
@@ -348,7 +351,7 @@ test('the context of a write is the same whether it is built at once or encoded 
     const [a] = sides(merge);
     for (const given of [undefined, a.context]) {
       const written = a.do(kind, '1', given === undefined ? {} : { context: given });
-      const slowly = encodeCausalContext(contextAfter(given, written), key);
+      const slowly = encodeCausalContext(contextAfterWrite(given, written), key);
       t.deepEqual(encodeContextAfter(given, written, key), slowly, `${merge}, ${kind}`);
     }
   }

@@ -13,7 +13,7 @@ import {
 } from '../../../../src/base/index.js';
 import { Announcer } from '../../../../src/node/multiraft/announcements/announcer.js';
 import { RaftGroup } from '../../../../src/node/multiraft/groups/group.js';
-import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
+import { FailoverStamper } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { LocalMap } from '../../../../src/node/multiraft/index.js';
 import type { RaftEntry } from '../../../../src/raft/index.js';
 import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
@@ -29,7 +29,7 @@ async function fixture(announce = true) {
   const bus = new LocalBus(systemClock);
   const warnings: string[] = [];
   const raft = { isLeader: true, currentTerm: 1, configuration: { voters: [replicaId(1)] } };
-  const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
+  const spans = new FailoverStamper({ random: seededRandom(1), clock: { wallMs: () => 0 } });
   const group = new RaftGroup(testShard, replicaId(1), nodeId('n1'), raft as never, 1000, spans);
   const buckets = [aBucket({ id: orders, name: 'orders', announce }), aBucket({ id: quiet, name: 'quiet' })];
   const announcer = new Announcer({

@@ -7,7 +7,7 @@ import test from '#ava';
 import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { segmentSpace } from '../../../../src/node/daemon/data-directory/disk-space.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
-import { WaitingEngine } from '../../../../src/storage/engine/index.js';
+import { DiskSpaceWaitingEngine } from '../../../../src/storage/engine/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { getValues, writeChanges } from '../../../support/storage/engine-calls.js';
 import { memoryEngine } from '../../../support/storage/memory-engine.js';
@@ -56,10 +56,10 @@ for (const reserveBytes of [undefined, mebibyte, 0]) {
     const { diskSpace, fill } = await started(reserveBytes);
     await fill();
     t.is(diskSpace.deleteReserveBytes, 36 * mebibyte);
-    const engine = new WaitingEngine(
+    const engine = new DiskSpaceWaitingEngine(
       memoryEngine(setImmediate),
       systemClock,
-      () => diskSpace.hasEngineSpace,
+      () => diskSpace.hasEngineHeadroom,
       diskSpace,
     );
     await engine.open();
@@ -92,7 +92,7 @@ test('freed space refills the delete reserve before another program can take it'
 test('a write larger than the delete reserve does not run, and releases nothing', async (t) => {
   const { diskSpace, fill } = await started();
   await fill();
-  t.false(diskSpace.hasSpaceFor(35 * mebibyte));
+  t.false(diskSpace.hasSpaceToCopy(35 * mebibyte));
   await t.throwsAsync(
     diskSpace.lend(40 * mebibyte, async () => t.fail('it ran')),
     { code: 'ENOSPC' },
@@ -123,7 +123,10 @@ test('a batch waits after a loan was refused, and fails with all later ones afte
   const errors = [noSpace(), broken];
   const lend = <T>(_bytes: number, write: () => Promise<T>): Promise<T> =>
     errors.length > 0 ? Promise.reject(errors.shift()) : write();
-  const engine = new WaitingEngine(memoryEngine(setImmediate), systemClock, () => false, { canLend: () => true, lend });
+  const engine = new DiskSpaceWaitingEngine(memoryEngine(setImmediate), systemClock, () => false, {
+    canLend: () => true,
+    lend,
+  });
   await engine.open();
   const outcomes: unknown[] = [];
   const write = async (key: string): Promise<void> => {

@@ -21,12 +21,12 @@ test('the entry for a newer map is proposed at the first check after the entry i
   const localMap = { current: { epoch: 1 }, featureLevel: newestFeatureLevel };
   const groups = Object.assign([group], { markForTurn: () => {} });
   const proposer = new AlwaysNews({ clock: { wallMs: () => 0 }, localMap, groups } as never);
-  proposer.check(0);
+  proposer.onTick(0);
   localMap.current = { epoch: 2 };
   proposer.onMap();
-  proposer.check(10);
+  proposer.onTick(10);
   t.is(lastIndex, 1);
   raft.appliedIndex = 1;
-  proposer.check(20);
+  proposer.onTick(20);
   t.is(lastIndex, 2);
 });

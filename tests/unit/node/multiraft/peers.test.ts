@@ -40,7 +40,7 @@ function setUp() {
         if (message.type === 'HeartbeatRequest') received.push(message.round);
       },
       onUnreachable: (node) => lost.push(node),
-      onSuspicion: () => {},
+      onPeerLivenessChange: () => {},
     });
     const say = (round: number): void => {
       peers.send(peer as NodeId, shard, beat(round));
@@ -131,7 +131,7 @@ test('a node reports when it last heard from each peer, and which peers it consi
   const [received] = first.peers.status(clock.nowMs());
   t.true(received?.isSilent === false && (received.heardAgoMs ?? 0) >= 200 && (received.heardAgoMs ?? 0) <= 250);
   await clock.advance(6000);
-  first.peers.check(clock.nowMs());
+  first.peers.onTick(clock.nowMs());
   const [silent] = first.peers.status(clock.nowMs());
   t.true(silent?.isSilent === true && (silent.heardAgoMs ?? 0) > 6000);
 });
@@ -153,11 +153,11 @@ test('the time given to a group never goes back when a silent peer is heard agai
   peers.start({
     onMessage: (_from, _shard, _message, nowMs) => times.push(nowMs),
     onUnreachable: () => {},
-    onSuspicion: () => times.push(moving.nowMs()),
+    onPeerLivenessChange: () => times.push(moving.nowMs()),
   });
   first.say(1);
   await clock.advance(6000);
-  peers.check(moving.nowMs());
+  peers.onTick(moving.nowMs());
   first.say(2);
   await clock.advance(10);
   t.is(times.length, 4, 'a message, silence, its end, a message');
@@ -182,14 +182,14 @@ test('nodes without a common shard exchange few keepalives, and still never seem
       raft: { heartbeatIntervalMs: 50, electionTimeoutMs: 1000 },
     };
     const peers = new RaftPeers(bus, clock, options, silentLogger);
-    peers.start({ onMessage: () => {}, onUnreachable: () => {}, onSuspicion: (peer) => suspected.push(peer) });
+    peers.start({ onMessage: () => {}, onUnreachable: () => {}, onPeerLivenessChange: (peer) => suspected.push(peer) });
     peers.onMap(map);
     return peers;
   });
   for (let tick = 0; tick < 60; tick++) {
     for (const peers of nodes) peers.flush(clock.nowMs());
     await clock.advance(50);
-    for (const peers of nodes) peers.check(clock.nowMs());
+    for (const peers of nodes) peers.onTick(clock.nowMs());
   }
   t.deepEqual(
     nodes.map(({ counters }) => counters.envelopesSent),

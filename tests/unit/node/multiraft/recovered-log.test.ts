@@ -29,11 +29,11 @@ async function reopenedLog(): Promise<Wal> {
   return openLog(disk, { segmentBytes });
 }
 
-const weakEntriesOf = ({ recovered }: Wal): WeakRef<object>[] =>
-  (recovered.get(theShard)?.entries ?? []).map((entry) => new WeakRef(entry));
+const weakEntriesOf = ({ recoveredGroups }: Wal): WeakRef<object>[] =>
+  (recoveredGroups.get(theShard)?.entries ?? []).map((entry) => new WeakRef(entry));
 
 test('a recovered entry does not keep its segment in memory', async (t) => {
-  const [entry] = (await reopenedLog()).recovered.get(theShard)?.entries ?? [];
+  const [entry] = (await reopenedLog()).recoveredGroups.get(theShard)?.entries ?? [];
   t.is(entry?.data.length, 5000);
   t.true((entry?.data.buffer.byteLength ?? segmentBytes) < segmentBytes / 10);
 });

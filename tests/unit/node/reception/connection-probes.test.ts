@@ -34,7 +34,7 @@ test('one probe that was lost before a node reconnected does not make its former
   probes.tick([peer.node]);
   receive({ payload: encodePresence({ from: { ...peer, connection: 'c' } }) });
   probes.tick([peer.node]);
-  t.deepEqual(probes.silent, []);
+  t.deepEqual(probes.silentPresences, []);
   probes.tick([peer.node]);
-  t.deepEqual(probes.silent, [peer]);
+  t.deepEqual(probes.silentPresences, [peer]);
 });

@@ -9,7 +9,7 @@ import { type CrdtObject, decodeObject } from '../../../../src/node/leaderless/c
 import { blankEntry, EntryKind } from '../../../../src/node/leaderless/crdt/entry.js';
 import { NodeClock } from '../../../../src/node/leaderless/crdt/node-clock.js';
 import { LeaderlessRequest } from '../../../../src/node/watch/leaderless/leaderless-request.js';
-import { hasSeen } from '../../../../src/node/watch/leaderless/leaderless-token.js';
+import { tokenCoversDots } from '../../../../src/node/watch/leaderless/leaderless-token.js';
 import { KeyChangeListener } from '../../../../src/node/watch/leaderless/listeners.js';
 import { ReadAdmission, ReadQueues } from '../../../../src/node/watch/read-admission.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
@@ -52,13 +52,13 @@ async function sendRequest(since: string | undefined, selectionNumber = 5) {
     finish: () => undefined,
   };
   const keys = Object.entries(changed).map(([name, object]) => ({ key: Buffer.from(name), object }));
-  const shards = [{ shardId: shard, seen: new Map([[ours, 3]]), isForgotten: false }];
+  const shards = [{ shardId: shard, seen: new Map([[ours, 3]]), needsFullListing: false }];
   const request = new LeaderlessRequest(
     {
       clock,
       replicas: {
         arcs: { shardAt: () => shard, shards: [shard], foundingCount: 1 },
-        isLocal: () => true,
+        hasCompleteReplica: () => true,
         hasLostDots: async () => false,
         wallMs: () => clock.wallMs(),
         read: async () => ({ keys, shards, resumeAfter: undefined }),
@@ -114,10 +114,10 @@ test('a token names the dots that it has seen', async (t) => {
     events.addUpTo(ours, last);
     return new Map([[shard, events]]);
   };
-  t.true(hasSeen(response.since, bucket, [shard], upTo(3)));
-  t.false(hasSeen(response.since, bucket, [shard], upTo(4)));
-  t.false(hasSeen(response.since, { id: 4 as BucketId }, [shard], upTo(3)), 'it is of another bucket');
-  t.false(hasSeen('no token', bucket, [shard], upTo(3)));
+  t.true(tokenCoversDots(response.since, bucket, [shard], upTo(3)));
+  t.false(tokenCoversDots(response.since, bucket, [shard], upTo(4)));
+  t.false(tokenCoversDots(response.since, { id: 4 as BucketId }, [shard], upTo(3)), 'it is of another bucket');
+  t.false(tokenCoversDots('no token', bucket, [shard], upTo(3)));
 });
 
 test('after a split, a token must cover the dots of both halves, whichever is older', async (t) => {
@@ -129,7 +129,7 @@ test('after a split, a token must cover the dots of both halves, whichever is ol
     return events;
   };
   const covers = (...events: (readonly [ShardId, NodeClock])[]) =>
-    hasSeen(response.since, bucket, [shard, half], new Map(events));
+    tokenCoversDots(response.since, bucket, [shard, half], new Map(events));
   t.true(covers([shard, dots(ours, 3)]));
   t.false(covers([shard, dots(ours, 4)]));
   t.true(covers([shard, dots(ours, 3)], [half, dots(ours, 3)]));

@@ -14,7 +14,7 @@ import { pageFormatOf } from '../../../simulation/workloads/watch-load.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const shardId = 1 as ShardId;
-const shards = [{ shardId, seen: new Map(), isForgotten: false }];
+const shards = [{ shardId, seen: new Map(), needsFullListing: false }];
 const deleted = { key: Buffer.from('k'), object: { entries: [], context: new Map() } };
 
 test('a backfill through deleted keys ends its page at the budget, and the next page goes on from there', async (t) => {
@@ -36,7 +36,7 @@ test('a backfill through deleted keys ends its page at the budget, and the next 
         replicas: {
           arcs: { shardAt: () => shardId, shards: [shardId], foundingCount: 1 },
           read,
-          isLocal: () => true,
+          hasCompleteReplica: () => true,
           hasLostDots: async () => false,
           wallMs: () => 0,
         },

@@ -6,7 +6,12 @@ import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { Watches } from '../../../../src/node/watch/index.js';
-import { maxRecordsPerPage, ReadAdmission, ReadQueues, readLimits } from '../../../../src/node/watch/read-admission.js';
+import {
+  maxRecordsPerPage,
+  ReadAdmission,
+  ReadQueues,
+  readQueueLimits,
+} from '../../../../src/node/watch/read-admission.js';
 import { combineTokens, decodeToken, encodeToken } from '../../../../src/node/watch/resume-token.js';
 import { maxCachedBytes, SharedValues } from '../../../../src/node/watch/sharded/shared-values.js';
 import { WatcherGroup, WatcherGroups } from '../../../../src/node/watch/watcher-groups.js';
@@ -64,13 +69,13 @@ class Node {
       nodeId: node,
       localSource: {
         handleRequest: (request, done) => this.sendRequest(request, done),
-        countLimit: (name) => void this.limits[name]++,
+        countLimitHit: (name) => void this.limits[name]++,
       },
       map: {
         level: newestFeatureLevel,
         ...unsplit([1] as ShardId[]),
         isRemoved: () => false,
-        follows: () => false,
+        isMirror: () => false,
         leaderOf: () => node,
         replicasOf: () => [node],
         setLeaderListener: () => {},
@@ -268,7 +273,7 @@ test('of 2,000 backfills few run at a time, the rest get BUSY, and one key is se
   const all = await node.clock.until(codes);
   t.true(node.clock.nowMs() - askedMs < 3100);
   t.deepEqual(new Set(all), new Set(['ok', 'BUSY']));
-  t.is(node.counts.maxScanning, readLimits.backfills.maxRunning);
+  t.is(node.counts.maxScanning, readQueueLimits.backfills.maxRunning);
   t.is(node.counts.scans + node.limits.watchReadsRefused, 2000);
 });
 
@@ -281,16 +286,16 @@ test('no further page is made while the previous ones wait to be sent', async (t
   const request = { bucket, selection, since: undefined, timeoutMs: 9000, isFresh: false, pageFormat: pageFormatOf(9) };
   for (let at = 0; at < 20; at++) node.watches.watch(request, requester);
   await node.clock.advance(100);
-  t.is(node.counts.scans, readLimits.backfills.maxRunning);
+  t.is(node.counts.scans, readQueueLimits.backfills.maxRunning);
   sent[0]?.();
   await node.clock.advance(100);
-  t.is(node.counts.scans, readLimits.backfills.maxRunning + 1);
+  t.is(node.counts.scans, readQueueLimits.backfills.maxRunning + 1);
 });
 
 test('a backfill whose timeout passes in the queue reads nothing', async (t) => {
   const node = new Node();
   node.scanMs = 1000;
-  const running = Array.from({ length: readLimits.backfills.maxRunning }, () => node.request());
+  const running = Array.from({ length: readQueueLimits.backfills.maxRunning }, () => node.request());
   t.is(await node.clock.until(codeOf(node.request(undefined, '', { timeoutMs: 300 }))), 'BUSY');
   await node.clock.until(Promise.all(running));
   t.is(node.counts.scans, running.length);
@@ -313,8 +318,8 @@ test('backfills that are given up while a shard has no leader do not scan outsid
   const pages = await node.clock.until(Promise.all(Array.from({ length: 100 }, () => node.request(since))));
   t.true(pages.every(({ isLeaderUnreachable }) => isLeaderUnreachable));
   await node.clock.advance(5000);
-  t.is(node.counts.maxScanning, readLimits.backfills.maxRunning);
-  t.is(node.counts.scans, 1 + readLimits.backfills.maxRunning);
+  t.is(node.counts.maxScanning, readQueueLimits.backfills.maxRunning);
+  t.is(node.counts.scans, 1 + readQueueLimits.backfills.maxRunning);
   Object.assign(node, { hasLeader: true, scanMs: 0 });
   t.deepEqual((await node.catchUp(since)).events, ['put b']);
 });
@@ -333,14 +338,14 @@ test('a node that stops refuses the backfills that wait for a turn', async (t) =
   await node.clock.advance(10);
   node.watches.stop();
   await node.clock.until(codes);
-  t.is(node.counts.scans, readLimits.backfills.maxRunning);
+  t.is(node.counts.scans, readQueueLimits.backfills.maxRunning);
 });
 
 test('a request that is admitted twice gives both turns back', async (t) => {
   const queues = new ReadQueues(new VirtualClock());
   const turns = new ReadAdmission(queues, 1000);
   await Promise.all([turns.acquire('backfills'), turns.acquire('backfills')]);
-  turns.release();
+  turns.releaseBeforeWaiting();
   t.is(queues.runningCount('backfills'), 0);
 });
 

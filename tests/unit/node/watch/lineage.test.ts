@@ -7,9 +7,14 @@ import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
 import { generateIdentities } from '../../../../src/node/cluster/map/identities.js';
 import { applyChange } from '../../../../src/node/cluster/map/map-changes.js';
-import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
+import { FailoverStamper } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { combineTokens, Watches } from '../../../../src/node/watch/index.js';
-import { claimsOf, decodeToken, encodeToken, type ResumePosition } from '../../../../src/node/watch/resume-token.js';
+import {
+  decodeToken,
+  encodeToken,
+  type ResumePosition,
+  revisionClaimsOf,
+} from '../../../../src/node/watch/resume-token.js';
 import {
   type ChangeFeedRequest,
   type ChangeFeedResponse,
@@ -19,8 +24,8 @@ import {
   FailoverLog,
   type MapBucket,
   managerSubject,
+  maxFailoverSpans,
   maxRemovedIdentities,
-  maxSpans,
 } from '../../../../src/protocol/wire/index.js';
 import type { Raft } from '../../../../src/raft/index.js';
 import { pageFormatOf } from '../../../simulation/workloads/watch-load.js';
@@ -79,7 +84,7 @@ class Cluster {
     this.clock.after(since[0] === 0 ? 1 : waitMs + 1, () => {
       if (isFresh && !this.canConfirm) return done({ shards: [], notLed: [1], leaders: [''] });
       const { revision, log } = isFresh ? this.history : (this.unconfirmed ?? this.history);
-      const lacking = log.numberAt(revision) === failoverNumbers?.[0] ? {} : { failoverLog: log.bytes };
+      const lacking = log.failoverNumberAt(revision) === failoverNumbers?.[0] ? {} : { failoverLog: log.bytes };
       done({ shards: [{ shard: 1, revision, isForgotten: false, changes: [], ...lacking }], notLed: [], leaders: [] });
     });
   }
@@ -101,7 +106,7 @@ class Cluster {
         level: newestFeatureLevel,
         ...unsplit([shard.id]),
         isRemoved: () => false,
-        follows: () => false,
+        isMirror: () => false,
         leaderOf: () => node,
         replicasOf: () => [node],
         setLeaderListener: () => {},
@@ -166,11 +171,11 @@ test('leaders that write nothing cost no span; a token older than all spans cann
   };
   elect(1000, 0);
   t.false((await cluster.start()(since)).isReset);
-  elect(maxSpans - 1, 1);
+  elect(maxFailoverSpans - 1, 1);
   t.false((await cluster.start()(since)).isReset);
   elect(1, 1);
   t.like(await cluster.start()(since), { isReset: true, resetReason: 'diverged' });
-  t.is(cluster.history.log.bytes.length, 10 * maxSpans);
+  t.is(cluster.history.log.bytes.length, 10 * maxFailoverSpans);
 });
 
 test('a watcher of an idle bucket outlasts any number of leaders that write to other buckets', async (t) => {
@@ -178,7 +183,8 @@ test('a watcher of an idle bucket outlasts any number of leaders that write to o
   const sendRequest = cluster.start();
   let { since } = await sendRequest();
   for (let round = 0; round < 4; round++) {
-    for (let n = 0; n < maxSpans / 2; n++) cluster.history = led(cluster.history, 100 + round * maxSpans + n, 1);
+    for (let n = 0; n < maxFailoverSpans / 2; n++)
+      cluster.history = led(cluster.history, 100 + round * maxFailoverSpans + n, 1);
     const response = await sendRequest(since);
     t.like(response, { isReset: false, isCaughtUp: true });
     ({ since } = response);
@@ -193,7 +199,7 @@ test('a token of release 0.2 resumes and gains its lineage; one of another histo
   cluster.history = led({ ...first, revision: 4 }, 22, 6);
   const response = await cluster.start()(since);
   t.false(response.isReset);
-  t.deepEqual(claimsOf(decodeToken(response.since) as ResumePosition), [{ revision: 10, failoverNumber: 22 }]);
+  t.deepEqual(revisionClaimsOf(decodeToken(response.since) as ResumePosition), [{ revision: 10, failoverNumber: 22 }]);
 });
 
 for (const hasLineage of [true, false]) {
@@ -252,7 +258,7 @@ test('joined tokens claim the greater revision of each shard, under its own numb
   );
   const place = decodeToken(joined) as ResumePosition;
   t.like(place, { since: [5, 7, 1], identity });
-  t.deepEqual(claimsOf(place), [
+  t.deepEqual(revisionClaimsOf(place), [
     { revision: 9, failoverNumber: 4 },
     { revision: 7, failoverNumber: 2 },
     { revision: 8, failoverNumber: 6 },
@@ -276,7 +282,7 @@ test('tokens have the lengths that the manual gives', (t) => {
 });
 
 test('only the first accepted entry of a term, or after a lost connection, has a number, and none below level 15', (t) => {
-  const opener = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 5 } });
+  const opener = new FailoverStamper({ random: seededRandom(1), clock: { wallMs: () => 5 } });
   const data = encodeCommandBatch({ timeStampMs: 1, featureLevel: 15, sessions: [], commands: [] });
   const numberIn = (currentTerm: number, level = 15, isBusy = false): number | undefined => {
     let proposed = data;

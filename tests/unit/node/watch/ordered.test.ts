@@ -10,7 +10,7 @@ import { ConsumerMemoryBudget } from '../../../../src/node/jetstream-api/consume
 import { OrderedBucketSource } from '../../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
 import { parseConsumerSettings } from '../../../../src/node/jetstream-api/consumers/settings.js';
 import type { OrderedBucket, WatchResponseEvent } from '../../../../src/node/watch/index.js';
-import { OrderedReads, retainedVersions } from '../../../../src/node/watch/ordered/ordered-reads.js';
+import { OrderedReads, retainedVersionsQuery } from '../../../../src/node/watch/ordered/ordered-reads.js';
 import { OrderedRequest } from '../../../../src/node/watch/ordered/ordered-request.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
@@ -61,16 +61,16 @@ function nodeOf(t: ExecutionContext) {
   let answerPoll = (_: object): void => {};
   const sendRequest = async (_: string, { isFresh }: ChangeFeedRequest) =>
     isFresh ? { versions: script.shift() ?? t.fail('an unexpected read') } : new Promise((done) => (answerPoll = done));
-  const leaders = { nodeFor: () => 'n1', recordLeader: () => {} };
+  const leaders = { nodeToAskFor: () => 'n1', recordLeader: () => {} };
   const reads = new OrderedReads({
     clock,
     changeRequests: { send: sendRequest },
     leaders,
     shardAt: () => 1,
-    checkBucket: () => {},
+    checkBucketWatchable: () => {},
   } as never);
   const follow = (after: number, shardRevision: number, waitMs: number) => {
-    const query = { ...retainedVersions, retainedUpTo: 0, after, shardRevision, failoverNumber: 1 };
+    const query = { ...retainedVersionsQuery, retainedUpTo: 0, after, shardRevision, failoverNumber: 1 };
     return reads.follow(bucket, selection, query, { isFresh: false, waitMs, timeoutMs: hourMs });
   };
   return {
@@ -214,7 +214,7 @@ test('a watcher at revision 0 does not get purged values from the memory of the 
 test('a prefix that is longer than any key is refused, and does not make the leader seem silent', async (t) => {
   const { reads, script } = nodeOf(t);
   const read = (bytes: number) =>
-    reads.read(bucket, { prefix: Buffer.alloc(bytes), isExact: true }, retainedVersions, hourMs);
+    reads.read(bucket, { prefix: Buffer.alloc(bytes), isExact: true }, retainedVersionsQuery, hourMs);
   script.push(pageOf({}, { upTo: 1, head: {} }));
   await t.throwsAsync(read(65_536), { code: 'TOO_LARGE' });
   t.like(await read(65_535), { upTo: 1 });

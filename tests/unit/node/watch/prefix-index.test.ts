@@ -16,7 +16,7 @@ test('a key finds every matching watch, also after others have been removed', (t
     for (const key of keys) {
       const bytes = Buffer.from(key);
       const expected = [...all.keys()].filter((at) => at % 3 !== 0 && isSelected(all[at] as (typeof all)[0], bytes));
-      const given = [...waiting.matching(bytes)].sort((one, other) => one - other);
+      const given = [...waiting.watchesMatching(bytes)].sort((one, other) => one - other);
       if (JSON.stringify(given) !== JSON.stringify(expected)) throw new Error(`${key}: ${given}, not ${expected}`);
       found += given.length;
     }

@@ -22,7 +22,7 @@ const watches = new Watches({
     level: newestFeatureLevel,
     ...unsplit([1 as ShardId]),
     isRemoved: ({ id }) => id === 7,
-    follows: () => false,
+    isMirror: () => false,
     leaderOf: () => node,
     replicasOf: () => [node],
     setLeaderListener: () => {},

@@ -65,7 +65,7 @@ test('missed changes are requested from all shards at once', async (t) => {
         level: newestFeatureLevel,
         ...unsplit(shards),
         isRemoved: () => false,
-        follows: () => false,
+        isMirror: () => false,
         leaderOf,
         replicasOf: (shard) => [leaderOf(shard)],
         setLeaderListener: () => {},

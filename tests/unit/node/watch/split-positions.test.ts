@@ -5,7 +5,7 @@
 import test from '#ava';
 import type { ShardId } from '../../../../src/base/index.js';
 import type { ResumePosition } from '../../../../src/node/watch/resume-token.js';
-import { convertAfterSplits } from '../../../../src/node/watch/sharded/split-positions.js';
+import { convertPositionAfterSplits } from '../../../../src/node/watch/sharded/split-positions.js';
 
 /** The cluster was bootstrapped with shards 1 and 2. Shard 3 was split off 1, and then shard 4. */
 const shards = [1, 4, 3, 2] as ShardId[];
@@ -20,15 +20,19 @@ const placeAt = (since: readonly number[], more: Partial<ResumePosition> = {}): 
 });
 
 test('each half resumes from the revision of its parent shard', (t) => {
-  t.deepEqual(convertAfterSplits(placeAt([10, 20]), shards, 2).position?.since, [10, 10, 10, 20]);
-  t.like(convertAfterSplits(placeAt([10, 30, 20]), shards, 2), {
+  t.deepEqual(convertPositionAfterSplits(placeAt([10, 20]), shards, 2).position?.since, [10, 10, 10, 20]);
+  t.like(convertPositionAfterSplits(placeAt([10, 30, 20]), shards, 2), {
     position: { since: [10, 10, 30, 20] },
     unverifiedShards: [],
   });
 });
 
 test('changes that were sent ahead in a split shard are requested from its leaders again', (t) => {
-  const { position, unverifiedShards } = convertAfterSplits(placeAt([10, 30, 20], { ahead: [99, 35, 20] }), shards, 2);
+  const { position, unverifiedShards } = convertPositionAfterSplits(
+    placeAt([10, 30, 20], { ahead: [99, 35, 20] }),
+    shards,
+    2,
+  );
   t.deepEqual(
     [position?.ahead, unverifiedShards],
     [
@@ -41,20 +45,24 @@ test('changes that were sent ahead in a split shard are requested from its leade
 test('a backfill resumes, but not from the middle of the removals of a split shard', (t) => {
   const readingAt = (shard: number) => ({ targets: [15, 25], removals: { shard, revision: 12 }, lastKey: undefined });
   t.deepEqual(
-    convertAfterSplits(placeAt([10, 20], { backfillProgress: readingAt(1) }), shards, 2).position?.backfillProgress,
+    convertPositionAfterSplits(placeAt([10, 20], { backfillProgress: readingAt(1) }), shards, 2).position
+      ?.backfillProgress,
     {
       targets: [15, 15, 15, 25],
       removals: { shard: 3, revision: 12 },
       lastKey: undefined,
     },
   );
-  t.is(convertAfterSplits(placeAt([10, 20], { backfillProgress: readingAt(0) }), shards, 2).position, undefined);
+  t.is(
+    convertPositionAfterSplits(placeAt([10, 20], { backfillProgress: readingAt(0) }), shards, 2).position,
+    undefined,
+  );
 });
 
 test('a token of more shards, or of fewer than there ever were, is ignored', (t) => {
-  t.deepEqual(convertAfterSplits(placeAt([1, 2, 3, 4, 5]), shards, 2), {
+  t.deepEqual(convertPositionAfterSplits(placeAt([1, 2, 3, 4, 5]), shards, 2), {
     position: undefined,
     unverifiedShards: [0, 1, 2, 3],
   });
-  t.deepEqual(convertAfterSplits(placeAt([1]), shards, 2), { position: undefined, unverifiedShards: [] });
+  t.deepEqual(convertPositionAfterSplits(placeAt([1]), shards, 2), { position: undefined, unverifiedShards: [] });
 });

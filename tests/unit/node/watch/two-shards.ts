@@ -67,7 +67,7 @@ export class Shards {
       level: newestFeatureLevel,
       ...unsplit([1, 2] as ShardId[]),
       isRemoved: () => false,
-      follows: () => false,
+      isMirror: () => false,
       leaderOf: () => node,
       replicasOf: () => [node],
       setLeaderListener: () => {},

@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { writeOperation } from '../../../../src/client/core/index.js';
-import { isAllowedInTransaction } from '../../../../src/protocol/wire/nats-api/order-header.js';
 import { headersByField, requestOptions, writeFlagOptions } from '../../../../src/protocol/operations/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { copyWriteFlags, hasWriteFlags, OperationKind } from '../../../../src/protocol/wire/index.js';
+import { isAllowedInTransaction } from '../../../../src/protocol/wire/nats-api/order-header.js';
 
 test('every option of the NATS API has a field in service.proto, and a header unless it is a condition', (t) => {
   for (const { name, field, header, isCondition } of requestOptions) {

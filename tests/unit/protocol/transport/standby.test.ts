@@ -1,8 +1,8 @@
 /** Goal: a standby chooses its server, judges permissions and parses leaf messages correctly. */
 import test from '#ava';
 import {
-  fitnessAmong,
   fitnessOf,
+  fitnessWithOldServers,
   permitsSubject,
   serverKey,
   standbyFitness,
@@ -28,8 +28,8 @@ test("a standby prefers another server of the receiver's cluster, if both are of
 });
 
 test('beside an older server, no newer one can have a standby', (t) => {
-  for (const id of ['A', 'B']) t.is(fitnessAmong(true, server(id, '2.11.0'), 'A@east'), standbyFitness.none);
-  t.is(fitnessAmong(true, server('A', '2.9.10'), 'A'), standbyFitness.best);
+  for (const id of ['A', 'B']) t.is(fitnessWithOldServers(true, server(id, '2.11.0'), 'A@east'), standbyFitness.none);
+  t.is(fitnessWithOldServers(true, server('A', '2.9.10'), 'A'), standbyFitness.best);
 });
 
 test('a subject is permitted only as a whole', (t) => {

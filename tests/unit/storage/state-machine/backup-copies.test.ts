@@ -12,7 +12,7 @@ import {
   encodeRestoredKey,
   KeyChange,
 } from '../../../../src/protocol/wire/index.js';
-import { maxPlainLineBytes } from '../../../../src/storage/state-machine/backups/line-buffer.js';
+import { maxFastPathLineBytes } from '../../../../src/storage/state-machine/backups/line-buffer.js';
 import {
   decodeRemovalsFrom,
   encodeRemovalsFrom,
@@ -108,9 +108,9 @@ test('the fast path writes the same lines as the general one', async (t) => {
     } while (after !== undefined);
     return text;
   };
-  const general = await textOf(maxPlainLineBytes - 1);
+  const general = await textOf(maxFastPathLineBytes - 1);
   t.is(general.split('\n').length - 1, commands.length - 2);
-  t.is(await textOf(maxPlainLineBytes), general);
+  t.is(await textOf(maxFastPathLineBytes), general);
 });
 
 test('a long record gets a chunk of its own', async (t) => {

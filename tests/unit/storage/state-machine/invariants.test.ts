@@ -56,7 +56,7 @@ test('an ordered bucket that is ahead of its shard is never written', async (t) 
 test('the data of a live bucket is never deleted', async (t) => {
   const fixture = await startStore();
   await fixture.apply({ commands: [{ key: 'a', value: '1' }] });
-  const cleaner = Reflect.get(fixture.store, 'cleaner');
+  const cleaner = Reflect.get(fixture.store, 'shardCleaner');
   cleaner.removeBucket(Reflect.get(fixture.store, 'shards').get(testShard), bucket);
   await cleaner.runPromise;
   t.regex(String(fixture.failures), /only the data of a dropped bucket/);

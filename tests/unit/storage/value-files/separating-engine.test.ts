@@ -12,7 +12,7 @@ import { type Engine, openEngine } from '../../../../src/storage/engine/index.js
 import {
   decompressOnly,
   defaultValueLimits,
-  type SeparatingEngine,
+  type ValueSeparatingEngine,
 } from '../../../../src/storage/value-files/index.js';
 import { testSeed } from '../../../support/seed.js';
 import {
@@ -35,9 +35,12 @@ const json = (bytes: number): string =>
   JSON.stringify(Array.from({ length: bytes / 16 }, (_, at) => ({ id: at, name: `city ${at % 50}` }))).slice(0, bytes);
 const keys = (count: number): string[] => Array.from({ length: count }, (_, at) => `d${String(at).padStart(4, '0')}`);
 const ofKeys = { gte: Buffer.from('d'), lt: Buffer.from('e') };
-const small = { ...defaultValueLimits, minFileBytes: 200_000, slackBytes: 200_000, minSurveyPauseMs: 10 };
+const small = { ...defaultValueLimits, minFileBytes: 200_000, minTotalBytesForGc: 200_000, minSurveyPauseMs: 10 };
 
-async function opened<T>(engine: SeparatingEngine, work: (engine: SeparatingEngine) => Promise<T>): Promise<T> {
+async function opened<T>(
+  engine: ValueSeparatingEngine,
+  work: (engine: ValueSeparatingEngine) => Promise<T>,
+): Promise<T> {
   await engine.open();
   try {
     return await work(engine);
@@ -124,7 +127,7 @@ test('space is reclaimed down to 1.5 times the live data, and ranges report thei
       );
       t.true(bytesIn(directory) > 4_000_000);
       engine.separatedValues.startReclaiming();
-      await until(() => bytesIn(directory) <= 1.5 * 2_000_000 + small.slackBytes);
+      await until(() => bytesIn(directory) <= 1.5 * 2_000_000 + small.minTotalBytesForGc);
       t.deepEqual(await drainIterator(engine.iterate(ofKeys)), kept);
       t.is(engine.separatedValues.liveBytesIn(Buffer.from('e'), fullKeyRange.lt), 0);
       const ofRange = () => engine.separatedValues.liveBytesIn(ofKeys.gte, ofKeys.lt);

@@ -8,8 +8,8 @@ import test from '#ava';
 import { type Engine, type EngineTable, openEngine } from '../../../../src/storage/engine/index.js';
 import {
   defaultValueLimits,
-  type SeparatingEngine,
   type ValueFileDeps,
+  type ValueSeparatingEngine,
 } from '../../../../src/storage/value-files/index.js';
 import { type Disk, type DiskFile, nodeDisk } from '../../../../src/storage/wal/index.js';
 import { drainIterator, type EngineChange, getValues, writeChanges } from '../../../support/storage/engine-calls.js';
@@ -57,7 +57,7 @@ class Tree {
 const over = <T>(
   tree: Tree,
   deps: Partial<ValueFileDeps>,
-  work: (engine: SeparatingEngine) => Promise<T>,
+  work: (engine: ValueSeparatingEngine) => Promise<T>,
 ): Promise<T> =>
   inDirectory('values', async (directory) => {
     const engine = valueEngine(directory, { tree: tree.engine, ...deps });
@@ -151,46 +151,50 @@ test('values that the disk returns at once take no asynchronous read, and the ot
 test('while a file of many small values is collected, small values stay in the tree and no writer waits for its end', (t) => {
   const tree = new Tree(largeTreeBytes);
   const count = 8000;
-  return over(tree, { limits: { ...defaultValueLimits, slackBytes: 0, minSurveyPauseMs: 10 } }, async (engine) => {
-    const all = changesOf(0, count);
-    await writeChanges(engine, all);
-    await writeChanges(
-      engine,
-      all.slice(100).map(([key]): EngineChange => [key, undefined]),
-    );
-    // Stops the mover before each slice but the first, which has the live values. Surveys look up fewer keys.
-    const slices: (() => void)[] = [];
-    let seen = 0;
-    tree.beforeLookUp = (keys) =>
-      keys < 512 || seen++ === 0 ? Promise.resolve() : new Promise((resolve) => slices.push(resolve));
-    engine.separatedValues.startReclaiming();
-    await until(() => slices.length > 0);
-    const { writtenBytes } = engine.separatedValues.metrics();
-    await writeChanges(engine, changesOf(count, count + 10));
-    t.is(engine.separatedValues.metrics().writtenBytes, writtenBytes);
+  return over(
+    tree,
+    { limits: { ...defaultValueLimits, minTotalBytesForGc: 0, minSurveyPauseMs: 10 } },
+    async (engine) => {
+      const all = changesOf(0, count);
+      await writeChanges(engine, all);
+      await writeChanges(
+        engine,
+        all.slice(100).map(([key]): EngineChange => [key, undefined]),
+      );
+      // Stops the mover before each slice but the first, which has the live values. Surveys look up fewer keys.
+      const slices: (() => void)[] = [];
+      let seen = 0;
+      tree.beforeLookUp = (keys) =>
+        keys < 512 || seen++ === 0 ? Promise.resolve() : new Promise((resolve) => slices.push(resolve));
+      engine.separatedValues.startReclaiming();
+      await until(() => slices.length > 0);
+      const { writtenBytes } = engine.separatedValues.metrics();
+      await writeChanges(engine, changesOf(count, count + 10));
+      t.is(engine.separatedValues.metrics().writtenBytes, writtenBytes);
 
-    let isWritten = false;
-    void writeChanges(engine, [['dlarge', noise('', 2000)]]).then(() => {
-      isWritten = true;
-    });
-    await until(() => engine.separatedValues.metrics().writtenBytes > writtenBytes);
-    await getValues(engine, ['d']);
-    t.false(isWritten, 'the writer of a large value is paced');
-    while (!isWritten) {
+      let isWritten = false;
+      void writeChanges(engine, [['dlarge', noise('', 2000)]]).then(() => {
+        isWritten = true;
+      });
+      await until(() => engine.separatedValues.metrics().writtenBytes > writtenBytes);
+      await getValues(engine, ['d']);
+      t.false(isWritten, 'the writer of a large value is paced');
+      while (!isWritten) {
+        slices.shift()?.();
+        await until(() => isWritten || slices.length > 0);
+      }
+      t.true(engine.separatedValues.metrics().bytes > count * 256, 'the file is still there');
+
+      tree.beforeLookUp = () => Promise.resolve();
       slices.shift()?.();
-      await until(() => isWritten || slices.length > 0);
-    }
-    t.true(engine.separatedValues.metrics().bytes > count * 256, 'the file is still there');
-
-    tree.beforeLookUp = () => Promise.resolve();
-    slices.shift()?.();
-    await until(() => engine.separatedValues.metrics().bytes < 100_000);
-    t.deepEqual(await drainIterator(engine.iterate(ofKeys)), [
-      ...all.slice(0, 100),
-      ...changesOf(count, count + 10),
-      ['dlarge', noise('', 2000)],
-    ]);
-  });
+      await until(() => engine.separatedValues.metrics().bytes < 100_000);
+      t.deepEqual(await drainIterator(engine.iterate(ofKeys)), [
+        ...all.slice(0, 100),
+        ...changesOf(count, count + 10),
+        ['dlarge', noise('', 2000)],
+      ]);
+    },
+  );
 });
 
 test('a file that is receiving its first values is not taken for garbage', (t) => {

@@ -73,7 +73,7 @@ test('pitfall 9: what is not durable at a crash was never acknowledged', async (
   wal.appendEntries(one, entriesOf(2, ['lost']));
   wal.commit(() => t.fail('acknowledged before it was durable'));
   disk.crash();
-  t.deepEqual(textsOf((await openLog(disk)).recovered.get(one)), ['1:acknowledged']);
+  t.deepEqual(textsOf((await openLog(disk)).recoveredGroups.get(one)), ['1:acknowledged']);
 });
 
 test('pitfall 34: a failed write poisons the log: every commit fails and nothing is written again', async (t) => {
@@ -134,7 +134,7 @@ test('pitfall 34: on a full disk the log waits at a segment boundary, and resume
   t.deepEqual(errors, []);
   t.is(acknowledged, 20);
   disk.crash();
-  const group = (await openLog(disk, { segmentBytes: 1000 })).recovered.get(one);
+  const group = (await openLog(disk, { segmentBytes: 1000 })).recoveredGroups.get(one);
   t.is(group?.entries.length, 20);
   t.is(group?.damage, undefined);
 });
@@ -145,5 +145,5 @@ test('closing writes what was appended, and reopening reads it', async (t) => {
   await wal.close();
   await wal.close();
   disk.crash();
-  t.deepEqual(textsOf((await openLog(disk)).recovered.get(one)), ['1:a', '2:b']);
+  t.deepEqual(textsOf((await openLog(disk)).recoveredGroups.get(one)), ['1:a', '2:b']);
 });

@@ -73,9 +73,9 @@ test('a crash while damaged segments are removed one by one never resurrects the
       // Start twice: what the first start does to the files must not affect the second.
       const left = MemoryDisk.fromImage(image);
       for (const start of ['first', 'second']) {
-        const { recovered } = await openLog(left, { segmentBytes });
+        const { recoveredGroups } = await openLog(left, { segmentBytes });
         for (const group of [one, two]) {
-          const found = recovered.get(group);
+          const found = recoveredGroups.get(group);
           const state = `${after} batches after, ${gone} of ${old.length} gone, ${start} start`;
           t.is(found?.replicaId, second, state);
           t.is(found?.damage, undefined, state);

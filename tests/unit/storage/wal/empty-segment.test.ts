@@ -30,8 +30,8 @@ test('a fresh segment left empty by a first write too large for it is no gap, st
     disk.crash();
     wal = await openLog(disk, { segmentBytes });
     t.is(wal.damage, undefined);
-    t.is(wal.recovered.get(one)?.damage, undefined);
-    t.deepEqual(textsOf(wal.recovered.get(one)), texts);
+    t.is(wal.recoveredGroups.get(one)?.damage, undefined);
+    t.deepEqual(textsOf(wal.recoveredGroups.get(one)), texts);
     if (start === 3) continue;
     wal.appendEntries(one, entriesOf(texts.length + 1, [large]));
     await commitLog(wal);
@@ -59,6 +59,6 @@ test('a segment with data that goes missing between two others is still reported
   const [path, bytes] = rest[0] as [string, Buffer];
   // Only the header is left, as in an unused segment. The batch numbers reveal the gap.
   emptied.set(path, Buffer.from(bytes).fill(0, 24));
-  const { recovered } = await openLog(MemoryDisk.fromImage(emptied), { segmentBytes });
-  t.not(recovered.get(one)?.damage, undefined);
+  const { recoveredGroups } = await openLog(MemoryDisk.fromImage(emptied), { segmentBytes });
+  t.not(recoveredGroups.get(one)?.damage, undefined);
 });

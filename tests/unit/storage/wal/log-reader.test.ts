@@ -59,7 +59,7 @@ test('skipping entries frees their segments, and keeps all later entries', async
 test('a restart deletes retained segments instead of loading them', async (t) => {
   const disk = MemoryDisk.fromImage((await written(70)).disk.image());
   const wal = await openLog(disk);
-  t.deepEqual([wal.damage, wal.recovered.get(own)?.snapshot.index], [undefined, 70]);
+  t.deepEqual([wal.damage, wal.recoveredGroups.get(own)?.snapshot.index], [undefined, 70]);
   t.true(disk.image().size <= 3, [...disk.image().keys()].join());
 });
 

@@ -29,7 +29,7 @@ const shape = (entries: readonly RaftEntry[]): string =>
   entries.map(({ index, term, data }) => `${index}/${term}/${data}`).join();
 
 const texts = (wal: Wal, id: ShardId = shard): string[] =>
-  (wal.recovered.get(id)?.entries ?? []).map(({ data }) => data.toString());
+  (wal.recoveredGroups.get(id)?.entries ?? []).map(({ data }) => data.toString());
 
 test('committed groups, hard states and entries are recovered', async (t) => {
   const disk = new MemoryDisk();
@@ -38,7 +38,7 @@ test('committed groups, hard states and entries are recovered', async (t) => {
   wal.appendHardState(shard, { currentTerm: 3, votedFor: replicaId(2), commitIndex: 1 });
   wal.appendEntries(shard, [entry(1, 1), entry(2, 3)]);
   await commitLog(wal);
-  const group = (await open(afterCrash(disk))).recovered.get(shard);
+  const group = (await open(afterCrash(disk))).recoveredGroups.get(shard);
   t.like(group, { replicaId: 2, damage: undefined, hardState: { currentTerm: 3, votedFor: 2, commitIndex: 1 } });
   t.deepEqual(group?.entries, [entry(1, 1), entry(2, 3)]);
 });
@@ -71,7 +71,7 @@ test('an entry without data reads back (the checksum of nothing must not restart
   wal.appendEntries(shard, [entry(2, 1)]);
   await commitLog(wal);
   const again = await open(disk);
-  t.is(again.recovered.get(shard)?.damage, undefined);
+  t.is(again.recoveredGroups.get(shard)?.damage, undefined);
   t.deepEqual(texts(again), ['', 'e2.1']);
 });
 
@@ -178,7 +178,7 @@ test('releasing entries frees old segments; an idle group does not pin them once
     if (index % 10 === 0) wal.release(shard, snapshotAt(index - 1, 1));
   }
   const pinned = wal.statistics.segments;
-  t.true(wal.segmentsBehind(other) > 3);
+  t.true(wal.pinnedSegmentCount(other) > 3);
   wal.release(other, snapshotAt(1, 1));
   for (let index = 61; index <= 80; index++) {
     wal.appendEntries(shard, [entry(index, 1, 'x'.repeat(500))]);
@@ -188,9 +188,9 @@ test('releasing entries frees old segments; an idle group does not pin them once
   await commitLog(wal);
   t.true(wal.statistics.segments < pinned);
   const again = await open(disk, 4096);
-  t.is(again.recovered.get(shard)?.damage, undefined);
-  t.deepEqual(again.recovered.get(other)?.snapshot, snapshotAt(1, 1));
-  t.is(again.recovered.get(shard)?.entries.at(-1)?.index, 80);
+  t.is(again.recoveredGroups.get(shard)?.damage, undefined);
+  t.deepEqual(again.recoveredGroups.get(other)?.snapshot, snapshotAt(1, 1));
+  t.is(again.recoveredGroups.get(shard)?.entries.at(-1)?.index, 80);
 });
 
 /** A log of some batches; the bytes of its only segment, and what was durable after each batch. */
@@ -220,7 +220,7 @@ test('every prefix of a log gives all that was acknowledged by then', async (t) 
   const last = ends.at(-1) ?? 0;
   for (let length = 24; length <= last; length++) {
     const image = Buffer.concat([bytes.subarray(0, length), Buffer.alloc(bytes.length - length)]);
-    const recovered = (await open(diskWith(image), 8192)).recovered.get(shard);
+    const recovered = (await open(diskWith(image), 8192)).recoveredGroups.get(shard);
     const complete = ends.filter((end) => end <= length).length;
     if (recovered === undefined) {
       t.is(complete, 0);
@@ -241,7 +241,7 @@ test('pitfall 35: no flipped bit loses an acknowledged entry silently', async (t
     const image = Buffer.from(bytes);
     image[at] = (image[at] as number) ^ (1 << (at % 8));
     const wal = await open(diskWith(image), 8192);
-    const recovered = wal.recovered.get(shard);
+    const recovered = wal.recoveredGroups.get(shard);
     const found = recovered?.entries.map(({ data }) => data.toString()) ?? [];
     const isWhole = JSON.stringify(found) === JSON.stringify(states.at(-1));
     t.true(isWhole || (recovered ?? wal).damage !== undefined, `bit in byte ${at}`);
@@ -293,7 +293,7 @@ test('any sequence of appends, truncations, releases and crashes matches a plain
         if (one.kind !== 'reopen') continue;
         disk = afterCrash(disk);
         wal = await open(disk, 2048);
-        const found = wal.recovered.get(shard);
+        const found = wal.recoveredGroups.get(shard);
         if (found?.damage !== undefined) throw new Error(found.damage);
         if (JSON.stringify(found?.snapshot) !== JSON.stringify(snapshot)) throw new Error('another beginning');
         if (shape(found?.entries ?? []) !== shape(entries)) throw new Error('other entries');
@@ -312,5 +312,5 @@ test('a group that was removed is gone', async (t) => {
   wal.appendTombstone(shard);
   await commitLog(wal);
   await wal.close();
-  t.is((await open(disk)).recovered.size, 0);
+  t.is((await open(disk)).recoveredGroups.size, 0);
 });

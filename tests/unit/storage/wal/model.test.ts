@@ -89,9 +89,9 @@ function append(wal: Wal, models: Map<ShardId, Model>, one: Step): void {
 }
 
 /** What the log reads back, in the model's terms; a damaged group fails. */
-function readBack({ recovered }: Wal): Models {
+function readBack({ recoveredGroups }: Wal): Models {
   return new Map(
-    [...recovered].map(([id, { snapshot, hardState, entries, damage }]) => {
+    [...recoveredGroups].map(([id, { snapshot, hardState, entries, damage }]) => {
       if (damage !== undefined) throw new Error(`shard ${id}: ${damage}`);
       return [id, { base: snapshot, hardState, entries: entries.map(({ data }) => data.toString()) }];
     }),

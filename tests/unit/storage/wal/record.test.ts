@@ -9,18 +9,18 @@ import {
   decodeSegmentHeader,
   encodeSegmentHeader,
   RecordType,
-  recordSeed,
-  writeBase,
+  recordCrcSeed,
   writeBatchHeader,
   writeEntries,
   writeHardState,
+  writeLogBaseRecord,
   writeTombstone,
 } from '../../../../src/storage/wal/record.js';
 import { fc } from '../../../support/fast-check.js';
 import { configuration, entriesOf } from '../../../support/storage/wal-calls.js';
 
 const number = 5;
-const seed = recordSeed(number);
+const seed = recordCrcSeed(number);
 const u48 = fc.integer({ min: 0, max: 2 ** 48 });
 const u32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const shard = fc.integer({ min: 0, max: 0xffff }).map(shardId);
@@ -41,7 +41,9 @@ function readBack(write: (batch: BatchWriter) => void) {
 test('every kind of record reads back as it was written', (t) => {
   const group = { replicaId: 7, snapshot: { index: 2 ** 40, term: 9, configuration } };
   for (const type of ['Group', 'Snapshot', 'Release'] as const) {
-    const record = readBack((batch) => writeBase(batch, shardId(3), RecordType[type], replicaId(7), group.snapshot));
+    const record = readBack((batch) =>
+      writeLogBaseRecord(batch, shardId(3), RecordType[type], replicaId(7), group.snapshot),
+    );
     t.deepEqual(record, { type, shardId: shardId(3), replicaId: replicaId(7), snapshot: group.snapshot });
   }
   t.deepEqual(
@@ -104,7 +106,7 @@ test('a truncated record, or one with any bit flipped, does not decode', (t) => 
 test('a record of another batch does not decode, even at the expected position', (t) => {
   const encoded = written((batch) => writeEntries(batch, shardId(1), entriesOf(5, ['ab', '', 'cdef']), 4));
   for (let other = 0; other < 5000; other++) {
-    t.is(decodeRecord(encoded, 0, encoded.length, recordSeed(other)) !== undefined, other === number);
+    t.is(decodeRecord(encoded, 0, encoded.length, recordCrcSeed(other)) !== undefined, other === number);
   }
 });
 

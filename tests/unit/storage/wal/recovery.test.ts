@@ -27,12 +27,12 @@ test('pitfall 3: groups recover their vote, base and entries after each of sever
   for (let restart = 0; restart < 4; restart++) {
     disk.crash();
     wal = await openLog(disk);
-    const first = wal.recovered.get(one);
+    const first = wal.recoveredGroups.get(one);
     t.deepEqual(first?.hardState, { currentTerm: 4, votedFor: replicaId(3), commitIndex: 0 });
     t.is(first?.replicaId, replicaId(11));
     t.deepEqual(textsOf(first), ['1:a', '2:b', '3:']);
     t.is(first?.damage, undefined);
-    const second = wal.recovered.get(two);
+    const second = wal.recoveredGroups.get(two);
     t.deepEqual(second?.snapshot, snapshotAt(5, 2));
     t.deepEqual(textsOf(second), ['6:x']);
     t.is(second?.damage, undefined);
@@ -51,13 +51,13 @@ test('a commit index written only with entries is recovered, and a later hard st
   await commitLog(wal);
   disk.crash();
   wal = await openLog(disk);
-  t.deepEqual(wal.recovered.get(one)?.hardState, { currentTerm: 4, votedFor: replicaId(1), commitIndex: 2 });
+  t.deepEqual(wal.recoveredGroups.get(one)?.hardState, { currentTerm: 4, votedFor: replicaId(1), commitIndex: 2 });
   wal.appendEntries(one, entriesOf(6, ['f']), 5);
   wal.release(one, snapshotAt(3));
   await commitLog(wal);
   disk.crash();
   wal = await openLog(disk);
-  t.deepEqual(wal.recovered.get(one)?.hardState, { currentTerm: 4, votedFor: replicaId(1), commitIndex: 5 });
+  t.deepEqual(wal.recoveredGroups.get(one)?.hardState, { currentTerm: 4, votedFor: replicaId(1), commitIndex: 5 });
   t.throws(() => wal.appendEntries(one, entriesOf(7, ['g']), 8), { message: /in the log/ });
 });
 
@@ -71,11 +71,11 @@ test('rewriting a suffix truncates what was after it, also across a restart', as
   await commitLog(wal);
   disk.crash();
   const again = await openLog(disk);
-  t.deepEqual(textsOf(again.recovered.get(one)), ['1:a', '2:B']);
+  t.deepEqual(textsOf(again.recoveredGroups.get(one)), ['1:a', '2:B']);
   again.appendEntries(one, entriesOf(1, ['A'], 3));
   await commitLog(again);
   disk.crash();
-  t.deepEqual(textsOf((await openLog(disk)).recovered.get(one)), ['1:A']);
+  t.deepEqual(textsOf((await openLog(disk)).recoveredGroups.get(one)), ['1:A']);
 });
 
 test('a snapshot discards the whole log, whether or not the log held its entry', async (t) => {
@@ -89,11 +89,11 @@ test('a snapshot discards the whole log, whether or not the log held its entry',
   wal.appendSnapshot(two, snapshotAt(2, 7));
   await commitLog(wal);
   disk.crash();
-  const { recovered } = await openLog(disk);
-  t.deepEqual(textsOf(recovered.get(one)), []);
-  t.deepEqual(recovered.get(one)?.snapshot, snapshotAt(2, 1));
-  t.deepEqual(textsOf(recovered.get(two)), []);
-  t.deepEqual(recovered.get(two)?.snapshot, snapshotAt(2, 7));
+  const { recoveredGroups } = await openLog(disk);
+  t.deepEqual(textsOf(recoveredGroups.get(one)), []);
+  t.deepEqual(recoveredGroups.get(one)?.snapshot, snapshotAt(2, 1));
+  t.deepEqual(textsOf(recoveredGroups.get(two)), []);
+  t.deepEqual(recoveredGroups.get(two)?.snapshot, snapshotAt(2, 7));
 });
 
 test('a tombstone removes a group, and its shard may be recreated', async (t) => {
@@ -108,10 +108,10 @@ test('a tombstone removes a group, and its shard may be recreated', async (t) =>
   wal.appendGroup(two, replicaId(2), snapshotAt(0, 0));
   await commitLog(wal);
   disk.crash();
-  const { recovered } = await openLog(disk);
-  t.false(recovered.has(one));
-  t.is(recovered.get(two)?.replicaId, replicaId(2));
-  t.deepEqual(recovered.get(two)?.hardState, { currentTerm: 0, votedFor: replicaId(0), commitIndex: 0 });
+  const { recoveredGroups } = await openLog(disk);
+  t.false(recoveredGroups.has(one));
+  t.is(recoveredGroups.get(two)?.replicaId, replicaId(2));
+  t.deepEqual(recoveredGroups.get(two)?.hardState, { currentTerm: 0, votedFor: replicaId(0), commitIndex: 0 });
 });
 
 test('a full segment rolls; a batch larger than a segment gets one of its own', async (t) => {
@@ -127,7 +127,7 @@ test('a full segment rolls; a batch larger than a segment gets one of its own', 
   }
   t.true(wal.statistics.segments > 4);
   disk.crash();
-  const group = (await openLog(disk, { segmentBytes: 1000 })).recovered.get(one);
+  const group = (await openLog(disk, { segmentBytes: 1000 })).recoveredGroups.get(one);
   t.deepEqual(textsOf(group), texts);
   t.is(group?.damage, undefined);
 });
@@ -162,11 +162,11 @@ test('released segments are removed from the front, and needed ones stay', async
   };
   for (let index = 1; index <= 40; index++) await write(index);
   wal.release(one, snapshotAt(38));
-  t.true(wal.segmentsBehind(one) <= 1);
+  t.true(wal.pinnedSegmentCount(one) <= 1);
   for (let index = 41; index <= 60; index++) await write(index);
   await flushTurns();
   t.is((await segmentNames(disk))[0], 1, 'the quiet group pins the first segment');
-  t.true(wal.segmentsBehind(two) > 3);
+  t.true(wal.pinnedSegmentCount(two) > 3);
   wal.release(two, snapshotAt(0, 0));
   for (let index = 61; index <= 80; index++) await write(index);
   await flushTurns();
@@ -177,14 +177,14 @@ test('released segments are removed from the front, and needed ones stay', async
     names.map((_, at) => (names[0] as number) + at),
   );
   disk.crash();
-  const { recovered } = await openLog(disk, { segmentBytes: 1000 });
-  t.is(recovered.get(one)?.damage, undefined);
+  const { recoveredGroups } = await openLog(disk, { segmentBytes: 1000 });
+  t.is(recoveredGroups.get(one)?.damage, undefined);
   t.deepEqual(
-    recovered.get(one)?.entries.map(({ index }) => index),
+    recoveredGroups.get(one)?.entries.map(({ index }) => index),
     Array.from({ length: 42 }, (_, at) => 39 + at),
   );
-  t.deepEqual(recovered.get(two)?.hardState, { currentTerm: 3, votedFor: replicaId(2), commitIndex: 0 });
-  t.is(recovered.get(two)?.damage, undefined);
+  t.deepEqual(recoveredGroups.get(two)?.hardState, { currentTerm: 3, votedFor: replicaId(2), commitIndex: 0 });
+  t.is(recoveredGroups.get(two)?.damage, undefined);
 });
 
 test('pitfall 3: a segment is deleted only after the records that replace it are durable', async (t) => {
@@ -214,7 +214,7 @@ test('pitfall 3: a segment is deleted only after the records that replace it are
   wal.commit(() => t.fail('not durable before the crash'));
   await flushTurns(50);
   disk.crash();
-  const group = (await openLog(disk, { segmentBytes: 600 })).recovered.get(one);
+  const group = (await openLog(disk, { segmentBytes: 600 })).recoveredGroups.get(one);
   t.is(group?.damage, undefined);
   t.deepEqual(group?.hardState, { currentTerm: 7, votedFor: replicaId(2), commitIndex: 1 });
   t.is(group?.entries[group.entries.length - 1]?.index, 2);
@@ -235,7 +235,7 @@ test('entries that stay after a release keep their segment', async (t) => {
   }
   await flushTurns();
   disk.crash();
-  const group = (await openLog(disk, { segmentBytes: 600 })).recovered.get(one);
+  const group = (await openLog(disk, { segmentBytes: 600 })).recoveredGroups.get(one);
   t.is(group?.damage, undefined);
   t.deepEqual(textsOf(group), ['3:c', '4:d']);
 });
@@ -256,7 +256,7 @@ test('a removal that fails leaves no gap between segments', async (t) => {
   t.is(names[0], 2);
   disk.crash();
   disk.failRemove = undefined;
-  const group = (await openLog(disk, { segmentBytes: 600 })).recovered.get(one);
+  const group = (await openLog(disk, { segmentBytes: 600 })).recoveredGroups.get(one);
   t.is(group?.damage, undefined);
   t.is(group?.snapshot.index, 29);
 });
@@ -276,13 +276,13 @@ test('a torn first write of a segment leaves no gap, however often it happens', 
     wal.commit(() => t.fail('never durable'));
     disk.crash(30);
     wal = await openLog(disk);
-    t.is(wal.recovered.get(one)?.damage, undefined);
-    t.is(wal.recovered.get(one)?.entries.length, last);
+    t.is(wal.recoveredGroups.get(one)?.damage, undefined);
+    t.is(wal.recoveredGroups.get(one)?.entries.length, last);
     wal.appendEntries(one, entriesOf(++last, ['b']));
     await commitLog(wal);
   }
   disk.crash();
-  const group = (await openLog(disk)).recovered.get(one);
+  const group = (await openLog(disk)).recoveredGroups.get(one);
   t.is(group?.damage, undefined);
   t.is(group?.entries.length, last);
 });
@@ -298,7 +298,7 @@ test('a release below an earlier one changes nothing: the log has no gap at the 
   wal.release(shard(1), snapshotAt(1));
   await commitLog(wal);
   disk.crash();
-  const recovered = (await openLog(disk)).recovered.get(shard(1));
+  const recovered = (await openLog(disk)).recoveredGroups.get(shard(1));
   t.is(recovered?.damage, undefined);
   t.is(recovered?.snapshot.index, 3);
   t.deepEqual(textsOf(recovered), ['4:d']);

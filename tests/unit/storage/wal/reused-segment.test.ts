@@ -99,7 +99,7 @@ async function check(t: ExecutionContext, image: Image, lasts: readonly number[]
     const wal = await openLog(disk, { segmentBytes });
     t.is(wal.damage, undefined, `${what}, ${start} start`);
     for (const group of groups) {
-      const found = wal.recovered.get(group);
+      const found = wal.recoveredGroups.get(group);
       const texts = textsOf(found);
       t.is(found?.damage, undefined, `${what}, ${start} start`);
       last = (found?.snapshot.index ?? 0) + texts.length;
@@ -153,7 +153,7 @@ test('after a flipped bit in a reused file all acknowledged data are recovered, 
     const disk = MemoryDisk.fromImage(after);
     disk.flipBit(path, bit);
     const wal = await openLog(disk, { segmentBytes });
-    const found = groups.map((group) => wal.recovered.get(group));
+    const found = groups.map((group) => wal.recoveredGroups.get(group));
     if (found.some((group) => group === undefined || group.damage !== undefined)) {
       seen.reported++;
       continue;
@@ -222,11 +222,11 @@ test('a preallocated segment holds nothing, even if all others are gone', async 
   };
   while (!segmentsIn(disk.image()).some(isAhead)) await appendMany(wal, ++index, index);
   const path = segmentsIn(disk.image()).find(isAhead) as string;
-  const { damage, notes, recovered } = await openLog(
+  const { damage, notes, recoveredGroups } = await openLog(
     MemoryDisk.fromImage(new Map([[path, disk.image().get(path) as Buffer]])),
     { segmentBytes },
   );
-  t.deepEqual([damage, notes, recovered.size], [undefined, [], 0]);
+  t.deepEqual([damage, notes, recoveredGroups.size], [undefined, [], 0]);
 });
 
 test('a file that cannot be reused is dropped, and a new one is created', async (t) => {
@@ -284,12 +284,16 @@ test('a log that predates file reuse still reads the same', async (t) => {
   const disk = MemoryDisk.fromImage(new Map([[`${walDirectory}/wal-0000000000000001.log`, bytes]]));
   const wal = await openLog(disk, { segmentBytes });
   const [one] = groups;
-  const group = wal.recovered.get(one as (typeof groups)[number]);
+  const group = wal.recoveredGroups.get(one as (typeof groups)[number]);
   t.deepEqual([wal.damage, group?.damage, group?.replicaId], [undefined, undefined, replica]);
   t.deepEqual(textsOf(group), ['1:a', '2:bc']);
   t.deepEqual(group?.hardState, { currentTerm: 3, votedFor: replicaId(2), commitIndex: 1 });
   wal.appendEntries(one as (typeof groups)[number], entriesOf(3, ['d']));
   await commitLog(wal);
   disk.crash();
-  t.deepEqual(textsOf((await openLog(disk)).recovered.get(one as (typeof groups)[number])), ['1:a', '2:bc', '3:d']);
+  t.deepEqual(textsOf((await openLog(disk)).recoveredGroups.get(one as (typeof groups)[number])), [
+    '1:a',
+    '2:bc',
+    '3:d',
+  ]);
 });

@@ -54,10 +54,10 @@ for (const [forget, kept] of [
     t.true(disk.counts.removes > 0, 'the first segment went');
     disk.crash();
     for (const each of [early, disk]) {
-      const { recovered, damage } = await openLog(each, { segmentBytes });
+      const { recoveredGroups, damage } = await openLog(each, { segmentBytes });
       t.is(damage, undefined);
-      t.is(recovered.get(one)?.damage, undefined);
-      t.deepEqual(textsOf(recovered.get(one)), kept);
+      t.is(recoveredGroups.get(one)?.damage, undefined);
+      t.deepEqual(textsOf(recoveredGroups.get(one)), kept);
     }
   });
 }
@@ -72,11 +72,11 @@ test('damage in entries that a snapshot discards loses nothing after it', async 
   const next = await openLog(disk);
   next.appendSnapshot(one, snapshotAt(2, 1));
   await commitLog(next);
-  const undamaged = (await openLog(MemoryDisk.fromImage(disk.image()))).recovered.get(one);
+  const undamaged = (await openLog(MemoryDisk.fromImage(disk.image()))).recoveredGroups.get(one);
   const [path, bytes] = [...disk.image()].find(([, each]) => each.includes('held')) as [string, Buffer];
   disk.flipBit(path, bytes.indexOf('held') * 8);
   disk.crash();
-  const damaged = (await openLog(disk)).recovered.get(one);
+  const damaged = (await openLog(disk)).recoveredGroups.get(one);
   t.true(damaged?.damage !== undefined || textsOf(damaged).join() === textsOf(undamaged).join());
 });
 
@@ -99,7 +99,7 @@ test('a snapshot discards the commit index of an earlier log of the same shard w
   const [path, bytes] = [...disk.image()].find(([, each]) => each.includes('damaged')) as [string, Buffer];
   disk.flipBit(path, bytes.indexOf('damaged') * 8);
   disk.crash();
-  const found = (await openLog(disk)).recovered.get(one);
+  const found = (await openLog(disk)).recoveredGroups.get(one);
   t.is(found?.hardState.commitIndex, 2);
   t.is(found?.damage, undefined);
   t.deepEqual(textsOf(found), ['3:kept']);

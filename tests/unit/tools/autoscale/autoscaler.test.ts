@@ -90,7 +90,7 @@ class Fixture {
           this.kept = step;
           return effect(undefined);
         },
-        runCommand: (command, step) => effect(this.runCommand(command, step)),
+        runMachineCommand: (command, step) => effect(this.runCommand(command, step)),
         log: (message) => void this.said.push(message),
       },
       policy,

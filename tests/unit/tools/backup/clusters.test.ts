@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
-import { movePoints } from '../../../../src/tools/backup/archive/move-points.js';
+import { copyPointsToBackup } from '../../../../src/tools/backup/archive/move-points.js';
 import { findChainAt, pointsIn, pruneBackups, removeCluster } from '../../../../src/tools/backup/index.js';
 import { encodeJson, manifestPathOf } from '../../../../src/tools/backup/manifest.js';
 import { type ClusterQuery, chooseCluster } from '../../../../src/tools/backup/restore/choose-cluster.js';
@@ -36,7 +36,7 @@ function setUp(t: ExecutionContext, clusterId: string | undefined) {
     },
     /** Returns the keys that a restore would write or, if it would refuse, the key count of each cluster. */
     async restore(query: ClusterQuery = {}, from = store) {
-      const { isAmbiguous, candidates, excludedIds } = await chooseCluster(from, { target: 'test', ...query });
+      const { isAmbiguous, candidates, excludedIds } = await chooseCluster(from, { targetCluster: 'test', ...query });
       if (isAmbiguous) return candidates.map(({ summary }) => summary?.keys);
       return (await restoredFrom(await findChainAt(from, query.atMs, excludedIds))).join('').replaceAll('=', '');
     },
@@ -140,7 +140,7 @@ test('an older cluster that is empty or has another name raises no doubt, but a 
   cluster.replace('own');
   await backUp('ab');
   t.is(await restore(), 'ab');
-  t.deepEqual(await restore({ target: 'paris' }), [0, 1, 2]);
+  t.deepEqual(await restore({ targetCluster: 'paris' }), [0, 1, 2]);
 });
 
 test('an empty backup does not hide backups under another key', async (t) => {
@@ -182,8 +182,8 @@ test('a backup is not completed with the leaderless keys of another cluster', as
 test('restore points are not moved onto the backup of another cluster', async (t) => {
   const { cluster, store, backUp } = setUp(t, 'old');
   await cluster.archive(store, 1);
-  const { manifest } = (await findChainAt(store)).newest;
+  const { manifest } = (await findChainAt(store)).newestLayer;
   const taken = pointsIn(await store.list('')).map(({ name }) => ({ name, manifest, copies: [] }));
   cluster.replace('new');
-  t.is(await movePoints(store, await backUp(''), undefined, taken), undefined);
+  t.is(await copyPointsToBackup(store, await backUp(''), undefined, taken), undefined);
 });

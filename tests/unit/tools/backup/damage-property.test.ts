@@ -194,13 +194,13 @@ class Run {
       newest?.key === this.key &&
       names.every((name) => idOf(name) <= newest.manifest.id && !name.includes('/point-'))
     ) {
-      assert.equal(pairs && chain?.backup, newest.manifest.id, 'damage of older backups does not stop a restore');
+      assert.equal(pairs && chain?.backupId, newest.manifest.id, 'damage of older backups does not stop a restore');
     }
     if (chain === undefined || pairs === undefined) return;
-    assert.deepEqual(pairs, this.cluster.pairsAt(chain.newest.manifest));
-    const timeOfMoment = new Date(chain.newest.manifest.takenAtMs).toISOString().replaceAll(':', '-');
+    assert.deepEqual(pairs, this.cluster.pairsAt(chain.newestLayer.manifest));
+    const timeOfMoment = new Date(chain.newestLayer.manifest.takenAtMs).toISOString().replaceAll(':', '-');
     for (const id of new Set(names.map(idOf))) {
-      if (id > chain.backup && id > timeOfMoment) assert(chain.skippedIds.includes(id), `the newer ${id} is named`);
+      if (id > chain.backupId && id > timeOfMoment) assert(chain.skippedIds.includes(id), `the newer ${id} is named`);
     }
     if (chain.skippedIds.length > 0) this.seen.add('passed over');
   }

@@ -210,7 +210,12 @@ test('plain text does not go beside backups that cannot be read', async (t) => {
 test('a restore refuses a name that no bucket can have before it asks the cluster', async (t) => {
   const { store, at } = await backupsOf(t, 'F');
   const deps = { client: {} as RingraftClient, signal: new AbortController().signal };
-  const options = { bucket: at(0).buckets[0]?.name, as: 'Orders.old', prefix: undefined, shouldReplace: false };
+  const options = {
+    bucket: at(0).buckets[0]?.name,
+    newBucketName: 'Orders.old',
+    prefix: undefined,
+    shouldReplace: false,
+  };
   await t.throwsAsync(planRestore(deps, await findChainAt(store), options), {
     code: 'BAD_REQUEST',
     message: /^invalid bucket name/,

@@ -7,13 +7,13 @@ import test from '#ava';
 import { randomBetween, seededRandom, systemClock } from '../../../../src/base/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { foldPoints } from '../../../../src/tools/backup/archive/fold-points.js';
-import { encodePoint, pointName } from '../../../../src/tools/backup/archive/restore-points.js';
+import { encodePoint, pointFileName } from '../../../../src/tools/backup/archive/restore-points.js';
 import { FileWriter } from '../../../../src/tools/backup/data-files/file-writer.js';
-import { keyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
+import { latestKeyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
 import { type BackupChain, findChainAt, openChain } from '../../../../src/tools/backup/index.js';
 import {
   encodeJson,
-  type FileContent,
+  type FileContentKind,
   type Manifest,
   manifestPathOf,
   readManifest,
@@ -29,7 +29,7 @@ const late = 2;
 async function write(
   store: Storage,
   id: string,
-  holds: FileContent,
+  holds: FileContentKind,
   lines: readonly object[],
 ): Promise<Manifest['files']> {
   const writer = new FileWriter(store, id, holds, () => `${holds}-1.gz`);
@@ -82,15 +82,19 @@ async function archived(seed: number): Promise<MemoryStorage> {
       ],
     };
     const { takenAtMs } = manifest;
-    await store.put(pointName({ backup, takenAtMs, afterMs: takenAtMs - 1000 }), await encodePoint(memory, manifest));
+    await store.put(
+      pointFileName({ backup, takenAtMs, afterMs: takenAtMs - 1000 }),
+      await encodePoint(memory, manifest),
+    );
   }
   return store;
 }
 
 async function held(chain: BackupChain): Promise<readonly string[]> {
   const found: string[] = [];
-  for (const { id } of chain.newest.manifest.buckets) {
-    for await (const lines of keyLines(chain, id, () => {})) found.push(...lines.map((line) => JSON.stringify(line)));
+  for (const { id } of chain.newestLayer.manifest.buckets) {
+    for await (const lines of latestKeyLines(chain, id, () => {}))
+      found.push(...lines.map((line) => JSON.stringify(line)));
   }
   return found.sort();
 }

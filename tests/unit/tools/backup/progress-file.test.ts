@@ -45,7 +45,7 @@ test('after a clean exit, another process resumes the backup at once', async (t)
   const { first, find, clock } = await begun();
   first.startHeartbeats(clock);
   await first.recordProgress(undefined, new Map());
-  await first.release();
+  await first.markAbandoned();
   t.true(await (await find()).isAbandoned(clock));
   t.is(clock.nowMs(), 0);
 });
@@ -55,7 +55,7 @@ test('only one process works on a backup at a time', async (t) => {
   first.startHeartbeats(clock);
   await first.recordProgress(undefined, new Map());
   await t.throwsAsync((await find()).isAbandoned(clock), { code: 'BUSY' });
-  await first.release();
+  await first.markAbandoned();
 });
 
 test('a dead process is waited for until its timeout, and no longer', async (t) => {

@@ -88,9 +88,9 @@ test('an interrupted removal leaves nothing that counts as a backup, and the nex
   t.deepEqual(await prune(files, false), [old.id]);
   t.deepEqual(await prune(files, true), [old.id]);
   t.deepEqual(await files.list(old.id), []);
-  t.is((await findChainAt(files)).newest.manifest.id, (last as typeof old).id);
+  t.is((await findChainAt(files)).newestLayer.manifest.id, (last as typeof old).id);
   const takenAtMs = Date.parse('2026-12-23T09:00:00Z');
-  t.is((await findChainAt(files, takenAtMs)).newest.manifest.id, (last as typeof old).id);
+  t.is((await findChainAt(files, takenAtMs)).newestLayer.manifest.id, (last as typeof old).id);
   await t.throwsAsync(findChainAt(files, takenAtMs - 1), {
     code: 'NOT_FOUND',
     message: /no backup found at or before \d{4}-/,

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
-import { movePoints } from '../../../../src/tools/backup/archive/move-points.js';
-import { encodePoint, pointName } from '../../../../src/tools/backup/archive/restore-points.js';
+import { copyPointsToBackup } from '../../../../src/tools/backup/archive/move-points.js';
+import { encodePoint, pointFileName } from '../../../../src/tools/backup/archive/restore-points.js';
 import { findChainAt, gapsIn, pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { encodeJson, filePathOf, type Manifest, manifestPathOf } from '../../../../src/tools/backup/manifest.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
@@ -42,13 +42,13 @@ async function archiveOf(backups: Readonly<Record<number, readonly number[]>>) {
     for (const point of points) {
       const takenAtMs = startMs + point * secondMs;
       const bytes = await encodePoint(store, manifestAt(`point ${point}`, takenAtMs, ['before']));
-      await store.put(pointName({ backup, takenAtMs, afterMs }), bytes);
+      await store.put(pointFileName({ backup, takenAtMs, afterMs }), bytes);
       afterMs = takenAtMs;
     }
   }
   const at = async (second: number): Promise<string> => {
-    const { newest, length } = await findChainAt(store, startMs + second * secondMs);
-    return `${(newest.manifest.takenAtMs - startMs) / secondMs} of ${length}`;
+    const { newestLayer, length } = await findChainAt(store, startMs + second * secondMs);
+    return `${(newestLayer.manifest.takenAtMs - startMs) / secondMs} of ${length}`;
   };
   return { store, at };
 }
@@ -77,7 +77,7 @@ test('of two backups of the same second the later one is found', async (t) => {
   for (const id of ['2026-12-18T10-00-00Z', '2026-12-18T10-00-00Z-2']) {
     await store.put(manifestPathOf(id), encodeJson(manifestAt(id, startMs)));
   }
-  t.is((await findChainAt(store)).newest.manifest.id, '2026-12-18T10-00-00Z-2');
+  t.is((await findChainAt(store)).newestLayer.manifest.id, '2026-12-18T10-00-00Z-2');
 });
 
 test('a gap between points is reported, but the intervals between periodic backups are not', async (t) => {
@@ -132,7 +132,7 @@ test('points taken during a backup are rebased on it, except those before its cu
   }));
   const backup = manifestAt(idAt(startMs + 15 * secondMs), startMs + 15 * secondMs);
   const cut = { name: 'cut', takenAtMs: backup.takenAtMs, copies: copiesAt(5) };
-  t.is((await movePoints(store, backup, cut, taken))?.takenAtMs, startMs + 40 * secondMs);
+  t.is((await copyPointsToBackup(store, backup, cut, taken))?.takenAtMs, startMs + 40 * secondMs);
   const on = pointsIn(await store.list(`${backup.id}/`));
   t.deepEqual(
     on.map(({ afterMs, takenAtMs }) => [afterMs, takenAtMs].map((atMs) => (atMs - startMs) / secondMs)),
@@ -142,10 +142,10 @@ test('points taken during a backup are rebased on it, except those before its cu
       [30, 40],
     ],
   );
-  t.is(await movePoints(store, backup, { ...cut, copies: copiesAt(100) }, taken), undefined);
+  t.is(await copyPointsToBackup(store, backup, { ...cut, copies: copiesAt(100) }, taken), undefined);
   const recovered = copiesAt(5).map((copy) => ({ ...copy, term: 1000 }));
   t.is(
-    await movePoints(store, backup, { ...cut, copies: recovered }, taken),
+    await copyPointsToBackup(store, backup, { ...cut, copies: recovered }, taken),
     undefined,
     'a shorter log in a later term',
   );
@@ -163,8 +163,8 @@ test('a point embeds its files', async (t) => {
   await memory.put(filePathOf('x', 'b'), Buffer.from('22'));
   const { store } = await archiveOf({ 0: [] });
   const about = { backup: idAt(startMs), takenAtMs: startMs + 1, afterMs: startMs };
-  await store.put(pointName(about), await encodePoint(memory, { ...manifestAt('x', startMs + 1), files }));
-  const { newest } = await findChainAt(store);
-  t.deepEqual([await newest.read('a'), await newest.read('b')].map(String), ['one', '22']);
+  await store.put(pointFileName(about), await encodePoint(memory, { ...manifestAt('x', startMs + 1), files }));
+  const { newestLayer } = await findChainAt(store);
+  t.deepEqual([await newestLayer.read('a'), await newestLayer.read('b')].map(String), ['one', '22']);
   await t.throwsAsync(memory.put('c', Buffer.alloc(1000)), { code: 'TOO_LARGE' });
 });

@@ -6,7 +6,7 @@ import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import type { BackupRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
 import { type ArchiveDeps, ContinuousArchive } from '../../../../src/tools/backup/archive/continuous-archive.js';
 import type { CreateDeps } from '../../../../src/tools/backup/create/create.js';
-import { checkFiles, keyLines } from '../../../../src/tools/backup/data-files/read-lines.js';
+import { latestKeyLines, verifyRequiredFiles } from '../../../../src/tools/backup/data-files/read-lines.js';
 import { type BackupChain, createBackup, type Manifest } from '../../../../src/tools/backup/index.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
@@ -30,9 +30,9 @@ const liveIn = (writes: Writes): readonly string[] =>
 
 /** What a restore of the chain would write. Rejects if the restore's file check does. */
 export async function restoredFrom(chain: BackupChain): Promise<readonly string[]> {
-  await checkFiles(chain, new Set([1]), () => {});
+  await verifyRequiredFiles(chain, new Set([1]), () => {});
   const pairs: string[] = [];
-  for await (const lines of keyLines(chain, 1, () => {}))
+  for await (const lines of latestKeyLines(chain, 1, () => {}))
     for (const { key, value } of lines) pairs.push(`${key}=${value}`);
   return pairs.sort();
 }
@@ -148,7 +148,7 @@ export class ScriptedCluster {
     await new ContinuousArchive({
       ...this.partsFor(store, ending.signal),
       intervalMs: 1000,
-      renewMs: Number.POSITIVE_INFINITY,
+      backupIntervalMs: Number.POSITIVE_INFINITY,
       // Memory storages settle within one turn of the event loop, and the archive pauses for one.
       onPoint: () => void (++count === points ? ending.abort() : afterPoint(count)),
       onBackup: (manifest) => void backups.push(manifest),

@@ -9,7 +9,7 @@ test('the activity is reported after three seconds without output, until the hea
   const heartbeat = new ActivityReporter(clock, (line) => lines.push(line));
   heartbeat.setActivity('reading');
   await clock.advance(2000);
-  heartbeat.recordOutput();
+  heartbeat.restartSilenceTimer();
   await clock.advance(6500);
   t.deepEqual(lines, ['  still reading (5 s)\n', '  still reading (8 s)\n']);
   heartbeat.setActivity(undefined);

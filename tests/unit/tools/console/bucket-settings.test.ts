@@ -1,6 +1,6 @@
 /** Goal: the console offers the settings that the manager accepts, changes only those given, and asks before data is lost. */
 import test from '#ava';
-import { requestedSettings } from '../../../../src/node/cluster/commands/bucket-settings.js';
+import { resolveBucketSettings } from '../../../../src/node/cluster/commands/bucket-settings.js';
 import {
   bucketSettingList,
   type MapBucket,
@@ -15,7 +15,7 @@ import { served } from './served.js';
 
 const bucket = 'default';
 const created = (settings: RequestedBucketSettings, known?: MapBucket): MapBucket =>
-  normalizeBucket({ ...requestedSettings(settings, 3, known), id: aBucket().id, name: bucket });
+  normalizeBucket({ ...resolveBucketSettings(settings, 3, known), id: aBucket().id, name: bucket });
 
 const kinds = {
   plain: created({}),

@@ -4,7 +4,7 @@ import { RingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import type { LeaseList } from '../../../../src/tools/console/messages/buckets.js';
-import type { SlowList } from '../../../../src/tools/console/messages/monitoring.js';
+import type { SlowOperationList } from '../../../../src/tools/console/messages/monitoring.js';
 import { aBucket } from '../../../support/builders/maps.js';
 import { idOf, served } from './served.js';
 
@@ -120,7 +120,7 @@ test('the slowest operations come first, with their main steps', async (t) => {
       ],
     };
   };
-  const { operations, silent } = await get<SlowList>('slow');
+  const { operations, silent } = await get<SlowOperationList>('slow');
   t.like(operations, [{ tookMs: 100, operation: 'put', bucket, name: '0xff', id: '_w', node: 'n1' }, { tookMs: 2 }]);
   t.deepEqual([operations[0]?.steps, silent], [[{ ms: 99, text: 'syncing the log' }], ['n2']]);
 });

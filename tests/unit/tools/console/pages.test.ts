@@ -2,8 +2,8 @@
 import test from '#ava';
 import { arcPath } from '../../../../src/tools/console/pages/cluster/arcs.js';
 import { chartWindow } from '../../../../src/tools/console/pages/cluster/chart-window.js';
-import { copiedText } from '../../../../src/tools/console/pages/quantities.js';
-import { hexText } from '../../../../src/tools/console/pages/values/hex-text.js';
+import { copyProgressText } from '../../../../src/tools/console/pages/quantities.js';
+import { hexDumpOf } from '../../../../src/tools/console/pages/values/hex-text.js';
 import {
   indentedJson,
   jsonSyntaxError,
@@ -12,7 +12,7 @@ import {
 } from '../../../../src/tools/console/pages/values/json-text.js';
 import {
   formatBytesAs,
-  idOf,
+  keyIdOf,
   parseBytes,
   type ValueInputFormat,
 } from '../../../../src/tools/console/pages/values/value-formats.js';
@@ -41,13 +41,13 @@ test('JSON is indented as it is written: numbers keep their digits, fields their
 });
 
 test('bytes are shown as a hex dump, with offsets and characters', (t) => {
-  const [first = '', second = ''] = hexText(Buffer.from('0123456789abcdef\0é').toString('base64')).split('\n');
+  const [first = '', second = ''] = hexDumpOf(Buffer.from('0123456789abcdef\0é').toString('base64')).split('\n');
   t.regex(first, /^000000 {2}30 31 .* 66 {2}0123456789abcdef$/);
   t.regex(second, /^000010 {2}00 c3 a9 +···$/);
 });
 
 test('a copy shows its total once there is an estimate', (t) => {
-  t.deepEqual([copiedText(93e6, 372e6), copiedText(93e6, null)], ['93 MB of about 372 MB', '93 MB']);
+  t.deepEqual([copyProgressText(93e6, 372e6), copyProgressText(93e6, null)], ['93 MB of about 372 MB', '93 MB']);
 });
 
 test('a whole ring is drawn in parts', (t) => {
@@ -102,5 +102,5 @@ test('a conflict marks the lines that the other value lacks', (t) => {
 });
 
 test('a page encodes the name of a key as the server does', (t) => {
-  for (const name of ['a', 'ü/???>>>', '😀']) t.is(idOf(name), Buffer.from(name).toString('base64url'));
+  for (const name of ['a', 'ü/???>>>', '😀']) t.is(keyIdOf(name), Buffer.from(name).toString('base64url'));
 });

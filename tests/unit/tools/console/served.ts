@@ -3,7 +3,7 @@ import type { ExecutionContext } from 'ava';
 import { nodeId } from '../../../../src/base/index.js';
 import type { MapBucket } from '../../../../src/protocol/wire/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
-import type { AdminCommands, Queries } from '../../../../src/tools/console/messages/requests.js';
+import type { ConsoleCommandFields, ConsoleQueryFields } from '../../../../src/tools/console/messages/requests.js';
 import { aBucket, aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 import { FakeClient } from '../../../support/fakes/fake-client.js';
 
@@ -36,11 +36,14 @@ export async function served(t: ExecutionContext, buckets: readonly MapBucket[] 
   return {
     client,
     url,
-    async get<Answer>(path: keyof Queries, query: Readonly<Record<string, string | null>> = {}): Promise<Answer> {
+    async get<Answer>(
+      path: keyof ConsoleQueryFields,
+      query: Readonly<Record<string, string | null>> = {},
+    ): Promise<Answer> {
       const given = Object.entries(query).filter((field): field is [string, string] => field[1] !== null);
       return responseOf(await fetch(`${url}${path}?${new URLSearchParams(given)}`));
     },
-    async post(path: keyof AdminCommands, fields: object): Promise<unknown> {
+    async post(path: keyof ConsoleCommandFields, fields: object): Promise<unknown> {
       const headers = { 'content-type': 'application/json' };
       return responseOf(await fetch(url + path, { method: 'POST', headers, body: JSON.stringify(fields) }));
     },

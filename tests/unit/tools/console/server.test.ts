@@ -6,7 +6,7 @@ import test from '#ava';
 import { bucketId, nodeId } from '../../../../src/base/index.js';
 import { normalizeBucket } from '../../../../src/protocol/wire/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
-import type { KeyPage, KeyValue } from '../../../../src/tools/console/messages/keys.js';
+import type { KeyPage, KeyWithDisplayValues } from '../../../../src/tools/console/messages/keys.js';
 import { aClusterMap } from '../../../support/builders/maps.js';
 import { FakeClient } from '../../../support/fakes/fake-client.js';
 
@@ -76,8 +76,8 @@ test.serial('a write is conditional on the revision that was shown', async (t) =
 test.serial('values are returned with their kind', async (t) => {
   const value = async (bytes: Uint8Array | string) => {
     await client.put('default', 'v', bytes);
-    const { shown } = await told<KeyValue>(`value?bucket=default&key=${id('v')}`);
-    return shown[0] as KeyValue['shown'][number];
+    const { shown } = await told<KeyWithDisplayValues>(`value?bucket=default&key=${id('v')}`);
+    return shown[0] as KeyWithDisplayValues['shown'][number];
   };
   t.deepEqual(await value('<b>'), { type: 'text', data: '<b>', bytes: 3, isCut: false });
   t.like(await value('[1]'), { type: 'json', data: '[1]' });

@@ -19,7 +19,7 @@ class RecordingBackEnd implements LinkBackEnd {
   failures = 0;
   isBusy = false;
 
-  async check(): Promise<void> {
+  async checkSupported(): Promise<void> {
     if (this.refuses !== undefined) throw this.refuses;
   }
 

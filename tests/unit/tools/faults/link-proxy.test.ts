@@ -105,7 +105,7 @@ function shape(
 ) {
   line.forward.setShape({ ...unshaped, ...forward });
   line.backward.setShape({ ...unshaped, ...backward });
-  line.proxy.reshape();
+  line.proxy.onShapeChanged();
 }
 
 test('without faults bytes pass both ways, and each direction closes independently', async (t) => {

@@ -6,11 +6,11 @@ import test from '#ava';
 import { isRingraftError, seededRandom } from '../../../../src/base/index.js';
 import {
   addressOf,
-  commandPrefix,
   flaky,
   type LinkFault,
+  netnsExecPrefix,
   oneWay,
-  prepareNetns,
+  planFreeNetns,
   setUpNetns,
   slowConsumer,
   split,
@@ -20,7 +20,7 @@ import {
 import type { LinkBackEnd } from '../../../../src/tools/faults/link-back-end.js';
 import type { CommandResult, CommandRunner } from '../../../../src/tools/faults/netns/command-runner.js';
 import { openNetnsBackEnd } from '../../../../src/tools/faults/netns/netns-back-end.js';
-import { type NetnsPlan, overlaps, planNetns } from '../../../../src/tools/faults/netns/netns-plan.js';
+import { type NetnsPlan, planNetns, subnetsOverlap } from '../../../../src/tools/faults/netns/netns-plan.js';
 import { shapeOf } from '../../../../src/tools/faults/shaping.js';
 import { fc } from '../../../support/fast-check.js';
 
@@ -106,12 +106,12 @@ test('rate and delay are a class on the interface towards the receiver, selected
   const { backEnd, recorder } = await opened();
   const effect = { bytesPerSecond: 5000, delayMs: 20, jitterMs: 4 };
   const late = { description: '', effects: [{ from: 'nats-n1', to: 'nats-n2', effect }] };
-  await backEnd.check(late.effects);
+  await backEnd.checkSupported(late.effects);
   t.deepEqual(recorder.commands, [
     'tc -n rr-abc-router qdisc add dev lo root netem delay 1ms',
     'tc -n rr-abc-router qdisc delete dev lo root',
   ]);
-  await backEnd.check(late.effects);
+  await backEnd.checkSupported(late.effects);
   t.is(recorder.commands.length, 2, 'tried once');
   recorder.forget();
   await inject(backEnd, late);
@@ -146,12 +146,12 @@ test('a kernel without netem is reported, for delays only', async (t) => {
   const { backEnd, recorder } = await opened();
   recorder.respond = (command) =>
     command.includes('netem') ? { code: 2, stderr: 'Error: Specified qdisc kind is unknown.' } : undefined;
-  const error = await t.throwsAsync(backEnd.check(flaky('n1', 'n2', { jitterMs: 5 }).effects), {
+  const error = await t.throwsAsync(backEnd.checkSupported(flaky('n1', 'n2', { jitterMs: 5 }).effects), {
     message: 'this kernel cannot delay packets: it lacks netem. Load the module sch_netem',
   });
   t.true(isRingraftError(error, 'BAD_REQUEST'));
-  await backEnd.check(flaky('n1', 'n2', { lossShare: 0.5 }).effects);
-  await backEnd.check(throttle('n1', 'n2', 5).effects);
+  await backEnd.checkSupported(flaky('n1', 'n2', { lossShare: 0.5 }).effects);
+  await backEnd.checkSupported(throttle('n1', 'n2', 5).effects);
   t.is(recorder.commands.length, 1);
 });
 
@@ -171,8 +171,8 @@ test('between a node and its broker only partitions and loss are possible, as ru
   const rules = [4222, 7422].map((port) => `-A INPUT -i lo -p tcp --sport ${port} -j DROP`);
   t.deepEqual(recorder.inputs, [restore('rr-abc-n2') + table(...rules)]);
   const effects = [{ from: 'n2', to: 'nats-n2', effect: { delayMs: 5 } }];
-  await t.throwsAsync(backEnd.check(effects), { message: /n2 -> nats-n2 is inside one network namespace/ });
-  await backEnd.check(slowConsumer('n2').effects);
+  await t.throwsAsync(backEnd.checkSupported(effects), { message: /n2 -> nats-n2 is inside one network namespace/ });
+  await backEnd.checkSupported(slowConsumer('n2').effects);
   recorder.forget();
   await inject(backEnd, { description: '', effects: [{ from: 'n2', to: 'nats-n2', effect: { lossShare: 0.5 } }] });
   t.regex(recorder.inputs.join(), /-i lo -p tcp --dport 4222 -m statistic/);
@@ -226,19 +226,19 @@ test('a plan avoids every network that this machine has a route to', async (t) =
   const routes = [{ dst: 'default' }, {}, { dst: '10.128.7.9' }, ...taken.map((dst) => ({ dst }))];
   recorder.respond = () => ({ stdout: JSON.stringify(routes) });
   const random = { nextU32: () => 0 };
-  const made = await prepareNetns(hostNames, seededRandom(5), recorder.run).catch(() => undefined);
+  const made = await planFreeNetns(hostNames, seededRandom(5), recorder.run).catch(() => undefined);
   t.true(made === undefined || /^10\.128\./.test(made.subnet));
   const error = t.throws(() => planNetns(hostNames, ['10.0.0.0/8'], random));
   t.true(isRingraftError(error, 'BAD_REQUEST'));
-  t.true(overlaps('10.1.2.0/24', '10.1.2.9') && overlaps('10.1.0.0/16', '10.1.2.0/24'));
-  t.false(overlaps('10.1.2.0/24', '10.1.3.0/24'));
+  t.true(subnetsOverlap('10.1.2.0/24', '10.1.2.9') && subnetsOverlap('10.1.0.0/16', '10.1.2.0/24'));
+  t.false(subnetsOverlap('10.1.2.0/24', '10.1.3.0/24'));
 });
 
 test('where iptables is not installed nothing is planned, and the error says what to install', async (t) => {
   const run: CommandRunner = async ([program = '']) => {
     return { code: program.startsWith('iptables') ? 127 : 0, stdout: '[]', stderr: '' };
   };
-  const error = await t.throwsAsync(prepareNetns(hostNames, seededRandom(5), run));
+  const error = await t.throwsAsync(planFreeNetns(hostNames, seededRandom(5), run));
   t.true(isRingraftError(error, 'BAD_REQUEST'));
   t.regex((error as Error).message, /apt-get install iptables/);
 });
@@ -252,7 +252,7 @@ test('names are short enough and addresses distinct, inside the network', (t) =>
       for (const { address, gatewayAddress } of made.hosts) addresses.push(address, gatewayAddress);
       t.is(new Set(addresses).size, addresses.length);
       for (const address of addresses) {
-        t.true(overlaps(made.subnet, address));
+        t.true(subnetsOverlap(made.subnet, address));
         t.true(Number(address.split('.')[3]) < 255);
       }
       for (const name of [made.rootDevice, ...made.hosts.map(({ device }) => device)]) t.true(name.length <= 15);
@@ -304,7 +304,7 @@ test('a set-up that fails leaves nothing behind and says why', async (t) => {
 });
 
 test('a host is known by its node', (t) => {
-  t.deepEqual(commandPrefix(plan, 'n2'), ['ip', 'netns', 'exec', 'rr-abc-n2']);
+  t.deepEqual(netnsExecPrefix(plan, 'n2'), ['ip', 'netns', 'exec', 'rr-abc-n2']);
   t.is(addressOf(plan, 'n1'), '10.1.2.6');
   t.throws(() => addressOf(plan, 'n9'), { message: 'node n9 has no network namespace' });
 });

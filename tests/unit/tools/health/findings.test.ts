@@ -2,11 +2,11 @@
 
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
-import { readMetadata } from '../../../../src/node/cluster/swim/message.js';
+import { parseNodeMetadata } from '../../../../src/node/cluster/swim/message.js';
 import { ClusterHealth } from '../../../../src/protocol/health/index.js';
 import {
-  checkCluster,
-  checkMajorities,
+  checkLostMajorities,
+  checkManagerView,
   checkNodeHealth,
   checkShardHealth,
 } from '../../../../src/tools/health/index.js';
@@ -30,9 +30,9 @@ const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 
 test('a healthy cluster has no findings, and an unhealthy one names node and shard', (t) => {
   const nodes = ['n1', 'n2'].map((id) => aNodeView(id));
-  t.deepEqual(checkCluster(aView(nodes), []), []);
+  t.deepEqual(checkManagerView(aView(nodes), []), []);
   const gone = aNodeView('n3', { liveness: 'dead', condition: 'down', lastHeardAgoMs: 60_000 });
-  t.deepEqual(checkCluster(aView([...nodes, gone], { problems: ['told'] }), [shardId(8)]), [
+  t.deepEqual(checkManagerView(aView([...nodes, gone], { problems: ['told'] }), [shardId(8)]), [
     { type: 'nodeUnwell', severity: 'problem', node: n3, condition: 'down', liveness: 'dead', lastHeardAgoMs: 60_000 },
     { type: 'noLeader', severity: 'problem', shards: [shardId(8)] },
     { type: 'reported', severity: 'problem', text: 'told' },
@@ -82,10 +82,10 @@ test('replicas that differ are a problem of their shard, and of the cluster if t
   t.deepEqual(checkShardHealth([{ nodeId: n1, state: 'up', replica }]), [
     { type: 'replicasDiffer', severity: 'problem', sides, isDecided: true },
   ]);
-  const metadata = readMetadata({ ...aFacts, differingShards: 2 });
+  const metadata = parseNodeMetadata({ ...aFacts, differingShards: 2 });
   t.is(metadata?.differingShards, 2);
   const told = aNodeView('n1', metadata === undefined ? {} : { facts: metadata });
-  t.deepEqual(checkCluster(aView([told, aNodeView('n2')]), []), [
+  t.deepEqual(checkManagerView(aView([told, aNodeView('n2')]), []), [
     { type: 'shardsDiffer', severity: 'problem', node: n1, count: 2 },
   ]);
 });
@@ -125,7 +125,7 @@ test('a majority is lost where half of the voters are silent, even if a quiescen
       const replicas = held.map((shard) => aShard({ shardId: shard.id, role: id === n4 ? 'leader' : 'follower' }));
       return { id, state: 'up', status: aNode(id, replicas) } as const;
     });
-    return checkMajorities(new ClusterHealth(map, nodes), silent);
+    return checkLostMajorities(new ClusterHealth(map, nodes), silent);
   };
   t.deepEqual(without([n2]), []);
   t.deepEqual(without([n2, n3]), [

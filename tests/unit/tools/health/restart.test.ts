@@ -7,7 +7,7 @@ import test from '#ava';
 import { nodeId, replicaId, shardId, systemShardId } from '../../../../src/base/index.js';
 import { ClusterHealth, type SurveyedNode, stopBlockerText } from '../../../../src/protocol/health/index.js';
 import type { ClusterMap, ClusterView, ShardStatus } from '../../../../src/protocol/wire/index.js';
-import { notRecoveredText } from '../../../../src/tools/cli/commands/node/restart-steps.js';
+import { notRejoinedText } from '../../../../src/tools/cli/commands/node/restart-steps.js';
 import { notRejoinedReason } from '../../../../src/tools/health/index.js';
 import { aBucket, aClusterMap, aMapShard, withoutSystem } from '../../../support/builders/maps.js';
 import { aNode, aShard } from '../../../support/builders/statuses.js';
@@ -18,7 +18,7 @@ type Situation = { readonly map: ClusterMap; readonly view: ClusterView; readonl
 /** What the node still lacks, as the text that users see. */
 function missingOf(id: string, found: Situation): string | undefined {
   const reason = notRejoinedReason(id, new ClusterHealth(found.map, found.nodes), found.view);
-  return reason && notRecoveredText(reason);
+  return reason && notRejoinedText(reason);
 }
 
 function reasonToKeep(id: string, found: Situation): string | undefined {

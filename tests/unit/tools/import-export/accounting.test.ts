@@ -8,7 +8,7 @@ import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
 import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { PutResult, Settled } from '../../../../src/client/core/index.js';
-import { DistinctKeys, RowLedger } from '../../../../src/tools/import-export/index.js';
+import { DistinctKeyCounter, RowLedger } from '../../../../src/tools/import-export/index.js';
 import { aBucket, aClusterMap } from '../../../support/builders/maps.js';
 import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 import { runImport } from '../../../support/fakes/fake-import.js';
@@ -270,7 +270,7 @@ test('an export that was cut off is noticed although a whole one stands beside i
 test('different keys are counted exactly when only a few of them fit in memory', async (t) => {
   const place = mkdtempSync(join(directory, 'hashes-'));
   const check = async (numbers: readonly number[]): Promise<void> => {
-    const keys = await DistinctKeys.create(32, place);
+    const keys = await DistinctKeyCounter.create(32, place);
     for (const number of numbers) keys.add(Buffer.from(String(number)));
     t.deepEqual(readdirSync(place), []);
     t.is(keys.count(), new Set(numbers).size);
@@ -281,7 +281,7 @@ test('different keys are counted exactly when only a few of them fit in memory',
 });
 
 test('without a temporary directory the count of keys goes on, and says that it may be too high', async (t) => {
-  const keys = await DistinctKeys.create(2, join(directory, 'nowhere'));
+  const keys = await DistinctKeyCounter.create(2, join(directory, 'nowhere'));
   for (const key of 'aabca') keys.add(Buffer.from(key));
   t.is(keys.count(), 4);
   t.regex(keys.failure ?? '', /ENOENT/);

@@ -1,7 +1,7 @@
 /** Goal: objects with only string values are parsed as `JSON.parse` does, and everything else is left to it. */
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
-import { textFields } from '../../../../src/tools/import-export/json/json-text.js';
+import { parseStringOnlyObject } from '../../../../src/tools/import-export/json/json-text.js';
 
 const parsed = (text: string) => {
   try {
@@ -19,7 +19,7 @@ test('objects of strings are parsed, with whitespace, escapes and duplicate name
     '{"key":"\\u00e5\\\\","value":""}',
     '{"a":"1","a":"2"}',
   ]) {
-    t.deepEqual(textFields(text), JSON.parse(text), text);
+    t.deepEqual(parseStringOnlyObject(text), JSON.parse(text), text);
   }
 });
 
@@ -39,7 +39,7 @@ test('objects with other values, and invalid JSON, are left alone', (t) => {
     '{"__proto__":"b"}',
     '"a"',
   ]) {
-    t.is(textFields(text), undefined, text);
+    t.is(parseStringOnlyObject(text), undefined, text);
   }
 });
 
@@ -51,7 +51,7 @@ test('random texts are read as JSON.parse reads them, or not at all', (t) => {
   for (let round = 0; round < 50_000; round++) {
     const inner = Array.from({ length: randomBetween(random, 0, 5) }, () => pick(chunks)).join('');
     const text = `{"a":"b"${inner}${pick(['}', '"}', ',"c":"d"}'])}`;
-    const fields = textFields(text);
+    const fields = parseStringOnlyObject(text);
     if (fields === undefined) continue;
     read++;
     t.deepEqual(fields, parsed(text), text);

@@ -6,10 +6,10 @@ import { storeRecords } from '../../../../src/tools/import-export/importer.js';
 import {
   type ImportedRecord,
   isBadRecord,
-  maxSourceLength,
+  maxRecordTextLength,
   type ParsedRecord,
 } from '../../../../src/tools/import-export/record.js';
-import { maxCells, rowAt } from '../../../../src/tools/import-export/table/table-rows.js';
+import { maxCells, parseRowAt } from '../../../../src/tools/import-export/table/table-rows.js';
 import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
 
 const chunkBytes = 64 * 1024;
@@ -54,10 +54,10 @@ for (const [what, start, filler, options] of endless) {
     let readBytes = 0;
     async function* input(): AsyncGenerator<Buffer> {
       yield Buffer.from(start);
-      for (; readBytes < 8 * maxSourceLength; readBytes += chunk.length) yield chunk;
+      for (; readBytes < 8 * maxRecordTextLength; readBytes += chunk.length) yield chunk;
     }
     await t.throwsAsync(recordsOf(input(), options), { code: 'BAD_REQUEST', message: /line \d: .*8 MiB/ });
-    t.true(readBytes <= maxSourceLength + 2 * chunkBytes, `${readBytes} bytes were read`);
+    t.true(readBytes <= maxRecordTextLength + 2 * chunkBytes, `${readBytes} bytes were read`);
   });
 }
 
@@ -71,7 +71,7 @@ test('a row within the limit may end in millions of empty cells, but a cell behi
     ['"a"', 'csv'],
     ['\\n', 'backslash'],
   ] as const) {
-    t.is(rowAt({ text: start + padding, isLast: true }, 0, { delimiter: ',', quoting })?.cells.length, maxCells);
+    t.is(parseRowAt({ text: start + padding, isLast: true }, 0, { delimiter: ',', quoting })?.cells.length, maxCells);
   }
 });
 
@@ -120,9 +120,13 @@ const dumpOf = (...pairs: readonly (readonly [string, Buffer])[]): Buffer =>
 
 test('a Redis string beyond the limit is neither read nor decompressed, and --prefix can leave it out', async (t) => {
   const packed = Buffer.concat([Buffer.of(0xc3, 2), lengthOf(500_000_000), Buffer.of(0, 0x61)]);
-  const dump = dumpOf(['big', stringOf('x'.repeat(maxSourceLength + 1))], ['bomb', packed], ['small', stringOf('v')]);
+  const dump = dumpOf(
+    ['big', stringOf('x'.repeat(maxRecordTextLength + 1))],
+    ['bomb', packed],
+    ['small', stringOf('v')],
+  );
   const [big, bomb, small] = await recordsOf(inChunks(dump));
-  t.like(big, { source: `{"key":"big","valueBytes":${maxSourceLength + 1}}`, error: { code: 'BAD_REQUEST' } });
+  t.like(big, { source: `{"key":"big","valueBytes":${maxRecordTextLength + 1}}`, error: { code: 'BAD_REQUEST' } });
   t.regex(bomb !== undefined && isBadRecord(bomb) ? bomb.error.message : '', /500000000 bytes .*8 MiB/);
   t.like(small, { value: Buffer.from('v') });
   const { code, err } = await kvctl(['import', '--prefix', 's'], { client: new FakeClient(), input: [dump] });

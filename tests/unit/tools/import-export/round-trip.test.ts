@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import test from '#ava';
-import { type ExportFormat, headingOf, recordText } from '../../../../src/tools/import-export/export-text.js';
+import { type ExportFormat, headerRowText, recordText } from '../../../../src/tools/import-export/export-text.js';
 import { openRecords } from '../../../../src/tools/import-export/formats.js';
 import { isBadRecord } from '../../../../src/tools/import-export/record.js';
 import { FakeClient, kvctl } from '../../../support/fakes/fake-client.js';
@@ -31,7 +31,7 @@ function exported(records: readonly (readonly [Buffer, Buffer])[], format: Expor
     const place = { isFirst: at === 0, total: at === records.length - 1 ? records.length : undefined };
     return recordText({ key, value, revision: at }, place, options);
   });
-  return headingOf(options) + lines.join('');
+  return headerRowText(options) + lines.join('');
 }
 
 async function readBack(text: string, format: ExportFormat): Promise<[Buffer, Buffer][]> {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { stringify } from 'csv-stringify/sync';
 import test from '#ava';
 import { recordText } from '../../../../src/tools/import-export/export-text.js';
-import { rowAt } from '../../../../src/tools/import-export/table/table-rows.js';
+import { parseRowAt } from '../../../../src/tools/import-export/table/table-rows.js';
 import { runImport } from '../../../support/fakes/fake-import.js';
 import { fc } from '../../../support/fast-check.js';
 
@@ -247,10 +247,10 @@ test('what a CSV library writes is split into the same cells, wherever the text 
     fc.property(fc.array(cell, { minLength: 2, maxLength: 4 }), fc.constantFrom(',', '\t'), (cells, delimiter) => {
       const text = `${stringify([cells], { delimiter, quoted_match: /[\r\n]/, eof: false })}\r\n`;
       const dialect = { delimiter, quoting: 'csv' } as const;
-      const row = rowAt({ text, isLast: false }, 0, dialect);
+      const row = parseRowAt({ text, isLast: false }, 0, dialect);
       t.deepEqual([row?.cells, row?.next, row?.lines], [cells, text.length, text.split('\n').length - 1]);
       for (let cut = 0; cut < text.length; cut++) {
-        t.is(rowAt({ text: text.slice(0, cut), isLast: false }, 0, dialect), undefined);
+        t.is(parseRowAt({ text: text.slice(0, cut), isLast: false }, 0, dialect), undefined);
       }
     }),
   );

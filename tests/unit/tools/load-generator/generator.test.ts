@@ -35,7 +35,7 @@ function setUp(
       rate === undefined
         ? new ClosedLoopPacer(inFlight, endMs)
         : new OpenLoopPacer(new Schedule(0, endMs, rate), inFlight),
-    operate: async () => {
+    runOperation: async () => {
       sentMs.push(clock.nowMs());
       await operate(clock);
       return 1;
@@ -132,7 +132,7 @@ test('a timer that fires a little early does not cost the last second', async (t
   const { load, measurements } = setUp({ endMs: 2000, operate: stalling(0, 0), rate: 100, inFlight: 10 }, clock);
   await clock.until(load.run());
   t.is(measurements.intervals.length, 2);
-  t.is(measurements.seconds(clock.nowMs()), 2);
+  t.is(measurements.measuredSeconds(clock.nowMs()), 2);
 });
 
 test('an interrupt sends nothing more and waits half a second for responses', async (t) => {
@@ -146,7 +146,7 @@ test('an interrupt sends nothing more and waits half a second for responses', as
   t.is(clock.nowMs(), 805);
   t.is(sentMs.length, sent);
   t.deepEqual([measurements.ok, measurements.unknown, load.neverSent], [20, 11, 0]);
-  t.true(Math.abs(measurements.seconds(clock.nowMs()) - 0.305) < 1e-9);
+  t.true(Math.abs(measurements.measuredSeconds(clock.nowMs()) - 0.305) < 1e-9);
   await clock.advance(20_000);
   t.is(measurements.ok, 20, 'what comes later is not counted any more');
 });

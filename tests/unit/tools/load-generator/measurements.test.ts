@@ -72,14 +72,14 @@ test('a run that is ended early is measured until then, and one that ends in its
   early.recordSuccess(respond(1500, 1));
   early.recordSuccess(respond(2400, 1));
   early.close(2500);
-  t.is(early.seconds(9000), 1.5);
+  t.is(early.measuredSeconds(9000), 1.5);
   t.is(early.intervals.length, 1, 'a piece of a second is none');
   t.true(near(early.perSecond(9000), 2 / 1.5));
   const cold = new Measurements(1000, 60_000);
   cold.close(500);
   cold.recordSuccess(respond(1100, 1));
   cold.recordUnanswered(7, 1200);
-  t.deepEqual([cold.ok, cold.unknown, cold.seconds(2000), cold.perSecond(2000)], [0, 0, 0, 0]);
+  t.deepEqual([cold.ok, cold.unknown, cold.measuredSeconds(2000), cold.perSecond(2000)], [0, 0, 0, 0]);
 });
 
 test('a run of two minutes or more compares its first and last minute', (t) => {
@@ -92,8 +92,8 @@ test('a run of two minutes or more compares its first and last minute', (t) => {
     measurements.close(seconds * 1000);
     return measurements;
   };
-  t.is(run(119).minutes(), undefined);
-  const { first, last } = run(200).minutes() ?? t.fail();
+  t.is(run(119).firstAndLastMinute(), undefined);
+  const { first, last } = run(200).firstAndLastMinute() ?? t.fail();
   t.true(near(first.p999, 1) && near(first.max, 1));
   t.true(near(last.p50, 20) && near(last.max, 20), 'the minute between is in neither');
   t.true(near(run(200).latencyMs().max, 500));

@@ -18,8 +18,8 @@ test('responses in the warm-up do not count, and the start and the end are each 
     warmupSeconds: 1,
     seconds: 2,
     responseTimeoutMs: 5000,
-    onEdge: (edge) => edges.push([edge, clock.nowMs()]),
-    operate: async () => {
+    onMeasurementEdge: (edge) => edges.push([edge, clock.nowMs()]),
+    runOperation: async () => {
       await pause(clock, 10);
       if (clock.nowMs() <= 500) throw new RingraftError('BUSY', 'later');
       return 100;
@@ -50,8 +50,8 @@ test('the last response may arrive before the timer that ends the measurement', 
     warmupSeconds: 0,
     seconds: 1,
     responseTimeoutMs: 5000,
-    onEdge: (edge) => edges.push(edge),
-    operate: async () => 1,
+    onMeasurementEdge: (edge) => edges.push(edge),
+    runOperation: async () => 1,
   });
   const ran = run.run();
   await clock.advance(500);
@@ -71,8 +71,8 @@ test('the caller decides which errors are counted; any other ends the run', asyn
       warmupSeconds: 0,
       seconds: 1,
       responseTimeoutMs: 100,
-      failureOf: (found) => (found instanceof RangeError ? { code: 'FAR', happened: 'no' } : undefined),
-      operate: async () => {
+      classifyError: (found) => (found instanceof RangeError ? { code: 'FAR', happened: 'no' } : undefined),
+      runOperation: async () => {
         throw error;
       },
     });

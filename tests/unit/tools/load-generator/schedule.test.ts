@@ -13,7 +13,7 @@ test('operation k is due at start + k / rate', (t) => {
     [999, 1000, 1249.9, 1250, 1999, 2000, 9000].map((nowMs) => schedule.countDueBy(nowMs)),
     [0, 1, 1, 2, 4, 4, 4],
   );
-  t.is(schedule.total, 4, 'what would be due at the end is not');
+  t.is(schedule.operationCount, 4, 'what would be due at the end is not');
 });
 
 test('what is due is exactly what has a due time that is past, at any rate and time', (t) => {
@@ -28,9 +28,9 @@ test('what is due is exactly what has a due time that is past, at any rate and t
       t.true(due === 0 || schedule.dueMs(due - 1) <= nowMs);
       t.true(schedule.dueMs(due) > nowMs);
       const ended = new Schedule(start, nowMs, rate);
-      t.is(ended.countDueBy(nowMs + 1e6), ended.total);
-      t.true(ended.total === 0 || ended.dueMs(ended.total - 1) < nowMs);
-      t.true(ended.dueMs(ended.total) >= nowMs);
+      t.is(ended.countDueBy(nowMs + 1e6), ended.operationCount);
+      t.true(ended.operationCount === 0 || ended.dueMs(ended.operationCount - 1) < nowMs);
+      t.true(ended.dueMs(ended.operationCount) >= nowMs);
     }),
     { verbose: true },
   );

@@ -2,7 +2,7 @@
 import { mkdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { searchedText, searchStateDirectory } from '../../../../src/tools/local-cluster/index.js';
+import { searchLocationText, searchStateDirectory } from '../../../../src/tools/local-cluster/index.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 const inProject = (work: (root: string, state: string, deep: string) => void): Promise<void> =>
@@ -15,7 +15,7 @@ const inProject = (work: (root: string, state: string, deep: string) => void): P
 test('the nearest state directory is found', (t) =>
   inProject((root, state, deep) => {
     t.is(searchStateDirectory(deep).directory, state);
-    t.is(searchedText(searchStateDirectory(deep)), `looked in ${state}`);
+    t.is(searchLocationText(searchStateDirectory(deep)), `looked in ${state}`);
     mkdirSync(join(root, 'a', '.ringraft'));
     t.is(searchStateDirectory(deep).directory, join(root, 'a', '.ringraft'));
   }));
@@ -26,7 +26,7 @@ for (const marker of ['.git', 'cluster.config.json']) {
       writeFileSync(join(root, 'a', marker), '');
       const search = searchStateDirectory(deep);
       t.is(search.directory, join(deep, '.ringraft'));
-      t.is(searchedText(search), `looked for .ringraft in ${deep} and its parents up to ${join(root, 'a')}`);
+      t.is(searchLocationText(search), `looked for .ringraft in ${deep} and its parents up to ${join(root, 'a')}`);
     }));
 }
 
@@ -41,6 +41,6 @@ test("another user's state directory is used only from its own project directory
     const otherUser = statSync(state).uid + 1;
     const search = searchStateDirectory(deep, otherUser);
     t.is(search.directory, join(deep, '.ringraft'));
-    t.is(searchedText(search), `ignored ${state}, which another user owns; --state-dir selects it anyway`);
+    t.is(searchLocationText(search), `ignored ${state}, which another user owns; --state-dir selects it anyway`);
     t.is(searchStateDirectory(root, otherUser).directory, state);
   }));

@@ -3,7 +3,7 @@ import test from '#ava';
 import { foundingMap } from '../../../../src/node/cluster/index.js';
 import { canEnterGeneration } from '../../../../src/node/cluster/recovery/generations.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { isSuperseded, removedBucketsOf } from '../../../../src/protocol/wire/index.js';
+import { isSupersededByRecovery, removedBucketsOf } from '../../../../src/protocol/wire/index.js';
 import { planAsText } from '../../../../src/tools/cli/commands/cluster/recovery-plan.js';
 import { RecoveryPlanner } from '../../../../src/tools/recovery/plan.js';
 import { RecoveryMapBuilder } from '../../../../src/tools/recovery/recovery-map.js';
@@ -109,8 +109,8 @@ test('a bucket that a shard has dropped stays removed', (t) => {
 test('of two recoveries from one map, the one that removed more nodes wins, whatever the clocks say', (t) => {
   const first = nextMap(planOf({ n1: {}, n4: {} }), 2000);
   const second = nextMap(planOf({ n4: {} }), 1000);
-  t.true(isSuperseded(first, second));
-  t.false(isSuperseded(second, first));
+  t.true(isSupersededByRecovery(first, second));
+  t.false(isSupersededByRecovery(second, first));
   t.false(canEnterGeneration('n1' as never, first, second));
 });
 

@@ -38,7 +38,7 @@ const whoMay = (what: 'publish' | 'subscribe', subject: string): string =>
 
 test('each user may publish only to its own subjects', (t) => {
   const expected: Readonly<Record<string, string>> = {
-    [subjects.nodeSubject('main', node)]: 'node admin',
+    [subjects.nodeOperationsSubject('main', node)]: 'node admin',
     [subjects.scanSubject('main', node)]: 'node admin',
     [subjects.mapSubject('main')]: 'node admin',
     [subjects.adminSubject('main', node)]: 'node admin',
@@ -48,7 +48,7 @@ test('each user may publish only to its own subjects', (t) => {
     [subjects.gossipSubject('main', node)]: 'node',
     [subjects.gossipAllSubject('main')]: 'node',
     [subjects.mapChangeSubject('main')]: 'node',
-    [subjects.nodeSubject('other', node)]: '',
+    [subjects.nodeOperationsSubject('other', node)]: '',
     'kv.get.orders': 'admin shop',
     'kv.batch.orders': 'admin shop',
     'kv.get.orders.a.b': 'admin shop',

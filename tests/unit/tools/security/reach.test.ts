@@ -26,7 +26,7 @@ import { type Grant, parseGrant } from '../../../../src/tools/security/grants.js
 import {
   adminPermissions,
   applicationPermissions,
-  isScopeSubject,
+  isMultiBucketTxnSubject,
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
 import { matches } from '../../../support/fakes/local-bus.js';
@@ -222,7 +222,7 @@ test('what an application may publish reaches only its grants, and a permission 
       const { send } = startDoors(roots);
       const requests = requestsFor(other, tail.join('.'));
       for (const permission of applicationPermissions({ name: 'x', grants }, roots).publish) {
-        const sent = (isScopeSubject(permission, roots.subjectPrefix) ? scopeSubjectsOf : subjectsOf)(
+        const sent = (isMultiBucketTxnSubject(permission, roots.subjectPrefix) ? scopeSubjectsOf : subjectsOf)(
           permission,
           tail,
         ).flatMap((subject) => requests.map((request) => ({ subject, request })));

@@ -23,7 +23,7 @@ import test, { type ExecutionContext } from '#ava';
 import { createSecureDirectory } from '../../../../src/tools/security/directory.js';
 import { parseApplications } from '../../../../src/tools/security/grants.js';
 import { type RefreshResult, refreshSecureDirectory } from '../../../../src/tools/security/refresh.js';
-import { readServerConfig } from '../../../../src/tools/security/server-config-reader.js';
+import { parseServerConfig } from '../../../../src/tools/security/server-config-reader.js';
 import { isCovered } from '../../../../src/tools/security/subject-matching.js';
 
 const nowMs = Date.parse('2030-01-01');
@@ -188,7 +188,7 @@ test('a directory that cannot be written or is half written says so, and stays a
 });
 
 test('a configuration is read as nats-server reads it', (t) => {
-  const { entries } = readServerConfig(
+  const { entries } = parseServerConfig(
     '{ a = 1, b: "x\\"y\\x41" ; c [1 2, \'#\' # note ]\n//]\n k] d { e {f: $G} }\nblock (\n } \n)\nlast: on }',
     'x',
   );
@@ -206,7 +206,7 @@ test('a configuration is read as nats-server reads it', (t) => {
     last: 'on',
   });
   for (const broken of ['a {', 'a: [ "b"', 'a: "b', "a: 'b", 'a: [ } ]', 'a:']) {
-    t.throws(() => readServerConfig(broken, 'x'), { code: 'CONFIG' }, broken);
+    t.throws(() => parseServerConfig(broken, 'x'), { code: 'CONFIG' }, broken);
   }
 });
 

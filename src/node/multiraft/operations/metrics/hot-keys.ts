@@ -24,7 +24,7 @@ const minWindowAgeMs = 5000;
 
 type AccessCounts = { reads: number; writes: number };
 /** `key` is stored from the second sample on. Most keys are seen only once and need no copy. */
-type CountedKey = AccessCounts & { readonly bucketId: number; readonly position: number; key?: Buffer };
+type CountedKey = AccessCounts & { readonly bucketId: number; readonly ringPosition: number; key?: Buffer };
 /** Indexed by hash, so two keys may occasionally count as one. */
 type CountedKeys = Map<number, CountedKey>;
 type TrafficRates = Pick<NodeTraffic, 'seconds' | 'keys' | 'tags' | 'shards'>;
@@ -38,7 +38,7 @@ function findOrTrackKey(
   hash: number,
   key: Buffer,
   bucketId: number,
-  position: number,
+  ringPosition: number,
 ): AccessCounts | undefined {
   const trackedKey = trackedKeys.get(hash);
   if (trackedKey !== undefined) {
@@ -47,7 +47,7 @@ function findOrTrackKey(
     return trackedKey;
   }
   if (trackedKeys.size < maxTrackedKeys) {
-    const counts = { bucketId, position, reads: 0, writes: 0 };
+    const counts = { bucketId, ringPosition, reads: 0, writes: 0 };
     trackedKeys.set(hash, counts);
     return counts;
   }
@@ -60,7 +60,7 @@ function findOrTrackKey(
 }
 
 export class HotKeys<CompletedOperation extends { readonly operation: Operation }> {
-  private untilNextSample = 1;
+  private operationsUntilSample = 1;
   private randomState = 1;
   private windowStartMs: number;
   private keys: CountedKeys = new Map();
@@ -75,7 +75,7 @@ export class HotKeys<CompletedOperation extends { readonly operation: Operation 
     private readonly onSampled: (
       completedOp: CompletedOperation,
       shardId: ShardId,
-      position: number,
+      ringPosition: number,
     ) => void = () => {},
   ) {
     this.windowStartMs = clock.nowMs();
@@ -83,9 +83,9 @@ export class HotKeys<CompletedOperation extends { readonly operation: Operation 
 
   /** Hot path. */
   record(completedOp: CompletedOperation): void {
-    if (--this.untilNextSample > 0) return;
+    if (--this.operationsUntilSample > 0) return;
     this.randomState = (Math.imul(this.randomState, 1664525) + 1013904223) >>> 0;
-    this.untilNextSample = 1 + Math.floor((this.randomState / 2 ** 32) * maxSampleGap);
+    this.operationsUntilSample = 1 + Math.floor((this.randomState / 2 ** 32) * maxSampleGap);
     this.countSample(completedOp);
   }
 
@@ -93,14 +93,14 @@ export class HotKeys<CompletedOperation extends { readonly operation: Operation 
     const { operation } = completedOp;
     if (this.clock.nowMs() - this.windowStartMs >= windowMs) this.beginWindow();
     const { bucketId, key } = operation;
-    const position = ringHash(key);
-    const shardId = this.localMap.shardAt(position);
-    this.onSampled(completedOp, shardId, position);
+    const ringPosition = ringHash(key);
+    const shardId = this.localMap.shardAt(ringPosition);
+    this.onSampled(completedOp, shardId, ringPosition);
     const shardCounts = this.shards.get(shardId) ?? { reads: 0, writes: 0 };
     this.shards.set(shardId, shardCounts);
     const tag = isOrderedKey(key) ? key : placementBytes(key);
-    const keyCounts = findOrTrackKey(this.keys, crc32(key, bucketId), userKeyOf(key), bucketId, position);
-    const tagCounts = tag === key ? undefined : findOrTrackKey(this.tags, position, tag, bucketId, position);
+    const keyCounts = findOrTrackKey(this.keys, crc32(key, bucketId), userKeyOf(key), bucketId, ringPosition);
+    const tagCounts = tag === key ? undefined : findOrTrackKey(this.tags, ringPosition, tag, bucketId, ringPosition);
     for (const counts of [keyCounts, tagCounts, shardCounts]) {
       if (counts === undefined) continue;
       if (isRead(operation)) counts.reads++;
@@ -126,10 +126,15 @@ export class HotKeys<CompletedOperation extends { readonly operation: Operation 
         .sort(busiestFirst)
         .slice(0, maxReportedKeys)
         .flatMap((trackedKey) => {
-          const { bucketId, key, position } = trackedKey;
+          const { bucketId, key, ringPosition } = trackedKey;
           if (key === undefined) return [];
           return [
-            { bucketId, key: key.toString('base64'), shardId: this.localMap.shardAt(position), ...rates(trackedKey) },
+            {
+              bucketId,
+              key: key.toString('base64'),
+              shardId: this.localMap.shardAt(ringPosition),
+              ...rates(trackedKey),
+            },
           ];
         });
     return {

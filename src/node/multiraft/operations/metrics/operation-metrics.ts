@@ -93,7 +93,7 @@ export class OperationMetrics implements TurnFlusher {
     const isAnyReplicaRead =
       isRead(operation) && (isWeakLevel || (typeof steps === 'object' && 'followerRound' in steps));
     if (isAnyReplicaRead || this.deps.localMap.bucket(bucketId)?.merging !== undefined)
-      this.workMeter.recordReplicaOperation();
+      this.workMeter.recordAnyReplicaOperation();
     else this.workMeter.recordLeaderOperation(shardId, position, isRead(operation));
   }
 

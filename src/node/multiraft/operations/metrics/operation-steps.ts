@@ -1,7 +1,7 @@
 /** Breaks the latency of an answered operation down into steps, from the timestamps recorded along its way. */
 import { type CompactTimestamp, msBetween } from '../../../../base/index.js';
 import { ConsistencyLevel, type OperationStep } from '../../../../protocol/wire/index.js';
-import type { PendingNodeOperation, ReadSteps, WriteSteps } from '../../groups/pending.js';
+import type { PendingNodeOperation, ReadStepTimestamps, WriteStepTimestamps } from '../../groups/pending.js';
 import { isRead } from '../validation/operation-validator.js';
 
 export type StepTimes = Partial<Record<OperationStep, number>>;
@@ -18,14 +18,14 @@ function stepEndsOf(
   pendingOp: PendingNodeOperation,
 ): readonly (readonly [OperationStep, CompactTimestamp | undefined])[] {
   if (isRead(pendingOp.operation)) {
-    const steps = pendingOp.steps as ReadSteps | undefined;
+    const steps = pendingOp.steps as ReadStepTimestamps | undefined;
     return [
       ['leaderMs', steps?.confirmedAt],
       ['stateMs', steps?.appliedAt],
       ['valueMs', steps?.foundAt],
     ];
   }
-  const steps = pendingOp.steps as WriteSteps | undefined;
+  const steps = pendingOp.steps as WriteStepTimestamps | undefined;
   return [
     ['queuedMs', steps?.proposedAt],
     ['loggedMs', steps?.durableAt],
@@ -63,7 +63,7 @@ export function stepTimesOf(pendingOp: PendingNodeOperation, respondedAt: Compac
 export function waitedMsOf({ operation, steps, receivedAt }: PendingNodeOperation): number | undefined {
   if (steps === 'leaderless') return undefined;
   const waitEndedAt = isRead(operation)
-    ? (steps as ReadSteps | undefined)?.appliedAt
-    : (steps as WriteSteps | undefined)?.proposedAt;
+    ? (steps as ReadStepTimestamps | undefined)?.appliedAt
+    : (steps as WriteStepTimestamps | undefined)?.proposedAt;
   return waitEndedAt === undefined ? undefined : msBetween(receivedAt, waitEndedAt);
 }

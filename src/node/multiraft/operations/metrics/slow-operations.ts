@@ -11,7 +11,7 @@ import { type StepTimes, stepTimesOf, waitedMsOf } from './operation-steps.js';
 
 const windowMs = 300_000;
 const maxWindows = 12;
-const maxPerWindow = 16;
+const maxRecordsPerWindow = 16;
 /** Keys are truncated so that the report fits into a message. */
 const maxKeyBytes = 256;
 
@@ -77,8 +77,9 @@ export class SlowOperations {
     const currentWindow = this.recordsByWindow.at(-1) as SlowOperationRecord[];
     const position = currentWindow.findIndex((other) => other.tookMs < tookMs);
     currentWindow.splice(position < 0 ? currentWindow.length : position, 0, record);
-    if (currentWindow.length > maxPerWindow) currentWindow.pop();
-    if (currentWindow.length === maxPerWindow) this.thresholdMs = (currentWindow.at(-1) as SlowOperationRecord).tookMs;
+    if (currentWindow.length > maxRecordsPerWindow) currentWindow.pop();
+    if (currentWindow.length === maxRecordsPerWindow)
+      this.thresholdMs = (currentWindow.at(-1) as SlowOperationRecord).tookMs;
     this.unsentRecords.push({ record, respondedAt });
   }
 

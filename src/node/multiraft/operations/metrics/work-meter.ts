@@ -9,7 +9,7 @@
 import type { ShardId } from '../../../../base/index.js';
 import type { LoadReport, ShardWork } from '../../../../protocol/wire/index.js';
 
-const maxPositions = 8;
+const maxTrackedRingPositions = 8;
 
 /** `inheritedCount` is the part of `count` that came from the positions it replaced. */
 type CountedPosition = { position: number; count: number; inheritedCount: number };
@@ -28,7 +28,7 @@ function countPosition(positions: CountedPosition[], position: number): void {
     }
     if (coldest === undefined || trackedPosition.count < coldest.count) coldest = trackedPosition;
   }
-  if (coldest === undefined || positions.length < maxPositions) {
+  if (coldest === undefined || positions.length < maxTrackedRingPositions) {
     positions.push({ position, count: 1, inheritedCount: 0 });
     return;
   }
@@ -43,7 +43,7 @@ export class WorkMeter {
   constructor(private readonly operationsPerSample: number) {}
 
   /** Counts an operation that any replica could have answered. */
-  recordReplicaOperation(): void {
+  recordAnyReplicaOperation(): void {
     this.samples++;
   }
 

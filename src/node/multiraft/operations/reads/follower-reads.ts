@@ -18,7 +18,7 @@ import {
 } from '../../../../protocol/wire/index.js';
 import type { TurnFlusher } from '../../event-loop/subscribers.js';
 import type { RaftGroup } from '../../groups/group.js';
-import type { FollowerRound, PendingNodeOperation, ReadSteps } from '../../groups/pending.js';
+import type { FollowerRound, PendingNodeOperation, ReadStepTimestamps } from '../../groups/pending.js';
 import type { LocalMap } from '../../map/local-map.js';
 import { mayHideWrite } from '../../transactions/lock-resolver.js';
 import type { OperationResponder } from '../operation-responder.js';
@@ -36,18 +36,18 @@ export type FollowerReadsDeps = Pick<LeaderReadsDeps, 'bus' | 'store' | 'largeRe
   readonly localMap: Pick<LocalMap, 'bucket' | 'isFounded'>;
   readonly responder: OperationResponder;
   readonly reads: Pick<ShardReads, 'counters'>;
-  readonly termChecks: Pick<TermChecks, 'begin' | 'isPossible'>;
+  readonly termChecks: Pick<TermChecks, 'beginTermCheck' | 'canCheckTerm'>;
 };
 
 export class FollowerReads implements TurnFlusher {
   readonly counters = { followerReads: 0, followerReadsRedirected: 0 };
   /** The groups with gets that arrived in this turn. */
   private groupsWithReads: RaftGroup[] = [];
-  private readonly lookupReader: LeaderReads;
+  private readonly valueReader: LeaderReads;
 
   constructor(private readonly deps: FollowerReadsDeps) {
     const { bus, clock, store, largeResponses, groups, responder } = deps;
-    this.lookupReader = new LeaderReads({
+    this.valueReader = new LeaderReads({
       bus,
       store,
       largeResponses,
@@ -56,26 +56,26 @@ export class FollowerReads implements TurnFlusher {
       clock: { nowMs: () => clock.nowMs(), wallMs: () => 0 },
       responder,
       respond: (read, result, shouldSendNow) => this.respond(read, result, shouldSendNow),
-      waitsForTransaction: (read) => this.redirectIfLocked(read),
+      deferIfLocked: (read) => this.redirectIfLocked(read),
     });
   }
 
   /** Whether the local replica of the shard is a follower that would try to serve the operation now. Hot path. */
-  accepts({ kind, level, bucketId }: Operation, shardId: ShardId): boolean {
+  canServeAsFollower({ kind, level, bucketId }: Operation, shardId: ShardId): boolean {
     if (kind !== OperationKind.Get || level > ConsistencyLevel.Linearizable) return false;
     const { clock, groups, localMap, termChecks } = this.deps;
     const group = groups.get(shardId);
     if (group === undefined || group.raft.isLeader || groups.isShuttingDown || !localMap.isFounded) return false;
-    if (!group.isReadable || group.damage !== undefined || group.isStuck) return false;
+    if (!group.isReadable || group.damage !== undefined || group.isApplyStuck) return false;
     if (group.lastLaggedMs !== undefined && Math.abs(clock.nowMs() - group.lastLaggedMs) < lagPauseMs) return false;
     group.lastLaggedMs = undefined;
     // The leader chooses which keys to evict by the reads that it sees.
-    return localMap.bucket(bucketId)?.evict === undefined && termChecks.isPossible(group);
+    return localMap.bucket(bucketId)?.evict === undefined && termChecks.canCheckTerm(group);
   }
 
-  /** Requires `accepts`. */
+  /** Requires `canServeAsFollower`. */
   enqueue(group: RaftGroup, pendingOp: PendingNodeOperation): void {
-    this.deps.responder.inflight++;
+    this.deps.responder.inflightCount++;
     if (group.newFollowerReads.push(pendingOp) === 1) this.groupsWithReads.push(group);
   }
 
@@ -84,7 +84,7 @@ export class FollowerReads implements TurnFlusher {
       for (const group of this.groupsWithReads) this.requestReadIndex(group);
       this.groupsWithReads = [];
     }
-    this.lookupReader.serve();
+    this.valueReader.serve();
   }
 
   private requestReadIndex(group: RaftGroup): void {
@@ -101,7 +101,8 @@ export class FollowerReads implements TurnFlusher {
       this.redirect(reads, group);
       if (!group.isRemoved) this.deps.groups.markForTurn(group);
     };
-    if (group.isRemoved || raft.isLeader || !this.deps.termChecks.begin(group, onChecked)) this.redirect(reads, group);
+    if (group.isRemoved || raft.isLeader || !this.deps.termChecks.beginTermCheck(group, onChecked))
+      this.redirect(reads, group);
   }
 
   private awaitApplied(
@@ -112,22 +113,26 @@ export class FollowerReads implements TurnFlusher {
   ): void {
     const { clock, groups } = this.deps;
     const level = ConsistencyLevel.Linearizable;
-    const steps: ReadSteps = { confirmedAt: compactTimestampOf(clock.nowMs()), appliedAt: undefined, followerRound };
+    const stepTimestamps: ReadStepTimestamps = {
+      confirmedAt: compactTimestampOf(clock.nowMs()),
+      appliedAt: undefined,
+      followerRound,
+    };
     const onApplied = (appliedIndex: number | undefined): void => {
       if (appliedIndex === undefined) this.redirect(reads, group);
       else {
         for (const pendingOp of reads) {
-          pendingOp.steps = steps;
-          this.lookupReader.add({ pendingOp, level, group });
+          pendingOp.steps = stepTimestamps;
+          this.valueReader.add({ pendingOp, level, group });
         }
       }
     };
     if (index <= group.raft.appliedIndex) {
-      steps.appliedAt = steps.confirmedAt;
+      stepTimestamps.appliedAt = stepTimestamps.confirmedAt;
       onApplied(index);
-    } else if (group.isStuck) onApplied(undefined);
+    } else if (group.isApplyStuck) onApplied(undefined);
     else {
-      group.addWaitingReads({ index, level, reads: [], confirmations: [onApplied], steps });
+      group.addWaitingReads({ index, level, reads: [], confirmations: [onApplied], stepTimestamps });
       groups.markForTurn(group);
     }
   }
@@ -141,7 +146,7 @@ export class FollowerReads implements TurnFlusher {
 
   private respond({ pendingOp, group }: ServableRead, result: OperationResult, shouldSendNow: boolean): void {
     const { responder, clock, groups, reads } = this.deps;
-    const { installCount, leaderAheadMs } = (pendingOp.steps as ReadSteps).followerRound as FollowerRound;
+    const { installCount, leaderAheadMs } = (pendingOp.steps as ReadStepTimestamps).followerRound as FollowerRound;
     const mayBeExpired = result.expiresAtMs > 0 && result.expiresAtMs < clock.nowMs() + leaderAheadMs + nearExpiryMs;
     // A snapshot may have replaced the state during a lookup.
     const isStateUnchanged = group.isReadable && group.installCount === installCount;

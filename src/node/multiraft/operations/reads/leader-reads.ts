@@ -6,24 +6,24 @@
  * version record is therefore read only when it reaches the front of the send queue, whether it is in memory or in a
  * value file.
  */
-import { type Clock, compactTimestampOf, emptyBytes, withItem } from '../../../../base/index.js';
-import type { Bus, LargeResponses, ResponseTurn } from '../../../../protocol/transport/index.js';
+import { type Clock, compactTimestampOf, emptyBytes, pushOrCreate } from '../../../../base/index.js';
+import type { Bus, LargeResponsePacer, ResponseTurn } from '../../../../protocol/transport/index.js';
 import { type ConsistencyLevel, OperationKind, type OperationResult } from '../../../../protocol/wire/index.js';
-import type { ReadKey, ReadValue, StateMachine } from '../../../../storage/state-machine/index.js';
+import type { PointReadKey, PointReadResult, StateMachine } from '../../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
-import type { PendingNodeOperation, ReadSteps } from '../../groups/pending.js';
+import type { PendingNodeOperation, ReadStepTimestamps } from '../../groups/pending.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import type { OperationResponder } from '../operation-responder.js';
 import { largeValueBytes } from '../result-outbox.js';
 import {
-  busyResult,
   damagedReadMessage,
   keyMovedResult,
   okResult,
+  readFromCache,
   readKeyOf,
-  readNow,
   readResult,
+  sendQueueFullResult,
   stateReplacedResult,
 } from '../results.js';
 
@@ -37,7 +37,7 @@ export type LeaderReadsDeps = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Pick<Clock, 'nowMs' | 'wallMs'>;
   readonly store: StateMachine;
-  readonly largeResponses: LargeResponses;
+  readonly largeResponses: LargeResponsePacer;
   readonly responder: Pick<OperationResponder, 'unreadableResult'>;
   /** Receives the result of every read. `shouldSendNow` is as in `OperationResponder.respond`. */
   readonly respond: (read: ServableRead, result: OperationResult, shouldSendNow: boolean) => void;
@@ -47,7 +47,7 @@ export type LeaderReadsDeps = {
    * Whether a transaction may have committed a write to the key that is not visible here yet. If so, this function
    * takes over the read, and requeues or answers it.
    */
-  readonly waitsForTransaction: (read: ServableRead) => boolean;
+  readonly deferIfLocked: (read: ServableRead) => boolean;
 };
 
 /** The target size of one batched engine lookup, based on an estimate. */
@@ -63,17 +63,17 @@ export class LeaderReads {
   constructor(private readonly deps: LeaderReadsDeps) {}
 
   add(read: ServableRead): void {
-    this.servableReads = withItem(this.servableReads, read);
+    this.servableReads = pushOrCreate(this.servableReads, read);
   }
 
   serve(): void {
     if (this.servableReads.length === 0) return;
-    const { store, clock, waitsForTransaction } = this.deps;
+    const { store, clock, deferIfLocked } = this.deps;
     const reads = this.servableReads;
     this.servableReads = [];
     const wallMs = clock.wallMs();
     const cacheMisses: ServableRead[] = [];
-    const headCacheMisses: ServableRead[] = [];
+    const metadataCacheMisses: ServableRead[] = [];
     for (const read of reads) {
       const { operation } = read.pendingOp;
       if (operation.kind === OperationKind.Decision) {
@@ -82,17 +82,17 @@ export class LeaderReads {
         this.respondWithDecision(read);
         continue;
       }
-      if (waitsForTransaction(read)) continue;
-      const cacheHit = readNow(store, operation, wallMs, largeValueBytes);
+      if (deferIfLocked(read)) continue;
+      const cacheHit = readFromCache(store, operation, wallMs, largeValueBytes);
       if (typeof cacheHit === 'number') this.queueLargeRead(read, cacheHit);
       else if (cacheHit !== undefined) this.respond(read, cacheHit.value);
-      else (operation.kind === OperationKind.Exists ? headCacheMisses : cacheMisses).push(read);
+      else (operation.kind === OperationKind.Exists ? metadataCacheMisses : cacheMisses).push(read);
     }
     if (cacheMisses.length > 0) this.lookUp(cacheMisses);
-    if (headCacheMisses.length > 0) this.lookUpHeads(headCacheMisses);
+    if (metadataCacheMisses.length > 0) this.lookUpKeyMetadata(metadataCacheMisses);
   }
 
-  private respond(read: ServableRead, value: ReadValue, shouldSendNow = false): void {
+  private respond(read: ServableRead, value: PointReadResult, shouldSendNow = false): void {
     const { store, respond } = this.deps;
     const { pendingOp, level, group } = read;
     const { operation } = pendingOp;
@@ -127,10 +127,10 @@ export class LeaderReads {
     const { store, clock, largeResponses, respond } = this.deps;
     const { pendingOp, group } = read;
     const { operation, replyTo } = pendingOp;
-    pendingOp.steps = { ...(pendingOp.steps as ReadSteps), foundAt: compactTimestampOf(clock.nowMs()) };
-    const refuse = (): void => respond(read, busyResult(operation.requestId), true);
+    pendingOp.steps = { ...(pendingOp.steps as ReadStepTimestamps), foundAt: compactTimestampOf(clock.nowMs()) };
+    const refuse = (): void => respond(read, sendQueueFullResult(operation.requestId), true);
     const send = (turn: ResponseTurn): void => {
-      const cacheHit = group.isReadable ? readNow(store, operation, clock.wallMs(), undefined) : undefined;
+      const cacheHit = group.isReadable ? readFromCache(store, operation, clock.wallMs(), undefined) : undefined;
       if (typeof cacheHit === 'object') this.respond(read, cacheHit.value, true);
       else if (group.isReadable) this.lookUpLargeValue(read, turn.defer());
       else refuse();
@@ -170,10 +170,10 @@ export class LeaderReads {
    * Looks up the keys' metadata without their values. That may take several lookups per key, and a snapshot may clear
    * the replica between them.
    */
-  private lookUpHeads(reads: readonly ServableRead[]): void {
+  private lookUpKeyMetadata(reads: readonly ServableRead[]): void {
     const { store, clock, respond, groups } = this.deps;
     const installCounts = reads.map(({ group }) => group.installCount);
-    store.reader.getHeads(this.keysOf(reads), clock.wallMs(), (_, values, damageByIndex) => {
+    store.valueReader.getHeads(this.keysOf(reads), clock.wallMs(), (_, values, damageByIndex) => {
       for (const [index, read] of reads.entries()) {
         const { pendingOp, group } = read;
         const isStateUnchanged = group.isReadable && group.installCount === installCounts[index];
@@ -185,14 +185,14 @@ export class LeaderReads {
     });
   }
 
-  private keysOf(reads: readonly ServableRead[]): readonly ReadKey[] {
+  private keysOf(reads: readonly ServableRead[]): readonly PointReadKey[] {
     return reads.map(({ pendingOp }) => readKeyOf(pendingOp.operation, this.deps.bus.maxPayloadBytes));
   }
 
   private respondAfterLookup(
     read: ServableRead,
     damage: Error | undefined,
-    value: ReadValue,
+    value: PointReadResult,
     shouldSendNow = false,
   ): void {
     const { respond, responder, groups } = this.deps;

@@ -26,7 +26,7 @@ import {
 import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
 import type { HostOptions } from '../../groups/options.js';
-import type { ReadConfirmation } from '../../groups/pending.js';
+import type { ReadIndexCallback } from '../../groups/pending.js';
 import { decodeOrDrop } from '../decode-or-drop.js';
 import type { ShardReads } from './shard-reads.js';
 import type { TermChecks } from './term-checks.js';
@@ -38,7 +38,7 @@ export type ReadIndexesDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly options: HostOptions;
   readonly groups: RaftGroups;
   readonly reads: Pick<ShardReads, 'confirmReadIndex' | 'serveAppliedReads' | 'locksHidingWrites'>;
-  readonly termChecks: Pick<TermChecks, 'begin' | 'isPossible'>;
+  readonly termChecks: Pick<TermChecks, 'beginTermCheck' | 'canCheckTerm'>;
 };
 
 type OnConfirmed = (isConfirmed: boolean) => void;
@@ -79,7 +79,7 @@ export class ReadIndexes {
     string,
     { readonly byShard: RequestsByShard; readonly deadlineMs: number }
   >();
-  /** The requests in deadline order. `check` removes answered ones from the front. */
+  /** The requests in deadline order. `onTick` removes answered ones from the front. */
   private pendingRequests: PendingReadIndex[] = [];
   private lastToken = 0;
   /** The number of request messages sent. */
@@ -105,7 +105,7 @@ export class ReadIndexes {
   /** Calls back once a read of the whole shard that arrived before this call may be served locally. */
   confirm(group: RaftGroup, onConfirmed: OnConfirmed): void {
     const { clock, groups, termChecks } = this.deps;
-    if (groups.isShuttingDown || !termChecks.isPossible(group)) {
+    if (groups.isShuttingDown || !termChecks.canCheckTerm(group)) {
       this.confirmByHeartbeatRound(group, onConfirmed);
       return;
     }
@@ -147,7 +147,8 @@ export class ReadIndexes {
       else this.awaitApplied(this.trackRequest(group, onApplied), index);
       if (index > raft.appliedIndex) groups.markForTurn(group);
     };
-    if (group.isRemoved || !termChecks.begin(group, onChecked)) this.confirmByHeartbeatRound(group, onConfirmed);
+    if (group.isRemoved || !termChecks.beginTermCheck(group, onChecked))
+      this.confirmByHeartbeatRound(group, onConfirmed);
   }
 
   private trackRequest(group: RaftGroup, onConfirmed: OnConfirmed): PendingReadIndex {
@@ -180,7 +181,7 @@ export class ReadIndexes {
   }
 
   /** Fails the requests that have timed out. Called periodically. */
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     let finishedCount = 0;
     for (const request of this.pendingRequests) {
       if (request.isPending && request.deadlineMs > nowMs) break;
@@ -245,7 +246,7 @@ export class ReadIndexes {
     const response = { shards: [] as number[], indexes: [] as number[] };
     let remainingShards = request.shards.length;
     for (const shard of request.shards) {
-      const settle: ReadConfirmation = (index) => {
+      const settle: ReadIndexCallback = (index) => {
         if (index !== undefined) {
           response.shards.push(shard);
           response.indexes.push(index);

@@ -11,8 +11,8 @@
  * 3. A replica serves no reads while its state is being replaced, or while it is damaged and other replicas can serve
  *    them.
  */
-import { type Clock, mapKey } from '../../../../base/index.js';
-import type { Bus, LargeResponses, ResponseTurn } from '../../../../protocol/transport/index.js';
+import { bytesToMapKey, type Clock } from '../../../../base/index.js';
+import type { Bus, LargeResponsePacer, ResponseTurn } from '../../../../protocol/transport/index.js';
 import {
   CommandKind,
   ConsistencyLevel,
@@ -27,7 +27,7 @@ import {
   type OperationResult,
 } from '../../../../protocol/wire/index.js';
 import { EntryType, type RaftEntry } from '../../../../raft/index.js';
-import type { ReadValue, StateMachine } from '../../../../storage/state-machine/index.js';
+import type { PointReadResult, StateMachine } from '../../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
@@ -36,13 +36,13 @@ import { mayHideWrite } from '../../transactions/lock-resolver.js';
 import type { OperationResponder } from '../operation-responder.js';
 import { largeValueBytes } from '../result-outbox.js';
 import {
-  busyResult,
   damagedReadMessage,
   errorResult,
   keyMovedResult,
+  readFromCache,
   readKeyOf,
-  readNow,
   readResult,
+  sendQueueFullResult,
   stateReplacedResult,
 } from '../results.js';
 
@@ -50,17 +50,17 @@ export type LocalReplicaReadsDeps = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly largeResponses: LargeResponses;
+  readonly largeResponses: LargeResponsePacer;
   readonly responder: Pick<OperationResponder, 'respond'>;
   readonly groups: RaftGroups;
   readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
 };
 
 /** The `touchedIndex` of a locked key. The transaction's outcome will appear in a future entry. */
-const undecidedIndex = 2 ** 48 - 1;
+const lockedKeyTouchedIndex = 2 ** 48 - 1;
 
 /** Combines a bucket and a key into one string. */
-const qualifiedKeyOf = (bucketId: number, key: Buffer): string => `${bucketId} ${mapKey(key)}`;
+const qualifiedKeyOf = (bucketId: number, key: Buffer): string => `${bucketId} ${bytesToMapKey(key)}`;
 
 export class LocalReplicaReads {
   /** Caches the keys that each entry touches. */
@@ -88,7 +88,7 @@ export class LocalReplicaReads {
     }
     const isHiddenByLock = mayHideWrite(store.transactionsIn(group.shardId).lockOf(operation));
     const { appliedIndex } = group.raft;
-    const ageMs = group.raft.dataAgeMs(clock.nowMs());
+    const ageMs = group.raft.maxStalenessMs(clock.nowMs());
     const refusal =
       level === ConsistencyLevel.One ? this.checkFreshness(group, operation, ageMs, isHiddenByLock) : undefined;
     if (refusal === 'needs confirmation') return false;
@@ -97,7 +97,7 @@ export class LocalReplicaReads {
       return true;
     }
     const replicaMetadata = this.replicaMetadataOf(group, operation, ageMs, isHiddenByLock);
-    const cacheHit = readNow(store, operation, clock.wallMs(), shouldSendNow ? undefined : largeValueBytes);
+    const cacheHit = readFromCache(store, operation, clock.wallMs(), shouldSendNow ? undefined : largeValueBytes);
     if (typeof cacheHit === 'number') {
       this.queueLargeRead(group, pendingOp, cacheHit);
       return true;
@@ -174,7 +174,7 @@ export class LocalReplicaReads {
     group: RaftGroup,
     pendingOp: PendingNodeOperation,
     turn: ResponseTurn | undefined,
-    done: (damage: Error | undefined, value: ReadValue) => void,
+    done: (damage: Error | undefined, value: PointReadResult) => void,
   ): void {
     const { bus, clock, store } = this.deps;
     const keys = [readKeyOf(pendingOp.operation, bus.maxPayloadBytes)];
@@ -183,12 +183,12 @@ export class LocalReplicaReads {
     const onSkipped = (_: number, bytes: number): void => {
       largeBytes = bytes;
     };
-    const onFound = (damage: Error | undefined, [value]: readonly ReadValue[]): void => {
+    const onFound = (damage: Error | undefined, [value]: readonly PointReadResult[]): void => {
       if (largeBytes === undefined) done(damage, value);
       else this.queueLargeRead(group, pendingOp, largeBytes);
       onSent?.();
     };
-    if (pendingOp.operation.kind === OperationKind.Exists) store.reader.getHeads(keys, clock.wallMs(), onFound);
+    if (pendingOp.operation.kind === OperationKind.Exists) store.valueReader.getHeads(keys, clock.wallMs(), onFound);
     else
       store.getMany(
         keys,
@@ -200,7 +200,8 @@ export class LocalReplicaReads {
 
   /** Queues a large value to be read when it can be sent, as `LeaderReads` does. */
   private queueLargeRead(group: RaftGroup, pendingOp: PendingNodeOperation, bytes: number): void {
-    const refuse = (): void => this.deps.responder.respond(pendingOp, busyResult(pendingOp.operation.requestId), true);
+    const refuse = (): void =>
+      this.deps.responder.respond(pendingOp, sendQueueFullResult(pendingOp.operation.requestId), true);
     const send = (turn: ResponseTurn): void => {
       if (!this.serve(group, pendingOp, turn)) refuse();
     };
@@ -222,7 +223,9 @@ export class LocalReplicaReads {
       maybeStale: true,
       replica: {
         replicaId: group.replicaId,
-        touchedIndex: isHiddenByLock ? undecidedIndex : this.newestIndexTouching(group, qualifiedKeyOf(bucketId, key)),
+        touchedIndex: isHiddenByLock
+          ? lockedKeyTouchedIndex
+          : this.newestIndexTouching(group, qualifiedKeyOf(bucketId, key)),
         voters: configuration.voters,
         outgoing: configuration.outgoing,
       },
@@ -235,7 +238,7 @@ export class LocalReplicaReads {
     for (let position = entries.length - 1; position >= 0; position--) {
       const entry = entries[position] as RaftEntry;
       const keys = this.keysOf(entry);
-      if (keys === anyKey || keys.has(qualifiedKey)) return entry.index;
+      if (keys === allKeysSentinel || keys.has(qualifiedKey)) return entry.index;
     }
     return 0;
   }
@@ -246,7 +249,7 @@ export class LocalReplicaReads {
     if (keys === undefined) {
       const { commands } = decodeCommandBatch(entry.data);
       const qualifiedKeys = Array.from(keysIn(commands), ({ bucketId, key }) => qualifiedKeyOf(bucketId, key));
-      keys = commands[0]?.kind === CommandKind.Split ? anyKey : new Set(qualifiedKeys);
+      keys = commands[0]?.kind === CommandKind.Split ? allKeysSentinel : new Set(qualifiedKeys);
       this.keysByEntry.set(entry, keys);
     }
     return keys;
@@ -256,7 +259,7 @@ export class LocalReplicaReads {
 const noKeys: ReadonlySet<string> = new Set();
 
 /** A split entry counts as touching every key, because the other half may have written any of them since. */
-const anyKey: ReadonlySet<string> = new Set();
+const allKeysSentinel: ReadonlySet<string> = new Set();
 
 function* keysIn(commands: readonly LogCommand[]): Generator<KeyName> {
   for (const command of commands) {

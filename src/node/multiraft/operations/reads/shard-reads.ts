@@ -8,15 +8,20 @@
  * 2. It sees every write to its key that was committed before it arrived, including a transaction decided in another
  *    shard.
  */
-import { append, type Clock, type CompactTimestamp, compactTimestampOf, withItem } from '../../../../base/index.js';
-import type { Bus, LargeResponses } from '../../../../protocol/transport/index.js';
-import { ConsistencyLevel, gatesBucket, isLeaseKind, type KeyLock } from '../../../../protocol/wire/index.js';
+import { append, type Clock, type CompactTimestamp, compactTimestampOf, pushOrCreate } from '../../../../base/index.js';
+import type { Bus, LargeResponsePacer } from '../../../../protocol/transport/index.js';
+import {
+  ConsistencyLevel,
+  gatesBucket,
+  isExistingLeaseOperation,
+  type KeyLock,
+} from '../../../../protocol/wire/index.js';
 import type { ReadState } from '../../../../raft/index.js';
 import type { StateMachine } from '../../../../storage/state-machine/index.js';
 import type { AppliedListener, ReadIndexRequester, TurnFlusher } from '../../event-loop/subscribers.js';
 import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
-import type { PendingNodeOperation, ReadConfirmation, ReadRound, ReadSteps } from '../../groups/pending.js';
+import type { PendingNodeOperation, ReadIndexCallback, ReadRound, ReadStepTimestamps } from '../../groups/pending.js';
 import type { LocalMap } from '../../map/local-map.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import { type LockResolver, mayHideWrite } from '../../transactions/lock-resolver.js';
@@ -38,18 +43,21 @@ export type ShardReadsDeps = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly largeResponses: LargeResponses;
+  readonly largeResponses: LargeResponsePacer;
   readonly groups: RaftGroups;
   readonly localMap: Pick<LocalMap, 'bucket'>;
   readonly quotas?: Pick<BucketQuotas, 'recordRead'>;
   readonly responder: OperationResponder;
   readonly lockResolver: Pick<LockResolver, 'resolveOutcomes'>;
-  readonly termChecks: Pick<TermChecks, 'begin'>;
+  readonly termChecks: Pick<TermChecks, 'beginTermCheck'>;
 };
 
 /** Creates the shared timestamps for reads that are confirmed to have arrived while this replica led. */
-function confirmedSteps(reads: readonly PendingNodeOperation[], confirmedAt: CompactTimestamp): ReadSteps {
-  const steps: ReadSteps = { confirmedAt, appliedAt: undefined };
+function stampReadsConfirmed(
+  reads: readonly PendingNodeOperation[],
+  confirmedAt: CompactTimestamp,
+): ReadStepTimestamps {
+  const steps: ReadStepTimestamps = { confirmedAt, appliedAt: undefined };
   for (const pendingOp of reads) pendingOp.steps = steps;
   return steps;
 }
@@ -69,7 +77,7 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
     this.leaderReads = new LeaderReads({
       ...deps,
       respond: ({ pendingOp }, result, shouldSendNow) => deps.responder.respond(pendingOp, result, shouldSendNow),
-      waitsForTransaction: (read) => this.waitsForTransaction(read),
+      deferIfLocked: (read) => this.deferIfLocked(read),
     });
   }
 
@@ -77,24 +85,24 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
   tryServeFromReplica(group: RaftGroup, pendingOp: PendingNodeOperation): boolean {
     const { responder } = this.deps;
     // The read is counted first, because it may be answered before the call returns.
-    responder.inflight++;
+    responder.inflightCount++;
     if (this.replicaReads.serve(group, pendingOp)) {
       this.counters.gets++;
       return true;
     }
-    responder.inflight--;
+    responder.inflightCount--;
     return false;
   }
 
   /** Queues a read for a group led here. */
   enqueue(group: RaftGroup, pendingOp: PendingNodeOperation): void {
-    this.deps.responder.inflight++;
+    this.deps.responder.inflightCount++;
     this.counters.gets++;
     if (pendingOp.operation.level === ConsistencyLevel.Lease) group.newLeaseReads.push(pendingOp);
-    else group.newReads = withItem(group.newReads, pendingOp);
+    else group.newReads = pushOrCreate(group.newReads, pendingOp);
   }
 
-  private waitsForTransaction({ pendingOp, group }: ServableRead): boolean {
+  private deferIfLocked({ pendingOp, group }: ServableRead): boolean {
     const { store, lockResolver, responder } = this.deps;
     const table = store.transactionsIn(group.shardId);
     if (!table.hasLocks) return false;
@@ -123,7 +131,7 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
   private requeue(group: RaftGroup, pendingOp: PendingNodeOperation): void {
     if (group.isRemoved) this.deps.responder.respondNotLeader([pendingOp], group);
     else {
-      group.newReads = withItem(group.newReads, pendingOp);
+      group.newReads = pushOrCreate(group.newReads, pendingOp);
       this.deps.groups.markForTurn(group);
     }
   }
@@ -132,7 +140,7 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
    * Calls back with a current read index once it is applied, along with all transactions decided by now. Calls back
    * with undefined if this replica does not lead the shard.
    */
-  confirmReadIndex(group: RaftGroup, confirmation: ReadConfirmation): void {
+  confirmReadIndex(group: RaftGroup, confirmation: ReadIndexCallback): void {
     const { lockResolver } = this.deps;
     this.confirmIgnoringLocks(group, (index) => {
       const blockingLocks = index === undefined ? [] : this.locksHidingWrites(group);
@@ -160,7 +168,7 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
   }
 
   /** Like `confirmReadIndex`, but does not wait for the outcome of transactions that have locked keys. */
-  confirmIgnoringLocks(group: RaftGroup, confirmation: ReadConfirmation): void {
+  confirmIgnoringLocks(group: RaftGroup, confirmation: ReadIndexCallback): void {
     const { groups } = this.deps;
     if (!group.raft.isLeader || groups.isShuttingDown) {
       confirmation(undefined);
@@ -174,17 +182,17 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
   requestReadIndex(group: RaftGroup, nowMs: number): void {
     // Only a round renews the lease, and tells a follower that waits for a confirmation what is committed.
     const isLeaseMissing = group.newLeaseReads.length > 0 && !this.tryLeaseReads(group, nowMs);
-    const needsRound = isLeaseMissing || group.newConfirmations.length > 0;
-    if (group.newReads.length > 0 || group.newConfirmations.length > 0) this.beginRound(group, needsRound);
+    const needsHeartbeatRound = isLeaseMissing || group.newConfirmations.length > 0;
+    if (group.newReads.length > 0 || group.newConfirmations.length > 0) this.beginRound(group, needsHeartbeatRound);
   }
 
-  private beginRound(group: RaftGroup, needsRound: boolean): void {
+  private beginRound(group: RaftGroup, needsHeartbeatRound: boolean): void {
     const { raft } = group;
     const round: ReadRound = { reads: group.newReads, confirmations: group.newConfirmations };
     group.newReads = [];
     group.newConfirmations = [];
     const onTermChecked = (index: number): void => this.onTermChecked(group, round, index);
-    if (needsRound || !raft.isLeader || !this.deps.termChecks.begin(group, onTermChecked))
+    if (needsHeartbeatRound || !raft.isLeader || !this.deps.termChecks.beginTermCheck(group, onTermChecked))
       this.requestHeartbeatRound(group, round);
   }
 
@@ -204,18 +212,18 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
   private tryLeaseReads(group: RaftGroup, nowMs: number): boolean {
     const { raft, newLeaseReads: reads } = group;
     group.newLeaseReads = [];
-    if (!raft.checkLeaseForRead(nowMs)) {
+    if (!raft.tryUseLeaseForRead(nowMs)) {
       append(group.newReads, reads);
       return false;
     }
     const now = compactTimestampOf(nowMs);
-    const steps = confirmedSteps(reads, now);
+    const stepTimestamps = stampReadsConfirmed(reads, now);
     group.addWaitingReads({
       index: raft.leaseReadIndex,
       level: ConsistencyLevel.Lease,
       reads,
       confirmations: [],
-      steps,
+      stepTimestamps,
     });
     this.serveAppliedReads(group, now);
     return true;
@@ -227,8 +235,8 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
     const { now } = this;
     for (const { context, index } of readStates) {
       const { reads, confirmations } = context as ReadRound;
-      const steps = confirmedSteps(reads, now);
-      group.addWaitingReads({ index, level: ConsistencyLevel.Linearizable, reads, confirmations, steps });
+      const stepTimestamps = stampReadsConfirmed(reads, now);
+      group.addWaitingReads({ index, level: ConsistencyLevel.Linearizable, reads, confirmations, stepTimestamps });
     }
     this.serveAppliedReads(group, now);
   }
@@ -252,9 +260,9 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
     }
     if (readyCount === 0) return;
     for (const readBatch of waitingReads.splice(0, readyCount)) {
-      if (readBatch.steps !== undefined) readBatch.steps.appliedAt = now;
+      if (readBatch.stepTimestamps !== undefined) readBatch.stepTimestamps.appliedAt = now;
       for (const pendingOp of readBatch.reads) {
-        if (isLeaseKind(pendingOp.operation.kind)) this.deps.leases.serve(group, pendingOp);
+        if (isExistingLeaseOperation(pendingOp.operation.kind)) this.deps.leases.serve(group, pendingOp);
         else this.leaderReads.add({ pendingOp, level: readBatch.level, group });
       }
       for (const confirmation of readBatch.confirmations) confirmation(readBatch.index);
@@ -276,7 +284,7 @@ export class ShardReads implements ReadIndexRequester, AppliedListener, TurnFlus
   }
 
   onRemoved(group: RaftGroup): void {
-    for (const context of group.raft.takeReads()) this.rejectRound(context as ReadRound, group);
+    for (const context of group.raft.takePendingReads()) this.rejectRound(context as ReadRound, group);
     const rounds = [...group.waitingReads.splice(0), { reads: group.newReads, confirmations: group.newConfirmations }];
     for (const round of rounds) this.rejectRound(round, group);
     this.deps.responder.respondNotLeader(group.newLeaseReads, group);

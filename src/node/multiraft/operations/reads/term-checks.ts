@@ -8,7 +8,14 @@
  * 2. Every check ends once. If it fails or its response is late, the caller uses the ordinary path.
  */
 
-import { type NodeId, noReplica, type ReplicaId, type ShardId, supports, withItem } from '../../../../base/index.js';
+import {
+  type NodeId,
+  noReplica,
+  pushOrCreate,
+  type ReplicaId,
+  type ShardId,
+  supports,
+} from '../../../../base/index.js';
 import type { BusMessage, BusRuntime, BusSubscription } from '../../../../protocol/transport/index.js';
 import {
   decodeTermCheckRequest,
@@ -98,20 +105,20 @@ export class TermChecks implements TurnFlusher {
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
-  /** Whether `begin` would accept the group now. */
-  isPossible(group: RaftGroup): boolean {
+  /** Whether `beginTermCheck` would accept the group now. */
+  canCheckTerm(group: RaftGroup): boolean {
     return this.peerOf(group, group.raft.readPartner) !== undefined;
   }
 
   /** A turn must be running or scheduled. Returns false, and never calls `onChecked`, if the group cannot be checked now. */
-  begin(group: RaftGroup, onChecked: OnChecked): boolean {
+  beginTermCheck(group: RaftGroup, onChecked: OnChecked): boolean {
     const { shardId: shard, replicaId: from, raft } = group;
     const to = raft.readPartner;
     const peer = this.peerOf(group, to);
     if (peer === undefined) return false;
-    if (peer.queuedChecks.length === 0) this.peersToFlush = withItem(this.peersToFlush, peer);
+    if (peer.queuedChecks.length === 0) this.peersToFlush = pushOrCreate(this.peersToFlush, peer);
     const check = { shard, term: raft.currentTerm, from, to, group, asLeader: raft.isLeader, onChecked };
-    peer.queuedChecks = withItem(peer.queuedChecks, check);
+    peer.queuedChecks = pushOrCreate(peer.queuedChecks, check);
     return true;
   }
 
@@ -145,13 +152,13 @@ export class TermChecks implements TurnFlusher {
 
   private send(peer: TermCheckPeer, checks: PendingTermCheck[], sentMs: number): void {
     const id = ++this.lastId;
-    peer.requests = withItem(peer.requests, { id, sentMs, checks });
+    peer.requests = pushOrCreate(peer.requests, { id, sentMs, checks });
     this.counters.termChecks++;
     this.deps.bus.publish('raft', peer.subject, encodeTermCheckRequest({ id, checks }), { replyTo: peer.inbox });
   }
 
   /** Fails the checks whose response is late. Called periodically. */
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     for (const peer of this.peers.values()) {
       const { requests, averageResponseMs } = peer;
       const timeoutMs = Math.min(baseTimeoutMs + timeoutFactor * averageResponseMs, maxTimeoutMs);
@@ -178,12 +185,12 @@ export class TermChecks implements TurnFlusher {
     const request = decodeOrDrop(payload, decodeTermCheckRequest, this.deps.logger, 'leadership check');
     if (request === undefined || replyTo === undefined) return;
     const { bus, clock } = this.deps;
-    const results = request.checks.map((check) => ({ index: this.indexFor(check) }));
+    const results = request.checks.map((check) => ({ index: this.termCheckResultFor(check) }));
     bus.publish('raft', replyTo, encodeTermCheckResponse({ id: request.id, results, wallMs: clock.wallMs() }));
   }
 
   /** A leader responds with the read index, and a follower with 1. Either responds with 0 if the check fails. */
-  private indexFor({ shard, term, from, to }: TermCheck): number {
+  private termCheckResultFor({ shard, term, from, to }: TermCheck): number {
     const group = this.deps.groups.get(shard as ShardId);
     if (group === undefined || group.replicaId !== to) return 0;
     const { raft } = group;

@@ -7,7 +7,7 @@ import { type IndexQuery, maxQueriedEntries, type ScanRequest } from '../../../.
 import {
   desiredIndexesOf,
   type FieldIndex,
-  type ShardQuery,
+  type ShardIndexQuery,
   type StateMachine,
 } from '../../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../../groups/group.js';
@@ -72,7 +72,7 @@ export class IndexQueries {
   queryParametersOf(
     request: ScanRequest,
     { index, query }: ResolvedIndexQuery,
-  ): Pick<ShardQuery, 'index' | 'queryRange' | 'gte' | 'lt' | 'isCountOnly' | 'everyPlace' | 'entries'> {
+  ): Pick<ShardIndexQuery, 'index' | 'queryRange' | 'gte' | 'lt' | 'isCountOnly' | 'everyPlace' | 'entries'> {
     const { gte, lt, counts: isCountOnly, everyPlace = false, entries = [] } = query;
     return { index, queryRange: { gte, lt }, gte: request.gte, lt: request.lt, isCountOnly, everyPlace, entries };
   }

@@ -19,7 +19,7 @@ const maxRememberedPages = 4096;
 const cursorKeyOf = (replyTo: string, { bucketId }: ScanRequest, bound: Buffer): string =>
   `${replyTo.slice(0, replyTo.lastIndexOf('.'))} ${bucketId} ${bound.toString('latin1')}`;
 
-export class ScanLayouts {
+export class ScanShardCounts {
   /** The shard counts, by the range bound that the next request will have. */
   private readonly shardCounts = new Map<string, number>();
 

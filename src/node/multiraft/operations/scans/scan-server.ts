@@ -18,8 +18,8 @@ import {
   type BusMessage,
   type BusRuntime,
   type BusSubscription,
-  type LargeResponses,
-  minLargeBytes,
+  type LargeResponsePacer,
+  minLargeResponseBytes,
 } from '../../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
@@ -39,14 +39,14 @@ import type { ScanSnapshots } from '../../backups/scan-snapshots.js';
 import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
 import type { HostOptions } from '../../groups/options.js';
-import { HistoryCheck, otherHistoryMessage } from '../../map/history-check.js';
+import { MapHistoryCheck, otherHistoryMessage } from '../../map/history-check.js';
 import type { LocalMap } from '../../map/local-map.js';
 import type { ReadIndexes } from '../reads/read-indexes.js';
 import { damagedReadMessage } from '../results.js';
 import { validateKeyPrefix } from '../validation/ordered-checks.js';
 import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
 import { ScanAdmission } from './scan-admission.js';
-import { ScanLayouts } from './scan-layouts.js';
+import { ScanShardCounts } from './scan-layouts.js';
 
 /** The space reserved in a message for everything but the key-value pairs. */
 const pageOverheadBytes = 16 * 1024;
@@ -57,12 +57,12 @@ const maxPageKeys = 10_000;
  */
 const beforeAnyExpiryMs = 1;
 /** The assumed fraction of index entries that match the key prefix of a find, or the filter of a scan. */
-const prefixShare = 1 / 16;
+const assumedFilterSelectivity = 1 / 16;
 const maxKeyBytesInError = 200;
 
 export type ScanServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
   readonly store: StateMachine;
-  readonly largeResponses: LargeResponses;
+  readonly largeResponses: LargeResponsePacer;
   readonly options: HostOptions;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
@@ -90,8 +90,8 @@ export class ScanServer {
   private scanCount = 0;
   private readonly admission: ScanAdmission;
   private readonly indexQueries: IndexQueries;
-  private readonly layouts = new ScanLayouts();
-  private readonly historyCheck = new HistoryCheck();
+  private readonly scanShardCounts = new ScanShardCounts();
+  private readonly historyCheck = new MapHistoryCheck();
 
   constructor(private readonly deps: ScanServerDeps) {
     this.indexQueries = new IndexQueries(deps);
@@ -153,7 +153,7 @@ export class ScanServer {
     const { bus, largeResponses } = this.deps;
     const payload = encodeWithinPayload(page, bus.maxPayloadBytes);
     const send = (): void => bus.publish('client', replyTo, payload);
-    if (payload.length < minLargeBytes) {
+    if (payload.length < minLargeResponseBytes) {
       send();
       return;
     }
@@ -188,7 +188,7 @@ export class ScanServer {
       scan.whenAdmitted((budget) => this.scanLeaderless(scan, bucket as LeaderlessBucket, budget));
       return;
     }
-    const shardCount = this.layouts.shardCountOf(request, replyTo, localMap.current);
+    const shardCount = this.scanShardCounts.shardCountOf(request, replyTo, localMap.current);
     const validationError = bucket?.ordered && validateKeyPrefix(bucket, request.query?.prefix ?? request.gte);
     if (validationError || request.shards.length === 0)
       respond(errorPage('BAD_REQUEST', validationError || 'a scan request must name at least one shard'));
@@ -196,7 +196,7 @@ export class ScanServer {
     else {
       const recordAndRespond: RespondWithPage = (page) => {
         if (page.code === 0 && page.notLed.length < request.shards.length)
-          this.layouts.recordPage(request, replyTo, shardCount, page);
+          this.scanShardCounts.recordPage(request, replyTo, shardCount, page);
         respond(page);
       };
       this.scanShards({ ...scan, respond: recordAndRespond }, shardCount);
@@ -216,21 +216,24 @@ export class ScanServer {
         : [shard, ...localMap.childShardsOf(shard, shardCount).map(({ id }) => id)];
     const requestedShards = (request.shards as ShardId[]).map((shard) => ({ shard, parts: withChildShards(shard) }));
     const read = (): void => {
-      for (const { shard, parts } of requestedShards)
-        if (notLed.has(shard)) for (const currentShardId of parts) confirmedReplicas.delete(currentShardId);
+      for (const { shard, parts: currentShardIds } of requestedShards)
+        if (notLed.has(shard)) for (const currentShardId of currentShardIds) confirmedReplicas.delete(currentShardId);
       const areHoldersUnchanged = (): boolean =>
         [...confirmedReplicas].every(([id, { group }]) => this.replicaHoldingKeysOf(id as ShardId) === group);
       const isStillValid = (): boolean =>
         localMap.current.shards.length === localShardCount &&
-        isUnchanged(confirmedReplicas) &&
+        areReplicasUnchanged(confirmedReplicas) &&
         (!mayBeUnsplit || areHoldersUnchanged());
       const confirmedRead = { confirmedReplicas, notLed: [...notLed], isStillValid };
       if (confirmedReplicas.size === 0) respond(emptyScanPage(request.shards));
       else whenAdmitted((budget) => this.readPage(request, indexQuery, confirmedRead, budget, respond));
     };
-    let pendingConfirmations = requestedShards.reduce((sum, { parts }) => sum + parts.length, 0);
-    for (const { shard, parts } of requestedShards) {
-      for (const currentShardId of parts) {
+    let pendingConfirmations = requestedShards.reduce(
+      (sum, { parts: currentShardIds }) => sum + currentShardIds.length,
+      0,
+    );
+    for (const { shard, parts: currentShardIds } of requestedShards) {
+      for (const currentShardId of currentShardIds) {
         const group = mayBeUnsplit ? this.replicaHoldingKeysOf(currentShardId) : groups.get(currentShardId);
         const settle = (isConfirmed: boolean): void => {
           if (isConfirmed && group !== undefined)
@@ -264,7 +267,7 @@ export class ScanServer {
     const range = { gte: request.gte, lt: request.lt.length === 0 ? undefined : request.lt };
     const filter = parseFilterField(request);
     const accept = (key: Buffer): boolean => filter === undefined || filter.matches(userKeyOf(key));
-    const selection = { accept, share: share * (filter === undefined ? 1 : prefixShare) };
+    const selection = { accept, share: share * (filter === undefined ? 1 : assumedFilterSelectivity) };
     const query = { ...this.pageOptionsOf(request, budget, atMs), ...range, ...selection };
     view.scan(query, (error, { pairs, more, resumeAfter }) => {
       if (error !== undefined) respond(errorPage('CORRUPT', damagedReadMessage(error)));
@@ -341,7 +344,7 @@ export class ScanServer {
       accept: isRequestedKey,
       share:
         Math.min(1, confirmedReplicas.size / groups.size) *
-        (prefix.length > 0 || filter !== undefined ? prefixShare : 1),
+        (prefix.length > 0 || filter !== undefined ? assumedFilterSelectivity : 1),
     };
     const sourceGroups = [...confirmedReplicas.values()].map(({ group }) => group);
     const isIndexComplete = (): boolean =>
@@ -378,7 +381,7 @@ type ConfirmedRead = {
   readonly isStillValid: () => boolean;
 };
 
-function isUnchanged(confirmedReplicas: ConfirmedReplicas): boolean {
+function areReplicasUnchanged(confirmedReplicas: ConfirmedReplicas): boolean {
   for (const { group, installCount } of confirmedReplicas.values()) {
     if (!group.isReadable || group.installCount !== installCount) return false;
   }

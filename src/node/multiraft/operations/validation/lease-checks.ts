@@ -3,7 +3,7 @@ import { placementBytes } from '../../../../protocol/ring/index.js';
 import {
   ConditionKind,
   decodeLease,
-  isLeaseKind,
+  isExistingLeaseOperation,
   isLeaseReference,
   maxLeaseTtlMs,
   minLeaseTtlMs,
@@ -13,7 +13,7 @@ import {
 
 /** Whether the operation requires the feature level of leases. */
 export const needsLeases = ({ kind, lease }: Operation): boolean =>
-  lease !== undefined || kind === OperationKind.GrantLease || isLeaseKind(kind);
+  lease !== undefined || kind === OperationKind.GrantLease || isExistingLeaseOperation(kind);
 
 const hasHashTag = (key: Buffer): boolean => placementBytes(key).length < key.length;
 

@@ -1,7 +1,7 @@
 /** The checks that a leader makes before it proposes a put that attaches its key to a lease. */
 import { type ShardId, userKeyOf } from '../../../../base/index.js';
 import {
-  areLocksHeld,
+  areLocksSuspended,
   type ClusterMap,
   ConditionKind,
   decodeLease,
@@ -29,7 +29,7 @@ export class LeaseRules {
    * a write is an entry in a lock's wait queue, or a put-if-absent of a leased key.
    */
   isLockFrozenAfterRecovery({ kind, key, lease, condition }: Operation, map: ClusterMap, wallMs: number): boolean {
-    if (!areLocksHeld(map, wallMs) || kind === OperationKind.Restore) return false;
+    if (!areLocksSuspended(map, wallMs) || kind === OperationKind.Restore) return false;
     if (lease === undefined) return kind === OperationKind.GrantLease && lockQueuePrefixOf(key) !== undefined;
     return condition === ConditionKind.Absent || lockQueuePrefixOf(key) !== undefined;
   }

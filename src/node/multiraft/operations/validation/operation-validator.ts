@@ -19,7 +19,7 @@ import {
   ConditionKind,
   ConsistencyLevel,
   hasWriteFlags,
-  isLeaseKind,
+  isExistingLeaseOperation,
   isLoggedRead,
   isReadKind,
   isValidStamp,
@@ -83,20 +83,21 @@ export const isTransactionOperation = ({ kind }: Operation): boolean =>
 
 const clientIdBytes = 8;
 /** The state machine stores numbers in 48 bits. */
-const isStorable = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48;
+const fitsIn48Bits = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48;
 
 const conditionKinds: ReadonlySet<number> = new Set(Object.values(ConditionKind));
 
 /** Returns why the whole batch is invalid, if it is. */
 export const validateBatch = ({ clientId, ackedBelow }: OperationBatch): string | undefined =>
-  clientId.length === clientIdBytes && isStorable(ackedBelow)
+  clientId.length === clientIdBytes && fitsIn48Bits(ackedBelow)
     ? undefined
     : 'a client id must have 8 bytes, and a sequence number must be below 2^48';
 
 /** Returns why the operation is malformed, regardless of bucket and node. */
 function validateStructure(operation: Operation): string | undefined {
   const { kind, clientId, condition, level } = operation;
-  const isKnownKind = isRead(operation) || isWrite(operation) || isLeaderlessOnlyKind(kind) || isLeaseKind(kind);
+  const isKnownKind =
+    isRead(operation) || isWrite(operation) || isLeaderlessOnlyKind(kind) || isExistingLeaseOperation(kind);
   if (!isKnownKind || kind === OperationKind.Refuse) return `unknown kind of operation: ${kind}`;
   if (clientId.length !== 0 && clientId.length !== clientIdBytes) return 'a client id must have 8 bytes';
   if (kind === OperationKind.Increment && Number.isNaN(parseInteger(operation.value))) {
@@ -105,7 +106,7 @@ function validateStructure(operation: Operation): string | undefined {
   if (!conditionKinds.has(condition) || !Number.isSafeInteger(operation.expectedRevision)) {
     return `unknown condition ${condition}, or a revision beyond 2^53`;
   }
-  if (!isStorable(operation.sequence)) return 'a sequence number must be below 2^48';
+  if (!fitsIn48Bits(operation.sequence)) return 'a sequence number must be below 2^48';
   if (operation.maxOldValueBytes > 0 && clientId.length === 0 && kind !== OperationKind.Transaction) {
     return 'a write that returns the old value requires its own client id, under which its response is recorded';
   }
@@ -137,7 +138,7 @@ const isOrderingKind = (kind: OperationKind): boolean => kind === OperationKind.
 function validateCallOrder(operation: Operation, bucket: MapBucket | undefined): string | undefined {
   const { kind, sequence, callSequence = 0, writer = 0, predecessor = 0 } = operation;
   if (callSequence === 0 && predecessor === 0 && !isOrderingKind(kind)) return undefined;
-  if (callSequence === 0 || !isStorable(callSequence) || !isStorable(writer) || predecessor >= callSequence)
+  if (callSequence === 0 || !fitsIn48Bits(callSequence) || !fitsIn48Bits(writer) || predecessor >= callSequence)
     return 'a call sequence must be above its predecessor and below 2^48, and a writer below 2^48';
   if (!isWrite(operation) || bucket?.merging !== undefined) {
     const needsLog = predecessor > 0 || isOrderingKind(kind);
@@ -182,7 +183,7 @@ function fullDiskMessage(node: NodeId, isLogFull: boolean): string {
  */
 const countsAgainstMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   !isReadKind(kind) &&
-  !isLeaseKind(kind) &&
+  !isExistingLeaseOperation(kind) &&
   (kind !== OperationKind.Delete || maxOldValueBytes > 0) &&
   kind !== OperationKind.Purge &&
   kind !== OperationKind.Trim &&
@@ -210,7 +211,7 @@ export class OperationValidator {
     const structureError =
       validateStructure(operation) ?? validateStamp(operation, bucket) ?? validateCallOrder(operation, bucket);
     if (structureError !== undefined) return errorResult(requestId, 'BAD_REQUEST', structureError);
-    // A started transaction must finish even if its bucket was removed. `StepValidator` checks the buckets of other
+    // A started transaction must finish even if its bucket was removed. `TransactionStepValidator` checks the buckets of other
     // steps.
     const needsBucket = !isTransactionOperation(operation) && operation.kind !== OperationKind.Fence;
     if (needsBucket && (bucket === undefined || store.isDropped(bucket.id))) {
@@ -233,7 +234,7 @@ export class OperationValidator {
     const { kind, value } = operation;
     if (kind === OperationKind.Replay)
       return validateSize({ ...operation, value: replayedValueOf(value) ?? emptyBytes }, bucket, deps);
-    // `StepValidator` checks a transaction's values one by one, and `validatePage` those of a page. Restored values
+    // `TransactionStepValidator` checks a transaction's values one by one, and `validatePage` those of a page. Restored values
     // were accepted when they were first written.
     if (isTransactionOperation(operation) || kind >= OperationKind.Restore) {
       return (
@@ -242,8 +243,8 @@ export class OperationValidator {
       );
     }
     if (kind === OperationKind.Edit) return this.validateEditSize(operation, bucket);
-    const isLeftToShard = needsLoggedRefusal(operation, bucket, deps.localMap.featureLevel);
-    return validateSize(operation, isLeftToShard ? { ...bucket, maxValueBytes: 0 } : bucket, deps);
+    const isRefusedViaLog = needsLoggedRefusal(operation, bucket, deps.localMap.featureLevel);
+    return validateSize(operation, isRefusedViaLog ? { ...bucket, maxValueBytes: 0 } : bucket, deps);
   }
 
   /**
@@ -288,8 +289,8 @@ export class OperationValidator {
     if (operation.callSequence && bucket?.merging === undefined && !supports(localMap.featureLevel, 'callOrder')) {
       return featureLevelMessage('keeping the order of calls', levelFor('callOrder'));
     }
-    if (responder.inflight >= maxInflightOperations)
-      return `this node is overloaded: ${responder.inflight} operations are in flight; retry later`;
+    if (responder.inflightCount >= maxInflightOperations)
+      return `this node is overloaded: ${responder.inflightCount} operations are in flight; retry later`;
     if (memory !== undefined && countsAgainstMemory(operation)) {
       const memoryRefusal = memory.writeRefusalReason(writtenBytesOf(operation), responder.bytesAheadOf(operation));
       if (memoryRefusal !== undefined) return memoryRefusal;
@@ -331,7 +332,7 @@ export class OperationValidator {
   checkShardWritable(operation: Operation, group: RaftGroup): OperationResult | undefined {
     const { options, wal, responder } = this.deps;
     const { requestId } = operation;
-    if (group.isStuck) return responder.stuckResult(requestId, group);
+    if (group.isApplyStuck) return responder.stuckResult(requestId, group);
     if (group.fullDiskPolicy === 'taken' || !isWrite(operation)) return undefined;
     if (this.isAllowedOnFullDisk(operation)) return undefined;
     if (group.fullDiskPolicy === 'elsewhere') return responder.notLeaderResult(requestId, undefined, false);

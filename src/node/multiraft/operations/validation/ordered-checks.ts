@@ -6,7 +6,7 @@ import {
   copiedRangeBytes,
   decodeCopiedRange,
   decodeRestoredKey,
-  decodeSkip,
+  decodeRevisionSkip,
   enforcesUniqueness,
   isCopyOperation,
   KeyChange,
@@ -35,7 +35,7 @@ export const validateBucketKey = (bucket: MapBucket, key: Buffer): string | unde
   validateKeyPrefix(bucket, key) ??
   (bucket.ringTag !== undefined && key.length === orderedPrefixBytes ? 'the key is empty' : undefined);
 
-const isWellFormed = ({
+const isWellFormedVersion = ({
   revision,
   writtenAtMs,
   kind,
@@ -59,7 +59,7 @@ function validateVersions({
 }: Pick<Operation, 'kind' | 'value' | 'expectedRevision'>): string | undefined {
   if (expectedRevision >= maxRevision) return 'a revision must be below 2^47';
   if (kind === OperationKind.Restore && value.length === 0) return undefined;
-  const skipToRevision = kind === OperationKind.Replay ? decodeSkip(value) : undefined;
+  const skipToRevision = kind === OperationKind.Replay ? decodeRevisionSkip(value) : undefined;
   if (skipToRevision !== undefined)
     return skipToRevision > expectedRevision && skipToRevision < maxRevision
       ? undefined
@@ -71,7 +71,7 @@ function validateVersions({
     if (!isRingraftError(error)) throw error;
   }
   const isDescending = versions.every(({ revision }, index) => revision > (versions[index + 1]?.revision ?? 0));
-  if (versions.length === 0 || !isDescending || !versions.every(isWellFormed))
+  if (versions.length === 0 || !isDescending || !versions.every(isWellFormedVersion))
     return 'the versions of the key are malformed';
   const isNextVersion = versions.length === 1 && (versions[0] as Version).revision > expectedRevision;
   return kind === OperationKind.Restore || isNextVersion
@@ -126,7 +126,7 @@ export function validateCopyStep(step: TransactionStep, bucketOf: (id: BucketId)
       if (value.length !== revisionBytes) return 'invalid mirror transaction: trimming history requires a revision';
       continue;
     }
-    if (decodeSkip(value) !== undefined) return 'invalid mirror transaction: only its range can skip revisions';
+    if (decodeRevisionSkip(value) !== undefined) return 'invalid mirror transaction: only its range can skip revisions';
     const validationError = validateVersions({ kind, value, expectedRevision });
     if (validationError !== undefined) return validationError;
     if (operation.maxVersions > maxVersions) return `a key can have at most ${maxVersions} versions`;

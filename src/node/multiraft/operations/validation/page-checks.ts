@@ -23,7 +23,7 @@ type PageCheckDeps = ValueLimitDeps & { readonly options: { readonly limits: { r
 export const isPageKind = (kind: OperationKind): boolean =>
   kind === OperationKind.PutPage || kind === OperationKind.RestorePage;
 
-const hasOptions = ({ condition, expectedValue, clientId, kind, ttlMs }: Operation): boolean =>
+const hasUnsupportedOptions = ({ condition, expectedValue, clientId, kind, ttlMs }: Operation): boolean =>
   condition !== ConditionKind.None ||
   expectedValue.length + clientId.length > 0 ||
   (kind === OperationKind.RestorePage && ttlMs > 0);
@@ -34,7 +34,7 @@ export function validatePage(operation: Operation, bucket: MapBucket, deps: Page
   const isRestore = kind === OperationKind.RestorePage;
   if (!acceptsKeyPages(bucket, true))
     return `bucket ${bucket.name} does not support bulk writes; write the keys one by one`;
-  if (hasOptions(operation) || hasWriteFlags(operation)) {
+  if (hasUnsupportedOptions(operation) || hasWriteFlags(operation)) {
     const flagNames = writeFlagOptions.map(({ name }) => name).join(' or ');
     return `a bulk write cannot have a condition, a request id or ${flagNames}, and a bulk restore cannot have a TTL`;
   }

@@ -5,7 +5,7 @@
  * Invariant: as with other writes, a step that the state machine could not process is refused here.
  */
 
-import { emptyBytes, mapKey, messageOf, type ShardId, systemBucketId } from '../../../../base/index.js';
+import { bytesToMapKey, emptyBytes, messageOf, type ShardId, systemBucketId } from '../../../../base/index.js';
 import { ringHash } from '../../../../protocol/ring/index.js';
 import {
   Branch,
@@ -46,7 +46,7 @@ import { appliesDefaultTtl, readOnlyMirrorMessage, validateSize, validateWriteFl
 import { validateBucketKey, validateCopyStep } from './ordered-checks.js';
 import { appendLimitOf, type ValueLimitDeps, validateRestoredSize } from './value-limit.js';
 
-const identityBytes = 8;
+const attemptIdBytes = 8;
 const stepKinds: ReadonlySet<number> = new Set(Object.values(StepKind));
 const branches: ReadonlySet<number> = new Set(Object.values(Branch));
 const parts: ReadonlySet<number> = new Set(Object.values(ComparedPart));
@@ -76,12 +76,12 @@ function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Ope
     return 'invalid transaction step: it requires a sequence number and a maximum response size';
   }
   const attempts = kind === StepKind.Forget ? step.attempts : [attempt];
-  if (kind !== StepKind.Transact && attempts.some(({ length }) => length !== identityBytes)) {
+  if (kind !== StepKind.Transact && attempts.some(({ length }) => length !== attemptIdBytes)) {
     return 'invalid transaction step: an attempt id must have 8 bytes';
   }
   if (kind === StepKind.Prepare && home === null)
     return 'invalid transaction step: a transaction over several shards requires a primary shard';
-  if (requestClient.length !== 0 && requestClient.length !== identityBytes)
+  if (requestClient.length !== 0 && requestClient.length !== attemptIdBytes)
     return 'invalid transaction step: the hash of the request id must have 8 bytes';
   if (!comparisons.every(({ part, operator }) => parts.has(part) && operators.has(operator)))
     return 'invalid transaction step: unknown comparison';
@@ -92,9 +92,9 @@ function validateStep(step: TransactionStep, { sequence, maxOldValueBytes }: Ope
   return undefined;
 }
 
-export type StepValidatorDeps = {
+export type TransactionStepValidatorDeps = {
   /** See `ClusterTime`. */
-  readonly clock: { readonly disputedMs: number };
+  readonly clock: { readonly ttlSkewMarginMs: number };
   readonly options: { readonly limits: HostLimits };
   readonly localMap: LocalMap;
   readonly bus: ValueLimitDeps['bus'];
@@ -109,16 +109,16 @@ const effectiveSettings = (bucket: MapBucket): MapBucket =>
   bucket.mirror === undefined ? bucket : { ...bucket, ttlMs: 0, maxValueBytes: 0 };
 
 /** A unique index does not block a mirror. Changes arrive one by one, so two keys may briefly share a value. */
-const isCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
+const isUniqueCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
   mirror !== undefined && kind === OperationKind.Put && indexes?.some(enforcesUniqueness) === true;
 
-function markChecked(operation: MutableView<TransactionOperation>, indexes: readonly BucketIndex[]): void {
+function markUniquenessChecked(operation: MutableView<TransactionOperation>, indexes: readonly BucketIndex[]): void {
   operation.isUnique = true;
   operation.checkedIndexes = encodeIndexIds(indexes);
 }
 
-export class StepValidator {
-  constructor(private readonly deps: StepValidatorDeps) {}
+export class TransactionStepValidator {
+  constructor(private readonly deps: TransactionStepValidatorDeps) {}
 
   /**
    * Returns the error if the step is refused. Otherwise it updates the operation to the form in which the step is
@@ -168,10 +168,10 @@ export class StepValidator {
       if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isMirrorWrite(step)) {
         return errorResult(requestId, 'BAD_REQUEST', readOnlyMirrorMessage(bucket));
       }
-      if (isCheckedAtSource(stepOperation, bucket)) {
-        markChecked(stepOperation, (bucket.indexes ?? []).filter(enforcesUniqueness));
+      if (isUniqueCheckedAtSource(stepOperation, bucket)) {
+        markUniquenessChecked(stepOperation, (bucket.indexes ?? []).filter(enforcesUniqueness));
         isChanged = true;
-      } else if (this.skippedUniqueIndex(stepOperation, step, bucket)) {
+      } else if (this.hasSkippedUniqueIndex(stepOperation, step, bucket)) {
         (stepOperation as MutableView<TransactionOperation>).isUnique = false;
         isChanged = true;
       }
@@ -207,7 +207,11 @@ export class StepValidator {
    * inferred from the step's gates (the internal keys on which writes of the same unique value conflict), except in a
    * Prepare step, which does not name all gates.
    */
-  private skippedUniqueIndex(operation: TransactionOperation, step: TransactionStep, { indexes }: MapBucket): boolean {
+  private hasSkippedUniqueIndex(
+    operation: TransactionOperation,
+    step: TransactionStep,
+    { indexes }: MapBucket,
+  ): boolean {
     const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
     if (isUnique !== true || indexes === undefined) return false;
     const uncheckedIndexes = indexes.filter(
@@ -216,8 +220,8 @@ export class StepValidator {
     if (checkedIndexes.length > 0) return uncheckedIndexes.length > 0;
     if (kind !== OperationKind.Put || step.kind === StepKind.Prepare) return false;
     const gates = [...step.keys, ...step.thenDo, ...step.elseDo].filter(({ bucketId }) => bucketId === gatesBucketId);
-    const lockedGates = new Set(gates.map((gate) => mapKey(gate.key)));
-    return gatesOfValue(uncheckedIndexes, key, value).some((gate) => !lockedGates.has(mapKey(gate)));
+    const lockedGates = new Set(gates.map((gate) => bytesToMapKey(gate.key)));
+    return gatesOfValue(uncheckedIndexes, key, value).some((gate) => !lockedGates.has(bytesToMapKey(gate)));
   }
 
   /**
@@ -225,10 +229,10 @@ export class StepValidator {
    * changed.
    */
   private extendTtlsForSkew({ thenDo, elseDo }: TransactionStep): boolean {
-    const { disputedMs } = this.deps.clock;
-    if (disputedMs === 0) return false;
+    const { ttlSkewMarginMs } = this.deps.clock;
+    if (ttlSkewMarginMs === 0) return false;
     for (const stepOperation of [...thenDo, ...elseDo])
-      if (stepOperation.ttlMs > 0) (stepOperation as MutableView<TransactionOperation>).ttlMs += disputedMs;
+      if (stepOperation.ttlMs > 0) (stepOperation as MutableView<TransactionOperation>).ttlMs += ttlSkewMarginMs;
     return true;
   }
 

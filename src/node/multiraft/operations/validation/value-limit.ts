@@ -13,8 +13,8 @@ import {
   type MapBucket,
   maxLargeValueBytes,
   maxOrdinaryValueBytes,
+  maxPayloadNeededForValue,
   needsPayloadMessage,
-  payloadForValue,
 } from '../../../../protocol/wire/index.js';
 import type { HostLimits } from '../../groups/options.js';
 
@@ -52,7 +52,7 @@ export function validateValueSize(deps: ValueLimitDeps, bytes: number, bucket: M
   if (bytes <= limitBytes) return undefined;
   const limitMessage = `a value can have at most ${limitBytes} bytes`;
   if (bytes > (deps.options.limits.maxValueBytes ?? maxLargeValueBytes)) return limitMessage;
-  return `${limitMessage}; a value of ${bytes} bytes ${missingRequirementMessage(deps, payloadForValue(bytes, bucket.merging !== undefined))}`;
+  return `${limitMessage}; a value of ${bytes} bytes ${missingRequirementMessage(deps, maxPayloadNeededForValue(bytes, bucket.merging !== undefined))}`;
 }
 
 /** The end of the error message for an append beyond the limit. It is empty unless large values would raise that. */

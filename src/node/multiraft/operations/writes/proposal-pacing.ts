@@ -21,21 +21,21 @@ type PacingThresholds = {
   /** A round waits only if it and the previous one have this many writes together. */
   readonly minWritesToWait: number;
   /** A round of this weight gains little by growing. A write weighs 1, plus 1 for each whole KiB of its value. */
-  readonly fullWeight: number;
+  readonly fullRoundWeight: number;
 };
 
-const batchedThresholds: PacingThresholds = { minWritesToWait: 16, fullWeight: 48 };
-const localThresholds: PacingThresholds = { minWritesToWait: 8, fullWeight: 256 };
+const batchedThresholds: PacingThresholds = { minWritesToWait: 16, fullRoundWeight: 48 };
+const localThresholds: PacingThresholds = { minWritesToWait: 8, fullRoundWeight: 256 };
 /** A round of local writes ends with this share of `peakInFlight`. */
 const releaseShareOfPeak = 2 / 3;
 /** The number of rounds, from that of a write from another process on, to which `batchedThresholds` applies. */
-const batchedRounds = 4;
+const roundsAfterRemoteWrite = 4;
 const bytesPerWeight = 1024;
 /** The interval between rounds, as a multiple of the commit time. */
 const intervalFactor = 2;
 const maxIntervalMs = 15;
 /** After this time without a round, the writes of the last one no longer indicate a load. */
-const idleMs = 100;
+const idleAfterMs = 100;
 /** Timers are no more precise than this. */
 const minWaitMs = 1;
 /** The weight of a new sample in the moving average of the commit time. */
@@ -66,7 +66,7 @@ export class ProposalPacing {
   get isActive(): boolean {
     if (this.roundWrites + this.lastRoundWrites < this.thresholds.minWritesToWait || this.cpu === undefined)
       return false;
-    return this.clock.nowMs() - this.lastRoundMs < idleMs && this.cpu.isContended;
+    return this.clock.nowMs() - this.lastRoundMs < idleAfterMs && this.cpu.isContended;
   }
 
   private get thresholds(): PacingThresholds {
@@ -75,7 +75,7 @@ export class ProposalPacing {
 
   /** Records a write from another process. */
   recordRemoteWrite(valueBytes: number): void {
-    this.batchedRoundsLeft = batchedRounds;
+    this.batchedRoundsLeft = roundsAfterRemoteWrite;
     this.addWrite(valueBytes, false);
   }
 
@@ -92,7 +92,7 @@ export class ProposalPacing {
   private addWrite(valueBytes: number, isRoundComplete: boolean): void {
     this.roundWrites++;
     this.roundWeight += 1 + Math.floor(valueBytes / bytesPerWeight);
-    if ((isRoundComplete || this.roundWeight >= this.thresholds.fullWeight) && this.state === 'gathering')
+    if ((isRoundComplete || this.roundWeight >= this.thresholds.fullRoundWeight) && this.state === 'gathering')
       this.release();
   }
 

@@ -20,13 +20,13 @@ import {
   errorCodeOf,
   isLoggedRead,
   type MapBucket,
+  maxLoggedReadBytes,
   type OperationBatch,
   OperationKind,
   type OperationResult,
   OrderRefusal,
   okCode,
   type SessionReference,
-  sessionReadLimit,
 } from '../../../../protocol/wire/index.js';
 import type { RaftEntry } from '../../../../raft/index.js';
 import {
@@ -40,13 +40,13 @@ import type { AppliedListener, Proposer, RoleListener, TurnFlusher } from '../..
 import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
 import type { HostOptions } from '../../groups/options.js';
-import type { PendingNodeOperation, PendingProposal, WriteSteps } from '../../groups/pending.js';
+import type { PendingNodeOperation, PendingProposal, WriteStepTimestamps } from '../../groups/pending.js';
 import type { LocalMap } from '../../map/local-map.js';
 import type { BucketQuotas } from '../../quotas/bucket-quotas.js';
 import type { OperationResponder } from '../operation-responder.js';
 import {
   errorResult,
-  locksHeldResult,
+  locksSuspendedResult,
   messageOfOutcome,
   okResult,
   orderRefusalResult,
@@ -63,8 +63,8 @@ import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import { WriteRefusals } from './write-refusals.js';
 
 export type ShardWritesDeps = {
-  /** See `ClusterTime` for `disputedMs`. */
-  readonly clock: Clock & { readonly disputedMs?: number };
+  /** See `ClusterTime` for `ttlSkewMarginMs`. */
+  readonly clock: Clock & { readonly ttlSkewMarginMs?: number };
   readonly options: Pick<HostOptions, 'limits'>;
   readonly store: Pick<
     StateMachine,
@@ -73,9 +73,9 @@ export type ShardWritesDeps = {
     | 'transactionsIn'
     | 'leasesOf'
     | 'droppedBuckets'
-    | 'awaitsDrop'
-    | 'hasSucceeded'
-    | 'lookUpRequest'
+    | 'isFencedInUndroppedBucket'
+    | 'isKnownToHaveSucceeded'
+    | 'lookUpRequestOutcome'
     | 'sessionValueBytes'
   >;
   readonly groups: RaftGroups;
@@ -135,18 +135,18 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
     // A lease's TTL runs on the monotonic clock, so it needs no allowance for disagreeing wall clocks.
     if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
-      operation.ttlMs += this.deps.clock.disputedMs ?? 0;
+      operation.ttlMs += this.deps.clock.ttlSkewMarginMs ?? 0;
     const leaseMemoryError = this.leaseMemory.checkLeaseMemoryLimit(group.shardId, operation);
     if (leaseMemoryError !== undefined) {
       this.refusals.add(group, pendingOp, errorResult(operation.requestId, 'TOO_LARGE', leaseMemoryError));
       return;
     }
-    const waitRefusal =
+    const retryLaterRefusal =
       this.checkPendingBucketDrop(group, pendingOp) ??
       (bucket && this.leaseRules.checkReplacedBucketLeases(group.shardId, operation, bucket));
     const isLockFrozen = this.leaseRules.isLockFrozenAfterRecovery(operation, this.deps.localMap.current, wallMs);
-    if (waitRefusal !== undefined || isLockFrozen) {
-      this.refusals.add(group, pendingOp, waitRefusal ?? locksHeldResult(operation.requestId));
+    if (retryLaterRefusal !== undefined || isLockFrozen) {
+      this.refusals.add(group, pendingOp, retryLaterRefusal ?? locksSuspendedResult(operation.requestId));
       return;
     }
     this.addToBatch(group, pendingOp, batch, bucket, wallMs);
@@ -158,7 +158,8 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     { operation }: PendingNodeOperation,
   ): OperationResult | undefined {
     const { store, localMap } = this.deps;
-    if (!operation.writer || !store.awaitsDrop(shardId, operation.writer, localMap.removedBuckets)) return undefined;
+    if (!operation.writer || !store.isFencedInUndroppedBucket(shardId, operation.writer, localMap.removedBuckets))
+      return undefined;
     return errorResult(
       operation.requestId,
       'BUSY',
@@ -192,7 +193,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
   ): number {
     const { deps } = this;
     if (operation.kind === OperationKind.Append) return appendLimitOf(deps, bucket);
-    return operation.kind === OperationKind.LoggedGet ? sessionReadLimit(deps.store.sessionValueBytes(shardId)) : 0;
+    return operation.kind === OperationKind.LoggedGet ? maxLoggedReadBytes(deps.store.sessionValueBytes(shardId)) : 0;
   }
 
   private attachOldValueSizer({ commandBuilder, shardId }: RaftGroup): void {
@@ -215,7 +216,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     if (unlockedWrites.length > 0) groups.markForTurn(group);
   }
 
-  check(nowMs: number): void {
+  onTick(nowMs: number): void {
     this.refusals.inheritedWrites.prune();
     if (!this.mayHaveLockedWrites) return;
     this.mayHaveLockedWrites = false;
@@ -255,9 +256,9 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       const proposeResult = group.spanOpener.propose(group.raft, data, featureLevel);
       if (typeof proposeResult !== 'string') {
         const proposedAt = compactTimestampOf(this.deps.clock.nowMs());
-        const steps: WriteSteps = { proposedAt, durableAt: undefined, committedAt: undefined };
-        for (const pendingOp of operations) pendingOp.steps = steps;
-        group.proposals.push({ index: proposeResult.index, term: proposeResult.term, operations, steps });
+        const stepTimestamps: WriteStepTimestamps = { proposedAt, durableAt: undefined, committedAt: undefined };
+        for (const pendingOp of operations) pendingOp.steps = stepTimestamps;
+        group.proposals.push({ index: proposeResult.index, term: proposeResult.term, operations, stepTimestamps });
         this.deps.store.prefetch(group.shardId, batch);
       } else if (proposeResult === 'busy') {
         this.refuse(operations, group, (id) =>
@@ -281,12 +282,13 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       if (proposal.term !== entry.term) {
         // Another leader's entry was committed at this index, so this proposal never will be.
         this.refuseAsNotLeader(proposal.operations, group);
-        proposal.settle?.('lost');
+        proposal.onOutcome?.('lost');
         continue;
       }
-      proposal.settle?.('applied');
-      const { steps } = proposal;
-      if (steps?.committedAt !== undefined) this.pacing.recordCommit(msBetween(steps.proposedAt, steps.committedAt));
+      proposal.onOutcome?.('applied');
+      const { stepTimestamps } = proposal;
+      if (stepTimestamps?.committedAt !== undefined)
+        this.pacing.recordCommit(msBetween(stepTimestamps.proposedAt, stepTimestamps.committedAt));
       this.respondToApplied(group, proposal.operations, outcomes, entry);
     }
     if (settledCount > 0) proposals.splice(0, settledCount);
@@ -334,7 +336,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     }
     if (kind === OperationKind.Fence)
       result.ageMs = Math.floor(
-        msBetween((steps as WriteSteps).proposedAt, compactTimestampOf(this.deps.clock.nowMs())),
+        msBetween((steps as WriteStepTimestamps).proposedAt, compactTimestampOf(this.deps.clock.nowMs())),
       );
     if (outcome.code === okCode) return result;
     result.code = outcome.code;
@@ -374,8 +376,8 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
 
   private failProposals(group: RaftGroup, proposals: readonly PendingProposal[]): void {
     const { responder } = this.deps;
-    for (const { operations, settle } of proposals) {
-      settle?.('unknown');
+    for (const { operations, onOutcome } of proposals) {
+      onOutcome?.('unknown');
       responder.respondToAll(operations, (id) => responder.notLeaderResult(id, group.leaderNode, true));
     }
   }

@@ -20,20 +20,20 @@ import type { RaftGroup } from '../../groups/group.js';
 import type { RaftGroups } from '../../groups/groups.js';
 import type { PendingNodeOperation } from '../../groups/pending.js';
 import type { OperationResponder } from '../operation-responder.js';
-import { DuplicateCheck, InheritedWrites, sequenceOwnerOf } from './duplicate-writes.js';
+import { DuplicateCheck, PreviousLeaderWrites, sequenceOwnerOf } from './duplicate-writes.js';
 
 /** Beyond this many lookups in progress, a refusal has `maybeHappened` without one. */
-const maxLookups = 16_384;
+const maxInflightLookups = 16_384;
 
 type QueuedRefusal = {
   readonly pendingOp: PendingNodeOperation;
   readonly result: OperationResult;
   /** Whether `OperationResponder` counts the write as in flight. */
-  readonly isAccepted: boolean;
+  readonly isCountedInflight: boolean;
 };
 
 export type WriteRefusalsDeps = {
-  readonly store: Pick<StateMachine, 'hasSucceeded' | 'lookUpRequest'>;
+  readonly store: Pick<StateMachine, 'isKnownToHaveSucceeded' | 'lookUpRequestOutcome'>;
   readonly groups: Pick<RaftGroups, 'scheduleTurn'>;
   readonly responder: OperationResponder;
 };
@@ -44,15 +44,15 @@ const isRedirect = (code: number): boolean =>
 
 export class WriteRefusals {
   private readonly refusalsByGroup = new Map<RaftGroup, QueuedRefusal[]>();
-  readonly inheritedWrites = new InheritedWrites();
+  readonly inheritedWrites = new PreviousLeaderWrites();
   private inflightLookups = 0;
 
   constructor(private readonly deps: WriteRefusalsDeps) {}
 
   /** The caller must `flush` before the group applies anything more. */
-  add(group: RaftGroup, pendingOp: PendingNodeOperation, result: OperationResult, isAccepted = true): void {
+  add(group: RaftGroup, pendingOp: PendingNodeOperation, result: OperationResult, isCountedInflight = true): void {
     const refusals = this.refusalsByGroup.get(group) ?? [];
-    refusals.push({ pendingOp, result, isAccepted });
+    refusals.push({ pendingOp, result, isCountedInflight });
     this.refusalsByGroup.set(group, refusals);
   }
 
@@ -69,22 +69,22 @@ export class WriteRefusals {
 
   private resolveRefusal({ shardId }: RaftGroup, refusal: QueuedRefusal, duplicateCheck: DuplicateCheck): void {
     const { store, responder, groups } = this.deps;
-    const { pendingOp, result, isAccepted } = refusal;
+    const { pendingOp, result, isCountedInflight } = refusal;
     const { operation } = pendingOp;
     if (duplicateCheck.sharesResponse(pendingOp)) {
-      if (isAccepted) responder.endInflight(pendingOp);
+      if (isCountedInflight) responder.endInflight(pendingOp);
     } else if (
       duplicateCheck.hasDuplicate(pendingOp) ||
-      store.hasSucceeded(shardId, operation, sequenceOwnerOf(pendingOp))
+      store.isKnownToHaveSucceeded(shardId, operation, sequenceOwnerOf(pendingOp))
     ) {
       this.send(refusal, true);
     } else if (operation.clientId.length === 0 || isRedirect(result.code)) {
       this.send(refusal, false);
-    } else if (this.inflightLookups >= maxLookups) {
+    } else if (this.inflightLookups >= maxInflightLookups) {
       this.send(refusal, true);
     } else {
       this.inflightLookups++;
-      store.lookUpRequest(shardId, operation, (mayHaveSucceeded) => {
+      store.lookUpRequestOutcome(shardId, operation, (mayHaveSucceeded) => {
         this.inflightLookups--;
         this.send(refusal, mayHaveSucceeded);
         groups.scheduleTurn();
@@ -92,13 +92,13 @@ export class WriteRefusals {
     }
   }
 
-  private send({ pendingOp, result, isAccepted }: QueuedRefusal, maybeHappened: boolean): void {
+  private send({ pendingOp, result, isCountedInflight }: QueuedRefusal, maybeHappened: boolean): void {
     const { responder } = this.deps;
     result.maybeHappened ||= maybeHappened;
     // A full disk has no space for the outcome of a read, but serves the read alone.
     if (!maybeHappened && isLoggedRead(pendingOp.operation.kind) && errorCodeOf(result.code) === 'DISK_FULL')
       result.code = OrderRefusal.ReadTooLarge;
-    if (isAccepted) responder.respond(pendingOp, result);
+    if (isCountedInflight) responder.respond(pendingOp, result);
     else responder.refuse(pendingOp.replyTo, result);
   }
 }

@@ -8,6 +8,6 @@ import type { CommandEffect } from '../effect.js';
 
 export const barrier: CommandEffect = (writer, shard, { value }) => {
   shard.barrier = decodeBarrier(value);
-  if (supports(shard.featureLevel, 'incrementalBackups')) writer.recordCut(shard, shard.barrier);
+  if (supports(shard.featureLevel, 'incrementalBackups')) writer.recordBackupCut(shard, shard.barrier);
   return { code: 0, revision: 0, found: true };
 };

@@ -44,7 +44,7 @@ export function writePage(
   const isRestore = command.kind === CommandKind.RestorePage;
   const cursor = new KeyPageCursor(command.value, isRestore);
   const needsPrevious = shard.needsOldValue(bucketId);
-  const expiresAtMs = shard.expiryOf(command.expiresAtMs);
+  const expiresAtMs = shard.toLogTimeExpiry(command.expiresAtMs);
   if (isRestore && minRevision > shard.revision) shard.revision = minRevision;
   for (const key of keys) {
     cursor.next();

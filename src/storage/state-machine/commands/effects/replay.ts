@@ -6,7 +6,7 @@
 import {
   codeNumber,
   decodeRestoredKey,
-  decodeSkip,
+  decodeRevisionSkip,
   emptyBucketHead,
   type Version,
 } from '../../../../protocol/wire/index.js';
@@ -15,10 +15,10 @@ import type { CommandEffect } from '../effect.js';
 const conflictCode = codeNumber('CONFLICT');
 
 export const replay: CommandEffect = (writer, shard, command, previous) => {
-  const { revision, replayedUpTo } = shard.heads.headOf(command.bucketId) ?? emptyBucketHead;
+  const { revision, replayedUpTo } = shard.bucketHeads.headOf(command.bucketId) ?? emptyBucketHead;
   if (revision !== command.expectedRevision || revision !== replayedUpTo)
     return { code: conflictCode, revision, found: false };
-  const skipRevision = decodeSkip(command.value);
+  const skipRevision = decodeRevisionSkip(command.value);
   if (skipRevision !== undefined) {
     writer.orderedWriter.skipToRevision(shard, command, skipRevision);
     return { code: 0, revision: skipRevision, found: false };

@@ -12,7 +12,7 @@ import {
   type Version,
 } from '../../../../protocol/wire/index.js';
 import type { VersionList } from '../../records/ordered-versions.js';
-import { removedAtMs } from '../../records/versions.js';
+import { removedKeyExpiryMs } from '../../records/versions.js';
 import type { CommandEffect } from '../effect.js';
 
 const leaseOverCode = codeNumber('LEASE_OVER');
@@ -29,7 +29,7 @@ export const restore: CommandEffect = (writer, shard, command, previous) => {
   const leaseName = leaseNameOf(command);
   const lease = leaseName === undefined ? undefined : shard.leases.find(command.bucketId, leaseName);
   if (leaseName !== undefined && lease === undefined) return { code: leaseOverCode, revision: 0, found: false };
-  const recordExpiresAtMs = newestVersion.kind === KeyChange.Put ? expiresAtMs : removedAtMs;
+  const recordExpiresAtMs = newestVersion.kind === KeyChange.Put ? expiresAtMs : removedKeyExpiryMs;
   bucketWriter.restore(shard, command, previous, versions as VersionList, recordExpiresAtMs);
   // An ordered key that already had this revision is still attached.
   if (lease !== undefined) writer.reattach(shard, lease, command, newestVersion.revision);

@@ -6,6 +6,6 @@ export const touch: KeyEffect = (writer, shard, command, previous, current) => {
   if (current === undefined) return notFoundOutcome;
   const revision = writer
     .writerOf(command.key)
-    .put(shard, command, shard.expiryOf(command.expiresAtMs), valueIn(current), previous);
+    .put(shard, command, shard.toLogTimeExpiry(command.expiresAtMs), valueIn(current), previous);
   return { code: 0, revision, found: true };
 };

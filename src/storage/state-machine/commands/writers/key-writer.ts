@@ -84,9 +84,12 @@ export class KeyWriter {
   }
 
   /** Remembers that a backup has the shard's current state. */
-  recordCut(shard: ShardState, { cut, over: obsoleteCuts }: Barrier): void {
-    shard.cuts = shard.cuts.withCut({ name: cut, revision: shard.revision, timeMs: shard.timeMs }, obsoleteCuts);
-    this.deps.pipeline.pendingWritesOf(shard).put(systemKey(shard.shardId, SystemKind.Cuts), shard.cuts.encode());
+  recordBackupCut(shard: ShardState, { cut, over: obsoleteCuts }: Barrier): void {
+    shard.backupCuts = shard.backupCuts.withCut(
+      { name: cut, revision: shard.revision, timeMs: shard.timeMs },
+      obsoleteCuts,
+    );
+    this.deps.pipeline.pendingWritesOf(shard).put(systemKey(shard.shardId, SystemKind.Cuts), shard.backupCuts.encode());
   }
 
   saveUniqueFields(shard: ShardState): void {

@@ -31,7 +31,7 @@ import {
 } from '../../records/ordered-versions.js';
 import { revisionIndexKey } from '../../records/revision-index.js';
 import { isLive, type StoredValue } from '../../records/stored-values.js';
-import { isRemoved, removedAtMs, versionsOf } from '../../records/versions.js';
+import { isRemoved, removedKeyExpiryMs, versionsOf } from '../../records/versions.js';
 import type { ShardState } from '../../shards/shard-state.js';
 import type { WritePipeline } from '../../shards/write-pipeline.js';
 import type { BucketWriter, KeyTarget } from './bucket-writer.js';
@@ -48,7 +48,7 @@ const toStorableVersion = (shard: ShardState, version: Version): Version =>
   supports(shard.featureLevel, 'versionTraits') ? version : withoutTraits(version);
 
 /** How far a replayed revision that overtakes the shard's pushes it ahead. Each push costs other watchers a backfill. */
-const replayHeadroom = 2 ** 20;
+const replayRevisionHeadroom = 2 ** 20;
 
 export type OrderedWriterDeps = {
   readonly pipeline: WritePipeline;
@@ -70,10 +70,10 @@ export class OrderedWriter implements BucketWriter {
     previous?: StoredValue,
     isLeased = false,
   ): number {
-    const revision = shard.heads.mutableHeadOf(target).revision + 1;
+    const revision = shard.bucketHeads.mutableHeadOf(target).revision + 1;
     const isCreate = expectsNoKey(target) && lastRevisionOf(previous, shard.timeMs) === 0;
     const version = { revision, writtenAtMs: shard.timeMs, kind: KeyChange.Put, value, isCreate };
-    this.append(shard, target, previous, version, expiresAtMs, isLeased);
+    this.appendVersion(shard, target, previous, version, expiresAtMs, isLeased);
     return revision;
   }
 
@@ -104,8 +104,8 @@ export class OrderedWriter implements BucketWriter {
     mark: Mark,
     ownTtlMs = 0,
   ): number {
-    const revision = shard.heads.mutableHeadOf(target).revision + 1;
-    this.append(
+    const revision = shard.bucketHeads.mutableHeadOf(target).revision + 1;
+    this.appendVersion(
       shard,
       target,
       previous,
@@ -122,7 +122,7 @@ export class OrderedWriter implements BucketWriter {
   expire(shard: ShardState, target: OrderedKeyTarget, previous: StoredValue, markerTtlMs = 0): number {
     if (isRemoved(previous)) return 0;
     const hasExpired = !isLive(previous, shard.timeMs);
-    const { revision, replayedUpTo } = shard.heads.mutableHeadOf(target);
+    const { revision, replayedUpTo } = shard.bucketHeads.mutableHeadOf(target);
     // While a bucket is being copied, its next revision belongs to the source.
     if (hasExpired && revision === replayedUpTo) {
       this.dropRecord(shard, target, previous);
@@ -161,7 +161,7 @@ export class OrderedWriter implements BucketWriter {
     if (newestVersion !== undefined)
       this.replaceRecord(shard, target, previous, [newestVersion, ...olderVersions], previous.expiresAtMs, 0);
     else this.dropRecord(shard, target, previous);
-    shard.heads.mutableHeadOf(target).trimmedAt = shard.revision;
+    shard.bucketHeads.mutableHeadOf(target).trimmedAt = shard.revision;
     return newestVersion === undefined ? allVersions.length : allVersions.length - olderVersions.length - 1;
   }
 
@@ -173,32 +173,32 @@ export class OrderedWriter implements BucketWriter {
     version: Version,
     expiresAtMs: number,
   ): void {
-    if (version.revision > shard.revision + 1) shard.revision = version.revision + replayHeadroom;
-    this.append(shard, target, previous, version, expiresAtMs);
-    shard.heads.mutableHeadOf(target).replayedUpTo = version.revision;
+    if (version.revision > shard.revision + 1) shard.revision = version.revision + replayRevisionHeadroom;
+    this.appendVersion(shard, target, previous, version, expiresAtMs);
+    shard.bucketHeads.mutableHeadOf(target).replayedUpTo = version.revision;
   }
 
   /** Continues a copy after revisions whose versions the source no longer has. */
   skipToRevision(shard: ShardState, target: KeyName, revision: number): void {
     this.raiseRevision(shard, target, revision);
-    shard.heads.mutableHeadOf(target).replayedUpTo = revision;
+    shard.bucketHeads.mutableHeadOf(target).replayedUpTo = revision;
   }
 
   /**
    * Moves a mirror's sequence to the end of the range that it has copied, whose last revisions may have no version.
    * The revisions that a promotion leaves out may be those of writes that were lost with the source.
    */
-  advanceToCopied(shard: ShardState, target: KeyName, { upTo, isLast }: CopiedRange): void {
-    if (upTo > shard.revision) shard.revision = upTo + replayHeadroom;
+  advanceToCopiedRevision(shard: ShardState, target: KeyName, { upTo, isLast }: CopiedRange): void {
+    if (upTo > shard.revision) shard.revision = upTo + replayRevisionHeadroom;
     if (isLast) this.jumpRevision(shard, target, upTo);
-    const head = shard.heads.mutableHeadOf(target);
+    const head = shard.bucketHeads.mutableHeadOf(target);
     head.revision = Math.max(head.revision, upTo);
     head.replayedUpTo = isLast ? 0 : head.revision;
   }
 
   /** Makes the bucket assign only revisions above `floorRevision`. */
   raiseRevision(shard: ShardState, target: KeyName, floorRevision: number): void {
-    const head = shard.heads.mutableHeadOf(target);
+    const head = shard.bucketHeads.mutableHeadOf(target);
     const isBeingCopied = head.replayedUpTo > 0 && head.replayedUpTo === head.revision;
     head.revision = Math.max(head.revision, floorRevision);
     if (isBeingCopied) head.replayedUpTo = head.revision;
@@ -210,7 +210,7 @@ export class OrderedWriter implements BucketWriter {
    * may know writes that were lost, so it is reset.
    */
   jumpRevision(shard: ShardState, target: KeyName, floorRevision: number): void {
-    const head = shard.heads.mutableHeadOf(target);
+    const head = shard.bucketHeads.mutableHeadOf(target);
     if (floorRevision <= head.revision) return;
     this.raiseRevision(shard, target, floorRevision);
     head.vanishedAt = shard.revision;
@@ -230,14 +230,14 @@ export class OrderedWriter implements BucketWriter {
     ];
     const { revision, writtenAtMs } = newestVersion;
     this.raiseRevision(shard, target, revision);
-    const head = shard.heads.mutableHeadOf(target);
+    const head = shard.bucketHeads.mutableHeadOf(target);
     head.writtenAtMs = Math.max(head.writtenAtMs, writtenAtMs);
     this.updateIndexAndTotals(shard, target, previous, newVersions);
     this.records.storeRecord(shard, target, previous, newVersions, expiresAtMs);
     this.deps.recentVersions.dropTail(target.bucketId);
   }
 
-  private append(
+  private appendVersion(
     shard: ShardState,
     target: OrderedKeyTarget,
     previous: StoredValue | undefined,
@@ -247,13 +247,13 @@ export class OrderedWriter implements BucketWriter {
   ): void {
     assert(!shard.hasDropped(target.bucketId), 'a dropped bucket must get no new version');
     const version = toStorableVersion(shard, newVersion);
-    const head = shard.heads.mutableHeadOf(target);
+    const head = shard.bucketHeads.mutableHeadOf(target);
     head.revision = version.revision;
     head.writtenAtMs = version.writtenAtMs;
     this.deps.recentVersions.addVersion(shard, target, version, expiresAtMs, isLeased);
     // A replayed version keeps the history that it kept when it was first written, even if that has expired since.
     const newVersions = versionsAfterWrite(version, previous, target.maxVersions ?? 0, version.writtenAtMs);
-    const endMs = version.kind === KeyChange.Put ? expiresAtMs : removedAtMs;
+    const endMs = version.kind === KeyChange.Put ? expiresAtMs : removedKeyExpiryMs;
     this.replaceRecord(shard, target, previous, newVersions, endMs, version.revision);
   }
 
@@ -274,7 +274,7 @@ export class OrderedWriter implements BucketWriter {
 
   /** Deletes the key's record, and takes no revision of the bucket. */
   private dropRecord(shard: ShardState, target: OrderedKeyTarget, previous: StoredValue): void {
-    const head = shard.heads.mutableHeadOf(target);
+    const head = shard.bucketHeads.mutableHeadOf(target);
     shard.revision++;
     this.deps.changeRing.appendOrdered(shard, KeyChange.Delete, target, 0);
     if (isRemoved(previous)) {
@@ -296,7 +296,7 @@ export class OrderedWriter implements BucketWriter {
     newVersions: readonly Version[],
   ): void {
     const { bucketId, key } = target;
-    const head = shard.heads.mutableHeadOf(target);
+    const head = shard.bucketHeads.mutableHeadOf(target);
     const pending = this.deps.pipeline.pendingWritesOf(shard);
     const addToTotals = (versions: readonly Version[], sign: number): void => {
       if (versions[0] === undefined || isHidden(versions[0])) return;

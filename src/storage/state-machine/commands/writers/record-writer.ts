@@ -10,10 +10,10 @@ import type { ChangeRing } from '../../changes/change-ring.js';
 import { droppedHistoryKey, encodeRemoval, encodeRemovalsFrom, removalKey } from '../../changes/removals.js';
 import { type IndexableValue, indexableValueOf } from '../../indexes/field-entries.js';
 import { layoutOf } from '../../records/bucket-layouts.js';
-import { dataKey, expiryKey, placeholderValue } from '../../records/keys.js';
+import { dataKey, expiryHintKey, placeholderValue } from '../../records/keys.js';
 import type { VersionList } from '../../records/ordered-versions.js';
-import { type StoredValue, storedBytesOf, valueIn, versionsIn } from '../../records/stored-values.js';
-import { encodeVersionList, removedAtMs } from '../../records/versions.js';
+import { encodedHistoryIn, type StoredValue, storedBytesOf, valueIn } from '../../records/stored-values.js';
+import { encodeVersionList, removedKeyExpiryMs } from '../../records/versions.js';
 import type { LocalBuckets } from '../../shards/local-buckets.js';
 import type { ShardState } from '../../shards/shard-state.js';
 import type { WritePipeline } from '../../shards/write-pipeline.js';
@@ -32,14 +32,14 @@ export type RecordWriterDeps = {
   /** See `ExpiryHints`. */
   readonly expiryHints: { recordGrowth(hintCount: number): void };
   /** See `RemovalTrimmer`. */
-  readonly removalTrimmer: { trim(shard: ShardState): void };
+  readonly removalTrimmer: { scheduleTrim(shard: ShardState): void };
 };
 
 export class RecordWriter {
   constructor(private readonly deps: RecordWriterDeps) {}
 
   /**
-   * Stores a key's record with these versions, and notifies no watcher. `expiresAtMs` is its expiry time, or `removedAtMs`.
+   * Stores a key's record with these versions, and notifies no watcher. `expiresAtMs` is its expiry time, or `removedKeyExpiryMs`.
    * `previous` may be unknown only for a key from a backup.
    */
   storeRecord(
@@ -77,10 +77,16 @@ export class RecordWriter {
     if (previous?.revision === revision) return;
     if (previous !== undefined && previous.expiresAtMs > shard.timeMs)
       this.removeExpiryHint(shard, target, previous.expiresAtMs);
-    if (expiresAtMs > 0) this.addExpiryHint(shard, target, expiresAtMs === removedAtMs ? writtenAtMs : expiresAtMs);
+    if (expiresAtMs > 0)
+      this.addExpiryHint(shard, target, expiresAtMs === removedKeyExpiryMs ? writtenAtMs : expiresAtMs);
     if (shard.leases.keyCount > 0) shard.leases.detach(pending, bucketId, key);
     if (!shard.hasIndexOf(bucketId)) return;
-    this.updateIndexes(shard, target, previous, expiresAtMs === removedAtMs ? undefined : { value, expiresAtMs });
+    this.updateIndexes(
+      shard,
+      target,
+      previous,
+      expiresAtMs === removedKeyExpiryMs ? undefined : { value, expiresAtMs },
+    );
   }
 
   /** Updates the secondary indexes for a key that changes from `previous` to `newValue`. Undefined means no value. */
@@ -95,7 +101,7 @@ export class RecordWriter {
   }
 
   /** Removes what derives from a value that is going away. */
-  releaseDerived(shard: ShardState, target: KeyTarget, previous: StoredValue): void {
+  removeDerivedRecords(shard: ShardState, target: KeyTarget, previous: StoredValue): void {
     if (shard.hasIndexOf(target.bucketId)) this.updateIndexes(shard, target, previous, undefined);
     if (shard.leases.keyCount > 0)
       shard.leases.detach(this.deps.pipeline.pendingWritesOf(shard), target.bucketId, target.key);
@@ -105,7 +111,7 @@ export class RecordWriter {
 
   /** Deletes a key's record with all its versions, and notifies no watcher. */
   eraseRecord(shard: ShardState, target: KeyTarget, previous: StoredValue): void {
-    this.releaseDerived(shard, target, previous);
+    this.removeDerivedRecords(shard, target, previous);
     this.dropHistory(shard, target);
   }
 
@@ -117,12 +123,12 @@ export class RecordWriter {
     this.deleteRecord(shard, target);
     if (!supports(shard.featureLevel, 'incrementalBackups')) return;
     const record = encodeRemoval(KeyChange.Expire, shard.timeMs, target.bucketId, target.key);
-    this.putRemoval(shard, droppedHistoryKey(shard.shardId, shard.revision, target.bucketId, target.key), record);
+    this.putRemovalRecord(shard, droppedHistoryKey(shard.shardId, shard.revision, target.bucketId, target.key), record);
   }
 
-  private putRemoval(shard: ShardState, key: Buffer, record: Buffer): void {
+  private putRemovalRecord(shard: ShardState, key: Buffer, record: Buffer): void {
     this.deps.pipeline.pendingWritesOf(shard).put(key, record);
-    if (shard.removals.add(key.length + record.length)) this.deps.removalTrimmer.trim(shard);
+    if (shard.removals.add(key.length + record.length)) this.deps.removalTrimmer.scheduleTrim(shard);
   }
 
   /** Like `publishRemoval`, and also leaves a removal record. */
@@ -130,7 +136,7 @@ export class RecordWriter {
     const { bucketId, key } = target;
     const revision = this.publishRemoval(shard, target, kind);
     if (!supports(shard.featureLevel, 'removalRecords')) return revision;
-    this.putRemoval(shard, removalKey(shard.shardId, revision), encodeRemoval(kind, shard.timeMs, bucketId, key));
+    this.putRemovalRecord(shard, removalKey(shard.shardId, revision), encodeRemoval(kind, shard.timeMs, bucketId, key));
     return revision;
   }
 
@@ -156,15 +162,16 @@ export class RecordWriter {
 
   addExpiryHint(shard: ShardState, target: KeyTarget, expiresAtMs: number): void {
     const pending = this.deps.pipeline.pendingWritesOf(shard);
-    pending.put(expiryKey(expiresAtMs, dataKeyOf(target)), placeholderValue);
-    if (layoutOf(target.key).hasMarkers) pending.firstOrderedHintMs = Math.min(pending.firstOrderedHintMs, expiresAtMs);
+    pending.put(expiryHintKey(expiresAtMs, dataKeyOf(target)), placeholderValue);
+    if (layoutOf(target.key).hasMarkers)
+      pending.earliestOrderedExpiryMs = Math.min(pending.earliestOrderedExpiryMs, expiresAtMs);
     this.deps.expiryHints.recordGrowth(1);
   }
 
   /** Deletes the hint that the key expires at this time. */
   removeExpiryHint(shard: ShardState, target: KeyTarget, expiresAtMs: number): void {
     if (expiresAtMs === 0) return;
-    this.deps.pipeline.pendingWritesOf(shard).delete(expiryKey(expiresAtMs, dataKeyOf(target)));
+    this.deps.pipeline.pendingWritesOf(shard).delete(expiryHintKey(expiresAtMs, dataKeyOf(target)));
     this.deps.expiryHints.recordGrowth(-1);
   }
 
@@ -175,7 +182,7 @@ export class RecordWriter {
   removeExpiry(shard: ShardState, target: KeyTarget, storedValue: StoredValue): void {
     const { values, pipeline, reader } = this.deps;
     const { bucketId, key } = target;
-    const [value, versions] = [Buffer.from(valueIn(storedValue)), Buffer.from(versionsIn(storedValue))];
+    const [value, versions] = [Buffer.from(valueIn(storedValue)), Buffer.from(encodedHistoryIn(storedValue))];
     if (shard.hasIndexOf(bucketId)) this.updateIndexes(shard, target, storedValue, { value, expiresAtMs: 0 });
     const { values: pendingValues } = pipeline.pendingWritesOf(shard);
     const valueRef = values.find(bucketId, key);

@@ -7,7 +7,7 @@ import { emptyBytes, supports } from '../../../../base/index.js';
 import { KeyChange, withoutTraits } from '../../../../protocol/wire/index.js';
 import type { VersionList } from '../../records/ordered-versions.js';
 import { type StoredValue, storedBytesOf } from '../../records/stored-values.js';
-import { isRemoved, removedAtMs } from '../../records/versions.js';
+import { isRemoved, removedKeyExpiryMs } from '../../records/versions.js';
 import type { ShardState } from '../../shards/shard-state.js';
 import type { BucketWriter, KeyTarget } from './bucket-writer.js';
 import { encodeHistory, historyExpiryMs } from './key-history.js';
@@ -59,7 +59,7 @@ export class ShardedWriter implements BucketWriter {
     );
     buckets.onWritten(bucketId);
     if (isAdded) pipeline.recordAddedKey(bucketId, key);
-    if (oldExpiresAtMs > removedAtMs && oldExpiresAtMs !== expiresAtMs)
+    if (oldExpiresAtMs > removedKeyExpiryMs && oldExpiresAtMs !== expiresAtMs)
       this.records.removeExpiryHint(shard, target, oldExpiresAtMs);
     if (expiresAtMs > 0) this.records.addExpiryHint(shard, target, expiresAtMs);
     reader.invalidateReads(bucketId, key);
@@ -130,7 +130,7 @@ export class ShardedWriter implements BucketWriter {
     previous: StoredValue,
     historyValue: StoredValue | undefined,
   ): void {
-    this.records.releaseDerived(shard, target, previous);
+    this.records.removeDerivedRecords(shard, target, previous);
     const versions = encodeHistory(shard, target, kind, 0, historyValue);
     if (versions.length === 0) {
       this.records.deleteRecord(shard, target);
@@ -147,7 +147,7 @@ export class ShardedWriter implements BucketWriter {
       bucketId,
       key,
       revision,
-      removedAtMs,
+      removedKeyExpiryMs,
       emptyBytes,
       false,
       hasChecksums,

@@ -23,7 +23,7 @@ class ArchiveTotals {
   private records = 0;
   private bytes = 0;
   private lagMs = 0;
-  private shownMs = Number.NEGATIVE_INFINITY;
+  private lastSummaryMs = Number.NEGATIVE_INFINITY;
 
   /** Adds a point. Returns a summary line if one is due. */
   add({ takenAtMs, records, bytes, lagMs }: ArchivedPoint, nowMs: number): string | undefined {
@@ -31,7 +31,7 @@ class ArchiveTotals {
     this.records += records;
     this.bytes += bytes;
     this.lagMs = Math.max(this.lagMs, lagMs);
-    if (nowMs - this.shownMs < summaryIntervalMs) return undefined;
+    if (nowMs - this.lastSummaryMs < summaryIntervalMs) return undefined;
     const summary = `${pluralize(this.points, 'point')}, ${pluralize(this.records, 'change')}, ${formatBytes(this.bytes)}`;
     const line = `${formatTime(takenAtMs)}: ${summary}, maximum lag ${formatAge(this.lagMs)}\n`;
     Object.assign(this, { points: 0, records: 0, bytes: 0, lagMs: 0, shownMs: nowMs });

@@ -4,7 +4,7 @@ import { type ClusterCandidate, type RestoreClusterChoice, selectorOf } from '..
 
 function candidateLine({ cluster, takenAtMs, summary }: ClusterCandidate): string {
   const keysText =
-    summary === undefined ? 'damaged' : `${summary.isExact ? '' : 'up to '}${pluralize(summary.keys, 'key')}`;
+    summary === undefined ? 'damaged' : `${summary.isKeyCountExact ? '' : 'up to '}${pluralize(summary.keys, 'key')}`;
   return `  --from-cluster ${selectorOf(cluster)}  ${cluster.name}, as of ${formatTime(takenAtMs)}, ${keysText}`;
 }
 

@@ -65,11 +65,13 @@ export const openBackupStorage = ({ io }: Pick<Context, 'io'>, args: Arguments):
   });
 
 /** Backups smaller than this need no progress bar. */
-const minProgressBytes = 16 * 1024 * 1024;
+const minBytesForProgressBar = 16 * 1024 * 1024;
 
 export function fileProgress({ io }: Pick<Context, 'io'>, label: string, chain: BackupChain): ProgressReporter {
   const { bytes } = chain;
-  return bytes < minProgressBytes ? { advance: () => {}, stop: () => {} } : startProgress(io, label, bytes, 'bytes');
+  return bytes < minBytesForProgressBar
+    ? { advance: () => {}, stop: () => {} }
+    : startProgress(io, label, bytes, 'bytes');
 }
 
 /** The fields of a backup in JSON output. */

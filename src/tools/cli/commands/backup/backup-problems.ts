@@ -16,10 +16,10 @@ export const backupProblemLabels: Readonly<Record<BackupProblem['kind'], string>
   plaintext: 'not encrypted',
 };
 
-export function warnOfSkippedBackups(io: Io, { skippedIds, backup }: FoundChain): void {
+export function warnOfSkippedBackups(io: Io, { skippedIds, backupId }: FoundChain): void {
   for (const id of skippedIds) {
     io.err.write(
-      `kvctl: using backup ${backup}, because the newer backup ${id} is not finished (it has no manifest)\n`,
+      `kvctl: using backup ${backupId}, because the newer backup ${id} is not finished (it has no manifest)\n`,
     );
   }
 }
@@ -57,7 +57,7 @@ export async function withOlderBackupAdvice(
   const catalog = await Catalog.open(store).catch(() => undefined);
   const olderBackup = await catalog?.newestIntact(atMs, excludedBackups);
   if (olderBackup === undefined) return withDamageAdvice(error, nothingRestoredAdvice);
-  const restorePointHint = pointsIn(catalog?.names ?? []).length > 0 ? ', or an earlier time with --at' : '';
+  const restorePointHint = pointsIn(catalog?.fileNames ?? []).length > 0 ? ', or an earlier time with --at' : '';
   const message = `${error.message}. Nothing was restored. To restore an older backup, use --id ${olderBackup.id}${restorePointHint}`;
   return new RingraftError(error.code, message, { cause: error });
 }

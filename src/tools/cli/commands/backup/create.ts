@@ -4,9 +4,9 @@
  */
 
 import { RingraftError, systemRandom } from '../../../../base/index.js';
-import { formatBytes, formatSize, parseByteRate, pluralize } from '../../../../base/text/index.js';
+import { formatBytes, formatExactSize, parseByteRate, pluralize } from '../../../../base/text/index.js';
 import { createBackup, keyCountOf, totalBytesOf } from '../../../backup/index.js';
-import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
 import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import {
@@ -18,7 +18,7 @@ import {
   withDirectory,
 } from './backup-options.js';
 import { createAtLevelOne, levelOneConflict, silentNodesWarning, suggestSiblingDirectory } from './level-one-backup.js';
-import { isSalvage, partialOption, salvageOptionNames } from './salvage.js';
+import { isLevelOneRequested, partialOption, salvageOptionNames } from './salvage.js';
 
 /** Progress is shown only after this delay. */
 const progressDelayMs = 2000;
@@ -31,7 +31,7 @@ function parseRateOption(rateText: string | undefined): number | undefined {
   if (rate >= minBytesPerSecond) return rate;
   throw new RingraftError(
     'BAD_REQUEST',
-    `--rate must be at least ${formatSize(minBytesPerSecond)} per second, not ${rateText}`,
+    `--rate must be at least ${formatExactSize(minBytesPerSecond)} per second, not ${rateText}`,
   );
 }
 
@@ -52,7 +52,7 @@ export const create: CliCommand = {
     const maxBytesPerSecond = parseRateOption(optionalStringArg(args, 'rate'));
     context.warnOfBucketOption();
     let levelOneError: RingraftError | undefined;
-    if (isSalvage(context, args)) {
+    if (isLevelOneRequested(context, args)) {
       levelOneError = await levelOneConflict(context, args);
       if (levelOneError === undefined) return createAtLevelOne(context, args, maxBytesPerSecond);
       if (flagArg(args, 'partial')) throw levelOneError;
@@ -62,7 +62,7 @@ export const create: CliCommand = {
     }
     const client = await context.connect();
     const { cluster } = context;
-    const gauge = startGauge(io, 'backup', 'shards');
+    const gauge = startProgressGauge(io, 'backup', 'shards');
     const progressStartMs = clock.nowMs() + progressDelayMs;
     try {
       const store = openBackupStorage({ io }, args);

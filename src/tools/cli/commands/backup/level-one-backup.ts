@@ -7,14 +7,14 @@ import {
   hasConsistentBackups,
   keyCountOf,
   type Manifest,
-  refusePlaintext,
+  refuseAccidentalPlaintext,
   totalBytesOf,
 } from '../../../backup/index.js';
 import { type Io, json, write } from '../../../terminal/index.js';
 import { type Arguments, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { allowsPlaintext, backupFields, openBackupStorage } from './backup-options.js';
-import { findSurvivors, finishSalvage, levelOneCaveat, missingShareText } from './salvage.js';
+import { findSurvivors, levelOneCaveat, missingShareText, reportSalvageOutcome } from './salvage.js';
 
 export function warnOfLevelOne(io: Io, manifest: Manifest | undefined): void {
   if (manifest?.consistency !== 'one') return;
@@ -57,7 +57,7 @@ export async function createAtLevelOne(
   const cluster = await context.findClusterName();
   const directory = stringArg(args, 'directory');
   const store = openBackupStorage({ io }, args);
-  await refusePlaintext({ store, allowsPlaintext: allowsPlaintext(args) });
+  await refuseAccidentalPlaintext({ store, allowsPlaintext: allowsPlaintext(args) });
   const survivors = await findSurvivors(context, args);
   const client = await context.connect();
   const rateLimiter = maxBytesPerSecond === undefined ? undefined : new TokenBucket(clock, maxBytesPerSecond);
@@ -71,5 +71,5 @@ export async function createAtLevelOne(
   if (manifest.silentNodes !== undefined) {
     io.err.write(`kvctl: ${silentNodesWarning(manifest.silentNodes)}\n`);
   }
-  return finishSalvage(context, survivors);
+  return reportSalvageOutcome(context, survivors);
 }

@@ -64,7 +64,7 @@ const jsonFieldsOf = ({ id, manifest, problem, points, brokenPoints }: BackupLis
   ...(brokenPoints > 0 && { brokenPoints }),
 });
 
-function problemOf({ manifest, problem, brokenPoints }: BackupListing): string {
+function problemTextOf({ manifest, problem, brokenPoints }: BackupListing): string {
   if (problem !== undefined)
     return manifest === undefined ? problem.reason : `${backupProblemLabels[problem.kind]}: ${problem.reason}`;
   return brokenPoints === 0 ? '' : `damaged: ${pluralize(brokenPoints, 'later restore point')} cannot be restored`;
@@ -97,24 +97,24 @@ export const ls: CliCommand = {
   async run({ io, args: { output } }, args) {
     const store = openBackupStorage({ io }, args);
     const catalog = await Catalog.open(store);
-    const { names, sizes } = catalog;
-    const backups = attachRestorePoints(await catalog.allEntries(), pointsIn(names), sizes);
+    const { fileNames, sizes } = catalog;
+    const backups = attachRestorePoints(await catalog.allEntries(), pointsIn(fileNames), sizes);
     for (const { manifest } of backups) warnOfLevelOne(io, manifest);
-    const gaps = gapsIn(names);
+    const gaps = gapsIn(fileNames);
     if (output === 'json') {
       await write(io.out, json({ backups: backups.map(jsonFieldsOf), gaps }));
       return exitCodes.ok;
     }
-    const hasProblems = backups.some((item) => problemOf(item) !== '');
+    const hasProblems = backups.some((item) => problemTextOf(item) !== '');
     const clusters = await clustersIn(store, catalog);
-    const selectors = new Map(
+    const clusterSelectorById = new Map(
       clusters.flatMap((item) => item.backups.map(({ id }) => [id, selectorOf(item)] as const)),
     );
     const hasClusterIds = clusters.length > 1 || clusters[0]?.id !== undefined;
     const rows = backups.map((item) => [
       ...rowOf(item),
-      ...(hasClusterIds ? [selectors.get(item.id) ?? ''] : []),
-      ...(hasProblems ? [problemOf(item)] : []),
+      ...(hasClusterIds ? [clusterSelectorById.get(item.id) ?? ''] : []),
+      ...(hasProblems ? [problemTextOf(item)] : []),
     ]);
     const visibleColumns = [
       ...columns,

@@ -23,14 +23,14 @@ const retentionOptions = {
   monthly: ['monthly', 'Number of monthly backups to keep: the newest of each month that has a backup'],
 } as const;
 
-function parseRetentionPolicy(args: Arguments, pointsMs: number | undefined): RetentionPolicy {
+function parseRetentionPolicy(args: Arguments, pointRetentionMs: number | undefined): RetentionPolicy {
   const counts = Object.entries(retentionOptions).map(([name, [option]]) => {
     const optionText = optionalStringArg(args, option);
     return [name, optionText === undefined ? 0 : parseCount(optionText, `--${option}`)] as const;
   });
   if (counts.some(([, count]) => count > 0)) return Object.fromEntries(counts) as RetentionPolicy;
   // `--points` alone prunes only the archive's restore points and keeps every backup.
-  if (pointsMs !== undefined) return { newest: Number.POSITIVE_INFINITY, daily: 0, weekly: 0, monthly: 0 };
+  if (pointRetentionMs !== undefined) return { newest: Number.POSITIVE_INFINITY, daily: 0, weekly: 0, monthly: 0 };
   throw new RingraftError(
     'BAD_REQUEST',
     'prune requires --keep, --daily, --weekly or --monthly with a number above 0, or --points. For example, --keep 7 keeps the newest seven backups',

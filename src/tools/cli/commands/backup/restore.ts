@@ -4,7 +4,7 @@
  */
 
 import { isRingraftError, RingraftError, systemRandom } from '../../../../base/index.js';
-import { parseLatestTime, pluralize } from '../../../../base/text/index.js';
+import { parseUpperBoundTime, pluralize } from '../../../../base/text/index.js';
 import { type ClusterSettings, usesScopedSubjects } from '../../../../protocol/wire/index.js';
 import {
   type BackupChain,
@@ -74,10 +74,10 @@ async function restoreClusterSettings(
 
 /** An alias may give `--bucket` to every command. But if it is meant to limit the restore, other buckets must not be replaced. */
 function checkBucketOption(context: Context, { chain, options }: RestoreJob): void {
-  if (options.bucket !== undefined || !context.isExplicit('bucket')) return;
+  if (options.bucket !== undefined || !context.isOnCommandLine('bucket')) return;
   const message =
     '--bucket does not select what is restored. To restore one bucket, use: kvctl backup restore DIRECTORY BUCKET';
-  const hasOtherBuckets = chain.newest.manifest.buckets.some(({ name }) => name !== context.args.bucket);
+  const hasOtherBuckets = chain.newestLayer.manifest.buckets.some(({ name }) => name !== context.args.bucket);
   if (options.shouldReplace && hasOtherBuckets) throw new RingraftError('BAD_REQUEST', message);
   context.warn(message);
 }
@@ -99,10 +99,10 @@ const plannedActionTexts: Readonly<Record<PlannedRestore['action'], string>> = {
 
 /** Prints which backup and which point in time will be restored, before anything changes. */
 function announceRestore({ io, cluster }: Context, chain: FoundChain, isDryRun: boolean): void {
-  const { manifest } = chain.newest;
+  const { manifest } = chain.newestLayer;
   warnOfSkippedBackups(io, chain);
   const sourceText =
-    manifest.id === chain.backup ? `backup ${manifest.id}` : `a restore point after backup ${chain.backup}`;
+    manifest.id === chain.backupId ? `backup ${manifest.id}` : `a restore point after backup ${chain.backupId}`;
   const timestamp = new Date(manifest.takenAtMs).toISOString();
   io.err.write(`${isDryRun ? 'would restore' : 'restoring'} ${sourceText}, as it was at ${timestamp}\n`);
   warnOfLevelOne(io, manifest);
@@ -117,8 +117,8 @@ type RestoreJob = {
   readonly excludedBackups: ReadonlySet<string>;
 };
 
-const explainCheckFailure = (error: unknown, { store, chain, excludedBackups }: RestoreJob): Promise<unknown> =>
-  withOlderBackupAdvice(error, store, chain.newest.manifest.takenAtMs - 1, excludedBackups);
+const withRestoreAdvice = (error: unknown, { store, chain, excludedBackups }: RestoreJob): Promise<unknown> =>
+  withOlderBackupAdvice(error, store, chain.newestLayer.manifest.takenAtMs - 1, excludedBackups);
 
 async function runDryRun(context: Context, job: RestoreJob): Promise<number> {
   const { io, signal } = context;
@@ -132,7 +132,7 @@ async function runDryRun(context: Context, job: RestoreJob): Promise<number> {
       options,
     );
     progress.stop();
-    const { id, takenAtMs } = chain.newest.manifest;
+    const { id, takenAtMs } = chain.newestLayer.manifest;
     const lines = buckets.map(({ bucket, action }) => `${bucket}: ${plannedActionTexts[action]}\n`);
     const outputText = `${lines.join('')}the files are as they were written; nothing was changed\n`;
     await write(io.out, context.args.output === 'json' ? json({ id, takenAtMs, isDryRun: true, buckets }) : outputText);
@@ -140,20 +140,20 @@ async function runDryRun(context: Context, job: RestoreJob): Promise<number> {
   } catch (error) {
     progress.stop();
     if (signal.aborted) return exitCodes.interrupted;
-    throw await explainCheckFailure(error, job);
+    throw await withRestoreAdvice(error, job);
   }
 }
 
 async function runRestore(context: Context, job: RestoreJob, withSettings: boolean): Promise<number> {
   const { io, clock, signal } = context;
   const { chain, options } = job;
-  const { id, takenAtMs, settings: backupSettings } = chain.newest.manifest;
+  const { id, takenAtMs, settings: backupSettings } = chain.newestLayer.manifest;
   const client = await context.connect();
   let progress = fileProgress({ io }, 'checking', chain);
-  let hasBegun = false;
+  let hasStartedWriting = false;
   const onFile = ({ bytes }: { readonly bytes: number }): void => progress.advance(bytes);
   const onBegin = (): void => {
-    hasBegun = true;
+    hasStartedWriting = true;
     progress.stop();
     progress = fileProgress({ io }, 'restoring', chain);
   };
@@ -171,9 +171,9 @@ async function runRestore(context: Context, job: RestoreJob, withSettings: boole
     return exitCodes.ok;
   } catch (error) {
     progress.stop();
-    if (!signal.aborted) throw hasBegun ? error : await explainCheckFailure(error, job);
+    if (!signal.aborted) throw hasStartedWriting ? error : await withRestoreAdvice(error, job);
     io.err.write(
-      hasBegun && options.prefix !== undefined
+      hasStartedWriting && options.prefix !== undefined
         ? 'not all keys were restored. Repeat the command to restore the rest\n'
         : 'nothing was restored\n',
     );
@@ -217,8 +217,8 @@ export const restore: CliCommand = {
   commandLineOnly: ['dry-run'],
   async run(context, args) {
     const { io } = context;
-    const [bucket, as, prefix] = ['name', 'as', 'prefix'].map((name) => optionalStringArg(args, name));
-    if (bucket === undefined && (as !== undefined || prefix !== undefined)) {
+    const [bucket, newBucketName, prefix] = ['name', 'as', 'prefix'].map((name) => optionalStringArg(args, name));
+    if (bucket === undefined && (newBucketName !== undefined || prefix !== undefined)) {
       throw new RingraftError(
         'BAD_REQUEST',
         '--as and --prefix require a bucket name: kvctl backup restore DIRECTORY BUCKET',
@@ -231,16 +231,16 @@ export const restore: CliCommand = {
     const id = optionalStringArg(args, 'id');
     if (id !== undefined && timeText !== undefined)
       throw new RingraftError('BAD_REQUEST', '--id cannot be combined with --at. Use one of them');
-    const atMs = timeText === undefined ? Number.POSITIVE_INFINITY : parseLatestTime(timeText, '--at');
+    const atMs = timeText === undefined ? Number.POSITIVE_INFINITY : parseUpperBoundTime(timeText, '--at');
     const options = {
       bucket,
-      as,
+      newBucketName,
       shouldReplace: flagArg(args, 'replace'),
       prefix: prefix === undefined ? undefined : context.parseKey(prefix),
     };
     const selector = optionalStringArg(args, 'fromCluster');
     const targetCluster = await context.findClusterName();
-    const clusterChoice = await chooseCluster(store, { target: targetCluster, selector, backupId: id, bucket, atMs });
+    const clusterChoice = await chooseCluster(store, { targetCluster, selector, backupId: id, bucket, atMs });
     if (clusterChoice.isAmbiguous) {
       throw new RingraftError(
         'CONFLICT',

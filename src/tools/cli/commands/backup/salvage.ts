@@ -24,7 +24,7 @@ export const salvageOptionNames = ['consistency', 'partial'];
 export const levelOneCaveat =
   'the newest acknowledged writes may be missing, and a transaction may be only partly included';
 
-export function isSalvage(context: Context, args: Arguments): boolean {
+export function isLevelOneRequested(context: Context, args: Arguments): boolean {
   if (context.args.consistency === 'one') return true;
   if (flagArg(args, 'partial')) throw new RingraftError('BAD_REQUEST', '--partial requires --consistency one');
   return false;
@@ -34,7 +34,15 @@ export async function findSurvivors(context: Context, args: Arguments): Promise<
   const { io, clock, signal, timeoutMs, stallTimeoutMs } = context;
   const client = await context.connect();
   const warn = (line: string): void => void io.err.write(`kvctl: ${line}\n`);
-  const deps = { client, clock, signal, timeoutMs, stallTimeoutMs, warn, isPartial: flagArg(args, 'partial') };
+  const deps = {
+    client,
+    clock,
+    signal,
+    timeoutMs,
+    stallTimeoutMs,
+    warn,
+    allowsMissingRanges: flagArg(args, 'partial'),
+  };
   return Survivors.find(deps, await fetchNodeMap(context, client));
 }
 
@@ -52,7 +60,7 @@ export function missingShareText(missing: readonly MissingRange[]): string {
 }
 
 /** Reports log entries that were not saved, and returns the exit code. */
-export function finishSalvage({ io }: Context, { unappliedEntries, missing }: Survivors): number {
+export function reportSalvageOutcome({ io }: Context, { unappliedEntries, missing }: Survivors): number {
   if (unappliedEntries > 0) {
     const entriesText = `${formatCount(unappliedEntries)} log ${unappliedEntries === 1 ? 'entry' : 'entries'}`;
     io.err.write(`kvctl: not saved: ${entriesText} not known to be committed, which \`kvctl cluster recover\` keeps\n`);

@@ -5,7 +5,7 @@
  * 1. Each range is read from the replica with the highest applied index. If that one fails, the next one continues
  *    after the last key.
  * 2. An empty replica is never read, because it would make a lost range look like a range without keys.
- * 3. A range that no replica serves is an error. With `isPartial` it is recorded in `missing` instead.
+ * 3. A range that no replica serves is an error. With `allowsMissingRanges` it is recorded in `missing` instead.
  */
 
 import {
@@ -35,7 +35,7 @@ import {
   type ShardStatus,
 } from '../../../../protocol/wire/index.js';
 import type { MissingRange } from '../../../backup/index.js';
-import { replicaOf, type SurveyedNode, survey } from '../../../health/index.js';
+import { replicaOf, type SurveyedNode, surveyNodes } from '../../../health/index.js';
 import { formatArcRange } from '../../output/ring-arcs.js';
 
 export type SurvivorsDeps = {
@@ -44,7 +44,7 @@ export type SurvivorsDeps = {
   readonly signal: AbortSignal;
   readonly timeoutMs: number;
   readonly stallTimeoutMs: number;
-  readonly isPartial: boolean;
+  readonly allowsMissingRanges: boolean;
   readonly warn: (line: string) => void;
 };
 
@@ -96,9 +96,9 @@ export class Survivors {
     const ids = map.nodes.map(({ id }) => id);
     for (;;) {
       if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
-      const nodes = await survey(client, ids, timeoutMs);
-      const isSettled = !nodes.some(({ status }) => status?.shards.some(isReplaying));
-      if (isSettled || clock.nowMs() >= deadlineMs) return new Survivors(deps, map, nodes);
+      const nodes = await surveyNodes(client, ids, timeoutMs);
+      const isReplayDone = !nodes.some(({ status }) => status?.shards.some(isReplaying));
+      if (isReplayDone || clock.nowMs() >= deadlineMs) return new Survivors(deps, map, nodes);
       await pause(clock, pollMs);
     }
   }
@@ -108,7 +108,7 @@ export class Survivors {
     return this.surveyedNodes.filter(({ status }) => status !== undefined).map(({ id }) => id);
   }
 
-  /** The ranges without a replica that `check` and `scan` have found so far. */
+  /** The ranges without a replica that `findMissingRanges` and `scan` have found so far. */
   get missing(): readonly MissingRange[] {
     return [...this.missingRanges.values()].sort((a, b) => a.arcStart - b.arcStart);
   }
@@ -132,10 +132,10 @@ export class Survivors {
   }
 
   /** Finds the ranges of these buckets that have no replica, before anything is written. */
-  check(buckets: readonly SalvagedBucket[], options: ScanOptions = {}): void {
+  findMissingRanges(buckets: readonly SalvagedBucket[], options: ScanOptions = {}): void {
     for (const bucket of buckets) {
       for (const shard of this.shardsOf({ bucket, options })) {
-        if (this.sourcesOf(shard).length === 0) this.recordMissing(shard);
+        if (this.sourceNodesOf(shard).length === 0) this.recordMissing(shard);
       }
     }
     this.throwIfMissing();
@@ -144,7 +144,7 @@ export class Survivors {
   /** Yields the bucket's items in key order. */
   scan(bucket: SalvagedBucket, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
     const bucketScan = { bucket, options };
-    return this.read(bucketScan, this.shardsOf(bucketScan), 0);
+    return this.readShards(bucketScan, this.shardsOf(bucketScan), 0);
   }
 
   private shardsOf({ bucket, options }: BucketScan): readonly MapShard[] {
@@ -171,7 +171,7 @@ export class Survivors {
    * The nodes to read a shard from, in order. A node that has not yet applied the split that created the shard has its
    * keys in the parent shard.
    */
-  private sourcesOf(shard: MapShard): readonly string[] {
+  private sourceNodesOf(shard: MapShard): readonly string[] {
     const parentShard = this.map.shards.find(({ id }) => id === shard.split?.from);
     const possiblyUnsplitNodes = this.surveyedNodes
       .filter((node) => nodesOf(shard).includes(node.id) && replicaOf(node, shard.id) === undefined)
@@ -179,43 +179,51 @@ export class Survivors {
     const unsplitNodes =
       parentShard === undefined
         ? []
-        : this.sourcesOf(parentShard).filter((node) => possiblyUnsplitNodes.includes(node));
+        : this.sourceNodesOf(parentShard).filter((node) => possiblyUnsplitNodes.includes(node));
     return [...this.replicasOf(shard.id).map(({ nodeId }) => nodeId), ...unsplitNodes];
   }
 
   private recordMissing(shard: MapShard): void {
     const { id, arcStart, arcEnd } = shard;
-    const isWider = this.map.shards.some((currentShard) => currentShard.id === id && currentShard.arcEnd !== arcEnd);
-    const range = { shard: id, arcStart, arcEnd, nodes: nodesOf(shard), ...(isWider && { isLeaderless: true }) };
+    const isPreSplitRange = this.map.shards.some(
+      (currentShard) => currentShard.id === id && currentShard.arcEnd !== arcEnd,
+    );
+    const range = {
+      shard: id,
+      arcStart,
+      arcEnd,
+      nodes: nodesOf(shard),
+      ...(isPreSplitRange && { isLeaderless: true }),
+    };
     this.missingRanges.set(`${arcStart}-${arcEnd}`, range);
   }
 
   private throwIfMissing(): void {
     const { missing } = this;
-    if (missing.length === 0 || this.deps.isPartial) return;
+    if (missing.length === 0 || this.deps.allowsMissingRanges) return;
     const problem = `no replica is available for ${pluralize(missing.length, 'range')} of the ring: ${missingRangesText(missing)}`;
     throw new RingraftError('NO_LEADER', `${problem}; start one of those nodes, or add --partial to save the rest`);
   }
 
   /** `sourceIndex` is the number of sources that have already failed for these shards. */
-  private async *read(
+  private async *readShards(
     bucketScan: BucketScan,
     shards: readonly MapShard[],
     sourceIndex: number,
   ): AsyncGenerator<ScanItem> {
     const shardsByNode = new Map<string, MapShard[]>();
     for (const shard of shards) {
-      const node = this.sourcesOf(shard)[sourceIndex];
+      const node = this.sourceNodesOf(shard)[sourceIndex];
       if (node === undefined) this.recordMissing(shard);
       else shardsByNode.set(node, [...(shardsByNode.get(node) ?? []), shard]);
     }
     this.throwIfMissing();
     yield* mergeInKeyOrder(
-      [...shardsByNode].map(([node, nodeShards]) => this.readNode(bucketScan, node, nodeShards, sourceIndex)),
+      [...shardsByNode].map(([node, nodeShards]) => this.readFromNode(bucketScan, node, nodeShards, sourceIndex)),
     );
   }
 
-  private async *readNode(
+  private async *readFromNode(
     { bucket, options }: BucketScan,
     node: string,
     shards: readonly MapShard[],
@@ -237,13 +245,13 @@ export class Survivors {
       };
       if (shards.length > 1) {
         // Retry each shard separately, so that one bad replica does not rule out the node's other replicas.
-        yield* mergeInKeyOrder(shards.map((shard) => this.readNode(remainingScan, node, [shard], sourceIndex)));
+        yield* mergeInKeyOrder(shards.map((shard) => this.readFromNode(remainingScan, node, [shard], sourceIndex)));
         return;
       }
       warn(
         `${node} cannot serve shard ${shards[0]?.id} of bucket ${bucket.name} (${error.code}); looking for another replica`,
       );
-      yield* this.read(remainingScan, shards, sourceIndex + 1);
+      yield* this.readShards(remainingScan, shards, sourceIndex + 1);
     }
   }
 }

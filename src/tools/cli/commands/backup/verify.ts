@@ -29,7 +29,7 @@ export const verify: CliCommand = {
     };
     const chain = await findChain(store, backupId, undefined, clusterChoice.excludedIds).catch(throwWithAdvice);
     warnOfSkippedBackups(io, chain);
-    warnOfLevelOne(io, chain.newest.manifest);
+    warnOfLevelOne(io, chain.newestLayer.manifest);
     const progress = fileProgress({ io }, 'verifying', chain);
     const wrong: (DamagedFile & { readonly id: string })[] = [];
     let files = 0;
@@ -48,7 +48,7 @@ export const verify: CliCommand = {
     } finally {
       progress.stop();
     }
-    const { id } = chain.newest.manifest;
+    const { id } = chain.newestLayer.manifest;
     if (output === 'json')
       await write(io.out, json({ id, buildsOn: chain.length - 1, files, isSound: wrong.length === 0, wrong }));
     else {

@@ -7,7 +7,7 @@ import type { BucketQuotaUsage, BucketReplicas, IndexProgress } from '../../../h
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { bucketReplicasLines } from '../../diagnostics/replica-differences.js';
 import type { Context } from '../../frame/context.js';
-import { bucketLines } from '../../options/bucket-settings.js';
+import { bucketSettingRows } from '../../options/bucket-settings.js';
 
 /** What is known of a bucket besides its settings. Each part is shown only if the caller has fetched it. */
 export type BucketDetails = {
@@ -36,7 +36,7 @@ export async function printBucket(
     indexes?.map(indexLine) ??
     (bucketView.indexes ?? []).map(({ name, on, unique }) => `${name} over ${on}${uniquenessText(unique)}`);
   const rows = [
-    ...bucketLines(bucket),
+    ...bucketSettingRows(bucket),
     ...(mirrorOf === undefined ? [] : [['mirror of', mirrorOf] as const]),
     ...(size === undefined ? [] : sizeLines(size)),
     ...(used === undefined ? [] : [['used', quotaUsageLine(used)] as const]),

@@ -6,11 +6,11 @@ import {
   toBucketDescription,
   type UniqueIndexCommand,
 } from '../../../../client/admin/index.js';
-import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { withBucketName } from '../../options/bucket-settings.js';
-import { warnOfTextInBucket } from '../listing/index-type-warnings.js';
+import { warnOfMistypedBucketValues } from '../listing/index-type-warnings.js';
 
 export const index: CliCommand = {
   command: 'index <name> <as> [on]',
@@ -44,7 +44,7 @@ export const index: CliCommand = {
       throw new RingraftError('BAD_REQUEST', message);
     }
     const isUnique = flagArg(args, 'unique');
-    if (isUnique && path !== undefined) return runUniqueIndex(context, { name, index: indexName, on: path });
+    if (isUnique && path !== undefined) return buildUniqueIndex(context, { name, index: indexName, on: path });
     if (isUnique)
       throw new RingraftError(
         'BAD_REQUEST',
@@ -59,15 +59,15 @@ export const index: CliCommand = {
       ? `dropped index ${indexName} of bucket ${name} (epoch ${epoch})\n`
       : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} shows the progress (epoch ${epoch})\n`;
     await write(io.out, context.args.output === 'json' ? json(data) : line);
-    if (path !== undefined) await warnOfTextInBucket(context, name, path);
+    if (path !== undefined) await warnOfMistypedBucketValues(context, name, path);
     return exitCodes.ok;
   },
 };
 
-async function runUniqueIndex(context: Context, command: UniqueIndexCommand): Promise<number> {
+async function buildUniqueIndex(context: Context, command: UniqueIndexCommand): Promise<number> {
   const { io, timeoutMs, clock, signal } = context;
   const client = await context.connect();
-  const gauge = startGauge(io, `index ${command.index}`, '%');
+  const gauge = startProgressGauge(io, `index ${command.index}`, '%');
   const onProgress = (fraction: number, activity: string): void =>
     gauge.show(Math.floor(100 * fraction), 100, activity);
   const result = await createUniqueIndex(client, command, { clock, signal, timeoutMs, onProgress }).finally(gauge.stop);
@@ -76,6 +76,6 @@ async function runUniqueIndex(context: Context, command: UniqueIndexCommand): Pr
   const data = { cluster: context.cluster, epoch, bucket: toBucketDescription(bucket) };
   const line = `index ${command.index} of bucket ${command.name} is unique (epoch ${epoch})\n`;
   await write(io.out, context.args.output === 'json' ? json(data) : line);
-  await warnOfTextInBucket(context, command.name, command.on);
+  await warnOfMistypedBucketValues(context, command.name, command.on);
   return exitCodes.ok;
 }

@@ -2,7 +2,13 @@
 import { isRingraftError, notInClusterError, RingraftError } from '../../../../base/index.js';
 import { measureBucket, measureCurrentValues } from '../../../../client/admin/index.js';
 import { type ClusterMap, findLiveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
-import { bucketUsageOf, fetchComparisons, indexProgress, replicasOfBucket, survey } from '../../../health/index.js';
+import {
+  bucketComparisonSummary,
+  bucketUsageOf,
+  fetchComparisons,
+  indexProgress,
+  surveyNodes,
+} from '../../../health/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { cannotDescribeError } from '../../connection/bucket-lookup.js';
 import { fetchMapWithFallback } from '../../connection/without-majority.js';
@@ -19,7 +25,7 @@ async function fetchBucketDetails(context: Context, map: ClusterMap, bucket: Map
     measureBucket(client, bucket.name, { clock, timeoutMs }),
     fetchComparisons(client, map, timeoutMs),
     hasQuota || bucket.indexes !== undefined
-      ? survey(
+      ? surveyNodes(
           client,
           map.nodes.map(({ id }) => id),
           timeoutMs,
@@ -28,7 +34,7 @@ async function fetchBucketDetails(context: Context, map: ClusterMap, bucket: Map
   ]);
   return {
     size,
-    replicas: replicasOfBucket(bucket, map, bucket.merging === undefined ? led : leaderless),
+    replicas: bucketComparisonSummary(bucket, map, bucket.merging === undefined ? led : leaderless),
     indexes: indexProgress(bucket, map, nodes),
     used: hasQuota ? bucketUsageOf(bucket.id, nodes) : undefined,
   };
@@ -38,7 +44,11 @@ const bucketNotFound = ({ cluster }: Context, name: string): RingraftError =>
   notInClusterError(cluster, 'bucket', name);
 
 /** An application learns the settings and the size. Quota usage, index progress and replicas are in the nodes' statuses. */
-async function showToApplication(context: Context, application: ApplicationConnection, name: string): Promise<void> {
+async function printBucketForAppLogin(
+  context: Context,
+  application: ApplicationConnection,
+  name: string,
+): Promise<void> {
   const description = await application.describe(name, context.signal).catch((cause: unknown) => {
     if (!isRingraftError(cause, 'DENIED')) throw cause;
     const advice = `a login that is limited to a key prefix can count its keys with \`kvctl count -b ${name} PREFIX\``;
@@ -63,7 +73,7 @@ export const info: CliCommand = {
     const name = stringArg(args, 'name');
     const application = await context.connectApplication();
     if (application !== undefined) {
-      await showToApplication(context, application, name);
+      await printBucketForAppLogin(context, application, name);
       return exitCodes.ok;
     }
     const client = await context.connect();

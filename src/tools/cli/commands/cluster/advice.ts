@@ -5,7 +5,7 @@ import type { LoadView } from '../../../../protocol/wire/index.js';
 import { type ScalingAdvice, scalingAdviceFor } from '../../../autoscale/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
-import { loadPoller, parseLoadTargets, withTargetOptions } from '../scaling/load-targets.js';
+import { clusterLoadPoller, parseLoadTargets, withTargetOptions } from '../scaling/load-targets.js';
 
 function verdictOf({ nodes, wantedNodes }: ScalingAdvice): string {
   if (wantedNodes === nodes) return `keep ${pluralize(nodes, 'node')}`;
@@ -33,7 +33,7 @@ export const advice: CliCommand = {
   async run(context, args) {
     const targets = parseLoadTargets(args);
     const { io, timeoutMs } = context;
-    const observation = await loadPoller(await context.connect(), timeoutMs)();
+    const observation = await clusterLoadPoller(await context.connect(), timeoutMs)();
     const scalingAdvice = scalingAdviceFor(observation, targets);
     const { load } = observation.view;
     if (context.args.output === 'json') {

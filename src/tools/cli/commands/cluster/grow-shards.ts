@@ -4,11 +4,11 @@ import { parseCount, parseDuration, pluralize } from '../../../../base/text/inde
 import { fetchMap, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import {
   type ClusterMap,
-  checkSplitLevel,
+  checkSplitsSupported,
   maxShardCount,
   mirrorBlockingSplits,
 } from '../../../../protocol/wire/index.js';
-import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
 
 const countReadyShards = ({ shards }: ClusterMap): number => shards.filter(({ isSplitting }) => !isSplitting).length;
@@ -20,7 +20,7 @@ function checkShardCount(map: ClusterMap, targetCount: number): void {
       'BAD_REQUEST',
       `cannot reduce the number of shards from ${length} to ${targetCount}: shards cannot be merged`,
     );
-  if (targetCount > length) checkSplitLevel(map);
+  if (targetCount > length) checkSplitsSupported(map);
 }
 
 export const growShards: CliCommand = {
@@ -51,7 +51,7 @@ export const growShards: CliCommand = {
     checkShardCount(map, targetCount);
     if (targetCount > before)
       await runAdminCommand(client, { op: 'settings', set: { minShards: targetCount } }, timeoutMs);
-    const gauge = startGauge(io, 'splitting', 'shards');
+    const gauge = startProgressGauge(io, 'splitting', 'shards');
     const poll = async (): Promise<boolean> => {
       map = await fetchMap(client, timeoutMs);
       gauge.show(Math.min(targetCount, countReadyShards(map)), targetCount, '');

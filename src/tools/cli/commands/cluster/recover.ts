@@ -2,11 +2,11 @@
 import { isNodeId, type NodeId, RingraftError, systemRandom } from '../../../../base/index.js';
 import { describeDuplicates, runAdminCommand } from '../../../../client/admin/index.js';
 import { type ClusterMap, generationOf } from '../../../../protocol/wire/index.js';
-import { checkRecovery } from '../../../health/index.js';
-import { recordRemoved } from '../../../local-cluster/index.js';
+import { checkPostRecoveryState } from '../../../health/index.js';
+import { recordNodeRemoved } from '../../../local-cluster/index.js';
 import {
   ForcedRecovery,
-  findDuplicates,
+  findUniqueIndexViolations,
   type RecoveryPlan,
   type UniqueIndexViolation,
 } from '../../../recovery/index.js';
@@ -54,13 +54,17 @@ function checkRecoveryNeeded({ isNeeded, lost, survey }: RecoveryPlan, namedNode
     throw new RingraftError('CONFLICT', 'every shard has a majority: there is nothing to recover');
 }
 
-function nextSteps(map: ClusterMap, duplicates: readonly UniqueIndexViolation[], wallMs: number): readonly string[] {
+function postRecoveryLines(
+  map: ClusterMap,
+  duplicates: readonly UniqueIndexViolation[],
+  wallMs: number,
+): readonly string[] {
   const lines = [`the cluster is available again (forced recovery number ${generationOf(map)})`];
   for (const duplicate of duplicates) {
     const detail = 'problem' in duplicate ? `not checked: ${duplicate.problem}` : describeDuplicates(duplicate);
     lines.push(`unique index ${duplicate.index} of bucket ${duplicate.bucket}: ${escapeToOneLine(detail)}`);
   }
-  return [...lines, ...checkRecovery(map, wallMs).map(findingText)];
+  return [...lines, ...checkPostRecoveryState(map, wallMs).map(findingText)];
 }
 
 async function run(context: Context, args: Arguments): Promise<number> {
@@ -76,7 +80,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
     timeoutMs,
     random: systemRandom,
     lost: lostNodes,
-    mayEmpty: flagArg(args, 'empty'),
+    mayEmptyLostShards: flagArg(args, 'empty'),
   });
   const keyText = (key: Buffer): string => context.keyText(key);
   let plan = await recovery.plan();
@@ -91,7 +95,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
   if (plan.isNeeded)
     plan = await recovery.execute(plan, (finalPlan) => io.err.write(planAsText(finalPlan, clock.wallMs(), keyText)));
   // Record the lost nodes as removed, so that `kvctl up` does not start them.
-  if (context.local !== undefined) for (const node of plan.lost) recordRemoved(context.stateDirectory, node);
+  if (context.localCluster !== undefined) for (const node of plan.lost) recordNodeRemoved(context.stateDirectory, node);
   const map = await recovery.waitUntilServing(generation, servingTimeoutMs);
   if (map === undefined) {
     io.err.write(
@@ -101,10 +105,10 @@ async function run(context: Context, args: Arguments): Promise<number> {
   }
   // The client fetches the map again by itself if this fails.
   await client.map().catch(() => {});
-  const duplicates = await findDuplicates(client, map);
+  const duplicates = await findUniqueIndexViolations(client, map);
   const locksHeldUntilMs = map.recovery?.locksHeldUntilMs ?? 0;
   const json = { ...planAsJson(plan, keyText), recovered: true, generation, duplicates, locksHeldUntilMs };
-  await printResult(context, json, nextSteps(map, duplicates, clock.wallMs()).join('\n'));
+  await printResult(context, json, postRecoveryLines(map, duplicates, clock.wallMs()).join('\n'));
   return exitCodes.ok;
 }
 

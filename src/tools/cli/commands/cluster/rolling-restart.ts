@@ -7,37 +7,37 @@ import { parseDuration, pluralize } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { LocalState } from '../../../local-cluster/index.js';
 import {
-  memberIds,
+  memberNodeIds,
   type RestartStep,
   requireLocalNode,
   restartLocalNode,
   waitUntilLeadersBalanced,
 } from '../../../local-cluster/index.js';
-import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
-import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
+import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
 import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { stepText } from '../node/restart-steps.js';
+import { restartStepText } from '../node/restart-steps.js';
 
 const manualRestartAdvice =
   'restart each node yourself: stop it with SIGTERM, start it again, and run `kvctl node ready NODE --wait` before the next';
 
 type RollingRestartPlan = { readonly ids: readonly string[]; readonly pauseMs: number; readonly timeoutMs: number };
 
-function planOf(context: Context, args: Arguments): RollingRestartPlan {
-  const state = requireLocal(context, manualRestartAdvice);
+function parseRestartPlan(context: Context, args: Arguments): RollingRestartPlan {
+  const state = requireLocalCluster(context, manualRestartAdvice);
   const requestedIds = [...new Set(stringListArg(args, 'node'))];
   for (const id of requestedIds) requireLocalNode(context.stateDirectory, state, id);
   return {
-    ids: requestedIds.length > 0 ? requestedIds : runningIds(context, state),
+    ids: requestedIds.length > 0 ? requestedIds : runningNodeIds(context, state),
     pauseMs: parseDuration(stringArg(args, 'pause'), 0),
     timeoutMs: parseDuration(stringArg(args, 'waitTimeout')),
   };
 }
 
 /** Returns the members that are running. Nodes that were stopped or decommissioned are not restarted. */
-function runningIds({ stateDirectory, processes }: Context, state: LocalState): readonly string[] {
-  const members = memberIds(stateDirectory, state.configPath);
+function runningNodeIds({ stateDirectory, processes }: Context, state: LocalState): readonly string[] {
+  const members = memberNodeIds(stateDirectory, state.configPath);
   return state.nodes.filter((node) => members.includes(node.id) && processes.isRunning(node)).map(({ id }) => id);
 }
 
@@ -57,17 +57,22 @@ function withRestartProgress(error: unknown, ids: readonly string[], index: numb
 /** Returns the nodes that were restarted and have caught up. After Ctrl-C they may be fewer than planned. */
 async function restartAll(context: Context, client: RingraftClient, { ids, pauseMs, timeoutMs }: RollingRestartPlan) {
   const { io, clock } = context;
-  const gauge = startGauge(io, 'restarting', 'nodes');
+  const gauge = startProgressGauge(io, 'restarting', 'nodes');
   const restarted: RestartedNode[] = [];
   try {
     for (const [index, id] of ids.entries()) {
       if (index > 0) await context.pause(pauseMs);
       if (io.signal.aborted) break;
-      const onStep = (step: RestartStep): void => gauge.show(index, ids.length, `${id}: ${stepText(step)}`);
+      const onStep = (step: RestartStep): void => gauge.show(index, ids.length, `${id}: ${restartStepText(step)}`);
       const startedMs = clock.nowMs();
       try {
         if (
-          !(await restartLocalNode(localControlOf(context), client, { id, timeoutMs, onStep, formatBlocker: stepText }))
+          !(await restartLocalNode(localControlOf(context), client, {
+            id,
+            timeoutMs,
+            onStep,
+            formatBlocker: restartStepText,
+          }))
         )
           break;
       } catch (error) {
@@ -102,7 +107,7 @@ export const rollingRestart: CliCommand = {
         'restart two nodes with a pause between them',
       ),
   async run(context, args) {
-    const plan = planOf(context, args);
+    const plan = parseRestartPlan(context, args);
     const client = await context.connect();
     const { clock, io } = context;
     const startedMs = clock.nowMs();

@@ -6,7 +6,7 @@ import { colorsFor, exitCodes, json, write } from '../../../terminal/index.js';
 import { warningLines } from '../../diagnostics/findings.js';
 import { type CliCommand, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parserRules } from '../../frame/yargs.js';
+import { parserConfiguration } from '../../frame/yargs.js';
 import { parseSettings, settingsLine } from '../../options/cluster-settings.js';
 import { levelsUnsupportedError } from './feature-level.js';
 
@@ -44,7 +44,7 @@ export const set: CliCommand = {
   builder: (parser) =>
     parser
       // Without this, yargs keeps only the last positional argument.
-      .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+      .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
       .positional('settings', { type: 'string', array: true, describe: 'One or more name=value pairs' })
       .example('$0 cluster set maxMoves=8 downAfter=30s', 'use the names from `cluster settings`; max-moves works too')
       .example(

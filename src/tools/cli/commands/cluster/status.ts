@@ -7,19 +7,19 @@ import type { ClusterHealth } from '../../../../protocol/health/index.js';
 import type { ClusterView, NodeView } from '../../../../protocol/wire/index.js';
 import {
   checkManagedCluster,
-  checkRecovery,
+  checkPostRecoveryState,
   fetchConfirmedHealth,
   isNodeHealthy,
   type RecoveryFinding,
   shardsWithoutLeader,
 } from '../../../health/index.js';
-import { spreadWarnings } from '../../../ring-view/index.js';
+import { failureDomainWarnings } from '../../../ring-view/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText, warningLines } from '../../diagnostics/findings.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { settingsLine } from '../../options/cluster-settings.js';
-import { type ViewWithSnapshots, withSnapshots } from '../../output/move-snapshots.js';
+import { type ViewWithSnapshots, withSnapshotProgress } from '../../output/move-snapshots.js';
 import { printOnce, printRepeatedly, type RefreshableView, withWatchOption } from '../../output/refresh.js';
 import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
 import { levelText } from './feature-level.js';
@@ -113,7 +113,7 @@ function render(
   return sections.join('');
 }
 
-const dataOf = ({ cluster, view, shards, leaderless, problems, warnings }: ClusterStatusReport): object => ({
+const statusAsJson = ({ cluster, view, shards, leaderless, problems, warnings }: ClusterStatusReport): object => ({
   cluster,
   healthy: problems.length === 0,
   ...view,
@@ -133,17 +133,17 @@ async function createStatusView(context: Context): Promise<RefreshableView<Clust
       const view = await fetchView(client, timeoutMs);
       const health = await fetchConfirmedHealth(client, context.clock, timeoutMs);
       const { map } = health;
-      const summary = summarizeFindings(view, health, checkRecovery(map, context.clock.wallMs()));
+      const summary = summarizeFindings(view, health, checkPostRecoveryState(map, context.clock.wallMs()));
       return {
         cluster: map.cluster,
-        view: await withSnapshots(client, view),
+        view: await withSnapshotProgress(client, view),
         shards: map.shards.length,
         ...summary,
-        warnings: [...summary.warnings, ...spreadWarnings(map)],
+        warnings: [...summary.warnings, ...failureDomainWarnings(map)],
       };
     },
     render: (report) => render(report, colors),
-    toJson: dataOf,
+    toJson: statusAsJson,
   };
 }
 

@@ -1,7 +1,7 @@
 /** kvctl fault clock-jump: shifts the clock of a node. */
 import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
 import { parseOffset } from './fault-arguments.js';
-import { nodeArgumentHelp, resolveNode, runFault, withDurationOptions } from './fault-injection.js';
+import { injectAndHealFault, nodeArgumentHelp, resolveNode, withDurationOptions } from './fault-injection.js';
 
 export const clockJump: CliCommand = {
   command: 'clock-jump <node> <offset>',
@@ -17,7 +17,7 @@ export const clockJump: CliCommand = {
       .example('$0 fault clock-jump n1 1h --back', 'one hour behind'),
   async run(context, args) {
     const offsetMs = parseOffset(stringArg(args, 'offset')) * (flagArg(args, 'back') ? -1 : 1);
-    return runFault(context, args, {
+    return injectAndHealFault(context, args, {
       kind: 'clock-jump',
       node: await resolveNode(context, stringArg(args, 'node')),
       offsetMs,

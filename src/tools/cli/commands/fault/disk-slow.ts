@@ -1,7 +1,7 @@
 /** kvctl fault disk-slow: delays every disk write of a node. */
 import { parseDuration } from '../../../../base/text/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { nodeArgumentHelp, resolveNode, runFault, withDurationOptions } from './fault-injection.js';
+import { injectAndHealFault, nodeArgumentHelp, resolveNode, withDurationOptions } from './fault-injection.js';
 
 export const diskSlow: CliCommand = {
   command: 'disk-slow <node>',
@@ -12,7 +12,7 @@ export const diskSlow: CliCommand = {
       .example('$0 fault disk-slow n1 --delay 500ms', 'simulate a failing disk'),
   async run(context, args) {
     const delayMs = parseDuration(stringArg(args, 'delay'));
-    return runFault(context, args, {
+    return injectAndHealFault(context, args, {
       kind: 'disk-slow',
       node: await resolveNode(context, stringArg(args, 'node')),
       delayMs,

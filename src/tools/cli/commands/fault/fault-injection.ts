@@ -5,7 +5,7 @@ import { type FaultSpec, type FaultTarget, type Injection, injectFault, removeFa
 import { mapWithLeaders } from '../../../health/index.js';
 import { localFaultTarget } from '../../../local-cluster/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { requireLocal } from '../../connection/local-cluster.js';
+import { requireLocalCluster } from '../../connection/local-cluster.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import type { Argv } from '../../frame/yargs.js';
@@ -17,7 +17,7 @@ const evidenceTimeoutMs = 5000;
 const keepAliveMs = 3_600_000;
 
 export const faultTargetOf = (context: Context): FaultTarget =>
-  localFaultTarget(context.stateDirectory, requireLocal(context, 'start one with `kvctl up`'), context);
+  localFaultTarget(context.stateDirectory, requireLocalCluster(context, 'start one with `kvctl up`'), context);
 
 /** Resolves a node argument. `leader-of:7` means the current leader of shard 7. */
 export async function resolveNode(context: Context, argument: string): Promise<string> {
@@ -43,7 +43,7 @@ export const withDurationOptions = (parser: Argv): Argv =>
     .conflicts('for', 'detach');
 
 /** Injects the fault and prints how to undo it. Unless `--detach` is given, waits and then heals it. */
-export async function runFault(context: Context, args: Arguments, spec: FaultSpec): Promise<number> {
+export async function injectAndHealFault(context: Context, args: Arguments, spec: FaultSpec): Promise<number> {
   const { io } = context;
   const faultTarget = faultTargetOf(context);
   const durationText = optionalStringArg(args, 'for');
@@ -98,7 +98,7 @@ export const nodeFaultCommand = (
       example[1],
     ),
   async run(context, args) {
-    return runFault(context, args, { kind, node: await resolveNode(context, stringArg(args, 'node')) });
+    return injectAndHealFault(context, args, { kind, node: await resolveNode(context, stringArg(args, 'node')) });
   },
 });
 

@@ -2,7 +2,7 @@
 import { RingraftError } from '../../../../base/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import { parseDelay, parseLossRate } from './fault-arguments.js';
-import { resolveNodePair, runFault, withNodePair } from './fault-injection.js';
+import { injectAndHealFault, resolveNodePair, withNodePair } from './fault-injection.js';
 
 export const flaky: CliCommand = {
   command: 'flaky <a> <b>',
@@ -22,7 +22,7 @@ export const flaky: CliCommand = {
     const lossShare = parseLossRate(stringArg(args, 'loss'));
     if (delayMs === 0 && lossShare === 0)
       throw new RingraftError('BAD_REQUEST', 'flaky requires --loss or --delay, such as --loss 20% or --delay 50ms');
-    return runFault(context, args, {
+    return injectAndHealFault(context, args, {
       kind: 'flaky',
       nodes: await resolveNodePair(context, args),
       lossShare,

@@ -1,7 +1,7 @@
 /** kvctl fault one-way: an asymmetric partition, which blocks a link in one direction only. */
 import { type CliCommand, stringListArg } from '../../frame/command.js';
 import { parseDirection } from './fault-arguments.js';
-import { resolveNode, runFault, withDurationOptions } from './fault-injection.js';
+import { injectAndHealFault, resolveNode, withDurationOptions } from './fault-injection.js';
 
 export const oneWay: CliCommand = {
   command: 'one-way <direction..>',
@@ -13,7 +13,7 @@ export const oneWay: CliCommand = {
     ),
   async run(context, args) {
     const [from, to] = parseDirection(stringListArg(args, 'direction'));
-    return runFault(context, args, {
+    return injectAndHealFault(context, args, {
       kind: 'one-way',
       from: await resolveNode(context, from),
       to: await resolveNode(context, to),

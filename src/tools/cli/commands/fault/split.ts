@@ -1,7 +1,7 @@
 /** kvctl fault split: partitions the nodes into groups that cannot reach each other. */
 import { type CliCommand, stringListArg } from '../../frame/command.js';
 import { parseGroups } from './fault-arguments.js';
-import { faultTargetOf, runFault, withDurationOptions } from './fault-injection.js';
+import { faultTargetOf, injectAndHealFault, withDurationOptions } from './fault-injection.js';
 
 export const split: CliCommand = {
   command: 'split <groups..>',
@@ -14,6 +14,6 @@ export const split: CliCommand = {
       .example('$0 fault split n1,n2', 'the remaining nodes form the other group'),
   async run(context, args) {
     const groups = parseGroups(stringListArg(args, 'groups'), faultTargetOf(context).nodes);
-    return runFault(context, args, { kind: 'split', groups });
+    return injectAndHealFault(context, args, { kind: 'split', groups });
   },
 };

@@ -1,7 +1,7 @@
 /** kvctl fault throttle: limits the bandwidth between two nodes. */
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import { parseRate } from './fault-arguments.js';
-import { resolveNodePair, runFault, withNodePair } from './fault-injection.js';
+import { injectAndHealFault, resolveNodePair, withNodePair } from './fault-injection.js';
 
 export const throttle: CliCommand = {
   command: 'throttle <a> <b>',
@@ -17,6 +17,10 @@ export const throttle: CliCommand = {
       .example('$0 fault throttle n1 n2 --rate 64KiB', 'simulate a slow link'),
   async run(context, args) {
     const bytesPerSecond = parseRate(stringArg(args, 'rate'));
-    return runFault(context, args, { kind: 'throttle', nodes: await resolveNodePair(context, args), bytesPerSecond });
+    return injectAndHealFault(context, args, {
+      kind: 'throttle',
+      nodes: await resolveNodePair(context, args),
+      bytesPerSecond,
+    });
   },
 };

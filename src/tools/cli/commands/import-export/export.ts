@@ -9,7 +9,7 @@ import {
   type FileOutput,
   formatOfPath,
   hasUnsupportedExtension,
-  headingOf,
+  headerRowText,
   openAtomicFile,
   recordText,
 } from '../../../import-export/index.js';
@@ -18,15 +18,15 @@ import { fetchMergeKind } from '../../connection/bucket-lookup.js';
 import { exportAdvice, withMajorityAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { prefixOf, withPrefix } from '../../options/prefix.js';
-import { releasedOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
+import { parsePrefixOption, withPrefix } from '../../options/prefix.js';
+import { releaseSnapshotOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
 import {
   findSurvivors,
-  finishSalvage,
-  isSalvage,
+  isLevelOneRequested,
   levelOneCaveat,
   missingShareText,
   partialOption,
+  reportSalvageOutcome,
   salvageOptionNames,
 } from '../backup/salvage.js';
 import { namesOtherBucket, refuseUrls } from './file-arguments.js';
@@ -52,7 +52,7 @@ async function writeRecords(
   signal: AbortSignal,
 ): Promise<{ readonly count: number; readonly leasedCount: number }> {
   let leasedCount = 0;
-  let text = headingOf(options);
+  let text = headerRowText(options);
   let count = 0;
   let pendingItem: ScanItem | undefined;
   for await (const item of items) {
@@ -78,47 +78,47 @@ type ExportSource = { readonly items: AsyncIterable<ScanItem>; readonly finish: 
 
 const levelOneWarning = `read at level one: ${levelOneCaveat}\n`;
 
-async function survivingKeys(context: Context, args: Arguments, prefix: ScanOptions): Promise<ExportSource> {
+async function openSalvageSource(context: Context, args: Arguments, scanOptions: ScanOptions): Promise<ExportSource> {
   const survivors = await findSurvivors(context, args);
   const bucket = await (await context.connect()).bucketNamed(context.args.bucket);
-  survivors.check([bucket], prefix);
+  survivors.findMissingRanges([bucket], scanOptions);
   const finish = (): number => {
     const { missing } = survivors;
     context.io.err.write(levelOneWarning);
     if (missing.length > 0) context.io.err.write(`kvctl: the export is incomplete: ${missingShareText(missing)}\n`);
-    return finishSalvage(context, survivors);
+    return reportSalvageOutcome(context, survivors);
   };
-  return { items: survivors.scan(bucket, prefix), finish };
+  return { items: survivors.scan(bucket, scanOptions), finish };
 }
 
-async function currentKeys(context: Context, prefix: ScanOptions): Promise<ExportSource> {
+async function openLiveSource(context: Context, rangeOptions: ScanOptions): Promise<ExportSource> {
   const { timeoutMs, stallTimeoutMs } = context;
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   // In a bucket of mode `available`, the scan falls back to a weaker consistency level when a shard has no leader.
-  const levels = new Set<string>();
+  const consistencyLevels = new Set<string>();
   const scanOptions = {
     timeoutMs,
     stallTimeoutMs,
     withExpiry: true,
     [withLifetimes]: true,
     [inBulk]: true,
-    ...prefix,
-    onLevel: (level: string) => levels.add(level),
+    ...rangeOptions,
+    onLevel: (level: string) => consistencyLevels.add(level),
   };
   const finish = (): number => {
-    if (levels.size > 1) context.io.err.write(levelOneWarning);
+    if (consistencyLevels.size > 1) context.io.err.write(levelOneWarning);
     return exitCodes.ok;
   };
-  return { items: releasedOnExit(context, scanOptions, client.scan(context.args.bucket, scanOptions)), finish };
+  return { items: releaseSnapshotOnExit(context, scanOptions, client.scan(context.args.bucket, scanOptions)), finish };
 }
 
 async function runExport(context: Context, args: Arguments): Promise<number> {
   refuseUrls(args, ['file']);
   const path = optionalStringArg(args, 'file');
-  const prefix = prefixOf(context, args);
+  const prefix = parsePrefixOption(context, args);
   const snapshot = snapshotOptionOf(context, args);
-  const isLevelOne = isSalvage(context, args);
-  await (isLevelOne ? context.connect() : context.connectKeys());
+  const isLevelOne = isLevelOneRequested(context, args);
+  await (isLevelOne ? context.connect() : context.connectKeyClient());
   if (!isLevelOne && (await namesOtherBucket(context, path))) {
     const explanation = `${path} is read as the file name, so this exports bucket ${context.args.bucket}`;
     context.warn(`${explanation}. To export bucket ${path}, use -b ${path}`);
@@ -141,8 +141,8 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   let source: ExportSource;
   try {
     source = await (isLevelOne
-      ? survivingKeys(context, args, prefix)
-      : currentKeys(context, { ...prefix, ...snapshot }));
+      ? openSalvageSource(context, args, prefix)
+      : openLiveSource(context, { ...prefix, ...snapshot }));
     ({ count, leasedCount } = await writeRecords(source.items, output, options, context.io.signal));
     await output.finish();
   } catch (error) {

@@ -22,7 +22,7 @@ export async function namesOtherBucket(context: Context, path: string | undefine
     path === undefined ||
     !bucketNamePattern.test(path) ||
     path === context.args.bucket ||
-    context.isExplicit('bucket')
+    context.isOnCommandLine('bucket')
   )
     return false;
   try {

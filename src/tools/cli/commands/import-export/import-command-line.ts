@@ -34,11 +34,13 @@ export function importCommandLine(context: Context, args: Arguments, addedOption
   return ['kvctl import', ...file, ...optionArgs].join(' ');
 }
 
-export const maxKeysToDelete = 30;
+export const maxKeysInDeleteHint = 30;
 
-/** Says how to delete the `count` keys that an import stored. `firstKeys` has up to `maxKeysToDelete` of them. */
+/** Says how to delete the `count` keys that an import stored. `firstKeys` has up to `maxKeysInDeleteHint` of them. */
 export function deletionAdvice(context: Context, args: Arguments, firstKeys: readonly Buffer[], count: number): string {
-  const optionNames = ['bucket', 'server', 'cluster', 'config', 'state-dir'].filter((name) => context.isExplicit(name));
+  const optionNames = ['bucket', 'server', 'cluster', 'config', 'state-dir'].filter((name) =>
+    context.isOnCommandLine(name),
+  );
   const options = [...optionNames, 'key-encoding'].flatMap((name) => optionArguments(name, args[inCamelCase(name)]));
   const keys = firstKeys.map((key) => context.keyText(key)).filter((key) => !/\p{Cc}/u.test(key));
   const separator = keys.some((key) => key.startsWith('-')) ? ['--'] : [];

@@ -28,10 +28,13 @@ export type DryRunLookup = {
 };
 
 /** `key` is as in `lookUpBucket`. */
-export async function findTarget(context: Context, firstKey: () => Promise<Buffer | undefined>): Promise<DryRunLookup> {
+export async function lookUpDryRunTarget(
+  context: Context,
+  firstKey: () => Promise<Buffer | undefined>,
+): Promise<DryRunLookup> {
   try {
     const { timeoutMs } = context;
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const isApplication = (await context.connectApplication()) !== undefined;
     const { bucket } = await lookUpBucket(context, context.args.bucket, isApplication ? await firstKey() : undefined);
     if (bucket === undefined)
@@ -39,7 +42,7 @@ export async function findTarget(context: Context, firstKey: () => Promise<Buffe
     const shards = isApplication ? undefined : (await (await context.connect()).map(timeoutMs)).map.shards;
     const { maxPayloadBytes } = client as { readonly maxPayloadBytes?: number };
     // A file that names no nodes was written for a client, and does not have their limits.
-    const config: Partial<ClusterConfig> | undefined = context.login.config;
+    const config: Partial<ClusterConfig> | undefined = context.connectionSettings.config;
     const configuredLimits = isApplication || (config?.nodes?.length ?? 0) === 0 ? undefined : config?.limits;
     return {
       target: {
@@ -57,20 +60,20 @@ export async function findTarget(context: Context, firstKey: () => Promise<Buffe
   }
 }
 
-const maxShownRecords = 3;
-const maxShownText = 60;
-const maxShownJson = 500;
+const maxPreviewRecords = 3;
+const maxPreviewTextLength = 60;
+const maxPreviewJsonLength = 500;
 const maxShownRefusals = 10;
 
 function quoteTruncated(text: string): string {
   const quoted = JSON.stringify(text);
-  return quoted.length > maxShownText ? `${quoted.slice(0, maxShownText)}...` : quoted;
+  return quoted.length > maxPreviewTextLength ? `${quoted.slice(0, maxPreviewTextLength)}...` : quoted;
 }
 
 /** A JSON object or list is not quoted, so that the types of its fields can be seen. */
 function previewValue(text: string): string {
   if (!/^[{[]/.test(text) || !/[}\]]$/.test(text)) return quoteTruncated(text);
-  return escapeToOneLine(text.length > maxShownJson ? `${text.slice(0, maxShownJson)}...` : text);
+  return escapeToOneLine(text.length > maxPreviewJsonLength ? `${text.slice(0, maxPreviewJsonLength)}...` : text);
 }
 
 /** Counts the records that could be read, and keeps the first ones. */
@@ -85,7 +88,7 @@ export class ImportPreview {
         if (isBadRecord(record) || record.key.length === 0) continue;
         this.count++;
         this.bytes += record.key.length + record.value.length;
-        if (this.firstRecords.length < maxShownRecords) this.firstRecords.push(record);
+        if (this.firstRecords.length < maxPreviewRecords) this.firstRecords.push(record);
       }
       yield group;
     }
@@ -123,10 +126,10 @@ export class RejectedRecords {
   /** The error that would stop the import, given the one that ended the dry run. */
   firstErrorOr(failure: unknown): unknown {
     const [firstReject] = this.firstRejects;
-    const isLater =
+    const isRejectAfterFailure =
       isRingraftError(failure, 'BUCKET_FULL') &&
       Number((failure as RingraftError).fields.line) < (firstReject?.line ?? 0);
-    return firstReject === undefined || isLater ? failure : firstReject.error;
+    return firstReject === undefined || isRejectAfterFailure ? failure : firstReject.error;
   }
 
   /** Lists the refusals, unless the command's error says it all. */

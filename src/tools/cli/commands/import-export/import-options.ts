@@ -100,7 +100,7 @@ const withWriteOptions = (parser: Argv): Argv =>
     .option('max-rate', { type: 'string', requiresArg: true, describe: 'Maximum records per second' });
 
 /** The sources that are other stores: Redis and JetStream. */
-const withStoreOptions = (parser: Argv): Argv =>
+const withForeignStoreOptions = (parser: Argv): Argv =>
   parser
     .option('redis-database', {
       type: 'string',
@@ -125,7 +125,7 @@ const withStoreOptions = (parser: Argv): Argv =>
     });
 
 export const withImportOptions = (parser: Argv): Argv =>
-  withStoreOptions(withWriteOptions(withParsingOptions(withFormatOptions(parser))))
+  withForeignStoreOptions(withWriteOptions(withParsingOptions(withFormatOptions(parser))))
     .example(
       '$0 import -b cities cities.ndjson',
       'one {"key":"...","value":"..."} per line; keyB64 and valueB64 for binary data',

@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
-import { mapKey, messageOf, RingraftError, withUnknownOutcome } from '../../../../base/index.js';
+import { bytesToMapKey, messageOf, RingraftError, withUnknownOutcome } from '../../../../base/index.js';
 import { formatCount, parseCount, pluralize } from '../../../../base/text/index.js';
 import type { JetStreamEntry } from '../../../../client/connection/index.js';
 import { parseIndexSource, uniqueValuesOf } from '../../../../protocol/indexes/index.js';
@@ -12,7 +12,7 @@ import {
   balanceText,
   checkExportMarkers,
   crdtKinds,
-  DistinctKeys,
+  DistinctKeyCounter,
   DryRunClient,
   filterRecords,
   type ImportedRecord,
@@ -31,7 +31,7 @@ import {
   RejectsFile,
   type RowBalance,
   RowLedger,
-  refuseTextOptions,
+  refuseTableAndJsonOptions,
   type StoreRecordsOptions,
   type StoreRecordsResult,
   storeRecords,
@@ -48,8 +48,8 @@ import { tryFetchBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { namesOtherBucket, refuseUrls } from './file-arguments.js';
-import { deletionAdvice, importCommandLine, maxKeysToDelete } from './import-command-line.js';
-import { findTarget, ImportPreview, RejectedRecords } from './import-dry-run.js';
+import { deletionAdvice, importCommandLine, maxKeysInDeleteHint } from './import-command-line.js';
+import { ImportPreview, lookUpDryRunTarget, RejectedRecords } from './import-dry-run.js';
 import { withImportOptions } from './import-options.js';
 
 async function openInput(
@@ -116,22 +116,22 @@ function parseTypeOptions(args: Arguments): Pick<ImportOptions, 'types' | 'hasDe
 /** Collects what the import reports when it ends. */
 type ImportReport = {
   readonly notes: string[];
-  readonly account: RowLedger;
+  readonly rowLedger: RowLedger;
   /** Called once keys are or may be stored, so that no later error claims `happened: no`. */
-  readonly onEffect: () => void;
+  readonly onPossiblyStored: () => void;
 };
 
 type ImportJob = ImportReport & {
-  readonly openedRecords: ImportSource;
+  readonly recordSource: ImportSource;
   readonly records: RecordGroups;
   readonly rejectsFile: RejectsFile | undefined;
   /** Counts distinct keys. The key of every write is added to it. */
-  readonly keys: DistinctKeys;
+  readonly distinctKeys: DistinctKeyCounter;
   /** The first keys that were written, if the file may be misread. */
   readonly firstKeys: Buffer[];
 };
 
-function importOptions(context: Context, args: Arguments, { notes, account }: ImportReport): ImportOptions {
+function importOptions(context: Context, args: Arguments, { notes, rowLedger }: ImportReport): ImportOptions {
   return {
     format: optionalStringArg(args, 'format') as ImportFormat | undefined,
     path: optionalStringArg(args, 'file'),
@@ -156,8 +156,8 @@ function importOptions(context: Context, args: Arguments, { notes, account }: Im
     nowMs: context.clock.wallMs(),
     notify: (text) => notes.push(text),
     onSkipped: (reason, rows) => {
-      account.recordRead(rows);
-      account.recordSkipped(reason, rows);
+      rowLedger.recordRead(rows);
+      rowLedger.recordSkipped(reason, rows);
     },
   };
 }
@@ -169,18 +169,18 @@ async function* withLineNumbers(entries: AsyncIterable<JetStreamEntry>): AsyncGe
 }
 
 async function runImport(context: Context, args: Arguments): Promise<number> {
-  let hasEffect = false;
-  const onEffect = (): void => {
-    hasEffect = true;
+  let mayHaveStored = false;
+  const onPossiblyStored = (): void => {
+    mayHaveStored = true;
   };
   try {
-    return await importSource(context, args, { notes: [], account: new RowLedger(), onEffect });
+    return await importFromSource(context, args, { notes: [], rowLedger: new RowLedger(), onPossiblyStored });
   } catch (error) {
-    throw hasEffect ? withUnknownOutcome(error, undefined, { isPartlyStored: true }) : error;
+    throw mayHaveStored ? withUnknownOutcome(error, undefined, { isPartlyStored: true }) : error;
   }
 }
 
-async function importSource(context: Context, args: Arguments, report: ImportReport): Promise<number> {
+async function importFromSource(context: Context, args: Arguments, report: ImportReport): Promise<number> {
   refuseUrls(args, ['file', 'skipErrors', 'redisLeftOut']);
   const options = importOptions(context, args, report);
   const outputPaths = [options.redisLeftOut, optionalStringArg(args, 'skipErrors')].map(
@@ -193,10 +193,10 @@ async function importSource(context: Context, args: Arguments, report: ImportRep
   if (natsBucket !== undefined) {
     if (args.file !== undefined)
       throw new RingraftError('BAD_REQUEST', '--from-nats-kv cannot be combined with a file');
-    refuseTextOptions('a JetStream bucket', options);
+    refuseTableAndJsonOptions('a JetStream bucket', options);
     const entries = context.readJetStreamBucket(natsBucket, optionalStringArg(args, 'fromServer'));
     const progress = startProgress(context.io, 'importing', undefined, 'keys');
-    return importAll(
+    return runImportJob(
       context,
       args,
       { description: `bucket ${natsBucket} of JetStream`, records: inGroups(withLineNumbers(entries)) },
@@ -207,18 +207,18 @@ async function importSource(context: Context, args: Arguments, report: ImportRep
   const { input, totalBytes } = await openInput(context, optionalStringArg(args, 'file'));
   const progress = startProgress(context.io, 'importing', totalBytes, 'bytes');
   try {
-    const openedRecords = await openRecords(withProgress(input, progress), options);
-    return await importAll(context, args, openedRecords, progress, report);
+    const recordSource = await openRecords(withProgress(input, progress), options);
+    return await runImportJob(context, args, recordSource, progress, report);
   } finally {
     progress.stop();
     input.destroy();
   }
 }
 
-async function importAll(
+async function runImportJob(
   context: Context,
   args: Arguments,
-  openedRecords: ImportSource,
+  recordSource: ImportSource,
   progress: ProgressReporter,
   report: ImportReport,
 ): Promise<number> {
@@ -233,33 +233,33 @@ async function importAll(
   const rejectsFile =
     rejectsPath === undefined
       ? undefined
-      : await RejectsFile.open(rejectsPath, optionalStringArg(args, 'file'), openedRecords);
-  const keys = await DistinctKeys.create();
+      : await RejectsFile.open(rejectsPath, optionalStringArg(args, 'file'), recordSource);
+  const distinctKeys = await DistinctKeyCounter.create();
   let exitCode: number | undefined;
   try {
     const allRecords = checkExportMarkers(
-      rejectsFile?.withBackpressure(openedRecords.records) ?? openedRecords.records,
+      rejectsFile?.withBackpressure(recordSource.records) ?? recordSource.records,
       (text) => report.notes.push(text),
     );
     const job = {
       ...report,
-      openedRecords,
-      records: filterRecords(allRecords, selection, report.account),
+      recordSource,
+      records: filterRecords(allRecords, selection, report.rowLedger),
       rejectsFile,
-      keys,
+      distinctKeys,
       firstKeys: [],
     };
     exitCode = flagArg(args, 'dryRun')
       ? await runDryRun(context, args, job, progress)
-      : await runStore(context, args, job, progress);
+      : await storeImportedRecords(context, args, job, progress);
     return exitCode;
   } finally {
     progress.stop();
-    keys.close();
+    distinctKeys.close();
     for (const text of report.notes) err.write(`${escapeKeepingLines(text)}\n`);
     const hasAllRows = !flagArg(args, 'dryRun') && selection.fromLine === 1 && selection.prefix === undefined;
     const isOk = exitCode === exitCodes.ok;
-    const hasReadNothing = report.account.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
+    const hasReadNothing = report.rowLedger.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
     await rejectsFile?.close(err, { hasStoredAll: isOk && hasAllRows, hasReadNothing });
   }
 }
@@ -267,19 +267,21 @@ async function importAll(
 type StoredCounts = Pick<StoreRecordsResult, 'stored' | 'replaced' | 'present' | 'expired'>;
 
 /** Accounts for every row read. If a key was written several times, all writes but the last count as replaced. */
-function balanceOf(
+function rowBalanceOf(
   job: ImportJob,
   counts: StoredCounts,
   isFinished: boolean,
   putAside = job.rejectsFile?.count ?? 0,
 ): RowBalance {
-  const { account, keys, notes } = job;
-  const stored = keys.count();
-  if (keys.failure !== undefined) {
-    notes.push(`rows that were replaced may be counted as stored, because TMPDIR is not writable: ${keys.failure}`);
+  const { rowLedger, distinctKeys, notes } = job;
+  const stored = distinctKeys.count();
+  if (distinctKeys.failure !== undefined) {
+    notes.push(
+      `rows that were replaced may be counted as stored, because TMPDIR is not writable: ${distinctKeys.failure}`,
+    );
   }
   const replaced = counts.replaced + counts.stored - stored;
-  const balance = account.balance({ ...counts, stored, replaced, putAside }, isFinished);
+  const balance = rowLedger.balance({ ...counts, stored, replaced, putAside }, isFinished);
   const outsidePrefixCount = balance.leftOut[leftOutReasons.prefix];
   if (outsidePrefixCount !== undefined) notes.push(`skipped ${pluralize(outsidePrefixCount, 'key')} outside --prefix`);
   return balance;
@@ -300,7 +302,7 @@ function uniqueValueExtractor(
   if (sources.length === 0) return undefined;
   return ({ key, value }) =>
     uniqueValuesOf(sources, key, value).flatMap(({ entries }, index) =>
-      entries.map((entry) => `${index} ${mapKey(entry)}`),
+      entries.map((entry) => `${index} ${bytesToMapKey(entry)}`),
     );
 }
 
@@ -317,8 +319,8 @@ function storeOptions(
     signal: context.signal,
     onStored: (stored) => {
       for (const { key } of stored) {
-        job.keys.add(key);
-        if (job.openedRecords.mayBeMisread && job.firstKeys.length < maxKeysToDelete) job.firstKeys.push(key);
+        job.distinctKeys.add(key);
+        if (job.recordSource.mayBeMisread && job.firstKeys.length < maxKeysInDeleteHint) job.firstKeys.push(key);
       }
     },
     ifAbsent: flagArg(args, 'ifAbsent'),
@@ -329,14 +331,14 @@ function storeOptions(
   };
 }
 
-async function runStore(
+async function storeImportedRecords(
   context: Context,
   args: Arguments,
   job: ImportJob,
   progress: ProgressReporter,
 ): Promise<number> {
   const { io } = context;
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   const maxRate = optionalCount(args, 'maxRate', '--max-rate', 1);
   const startedMs = performance.now();
   const isApplication = (await context.connectApplication()) !== undefined;
@@ -350,12 +352,12 @@ async function runStore(
     rateLimit: maxRate === undefined ? undefined : { maxRate, pause: (ms) => context.pause(ms) },
   });
   progress.stop();
-  const balance = balanceOf(job, storeResult, storeResult.failure === undefined && !io.signal.aborted);
+  const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined && !io.signal.aborted);
   const { stored, present, expired } = balance;
-  const hasEffect = stored > 0 || storeResult.hasUnknownWrites;
-  if (hasEffect) job.onEffect();
+  const mayHaveStored = stored > 0 || storeResult.hasUnknownWrites;
+  if (mayHaveStored) job.onPossiblyStored();
   if (job.firstKeys.length > 0) job.notes.push(deletionAdvice(context, args, job.firstKeys, stored));
-  const advice = hasEffect ? resumeAdvice(stored, storeResult, balance.putAside > 0) : 'nothing was stored';
+  const advice = mayHaveStored ? resumeAdvice(stored, storeResult, balance.putAside > 0) : 'nothing was stored';
   if (storeResult.failure !== undefined) {
     io.err.write(balance.read === 0 ? `${advice}\n` : `${balanceText(balance)}\n${advice}\n`);
     throw storeResult.failure;
@@ -411,7 +413,7 @@ async function runDryRun(
   optionalCount(args, 'maxRate', '--max-rate', 1);
   const [preview, refusals] = [new ImportPreview(), new RejectedRecords()];
   let records = preview.observe(job.records);
-  const { target, unreachableReason, missingBucketError } = await findTarget(context, async () => {
+  const { target, unreachableReason, missingBucketError } = await lookUpDryRunTarget(context, async () => {
     const { key, groups } = await peekFirstKey(records);
     records = groups;
     return key;
@@ -431,9 +433,9 @@ async function runDryRun(
   );
   progress.stop();
   if (io.signal.aborted) return exitCodes.interrupted;
-  const balance = balanceOf(job, storeResult, storeResult.failure === undefined, rejects.count);
+  const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined, rejects.count);
   const failure = refusals.firstErrorOr(storeResult.failure) ?? missingBucketError;
-  const { description } = job.openedRecords;
+  const { description } = job.recordSource;
   if (context.args.output !== 'json') {
     if (failure === undefined || balance.stored > 0)
       await write(io.out, escapeKeepingLines(`${description}: ${preview.text(context)}`));

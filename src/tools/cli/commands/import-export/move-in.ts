@@ -8,7 +8,7 @@ import { reportFailure, UsageError } from '../../frame/failure.js';
 import { withBucketName } from '../../options/bucket-settings.js';
 
 const progressEveryMs = 2000;
-const missingHint = `a possible cause of "only in JetStream": Ringraft drops a key's oldest versions once its history exceeds 900,000 bytes\n`;
+const missingVersionHint = `a possible cause of "only in JetStream": Ringraft drops a key's oldest versions once its history exceeds 900,000 bytes\n`;
 
 function progressText({ phase, revision, last, lagMs }: MoveInProgress): string {
   const revisionText = `${phase}: revision ${formatCount(revision)}`;
@@ -49,7 +49,7 @@ function resultText(name: string, result: MoveInResult): string {
     return `${summary}equal: ${pluralize(equal, 'version')} compared; the next write takes revision ${revision + 1}\n`;
   const omittedCount = differenceCount - differences.length;
   const differenceList = `${differences.map(differenceText).join('')}${omittedCount > 0 ? `  and ${formatCount(omittedCount)} more\n` : ''}`;
-  const hint = differences.some(({ what }) => what === 'missing') ? missingHint : '';
+  const hint = differences.some(({ what }) => what === 'missing') ? missingVersionHint : '';
   return `${summary}different: ${formatCount(differenceCount)} of ${pluralize(equal + differenceCount, 'version')}\n${differenceList}${hint}`;
 }
 
@@ -60,7 +60,7 @@ async function runMoveIn(
 ): Promise<number> {
   const { io, clock, timeoutMs } = context;
   const name = stringArg(args, 'name');
-  if (context.isExplicit('bucket') && context.args.bucket !== name)
+  if (context.isOnCommandLine('bucket') && context.args.bucket !== name)
     throw new UsageError(
       `--bucket ${context.args.bucket} conflicts with the bucket name ${name}. To name the JetStream bucket, use --source`,
     );
@@ -80,7 +80,7 @@ async function runMoveIn(
         clock,
         name,
         timeoutMs,
-        switchOver: switchOverSignal,
+        switchOverSignal,
         stallMs: context.stallTimeoutMs,
         stopSignal: switchOverSignal === undefined ? io.signal : new AbortController().signal,
         onProgress: progressPrinter(context),

@@ -4,7 +4,7 @@ import { exitCodes, json, write } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import { keyFields } from '../../options/key-options.js';
-import { withRequestFlags, writeOptions } from '../../options/request-flags.js';
+import { parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
 import { readValue } from './key-writes.js';
 
 export const append: CliCommand = withWriteAdvice({
@@ -20,8 +20,8 @@ export const append: CliCommand = withWriteAdvice({
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
     const value = await readValue(context, args);
-    const client = await context.connectKeys();
-    const { bytes, revision } = await client.append(context.args.bucket, key, value, writeOptions(context, args));
+    const client = await context.connectKeyClient();
+    const { bytes, revision } = await client.append(context.args.bucket, key, value, parseWriteOptions(context, args));
     const { output } = context.args;
     if (output === 'json') await write(context.io.out, json({ ...keyFields(key), bytes, revision }));
     else if (output === 'table') await write(context.io.out, `revision ${revision}, ${bytes} bytes\n`);

@@ -4,7 +4,7 @@ import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
-import { withRequestFlags, writeOptions } from '../../options/request-flags.js';
+import { parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
 import { reportWritten } from './key-writes.js';
 
 export const cas: CliCommand = withWriteAdvice({
@@ -14,7 +14,7 @@ export const cas: CliCommand = withWriteAdvice({
   builder: (parser) =>
     withRequestFlags(parser, 'cas', {
       conditions: ['ifRevision', 'ifAbsent'],
-      without: ['lease'],
+      excludedOptions: ['lease'],
       needsLeader: true,
       help: { ifRevision: 'Expect this revision instead of a value' },
     })
@@ -43,8 +43,8 @@ export const cas: CliCommand = withWriteAdvice({
     }
     const firstValue = context.parseValue(stringArg(args, 'value'));
     const value = replacement === undefined ? firstValue : context.parseValue(replacement);
-    const options = { ...writeOptions(context, args), ...(comparesValue ? { ifValue: firstValue } : {}) };
-    const client = await context.connectKeys();
+    const options = { ...parseWriteOptions(context, args), ...(comparesValue ? { ifValue: firstValue } : {}) };
+    const client = await context.connectKeyClient();
     try {
       const writeResult = await client.put(context.args.bucket, key, value, options);
       await reportWritten(context, key, writeResult);

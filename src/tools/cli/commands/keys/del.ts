@@ -3,13 +3,13 @@
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, pluralize, shellQuote } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
-import { warnIfBucket } from '../../connection/bucket-hints.js';
+import { warnIfArgumentIsBucket } from '../../connection/bucket-hints.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { keyFields, reportMissing } from '../../options/key-options.js';
+import { keyFields, reportKeyNotFound } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../options/request-flags.js';
+import { leaderlessFlagNames, parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
 import {
   allowVariadic,
   refuseSingleKeyOptions,
@@ -20,15 +20,15 @@ import { deleteWithPrefix } from './delete-prefix.js';
 
 async function deleteKey(context: Context, args: Arguments, name: string): Promise<number> {
   const key = context.parseKey(name);
-  const client = await context.connectKeys();
-  const deleteResult = await client.delete(context.args.bucket, key, writeOptions(context, args));
+  const client = await context.connectKeyClient();
+  const deleteResult = await client.delete(context.args.bucket, key, parseWriteOptions(context, args));
   const { found } = deleteResult;
   if (context.args.output === 'json') {
     await write(context.io.out, json({ ...keyFields(key), found, ...writeResultFields(deleteResult) }));
   }
   warnIfQuorumMissed(context, deleteResult, 'stored on');
-  const exitCode = found ? exitCodes.ok : reportMissing(context, name);
-  if (!found) await warnIfBucket(context, name, 'a key');
+  const exitCode = found ? exitCodes.ok : reportKeyNotFound(context, name);
+  if (!found) await warnIfArgumentIsBucket(context, name, 'a key');
   return exitCode;
 }
 
@@ -38,14 +38,14 @@ async function deleteKeys(context: Context, args: Arguments, names: readonly str
     requestId: '--request-id cannot be used with several keys. Delete one key at a time',
   });
   const keys = names.map((name) => context.parseKey(name));
-  const client = await context.connectKeys();
-  const outcomes = await client.deleteMany(context.args.bucket, keys, writeOptions(context, args));
+  const client = await context.connectKeyClient();
+  const outcomes = await client.deleteMany(context.args.bucket, keys, parseWriteOptions(context, args));
   const exitCode = await reportKeyOutcomes(context, { names, keys, outcomes }, (deleteResult) => ({
     item: { found: deleteResult.found, ...writeResultFields(deleteResult) },
     isMissing: !deleteResult.found,
   }));
   const deletedNames = names.filter((_, index) => outcomes[index]?.ok === true && outcomes[index].result.found);
-  const isFirstKeyABucket = await warnIfBucket(context, names[0] as string, 'a key');
+  const isFirstKeyABucket = await warnIfArgumentIsBucket(context, names[0] as string, 'a key');
   // In etcdctl two keys are a range, and in `nats kv` the first is the bucket.
   const isPartial = deletedNames.length < names.length && context.args.output !== 'json';
   if (deletedNames.length > 0 && (isFirstKeyABucket || isPartial || context.io.err.isTTY === true)) {
@@ -60,7 +60,7 @@ async function deleteKeys(context: Context, args: Arguments, names: readonly str
 const prefixConflictMessage = (option: string): string =>
   `${option} cannot be combined with --prefix. Name the keys instead`;
 
-async function deleteByPrefix(context: Context, args: Arguments, prefix: string): Promise<number> {
+async function runPrefixDelete(context: Context, args: Arguments, prefix: string): Promise<number> {
   refuseSingleKeyOptions(args, {
     revision: prefixConflictMessage('--revision'),
     requestId: prefixConflictMessage('--request-id'),
@@ -76,7 +76,7 @@ async function deleteByPrefix(context: Context, args: Arguments, prefix: string)
       '--prefix must not be empty, because it would match every key. Nothing was deleted',
     );
   }
-  const options = writeOptions(context, args);
+  const options = parseWriteOptions(context, args);
   return deleteWithPrefix(context, prefix, {
     isConfirmed: flagArg(args, 'yes'),
     isDryRun: flagArg(args, 'dryRun'),
@@ -112,7 +112,7 @@ export const del: CliCommand = withWriteAdvice({
     if (prefix !== undefined && firstName !== undefined) {
       throw new RingraftError('BAD_REQUEST', 'keys cannot be combined with --prefix. Pass one or the other');
     }
-    if (prefix !== undefined) return deleteByPrefix(context, args, prefix);
+    if (prefix !== undefined) return runPrefixDelete(context, args, prefix);
     if (firstName === undefined)
       throw new RingraftError('BAD_REQUEST', 'del requires one or more keys, or --prefix PREFIX');
     if (flagArg(args, 'dryRun')) throw new RingraftError('BAD_REQUEST', '--dry-run requires --prefix');

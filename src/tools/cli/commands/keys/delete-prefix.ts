@@ -57,7 +57,7 @@ export async function deleteWithPrefix(
   const { io, timeoutMs, stallTimeoutMs } = context;
   const { bucket, output } = context.args;
   const prefix = context.parseKey(prefixText);
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   const matchCount = await client.count(bucket, { prefix, timeoutMs, stallTimeoutMs });
   const { key, keyB64 }: { key?: string; keyB64?: string } = keyFields(prefix);
   const prefixFields = key === undefined ? { prefixB64: keyB64 } : { prefix: key };

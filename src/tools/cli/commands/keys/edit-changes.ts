@@ -14,7 +14,7 @@ function fromBase64(text: unknown, label: string): Buffer {
   throw badRequest(`${label} is not valid base64`);
 }
 
-function checkedText(text: unknown): unknown {
+function requireValidUnicode(text: unknown): unknown {
   // A lone surrogate would be stored as U+FFFD.
   if (typeof text === 'string' && /\p{Surrogate}/u.test(text))
     throw badRequest('a change contains invalid Unicode (a lone surrogate). Pass binary data in base64');
@@ -24,13 +24,13 @@ function checkedText(text: unknown): unknown {
 const parseMember = (member: unknown): unknown =>
   isRecord(member) && Object.keys(member).join() === 'base64'
     ? fromBase64(member.base64, 'a member')
-    : checkedText(member);
+    : requireValidUnicode(member);
 
 function parseChange(rawChange: unknown): unknown {
   if (!isRecord(rawChange)) return rawChange;
   const fields = Object.entries(rawChange).map(([name, value]) => {
     if (name === 'members' && Array.isArray(value)) return [name, value.map(parseMember)];
-    if (name !== 'fieldB64' && name !== 'valueB64') return [name, checkedText(value)];
+    if (name !== 'fieldB64' && name !== 'valueB64') return [name, requireValidUnicode(value)];
     const plainName = name.slice(0, -'B64'.length);
     if (plainName in rawChange) throw badRequest(`"${plainName}" cannot be combined with "${name}"`);
     return [plainName, fromBase64(value, `"${name}"`)];

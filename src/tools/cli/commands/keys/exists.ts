@@ -4,7 +4,7 @@ import { exitCodes, json, write } from '../../../terminal/index.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import { keyFields, metadataFields, warnIfStale } from '../../options/key-options.js';
-import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
+import { leaderlessFlagNames, parseReadOptions, withRequestFlags } from '../../options/request-flags.js';
 
 export const exists: CliCommand = withReadAdvice({
   command: 'exists <key>',
@@ -19,13 +19,13 @@ export const exists: CliCommand = withReadAdvice({
   commandLineOnly: leaderlessFlagNames,
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
-    const client = await context.connectKeys();
-    const found = await client.exists(context.args.bucket, key, readOptions(context, args));
+    const client = await context.connectKeyClient();
+    const found = await client.exists(context.args.bucket, key, parseReadOptions(context, args));
     if (found !== undefined) warnIfStale(context, found);
     const isPresent = found !== undefined;
-    const facts = found === undefined ? {} : metadataFields(found);
+    const metadata = found === undefined ? {} : metadataFields(found);
     const isJson = context.args.output === 'json';
-    await write(context.io.out, isJson ? json({ ...keyFields(key), found: isPresent, ...facts }) : `${isPresent}\n`);
+    await write(context.io.out, isJson ? json({ ...keyFields(key), found: isPresent, ...metadata }) : `${isPresent}\n`);
     return isPresent ? exitCodes.ok : exitCodes.notFound;
   },
 });

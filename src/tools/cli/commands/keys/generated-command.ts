@@ -15,9 +15,14 @@ import { exitCodes, json, readAll, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, optionalStringArg, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import type { Argv } from '../../frame/yargs.js';
-import { consistencyFields, keyFields, reportMissing, warnIfStale } from '../../options/key-options.js';
+import { consistencyFields, keyFields, reportKeyNotFound, warnIfStale } from '../../options/key-options.js';
 import { encodeValues, warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, readOptions, withRequestFlags, writeOptions } from '../../options/request-flags.js';
+import {
+  leaderlessFlagNames,
+  parseReadOptions,
+  parseWriteOptions,
+  withRequestFlags,
+} from '../../options/request-flags.js';
 import { allowVariadic, variadicPositional } from '../../options/several-keys.js';
 import { writeValue } from '../../output/value-output.js';
 import { parseEditChanges } from './edit-changes.js';
@@ -151,11 +156,11 @@ export function generateCommand(name: OperationName): CliCommand {
     commandLineOnly: leaderlessFlagNames,
     async run(context, args) {
       const key = context.parseKey(stringArg(args, 'key'));
-      const options = isRead ? readOptions(context, args) : writeOptions(context, args);
+      const options = isRead ? parseReadOptions(context, args) : parseWriteOptions(context, args);
       const operation = { ...(await operationOf(context, args, description)), key, options } as BatchOperation;
-      const client = await context.connectKeys();
+      const client = await context.connectKeyClient();
       const { result } = await client.run(context.args.bucket, operation);
-      if (result === undefined) return reportMissing(context, stringArg(args, 'key'));
+      if (result === undefined) return reportKeyNotFound(context, stringArg(args, 'key'));
       return printResult(context, key, result, description.result);
     },
   };

@@ -3,8 +3,8 @@
 import { exitCodes } from '../../../terminal/index.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { metadataFields, reportMissing, warnIfStale } from '../../options/key-options.js';
-import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
+import { metadataFields, reportKeyNotFound, warnIfStale } from '../../options/key-options.js';
+import { leaderlessFlagNames, parseReadOptions, withRequestFlags } from '../../options/request-flags.js';
 import { writeSiblings, writeValue } from '../../output/value-output.js';
 
 export const get: CliCommand = withReadAdvice({
@@ -23,9 +23,9 @@ export const get: CliCommand = withReadAdvice({
   commandLineOnly: [...leaderlessFlagNames, 'revision'],
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
-    const client = await context.connectKeys();
-    const entry = await client.get(context.args.bucket, key, readOptions(context, args));
-    if (entry === undefined) return reportMissing(context, stringArg(args, 'key'));
+    const client = await context.connectKeyClient();
+    const entry = await client.get(context.args.bucket, key, parseReadOptions(context, args));
+    if (entry === undefined) return reportKeyNotFound(context, stringArg(args, 'key'));
     warnIfStale(context, entry);
     const { value, siblings } = entry;
     if (siblings === undefined) await writeValue(context, key, value, metadataFields(entry));

@@ -6,8 +6,14 @@ import { colorsFor, exitCodes, json, table, write } from '../../../terminal/inde
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { consistencyFields, keyFields, reportMissing, valueFields, warnIfStale } from '../../options/key-options.js';
-import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
+import {
+  consistencyFields,
+  keyFields,
+  reportKeyNotFound,
+  valueFields,
+  warnIfStale,
+} from '../../options/key-options.js';
+import { leaderlessFlagNames, parseReadOptions, withRequestFlags } from '../../options/request-flags.js';
 import { formatValueCell } from '../../output/table-cells.js';
 
 const columns = [{ name: 'REVISION', right: true }, { name: 'WRITTEN' }, { name: 'OP' }, { name: 'VALUE' }];
@@ -41,9 +47,9 @@ export const history: CliCommand = withReadAdvice({
   commandLineOnly: [...leaderlessFlagNames, 'revision'],
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
-    const client = await context.connectKeys();
-    const keyHistory = await client.history(context.args.bucket, key, readOptions(context, args));
-    if (keyHistory === undefined) return reportMissing(context, stringArg(args, 'key'));
+    const client = await context.connectKeyClient();
+    const keyHistory = await client.history(context.args.bucket, key, parseReadOptions(context, args));
+    if (keyHistory === undefined) return reportKeyNotFound(context, stringArg(args, 'key'));
     warnIfStale(context, keyHistory);
     const { versions, revision } = keyHistory;
     const { out, env } = context.io;

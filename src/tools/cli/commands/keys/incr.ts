@@ -7,7 +7,7 @@ import { type CliCommand, optionalStringArg, stringArg } from '../../frame/comma
 import type { Context } from '../../frame/context.js';
 import { keyFields } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../options/request-flags.js';
+import { leaderlessFlagNames, parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
 import { formatValueCell } from '../../output/table-cells.js';
 
 function parseIncrement(text: string | undefined): number {
@@ -28,7 +28,7 @@ const integerPattern = /^-?\d{1,16}$/;
  */
 async function withCurrentValue(context: Context, key: Buffer, refusal: unknown): Promise<unknown> {
   if (!isRingraftError(refusal, 'BAD_REQUEST')) return refusal;
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   const entry = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs }).catch(() => undefined);
   // The error of a leaderless bucket already explains what the bucket accepts.
   if (entry === undefined || entry.context !== undefined) return refusal;
@@ -54,8 +54,8 @@ export const incr: CliCommand = withWriteAdvice({
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
     const increment = parseIncrement(optionalStringArg(args, 'by'));
-    const client = await context.connectKeys();
-    const incrementing = client.incr(context.args.bucket, key, increment, writeOptions(context, args));
+    const client = await context.connectKeyClient();
+    const incrementing = client.incr(context.args.bucket, key, increment, parseWriteOptions(context, args));
     const incrResult = await incrementing.catch(async (error: unknown) => {
       throw await withCurrentValue(context, key, error);
     });

@@ -3,10 +3,10 @@
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { colorsFor, escapeToOneLine, exitCodeOf, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type CliCommand, stringListArg } from '../../frame/command.js';
-import { parserRules } from '../../frame/yargs.js';
+import { parserConfiguration } from '../../frame/yargs.js';
 import { keyFields, metadataFields, valueFields, warnIfStale } from '../../options/key-options.js';
 import { siblingFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
+import { leaderlessFlagNames, parseReadOptions, withRequestFlags } from '../../options/request-flags.js';
 import { formatKeyCell, formatRevisionCell, formatValueCell } from '../../output/table-cells.js';
 
 export const mget: CliCommand = {
@@ -15,9 +15,9 @@ export const mget: CliCommand = {
   takesData: true,
   readsHelpAsData: true,
   builder: (parser) =>
-    withRequestFlags(parser, 'get', { without: ['revision'] })
+    withRequestFlags(parser, 'get', { excludedOptions: ['revision'] })
       // Without this, yargs keeps only the last positional argument.
-      .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+      .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
       .positional('keys', { type: 'string', array: true, describe: 'The keys' })
       .example('$0 mget paris rome oslo', 'print the keys that exist; exit code 3 if any is missing')
       .example('$0 mget paris rome -o json', 'include the revision or error of each key'),
@@ -25,13 +25,13 @@ export const mget: CliCommand = {
   async run(context, args) {
     const names = stringListArg(args, 'keys');
     const keys = names.map((name) => context.parseKey(name));
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const { out } = context.io;
     const { output = 'table' } = context.args;
     const items: object[] = [];
     const rows: (readonly (string | number)[])[] = [];
     let exitCode: number = exitCodes.ok;
-    const outcomes = await client.getMany(context.args.bucket, keys, readOptions(context, args));
+    const outcomes = await client.getMany(context.args.bucket, keys, parseReadOptions(context, args));
     for (const [index, key] of keys.entries()) {
       const outcome = outcomes[index];
       if (outcome?.ok === true && outcome.result !== undefined) {

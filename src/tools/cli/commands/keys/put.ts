@@ -3,12 +3,12 @@
 import { RingraftError } from '../../../../base/index.js';
 import { formatShortList, shellQuote } from '../../../../base/text/index.js';
 import { escapeToOneLine, exitCodes } from '../../../terminal/index.js';
-import { warnIfBucket } from '../../connection/bucket-hints.js';
+import { warnIfArgumentIsBucket } from '../../connection/bucket-hints.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, stringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { writeResultFields } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../options/request-flags.js';
+import { leaderlessFlagNames, parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
 import {
   allowVariadic,
   refuseSingleKeyOptions,
@@ -47,10 +47,10 @@ async function putSeveral(context: Context, args: Arguments, operands: readonly 
   const names = pairs.map(([name]) => name);
   const keys = names.map((name) => context.parseKey(name));
   const values = pairs.map(([, value]) => context.parseValue(value));
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   const entries = keys.map((key, index) => [key, values[index] as Buffer] as const);
-  const outcomes = await client.putMany(context.args.bucket, entries, writeOptions(context, args));
-  await warnIfBucket(context, names[0] as string, 'a key');
+  const outcomes = await client.putMany(context.args.bucket, entries, parseWriteOptions(context, args));
+  await warnIfArgumentIsBucket(context, names[0] as string, 'a key');
   // An unquoted value of several words looks like several keys.
   if (context.io.err.isTTY === true && outcomes.every(({ ok }) => ok)) {
     context.io.err.write(`stored ${names.length} keys: ${escapeToOneLine(formatShortList(names.map(shellQuote)))}\n`);
@@ -86,13 +86,13 @@ export const put: CliCommand = withWriteAdvice({
     }
     const key = context.parseKey(stringArg(args, 'key'));
     const value = await readValue(context, args);
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const writeResult = await client.put(context.args.bucket, key, value, {
-      ...writeOptions(context, args),
+      ...parseWriteOptions(context, args),
       ...redisOptions,
     });
     await reportWritten(context, key, writeResult);
-    if (args.value !== undefined) await warnIfBucket(context, stringArg(args, 'key'), 'a key');
+    if (args.value !== undefined) await warnIfArgumentIsBucket(context, stringArg(args, 'key'), 'a key');
     return exitCodes.ok;
   },
 });

@@ -16,7 +16,7 @@ const expiryOptions: ReadonlyMap<string, RedisExpiryOption> = new Map([
 
 const readThenSwapAdvice = '`kvctl get KEY -o json`, then `kvctl cas KEY VALUE --revision N`';
 
-const alternatives: ReadonlyMap<string, string> = new Map([
+const adviceByUnsupportedOption: ReadonlyMap<string, string> = new Map([
   ['XX', readThenSwapAdvice],
   ['GET', `${readThenSwapAdvice}, or a get and a put in one \`kvctl txn\``],
   ['IFEQ', '`kvctl cas KEY OLD NEW`'],
@@ -32,25 +32,25 @@ const notStoredError = (reason: string): RingraftError =>
     `${reason}. Nothing was stored. To store these words as keys and values, use \`kvctl put\``,
   );
 
-function isOption(word: string | undefined): boolean {
+function isRedisOption(word: string | undefined): boolean {
   const name = word?.toUpperCase() ?? '';
-  return name === 'NX' || name === 'KEEPTTL' || expiryOptions.has(name) || alternatives.has(name);
+  return name === 'NX' || name === 'KEEPTTL' || expiryOptions.has(name) || adviceByUnsupportedOption.has(name);
 }
 
 /** Given the words after the first value, returns the index of the first Redis option in a key position, or -1. */
 const findFirstOption = (operands: readonly string[]): number =>
   operands.findIndex((word, index) => {
     const isKeyWithValue =
-      ambiguousOptionNames.includes(word) && index + 1 < operands.length && !isOption(operands[index + 1]);
-    return index % 2 === 0 && isOption(word) && !isKeyWithValue;
+      ambiguousOptionNames.includes(word) && index + 1 < operands.length && !isRedisOption(operands[index + 1]);
+    return index % 2 === 0 && isRedisOption(word) && !isKeyWithValue;
   });
 
 /** Whether the words have the form of Redis' options, even if an argument is invalid, as in `ex 1h`, or an unset variable. */
 function isOptionList(operands: readonly string[]): boolean {
   for (let index = 0; index < operands.length; index++) {
     const name = operands[index]?.toUpperCase() ?? '';
-    if (!isOption(name)) return false;
-    if (expiryOptions.has(name) && !isOption(operands[index + 1]) && !/^(-?\d|$)/.test(operands[++index] ?? ''))
+    if (!isRedisOption(name)) return false;
+    if (expiryOptions.has(name) && !isRedisOption(operands[index + 1]) && !/^(-?\d|$)/.test(operands[++index] ?? ''))
       return false;
     if (name.startsWith('IF')) index++;
   }
@@ -58,7 +58,7 @@ function isOptionList(operands: readonly string[]): boolean {
 }
 
 /** Whether the words are keys and values, as in `px 10 py 20`. `EX 60` in capitals is an option wherever it stands. */
-const arePairs = (operands: readonly string[]): boolean =>
+const areKeyValuePairs = (operands: readonly string[]): boolean =>
   operands.length % 2 === 0 &&
   !isOptionList(operands) &&
   !operands.some((word, index) => expiryOptions.has(word) && /^\d+$/.test(operands[index + 1] ?? ''));
@@ -93,7 +93,7 @@ export function warnOfRedisOptions(context: Context, operands: readonly string[]
 export function parseRedisSetOptions(context: Context, operands: readonly string[]): WriteOptions | undefined {
   const firstOptionIndex = findFirstOption(operands);
   if (firstOptionIndex < 0) return undefined;
-  if (arePairs(operands)) {
+  if (areKeyValuePairs(operands)) {
     context.warn(`${operands[firstOptionIndex]} is stored as a key, not read as an option of Redis' SET`);
     return undefined;
   }
@@ -111,13 +111,13 @@ export function parseRedisSetOptions(context: Context, operands: readonly string
     } else if (name === 'KEEPTTL') {
       options = { ...options, keepTtl: true };
     } else if (expiry === undefined) {
-      const alternative = alternatives.get(name);
+      const alternative = adviceByUnsupportedOption.get(name);
       throw notStoredError(
         alternative === undefined
           ? `${JSON.stringify(word)} is not an option of Redis' SET; for a TTL on several keys, use --ttl`
           : `${name} of Redis' SET is not supported: use ${alternative}`,
       );
-    } else if (options.ttlMs !== undefined || context.isExplicit('ttl')) {
+    } else if (options.ttlMs !== undefined || context.isOnCommandLine('ttl')) {
       throw notStoredError(`${name} sets a second TTL: use only one of EX, PX, EXAT, PXAT and --ttl`);
     } else {
       options = { ...options, ttlMs: ttlMsOf(name, expiry, remaining.shift(), context.clock.wallMs()) };

@@ -6,8 +6,8 @@ import type { HistoryResult } from '../../../../client/core/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
-import { reportMissing } from '../../options/key-options.js';
-import { withRequestFlags, writeOptions } from '../../options/request-flags.js';
+import { reportKeyNotFound } from '../../options/key-options.js';
+import { parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
 import { reportWritten } from './key-writes.js';
 
 /** Explains why the history has no value with this revision. */
@@ -28,7 +28,7 @@ export const revert: CliCommand = withWriteAdvice({
   describe: 'Restore an older value of a key: writes it as a new version, also if the key was deleted',
   takesData: true,
   builder: (parser) =>
-    withRequestFlags(parser, 'put', { without: ['requestId', 'lease'], needsLeader: true })
+    withRequestFlags(parser, 'put', { excludedOptions: ['requestId', 'lease'], needsLeader: true })
       .positional('key', { type: 'string', describe: 'The key' })
       .positional('revision', { type: 'string', describe: 'The revision to restore, as `kvctl history` lists it' })
       .example('$0 revert -b settings theme 7', 'exit code 3 and no change if that revision is no longer kept'),
@@ -39,10 +39,10 @@ export const revert: CliCommand = withWriteAdvice({
     const key = context.parseKey(name);
     const revision = parseCount(stringArg(args, 'revision'), 'the revision', 1);
     // For other writes, `revision` is a condition.
-    const options = writeOptions(context, { ...args, revision: undefined });
-    const client = await context.connectKeys();
+    const options = parseWriteOptions(context, { ...args, revision: undefined });
+    const client = await context.connectKeyClient();
     const history = await client.history(bucket, key, { timeoutMs, consistency: 'linearizable' });
-    if (history === undefined) return reportMissing(context, name);
+    if (history === undefined) return reportKeyNotFound(context, name);
     const oldVersion = history.versions.find((version) => version.revision === revision);
     if (oldVersion?.op !== 'put') throw notRevertibleError(history, revision, bucket, name);
     await reportWritten(context, key, await client.put(bucket, key, oldVersion.value, options));

@@ -4,9 +4,9 @@ import { RingraftError } from '../../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { withWriteAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
-import { keyFields, reportMissing } from '../../options/key-options.js';
+import { keyFields, reportKeyNotFound } from '../../options/key-options.js';
 import { warnIfQuorumMissed, writeResultFields, writeResultText } from '../../options/leaderless-options.js';
-import { leaderlessFlagNames, withRequestFlags, writeOptions } from '../../options/request-flags.js';
+import { leaderlessFlagNames, parseWriteOptions, withRequestFlags } from '../../options/request-flags.js';
 
 export const touch: CliCommand = withWriteAdvice({
   command: 'touch <key>',
@@ -25,8 +25,8 @@ export const touch: CliCommand = withWriteAdvice({
       throw new RingraftError('BAD_REQUEST', 'touch requires --ttl DURATION or --forever');
     }
     const key = context.parseKey(stringArg(args, 'key'));
-    const { ttlMs, ...options } = writeOptions(context, args);
-    const client = await context.connectKeys();
+    const { ttlMs, ...options } = parseWriteOptions(context, args);
+    const client = await context.connectKeyClient();
     const touchResult = await client.touch(context.args.bucket, key, ttlMs, options);
     const { found } = touchResult;
     const { output } = context.args;
@@ -34,6 +34,6 @@ export const touch: CliCommand = withWriteAdvice({
       await write(context.io.out, json({ ...keyFields(key), found, ...writeResultFields(touchResult) }));
     else if (output === 'table' && found) await write(context.io.out, `${writeResultText(touchResult)}\n`);
     warnIfQuorumMissed(context, touchResult, 'stored on');
-    return found ? exitCodes.ok : reportMissing(context, stringArg(args, 'key'));
+    return found ? exitCodes.ok : reportKeyNotFound(context, stringArg(args, 'key'));
   },
 });

@@ -1,16 +1,16 @@
 /** kvctl ttl: prints the remaining TTL of a key. */
 
-import { durationUnits, isRingraftError } from '../../../../base/index.js';
+import { isRingraftError, msPerDurationUnit } from '../../../../base/index.js';
 import { formatAge } from '../../../../base/text/index.js';
 import { type KeyClient, withLifetimes } from '../../../../client/core/index.js';
 import { escapeToOneLine, exitCodes, json, write } from '../../../terminal/index.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { keyFields, metadataFields, reportMissing, warnIfStale } from '../../options/key-options.js';
-import { leaderlessFlagNames, readOptions, withRequestFlags } from '../../options/request-flags.js';
+import { keyFields, metadataFields, reportKeyNotFound, warnIfStale } from '../../options/key-options.js';
+import { leaderlessFlagNames, parseReadOptions, withRequestFlags } from '../../options/request-flags.js';
 
-const units = ['d', 'h', 'm', 's'].map((unit) => [unit, durationUnits[unit] as number] as const);
+const units = ['d', 'h', 'm', 's'].map((unit) => [unit, msPerDurationUnit[unit] as number] as const);
 
 /** Rounds to two units, so that a TTL of two hours is not shown as one hour a moment after it was set. */
 function formatRemaining(ms: number): string {
@@ -61,9 +61,9 @@ export const ttl: CliCommand = withReadAdvice({
   commandLineOnly: leaderlessFlagNames,
   async run(context, args) {
     const key = context.parseKey(stringArg(args, 'key'));
-    const client = await context.connectKeys();
-    const metadata = await client.exists(context.args.bucket, key, readOptions(context, args));
-    if (metadata === undefined) return reportMissing(context, stringArg(args, 'key'));
+    const client = await context.connectKeyClient();
+    const metadata = await client.exists(context.args.bucket, key, parseReadOptions(context, args));
+    if (metadata === undefined) return reportKeyNotFound(context, stringArg(args, 'key'));
     warnIfStale(context, metadata);
     const { expiresAtMs } = metadata;
     const ttlMs = expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - context.clock.wallMs());

@@ -16,7 +16,7 @@ async function withTagAdvice(context: Context, name: Buffer, ttl: string, error:
   const bucket = (await lookUpBucket(context, context.args.bucket, name).catch(() => undefined))?.bucket;
   if (bucket === undefined || bucket.ordered === true || bucket.merging !== undefined) return error;
   const taggedName = context.keyText(Buffer.concat([Buffer.from('{'), name, Buffer.from('}')]));
-  const bucketOption = context.isExplicit('bucket') ? ` -b ${bucket.name}` : '';
+  const bucketOption = context.isOnCommandLine('bucket') ? ` -b ${bucket.name}` : '';
   const problem =
     'a lease name must contain a hash tag in braces, and the keys attached to the lease must have the same tag';
   const command = `kvctl lease grant ${shellQuote(taggedName)} ${shellQuote(ttl)}${bucketOption}`;
@@ -39,7 +39,7 @@ export const grant: CliCommand = {
       ),
   async run(context, args) {
     const name = context.parseKey(stringArg(args, 'name'));
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const { bucket } = context.args;
     const ttl = stringArg(args, 'ttl');
     const { revision } = await client

@@ -9,7 +9,7 @@ export const renew: CliCommand = {
   builder: (parser) => parser.positional('name', { type: 'string', describe: 'Lease name' }),
   async run(context, args) {
     const name = context.parseKey(stringArg(args, 'name'));
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const { revision } = await client.renew(context.args.bucket, name, { timeoutMs: context.timeoutMs });
     const isJson = context.args.output === 'json';
     await write(context.io.out, isJson ? json({ ...keyFields(name), revision }) : `revision ${revision}\n`);

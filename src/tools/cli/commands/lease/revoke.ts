@@ -9,7 +9,7 @@ export const revoke: CliCommand = {
   builder: (parser) => parser.positional('name', { type: 'string', describe: 'Lease name' }),
   async run(context, args) {
     const name = context.parseKey(stringArg(args, 'name'));
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const { found, revision } = await client.revoke(context.args.bucket, name, { timeoutMs: context.timeoutMs });
     if (context.args.output === 'json') await write(context.io.out, json({ ...keyFields(name), found, revision }));
     if (found) return exitCodes.ok;

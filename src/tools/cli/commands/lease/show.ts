@@ -12,7 +12,7 @@ export const show: CliCommand = {
   async run(context, args) {
     const { io, timeoutMs } = context;
     const name = context.parseKey(stringArg(args, 'name'));
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const leaseInfo = await client.lease(context.args.bucket, name, { timeoutMs });
     if (leaseInfo === undefined) {
       io.err.write(`kvctl: NOT_FOUND: no such lease: ${escapeToOneLine(stringArg(args, 'name'))}\n`);

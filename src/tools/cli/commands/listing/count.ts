@@ -3,7 +3,7 @@ import { exitCodes, json, write } from '../../../terminal/index.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import type { CliCommand } from '../../frame/command.js';
 import { filterOption, withFilter } from '../../options/key-filter.js';
-import { prefixOf, withPrefix } from '../../options/prefix.js';
+import { parsePrefixOption, withPrefix } from '../../options/prefix.js';
 import { explainEmptyList } from '../../options/prefix-hints.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
 import { parseKeyRange, withRangeOptions } from '../../options/scan-range.js';
@@ -24,12 +24,12 @@ export const count: CliCommand = withReadAdvice({
   commandLineOnly: ['prefix', 'filter'],
   async run(context, args) {
     const range = {
-      ...prefixOf(context, args),
+      ...parsePrefixOption(context, args),
       ...filterOption(args),
       ...parseKeyRange(context, args),
       ...snapshotOptionOf(context, args),
     };
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const keyCount = await client.count(context.args.bucket, { ...range, ...scanConsistencyOptions(context, args) });
     if (keyCount === 0) await explainEmptyList(context, args);
     await write(context.io.out, context.args.output === 'json' ? json({ count: keyCount }) : `${keyCount}\n`);

@@ -8,10 +8,10 @@ import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { withReadAdvice } from '../../connection/without-majority.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parserRules } from '../../frame/yargs.js';
+import { parserConfiguration } from '../../frame/yargs.js';
 import { prefixOption } from '../../options/prefix.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
-import { warnOfTextInIndex } from './index-type-warnings.js';
+import { warnOfMistypedIndexValues } from './index-type-warnings.js';
 import { itemPrinter } from './scan-output.js';
 
 type ParsedFindQuery = { readonly where: Where; readonly selection: IndexSelection };
@@ -44,7 +44,7 @@ function optionsOf(context: Context, args: Arguments): FindOptions {
   const [prefix, after] = [optionalStringArg(args, 'prefix'), optionalStringArg(args, 'after')];
   // `KVCTL_LIMIT` applies to lists only. It must not cap a count or a rank.
   const isList = !flagArg(args, 'count') && args.rank === undefined;
-  const limit = isList || context.isExplicit('limit') ? optionalStringArg(args, 'limit') : undefined;
+  const limit = isList || context.isOnCommandLine('limit') ? optionalStringArg(args, 'limit') : undefined;
   return {
     ...scanConsistencyOptions(context, args),
     reverse: flagArg(args, 'reverse'),
@@ -62,7 +62,7 @@ export const find: CliCommand = withReadAdvice({
   builder: (parser) =>
     parser
       // Without this, yargs keeps only the last positional argument.
-      .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+      .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
       .positional('conditions', {
         type: 'string',
         array: true,
@@ -106,8 +106,8 @@ async function withIndexAdvice(context: Context, args: Arguments, index: string,
   const bucket = bucketMetadata?.bucket;
   if (bucket === undefined || bucket.indexes?.some(({ name }) => name === index)) return error;
   const command = `kvctl bucket index ${[bucket.name, index, `$.${index}`].map(shellQuote).join(' ')}`;
-  const { code: exitCode, message, happened, fields } = error;
-  return new RingraftError(exitCode, `${message}. To create it, run:\n  ${command}`, {
+  const { code: errorCode, message, happened, fields } = error;
+  return new RingraftError(errorCode, `${message}. To create it, run:\n  ${command}`, {
     happened,
     fields,
     cause: error,
@@ -120,7 +120,7 @@ async function runQuery(context: Context, args: Arguments, { where, selection }:
   if (flagArg(args, 'count') && rankKey !== undefined) {
     context.warn('--rank has no effect with --count');
   }
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   // Later pages do not repeat the warning, and a count of the whole index does not depend on types.
   const shouldCheckTypes =
     options.after === undefined && !(flagArg(args, 'count') && Object.keys(selection.conditions).length === 0);
@@ -129,7 +129,8 @@ async function runQuery(context: Context, args: Arguments, { where, selection }:
     ...(options.prefix && { prefix: options.prefix }),
   };
   const warnOfStringValues = async (): Promise<void> => {
-    if (shouldCheckTypes && !context.signal.aborted) await warnOfTextInIndex(context, selection, samplingOptions);
+    if (shouldCheckTypes && !context.signal.aborted)
+      await warnOfMistypedIndexValues(context, selection, samplingOptions);
   };
   if (flagArg(args, 'count') || rankKey !== undefined) {
     const exitCode = await (rankKey === undefined || flagArg(args, 'count')

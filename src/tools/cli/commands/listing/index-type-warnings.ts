@@ -19,8 +19,8 @@ const maxSampleBytes = 1_000_000;
 
 type SampledEntry = Pick<ScanItem, 'key' | 'value'>;
 
-const isNumber = (text: string): boolean => /^-?(0|[1-9]\d{0,14})([.,]\d+)?$/.test(text);
-const isBoolean = (text: string): boolean => /^(true|false)$/i.test(text);
+const looksLikeNumber = (text: string): boolean => /^-?(0|[1-9]\d{0,14})([.,]\d+)?$/.test(text);
+const looksLikeBoolean = (text: string): boolean => /^(true|false)$/i.test(text);
 
 /** The strings that begin with a minus sign or a digit. */
 const numberLikeRange: IndexConditions = { gte: '-', lt: ':' };
@@ -50,7 +50,7 @@ async function collectSample(items: AsyncIterable<SampledEntry>): Promise<readon
 /** Reads the values one by one, because a scan with values would first fetch a page from every shard. */
 async function* readFirstEntries(context: Context, bucket: string): AsyncGenerator<SampledEntry> {
   const { timeoutMs } = context;
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   for await (const { key } of client.scan(bucket, { keysOnly: true, limit: maxSampleKeys, timeoutMs })) {
     const entry = await client.get(bucket, key, { timeoutMs });
     if (entry !== undefined) yield { key, value: entry.value };
@@ -63,18 +63,22 @@ function ignoreRingraftError(error: unknown): undefined {
 }
 
 /** For a new index: examines the first keys of the bucket. */
-export async function warnOfTextInBucket(context: Context, bucket: string, path: string): Promise<void> {
+export async function warnOfMistypedBucketValues(context: Context, bucket: string, path: string): Promise<void> {
   const strings = stringsIn(
     (await collectSample(readFirstEntries(context, bucket)).catch(ignoreRingraftError)) ?? [],
     path,
   );
-  const typeName = strings.every(isNumber) ? 'numbers' : strings.every(isBoolean) ? 'booleans' : undefined;
+  const typeName = strings.every(looksLikeNumber)
+    ? 'numbers'
+    : strings.every(looksLikeBoolean)
+      ? 'booleans'
+      : undefined;
   if (strings.length === 0 || typeName === undefined) return;
   const problem = `${path} holds ${typeName} as text, such as ${JSON.stringify(strings[0])}`;
   context.warn(`${problem}, so conditions on ${typeName} will not match them. ${remedy(typeName)}`);
 }
 
-async function checkIndexForText(
+async function sampleIndexAndWarn(
   context: Context,
   { index, conditions }: IndexSelection,
   options: FindOptions,
@@ -85,7 +89,7 @@ async function checkIndexForText(
   if (!isListing && booleanOperand === undefined && !operands.some((operand) => typeof operand === 'number')) return;
   const spellings = booleanOperand ? ['true', 'TRUE', 'True'] : ['false', 'FALSE', 'False'];
   const probes = booleanOperand === undefined ? [numberLikeRange] : spellings.map((eq) => ({ eq }));
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   const { bucket: name } = context.args;
   const fetchSample = (probe: IndexConditions) =>
     collectSample(client.find(name, { [index]: probe }, { ...options, limit: maxSampleKeys }));
@@ -94,9 +98,9 @@ async function checkIndexForText(
   const { bucket } = await lookUpBucket(context, name, items[0]?.key);
   const path = bucket?.indexes?.find((candidate) => candidate.name === index)?.on;
   const strings = path === undefined ? [] : stringsIn(items, path);
-  const example = strings.find(booleanOperand === undefined ? isNumber : isBoolean);
+  const example = strings.find(booleanOperand === undefined ? looksLikeNumber : looksLikeBoolean);
   // A listing of codes, some of which happen to be numbers, is in the order that the user expects.
-  if (example === undefined || (isListing && !strings.every(isNumber))) return;
+  if (example === undefined || (isListing && !strings.every(looksLikeNumber))) return;
   const typeName = booleanOperand === undefined ? 'numbers' : 'booleans';
   const effect = isListing ? 'they are sorted as text ("10" before "9")' : 'this query does not match them';
   context.warn(
@@ -105,5 +109,8 @@ async function checkIndexForText(
 }
 
 /** For a query: examines the strings in its index. */
-export const warnOfTextInIndex = (context: Context, query: IndexSelection, options: FindOptions): Promise<void> =>
-  checkIndexForText(context, query, options).catch(ignoreRingraftError);
+export const warnOfMistypedIndexValues = (
+  context: Context,
+  query: IndexSelection,
+  options: FindOptions,
+): Promise<void> => sampleIndexAndWarn(context, query, options).catch(ignoreRingraftError);

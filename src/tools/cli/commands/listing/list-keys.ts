@@ -7,11 +7,11 @@ import { type Arguments, flagArg, optionalStringArg } from '../../frame/command.
 import type { Context, OutputFormat } from '../../frame/context.js';
 import type { Argv } from '../../frame/yargs.js';
 import { filterOption, withFilter } from '../../options/key-filter.js';
-import { prefixOf, withPrefix } from '../../options/prefix.js';
+import { parsePrefixOption, withPrefix } from '../../options/prefix.js';
 import { explainEmptyList } from '../../options/prefix-hints.js';
 import { availableOption, scanConsistencyOptions } from '../../options/scan-consistency.js';
-import { nextPageOptions, parseKeyRange, withPagingOptions, withRangeOptions } from '../../options/scan-range.js';
-import { releasedOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
+import { nextPageFlagsText, parseKeyRange, withPagingOptions, withRangeOptions } from '../../options/scan-range.js';
+import { releaseSnapshotOnExit, snapshotOption, snapshotOptionOf } from '../../options/scan-snapshot.js';
 import { type ItemPrinter, itemPrinter } from './scan-output.js';
 
 type PrintOutcome = {
@@ -79,14 +79,14 @@ export async function listKeys(
     reverse: flagArg(args, 'reverse'),
     ...scanConsistencyOptions(context, args),
     ...snapshotOptionOf(context, args),
-    ...prefixOf(context, args),
+    ...parsePrefixOption(context, args),
     ...filterOption(args),
     ...parseKeyRange(context, args),
     // Request one extra item to find out whether more follow.
     ...(limitText === undefined ? {} : { limit: limit + 1 }),
   };
-  const client = await context.connectKeys();
-  const items = releasedOnExit(context, options, client.scan(context.args.bucket, options));
+  const client = await context.connectKeyClient();
+  const items = releaseSnapshotOnExit(context, options, client.scan(context.args.bucket, options));
   const { count, keysWithSiblings, lastKey, failure } = await printItems(
     context,
     items,
@@ -102,7 +102,7 @@ export async function listKeys(
   }
   // The hint would lead a reader who has lost a snapshot to continue at another moment.
   if (lastKey !== undefined && (failure === undefined || options.snapshot !== true))
-    io.err.write(`there are more keys: ${nextPageOptions(context, lastKey)}\n`);
+    io.err.write(`there are more keys: ${nextPageFlagsText(context, lastKey)}\n`);
   if (failure !== undefined) throw failure;
   if (count === 0 && output === 'table') io.err.write('no keys\n');
   if (count === 0) await explainEmptyList(context, args);

@@ -1,5 +1,5 @@
 /** kvctl down: stops the local cluster. */
-import { searchedText, stopLocalCluster } from '../../../local-cluster/index.js';
+import { searchLocationText, stopLocalCluster } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import type { CliCommand } from '../../frame/command.js';
 
@@ -13,7 +13,7 @@ export const down: CliCommand = {
       stateDirectory === context.ownStateDirectory ? '' : ` of the local cluster in ${stateDirectory}`;
     io.err.write(
       stoppedCount === 0
-        ? `no local cluster is running (${searchedText(context.stateSearch)})\n`
+        ? `no local cluster is running (${searchLocationText(context.stateSearch)})\n`
         : `stopped ${stoppedCount} ${stoppedCount === 1 ? 'process' : 'processes'}${locationText}\n`,
     );
     return exitCodes.ok;

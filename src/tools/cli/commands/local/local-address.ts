@@ -9,8 +9,8 @@ import {
   portOfUrl,
   portsOf,
   type SavedAddress,
-  serversOf,
-  serverText,
+  serverUrlsOf,
+  serverUrlsText,
 } from '../../../local-cluster/index.js';
 import { fileNames } from '../../../security/index.js';
 import type { Context } from '../../frame/context.js';
@@ -22,7 +22,7 @@ const defaultPortVariable = 'RINGRAFT_DEFAULT_PORT';
  * The port that a new cluster tries first, or 0 for any free one. Scripts use `--state-dir` to run several clusters at
  * once. Such clusters must not take turns at one port, where the clients of one would reconnect to another.
  */
-export function firstPortOf({ args, io }: Context): number {
+export function defaultPortOf({ args, io }: Context): number {
   const portText = io.env[defaultPortVariable];
   if (portText) return parseCount(portText, defaultPortVariable, 0);
   return args.stateDir === undefined ? defaultPort : 0;
@@ -57,8 +57,8 @@ export function preferredPorts({ port, firstPort, savedAddress, configuredPort }
 /** Returns the notes for a cluster that has just started. There are none if it is where the user expects it. */
 export function addressNotes(portChoice: PortChoice, state: LocalState, stateDirectory: string): readonly string[] {
   const { port, savedAddress, configuredPort } = portChoice;
-  const address = serverText(state);
-  const actualPorts = portsOf({ servers: serversOf(state), leafServers: [] }).client;
+  const address = serverUrlsText(state);
+  const actualPorts = portsOf({ servers: serverUrlsOf(state), leafServers: [] }).client;
   const busyPort = preferredPorts(portChoice).client.find(
     (preferredPort, index) => index < actualPorts.length && preferredPort !== actualPorts[index],
   );

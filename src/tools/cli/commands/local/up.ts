@@ -12,8 +12,8 @@ import {
   type BootstrappedCluster,
   backends,
   type Connect,
-  checkConfigFile,
-  checkCounts,
+  checkConfigMatchesCluster,
+  checkShardAndNodeCounts,
   commandLineFor,
   defaultConfigName,
   findNatsServer,
@@ -28,7 +28,7 @@ import {
   readState,
   type StartOptions,
   saveAddress,
-  serverText,
+  serverUrlsText,
   startLocalCluster,
   startMissingNodes,
   stopLocalCluster,
@@ -36,13 +36,13 @@ import {
   withStartLock,
 } from '../../../local-cluster/index.js';
 import { fileNames } from '../../../security/index.js';
-import { exitCodes, type Gauge, startGauge, write } from '../../../terminal/index.js';
+import { exitCodes, type Gauge, startProgressGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { engineLine } from '../../output/engine-line.js';
 import { writeInitialConfig } from '../setup/initial-config.js';
 import { localJetStreamSettings, securedJetStreamNote } from '../setup/jetstream-access.js';
-import { addressNotes, configuredPortOf, firstPortOf, preferredPorts } from './local-address.js';
+import { addressNotes, configuredPortOf, defaultPortOf, preferredPorts } from './local-address.js';
 
 const keepAliveMs = 3_600_000;
 /** Progress is shown only after this delay, which a normal start does not reach. */
@@ -51,7 +51,7 @@ const progressDelayMs = 3000;
  * The wait after a failed start before counting the running nodes. Nodes that fail for the same reason exit shortly
  * after one another.
  */
-const failureSettleMs = 1000;
+const waitAfterFailedStartMs = 1000;
 
 const optionalCount = (args: Arguments, name: string, min: number): number | undefined => {
   const optionText = optionalStringArg(args, name);
@@ -95,7 +95,7 @@ function parseUpOptions(context: Context, args: Arguments): Omit<UpOptions, 'def
     throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
   return {
     port,
-    firstPort: firstPortOf(context),
+    firstPort: defaultPortOf(context),
     nodes: optionalCount(args, 'nodes', 1),
     shards: optionalCount(args, 'shards', 1),
     fresh: flagArg(args, 'fresh'),
@@ -120,7 +120,7 @@ function lastSecureDirectory({ stateDirectory, configPath }: Context): string | 
 }
 
 /** A login of a secured local cluster in `--config` selects that cluster. It does not describe a new one. */
-function withoutLogin(baseContext: Context, args: Arguments): Context {
+function withoutLoginConfig(baseContext: Context, args: Arguments): Context {
   const { config, stateDir } = baseContext.args;
   if (
     config === undefined ||
@@ -137,7 +137,11 @@ function withoutLogin(baseContext: Context, args: Arguments): Context {
  * In a subdirectory, only a plain `kvctl up` starts the cluster of a parent. Options that describe a cluster create one
  * in the working directory, so that `--fresh` never deletes the data of another, and `--foreground` never stops it.
  */
-function contextFor(baseContext: Context, requested: Omit<UpOptions, 'defaultConfig'>, isForeground: boolean): Context {
+function selectClusterContext(
+  baseContext: Context,
+  requested: Omit<UpOptions, 'defaultConfig'>,
+  isForeground: boolean,
+): Context {
   const { stateDirectory, ownStateDirectory, io } = baseContext;
   if (stateDirectory === ownStateDirectory) return baseContext;
   const { port, nodes, shards, config, secureDirectory, topology, fresh } = requested;
@@ -150,7 +154,7 @@ function contextFor(baseContext: Context, requested: Omit<UpOptions, 'defaultCon
   io.err.write(
     `note: this starts a separate cluster. To apply these options to the one in ${projectDirectory}, run the command there\n`,
   );
-  return baseContext.withoutSearch();
+  return baseContext.withoutParentSearch();
 }
 
 /** Throws CONFLICT if the requested options differ from those of the running cluster. */
@@ -173,7 +177,7 @@ function checkMatchesRunning(
   }
   if (fresh) throwConflict('here, and --fresh would delete its data');
   if (port !== undefined && port !== 0 && state.brokers.every(({ url }) => Number(new URL(url).port) !== port)) {
-    throwConflict(`at ${serverText(state)}`);
+    throwConflict(`at ${serverUrlsText(state)}`);
   }
   const runningBackend = state.topology?.backend;
   if (topology !== undefined && runningBackend !== (topology === 'clustered' ? backend : undefined)) {
@@ -182,8 +186,8 @@ function checkMatchesRunning(
     );
   }
   if (bootstrapped === undefined) return;
-  checkCounts(bootstrapped, requested);
-  if (config !== undefined) checkConfigFile(bootstrapped, config, config === state.source);
+  checkShardAndNodeCounts(bootstrapped, requested);
+  if (config !== undefined) checkConfigMatchesCluster(bootstrapped, config, config === state.source);
 }
 
 /**
@@ -196,7 +200,7 @@ async function untilReadyWithProgress(context: Context, state: LocalState): Prom
   let gauge: Gauge | undefined;
   const showProgress = (waitingFor: string): void => {
     if (clock.nowMs() - startedMs < progressDelayMs) return;
-    gauge ??= startGauge(io, 'waiting', '');
+    gauge ??= startProgressGauge(io, 'waiting', '');
     gauge.show(0, undefined, waitingFor);
   };
   const connect: Connect = (local, timeoutMs) => context.connectLocal(local, timeoutMs);
@@ -222,7 +226,7 @@ async function restartStoppedNodes(
   const restartResult = startMissingNodes(stateDirectory, processes);
   if (restartResult === undefined) return undefined;
   const { state, started } = restartResult;
-  io.err.write(`the local cluster "${state.cluster}" is already running at ${serverText(state)}\n`);
+  io.err.write(`the local cluster "${state.cluster}" is already running at ${serverUrlsText(state)}\n`);
   if (started.length === 0) return state;
   io.err.write(`starting ${started.join(', ')} again ...\n`);
   await untilReadyWithProgress(context, state);
@@ -230,7 +234,7 @@ async function restartStoppedNodes(
 }
 
 /** Returns the configuration path for a new cluster. Writes a default configuration if the user has none. */
-function defaultConfigPath(context: Context, args: Arguments, defaultConfig: string): string {
+function ensureDefaultConfig(context: Context, args: Arguments, defaultConfig: string): string {
   const { stateDirectory, io } = context;
   if (existsSync(defaultConfig)) return defaultConfig;
   io.err.write(`creating a new cluster, with its data in ${stateDirectory}\n`);
@@ -250,11 +254,11 @@ function startOptions(
   if (backend === 'netns' && secureDirectory !== undefined) throw netnsSecurityError();
   const isSecured = secureDirectory !== undefined;
   const source =
-    config ?? bootstrapped?.source ?? (isSecured ? defaultConfig : defaultConfigPath(context, args, defaultConfig));
+    config ?? bootstrapped?.source ?? (isSecured ? defaultConfig : ensureDefaultConfig(context, args, defaultConfig));
   const configPath = isSecured ? join(secureDirectory, fileNames.nodes) : source;
   if (bootstrapped !== undefined) {
-    checkCounts(bootstrapped, requested);
-    checkConfigFile(bootstrapped, configPath, isSecured || source === bootstrapped.source);
+    checkShardAndNodeCounts(bootstrapped, requested);
+    checkConfigMatchesCluster(bootstrapped, configPath, isSecured || source === bootstrapped.source);
   }
   return {
     configPath,
@@ -277,7 +281,7 @@ function startOptions(
  */
 async function cleanUpFailedStart(context: Context, isBootstrapped: boolean): Promise<void> {
   const { stateDirectory, processes, clock, io } = context;
-  await pause(clock, failureSettleMs);
+  await pause(clock, waitAfterFailedStartMs);
   const nodes = readState(stateDirectory)?.nodes ?? [];
   const runningIds = nodes.filter((node) => processes.isRunning(node)).map(({ id }) => id);
   if (!isBootstrapped || 2 * runningIds.length <= nodes.length) {
@@ -309,7 +313,11 @@ async function startAtAddress(context: Context, options: StartOptions, { port, f
   const { stateDirectory, secureDirectory } = options;
   const configuredPort = secureDirectory === undefined ? undefined : configuredPortOf(secureDirectory);
   const portChoice = { port, firstPort, savedAddress: readAddress(stateDirectory), configuredPort };
-  const state = await startLocalCluster({ ...options, preferred: preferredPorts(portChoice) }, process.env, context);
+  const state = await startLocalCluster(
+    { ...options, preferredPorts: preferredPorts(portChoice) },
+    process.env,
+    context,
+  );
   saveAddress(stateDirectory, state, configuredPort);
   return { state, notes: addressNotes(portChoice, state, stateDirectory) };
 }
@@ -410,14 +418,14 @@ export const up: CliCommand = {
       .example('$0 up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster')
       .example('$0 up --topology clustered --nodes 5', 'start a cluster for partition tests'),
   async run(baseContext, args) {
-    const selectedContext = withoutLogin(baseContext, args);
+    const selectedContext = withoutLoginConfig(baseContext, args);
     const requested = parseUpOptions(selectedContext, args);
-    const context = contextFor(selectedContext, requested, flagArg(args, 'foreground'));
+    const context = selectClusterContext(selectedContext, requested, flagArg(args, 'foreground'));
     const { io, stateDirectory, ownStateDirectory, configPath } = context;
     const defaultConfig =
       stateDirectory === ownStateDirectory ? configPath : join(dirname(stateDirectory), defaultConfigName);
     const state = await startExclusively(context, args, { ...requested, defaultConfig });
-    await write(io.out, `${serverText(state)}\n`);
+    await write(io.out, `${serverUrlsText(state)}\n`);
     // Print the hint only on a terminal. Scripts want just the address.
     if (io.out.isTTY === true) io.err.write('`kvctl ui` starts the web console\n');
     if (!flagArg(args, 'foreground')) return exitCodes.ok;

@@ -27,10 +27,10 @@ export const elect: CliCommand = {
     const name = stringArg(args, 'name');
     const value = optionalStringArg(args, 'value');
     if (value === undefined) {
-      for (const ignoredOption of ['ttl', 'wait'].filter((option) => context.isExplicit(option))) {
+      for (const ignoredOption of ['ttl', 'wait'].filter((option) => context.isOnCommandLine(option))) {
         context.warn(`--${ignoredOption} has no effect without a value, because elect then only prints the leader`);
       }
-      const client = await context.connectKeys();
+      const client = await context.connectKeyClient();
       const key = Buffer.from(leaderKey(name));
       const leaderEntry = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs });
       if (leaderEntry === undefined) {

@@ -4,7 +4,7 @@
 import { systemRandom } from '../../../../base/index.js';
 import { parseDuration } from '../../../../base/text/index.js';
 import type { Held, HoldOptions, LockDeps } from '../../../../client/locks/index.js';
-import { locksHeldMessage } from '../../../../protocol/wire/index.js';
+import { locksSuspendedMessage } from '../../../../protocol/wire/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, optionalStringArg } from '../../frame/command.js';
@@ -37,10 +37,10 @@ export function parseLockOptions(context: Context, args: Arguments): HoldOptions
 }
 
 export async function lockDeps(context: Context, name: string): Promise<LockDeps> {
-  const client = await context.connectKeys();
+  const client = await context.connectKeyClient();
   // After a forced recovery no lock is granted for up to a day. Warn, so that the command does not hang silently.
   const bucketLookup = await lookUpBucket(context, context.args.bucket, Buffer.from(name)).catch(() => undefined);
-  if (bucketLookup?.areLocksHeld === true) context.io.err.write(`kvctl: ${locksHeldMessage}\n`);
+  if (bucketLookup?.areLocksHeld === true) context.io.err.write(`kvctl: ${locksSuspendedMessage}\n`);
   return {
     clock: context.clock,
     random: systemRandom,

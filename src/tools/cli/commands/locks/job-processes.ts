@@ -1,6 +1,6 @@
 /** Finds and signals the processes of a `kvctl lock` command. kvctl and its watchdog both use it. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hasVariable, type ProcessRow, runningProcesses } from './process-table.js';
+import { hasEnvVariable, type ProcessRow, runningProcesses } from './process-table.js';
 
 const pollMs = 50;
 /** The time to wait for killed processes. One that belongs to another user never ends. */
@@ -28,10 +28,10 @@ export function sendSignal(pid: number, signal: NodeJS.Signals): void {
 export function findProcesses({ marker, group, pids }: JobIdentity): readonly ProcessRow[] {
   const allProcesses = runningProcesses();
   const jobProcesses = new Set(
-    allProcesses.filter((row) => pids.includes(row.pid) || row.group === group || hasVariable(row.pid, marker)),
+    allProcesses.filter((row) => pids.includes(row.pid) || row.group === group || hasEnvVariable(row.pid, marker)),
   );
   // The iteration of a set also visits the elements that are added meanwhile.
-  for (const { pid } of jobProcesses) for (const row of allProcesses) if (row.parent === pid) jobProcesses.add(row);
+  for (const { pid } of jobProcesses) for (const row of allProcesses) if (row.parentPid === pid) jobProcesses.add(row);
   return [...jobProcesses];
 }
 

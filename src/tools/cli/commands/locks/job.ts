@@ -15,7 +15,7 @@ import { startWatchdog, type Watchdog } from './job-watchdog.js';
 import type { ProcessRow } from './process-table.js';
 
 /** The grace period between SIGTERM and SIGKILL. */
-const graceMs = 5000;
+const killGraceMs = 5000;
 const pollMs = 50;
 
 function hasControllingTerminal(): boolean {
@@ -29,7 +29,7 @@ function hasControllingTerminal(): boolean {
 
 const pidsOf = (rows: readonly ProcessRow[]): readonly number[] => rows.map(({ pid }) => pid);
 
-const exitCodeAfter = (signal: NodeJS.Signals): number => 128 + constants.signals[signal];
+const exitCodeForSignal = (signal: NodeJS.Signals): number => 128 + constants.signals[signal];
 
 export class Job {
   readonly sharesTerminal = hasControllingTerminal();
@@ -67,7 +67,7 @@ export class Job {
       const code = await new Promise<number>((resolve, reject) => {
         // A signal that cannot be forwarded is an error too, but the command still runs and needs its lock.
         child.on('error', (error) => child.pid === undefined && reject(error));
-        child.on('close', (exitCode, signal) => resolve(exitCode ?? exitCodeAfter(signal as NodeJS.Signals)));
+        child.on('close', (exitCode, signal) => resolve(exitCode ?? exitCodeForSignal(signal as NodeJS.Signals)));
       });
       this.knownPids = [...this.knownPids, ...(this.pidsBySignalExitCode.get(code) ?? [])];
       if (this.isEndRequested || child.signalCode !== null || this.pidsBySignalExitCode.has(code)) this.terminate();
@@ -102,7 +102,7 @@ export class Job {
   forwardSignal(signal: NodeJS.Signals): void {
     const isEndRequest = signal !== 'SIGHUP' && signal !== 'SIGUSR1' && signal !== 'SIGUSR2';
     if (isEndRequest) this.recordEndRequest();
-    else this.pidsBySignalExitCode.set(exitCodeAfter(signal), pidsOf(findProcesses(this.identity)));
+    else this.pidsBySignalExitCode.set(exitCodeForSignal(signal), pidsOf(findProcesses(this.identity)));
     if (!isEndRequest || this.group === undefined) this.child?.kill(signal);
     else sendSignal(-this.group, signal);
   }
@@ -111,7 +111,7 @@ export class Job {
   terminate(): void {
     this.termination ??= (async () => {
       signalProcesses(this.refreshProcesses(), this.group, 'SIGTERM');
-      const deadlineMs = performance.now() + graceMs;
+      const deadlineMs = performance.now() + killGraceMs;
       while (this.refreshProcesses().length > 0 && performance.now() < deadlineMs) await sleep(pollMs);
       await killProcesses(this.identity);
     })();

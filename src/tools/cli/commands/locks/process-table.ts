@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 
-export type ProcessRow = { readonly pid: number; readonly parent: number; readonly group: number };
+export type ProcessRow = { readonly pid: number; readonly parentPid: number; readonly group: number };
 
 /** Empty if the process has exited or belongs to another user. */
 function readProcFile(pid: number | string, name: string): string {
@@ -27,10 +27,10 @@ function readProcessLines(): readonly string[] {
 /** Lists the running processes, excluding zombies. */
 export const runningProcesses = (): readonly ProcessRow[] =>
   readProcessLines().flatMap((line) => {
-    const [pid, state = 'Z', parent, group] = line.trim().split(/\s+/);
-    return state.startsWith('Z') ? [] : [{ pid: Number(pid), parent: Number(parent), group: Number(group) }];
+    const [pid, state = 'Z', parentPid, group] = line.trim().split(/\s+/);
+    return state.startsWith('Z') ? [] : [{ pid: Number(pid), parentPid: Number(parentPid), group: Number(group) }];
   });
 
 /** Whether the process was started with this environment variable. Always false without /proc. */
-export const hasVariable = (pid: number, name: string): boolean =>
+export const hasEnvVariable = (pid: number, name: string): boolean =>
   `\0${readProcFile(pid, 'environ')}`.includes(`\0${name}=`);

@@ -41,8 +41,8 @@ export const create: CliCommand = {
       merge,
       ordered,
     });
-    const isShared = created.bucket.merging !== undefined;
-    const nextStepText = isShared
+    const isBidirectional = created.bucket.merging !== undefined;
+    const nextStepText = isBidirectional
       ? `replication begins once each site mirrors the other. If you have not yet, run this at the other site:\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`
       : 'kvctl mirror status shows the progress';
     const line = `bucket ${name} follows bucket ${bucket} of ${from}; ${nextStepText}\n`;

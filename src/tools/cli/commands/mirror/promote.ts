@@ -9,7 +9,7 @@ import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
 import { withBucketName } from '../../options/bucket-settings.js';
 import { fetchMirror, mirrorCommandDeps } from './mirror-access.js';
 
-function describeRules(rules: BucketRules): readonly string[] {
+function describeBucketRules(rules: BucketRules): readonly string[] {
   const { indexes, ttlMs, maxBytes, maxValueBytes, markerTtlMs, ordered: _, ...otherRules } = rules;
   return [
     ...(ttlMs === undefined ? [] : [`TTL ${formatDuration(ttlMs)}`]),
@@ -22,7 +22,7 @@ function describeRules(rules: BucketRules): readonly string[] {
 }
 
 function detailLines(name: string, { rules, duplicates, warnings }: PromotionResult): readonly string[] {
-  const inheritedRules = rules === undefined ? [] : describeRules(rules);
+  const inheritedRules = rules === undefined ? [] : describeBucketRules(rules);
   return [
     ...(inheritedRules.length === 0 ? [] : [`settings taken from its source: ${inheritedRules.join(', ')}`]),
     ...duplicates.flatMap((duplicate) => [

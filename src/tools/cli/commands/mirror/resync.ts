@@ -1,5 +1,5 @@
 /** kvctl mirror resync: makes a mirror copy its source again, even if the source's history has diverged. */
-import { checkResync, resyncMirror } from '../../../../client/mirror/index.js';
+import { refuseLeaderlessResync, resyncMirror } from '../../../../client/mirror/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
 import { askConfirmation } from '../../frame/confirm.js';
@@ -17,7 +17,7 @@ export const resync: CliCommand = {
     const name = stringArg(args, 'name');
     const { io } = context;
     const bucket = await fetchMirror(context, name);
-    checkResync(bucket);
+    refuseLeaderlessResync(bucket);
     const { from, bucket: source } = bucket.mirror;
     const orderedNote = bucket.ordered === true ? ' The bucket is ordered, so it is emptied first.' : '';
     const question = `Replace the data of ${name} with the current data of bucket ${source} of ${from}? Keys that exist only in the mirror are permanently deleted.${orderedNote}`;

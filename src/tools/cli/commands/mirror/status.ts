@@ -20,7 +20,7 @@ const columns = [
   { name: 'NODE' },
 ];
 
-const isShared = ({ bucket }: MirrorOverview): boolean => bucket.merging !== undefined;
+const isBidirectional = ({ bucket }: MirrorOverview): boolean => bucket.merging !== undefined;
 
 function otherSiteCell(mirror: MirrorOverview, nowMs: number): string {
   const mirrorLagMs = otherSiteLagMs(mirror, nowMs);
@@ -56,7 +56,7 @@ export const status: CliCommand = {
         source: mirror.bucket.mirror.bucket,
         state: mirrorStateOf(mirror.status),
         behindMs: lagMs(mirror, nowMs) ?? null,
-        ...(isShared(mirror) && { otherBehindMs: otherSiteLagMs(mirror, nowMs) ?? null }),
+        ...(isBidirectional(mirror) && { otherBehindMs: otherSiteLagMs(mirror, nowMs) ?? null }),
         changes: mirror.status?.changes ?? 0,
         node: mirror.status?.node ?? null,
         ...(mirror.status?.problem !== undefined && { problem: mirror.status.problem }),
@@ -69,12 +69,12 @@ export const status: CliCommand = {
       await write(io.out, 'this cluster has no mirrors\n');
       return exitCode;
     }
-    const hasSharedBuckets = mirrors.some(isShared);
+    const hasBidirectionalMirrors = mirrors.some(isBidirectional);
     const rows = mirrors.map((mirror) => [
       ...rowOf(mirror, nowMs),
-      ...(hasSharedBuckets ? [otherSiteCell(mirror, nowMs)] : []),
+      ...(hasBidirectionalMirrors ? [otherSiteCell(mirror, nowMs)] : []),
     ]);
-    const view = hasSharedBuckets ? [...columns, { name: 'OTHER SITE BEHIND', right: true }] : columns;
+    const view = hasBidirectionalMirrors ? [...columns, { name: 'OTHER SITE BEHIND', right: true }] : columns;
     const problems = failingMirrors.map(
       ({ bucket, status: mirrorStatus }) => `${bucket.name}: ${mirrorStatus?.problem}\n`,
     );

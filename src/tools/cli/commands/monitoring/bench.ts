@@ -9,7 +9,7 @@ import { readEarlierRun } from '../../bench/earlier-run.js';
 import { comparisonTable, comparisonWarnings, formatReport } from '../../bench/report.js';
 import type { BenchResult } from '../../bench/result.js';
 import { type BenchOptions, runBench } from '../../bench/run.js';
-import { type BenchOperation, benchOperations, loadKeys, type Workload } from '../../bench/workload.js';
+import { type BenchOperation, benchOperations, prepopulateKeys, type Workload } from '../../bench/workload.js';
 import { type Arguments, type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import type { Argv } from '../../frame/yargs.js';
@@ -48,7 +48,7 @@ const builder = (parser: Argv): Argv =>
     .example('$0 bench --rate 5000 -o json > before.json', 'save a run ...')
     .example('$0 bench --rate 5000 --compare-to before.json', '... and compare a later run with it');
 
-function pressureOf(args: Arguments): LoadIntensity {
+function parseLoadIntensity(args: Arguments): LoadIntensity {
   const [rate, concurrency, maxInFlight] = ['rate', 'concurrency', 'maxInFlight'].map((name) =>
     optionalStringArg(args, name),
   );
@@ -130,7 +130,7 @@ export const bench: CliCommand = {
     const earlierRunPath = optionalStringArg(args, 'compareTo');
     const requestedOptions: BenchOptions = {
       workload: workloadOf(context, args),
-      pressure: pressureOf(args),
+      intensity: parseLoadIntensity(args),
       seconds: parseDuration(stringArg(args, 'seconds')) / 1000,
       warmupSeconds: parseDuration(stringArg(args, 'warmup'), 0) / 1000,
       isLive: io.err.isTTY === true && context.args.output !== 'json',
@@ -145,7 +145,10 @@ export const bench: CliCommand = {
     };
     if (options.workload.operation !== 'put') {
       const progress = startProgress(io, 'loading', options.workload.keys, 'keys');
-      await loadKeys(client, options.workload, { signal: io.signal, onLoaded: (keys) => progress.advance(keys) });
+      await prepopulateKeys(client, options.workload, {
+        signal: io.signal,
+        onLoaded: (keys) => progress.advance(keys),
+      });
       progress.stop();
       if (io.signal.aborted) return exitCodes.interrupted;
     }

@@ -18,7 +18,7 @@ import { type CliCommand, stringArg } from '../../frame/command.js';
 const defaultAddress = '127.0.0.1:9717';
 
 function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): ClusterMetrics['gauges'] {
-  const { map, margin, underReplicated } = health;
+  const { map, margin, underReplicatedShards } = health;
   const shardsWithNoLeader = shardsWithoutLeader(health);
   const findings = view === undefined ? [] : checkManagedCluster(view, health);
   const problemCount = findings.filter(({ severity }) => severity === 'problem').length;
@@ -34,7 +34,7 @@ function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): Cl
     {
       name: 'shards_under_replicated',
       help: 'Shards with fewer caught-up replicas than configured',
-      value: underReplicated.length,
+      value: underReplicatedShards.length,
     },
     { name: 'managed', help: '1 if the cluster has a manager, otherwise 0', value: view === undefined ? 0 : 1 },
     ...(view === undefined

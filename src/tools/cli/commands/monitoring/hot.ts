@@ -3,12 +3,12 @@
 import { formatCount } from '../../../../base/text/index.js';
 import { bucketNameById, fetchTraffic } from '../../../../client/admin/index.js';
 import { colorsFor, escapeToOneLine, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { hotSpotAdvice, type Rates, trafficOf } from '../../diagnostics/hot-keys.js';
+import { hotSpotAdvice, type Rates, summarizeTraffic } from '../../diagnostics/hot-keys.js';
 import type { CliCommand } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 
-const maxKeys = 10;
-const maxShards = 5;
+const maxListedKeys = 10;
+const maxListedShards = 5;
 
 const rateCells = ({ readsPerSecond, writesPerSecond }: Rates): readonly string[] =>
   [readsPerSecond, writesPerSecond].map((rate) => formatCount(Math.round(rate)));
@@ -19,7 +19,7 @@ async function run(context: Context): Promise<number> {
   const { io, args, timeoutMs } = context;
   context.warnOfBucketOption();
   const { map, nodes, silent } = await fetchTraffic(await context.connect(), timeoutMs);
-  const traffic = trafficOf(nodes);
+  const traffic = summarizeTraffic(nodes);
   const formatKey = (key: Buffer): string => escapeToOneLine(context.keyText(key));
   const advice = hotSpotAdvice(traffic, map, formatKey);
   const keys = traffic.keys.map((item) => ({ ...item, bucket: bucketNameById(map, item.bucketId) }));
@@ -34,8 +34,8 @@ async function run(context: Context): Promise<number> {
     return exitCodes.ok;
   }
   const colors = colorsFor(io.out, io.env);
-  const keyRows = keys.slice(0, maxKeys).map((item) => [formatKey(item.key), item.bucket, ...rateCells(item)]);
-  const shardRows = traffic.shards.slice(0, maxShards).map((item) => [String(item.shardId), ...rateCells(item)]);
+  const keyRows = keys.slice(0, maxListedKeys).map((item) => [formatKey(item.key), item.bucket, ...rateCells(item)]);
+  const shardRows = traffic.shards.slice(0, maxListedShards).map((item) => [String(item.shardId), ...rateCells(item)]);
   const sections = [
     keys.length === 0 ? 'no hot keys\n' : table([{ name: 'KEY' }, { name: 'BUCKET' }, ...rateColumns], keyRows, colors),
     '\n',

@@ -27,13 +27,13 @@ import {
   checkCredentialExpiry,
   checkDiskRollback,
   checkDiskSpeed,
+  checkExcludedReplicas,
   checkFreeSpace,
   checkLeaderlessReplicas,
   checkLeafPorts,
-  checkMajorities,
+  checkLostMajorities,
   checkPlacement,
-  checkRecovery,
-  checkReplicas,
+  checkPostRecoveryState,
   checkStrays,
   fetchConfirmedHealth,
   headlineOf,
@@ -48,7 +48,7 @@ import {
   straysOf,
   verdictOf,
 } from '../../../health/index.js';
-import { commandLineFor, readMembership, serverText } from '../../../local-cluster/index.js';
+import { commandLineFor, readMembership, serverUrlsText } from '../../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { findingText } from '../../diagnostics/findings.js';
 import { differenceText } from '../../diagnostics/replica-differences.js';
@@ -107,7 +107,7 @@ type NodeMemory = { readonly id: string; readonly memoryBytes: number | null; re
 
 /** Explains the node that uses the most memory. Returns an empty string if no node reports its parts. */
 function memoryLine(nodes: readonly NodeMemory[]): string {
-  const nodesWithBreakdown = nodes.filter(({ memoryParts }) => memoryParts !== undefined);
+  const nodesWithBreakdown = nodes.filter(({ memoryParts: memoryDeps }) => memoryDeps !== undefined);
   const [largestNode] = nodesWithBreakdown.sort((a, b) => (b.memoryBytes ?? 0) - (a.memoryBytes ?? 0));
   if (largestNode === undefined) return '';
   const parts = namedMemoryParts(largestNode.memoryParts).map(([name, bytes]) => `${name} ${formatBytes(bytes)}`);
@@ -116,7 +116,7 @@ function memoryLine(nodes: readonly NodeMemory[]): string {
 
 /** Has a row for every node, and a column for every part that some node reports. */
 function memoryTable(nodes: readonly NodeMemory[], colors: Colors): string {
-  const breakdownByNode = nodes.map(({ memoryParts }) => new Map(namedMemoryParts(memoryParts)));
+  const breakdownByNode = nodes.map(({ memoryParts: memoryDeps }) => new Map(namedMemoryParts(memoryDeps)));
   const mostDetailed = breakdownByNode.reduce((best, parts) => (parts.size > best.size ? parts : best), new Map());
   const partNames: readonly string[] = [...mostDetailed.keys()];
   if (partNames.length === 0) return 'no node reports a breakdown of its memory use\n';
@@ -228,7 +228,7 @@ type StatusReport = {
   }[];
 };
 
-const isNodeWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }: NodeRow): boolean =>
+const isNodeHealthyForExit = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }: NodeRow): boolean =>
   running &&
   rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
   !mirrors.some(({ isDiverged }) => isDiverged);
@@ -250,10 +250,10 @@ async function duplicateClusterFindings(context: Context, { map }: ClusterHealth
 
 async function fetchStatus(context: Context): Promise<StatusObservation> {
   const client = await context.connect();
-  const { local } = context;
-  const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
+  const { localCluster } = context;
+  const pids = new Map(localCluster?.nodes.map(({ id, pid }) => [id, pid]));
   const [credentials, health] = await Promise.all([
-    checkCredentials(context.login, context.clock),
+    checkCredentials(context.connectionSettings, context.clock),
     fetchConfirmedHealth(client, context.clock, context.timeoutMs),
   ]);
   const { map, shards } = health;
@@ -262,7 +262,10 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
   const lastBackup = lastBackupOf(nodes);
   const leaderless = shards.filter(({ leader }) => leader === null).length;
   const nodesWithoutData = nodes.filter(isWithoutData).map(({ id }) => id);
-  const recovery = [...checkMajorities(health, nodesWithoutData), ...checkRecovery(map, context.clock.wallMs())];
+  const recovery = [
+    ...checkLostMajorities(health, nodesWithoutData),
+    ...checkPostRecoveryState(map, context.clock.wallMs()),
+  ];
   const findings = [
     ...(await duplicateClusterFindings(context, health)),
     ...findingsOf(health, nodes, [...checkBackupAge(lastBackup), ...recovery, ...expiryFindings]),
@@ -273,7 +276,7 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
     cluster: map.cluster,
     clusterId: clusterIdOf(map) ?? null,
     strays: straysOf(health.nodes),
-    natsUrl: local === undefined ? null : serverText(local),
+    natsUrl: localCluster === undefined ? null : serverUrlsText(localCluster),
     healthy: verdict.state === 'healthy',
     verdict,
     findings,
@@ -307,8 +310,8 @@ function formatNodeTable(
   const isRebuilding = nodes.some(({ rebuilding }) => rebuilding > 0);
   const columns = ['NODE', 'STATE', 'PID', 'MEMORY', 'REPLICAS', 'LEADERS', 'LAG', 'LOG'];
   if (isRebuilding) columns.push('REBUILDING');
-  const hasLeaving = [...conditions.values()].some(isDrainingOrDrained);
-  if (hasLeaving) columns.push('CONDITION');
+  const hasDrainingNodes = [...conditions.values()].some(isDrainingOrDrained);
+  if (hasDrainingNodes) columns.push('CONDITION');
   const conditionText = (condition: NodeCondition | undefined): string =>
     isDrainingOrDrained(condition) ? colors.yellow(condition) : '-';
   const rows = nodes.map((node) => [
@@ -321,7 +324,7 @@ function formatNodeTable(
     node.maxLagEntries,
     formatOrDash(node.walBytes, formatBytes),
     ...(isRebuilding ? [node.rebuilding > 0 ? colors.red(String(node.rebuilding)) : '0'] : []),
-    ...(hasLeaving ? [conditionText(conditions.get(node.id))] : []),
+    ...(hasDrainingNodes ? [conditionText(conditions.get(node.id))] : []),
   ]);
   return table(
     columns.map((name, index) => ({ name, right: index > 1 })),
@@ -360,16 +363,16 @@ const mirrorFindings = (nodes: readonly NodeRow[]): readonly StatusFinding[] =>
       message: `mirror ${bucket}: ${problem}`,
     }));
 
-/** Everything that is listed below the tables, beginning with `leadingFindings`. */
+/** Everything that is listed below the tables, beginning with `initialFindings`. */
 function findingsOf(
   health: ClusterHealth,
   nodes: readonly NodeRow[],
-  leadingFindings: readonly Parameters<typeof findingText>[0][],
+  initialFindings: readonly Parameters<typeof findingText>[0][],
 ): readonly StatusFinding[] {
   const healthFindings = [
-    ...leadingFindings,
+    ...initialFindings,
     ...checkStrays(health.nodes),
-    ...checkReplicas(health),
+    ...checkExcludedReplicas(health),
     ...health.nodes.flatMap(({ status }) => checkPlacement(status?.placement)),
     ...checkLeafPorts(nodes),
     ...nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
@@ -433,14 +436,16 @@ const verdictExitCodes = {
 /** Without `--check`, lag, full disks and the like do not fail the command, because existing scripts rely on that. */
 function exitCodeOf({ healthy, leaderless, nodes, recovery = [] }: StatusReport): number {
   const isAcceptable =
-    leaderless === 0 && nodes.every(isNodeWell) && recovery.every(({ severity }) => severity !== 'problem');
+    leaderless === 0 && nodes.every(isNodeHealthyForExit) && recovery.every(({ severity }) => severity !== 'problem');
   return healthy || isAcceptable ? exitCodes.ok : exitCodes.error;
 }
 
 /** Says how to start the stopped nodes of a local cluster. */
-function adviseStart({ local, processes, stateDirectory, io }: Context): void {
+function printStartAdvice({ localCluster, processes, stateDirectory, io }: Context): void {
   const { removed } = readMembership(stateDirectory);
-  const stoppedNodes = (local?.nodes ?? []).filter((node) => !processes.isRunning(node) && !removed.includes(node.id));
+  const stoppedNodes = (localCluster?.nodes ?? []).filter(
+    (node) => !processes.isRunning(node) && !removed.includes(node.id),
+  );
   if (stoppedNodes.length === 0) return;
   const names = formatShortList(stoppedNodes.map(({ id }) => id));
   io.err.write(`to start ${names} again, run \`${commandLineFor(stateDirectory, 'up')}\`\n`);
@@ -462,7 +467,7 @@ export const status: CliCommand = {
     const isJson = context.args.output === 'json';
     const sections = { withShards: flagArg(args, 'shards'), withMemory: flagArg(args, 'memory') };
     await write(out, isJson ? json(report) : render(observation, sections, colorsFor(out, env)));
-    if (!isJson) adviseStart(context);
+    if (!isJson) printStartAdvice(context);
     return flagArg(args, 'check') ? verdictExitCodes[report.verdict.state] : exitCodeOf(report);
   },
 };

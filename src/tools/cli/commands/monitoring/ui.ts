@@ -1,6 +1,6 @@
 /** kvctl ui: serves the web console. */
 
-import { parseId } from '../../../../base/text/index.js';
+import { parseNumericId } from '../../../../base/text/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
 import { openConsole } from '../../diagnostics/web-console.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
@@ -20,7 +20,7 @@ export const ui: CliCommand = {
   async run(context, args) {
     context.runAsService();
     const { io, clock, timeoutMs } = context;
-    const port = parseId(stringArg(args, 'port'), '--port');
+    const port = parseNumericId(stringArg(args, 'port'), '--port');
     const client = await context.connect();
     const changes = context.watchBucket.bind(context);
     const webConsole = await openConsole({ client, clock, timeoutMs, changes }, port);

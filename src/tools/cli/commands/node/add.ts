@@ -8,12 +8,12 @@ import type { LocalNode } from '../../../local-cluster/index.js';
 import {
   nodeCrashedError,
   recordAdded,
-  recordRemoved,
+  recordNodeRemoved,
   removeNodeFromState,
   startLocalNode,
 } from '../../../local-cluster/index.js';
-import { exitCodes, startGauge } from '../../../terminal/index.js';
-import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
+import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
@@ -30,9 +30,9 @@ const joinTimeoutMs = 60_000;
 const requiredIdlePolls = 8;
 
 /** Returns the node's process, starting it unless an earlier attempt left it running. */
-function startJoining(context: Context, id: string, zone: string, weight: number): LocalNode {
-  const { local, processes, stateDirectory } = context;
-  const existingProcess = local?.nodes.find((node) => node.id === id);
+function ensureNodeProcess(context: Context, id: string, zone: string, weight: number): LocalNode {
+  const { localCluster, processes, stateDirectory } = context;
+  const existingProcess = localCluster?.nodes.find((node) => node.id === id);
   if (existingProcess !== undefined && processes.isRunning(existingProcess)) return existingProcess;
   recordAdded(stateDirectory, { id, zone, weight });
   return startLocalNode(localControlOf(context), id);
@@ -48,7 +48,7 @@ async function waitUntilMember(
   nodeProcess: LocalNode,
 ): Promise<NodeView | undefined> {
   const { id } = nodeProcess;
-  const gauge = startGauge(context.io, `node ${id}`, '');
+  const gauge = startProgressGauge(context.io, `node ${id}`, '');
   let hasDied = false;
   let member: NodeView | undefined;
   const poll = async (): Promise<boolean> => {
@@ -68,7 +68,7 @@ async function waitUntilMember(
     onTransientError: onNoResponse,
   }).finally(gauge.stop);
   if (!hasDied) return isDone ? member : undefined;
-  recordRemoved(context.stateDirectory, id);
+  recordNodeRemoved(context.stateDirectory, id);
   removeNodeFromState(context.stateDirectory, id);
   throw nodeCrashedError(context.stateDirectory, id);
 }
@@ -81,7 +81,7 @@ async function waitUntilRebalanced(
   timeoutMs: number | undefined,
   meter: CopyMeter,
 ) {
-  const gauge = startGauge(context.io, `moving replicas to ${id}`, 'replicas');
+  const gauge = startProgressGauge(context.io, `moving replicas to ${id}`, 'replicas');
   let totalMoves = 0;
   let idlePolls = 0;
   const poll = async (): Promise<boolean> => {
@@ -122,7 +122,10 @@ export const add: CliCommand = {
     const weight = parseWeight(stringArg(args, 'weight'), '--weight');
     const waitOptions = parseWaitOptions(args);
     const { io, timeoutMs } = context;
-    requireLocal(context, `${manualStartAdvice} with --join --cluster NAME --nats URL --node ${node} --zone ${zone}`);
+    requireLocalCluster(
+      context,
+      `${manualStartAdvice} with --join --cluster NAME --nats URL --node ${node} --zone ${zone}`,
+    );
     const client = await context.connect();
     // Ask the manager before starting the process, because a join needs a reachable manager.
     if (findNode(await fetchView(client, timeoutMs), node) !== undefined) {
@@ -131,7 +134,7 @@ export const add: CliCommand = {
         `${node} is already in the cluster. If it is stopped, run \`kvctl node start ${node}\``,
       );
     }
-    const member = await waitUntilMember(context, client, startJoining(context, node, zone, weight));
+    const member = await waitUntilMember(context, client, ensureNodeProcess(context, node, zone, weight));
     if (member === undefined) {
       io.err.write(`interrupted: ${node} is running, and keeps trying to join the cluster\n`);
       return exitCodes.interrupted;
@@ -160,7 +163,7 @@ export const add: CliCommand = {
         epoch,
         replicas,
         settled: waitOptions !== undefined,
-        ...meter.result,
+        ...meter.jsonFields,
       },
       `${line}${replicasText}`,
     );

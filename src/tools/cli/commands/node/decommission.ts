@@ -3,7 +3,7 @@ import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { fetchView, findNode, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ManagerRequest } from '../../../../protocol/wire/index.js';
-import { recordRemoved } from '../../../local-cluster/index.js';
+import { recordNodeRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -111,7 +111,7 @@ export const decommission: CliCommand = {
     meter.printTotals();
     await printResult(
       context,
-      { node, epoch, removed: true, ...meter.result },
+      { node, epoch, removed: true, ...meter.jsonFields },
       `${node} was removed from the cluster${advice}`,
     );
     return exitCodes.ok;
@@ -121,9 +121,9 @@ export const decommission: CliCommand = {
 /**
  * Records the node as removed, so that `kvctl up` does not restart it. Returns whether its process is still running.
  */
-function recordLocalRemoval({ local, stateDirectory, processes }: Context, id: string): boolean {
-  const localNode = local?.nodes.find((node) => node.id === id);
-  if (local === undefined) return false;
-  recordRemoved(stateDirectory, id);
+function recordLocalRemoval({ localCluster, stateDirectory, processes }: Context, id: string): boolean {
+  const localNode = localCluster?.nodes.find((node) => node.id === id);
+  if (localCluster === undefined) return false;
+  recordNodeRemoved(stateDirectory, id);
   return localNode !== undefined && processes.isRunning(localNode);
 }

@@ -5,7 +5,7 @@ import type { RingraftClient } from '../../../../client/core/index.js';
 import { stopBlockerText } from '../../../../protocol/health/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
 import { fetchConfirmedHealth } from '../../../health/index.js';
-import { startGauge } from '../../../terminal/index.js';
+import { startProgressGauge } from '../../../terminal/index.js';
 import { livenessText } from '../../diagnostics/findings.js';
 import type { Context } from '../../frame/context.js';
 
@@ -13,7 +13,7 @@ export const replicasRemaining = ({ replicas, leaving }: NodeView): number => re
 
 /** A progress bar for the replicas that a node still has to hand over. Its total grows if more replicas turn up. */
 export function drainGauge(context: Context, label: string) {
-  const gauge = startGauge(context.io, label, 'replicas');
+  const gauge = startProgressGauge(context.io, label, 'replicas');
   let total: number | undefined;
   let remaining = 0;
   const show = (note: string): void => gauge.show((total ?? 0) - remaining, total, note);

@@ -75,7 +75,7 @@ export const drain: CliCommand = {
     meter.printTotals();
     await printResult(
       context,
-      { node, epoch, condition: 'drained', ...meter.result },
+      { node, epoch, condition: 'drained', ...meter.jsonFields },
       `${node} is drained: it may be stopped now`,
     );
     return exitCodes.ok;

@@ -17,7 +17,7 @@ import {
   lastContactsOf,
   type NodeState,
   type SurveyedNode,
-  survey,
+  surveyNodes,
 } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText, warningLines } from '../../diagnostics/findings.js';
@@ -314,7 +314,7 @@ export const ls: CliCommand = {
         const ids = map.nodes.map(({ id }) => id);
         const [view, nodes] = await Promise.all([
           tryFetchView(client, Math.min(managerTimeoutMs, timeoutMs)),
-          survey(client, ids, timeoutMs),
+          surveyNodes(client, ids, timeoutMs),
         ]);
         return buildListing(map, nodes, view);
       },

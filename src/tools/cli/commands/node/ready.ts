@@ -7,12 +7,12 @@ import { parseNodeId } from '../../../../base/text/index.js';
 import { fetchView, tryFetchView, waitUntil } from '../../../../client/admin/index.js';
 import { marginText, shortfallText } from '../../../../protocol/health/index.js';
 import { fetchConfirmedHealth, notRejoinedReason } from '../../../health/index.js';
-import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
 import { type CliCommand, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { parserRules } from '../../frame/yargs.js';
+import { parserConfiguration } from '../../frame/yargs.js';
 import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
-import { notRecoveredText } from './restart-steps.js';
+import { notRejoinedText } from './restart-steps.js';
 
 /** `reason` is null if the node is ready. */
 type Readiness = { readonly node: string; readonly reason: string | null };
@@ -38,7 +38,7 @@ async function checkReadiness(context: Context, requestedNodes: readonly string[
   const health = await fetchConfirmedHealth(client, clock, timeoutMs);
   const nodes = (isWholeCluster ? health.expectedNodes : requestedNodes).map((node): Readiness => {
     const reason = notRejoinedReason(node, health, view);
-    return { node, reason: reason === undefined ? null : notRecoveredText(reason) };
+    return { node, reason: reason === undefined ? null : notRejoinedText(reason) };
   });
   if (!isWholeCluster) return { ready: nodes.every(isReady), nodes };
   const cluster = { margin: health.margin, reason: shortfallText(health) ?? null };
@@ -68,7 +68,7 @@ async function waitUntilReady(
   requestedNodes: readonly string[],
   timeoutMs: number | undefined,
 ): Promise<ReadinessReport | undefined> {
-  const gauge = startGauge(context.io, 'waiting', '');
+  const gauge = startProgressGauge(context.io, 'waiting', '');
   let readiness: ReadinessReport | undefined;
   let blocker = 'no node has responded yet';
   const onBlocked = (reason: string): void => {
@@ -98,7 +98,7 @@ export const ready: CliCommand = {
     withWaitOptions(
       parser
         // Without this, yargs keeps only the last positional argument.
-        .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+        .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
         .positional('nodes', {
           type: 'string',
           array: true,

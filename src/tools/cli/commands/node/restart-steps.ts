@@ -4,7 +4,7 @@ import { notReadyText, stopBlockerText } from '../../../../protocol/health/index
 import type { NotRejoinedReason } from '../../../health/index.js';
 import type { RestartStep } from '../../../local-cluster/index.js';
 
-export function notRecoveredText(reason: NotRejoinedReason): string {
+export function notRejoinedText(reason: NotRejoinedReason): string {
   if (reason.type !== 'notAlive') return notReadyText(reason);
   if (reason.liveness === 'left') {
     return 'it responds, but the manager has recorded it as stopped. If this persists, check for a second process with its name, and restart it';
@@ -12,12 +12,12 @@ export function notRecoveredText(reason: NotRejoinedReason): string {
   return 'it responds, but the manager does not receive its heartbeats. If this persists, check its log and the network';
 }
 
-export function stepText(step: RestartStep): string {
+export function restartStepText(step: RestartStep): string {
   switch (step.type) {
     case 'needed':
       return stopBlockerText(step.reason);
     case 'notBack':
-      return notRecoveredText(step.reason);
+      return notRejoinedText(step.reason);
     case 'unanswered':
       return step.message;
     case 'stopping':

@@ -1,7 +1,7 @@
 /** kvctl node restart: restarts one local node, as soon as no shard needs it for a quorum. */
 import { type RestartStep, requireLocalNode, restartLocalNode } from '../../../local-cluster/index.js';
-import { exitCodes, startGauge } from '../../../terminal/index.js';
-import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import { exitCodes, startProgressGauge } from '../../../terminal/index.js';
+import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
 import type { CliCommand } from '../../frame/command.js';
 import {
   manualStopAdvice,
@@ -11,7 +11,7 @@ import {
   withNodeArgument,
   withWaitTimeout,
 } from './node-options.js';
-import { stepText } from './restart-steps.js';
+import { restartStepText } from './restart-steps.js';
 
 export const restart: CliCommand = {
   command: 'restart <node>',
@@ -25,13 +25,13 @@ export const restart: CliCommand = {
     const id = parseNodeArgument(args);
     const waitTimeoutMs = parseWaitTimeout(args);
     const { io, clock } = context;
-    const state = requireLocal(context, `${manualStopAdvice} and start it again`);
+    const state = requireLocalCluster(context, `${manualStopAdvice} and start it again`);
     requireLocalNode(context.stateDirectory, state, id);
     const client = await context.connect();
     const startedMs = clock.nowMs();
-    const gauge = startGauge(io, `restarting ${id}`, '');
-    const onStep = (step: RestartStep): void => gauge.show(0, undefined, stepText(step));
-    const restartOptions = { id, timeoutMs: waitTimeoutMs, onStep, formatBlocker: stepText };
+    const gauge = startProgressGauge(io, `restarting ${id}`, '');
+    const onStep = (step: RestartStep): void => gauge.show(0, undefined, restartStepText(step));
+    const restartOptions = { id, timeoutMs: waitTimeoutMs, onStep, formatBlocker: restartStepText };
     const isDone = await restartLocalNode(localControlOf(context), client, restartOptions).finally(gauge.stop);
     if (!isDone) {
       io.err.write(`interrupted: \`kvctl node ls\` shows whether ${id} is running\n`);

@@ -3,7 +3,7 @@
 import { waitUntil } from '../../../../client/admin/index.js';
 import { nodeCrashedError, requireLocalNode, startLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import { localControlOf, requireLocal } from '../../connection/local-cluster.js';
+import { localControlOf, requireLocalCluster } from '../../connection/local-cluster.js';
 import type { CliCommand } from '../../frame/command.js';
 import {
   manualStartAdvice,
@@ -23,7 +23,7 @@ export const start: CliCommand = {
     const id = parseNodeArgument(args);
     const waitTimeoutMs = parseWaitTimeout(args);
     const { io, processes, stateDirectory } = context;
-    const previousProcess = requireLocalNode(stateDirectory, requireLocal(context, manualStartAdvice), id);
+    const previousProcess = requireLocalNode(stateDirectory, requireLocalCluster(context, manualStartAdvice), id);
     const wasRunning = previousProcess !== undefined && processes.isRunning(previousProcess);
     const node = wasRunning ? previousProcess : startLocalNode(localControlOf(context), id);
     let hasDied = false;

@@ -6,7 +6,7 @@ import {
   waitForNodeExit,
 } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import { requireLocal } from '../../connection/local-cluster.js';
+import { requireLocalCluster } from '../../connection/local-cluster.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import {
   manualStopAdvice,
@@ -29,7 +29,7 @@ export const stop: CliCommand = {
     const id = parseNodeArgument(args);
     const waitTimeoutMs = parseWaitTimeout(args);
     const { io, processes, stateDirectory } = context;
-    const node = requireLocalNode(stateDirectory, requireLocal(context, manualStopAdvice), id);
+    const node = requireLocalNode(stateDirectory, requireLocalCluster(context, manualStopAdvice), id);
     const wasRunning = node !== undefined && processes.signal(node, flagArg(args, 'kill') ? 'SIGKILL' : 'SIGTERM');
     if (wasRunning && !(await waitForNodeExit(context, node, waitTimeoutMs))) {
       io.err.write(`interrupted: ${id} continues to shut down in the background\n`);

@@ -36,10 +36,10 @@ function nodeRows({ moves, replicasPerNode }: PlacementPlan, nodes: readonly Pla
   });
 }
 
-const countMoved = ({ moves }: PlacementPlan): number => moves.filter(({ to }) => to !== null).length;
+const countMovedReplicas = ({ moves }: PlacementPlan): number => moves.filter(({ to }) => to !== null).length;
 
 function planSummary(plan: PlacementPlan, replicas: number): string {
-  const moved = countMoved(plan);
+  const moved = countMovedReplicas(plan);
   const dropped = plan.moves.length - moved;
   const droppedText = dropped === 0 ? '' : `, ${dropped} dropped`;
   if (moved === 0) return `nothing would move${droppedText}`;
@@ -64,7 +64,7 @@ async function printPlan(
   const rows = nodeRows(plan, [...nodes, ...layout.nodes]);
   if (args.output === 'json') {
     const { idealMoves, movedShare, idealShare, moves } = plan;
-    const moved = countMoved(plan);
+    const moved = countMovedReplicas(plan);
     const ratio = idealMoves === 0 ? null : moved / idealMoves;
     const stats = { replicas, moved, ideal: idealMoves, ratio, movedShare, idealShare, bytes: null };
     await write(io.out, json({ cluster, source, replication, ...stats, nodes: rows, moves }));
@@ -125,7 +125,7 @@ async function readFreeSpace(context: Context): Promise<FreeSpace> {
   };
 }
 
-function warnOfSpace(context: Context, { withheld, unplaced }: PlacementPlan): void {
+function warnOfInsufficientSpace(context: Context, { withheld, unplaced }: PlacementPlan): void {
   for (const node of new Set(withheld.map(({ node }) => node)))
     context.warn(
       `${node} cannot take its share of replicas now: it lacks free space or does not respond. Check \`kvctl node ls\``,
@@ -176,7 +176,7 @@ export const plan: CliCommand = {
     }
     const freeSpace = layout.source === 'cluster' ? await readFreeSpace(context) : unlimitedSpace;
     const plan = planPlacement(layout.shards, nodes, replication, { freeSpace });
-    warnOfSpace(context, plan);
+    warnOfInsufficientSpace(context, plan);
     await printPlan(context, layout, nodes, plan, replication, flagArg(args, 'moves'));
     return exitCodes.ok;
   },

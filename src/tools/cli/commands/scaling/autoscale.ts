@@ -28,7 +28,7 @@ import {
 } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { lockDeps, releaseQuietly } from '../locks/held-locks.js';
-import { loadPoller, parseLoadTargets, withTargetOptions } from './load-targets.js';
+import { clusterLoadPoller, parseLoadTargets, withTargetOptions } from './load-targets.js';
 import { runMachineCommand } from './machine-command.js';
 
 const lockName = '{ringraft-autoscale}';
@@ -42,7 +42,7 @@ type ScalingCommands = Readonly<Record<'add' | 'remove', string>>;
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-function policyOf(args: Arguments): AutoscalePolicy {
+function parseAutoscalePolicy(args: Arguments): AutoscalePolicy {
   const minNodes = parseCount(stringArg(args, 'min'), '--min', 1);
   const prefix = stringArg(args, 'prefix');
   if (!isNodeId(prefix) || prefix.length > maxPrefixLength)
@@ -59,7 +59,7 @@ function policyOf(args: Arguments): AutoscalePolicy {
   };
 }
 
-function commandsOf(args: Arguments): ScalingCommands {
+function parseScalingCommands(args: Arguments): ScalingCommands {
   const [add = '', remove = ''] = [optionalStringArg(args, 'add'), optionalStringArg(args, 'remove')];
   if (add.trim() !== '' && remove.trim() !== '') return { add, remove };
   throw badRequest(
@@ -68,7 +68,7 @@ function commandsOf(args: Arguments): ScalingCommands {
 }
 
 /** Rejects a cluster, policy or bucket that autoscaling cannot work with, before anything changes. */
-async function checkCluster(
+async function checkAutoscaleSupported(
   context: Context,
   observation: AutoscaleObservation,
   policy: AutoscalePolicy,
@@ -138,7 +138,7 @@ async function autoscalerDeps(
     clock,
     signal,
     log: loggerFor(context),
-    observe: loadPoller(client, timeoutMs),
+    observe: clusterLoadPoller(client, timeoutMs),
     describeUnderReplication: async () => shortfallText(await fetchHealth(client, timeoutMs)),
     sendAdminCommand: (request) => runAdminCommand(client, request, timeoutMs),
     loadStep: () => loadStoredStep(context, policy),
@@ -146,7 +146,7 @@ async function autoscalerDeps(
       if (step === undefined) await client.delete(bucket, stepKey);
       else await client.put(bucket, stepKey, JSON.stringify({ cluster, ...step }));
     },
-    runCommand(command, { node, zone }) {
+    runMachineCommand(command, { node, zone }) {
       const variables = { KV_NODE: node, KV_ZONE: zone, KV_CLUSTER: cluster };
       return runMachineCommand(context, {
         text: commands[command],
@@ -231,10 +231,10 @@ export const autoscale: CliCommand = {
       .example('$0 autoscale --min 3 --max 9 --add ./add.sh --remove ./remove.sh', 'scale between 3 and 9 nodes'),
   async run(context, args) {
     context.runAsService();
-    const policy = policyOf(args);
-    const commands = flagArg(args, 'dryRun') ? undefined : commandsOf(args);
-    const observation = await loadPoller(await context.connect(), context.timeoutMs)();
-    await checkCluster(context, observation, policy);
+    const policy = parseAutoscalePolicy(args);
+    const commands = flagArg(args, 'dryRun') ? undefined : parseScalingCommands(args);
+    const observation = await clusterLoadPoller(await context.connect(), context.timeoutMs)();
+    await checkAutoscaleSupported(context, observation, policy);
     if (commands === undefined) {
       await printNextStep(context, observation, policy);
       return exitCodes.ok;

@@ -3,7 +3,7 @@ import { RingraftError } from '../../../../base/index.js';
 import { parseCount } from '../../../../base/text/index.js';
 import { fetchMap, fetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
-import { type ClusterMap, minReportedPerSecond } from '../../../../protocol/wire/index.js';
+import { type ClusterMap, minReportedOpsPerSecond } from '../../../../protocol/wire/index.js';
 import type { AutoscaleObservation, LoadTargets } from '../../../autoscale/index.js';
 import { type Arguments, optionalStringArg } from '../../frame/command.js';
 import type { Argv } from '../../frame/yargs.js';
@@ -39,12 +39,12 @@ export function parseLoadTargets(args: Arguments): LoadTargets {
   if (cpu === undefined && ops === undefined) return { processorShare: defaultCpuPercent / 100 };
   return {
     ...(cpu === undefined ? {} : { processorShare: parseCpuTarget(cpu) }),
-    ...(ops === undefined ? {} : { operationsPerSecond: parseCount(ops, '--target-ops', minReportedPerSecond) }),
+    ...(ops === undefined ? {} : { operationsPerSecond: parseCount(ops, '--target-ops', minReportedOpsPerSecond) }),
   };
 }
 
 /** Returns a function that polls the cluster. It fetches the map only when the epoch has changed. */
-export function loadPoller(client: RingraftClient, timeoutMs: number): () => Promise<AutoscaleObservation> {
+export function clusterLoadPoller(client: RingraftClient, timeoutMs: number): () => Promise<AutoscaleObservation> {
   let map: ClusterMap | undefined;
   return async () => {
     const view = await fetchView(client, timeoutMs);

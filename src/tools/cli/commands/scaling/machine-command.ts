@@ -7,7 +7,7 @@ import { formatDuration, messageOf } from '../../../../base/index.js';
 import type { Context } from '../../frame/context.js';
 
 /** The grace period between SIGTERM and SIGKILL. */
-const graceMs = 5000;
+const killGraceMs = 5000;
 
 export type MachineCommand = {
   readonly text: string;
@@ -35,7 +35,7 @@ export async function runMachineCommand(
   let hasTimedOut = false;
   const terminate = (): void => {
     kill('SIGTERM');
-    timers.push(clock.after(graceMs, () => kill('SIGKILL')));
+    timers.push(clock.after(killGraceMs, () => kill('SIGKILL')));
   };
   const timers = [
     clock.after(timeoutMs, () => {

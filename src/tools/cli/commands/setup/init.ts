@@ -28,11 +28,11 @@ import { inKebabCase } from '../../frame/yargs.js';
 import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from './initial-buckets.js';
 import { defaultPort, initialConfig, leafPortOf, parseHost, portOf, readExistingConfig } from './initial-config.js';
 import { plainJetStreamNote, securedJetStreamNote } from './jetstream-access.js';
-import { reportRefreshed } from './refreshed-permissions.js';
+import { printPermissionRefresh } from './refreshed-permissions.js';
 import { printTransactionLimits, type ReloadInstructions, reloadInstructions } from './reload-instructions.js';
-import { findLocalClusterToSecure, securedStartLine } from './securing-local.js';
+import { findLocalClusterToSecure, securedStartCommand } from './securing-local.js';
 
-const changeOptions = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
+const secureChangeOptions = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 
 const leafnodeConfig = (port: number): string => `leafnodes {
   port: ${port}
@@ -99,7 +99,7 @@ const userOf = (name: string): UserName => (name === 'node' || name === 'admin' 
 
 function parseSecureChange(args: Arguments): SecureChange | undefined {
   const hosts = stringListArg(args, 'host').map(parseHost);
-  if (changeOptions.every((name) => args[name] === undefined)) return undefined;
+  if (secureChangeOptions.every((name) => args[name] === undefined)) return undefined;
   return {
     add: parseApplications(stringListArg(args, 'addApp')),
     remove: stringListArg(args, 'removeApp'),
@@ -113,7 +113,7 @@ function parseSecureChange(args: Arguments): SecureChange | undefined {
 const findBucketOption = (args: Arguments): string | undefined =>
   args.bucketKind !== undefined ? '--bucket-kind' : args.buckets === undefined ? undefined : '--no-buckets';
 
-function checkChangeOptions(args: Arguments): void {
+function refuseCreationOptions(args: Arguments): void {
   const creationOption = ['app', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force'].find(
     (name) => args[name] !== undefined,
   );
@@ -129,7 +129,7 @@ function checkChangeOptions(args: Arguments): void {
   throw new RingraftError('BAD_REQUEST', message);
 }
 
-async function createSecured(context: Context, args: Arguments, directory: string): Promise<SecuredDirectory> {
+async function createSecuredCluster(context: Context, args: Arguments, directory: string): Promise<SecuredDirectory> {
   const applications = parseApplications(stringListArg(args, 'app'));
   const hasConfigFile = context.args.config !== undefined || existsSync(context.configPath);
   const localCandidate = findLocalClusterToSecure(context, args);
@@ -200,7 +200,7 @@ function permissionsText({ name, publish }: SecuredDirectory['users'][number], {
   return `the operations on ${application.grants.map(grantText).join(' ')} (${fileNames.server} lists the subjects)`;
 }
 
-async function printSecured(
+async function printSecuredDirectory(
   context: Context,
   secured: SecuredDirectory,
   { hint, next, notes }: ReloadInstructions,
@@ -224,8 +224,8 @@ async function printSecured(
 }
 
 /** `--refresh` cannot be combined with other changes. It need not be, because they rewrite all permissions anyway. */
-async function runRefresh(context: Context, args: Arguments, directory: string): Promise<void> {
-  const conflictingOption = ['app', 'host', 'port', 'nodes', 'jetstreamDefault', 'force', ...changeOptions].find(
+async function refreshPermissions(context: Context, args: Arguments, directory: string): Promise<void> {
+  const conflictingOption = ['app', 'host', 'port', 'nodes', 'jetstreamDefault', 'force', ...secureChangeOptions].find(
     (name) => args[name] !== undefined,
   );
   if (conflictingOption !== undefined) {
@@ -235,30 +235,30 @@ async function runRefresh(context: Context, args: Arguments, directory: string):
     );
   }
   if (args.jetstreamDomain !== undefined) context.warn('--jetstream-domain has no effect with --refresh');
-  await reportRefreshed(context, refreshSecureDirectory(directory));
+  await printPermissionRefresh(context, refreshSecureDirectory(directory));
 }
 
-async function runSecure(context: Context, args: Arguments, directory: string): Promise<void> {
+async function initSecureDirectory(context: Context, args: Arguments, directory: string): Promise<void> {
   const bucketOption = findBucketOption(args);
-  if (bucketOption !== undefined && ['refresh', ...changeOptions].some((name) => args[name] !== undefined)) {
+  if (bucketOption !== undefined && ['refresh', ...secureChangeOptions].some((name) => args[name] !== undefined)) {
     throw new RingraftError(
       'BAD_REQUEST',
       `${bucketOption} is only for a new directory. Use \`kvctl bucket create\` instead`,
     );
   }
-  if (flagArg(args, 'refresh')) return runRefresh(context, args, directory);
+  if (flagArg(args, 'refresh')) return refreshPermissions(context, args, directory);
   const change = parseSecureChange(args);
   if (change === undefined) {
-    const secured = await createSecured(context, args, directory);
+    const secured = await createSecuredCluster(context, args, directory);
     const nodes = loadConfig(join(directory, fileNames.nodes)).nodes.map(({ id }) => id);
-    const hint = `next, start a local cluster with \`${securedStartLine(context, directory)}\`, or start each program yourself:`;
+    const hint = `next, start a local cluster with \`${securedStartCommand(context, directory)}\`, or start each program yourself:`;
     const notes = secured.needsRestart
       ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
       : [];
-    await printSecured(context, secured, { hint, next: commandsAfterCreation(secured, nodes), notes });
+    await printSecuredDirectory(context, secured, { hint, next: commandsAfterCreation(secured, nodes), notes });
     return;
   }
-  checkChangeOptions(args);
+  refuseCreationOptions(args);
   const secured = await changeSecureDirectory(directory, change, context.clock.wallMs());
   const buckets = loadConfig(join(directory, fileNames.nodes)).buckets.map(({ name }) => name);
   for (const { bucket } of change.add.flatMap(({ grants }) => grants)) {
@@ -267,7 +267,7 @@ async function runSecure(context: Context, args: Arguments, directory: string): 
         `note: the configuration has no bucket ${bucket}. If the cluster lacks it too, run \`kvctl bucket create ${bucket}\`\n`,
       );
   }
-  await printSecured(context, secured, reloadInstructions(context, secured));
+  await printSecuredDirectory(context, secured, reloadInstructions(context, secured));
 }
 
 export const init: CliCommand = {
@@ -337,10 +337,10 @@ export const init: CliCommand = {
         'add an application limited to the key prefix "web."',
       ),
   async run(baseContext, args) {
-    const context = baseContext.withoutSearch();
+    const context = baseContext.withoutParentSearch();
     const directory = optionalStringArg(args, 'secure');
     if (directory === undefined) {
-      const secureOnlyOption = ['app', 'bucketKind', 'buckets', 'refresh', ...changeOptions].find(
+      const secureOnlyOption = ['app', 'bucketKind', 'buckets', 'refresh', ...secureChangeOptions].find(
         (name) => args[name] !== undefined,
       );
       if (secureOnlyOption !== undefined)
@@ -350,7 +350,7 @@ export const init: CliCommand = {
         );
       await writePlainConfig(context, args);
     } else {
-      await runSecure(context, args, resolve(directory));
+      await initSecureDirectory(context, args, resolve(directory));
     }
     return exitCodes.ok;
   },

@@ -1,9 +1,9 @@
 /** Builds the initial cluster configuration from the options of `kvctl init`. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { RingraftError, readTextFile } from '../../../../base/index.js';
-import { parseCount, parseId, parseNodeId } from '../../../../base/text/index.js';
+import { parseCount, parseNodeId, parseNumericId } from '../../../../base/text/index.js';
 import { type JetStreamSubjects, loadConfig } from '../../../../protocol/config/index.js';
-import { effectiveConfigOf } from '../../../local-cluster/index.js';
+import { effectiveConfigPathOf } from '../../../local-cluster/index.js';
 import { parseName } from '../../../security/index.js';
 import { type Arguments, optionalStringArg, stringListArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -77,7 +77,7 @@ export function initialConfig(
  */
 export function writeInitialConfig(context: Context, args: Arguments): string {
   const { stateDirectory } = context;
-  const path = effectiveConfigOf(stateDirectory);
+  const path = effectiveConfigPathOf(stateDirectory);
   mkdirSync(stateDirectory, { recursive: true });
   const config = initialConfig(context, args, undefined);
   writeFileSync(path, `${JSON.stringify(config, null, 2)}\n`);
@@ -85,7 +85,7 @@ export function writeInitialConfig(context: Context, args: Arguments): string {
 }
 
 export const portOf = (args: Arguments): number => {
-  const port = parseId(optionalStringArg(args, 'port') ?? String(defaultPort), '--port', 1);
+  const port = parseNumericId(optionalStringArg(args, 'port') ?? String(defaultPort), '--port', 1);
   if (port <= 65_535) return port;
   throw new RingraftError('BAD_REQUEST', `--port must be at most 65535, not ${port}`);
 };

@@ -1,14 +1,14 @@
 /** The output of `kvctl init --refresh`: the permissions that each user gained and lost. */
 import { join } from 'node:path';
 import { pluralize, shellQuote } from '../../../../base/text/index.js';
-import { fileNames, isScopeSubject, type RefreshedUser, type RefreshResult } from '../../../security/index.js';
+import { fileNames, isMultiBucketTxnSubject, type RefreshedUser, type RefreshResult } from '../../../security/index.js';
 import { json, write } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 import { printTransactionLimits, reloadInstructions } from './reload-instructions.js';
 
 /** The subjects of transactions over several buckets are only counted, because there may be thousands. */
 function describeSubjects(subjects: readonly string[], prefix: string): string {
-  const plainSubjects = subjects.filter((subject) => !isScopeSubject(subject, prefix));
+  const plainSubjects = subjects.filter((subject) => !isMultiBucketTxnSubject(subject, prefix));
   const scopeSubjectCount = subjects.length - plainSubjects.length;
   const scopeSummary =
     scopeSubjectCount === 0 ? [] : [`${pluralize(scopeSubjectCount, 'subject')} of transactions over several buckets`];
@@ -24,7 +24,7 @@ const permissionChangeLines = (
   ...(subscribe.length === 0 ? [] : [`  ${name} may also subscribe to: ${subscribe.join(' ')}`]),
 ];
 
-export async function reportRefreshed(context: Context, refreshed: RefreshResult): Promise<void> {
+export async function printPermissionRefresh(context: Context, refreshed: RefreshResult): Promise<void> {
   const { io, args } = context;
   const { directory, files, users, state, unsafeSubjects } = refreshed;
   const { hint, next, notes } = reloadInstructions(context, { directory, state, needsRestart: false });

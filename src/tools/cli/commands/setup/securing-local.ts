@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { shellQuote } from '../../../../base/text/index.js';
 import {
   type BootstrappedCluster,
-  checkConfigFile,
+  checkConfigMatchesCluster,
   commandLineFor,
   isClusterRunning,
   portsOf,
@@ -37,10 +37,10 @@ export function findLocalClusterToSecure(context: Context, args: Arguments): Sec
 }
 
 /** Whether `kvctl up --secure` could use the state directory, with the data that it may have. */
-function canStartIn({ stateDirectory, configPath }: Context, directory: string): boolean {
+function canReuseStateDirectory({ stateDirectory, configPath }: Context, directory: string): boolean {
   try {
     const local = readBootstrappedCluster(stateDirectory, configPath);
-    if (local !== undefined) checkConfigFile(local, join(directory, fileNames.nodes), true);
+    if (local !== undefined) checkConfigMatchesCluster(local, join(directory, fileNames.nodes), true);
     return true;
   } catch {
     return false;
@@ -51,12 +51,12 @@ function canStartIn({ stateDirectory, configPath }: Context, directory: string):
  * The command line that starts the cluster of a new secured directory. If the files describe another cluster than the
  * local one, it starts in that directory, and the local one keeps its data.
  */
-export function securedStartLine(context: Context, directory: string): string {
+export function securedStartCommand(context: Context, directory: string): string {
   const { stateDirectory, processes } = context;
   const state = readState(stateDirectory);
   const downCommands = state !== undefined && isClusterRunning(state, processes) ? ['down'] : [];
   const upCommand = `up --secure ${shellQuote(directory)}`;
-  if (canStartIn(context, directory)) return commandLineFor(stateDirectory, ...downCommands, upCommand);
+  if (canReuseStateDirectory(context, directory)) return commandLineFor(stateDirectory, ...downCommands, upCommand);
   const stopLines = downCommands.map((command) => commandLineFor(stateDirectory, command));
   return [...stopLines, commandLineFor(join(directory, stateDirectoryName), upCommand)].join(' && ');
 }

@@ -1,6 +1,6 @@
 /** kvctl shard check: starts a consistency check of the replicas of shards, and waits for the result. */
 import { notInClusterError, type ShardId } from '../../../../base/index.js';
-import { formatList, parseDuration, parseId } from '../../../../base/text/index.js';
+import { formatList, parseDuration, parseNumericId } from '../../../../base/text/index.js';
 import {
   allShards,
   type ClusterMap,
@@ -12,7 +12,7 @@ import { type ComparisonKind, fetchComparisons } from '../../../health/index.js'
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { differenceText } from '../../diagnostics/replica-differences.js';
 import { type CliCommand, optionalStringArg, stringListArg } from '../../frame/command.js';
-import { parserRules } from '../../frame/yargs.js';
+import { parserConfiguration } from '../../frame/yargs.js';
 import { compareShards } from './shard-comparison.js';
 
 /** Returns the named shards, or all shards if none is named. */
@@ -29,7 +29,7 @@ const shardsWithLeaderlessData = (map: ClusterMap, shards: readonly MapShard[]):
     ? shards.filter(({ id, split }) => id !== map.system.id && (split === undefined || supportsLeaderlessSplits(map)))
     : [];
 
-const isEqual = ({ difference, missing }: ShardComparison): boolean =>
+const doReplicasMatch = ({ difference, missing }: ShardComparison): boolean =>
   difference === undefined && missing === undefined;
 
 function summaryLine(shards: readonly MapShard[], equalCount: number, isAllShards: boolean): string {
@@ -70,7 +70,7 @@ export const check: CliCommand = {
   builder: (parser) =>
     parser
       // Without this, yargs keeps only the last positional argument.
-      .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+      .parserConfiguration({ ...parserConfiguration, 'duplicate-arguments-array': true })
       .positional('ids', { type: 'string', array: true, describe: 'Shard ids [default: all]' })
       .option('wait-timeout', {
         type: 'string',
@@ -80,7 +80,7 @@ export const check: CliCommand = {
       .example('$0 shard check', 'check all shards; every node reads its data incrementally')
       .example('$0 shard check 3 7 -o json', 'check two shards and print JSON'),
   async run(context, args) {
-    const requestedIds = stringListArg(args, 'ids').map((id) => parseId(id, 'the shard'));
+    const requestedIds = stringListArg(args, 'ids').map((id) => parseNumericId(id, 'the shard'));
     const timeoutText = optionalStringArg(args, 'waitTimeout');
     const client = await context.connect();
     const { map } = await client.map(context.timeoutMs);
@@ -104,7 +104,7 @@ export const check: CliCommand = {
     }
     const unequalShardIds = new Set(
       [...comparisons.led, ...comparisons.leaderless]
-        .filter((comparison) => !isEqual(comparison))
+        .filter((comparison) => !doReplicasMatch(comparison))
         .map((comparison) => comparison.shardId),
     );
     const equal = shards.length - unequalShardIds.size;

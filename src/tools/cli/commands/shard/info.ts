@@ -1,23 +1,23 @@
 /** kvctl shard info: shows the Raft state of every replica of one shard, side by side. */
 import { notInClusterError, type ReplicaId } from '../../../../base/index.js';
-import { parseId } from '../../../../base/text/index.js';
+import { parseNumericId } from '../../../../base/text/index.js';
 import { allShards, type ShardDetail, type ShardStatus } from '../../../../protocol/wire/index.js';
 import {
   checkShardHealth,
   leaderAmong,
-  memberOf,
+  replicaMemberOf,
   replicaOf,
   type ShardReplicaReport,
-  survey,
+  surveyNodes,
 } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { warningLines } from '../../diagnostics/findings.js';
-import { memberText, shardFindingText } from '../../diagnostics/shard-findings.js';
+import { replicaLabel, shardFindingText } from '../../diagnostics/shard-findings.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 import { arcText } from '../../output/ring-arcs.js';
 
 /** Names the node that hosts a replica. */
-const nodeNameOf = (id: ReplicaId, detail: ShardDetail): string => memberText(memberOf(id, detail));
+const nodeNameOf = (id: ReplicaId, detail: ShardDetail): string => replicaLabel(replicaMemberOf(id, detail));
 
 type ReplicaField = readonly [name: string, value: (replica: ShardStatus) => string | number | undefined];
 
@@ -120,7 +120,7 @@ export const info: CliCommand = {
       .example('$0 shard info 7', 'compare the replicas of shard 7, and show any warnings')
       .example('$0 shard info 7 -o json', 'print JSON'),
   async run(context, args) {
-    const id = parseId(stringArg(args, 'shard'), 'the shard');
+    const id = parseNumericId(stringArg(args, 'shard'), 'the shard');
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const { map } = await client.map(timeoutMs);
@@ -129,7 +129,7 @@ export const info: CliCommand = {
     const ids = map.nodes.map((node) => node.id);
     const assignedNodes = new Set(shard.replicas.map(({ nodeId }) => nodeId));
     const { leaving } = shard;
-    const observedReplicas = (await survey(client, ids, timeoutMs, id))
+    const observedReplicas = (await surveyNodes(client, ids, timeoutMs, id))
       .map((node) => ({ nodeId: node.id, state: node.state, replica: replicaOf(node, id) }))
       .filter(({ nodeId, replica }) => replica !== undefined || assignedNodes.has(nodeId));
     const leader = leaderAmong(observedReplicas.flatMap(({ replica }) => (replica === undefined ? [] : [replica])));

@@ -1,7 +1,7 @@
 /** kvctl shard ls: one line per shard. */
 import { RingraftError } from '../../../../base/index.js';
 import type { MapShard, ShardStatus } from '../../../../protocol/wire/index.js';
-import { leaderAmong, replicaOf, type SurveyedNode, survey } from '../../../health/index.js';
+import { leaderAmong, replicaOf, type SurveyedNode, surveyNodes } from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type CliCommand, optionalStringArg } from '../../frame/command.js';
 import { arcText } from '../../output/ring-arcs.js';
@@ -136,7 +136,7 @@ export const ls: CliCommand = {
         `cluster ${map.cluster} has no node ${nodeFilter}; it has ${ids.join(', ')}`,
       );
     }
-    const nodes = await survey(client, ids, timeoutMs);
+    const nodes = await surveyNodes(client, ids, timeoutMs);
     const matchesFilter = ({ replicas }: ShardListRow): boolean =>
       nodeFilter === undefined || replicas.some(({ nodeId }) => nodeId === nodeFilter);
     const rows = map.shards.map((shard) => rowOf(shard, nodes)).filter(matchesFilter);

@@ -1,16 +1,16 @@
 /** kvctl shard move: moves a replica from one node to another. */
 import { RingraftError } from '../../../../base/index.js';
-import { parseId, parseNodeId } from '../../../../base/text/index.js';
+import { parseNodeId, parseNumericId } from '../../../../base/text/index.js';
 import { fetchMap, fetchView, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import { allShards, type ClusterView, type MoveView } from '../../../../protocol/wire/index.js';
 import type { MoveSnapshotProgress } from '../../../health/index.js';
-import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { parseWaitOptions, withWaitOptions } from '../../options/wait-options.js';
 import { sampleEveryMs, sampleMsPerNode } from '../../output/copy-meter.js';
-import { withSnapshots } from '../../output/move-snapshots.js';
+import { withSnapshotProgress } from '../../output/move-snapshots.js';
 import { copiedText, phaseText } from '../../output/replica-moves.js';
 
 type ReplicaMoveRequest = { readonly shard: number; readonly from: string; readonly to: string };
@@ -58,7 +58,7 @@ function snapshotSampler({ clock }: Context, client: RingraftClient) {
     const sampleIntervalMs = Math.max(sampleEveryMs, sampleMsPerNode * view.nodes.length);
     if (clock.nowMs() - sampledMs >= sampleIntervalMs) {
       sampledMs = clock.nowMs();
-      snapshot = (await withSnapshots(client, { ...view, moves: [move] })).moves[0]?.snapshot;
+      snapshot = (await withSnapshotProgress(client, { ...view, moves: [move] })).moves[0]?.snapshot;
     }
     return snapshot;
   };
@@ -72,7 +72,7 @@ async function waitUntilMoved(
   waitTimeoutMs: number | undefined,
 ) {
   const { shard, from, to } = move;
-  const gauge = startGauge(context.io, `shard ${shard} from ${from} to ${to}`, 'entries');
+  const gauge = startProgressGauge(context.io, `shard ${shard} from ${from} to ${to}`, 'entries');
   const snapshotOf = snapshotSampler(context, client);
   const poll = async (): Promise<boolean> => {
     const view = await fetchView(client, context.timeoutMs);
@@ -109,7 +109,7 @@ async function cancelMove(context: Context, args: Arguments, shard: number): Pro
   if (optionalStringArg(args, 'from') !== undefined || optionalStringArg(args, 'to') !== undefined) {
     throw new RingraftError('BAD_REQUEST', '--cancel cannot be combined with --from or --to');
   }
-  if (context.isExplicit('wait-timeout') || (flagArg(args, 'wait') && context.io.env.KVCTL_WAIT === undefined)) {
+  if (context.isOnCommandLine('wait-timeout') || (flagArg(args, 'wait') && context.io.env.KVCTL_WAIT === undefined)) {
     context.warn('--cancel does not wait: --wait and --wait-timeout have no effect');
   }
   const client = await context.connect();
@@ -134,7 +134,7 @@ export const move: CliCommand = {
       .example('$0 shard move 7 --from n1 --to n4 --wait', 'move the replica of shard 7 from n1 to n4, and wait for it')
       .example('$0 shard move --cancel 7', 'the replica stays on its original node'),
   async run(context, args) {
-    const shard = parseId(stringArg(args, 'shard'), 'the shard');
+    const shard = parseNumericId(stringArg(args, 'shard'), 'the shard');
     if (flagArg(args, 'cancel')) return cancelMove(context, args, shard);
     const move = parseMove(args, shard);
     const wait = parseWaitOptions(args);

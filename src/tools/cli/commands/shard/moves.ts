@@ -2,7 +2,7 @@
 import { fetchView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes } from '../../../terminal/index.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
-import { type ViewWithSnapshots, withSnapshots } from '../../output/move-snapshots.js';
+import { type ViewWithSnapshots, withSnapshotProgress } from '../../output/move-snapshots.js';
 import { printOnce, printRepeatedly, withWatchOption } from '../../output/refresh.js';
 import { formatMovesTable, movesSummary } from '../../output/replica-moves.js';
 
@@ -18,7 +18,7 @@ export const moves: CliCommand = {
     const colors = colorsFor(context.io.out, context.io.env);
     const movesView = {
       load: async (timeoutMs: number): Promise<ViewWithSnapshots> =>
-        withSnapshots(client, await fetchView(client, timeoutMs)),
+        withSnapshotProgress(client, await fetchView(client, timeoutMs)),
       render: (view: ViewWithSnapshots): string => {
         const table = view.moves.length === 0 ? '' : formatMovesTable(view.moves, colors);
         const { problems = [], warnings = [] } = view.placement ?? {};

@@ -1,6 +1,6 @@
 /** kvctl shard rebuild: discards a replica and rebuilds it from the shard's leader. */
 import { hasCode, noResponseCodes, RingraftError } from '../../../../base/index.js';
-import { formatCount, parseId } from '../../../../base/text/index.js';
+import { formatCount, parseNumericId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { ShardStatus } from '../../../../protocol/wire/index.js';
 import { escapeToOneLine, exitCodes, type Io, unguardedStream } from '../../../terminal/index.js';
@@ -25,7 +25,7 @@ export const rebuild: CliCommand = {
       .example('$0 shard rebuild 7 --node n2', 'replace a replica that may be corrupt')
       .example('$0 shard rebuild 7 --node n2 --wait -t 2m', 'also wait until it votes again'),
   async run(context, args) {
-    const shard = parseId(stringArg(args, 'shard'), 'the shard', 1);
+    const shard = parseNumericId(stringArg(args, 'shard'), 'the shard', 1);
     const node = stringArg(args, 'node');
     const { timeoutMs, io } = context;
     const client = await context.connect();
@@ -61,7 +61,7 @@ async function waitUntilVoting(
   client: RingraftClient,
   { shard, node, oldReplicaId, deadlineMs }: RebuildTarget,
 ): Promise<void> {
-  const statusLine = stateLine(io, `shard ${shard} on ${node}`);
+  const statusLine = createStatusLine(io, `shard ${shard} on ${node}`);
   for (;;) {
     const remainingMs = deadlineMs - performance.now();
     if (remainingMs <= 0) {
@@ -77,7 +77,10 @@ async function waitUntilVoting(
       if (!hasCode(error, noResponseCodes)) throw error;
     }
     const isDone = replica !== undefined && replica.replicaId !== oldReplicaId && isVoting(replica);
-    statusLine.line(isDone ? 'rebuilt and voting again' : phaseOf(replica), isDone ? '' : progressOf(replica));
+    statusLine.line(
+      isDone ? 'rebuilt and voting again' : rebuildPhaseText(replica),
+      isDone ? '' : rebuildProgressText(replica),
+    );
     if (isDone || io.signal.aborted) {
       statusLine.end();
       return;
@@ -89,14 +92,17 @@ async function waitUntilVoting(
 const isVoting = ({ role, leaderNode }: ShardStatus): boolean =>
   (role === 'leader' || role === 'follower') && leaderNode !== null;
 
-const phaseOf = (replica: ShardStatus | undefined): string =>
+const rebuildPhaseText = (replica: ShardStatus | undefined): string =>
   replica?.role === 'learner' ? 'catching up with the leader' : 'waiting for the leader to add the new replica';
 
-const progressOf = (replica: ShardStatus | undefined): string =>
+const rebuildProgressText = (replica: ShardStatus | undefined): string =>
   replica?.role === 'learner' ? `, at entry ${formatCount(replica.appliedIndex)}` : '';
 
 /** Shows progress as one line that is rewritten on a terminal, and as one line per phase elsewhere. */
-function stateLine(io: Pick<Io, 'err'>, label: string): { line(phase: string, progress: string): void; end(): void } {
+function createStatusLine(
+  io: Pick<Io, 'err'>,
+  label: string,
+): { line(phase: string, progress: string): void; end(): void } {
   const isTerminal = io.err.isTTY === true;
   let lastShownState = '';
   return {

@@ -9,7 +9,7 @@ import {
   fetchComparisons,
   type ReportedComparisons,
 } from '../../../health/index.js';
-import { startGauge } from '../../../terminal/index.js';
+import { startProgressGauge } from '../../../terminal/index.js';
 import type { Context } from '../../frame/context.js';
 
 /** The shards to check, by kind of replica. `ComparedShards` holds the results, in shard order. */
@@ -20,13 +20,13 @@ export type ComparedShards = Readonly<Record<ComparisonKind, readonly ShardCompa
 class PendingComparisons {
   private readonly completed = new Map<ShardId, ShardComparison>();
   /** The shards whose comparison must be requested: all at first, and later those whose node has lost the request. */
-  toRequest: readonly ShardId[];
+  shardsToRequest: readonly ShardId[];
 
   constructor(
     private readonly shards: readonly ShardId[],
     private readonly previous: ReportedComparisons,
   ) {
-    this.toRequest = shards;
+    this.shardsToRequest = shards;
   }
 
   recordReports({ latestByShard, underWay }: ReportedComparisons): void {
@@ -35,7 +35,7 @@ class PendingComparisons {
       const isNew = comparison !== undefined && comparison.index > (this.previous.latestByShard.get(id)?.index ?? 0);
       if (isNew && !underWay.has(id)) this.completed.set(id, comparison);
     }
-    this.toRequest = this.shards.filter((id) => !this.completed.has(id) && !underWay.has(id));
+    this.shardsToRequest = this.shards.filter((id) => !this.completed.has(id) && !underWay.has(id));
   }
 
   isWaitingFor(id: ShardId): boolean {
@@ -61,16 +61,17 @@ export async function compareShards(
   const leaderlessPending = new PendingComparisons(shards.leaderless, previous.leaderless);
   const countDone = (): number =>
     allShardIds.filter((id) => !raftPending.isWaitingFor(id) && !leaderlessPending.isWaitingFor(id)).length;
-  const gauge = startGauge(context.io, 'comparing replicas', 'shards');
+  const gauge = startProgressGauge(context.io, 'comparing replicas', 'shards');
   const blockerText = (): string => {
-    if (raftPending.toRequest[0] !== undefined) return `waiting for the leader of shard ${raftPending.toRequest[0]}`;
-    return leaderlessPending.toRequest[0] === undefined
+    if (raftPending.shardsToRequest[0] !== undefined)
+      return `waiting for the leader of shard ${raftPending.shardsToRequest[0]}`;
+    return leaderlessPending.shardsToRequest[0] === undefined
       ? ''
-      : `waiting for a node with a leaderless replica of shard ${leaderlessPending.toRequest[0]}`;
+      : `waiting for a node with a leaderless replica of shard ${leaderlessPending.shardsToRequest[0]}`;
   };
   const poll = async (): Promise<boolean> => {
-    const toRequest = { led: raftPending.toRequest, leaderless: leaderlessPending.toRequest };
-    const reports = await fetchComparisons(client, map, context.timeoutMs, toRequest);
+    const shardsToRequest = { led: raftPending.shardsToRequest, leaderless: leaderlessPending.shardsToRequest };
+    const reports = await fetchComparisons(client, map, context.timeoutMs, shardsToRequest);
     raftPending.recordReports(reports.led);
     leaderlessPending.recordReports(reports.leaderless);
     gauge.show(countDone(), allShardIds.length, blockerText());

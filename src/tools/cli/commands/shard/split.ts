@@ -1,6 +1,6 @@
 /** kvctl shard split: turns the upper part of a shard's range into a new shard. */
 import { notInClusterError } from '../../../../base/index.js';
-import { parseId } from '../../../../base/text/index.js';
+import { parseNumericId } from '../../../../base/text/index.js';
 import { fetchMap, runAdminCommand, waitUntil } from '../../../../client/admin/index.js';
 import { allShards, defaultSplitPosition, type MapShard } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
@@ -21,7 +21,7 @@ export const split: CliCommand = {
       .example('$0 shard split 7', 'the upper half gets the next free shard id')
       .example('$0 shard split 7 --at 6c000000', 'shard 7 keeps the range below that position'),
   async run(context, args) {
-    const shard = parseId(stringArg(args, 'shard'), 'the shard');
+    const shard = parseNumericId(stringArg(args, 'shard'), 'the shard');
     const positionText = optionalStringArg(args, 'at');
     const requestedPosition = positionText === undefined ? undefined : parsePosition(positionText, '--at');
     const { io, timeoutMs } = context;

@@ -1,9 +1,9 @@
 /** kvctl shard transfer-leader: transfers the Raft leadership of a shard to another replica. */
 import { notInClusterError, RingraftError, systemShardId } from '../../../../base/index.js';
-import { parseId } from '../../../../base/text/index.js';
+import { parseNumericId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
 import type { MapShard } from '../../../../protocol/wire/index.js';
-import { replicaOf, survey } from '../../../health/index.js';
+import { replicaOf, surveyNodes } from '../../../health/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, optionalStringArg, stringArg } from '../../frame/command.js';
 
@@ -22,7 +22,7 @@ async function findManagerNode(
   timeoutMs: number,
 ): Promise<string | null> {
   const nodes = replicas.map(({ nodeId }) => nodeId);
-  const surveyedNodes = await survey(client, nodes, timeoutMs, id);
+  const surveyedNodes = await surveyNodes(client, nodes, timeoutMs, id);
   return surveyedNodes.find((node) => replicaOf(node, id)?.role === 'leader')?.id ?? null;
 }
 
@@ -43,7 +43,7 @@ export const transferLeader: CliCommand = {
       )
       .example('$0 shard transfer-leader 0 --to n2', 'make n2 the manager of the cluster'),
   async run(context, args) {
-    const shard = parseId(stringArg(args, 'shard'), 'the shard');
+    const shard = parseNumericId(stringArg(args, 'shard'), 'the shard');
     const to = parseTargetNode(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();

@@ -36,9 +36,12 @@ const badRequest = (message: string, field: string): RingraftError =>
   new RingraftError('BAD_REQUEST', message, { fields: { field } });
 
 /** A lone surrogate has no UTF-8 encoding and would be stored as U+FFFD. */
-export const isUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text);
+export const isWellFormedUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text);
 
-const unicodeTextKind = optionKind<string>('Unicode text', (value) => typeof value === 'string' && isUnicode(value));
+const unicodeTextKind = optionKind<string>(
+  'Unicode text',
+  (value) => typeof value === 'string' && isWellFormedUnicode(value),
+);
 
 /**
  * The fields of a comparison or operation. `description` uses the client's names. `knownFields` uses the JSON names,

@@ -13,7 +13,7 @@ import {
   transactionOpNames,
 } from '../../../../client/core/index.js';
 import { writeFlagOptions, writeFlagsOf } from '../../../../protocol/operations/index.js';
-import { isUnicode } from './transaction-json.js';
+import { isWellFormedUnicode } from './transaction-json.js';
 
 export type TokenDecoder = {
   readonly key: (text: string) => Buffer;
@@ -47,7 +47,7 @@ function unquote(text: string): string {
   if (/^'[^']*'$/.test(text)) return text.slice(1, -1);
   if (!/^["']/.test(text)) return text;
   const parsed = tryParseJson(text);
-  if (typeof parsed === 'string' && isUnicode(parsed)) return parsed;
+  if (typeof parsed === 'string' && isWellFormedUnicode(parsed)) return parsed;
   throw badRequest('invalid quoted text. It must end with its closing quote, and use only JSON escapes');
 }
 
@@ -78,7 +78,7 @@ function parseKey(text: string, decoder: TokenDecoder): Buffer {
 }
 
 const operators: ReadonlyMap<string, ComparisonSign> = new Map([
-  ...comparisonOperators.map((sign) => [sign, sign] as const),
+  ...comparisonOperators.map((operatorText) => [operatorText, operatorText] as const),
   ['==', '='],
   ['<>', '!='],
 ]);
@@ -113,7 +113,7 @@ function parseOperand(text: string, decoder: TokenDecoder): string {
 const trailingBucketPattern = /^(.*\S)\s+--bucket(?:=|\s+)([\w-]+)$/s;
 
 export function parseComparison(line: string, decoder: TokenDecoder): TransactionComparison {
-  const [, name = '', key = '', sign = '', afterOperator = ''] = comparisonPattern.exec(line) ?? [];
+  const [, name = '', key = '', operatorText = '', afterOperator = ''] = comparisonPattern.exec(line) ?? [];
   const [, operandText = afterOperator, bucket] = trailingBucketPattern.exec(afterOperator) ?? [];
   const target = etcdTargetAliases.get(name) ?? name;
   if (!['revision', 'value', 'number', ...existenceTargets].includes(target)) {
@@ -124,10 +124,10 @@ export function parseComparison(line: string, decoder: TokenDecoder): Transactio
   // In `value(a) and value(b) = 1`, everything between the outer parentheses would be parsed as the key.
   if (/^(?!["'])[^(]*\).*\(/.test(key))
     throw badRequest('a comparison must have exactly one key. Quote a key that contains parentheses');
-  const operator = operators.get(sign);
+  const operator = operators.get(operatorText);
   if (operator === undefined)
     throw badRequest(
-      `invalid operator ${sign}. Use one of ${comparisonOperators.join(' ')}, and quote a value that begins with such a character`,
+      `invalid operator ${operatorText}. Use one of ${comparisonOperators.join(' ')}, and quote a value that begins with such a character`,
     );
   const common = { key: parseKey(key, decoder), is: operator, ...(bucket !== undefined && { bucket }) };
   const text = parseOperand(operandText, decoder);
@@ -143,7 +143,7 @@ export function parseComparison(line: string, decoder: TokenDecoder): Transactio
 const conditionFlags = ['--absent', '--revision'];
 const flagsWithValue = ['--ttl', '--revision', '--bucket'];
 const flagOf = ({ flag }: (typeof writeFlagOptions)[number]): string => `--${flag.name}`;
-const switches = ['--absent', '--forever', ...writeFlagOptions.map(flagOf)];
+const valuelessFlags = ['--absent', '--forever', ...writeFlagOptions.map(flagOf)];
 const flagsByOperation: Readonly<Record<TransactionWork['op'], readonly string[]>> = {
   get: [],
   delete: conditionFlags,
@@ -154,7 +154,7 @@ const flagsByOperation: Readonly<Record<TransactionWork['op'], readonly string[]
 };
 
 /** The last two are flags of etcdctl, which are refused by name. */
-const flagNames = [...flagsWithValue, ...switches, '--prefix', '--lease'];
+const flagNames = [...flagsWithValue, ...valuelessFlags, '--prefix', '--lease'];
 
 /**
  * Removes the flags from `tokens` and returns them. In the place of a key or value, only an unquoted word with the name
@@ -174,7 +174,7 @@ function extractFlags(tokens: string[]): ReadonlyMap<string, string> {
     const value = takesValue ? (inlineValue ?? tokens.splice(index, 1)[0]) : inlineValue;
     if (flags.has(name)) throw badRequest(`${name} is given twice`);
     if (takesValue && value === undefined) throw badRequest(`${name} requires a value`);
-    if (value !== undefined && switches.includes(name)) throw badRequest(`${name} does not accept a value`);
+    if (value !== undefined && valuelessFlags.includes(name)) throw badRequest(`${name} does not accept a value`);
     flags.set(name, unquote(value ?? ''));
   }
   return flags;

@@ -5,7 +5,7 @@
  * Invariant: an extra empty line never moves a write into the else part in silence.
  */
 import { isUtf8 } from 'node:buffer';
-import { encodingFromBom, isRingraftError, mapKey, RingraftError } from '../../../../base/index.js';
+import { bytesToMapKey, encodingFromBom, isRingraftError, RingraftError } from '../../../../base/index.js';
 import { checkTransaction, type TransactionRequest, type TransactionWork } from '../../../../client/core/index.js';
 import { isComparison, parseComparison, parseOperation, type TokenDecoder } from './transaction-lines.js';
 
@@ -15,10 +15,10 @@ type NumberedLine = { readonly number: number; readonly text: string };
 type Paragraph = { readonly emptyLinesBefore: number; readonly lines: [NumberedLine, ...NumberedLine[]] };
 
 const lineEndPattern = /\r\n|\n|\r/;
-const maxShownLength = 200;
+const maxQuotedLineLength = 200;
 
 const lineError = ({ number, text }: NumberedLine, reason: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `line ${number}: ${reason}: ${text.slice(0, maxShownLength)}`, {
+  new RingraftError('BAD_REQUEST', `line ${number}: ${reason}: ${text.slice(0, maxQuotedLineLength)}`, {
     fields: { line: number },
   });
 
@@ -73,7 +73,7 @@ function paragraphsOf(lines: readonly NumberedLine[]): Paragraph[] {
 const elseCommentPattern = /^#\s*(else|otherwise|(on )?failure)\b/i;
 
 /** Whether an empty line ends the paragraph, as etcdctl requires of each part. The last of `allLines` follows the last line ending. */
-const isClosed = ({ lines }: Paragraph, allLines: readonly NumberedLine[]): boolean =>
+const endsWithEmptyLine = ({ lines }: Paragraph, allLines: readonly NumberedLine[]): boolean =>
   allLines.slice(lines.at(-1)?.number, -1).some(({ text }) => text === '');
 
 const isReadOnly = ({ lines }: Paragraph): boolean => lines.every(({ text }) => /^get\s/.test(text));
@@ -92,7 +92,7 @@ function branchesOf(
     // label this form is accepted only if no write can be lost, or if the text also ends as etcdctl requires.
     const mayBeElse = second === undefined && (hasElseLabel || first.emptyLinesBefore === 2);
     if (mayBeElse && (hasElseLabel || isReadOnly(first))) return [[], first.lines];
-    if (mayBeElse && isClosed(first, allLines)) {
+    if (mayBeElse && endsWithEmptyLine(first, allLines)) {
       decoder.warn(`line ${line.number} follows two empty lines, so it begins the else part`);
       return [[], first.lines];
     }
@@ -127,7 +127,7 @@ function splitSections(lines: readonly NumberedLine[], decoder: TokenDecoder): r
       firstParagraph?.emptyLinesBefore === 1 &&
       lastParagraph?.emptyLinesBefore === 1 &&
       (extraParagraph ?? elseLine) === undefined;
-    if (hasThreeParts && (isReadOnly(lastParagraph) || isClosed(lastParagraph, lines))) {
+    if (hasThreeParts && (isReadOnly(lastParagraph) || endsWithEmptyLine(lastParagraph, lines))) {
       decoder.warn(
         `line ${unreachableLine.number} begins the else part, which never runs, because there is no comparison`,
       );
@@ -148,7 +148,7 @@ function parseOperations(lines: readonly NumberedLine[], decoder: TokenDecoder):
   return lines.map((line) => {
     const operation = parseWithLineNumber(line, (text) => parseOperation(text, decoder));
     if (operation.op === 'get') return operation;
-    const key = `${operation.bucket ?? ''} ${mapKey(operation.key as Buffer)}`;
+    const key = `${operation.bucket ?? ''} ${bytesToMapKey(operation.key as Buffer)}`;
     const previousLine = writeLineByKey.get(key);
     if (previousLine !== undefined)
       throw lineError(

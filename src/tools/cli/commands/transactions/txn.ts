@@ -96,7 +96,7 @@ export const txn: CliCommand = {
     if (parsed.requestId !== undefined && parsed.requestId !== requestId) {
       warn('--request-id overrides the requestId of the JSON');
     }
-    const client = await context.connectKeys();
+    const client = await context.connectKeyClient();
     const { request } = parsed;
     const options = { timeoutMs: context.timeoutMs, ...(requestId === undefined ? {} : { requestId }) };
     const result = await client.transact(context.args.bucket, request, options);

@@ -28,7 +28,7 @@ const shellExitCode = (code: number | null, signal: NodeJS.Signals | null): numb
   code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
 
 /** Runs the command and resolves with its exit code. If `change` is undefined, the watch was reset for `reason`. */
-export function runForChange(
+export function runExecCommand(
   context: Context,
   command: string,
   change: WatchedChange | undefined,

@@ -4,20 +4,20 @@ import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { parseCount } from '../../../../base/text/index.js';
 import { type ChangePage, type WatchedKeyRange, WatchPosition } from '../../../../client/connection/index.js';
 import { escapeToOneLine, exitCodes, write } from '../../../terminal/index.js';
-import { warnIfBucket } from '../../connection/bucket-hints.js';
+import { warnIfArgumentIsBucket } from '../../connection/bucket-hints.js';
 import { lookUpBucket } from '../../connection/bucket-lookup.js';
 import { type Arguments, type CliCommand, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { filterOf, withFilter } from '../../options/key-filter.js';
-import { prefixArgument, prefixOf, withPrefix } from '../../options/prefix.js';
+import { parsePrefixOption, prefixArgument, withPrefix } from '../../options/prefix.js';
 import { warnOfPattern } from '../../options/prefix-hints.js';
 import { formatKeyCell } from '../../output/table-cells.js';
 import { changeLine, reportWatchEvent } from './change-output.js';
-import { runForChange } from './exec-command.js';
+import { runExecCommand } from './exec-command.js';
 import { SinceFile } from './since-file.js';
 
-function watchedKeys(context: Context, args: Arguments): Omit<WatchedKeyRange, 'bucket'> {
-  const { prefix } = prefixOf(context, args);
+function parseWatchedKeyRange(context: Context, args: Arguments): Omit<WatchedKeyRange, 'bucket'> {
+  const { prefix } = parsePrefixOption(context, args);
   const key = optionalStringArg(args, 'key');
   const filter = filterOf(args);
   if (filter !== undefined && key !== undefined)
@@ -35,7 +35,7 @@ async function execForChanges(
   { changes, isReset, resetReason }: ChangePage,
 ): Promise<number> {
   for (const change of isReset ? [undefined, ...changes] : changes) {
-    const exitCode = await runForChange(context, command, change, resetReason);
+    const exitCode = await runExecCommand(context, command, change, resetReason);
     if (exitCode === exitCodes.ok) continue;
     const subject = change === undefined ? 'reset' : `${change.op} ${escapeToOneLine(context.keyText(change.key))}`;
     if (!context.signal.aborted) {
@@ -73,13 +73,13 @@ async function* changesAfterRevision(
  * Warns if `-o raw` prints U+FFFD in place of bytes that are not UTF-8. The other output formats and `--exec` keep such
  * bytes.
  */
-function warnOfLostBytes(context: Context, { changes }: ChangePage): void {
+function warnOfNonUtf8Output(context: Context, { changes }: ChangePage): void {
   const { output, keyEncoding, valueEncoding } = context.args;
   if (output !== 'raw') return;
   for (const { key, value } of changes) {
-    const isKeyLost = keyEncoding === 'utf8' && !isUtf8(key);
-    if (!isKeyLost && (valueEncoding !== 'utf8' || value === undefined || isUtf8(value))) continue;
-    const subject = `${isKeyLost ? 'key' : 'the value of'} ${escapeToOneLine(formatKeyCell(context, key))}`;
+    const isKeyGarbled = keyEncoding === 'utf8' && !isUtf8(key);
+    if (!isKeyGarbled && (valueEncoding !== 'utf8' || value === undefined || isUtf8(value))) continue;
+    const subject = `${isKeyGarbled ? 'key' : 'the value of'} ${escapeToOneLine(formatKeyCell(context, key))}`;
     context.io.err.write(
       `kvctl: ${subject} is not UTF-8, and is printed with replacement characters. Use -o json for the exact bytes\n`,
     );
@@ -90,11 +90,11 @@ async function run(context: Context, args: Arguments): Promise<number> {
   const command = optionalStringArg(args, 'exec');
   const path = optionalStringArg(args, 'sinceFile');
   const sinceFile = path === undefined ? undefined : new SinceFile(path);
-  const keys = watchedKeys(context, args);
+  const keys = parseWatchedKeyRange(context, args);
   const revision = optionalStringArg(args, 'afterRevision');
   const startRevision = revision === undefined ? undefined : String(parseCount(revision, '--after-revision', 0));
   warnOfPattern(context, args);
-  await warnIfBucket(context, prefixArgument(args) ?? '', 'a prefix');
+  await warnIfArgumentIsBucket(context, prefixArgument(args) ?? '', 'a prefix');
   let isCaughtUp = false;
   const savedToken = await sinceFile?.read();
   const position = new WatchPosition(savedToken ?? startRevision);
@@ -114,7 +114,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
     isCaughtUp ||= page.isCaughtUp;
     const resetText = isReset ? reportWatchEvent(context, 'reset', page.resetReason) : '';
     if (command === undefined) {
-      warnOfLostBytes(context, page);
+      warnOfNonUtf8Output(context, page);
       await write(context.io.out, resetText + changes.map((change) => changeLine(context, change)).join(''));
     } else {
       const exitCode = await execForChanges(context, command, page);

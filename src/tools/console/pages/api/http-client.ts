@@ -1,8 +1,8 @@
 /** The HTTP client with which pages send queries and commands to the console server. */
 import type { BucketDetail, BucketSizeView, LeaseKeys, LeaseList } from '../../messages/buckets.js';
-import type { KeyPage, KeyValue, KeyVersionRow, SearchResultPage, TreePage } from '../../messages/keys.js';
-import type { MirrorSummary, SlowList } from '../../messages/monitoring.js';
-import type { AdminCommands, Queries } from '../../messages/requests.js';
+import type { KeyPage, KeyVersionRow, KeyWithDisplayValues, SearchResultPage, TreePage } from '../../messages/keys.js';
+import type { MirrorSummary, SlowOperationList } from '../../messages/monitoring.js';
+import type { ConsoleCommandFields, ConsoleQueryFields } from '../../messages/requests.js';
 
 type ErrorResponse = {
   readonly code: string;
@@ -27,14 +27,14 @@ export type Responses = {
   readonly tree: TreePage;
   readonly search: SearchResultPage;
   readonly find: SearchResultPage;
-  readonly value: KeyValue;
+  readonly value: KeyWithDisplayValues;
   readonly versions: readonly KeyVersionRow[];
   readonly bucket: BucketDetail;
   readonly size: BucketSizeView;
   readonly leases: LeaseList;
   readonly lease: LeaseKeys;
   readonly mirrors: readonly MirrorSummary[];
-  readonly slow: SlowList;
+  readonly slow: SlowOperationList;
 };
 /** The response to a write includes the key's id. */
 type ConsoleCommandResult<Path> = Path extends 'put' | 'put-back' | 'merge'
@@ -43,7 +43,10 @@ type ConsoleCommandResult<Path> = Path extends 'put' | 'put-back' | 'merge'
     ? Pick<BucketDetail, 'settings'>
     : unknown;
 
-export function queryUrlOf<Path extends keyof Queries>(path: Path, fields: Queries[Path]): string {
+export function queryUrlOf<Path extends keyof ConsoleQueryFields>(
+  path: Path,
+  fields: ConsoleQueryFields[Path],
+): string {
   const presentFields = Object.entries(fields as object).filter(
     (field): field is [string, string] => field[1] !== undefined,
   );
@@ -64,13 +67,13 @@ async function parseResponse<T>(pendingResponse: Promise<Response>): Promise<T> 
 
 export const sendQuery = <Path extends keyof Responses>(
   path: Path,
-  fields: Queries[Path],
+  fields: ConsoleQueryFields[Path],
   signal: AbortSignal | null = null,
 ): Promise<Responses[Path]> => parseResponse(fetch(queryUrlOf(path, fields), { signal }));
 
-export const sendCommand = <Path extends keyof AdminCommands>(
+export const sendCommand = <Path extends keyof ConsoleCommandFields>(
   path: Path,
-  fields: AdminCommands[Path],
+  fields: ConsoleCommandFields[Path],
 ): Promise<ConsoleCommandResult<Path>> =>
   parseResponse(
     fetch(path, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(fields) }),
@@ -85,7 +88,7 @@ const retryDelayMs = 2000;
 const nonRetryableCodes = ['BAD_REQUEST', 'NOT_FOUND', 'TOO_LARGE', 'DENIED'];
 
 /** Resolves after the delay, but not while the page is hidden, unless the signal is aborted. */
-export async function pause(delayMs: number, signal: AbortSignal): Promise<void> {
+export async function delayUntilVisible(delayMs: number, signal: AbortSignal): Promise<void> {
   do await new Promise((resolve) => setTimeout(resolve, delayMs));
   while (document.hidden && !signal.aborted);
 }
@@ -110,7 +113,7 @@ export async function retryRead<Result>(
       onFailure(isFinal ? message : `${message} (trying again)`, error);
       if (isFinal) break;
     }
-    await pause(retryDelayMs, signal);
+    await delayUntilVisible(retryDelayMs, signal);
   }
   return undefined;
 }

@@ -1,7 +1,7 @@
 /** Hooks that read from the console's server. They repeat a failed read, so that a view recovers from an outage. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { Queries } from '../../messages/requests.js';
-import { pause, type Responses, retryRead, sendQuery } from './http-client.js';
+import type { ConsoleQueryFields } from '../../messages/requests.js';
+import { delayUntilVisible, type Responses, retryRead, sendQuery } from './http-client.js';
 
 /** Calls `action` when `value` changes, but not at first. */
 export function useOnChange(value: unknown, action: () => void): void {
@@ -22,7 +22,7 @@ export type QueryState<Result> = {
 /** Reads once, and again after the milliseconds that `refreshMs` returns for the response, if any. */
 export function useQuery<Path extends keyof Responses>(
   path: Path,
-  fields: Queries[Path],
+  fields: ConsoleQueryFields[Path],
   refreshMs: (response: Responses[Path]) => number | undefined = () => undefined,
 ): QueryState<Responses[Path]> {
   const requestKey = JSON.stringify([path, fields]);
@@ -46,7 +46,7 @@ export function useQuery<Path extends keyof Responses>(
         setState({ requestKey, response });
         const delayMs = refreshMs(response);
         if (delayMs === undefined) return;
-        await pause(delayMs, signal);
+        await delayUntilVisible(delayMs, signal);
       }
     };
     void run();

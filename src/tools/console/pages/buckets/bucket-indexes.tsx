@@ -1,10 +1,10 @@
 /** A bucket's secondary indexes: their state, and forms to create and drop them. */
 import { useState } from 'preact/hooks';
 import type { IndexView } from '../../messages/buckets.js';
-import { addressOf } from '../address.js';
+import { viewUrlOf } from '../address.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
-import { Failure, TableHead } from '../components/notices.js';
+import { ErrorMessage, TableHead } from '../components/notices.js';
 import { indexPrefix } from '../keys/key-location.js';
 
 type Props = { readonly bucket: string; readonly onDone: () => void };
@@ -20,7 +20,7 @@ function IndexRow({ bucket, index, onDone }: Props & { readonly index: IndexView
   return (
     <tr>
       <th scope="row">
-        <a href={addressOf('keys', { bucket, by: indexPrefix + name })}>{name}</a>
+        <a href={viewUrlOf('keys', { bucket, by: indexPrefix + name })}>{name}</a>
       </th>
       <td data-title="Path" class="key">
         {on}
@@ -92,7 +92,7 @@ function NewIndexForm({ bucket, onDone }: Props) {
           {isBusy ? 'Creating ...' : 'Create index'}
         </button>
       </form>
-      <Failure text={failure} />
+      <ErrorMessage text={failure} />
     </>
   );
 }

@@ -5,7 +5,7 @@ import type { BucketSummary } from '../../messages/keys.js';
 import { isApiError, messageOf, sendCommand } from '../api/http-client.js';
 import { useOnChange } from '../api/query-hooks.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
-import { Failure } from '../components/notices.js';
+import { ErrorMessage } from '../components/notices.js';
 import { isReadOnly } from './bucket-kinds.js';
 
 type FieldProps = {
@@ -105,7 +105,7 @@ export function BucketSettingsForm(props: Props) {
             onEdit={(text) => setDrafts((previous) => ({ ...previous, [setting.name]: text }))}
           />
         ))}
-        <Failure text={outcome.failure} />
+        <ErrorMessage text={outcome.failure} />
         <footer class="actions">
           <button type="submit" class="main" disabled={isBusy || changedSettings.length === 0}>
             Save settings

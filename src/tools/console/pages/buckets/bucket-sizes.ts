@@ -1,7 +1,7 @@
 /** Loads and formats the number of keys and the size of buckets. */
 import { useEffect, useState } from 'preact/hooks';
 import type { BucketSizeView } from '../../messages/buckets.js';
-import { pause, retryRead, sendQuery } from '../api/http-client.js';
+import { delayUntilVisible, retryRead, sendQuery } from '../api/http-client.js';
 import { bytesText, countText } from '../quantities.js';
 
 export type SizeMeasurement = { readonly response?: BucketSizeView | undefined; readonly failure?: string | undefined };
@@ -10,7 +10,7 @@ export type SizeMeasurement = { readonly response?: BucketSizeView | undefined; 
 export const recountDelayMs = 5000;
 
 /** Measures one bucket after the other, because each measurement is a scan. */
-export function useSizes(names: readonly string[]): ReadonlyMap<string, SizeMeasurement> {
+export function useBucketSizes(names: readonly string[]): ReadonlyMap<string, SizeMeasurement> {
   const [sizes, setSizes] = useState<ReadonlyMap<string, SizeMeasurement>>(new Map());
   const [retryCount, setRetryCount] = useState(0);
   useEffect(() => {
@@ -32,7 +32,7 @@ export function useSizes(names: readonly string[]): ReadonlyMap<string, SizeMeas
         hasProblem ||= response?.problem !== undefined;
       }
       if (!hasProblem) return;
-      await pause(recountDelayMs, signal);
+      await delayUntilVisible(recountDelayMs, signal);
       if (!signal.aborted) setRetryCount(retryCount + 1);
     };
     setSizes((previous) => new Map([...previous].filter(([name]) => names.includes(name))));
@@ -49,7 +49,7 @@ function textOf({ response, failure }: SizeMeasurement, format: (size: BucketSiz
   return response.isComplete ? text : `≥ ${text}`;
 }
 
-export const keysText = (measurement: SizeMeasurement = {}): string =>
+export const keyCountText = (measurement: SizeMeasurement = {}): string =>
   textOf(measurement, ({ keys }) => countText(keys));
 
 export const sizeText = (measurement: SizeMeasurement = {}): string =>

@@ -1,13 +1,13 @@
 /** The page of one bucket: its size, its indexes and its settings. */
 import { useState } from 'preact/hooks';
 import type { BucketSummary } from '../../messages/keys.js';
-import { addressOf } from '../address.js';
+import { viewUrlOf } from '../address.js';
 import { useQuery } from '../api/query-hooks.js';
-import { Failure } from '../components/notices.js';
+import { ErrorMessage } from '../components/notices.js';
 import { Indexes } from './bucket-indexes.js';
 import { kindText } from './bucket-kinds.js';
 import { BucketSettingsForm } from './bucket-settings.js';
-import { keysText, recountDelayMs, sizeText } from './bucket-sizes.js';
+import { keyCountText, recountDelayMs, sizeText } from './bucket-sizes.js';
 
 const refreshMs = 3000;
 
@@ -36,7 +36,7 @@ function BucketSizePanel({ bucket }: { readonly bucket: string }) {
       <dl class="figures">
         <div>
           <dt>Keys</dt>
-          <dd>{keysText(measurement)}</dd>
+          <dd>{keyCountText(measurement)}</dd>
         </div>
         <div>
           <dt>Size in one replica</dt>
@@ -51,7 +51,7 @@ function BucketSizePanel({ bucket }: { readonly bucket: string }) {
       {isIncomplete && countAll !== undefined ? (
         <p class="quiet">Counting timed out, so the count is incomplete.</p>
       ) : null}
-      <Failure text={failure} />
+      <ErrorMessage text={failure} />
     </>
   );
 }
@@ -64,10 +64,10 @@ export function BucketView({ bucket }: { readonly bucket: BucketSummary }) {
       <section class="card">
         <div class="side">
           <h2>
-            <a href={addressOf('buckets')}>Buckets</a> / {name}
+            <a href={viewUrlOf('buckets')}>Buckets</a> / {name}
             <BucketTags bucket={bucket} />
           </h2>
-          <a class="button" href={addressOf('keys', { bucket: name })}>
+          <a class="button" href={viewUrlOf('keys', { bucket: name })}>
             Browse keys
           </a>
         </div>
@@ -75,12 +75,12 @@ export function BucketView({ bucket }: { readonly bucket: BucketSummary }) {
           {kindText(bucket)}
           {source === null ? null : (
             <>
-              ; <a href={addressOf('mirrors')}>follows {source}</a>
+              ; <a href={viewUrlOf('mirrors')}>follows {source}</a>
             </>
           )}
         </p>
         <BucketSizePanel bucket={name} />
-        <Failure text={failure} />
+        <ErrorMessage text={failure} />
       </section>
       {response === undefined || merge !== null ? null : (
         <Indexes bucket={name} indexes={response.indexes} onDone={reload} />

@@ -1,12 +1,12 @@
 /** The buckets view: lists the buckets with links to their keys, and creates and removes buckets. */
 import { useState } from 'preact/hooks';
 import type { BucketSummary } from '../../messages/keys.js';
-import { addressOf } from '../address.js';
+import { viewUrlOf } from '../address.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
-import { ageText } from '../quantities.js';
+import { durationText } from '../quantities.js';
 import { bucketKindLabels, type ConsoleBucketKind, kindText } from './bucket-kinds.js';
-import { keysText, type SizeMeasurement, sizeText, useSizes } from './bucket-sizes.js';
+import { keyCountText, type SizeMeasurement, sizeText, useBucketSizes } from './bucket-sizes.js';
 import { BucketTags, BucketView } from './bucket-view.js';
 
 function BucketRow({
@@ -21,21 +21,21 @@ function BucketRow({
   return (
     <tr>
       <th scope="row">
-        <a href={addressOf('keys', { bucket: name })}>{name}</a>
+        <a href={viewUrlOf('keys', { bucket: name })}>{name}</a>
         <BucketTags bucket={bucket} />
       </th>
       <td data-title="Kind">{kindText(bucket)}</td>
       <td data-title="Keys" class="figure" title={measurement?.failure}>
-        {keysText(measurement)}
+        {keyCountText(measurement)}
       </td>
       <td data-title="Size" class="figure">
         {sizeText(measurement)}
       </td>
-      <td data-title="TTL">{ttlMs === 0 ? 'none' : ageText(ttlMs)}</td>
+      <td data-title="TTL">{ttlMs === 0 ? 'none' : durationText(ttlMs)}</td>
       <td data-title="Versions kept">{history}</td>
       <td data-title="Indexes">{indexes.join(', ') || 'none'}</td>
       <td class="orders">
-        <a class="button" href={addressOf('buckets', { bucket: name })}>
+        <a class="button" href={viewUrlOf('buckets', { bucket: name })}>
           Settings
         </a>
         <button type="button" class="danger" onClick={() => setIsConfirming(true)}>
@@ -119,7 +119,7 @@ function NewBucketForm() {
 }
 
 function AllBuckets({ buckets }: { readonly buckets: readonly BucketSummary[] }) {
-  const sizes = useSizes(buckets.map(({ name }) => name));
+  const sizes = useBucketSizes(buckets.map(({ name }) => name));
   return (
     <section class="card">
       <h2>Buckets</h2>

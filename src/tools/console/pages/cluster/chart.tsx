@@ -19,14 +19,14 @@ type Props = {
   readonly lines: readonly ChartSeries[];
   readonly formatValue: (value: number) => string;
   /** The minimum range of the y axis, so that small fluctuations look small. */
-  readonly height: number;
+  readonly minYRange: number;
 };
 
 const translucent = (color: string): string => color.replace(/^rgb\((.+)\)$/, 'rgba($1, 0.12)');
 
 function optionsFor(
   frame: HTMLElement,
-  { lines, formatValue, height }: Pick<Props, 'formatValue' | 'height'> & { readonly lines: number },
+  { lines, formatValue, minYRange }: Pick<Props, 'formatValue' | 'minYRange'> & { readonly lines: number },
   onCursor: (index: number | null) => void,
 ): uPlot.Options {
   // A canvas cannot use CSS variables, so read the computed colours from the legend and the frame.
@@ -42,7 +42,7 @@ function optionsFor(
     legend: { show: false },
     scales: {
       x: { range: (plot) => chartWindow(plot.data[0]?.[0], Date.now() / 1000) },
-      y: { range: (_plot, _min, max) => [0, 1.1 * Math.max(height, max ?? 0)] },
+      y: { range: (_plot, _min, max) => [0, 1.1 * Math.max(minYRange, max ?? 0)] },
     },
     axes: [
       { ...axis, grid: { show: false }, values: '{HH}:{mm}:{ss}', space: 90, size: 26 },
@@ -77,7 +77,7 @@ function useColorSchemeVersion(): number {
   return changeCount;
 }
 
-export function Chart({ title, atMs, lines, formatValue, height }: Props) {
+export function Chart({ title, atMs, lines, formatValue, minYRange }: Props) {
   const frame = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>(null);
   const [cursorIndex, setCursorIndex] = useState<number | null>(null);
@@ -87,7 +87,7 @@ export function Chart({ title, atMs, lines, formatValue, height }: Props) {
   useEffect(() => {
     const element = frame.current as HTMLDivElement;
     const newPlot = new uPlot(
-      optionsFor(element, { lines: lineCount, formatValue, height }, setCursorIndex),
+      optionsFor(element, { lines: lineCount, formatValue, minYRange }, setCursorIndex),
       [[]],
       element,
     );
@@ -100,7 +100,7 @@ export function Chart({ title, atMs, lines, formatValue, height }: Props) {
       resizeObserver.disconnect();
       newPlot.destroy();
     };
-  }, [schemeVersion, lineCount, formatValue, height]);
+  }, [schemeVersion, lineCount, formatValue, minYRange]);
   // Depends on `scheme`, because a recreated plot needs the data again.
   useEffect(() => {
     plot.current?.setData([atMs.map((ms) => ms / 1000), ...lines.map(({ values }) => [...values])]);

@@ -2,9 +2,9 @@
 
 import { useMemo } from 'preact/hooks';
 import type { ChartSample, ClusterSummary } from '../../messages/cluster.js';
-import { addressOf } from '../address.js';
+import { viewUrlOf } from '../address.js';
 import type { PollState } from '../api/polls.js';
-import { clockText, countText, msText } from '../quantities.js';
+import { countText, msText, timeOfDayText } from '../quantities.js';
 import { Chart } from './chart.js';
 import { HealthBanner } from './health.js';
 import { NodesTable } from './nodes-table.js';
@@ -33,7 +33,7 @@ function HotKeysTable({ keys, advice }: ClusterSummary['busy']) {
           {keys.map(({ id, name, bucket, reads, writes }) => (
             <tr key={`${bucket} ${id}`}>
               <th scope="row" class="key">
-                <a href={addressOf('keys', { bucket, key: id })}>{name}</a>
+                <a href={viewUrlOf('keys', { bucket, key: id })}>{name}</a>
               </th>
               <td data-title="Bucket">{bucket}</td>
               <td data-title="Reads/s" class="figure">
@@ -60,7 +60,7 @@ function RecentChangesList({ lately }: Pick<ClusterSummary, 'lately'>) {
       <ol class="lately">
         {lately.map(({ atMs, text }) => (
           <li key={`${atMs} ${text}`}>
-            <time dateTime={new Date(atMs).toISOString()}>{clockText(atMs)}</time> {text}
+            <time dateTime={new Date(atMs).toISOString()}>{timeOfDayText(atMs)}</time> {text}
           </li>
         ))}
       </ol>
@@ -88,8 +88,8 @@ function TrafficCharts({ samples }: { readonly samples: readonly ChartSample[] }
   }, [samples]);
   return (
     <section class="card charts">
-      <Chart title="Operations per second" atMs={atMs} lines={rates} formatValue={rateText} height={20} />
-      <Chart title="Latency (p99)" atMs={atMs} lines={latencies} formatValue={msText} height={5} />
+      <Chart title="Operations per second" atMs={atMs} lines={rates} formatValue={rateText} minYRange={20} />
+      <Chart title="Latency (p99)" atMs={atMs} lines={latencies} formatValue={msText} minYRange={5} />
     </section>
   );
 }

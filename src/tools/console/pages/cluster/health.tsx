@@ -29,7 +29,7 @@ const withCodeSpans = (text: string) =>
   text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 0 ? part : <code key={index}>{part}</code>));
 
 /** Only the verdict's first sentence, which names the cause, is emphasized. */
-function Heading({ sentence = '' }: { readonly sentence: string | undefined }) {
+function VerdictHeading({ sentence = '' }: { readonly sentence: string | undefined }) {
   const [cause, ...effects] = sentence.split(/(?<=\.) /);
   return (
     <h1>
@@ -63,7 +63,7 @@ export function HealthBanner({ polls, isBrief = false }: { readonly polls: PollS
   if (isBrief && health === 'healthy') return null;
   return (
     <section class={`health ${health}`}>
-      {isBrief ? <p>{sentence}</p> : <Heading sentence={sentence} />}
+      {isBrief ? <p>{sentence}</p> : <VerdictHeading sentence={sentence} />}
       {reason ?? (isBrief ? null : <Findings findings={cluster?.findings ?? []} />)}
     </section>
   );

@@ -11,8 +11,8 @@ export const Swatch = ({ nodeIndex }: { readonly nodeIndex: number }) => (
   <span class={`swatch pattern-${patternOf(nodeIndex)}`} style={{ backgroundColor: colorOf(nodeIndex) }} />
 );
 
-/** The SVG pattern definitions that `MarkedPath` refers to. */
-export const Patterns = () => (
+/** The SVG pattern definitions that `NodeColoredPath` refers to. */
+export const NodePatternDefs = () => (
   <defs>
     <pattern id="pattern-1" width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)">
       <rect width="2" height="5" />
@@ -26,7 +26,7 @@ export const Patterns = () => (
   </defs>
 );
 
-export function MarkedPath({ nodeIndex, d }: { readonly nodeIndex: number; readonly d: string }) {
+export function NodeColoredPath({ nodeIndex, d }: { readonly nodeIndex: number; readonly d: string }) {
   const pattern = patternOf(nodeIndex);
   return (
     <>

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import type { NodeSummary } from '../../messages/cluster.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
-import { ageText, bytesText, countText } from '../quantities.js';
+import { bytesText, countText, durationText } from '../quantities.js';
 import { Swatch } from './node-mark.js';
 
 type NodeTableColumn = {
@@ -30,12 +30,12 @@ const columns: readonly NodeTableColumn[] = [
     ),
   },
   { title: 'Disk free', render: ({ diskFreeBytes }) => formatOrDash(diskFreeBytes, bytesText) },
-  { title: 'Uptime', render: ({ uptimeMs }) => formatOrDash(uptimeMs, ageText) },
+  { title: 'Uptime', render: ({ uptimeMs }) => formatOrDash(uptimeMs, durationText) },
   { title: 'Version', render: ({ version }) => version ?? '–' },
 ];
 
 /** Returns the label and the style class of a node's state. */
-function stateOf({ state, condition, leaving, canBeReplaced }: NodeSummary): {
+function stateLabelOf({ state, condition, leaving, canBeReplaced }: NodeSummary): {
   readonly text: string;
   readonly kind: string;
 } {
@@ -114,7 +114,7 @@ function NodeActions({ id, condition, state, replicas, canBeReplaced }: NodeSumm
 type RowProps = { node: NodeSummary; nodeIndex: number; isManager: boolean; isStale: boolean };
 
 function NodeRow({ node, nodeIndex, isManager, isStale }: RowProps) {
-  const { text, kind: styleClass } = isStale ? { text: 'unknown', kind: '' } : stateOf(node);
+  const { text, kind: styleClass } = isStale ? { text: 'unknown', kind: '' } : stateLabelOf(node);
   return (
     <tr>
       <th scope="row">

@@ -2,9 +2,9 @@
 import { useState } from 'preact/hooks';
 import type { ClusterSummary, MoveSummary, ShardSummary } from '../../messages/cluster.js';
 import { messageOf, sendCommand } from '../api/http-client.js';
-import { copiedText, counted } from '../quantities.js';
+import { copyProgressText, countWithNoun } from '../quantities.js';
 import { arcPath } from './arcs.js';
-import { MarkedPath, Patterns, Swatch } from './node-mark.js';
+import { NodeColoredPath, NodePatternDefs, Swatch } from './node-mark.js';
 
 const outerRadius = 108;
 const leaderWidth = 22;
@@ -45,13 +45,13 @@ type SliceProps = {
   readonly nodeIndexOf: (node: string) => number;
   readonly isUnavailable: (node: string) => boolean;
   readonly isSelected: boolean;
-  readonly isThin: boolean;
+  readonly omitsGap: boolean;
   readonly select: () => void;
 };
 
-function Slice({ shard, move, nodeIndexOf, isUnavailable, isSelected, isThin, select }: SliceProps) {
+function ShardSlice({ shard, move, nodeIndexOf, isUnavailable, isSelected, omitsGap, select }: SliceProps) {
   const { id, start, end, leader } = shard;
-  const gapFraction = isThin ? 0 : 0.0012;
+  const gapFraction = omitsGap ? 0 : 0.0012;
   return (
     // biome-ignore lint/a11y/noStaticElementInteractions: for the mouse; keys go through the ring as a whole.
     <g class={isSelected ? 'slice chosen' : 'slice'} onClick={select}>
@@ -62,7 +62,7 @@ function Slice({ shard, move, nodeIndexOf, isUnavailable, isSelected, isThin, se
         const isMissing = node === null || isUnavailable(node);
         return (
           <g key={`${trackIndex} ${node}`} class={node === null ? 'nobody' : isMissing ? 'away' : kind}>
-            {isMissing ? <path d={path} /> : <MarkedPath nodeIndex={nodeIndexOf(node)} d={path} />}
+            {isMissing ? <path d={path} /> : <NodeColoredPath nodeIndex={nodeIndexOf(node)} d={path} />}
           </g>
         );
       })}
@@ -104,21 +104,21 @@ function RingDiagram({ cluster, selected, select }: { readonly cluster: ClusterS
       onKeyDown={onKeyDown}
     >
       <svg viewBox="-112 -112 224 224" aria-hidden="true">
-        <Patterns />
+        <NodePatternDefs />
         {shards.map((shard) => (
-          <Slice
+          <ShardSlice
             key={shard.id}
             shard={shard}
             move={moves.find((move) => move.shard === shard.id)}
             nodeIndexOf={nodeIndexOf}
             isUnavailable={(node) => isUnavailable(cluster, node)}
             isSelected={shard.id === selected?.id}
-            isThin={shards.length > 128}
+            omitsGap={shards.length > 128}
             select={() => select(shard.id === selected?.id ? undefined : shard)}
           />
         ))}
         <text class="large" y={movingCount > 0 ? -2 : 2}>
-          {selected === undefined ? counted(shards.length, 'shard') : `Shard ${selected.id}`}
+          {selected === undefined ? countWithNoun(shards.length, 'shard') : `Shard ${selected.id}`}
         </text>
         <text y={movingCount > 0 ? 13 : 17}>{movingCount > 0 ? `${movingCount} moving` : ''}</text>
       </svg>
@@ -180,10 +180,10 @@ function phaseText(phase: MoveSummary['phase'], snapshot: MoveSummary['snapshot'
   if (stuck !== undefined) return `stuck: ${stuck}`;
   return snapshot === null
     ? phaseLabels[phase]
-    : `${phaseLabels[phase]}: ${copiedText(snapshot.bytes, snapshot.totalBytes)}`;
+    : `${phaseLabels[phase]}: ${copyProgressText(snapshot.bytes, snapshot.totalBytes)}`;
 }
 
-function pathText(from: readonly string[], to: readonly string[]): string {
+function moveRouteText(from: readonly string[], to: readonly string[]): string {
   if (to.length === 0) return `removing from ${from.join(', ')}`;
   return from.length === 0 ? `adding to ${to.join(', ')}` : `${from.join(', ')} → ${to.join(', ')}`;
 }
@@ -193,12 +193,12 @@ function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingM
     <ul class="moves">
       {moves.map(({ shard, from, to, phase, part, snapshot, isBlocked, stuck }) => (
         <li key={shard}>
-          {shard === 0 ? 'The cluster map' : `Shard ${shard}`}: {pathText(from, to)}
+          {shard === 0 ? 'The cluster map' : `Shard ${shard}`}: {moveRouteText(from, to)}
           <small>{isBlocked ? 'blocked: the shard has no majority' : phaseText(phase, snapshot, stuck)}</small>
           {isBlocked || stuck !== undefined ? null : <progress value={part ?? undefined} />}
         </li>
       ))}
-      {waitingMoves === 0 ? null : <li class="quiet">{counted(waitingMoves, 'more move')} queued</li>}
+      {waitingMoves === 0 ? null : <li class="quiet">{countWithNoun(waitingMoves, 'more move')} queued</li>}
     </ul>
   );
 }
@@ -214,7 +214,7 @@ function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
         {nodes.map(({ id, leaders, state }, nodeIndex) => (
           <li key={id}>
             <Swatch nodeIndex={nodeIndex} />
-            {id} {leaders === null ? '' : `leads ${counted(leaders, 'data shard')}`}
+            {id} {leaders === null ? '' : `leads ${countWithNoun(leaders, 'data shard')}`}
             {state === 'up' ? null : <span class="state bad">unavailable</span>}
           </li>
         ))}

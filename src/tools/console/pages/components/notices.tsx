@@ -1,7 +1,7 @@
 /** Small parts that several views share: an error message, a table's head, and the button for the next page. */
 import type { PagedList } from '../api/query-hooks.js';
 
-export const Failure = ({ text }: { readonly text: string | undefined }) =>
+export const ErrorMessage = ({ text }: { readonly text: string | undefined }) =>
   text === undefined ? null : (
     <p class="failure" role="alert">
       {text}

@@ -1,16 +1,16 @@
 /** The detail view of one key: its value, its metadata and the available actions. */
 import { useEffect, useState } from 'preact/hooks';
-import type { BucketSummary, KeyRow, KeyValue } from '../../messages/keys.js';
+import type { BucketSummary, KeyRow, KeyWithDisplayValues } from '../../messages/keys.js';
 import { isApiError, messageOf, queryUrlOf, retryRead, sendCommand, sendQuery } from '../api/http-client.js';
 import { isReadOnly } from '../buckets/bucket-kinds.js';
 import { ConfirmDialog } from '../components/confirm-dialog.js';
-import { ageText, bytesText, counted, countText } from '../quantities.js';
+import { bytesText, countText, countWithNoun, durationText } from '../quantities.js';
 import { CrdtValue } from '../values/crdt-value.js';
 import { EditForm } from '../values/edit-form.js';
 import { ValueView } from '../values/value-view.js';
 import { Versions } from './versions.js';
 
-type ValueState = { readonly value?: KeyValue; readonly failure?: string; readonly isDeleted?: boolean };
+type ValueState = { readonly value?: KeyWithDisplayValues; readonly failure?: string; readonly isDeleted?: boolean };
 
 /** Loads a value, and reloads it whenever `version` changes or the returned function is called. */
 function useValue(bucket: string, id: string, version: string): [ValueState, () => void] {
@@ -37,18 +37,24 @@ function TtlCountdown({ expiresAtMs }: { readonly expiresAtMs: number }) {
     const timer = setInterval(() => setNowMs(Date.now()), 1000);
     return () => clearInterval(timer);
   }, []);
-  return <>{expiresAtMs > nowMs ? `expires in ${ageText(expiresAtMs - nowMs)}` : 'expired'}</>;
+  return <>{expiresAtMs > nowMs ? `expires in ${durationText(expiresAtMs - nowMs)}` : 'expired'}</>;
 }
 
 /** Describes the size and type of a value. */
-function sizeText({ values, bytes, shown }: KeyValue, merge: BucketSummary['merge']): string {
+function sizeText({ values, bytes, shown }: KeyWithDisplayValues, merge: BucketSummary['merge']): string {
   if (merge !== null && merge !== 'siblings' && merge !== 'newest') return `a ${merge}`;
   if (values > 1) return `${values} siblings`;
   const type = { text: ' of text', json: ' of JSON', bytes: '' }[shown[0]?.type ?? 'text'];
   return `${bytesText(bytes)}${type}`;
 }
 
-function ValueMetadata({ value, merge }: { readonly value: KeyValue; readonly merge: BucketSummary['merge'] }) {
+function ValueMetadata({
+  value,
+  merge,
+}: {
+  readonly value: KeyWithDisplayValues;
+  readonly merge: BucketSummary['merge'];
+}) {
   const { revision, expiresAtMs } = value;
   return (
     <p class="facts">
@@ -60,10 +66,10 @@ function ValueMetadata({ value, merge }: { readonly value: KeyValue; readonly me
 }
 
 /** Shows the siblings that concurrent writes have left, and lets the user keep one of them. */
-function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyValue; onDone: () => void }) {
+function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyWithDisplayValues; onDone: () => void }) {
   const [failure, setFailure] = useState<string>();
   const keepSibling = async (index: number): Promise<void> => {
-    const { type, data } = value.shown[index] as KeyValue['shown'][number];
+    const { type, data } = value.shown[index] as KeyWithDisplayValues['shown'][number];
     try {
       const content = type === 'bytes' ? { base64: data } : { text: data };
       const { id: key, context, expiresAtMs } = value;
@@ -94,7 +100,15 @@ function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyValue; 
   );
 }
 
-function ValuePanel({ bucket, value, onDone }: { bucket: BucketSummary; value: KeyValue; onDone: () => void }) {
+function ValuePanel({
+  bucket,
+  value,
+  onDone,
+}: {
+  bucket: BucketSummary;
+  value: KeyWithDisplayValues;
+  onDone: () => void;
+}) {
   const [onlyValue] = value.shown;
   if (bucket.merge !== null && !['siblings', 'newest'].includes(bucket.merge)) {
     return <CrdtValue bucket={bucket} value={value} onDone={onDone} />;
@@ -118,7 +132,7 @@ function KeyHeader({ name, closeUrl }: { readonly name: string; readonly closeUr
 
 type KeyAction = 'edit' | 'delete' | 'versions';
 
-type LoadedKey = { readonly id: string; readonly bucket: BucketSummary; readonly value: KeyValue };
+type LoadedKey = { readonly id: string; readonly bucket: BucketSummary; readonly value: KeyWithDisplayValues };
 
 type KeyActionsProps = LoadedKey & {
   readonly isDeleted: boolean | undefined;
@@ -167,7 +181,7 @@ function DeleteDialog({
   return (
     <ConfirmDialog
       title="Delete this key?"
-      text={`This deletes the key and its value (${counted(value.bytes, 'byte')}).`}
+      text={`This deletes the key and its value (${countWithNoun(value.bytes, 'byte')}).`}
       name={value.name}
       buttonLabel="Delete"
       onConfirm={async (typedName) => {

@@ -91,8 +91,8 @@ function watchKeys(
   };
 }
 
-/** The component must be mounted anew for another bucket or prefix. A list that is not watched reloads if `version` changes. */
-export function useKeyList(bucket: string, prefix: string, version: number): KeyList {
+/** The component must be mounted anew for another bucket or prefix. A list that is not watched reloads if `writeCount` changes. */
+export function useKeyList(bucket: string, prefix: string, writeCount: number): KeyList {
   const [isWatchRequested, setIsWatchRequested] = useState(false);
   const [liveStatus, setLiveStatus] = useState<LiveUpdateStatus>({ state: 'starting' });
   const pages = usePages<ListedKey>(async (after, signal) => {
@@ -101,7 +101,7 @@ export function useKeyList(bucket: string, prefix: string, version: number): Key
     if (after === undefined && !more) setIsWatchRequested(true);
     return { rows, next: more ? (rows.at(-1)?.id ?? null) : null };
   });
-  useOnChange(version, () => {
+  useOnChange(writeCount, () => {
     if (!isWatchRequested || liveStatus.state === 'tooMany') pages.reload();
   });
   const { next, updateRows } = pages;

@@ -1,5 +1,5 @@
 /** The state of the key browser that is kept in the URL. */
-import { addressOf } from '../address.js';
+import { viewUrlOf } from '../address.js';
 
 export type KeyBrowserLocation = {
   readonly bucket: string;
@@ -28,4 +28,4 @@ export function parseKeyLocation(query: URLSearchParams, bucket: string): KeyBro
 }
 
 export const keyLocationUrl = ({ bucket, by, text, tree, key, isNew }: KeyBrowserLocation): string =>
-  addressOf('keys', { bucket, by, [by === '' ? 'prefix' : 'text']: text, tree, key, new: isNew ? 'yes' : undefined });
+  viewUrlOf('keys', { bucket, by, [by === '' ? 'prefix' : 'text']: text, tree, key, new: isNew ? 'yes' : undefined });

@@ -3,8 +3,8 @@ import { useEffect, useState } from 'preact/hooks';
 import type { KeyRow } from '../../messages/keys.js';
 import { sendQuery } from '../api/http-client.js';
 import { type PagedList, useOnChange, usePages } from '../api/query-hooks.js';
-import { Failure, LoadMoreButton } from '../components/notices.js';
-import { counted, countText } from '../quantities.js';
+import { ErrorMessage, LoadMoreButton } from '../components/notices.js';
+import { countText, countWithNoun } from '../quantities.js';
 import { type KeyList, useKeyList } from './key-list.js';
 import { indexPrefix, type KeyBrowserLocation } from './key-location.js';
 import { KeyRows } from './key-rows.js';
@@ -17,15 +17,15 @@ export type ResultsProps = {
 };
 
 /** One step of a substring search. The user starts each further step, because a search of a large bucket is costly. */
-const searchStep = { maxPages: 10, minRows: 100 };
+const searchStepLimits = { maxPages: 10, minRows: 100 };
 
-const hasResult = ({ rows, isLoading, failure }: Pick<PagedList<unknown>, 'rows' | 'isLoading' | 'failure'>): boolean =>
+const hasLoaded = ({ rows, isLoading, failure }: Pick<PagedList<unknown>, 'rows' | 'isLoading' | 'failure'>): boolean =>
   rows.length > 0 || (!isLoading && failure === undefined);
 
 function countLabel(pages: PagedList<KeyRow>): string {
   const { rows, next, failure } = pages;
-  if (!hasResult(pages)) return failure === undefined ? 'Loading ...' : '';
-  return next === null ? counted(rows.length, 'key') : `The first ${countText(rows.length)} keys`;
+  if (!hasLoaded(pages)) return failure === undefined ? 'Loading ...' : '';
+  return next === null ? countWithNoun(rows.length, 'key') : `The first ${countText(rows.length)} keys`;
 }
 
 export const RefreshButton = ({ onClick }: { readonly onClick: () => void }) => (
@@ -62,7 +62,7 @@ function LiveStatus({ liveStatus, startWatching, next }: KeyList) {
 }
 
 /** `onRow` receives the row of the selected key whenever it changes. */
-export function PrefixList({
+export function KeysUnderPrefix({
   keyLocation,
   version,
   onRow,
@@ -77,8 +77,8 @@ export function PrefixList({
         <LiveStatus {...list} />
       </p>
       <KeyRows rows={list.rows} keyLocation={keyLocation} />
-      {list.rows.length === 0 && hasResult(list) ? <NothingFound keyLocation={keyLocation} /> : null}
-      <Failure text={list.failure} />
+      {list.rows.length === 0 && hasLoaded(list) ? <NothingFound keyLocation={keyLocation} /> : null}
+      <ErrorMessage text={list.failure} />
       <LoadMoreButton pages={list} />
     </>
   );
@@ -92,7 +92,7 @@ export function SubstringResults({ keyLocation, version }: ResultsProps) {
     const { keys = 0, until = '' } = page.searched ?? {};
     setSearched((previous) => ({ keys: keys + (after === undefined ? 0 : previous.keys), until }));
     return page;
-  }, searchStep);
+  }, searchStepLimits);
   const { rows, next, isLoading, failure, reload } = pages;
   const foundText = `${countText(rows.length)} found`;
   // A long search is repeated only on request.
@@ -107,19 +107,20 @@ export function SubstringResults({ keyLocation, version }: ResultsProps) {
       <p class="status">
         {next !== null ? (
           <span>
-            {foundText} in the first {counted(searched.keys, 'key')}, up to <span class="key">{searched.until}</span>
+            {foundText} in the first {countWithNoun(searched.keys, 'key')}, up to{' '}
+            <span class="key">{searched.until}</span>
           </span>
         ) : null}
-        {next === null && hasResult(pages) ? (
+        {next === null && hasLoaded(pages) ? (
           <span>
-            {foundText} in all {counted(searched.keys, 'key')}
+            {foundText} in all {countWithNoun(searched.keys, 'key')}
           </span>
         ) : null}
         {isLoading ? <span>Searching ...</span> : <RefreshButton onClick={reload} />}
       </p>
       <KeyRows rows={rows} keyLocation={keyLocation} />
-      {rows.length === 0 && next === null && hasResult(pages) ? <NothingFound keyLocation={keyLocation} /> : null}
-      <Failure text={failure} />
+      {rows.length === 0 && next === null && hasLoaded(pages) ? <NothingFound keyLocation={keyLocation} /> : null}
+      <ErrorMessage text={failure} />
       <LoadMoreButton pages={{ ...pages, loadMore }} text="Search further" />
     </>
   );
@@ -140,13 +141,13 @@ export function IndexResults({ keyLocation, version }: ResultsProps) {
         <RefreshButton onClick={pages.reload} />
       </p>
       <KeyRows rows={rows} keyLocation={keyLocation} />
-      {rows.length === 0 && hasResult(pages) ? (
+      {rows.length === 0 && hasLoaded(pages) ? (
         <p class="quiet">
           No key in bucket {bucket} matches. Enter a value, <code>{'>=18'}</code>, <code>18..30</code> or{' '}
           <code>an*</code>. A number that is stored as a string needs quotes: <code>"8001"</code>.
         </p>
       ) : null}
-      <Failure text={pages.failure} />
+      <ErrorMessage text={pages.failure} />
       <LoadMoreButton pages={pages} />
     </>
   );

@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { KeyFolder } from '../../messages/keys.js';
 import { sendQuery } from '../api/http-client.js';
 import { useOnChange, usePages } from '../api/query-hooks.js';
-import { Failure, LoadMoreButton } from '../components/notices.js';
+import { ErrorMessage, LoadMoreButton } from '../components/notices.js';
 import { countText } from '../quantities.js';
 import { bytesOfId } from '../values/value-formats.js';
 import { keyLocationUrl } from './key-location.js';
@@ -79,7 +79,7 @@ function TreeLevel({ folder, ...props }: ResultsProps & { readonly folder?: stri
         )}
       </ul>
       {isEmpty ? <p class="quiet">{isLoading ? 'Loading ...' : 'No keys.'}</p> : null}
-      <Failure text={failure} />
+      <ErrorMessage text={failure} />
       <LoadMoreButton pages={pages} />
     </div>
   );

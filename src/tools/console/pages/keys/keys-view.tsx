@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import type { ClusterSummary } from '../../messages/cluster.js';
 import type { BucketSummary, KeyRow } from '../../messages/keys.js';
-import { addressOf } from '../address.js';
+import { viewUrlOf } from '../address.js';
 import { isReadOnly } from '../buckets/bucket-kinds.js';
 import { BucketSelect, selectedBucketName } from '../components/bucket-select.js';
 import { SearchBox } from '../components/search-box.js';
@@ -10,11 +10,11 @@ import { isCreatedByCrdtOperation, NewCrdtKey } from '../values/crdt-value.js';
 import { EditForm } from '../values/edit-form.js';
 import { KeyDetail } from './key-detail.js';
 import { indexPrefix, type KeyBrowserLocation, keyLocationUrl, parseKeyLocation } from './key-location.js';
-import { IndexResults, PrefixList, SubstringResults } from './key-results.js';
+import { IndexResults, KeysUnderPrefix, SubstringResults } from './key-results.js';
 import { focusFirstRow } from './key-rows.js';
 import { KeyTree, LayoutSwitch } from './key-tree.js';
 
-function Search({
+function KeySearchBar({
   keyLocation,
   indexes,
 }: {
@@ -51,11 +51,11 @@ function Search({
   );
 }
 
-function Results(props: Parameters<typeof PrefixList>[0]) {
+function KeyResultsPane(props: Parameters<typeof KeysUnderPrefix>[0]) {
   const { by, text, tree } = props.keyLocation;
   if (by.startsWith(indexPrefix)) return <IndexResults {...props} />;
   if (by !== '' && text !== '') return <SubstringResults {...props} />;
-  return by === '' && tree !== '' ? <KeyTree {...props} /> : <PrefixList {...props} />;
+  return by === '' && tree !== '' ? <KeyTree {...props} /> : <KeysUnderPrefix {...props} />;
 }
 
 type DetailProps = {
@@ -65,7 +65,7 @@ type DetailProps = {
   readonly onWritten: () => void;
 };
 
-function Detail({ keyLocation, bucket, row, onWritten }: DetailProps) {
+function DetailPane({ keyLocation, bucket, row, onWritten }: DetailProps) {
   const closeUrl = keyLocationUrl({ ...keyLocation, key: '', isNew: false });
   if (keyLocation.isNew && !isReadOnly(bucket)) {
     const openKey = (id: string): void => {
@@ -111,7 +111,7 @@ export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & {
           <BucketSelect
             buckets={buckets}
             name={name}
-            addressOf={(otherBucket) => addressOf('keys', { bucket: otherBucket, tree: keyLocation.tree })}
+            addressOf={(otherBucket) => viewUrlOf('keys', { bucket: otherBucket, tree: keyLocation.tree })}
           />
           <LayoutSwitch keyLocation={keyLocation} />
           {isWritable ? (
@@ -120,23 +120,23 @@ export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & {
             </a>
           ) : null}
         </div>
-        <Search keyLocation={keyLocation} indexes={bucket?.indexes ?? []} />
+        <KeySearchBar keyLocation={keyLocation} indexes={bucket?.indexes ?? []} />
         {bucket !== undefined && isReadOnly(bucket) ? (
           <p class="status">
             <span>
-              Read-only <a href={addressOf('mirrors')}>mirror</a> of {bucket.source}
+              Read-only <a href={viewUrlOf('mirrors')}>mirror</a> of {bucket.source}
             </span>
           </p>
         ) : null}
         {bucket === undefined ? (
           <p class="quiet hint">Bucket {name} not found.</p>
         ) : (
-          <Results key={listKey} keyLocation={keyLocation} version={version} onRow={setRow} />
+          <KeyResultsPane key={listKey} keyLocation={keyLocation} version={version} onRow={setRow} />
         )}
       </section>
       {bucket === undefined ? null : (
         <section class="card detail">
-          <Detail
+          <DetailPane
             key={name}
             keyLocation={keyLocation}
             bucket={bucket}

@@ -1,6 +1,6 @@
 /** The version history of a key, if its bucket retains one. The user can restore any retained value. */
 import { useEffect, useState } from 'preact/hooks';
-import type { KeyValue, KeyVersionRow } from '../../messages/keys.js';
+import type { KeyVersionRow, KeyWithDisplayValues } from '../../messages/keys.js';
 import { messageOf, queryUrlOf, sendCommand, sendQuery } from '../api/http-client.js';
 import { countText } from '../quantities.js';
 import { ValueView } from '../values/value-view.js';
@@ -10,7 +10,7 @@ const versionLabel = ({ op, preview }: KeyVersionRow): string =>
 
 type Props = {
   readonly bucket: string;
-  readonly value: KeyValue;
+  readonly value: KeyWithDisplayValues;
   readonly isDeleted: boolean;
   readonly isWritable: boolean;
   readonly onDone: () => void;
@@ -19,7 +19,7 @@ type Props = {
 export function Versions({ bucket, value, isDeleted, isWritable, onDone }: Props) {
   const { id: key, revision, expiresAtMs } = value;
   const [versions, setVersions] = useState<readonly KeyVersionRow[]>([]);
-  const [openedVersion, setOpenedVersion] = useState<KeyValue>();
+  const [openedVersion, setOpenedVersion] = useState<KeyWithDisplayValues>();
   const [failure, setFailure] = useState<string>();
   const showError = (error: unknown): void => setFailure(messageOf(error));
   // Reload when `revision` or `isDeleted` changes, because each write adds a version.

@@ -1,27 +1,27 @@
 /** Shows the stored value next to the user's, after another client has changed the key during an edit. */
-import type { KeyValue } from '../../messages/keys.js';
+import type { KeyWithDisplayValues } from '../../messages/keys.js';
 import { isApiError, queryUrlOf, sendQuery } from '../api/http-client.js';
 import { bytesText, countText } from '../quantities.js';
-import { hexText } from './hex-text.js';
+import { hexDumpOf } from './hex-text.js';
 import { indentIfJson, markUniqueLines } from './json-text.js';
 import { bytesOf, type EditorContent } from './value-field.js';
 import { toBase64 } from './value-formats.js';
 import { ValueView } from './value-view.js';
 
 /** `theirs` is undefined if the key was deleted. */
-export type EditConflict = { readonly id: string; readonly theirs: KeyValue | undefined };
+export type EditConflict = { readonly id: string; readonly theirs: KeyWithDisplayValues | undefined };
 
-export const fetchCurrentValue = (bucket: string, key: string): Promise<KeyValue | undefined> =>
+export const fetchCurrentValue = (bucket: string, key: string): Promise<KeyWithDisplayValues | undefined> =>
   sendQuery('value', { bucket, key }).catch((error: unknown) => {
     if (isApiError(error, 'NOT_FOUND')) return undefined;
     throw error;
   });
 
-const contentKey = (value: KeyValue | undefined): string =>
+const contentFingerprint = (value: KeyWithDisplayValues | undefined): string =>
   JSON.stringify(value?.shown.map(({ bytes, data }) => `${bytes} ${data}`).sort() ?? null);
 
-export const isSameValue = (a: KeyValue | undefined, b: KeyValue | undefined): boolean =>
-  contentKey(a) === contentKey(b);
+export const isSameValue = (a: KeyWithDisplayValues | undefined, b: KeyWithDisplayValues | undefined): boolean =>
+  contentFingerprint(a) === contentFingerprint(b);
 
 const maxDumpedBytes = 4096;
 
@@ -31,7 +31,7 @@ function textOf(content: EditorContent): string {
   try {
     const bytes = bytesOf(content);
     const truncationNote = bytes.length > maxDumpedBytes ? `\n... ${bytesText(bytes.length)} in total` : '';
-    return hexText(toBase64(bytes.subarray(0, maxDumpedBytes))) + truncationNote;
+    return hexDumpOf(toBase64(bytes.subarray(0, maxDumpedBytes))) + truncationNote;
   } catch (error) {
     return (error as Error).message;
   }

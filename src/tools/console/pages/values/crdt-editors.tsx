@@ -9,7 +9,7 @@ export type CrdtValueChange = WithoutField<CrdtChange>;
 export type ApplyCrdtChange<Fields = CrdtChange> = (fields: Fields) => Promise<void>;
 type CrdtEditorProps = { readonly data: string; readonly applyChange: ApplyCrdtChange };
 
-export function Counter({ data, applyChange }: CrdtEditorProps) {
+export function CounterEditor({ data, applyChange }: CrdtEditorProps) {
   const [amountText, setAmountText] = useState('1');
   const amount = Number(amountText);
   const add = (sign: 1 | -1) => () => applyChange({ op: 'incr', by: sign * amount });
@@ -38,7 +38,7 @@ export function Counter({ data, applyChange }: CrdtEditorProps) {
 
 export type SetMemberValue = string | { readonly base64: string };
 
-export function MemberSet({ data, applyChange }: CrdtEditorProps) {
+export function SetEditor({ data, applyChange }: CrdtEditorProps) {
   const [member, setMember] = useState('');
   const members: readonly SetMemberValue[] = JSON.parse(data);
   const add = async (event: Event): Promise<void> => {
@@ -91,7 +91,7 @@ export function MemberSet({ data, applyChange }: CrdtEditorProps) {
   );
 }
 
-export function Flag({ data, applyChange }: CrdtEditorProps) {
+export function FlagEditor({ data, applyChange }: CrdtEditorProps) {
   const isOn = data === 'true';
   return (
     <label class="line flag">

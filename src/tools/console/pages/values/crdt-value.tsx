@@ -1,14 +1,14 @@
 /** Displays, edits and creates the CRDT values of leaderless buckets: counters, sets, flags and maps. */
 import { useState } from 'preact/hooks';
-import type { BucketSummary, KeyValue } from '../../messages/keys.js';
+import type { BucketSummary, KeyWithDisplayValues } from '../../messages/keys.js';
 import type { CrdtChange } from '../../messages/requests.js';
 import { messageOf, queryUrlOf, sendCommand } from '../api/http-client.js';
-import { type ApplyCrdtChange, Counter, Flag, MemberSet } from './crdt-editors.js';
-import { MapValue, NewFieldForm } from './map-value.js';
+import { type ApplyCrdtChange, CounterEditor, FlagEditor, SetEditor } from './crdt-editors.js';
+import { MapEditor, NewFieldForm } from './map-value.js';
 import { ValueView } from './value-view.js';
 
-type Props = { readonly bucket: BucketSummary; readonly value: KeyValue; readonly onDone: () => void };
-const editors = { counter: Counter, set: MemberSet, flag: Flag, map: MapValue };
+type Props = { readonly bucket: BucketSummary; readonly value: KeyWithDisplayValues; readonly onDone: () => void };
+const editors = { counter: CounterEditor, set: SetEditor, flag: FlagEditor, map: MapEditor };
 
 export function CrdtValue({ bucket, value, onDone }: Props) {
   const [failure, setFailure] = useState<string>();

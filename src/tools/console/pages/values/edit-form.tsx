@@ -3,19 +3,19 @@
  * lost.
  */
 import { useState } from 'preact/hooks';
-import type { BucketSummary, KeyValue } from '../../messages/keys.js';
+import type { BucketSummary, KeyWithDisplayValues } from '../../messages/keys.js';
 import { isApiError, messageOf, sendCommand } from '../api/http-client.js';
-import { ageText } from '../quantities.js';
+import { durationText } from '../quantities.js';
 import { ConflictView, type EditConflict, fetchCurrentValue, isSameValue } from './conflict.js';
 import { indentedJson, jsonSyntaxError } from './json-text.js';
 import { JsonWarning } from './json-warning.js';
 import { bytesOf, contentOf, type EditorContent, ValueField } from './value-field.js';
-import { idOf, toBase64 } from './value-formats.js';
+import { keyIdOf, toBase64 } from './value-formats.js';
 
 type Props = {
   readonly bucket: BucketSummary;
   /** Undefined for a new key. */
-  readonly value?: KeyValue;
+  readonly value?: KeyWithDisplayValues;
   /** Called with the id of the key that was written. */
   readonly onDone: (id: string) => void;
   readonly onCancel: () => void;
@@ -30,7 +30,7 @@ const isJson = (text: string): boolean => {
 };
 
 /** When the written value expires: at the same time as the one that it replaces, or after a new TTL. */
-function useExpiry(value: KeyValue | undefined, activeConflict: EditConflict | undefined) {
+function useExpiry(value: KeyWithDisplayValues | undefined, activeConflict: EditConflict | undefined) {
   const [ttl, setTtl] = useState('');
   const [keepsExpiry, setKeepsExpiry] = useState(true);
   // The expiry that can be kept is that of the replaced value. With an older one, the key would vanish too early.
@@ -53,13 +53,13 @@ function useEdit({ bucket, value: latestValue, onDone }: Props) {
   const [failure, setFailure] = useState<string>();
   const [isBusy, setIsBusy] = useState(false);
 
-  const id = value?.id ?? idOf(name);
+  const id = value?.id ?? keyIdOf(name);
   const activeConflict = conflict?.id === id ? conflict : undefined;
   const activeWarning = warning?.content === content ? warning.text : undefined;
   const expiry = useExpiry(value, activeConflict);
 
   /** Replaces `baseValue`, or creates the key if that is undefined. Shows both values if the key has changed since. */
-  const write = async (bytes: Uint8Array, baseValue: KeyValue | undefined): Promise<void> => {
+  const write = async (bytes: Uint8Array, baseValue: KeyWithDisplayValues | undefined): Promise<void> => {
     // A leaderless bucket has no conditional writes, so compare first.
     if (bucket.merge !== null) {
       const theirs = await fetchCurrentValue(bucket.name, id);
@@ -143,7 +143,7 @@ function ExpiryFields({ bucket, expiry }: { bucket: BucketSummary; expiry: Retur
             checked={keepsExpiry}
             onChange={({ currentTarget }) => setKeepsExpiry(currentTarget.checked)}
           />
-          <span>Keep the current expiry (in {ageText(expiresAtMs - Date.now())})</span>
+          <span>Keep the current expiry (in {durationText(expiresAtMs - Date.now())})</span>
         </label>
       )}
       {expiresAtMs !== null && keepsExpiry ? null : (
@@ -153,7 +153,7 @@ function ExpiryFields({ bucket, expiry }: { bucket: BucketSummary; expiry: Retur
             value={ttl}
             placeholder={
               bucket.ttlMs > 0
-                ? `${ageText(bucket.ttlMs)} (the bucket's default)`
+                ? `${durationText(bucket.ttlMs)} (the bucket's default)`
                 : 'No expiry. For example: 90s, 1h30m, 7d'
             }
             onInput={({ currentTarget }) => {

@@ -5,7 +5,7 @@ const rowBytes = 16;
 
 const asciiOf = (byte: number): string => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : '·');
 
-export function hexText(base64: string): string {
+export function hexDumpOf(base64: string): string {
   const bytes = fromBase64(base64);
   const rows: string[] = [];
   for (let offset = 0; offset < bytes.length; offset += rowBytes) {

@@ -2,10 +2,10 @@
 import { useState } from 'preact/hooks';
 import {
   type ApplyCrdtChange,
-  Counter,
+  CounterEditor,
   type CrdtValueChange,
-  Flag,
-  MemberSet,
+  FlagEditor,
+  SetEditor,
   type SetMemberValue,
 } from './crdt-editors.js';
 import { useJsonCheck } from './json-warning.js';
@@ -45,10 +45,10 @@ function FieldEditor({
   readonly applyChange: ApplyCrdtChange<CrdtValueChange>;
 }) {
   if (typeof value === 'string') return <TextFieldEditor key={value} value={value} applyChange={applyChange} />;
-  if (typeof value === 'number') return <Counter data={String(value)} applyChange={applyChange} />;
-  if (typeof value === 'boolean') return <Flag data={String(value)} applyChange={applyChange} />;
+  if (typeof value === 'number') return <CounterEditor data={String(value)} applyChange={applyChange} />;
+  if (typeof value === 'boolean') return <FlagEditor data={String(value)} applyChange={applyChange} />;
   if ('base64' in value) return <code>{value.base64} (base64)</code>;
-  return <MemberSet data={JSON.stringify(value)} applyChange={applyChange} />;
+  return <SetEditor data={JSON.stringify(value)} applyChange={applyChange} />;
 }
 
 const fieldKinds = {
@@ -101,7 +101,7 @@ export function NewFieldForm({ applyChange }: { readonly applyChange: ApplyCrdtC
   );
 }
 
-export function MapValue({ data, applyChange }: { readonly data: string; readonly applyChange: ApplyCrdtChange }) {
+export function MapEditor({ data, applyChange }: { readonly data: string; readonly applyChange: ApplyCrdtChange }) {
   const fields = Object.entries(JSON.parse(data) as Readonly<Record<string, MapFieldValue>>);
   return (
     <>

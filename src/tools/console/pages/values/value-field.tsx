@@ -1,6 +1,6 @@
 /** The input for a value: text, hex, base64 or a file upload. */
 import { useState } from 'preact/hooks';
-import type { KeyValue } from '../../messages/keys.js';
+import type { KeyWithDisplayValues } from '../../messages/keys.js';
 import { messageOf } from '../api/http-client.js';
 import { bytesText } from '../quantities.js';
 import { formatBytesAs, fromBase64, parseBytes, type ValueInputFormat } from './value-formats.js';
@@ -19,7 +19,7 @@ const contentFromBytes = (form: ValueInputFormat, bytes: Uint8Array): EditorCont
 };
 
 /** Returns the initial content of the editor. Siblings are concatenated, so that the user can merge them. */
-export function contentOf(value: KeyValue | undefined): EditorContent {
+export function contentOf(value: KeyWithDisplayValues | undefined): EditorContent {
   const displayValues = value?.shown ?? [];
   if (displayValues.some(({ isCut }) => isCut)) return { form: 'file', file: undefined };
   const [firstValue] = displayValues;

@@ -14,7 +14,7 @@ export function toBase64(bytes: Uint8Array): string {
 }
 
 /** Encodes the name of a key like `KeyRow.id`. */
-export const idOf = (name: string): string =>
+export const keyIdOf = (name: string): string =>
   toBase64(new TextEncoder().encode(name)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 
 /** The bytes of a `KeyRow.id`, one per character. Such strings compare like their keys. */

@@ -1,11 +1,11 @@
 /** Displays a value as text, JSON or a hex dump. Its content is never interpreted as HTML. */
 import type { DisplayValue } from '../../messages/keys.js';
 import { bytesText } from '../quantities.js';
-import { hexText } from './hex-text.js';
+import { hexDumpOf } from './hex-text.js';
 import { tokenizeJson } from './json-text.js';
 
 function ValueContent({ type, data }: DisplayValue) {
-  if (type === 'bytes') return <>{hexText(data)}</>;
+  if (type === 'bytes') return <>{hexDumpOf(data)}</>;
   if (type === 'text') return <>{data}</>;
   return (
     <>

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type NodeId, nodeId, type RingraftError } from '../../../../../src/base/index.js';
-import { nodeSubject, type Operation, OperationKind } from '../../../../../src/protocol/wire/index.js';
+import { nodeOperationsSubject, type Operation, OperationKind } from '../../../../../src/protocol/wire/index.js';
 import {
   type ClientFixture,
   type ClientFixtureOptions,
@@ -19,7 +19,7 @@ const atHome = (options: ClientFixtureOptions = {}): Promise<ClientFixture> =>
 /** The nodes that were sent a message on their subjects. */
 function askedOverNats({ bus, cluster }: ClientFixture): NodeId[] {
   const subjects = bus.published.map(({ subject }) => subject);
-  return cluster.nodes.filter((node) => subjects.includes(nodeSubject(cluster.map.cluster, node)));
+  return cluster.nodes.filter((node) => subjects.includes(nodeOperationsSubject(cluster.map.cluster, node)));
 }
 
 test('the in-process node is called without NATS, the other nodes over NATS', async (t) => {

@@ -3,9 +3,14 @@ import test from '#ava';
 import { shardId } from '../../../../../src/base/index.js';
 import { abortSignal } from '../../../../../src/client/core/index.js';
 import { retryReasonOf } from '../../../../../src/client/routing/pipeline/operation-errors.js';
-import { maxSpan, SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
+import { maxSequenceWindowSize, SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
 import { ringHash } from '../../../../../src/protocol/ring/index.js';
-import { blankResult, codeNumber, locksHeldMessage, RefusalReason } from '../../../../../src/protocol/wire/index.js';
+import {
+  blankResult,
+  codeNumber,
+  locksSuspendedMessage,
+  RefusalReason,
+} from '../../../../../src/protocol/wire/index.js';
 import { type ClientFixture, rejectionOf, startFixture } from '../../../../support/fakes/client-fixture.js';
 
 const calls: Record<string, (client: ClientFixture['client'], options: object) => Promise<unknown>> = {
@@ -73,7 +78,7 @@ for (const isNodeClient of [false, true]) {
     const { clock, cluster, client } = await startFixture({ shards: 2, isNodeClient });
     const isDown = (key: Buffer): boolean => ringHash(key) < 2 ** 31;
     cluster.script = ({ key }) => (isDown(key) ? 'lost' : undefined);
-    const keys = Array.from({ length: 2.2 * maxSpan }, (_, at) => Buffer.from(`k${at}`));
+    const keys = Array.from({ length: 2.2 * maxSequenceWindowSize }, (_, at) => Buffer.from(`k${at}`));
     for (const key of keys.filter(isDown)) client.put('default', key, 'v').catch(() => {});
     await t.notThrowsAsync(clock.until(client.put('default', keys.find((key) => !isDown(key)) ?? '', 'v'), 100));
     await clock.until(client.close());
@@ -100,5 +105,5 @@ test('the reason makes BUSY final, and the text only in a response without one',
   const busy = { ...blankResult(), code: codeNumber('BUSY'), message: 'any text' };
   t.is(retryReasonOf(busy), 'busy');
   for (const reason of Object.values(RefusalReason)) t.is(retryReasonOf({ ...busy, reason }), undefined);
-  t.is(retryReasonOf({ ...busy, message: locksHeldMessage }), undefined);
+  t.is(retryReasonOf({ ...busy, message: locksSuspendedMessage }), undefined);
 });

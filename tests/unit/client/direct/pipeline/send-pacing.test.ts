@@ -27,7 +27,7 @@ function pacingOf(inFlightBefore: number) {
     node,
   );
   const call = (count: number, isLeaderLocal = false): void => {
-    for (let at = 0; at < count; at++) pacing.request(isLeaderLocal);
+    for (let at = 0; at < count; at++) pacing.scheduleSend(isLeaderLocal);
     toSend += count;
     inFlight += count;
   };

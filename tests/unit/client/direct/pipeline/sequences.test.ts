@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type ShardId, shardId } from '../../../../../src/base/index.js';
-import { maxSpan, SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
+import { maxSequenceWindowSize, SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
 import { startFixture } from '../../../../support/fakes/client-fixture.js';
 import { refusal, type ScriptVerdict } from '../../../../support/fakes/fake-cluster.js';
 import { fc } from '../../../../support/fast-check.js';
@@ -44,12 +44,12 @@ test('ackedBelow is the lowest unsettled sequence of the shard, whatever the ord
 test('a shard’s window is full when its oldest write is too far back, another shard’s is not', (t) => {
   const window = new SequenceWindow();
   const first = window.allocate(shardId(1));
-  for (let at = 1; at < maxSpan; at++) window.settle(shardId(1), window.allocate(shardId(1)));
+  for (let at = 1; at < maxSequenceWindowSize; at++) window.settle(shardId(1), window.allocate(shardId(1)));
   t.false(window.hasCapacity(shardId(1)));
   t.true(window.hasCapacity(shardId(2)));
   window.settle(shardId(1), first);
   t.true(window.hasCapacity(shardId(1)));
-  t.is(window.ackedBelow(shardId(1)), maxSpan + 1);
+  t.is(window.ackedBelow(shardId(1)), maxSequenceWindowSize + 1);
 });
 
 test('after the arcs change, ackedBelow of every shard waits for all earlier unsettled writes', (t) => {
@@ -76,7 +76,7 @@ test('unsettled writes that a new shard may inherit count towards its window', (
   const window = new SequenceWindow();
   const [old, next] = [shardId(1), shardId(2)];
   const first = window.allocate(old);
-  for (let at = 1; at < maxSpan - 1; at++) window.settle(old, window.allocate(old));
+  for (let at = 1; at < maxSequenceWindowSize - 1; at++) window.settle(old, window.allocate(old));
   window.onArcsChanged();
   t.true(window.hasCapacity(next));
   window.allocate(next);

@@ -18,7 +18,8 @@ test('the steps of a shard that is down do not count against another shard', asy
       started++;
       return submit({ key: emptyBytes } as never, 5000);
     };
-    for (let at = 0; at < attempts; at++) void window.run([id], new TransactionExecution(clock), 5000, attempt);
+    for (let at = 0; at < attempts; at++)
+      void window.runWhenCapacity([id], new TransactionExecution(clock), 5000, attempt);
     return started;
   };
   t.is(startedOf(600), 512);

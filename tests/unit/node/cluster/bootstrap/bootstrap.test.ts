@@ -6,7 +6,7 @@ import {
   type BootstrapResult,
   decideBootstrap,
 } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
-import { checkConfiguration, foundingMap } from '../../../../../src/node/cluster/bootstrap/founding-map.js';
+import { checkConfigMatchesCluster, foundingMap } from '../../../../../src/node/cluster/bootstrap/founding-map.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import {
   adminSubject,
@@ -197,7 +197,7 @@ test('a configuration is compared with the bootstrap settings, not with later ch
   const founded = aMap(8, [n1, n2, n3], { epoch: 9 });
   const refusal = (own: ClusterMap, known = founded): string => {
     try {
-      checkConfiguration(own, known);
+      checkConfigMatchesCluster(own, known);
       return 'accepted';
     } catch (error) {
       return isRingraftError(error, 'CONFIG') ? error.message : String(error);
@@ -238,7 +238,7 @@ test('a cluster bootstrapped with a leaderless bucket starts at the feature leve
   t.like(found('leaderless'), { level: 5, buckets: [{ mode: 'leaderless', merging }] });
   t.false('level' in found('consistent'), 'it rises once all nodes are there');
   const message = /buckets is carts \(1\), but was carts \(1, siblings\) at bootstrap/;
-  t.throws(() => checkConfiguration(found('consistent'), found('leaderless')), { code: 'CONFIG', message });
+  t.throws(() => checkConfigMatchesCluster(found('consistent'), found('leaderless')), { code: 'CONFIG', message });
 });
 
 test('no cluster is bootstrapped with more shards than max_payload allows, but one that has them starts', async (t) => {

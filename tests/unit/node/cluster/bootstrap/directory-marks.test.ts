@@ -22,7 +22,7 @@ async function begin(origin: NodeOrigin, highestLevel: number, saved?: ClusterMa
   const bus = new LocalBus(clock);
   const actions: string[] = [];
   const nodeMetadata = {
-    firstStart: async () => (saved === undefined ? 'none' : 'done'),
+    firstStartStage: async () => (saved === undefined ? 'none' : 'done'),
     savedMap: async () => (saved === undefined ? undefined : encodeSavedMap(saved)),
     saveMap: async () => void actions.push('saved'),
   } as unknown as NodeMetadata;

@@ -1,7 +1,7 @@
 /** Goal: a node takes no map of another cluster when it starts, joins or hears of a recovery. Method: scripted responders. */
 import test from '#ava';
 import { decideBootstrap } from '../../../../../src/node/cluster/bootstrap/bootstrap.js';
-import { admitMap } from '../../../../../src/node/cluster/bootstrap/directory-marks.js';
+import { markDirectoryForMap } from '../../../../../src/node/cluster/bootstrap/directory-marks.js';
 import { joinCluster } from '../../../../../src/node/cluster/bootstrap/joining.js';
 import { GenerationWatch } from '../../../../../src/node/cluster/recovery/generations.js';
 import { claimDataDirectory } from '../../../../../src/node/daemon/data-directory/identity.js';
@@ -56,8 +56,8 @@ test('a directory keeps its first id and the format of release 0.3, and saves no
     text = written;
   };
   const claim = () => claimDataDirectory('data', { cluster: 'test', nodeId: n1 }, { read: async () => text, write });
-  await admitMap(own, await claim(), {});
-  const refused = admitMap({ ...foreign, level: 16 }, await claim(), {}, async () => t.fail('saved'));
+  await markDirectoryForMap(own, await claim(), {});
+  const refused = markDirectoryForMap({ ...foreign, level: 16 }, await claim(), {}, async () => t.fail('saved'));
   await t.throwsAsync(refused, { code: 'CONFIG', message: /another cluster named test, with id a{16}/ });
   t.deepEqual(JSON.parse(text ?? ''), { formatVersion: 15, cluster: 'test', nodeId: 'n1', clusterId: ownId });
 });

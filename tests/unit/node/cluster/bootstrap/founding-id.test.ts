@@ -1,7 +1,7 @@
 /** Goal: founders agree on one cluster id, or on having none. Method: a table of the responses that a founder has. */
 import test from '#ava';
 import { type NodeId, systemRandom } from '../../../../../src/base/index.js';
-import { FoundingId } from '../../../../../src/node/cluster/bootstrap/founding-id.js';
+import { ClusterIdAgreement } from '../../../../../src/node/cluster/bootstrap/founding-id.js';
 import type { FoundingResponse } from '../../../../../src/protocol/wire/index.js';
 import { aMap, n1, n2, n3 } from '../fake-system.js';
 
@@ -11,7 +11,7 @@ const released: FoundingResponse = { founding: 'new' };
 const begun: FoundingResponse = { founding: 'founding', clusterId: id };
 
 const founder = (self: NodeId, responses: Record<string, FoundingResponse>) =>
-  new FoundingId(
+  new ClusterIdAgreement(
     aMap(1, [n3, n1, n2]),
     self,
     new Map(Object.entries(responses) as [NodeId, FoundingResponse][]),

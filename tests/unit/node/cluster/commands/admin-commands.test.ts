@@ -170,7 +170,7 @@ test('decommission: a node that replicas are still leaving is not removed', (t) 
 });
 
 test('setNode: zone and weight change together or alone; a repeat changes nothing', (t) => {
-  const set = (fields: object) => orders.setNode(four, { op: 'setNode', node: 'n2', ...fields });
+  const set = (fields: object) => orders.setNodeAttributes(four, { op: 'setNode', node: 'n2', ...fields });
   t.like(nodeIn(after(four, set({ zone: 'b' })), n2), { zone: 'b', weight: 1 });
   t.like(nodeIn(after(four, set({ weight: 3 })), n2), { zone: 'z', weight: 3 });
   t.like(nodeIn(after(four, set({ zone: 'b', weight: 3 })), n2), { zone: 'b', weight: 3 });
@@ -185,7 +185,7 @@ test('setNode: zone and weight change together or alone; a repeat changes nothin
     'BAD_REQUEST',
   );
   t.is(
-    refusal(() => orders.setNode(four, { op: 'setNode', node: 'n9', weight: 2 })),
+    refusal(() => orders.setNodeAttributes(four, { op: 'setNode', node: 'n9', weight: 2 })),
     'NOT_FOUND',
   );
 });

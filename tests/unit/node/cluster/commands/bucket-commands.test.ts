@@ -6,7 +6,7 @@ import {
   createBucket,
   removeBucket,
   renameBucket,
-  renewBuckets,
+  replaceWithEmptyBuckets,
 } from '../../../../../src/node/cluster/commands/bucket-commands.js';
 import { applyChange } from '../../../../../src/node/cluster/map/map-changes.js';
 import type { ChangeDraft } from '../../../../../src/node/cluster/map/map-keeper.js';
@@ -289,25 +289,25 @@ test('renewBuckets: one change gives the buckets new ids, with their settings an
   ];
   const map = aMap(1, [n1, n2, n3], { buckets, level: newestFeatureLevel });
   const order = { op: 'renewBuckets', ids: [3, 2, 2] } as const;
-  const next = after(map, renewBuckets(map, order, 70));
+  const next = after(map, replaceWithEmptyBuckets(map, order, 70));
   t.deepEqual(next.buckets, [
     buckets[0],
     buckets[3],
     aBucket({ ...users, id: bucketId(5) }),
     aBucket({ ...log, id: bucketId(6), ringTag: 6, createdAtMs: 70 }),
   ]);
-  t.is(renewBuckets(next, order, 80), undefined, 'a retry changes nothing');
-  t.throws(() => renewBuckets(map, { ...order, ids: [2, 4] }, 70), {
+  t.is(replaceWithEmptyBuckets(next, order, 80), undefined, 'a retry changes nothing');
+  t.throws(() => replaceWithEmptyBuckets(map, { ...order, ids: [2, 4] }, 70), {
     code: 'BAD_REQUEST',
     message: /bucket copy: it is a mirror/,
   });
-  t.throws(() => renewBuckets({ ...map, level: 14 }, order, 70), { message: /requires feature level 15,/ });
+  t.throws(() => replaceWithEmptyBuckets({ ...map, level: 14 }, order, 70), { message: /requires feature level 15,/ });
 });
 
 test('renewBuckets: a leaderless bucket begins at the new epoch, and has never been shared', (t) => {
   const settings = { kind: 'set', writeQuorum: 2, readQuorum: 2, isStrict: false } as const;
   const carts = aBucket({ mode: 'leaderless', merging: { ...settings, since: 1, sharedSince: 1 } });
   const map = aMap(1, [n1, n2, n3], { buckets: [carts], level: newestFeatureLevel });
-  const next = after(map, renewBuckets(map, { op: 'renewBuckets', ids: [carts.id] }, 70));
+  const next = after(map, replaceWithEmptyBuckets(map, { op: 'renewBuckets', ids: [carts.id] }, 70));
   t.deepEqual(next.buckets[0]?.merging, { ...settings, since: next.epoch });
 });

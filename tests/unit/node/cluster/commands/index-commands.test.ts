@@ -5,7 +5,7 @@ import { configureBucket } from '../../../../../src/node/cluster/commands/bucket
 import { createIndex, dropIndex, setUnique } from '../../../../../src/node/cluster/commands/index-commands.js';
 import { applyChange } from '../../../../../src/node/cluster/map/map-changes.js';
 import type { ChangeDraft } from '../../../../../src/node/cluster/map/map-keeper.js';
-import { type ClusterMap, maxClusterIndexes, maxIndexes } from '../../../../../src/protocol/wire/index.js';
+import { type ClusterMap, maxClusterIndexes, maxIndexesPerBucket } from '../../../../../src/protocol/wire/index.js';
 import { aBucket } from '../../../../support/builders/maps.js';
 import { aMap, n1, n2, n3 } from '../fake-system.js';
 
@@ -50,7 +50,7 @@ test('an invalid index definition is refused', (t) => {
   refused(() => createIndex({ ...map, level: 6 }, create('email', '$.email')), 'BAD_REQUEST', /feature level 7/);
   refused(() => dropIndex(first, drop('mail')), 'NOT_FOUND', /its indexes are: email/);
   let full = map;
-  for (let at = 0; at < maxIndexes; at++) full = after(full, createIndex(full, create(`i${at}`, '$.a')));
+  for (let at = 0; at < maxIndexesPerBucket; at++) full = after(full, createIndex(full, create(`i${at}`, '$.a')));
   refused(() => createIndex(full, create('more', '$.a')), 'BAD_REQUEST', /maximum of 16/);
 });
 

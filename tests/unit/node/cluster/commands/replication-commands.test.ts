@@ -4,14 +4,18 @@
  */
 import test from '#ava';
 import { isRingraftError, levelFor, nodeId, systemShardId } from '../../../../../src/base/index.js';
-import { checkConfiguration, foundingMap } from '../../../../../src/node/cluster/bootstrap/founding-map.js';
+import { checkConfigMatchesCluster, foundingMap } from '../../../../../src/node/cluster/bootstrap/founding-map.js';
 import * as orders from '../../../../../src/node/cluster/commands/admin-commands.js';
 import { applyChange } from '../../../../../src/node/cluster/map/map-changes.js';
 import type { ChangeDraft } from '../../../../../src/node/cluster/map/map-keeper.js';
-import { plannedShards, replicaNodesOf, withTargetNodes } from '../../../../../src/node/cluster/placement/planning.js';
+import {
+  planMovesIgnoringSpace,
+  replicaNodesOf,
+  withTargetNodes,
+} from '../../../../../src/node/cluster/placement/planning.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapNode, RequestedBucketSettings } from '../../../../../src/protocol/wire/index.js';
-import { spreadWarnings } from '../../../../../src/tools/ring-view/index.js';
+import { failureDomainWarnings } from '../../../../../src/tools/ring-view/index.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../../../support/builders/maps.js';
 
 test.before(() => initHash());
@@ -86,7 +90,7 @@ test('changes that older nodes would handle differently wait for the feature lev
   const all = [
     () => orders.changeSettings(map, { replication: 5 }),
     () => orders.changeSettings(map, { leaderRegions: ['eu'] }),
-    () => orders.setNode(map, { op: 'setNode', node: 'n1', host: 'm1' }),
+    () => orders.setNodeAttributes(map, { op: 'setNode', node: 'n1', host: 'm1' }),
     () => joined(map, { region: 'eu' }),
   ];
   for (const order of all)
@@ -99,7 +103,7 @@ test('a configuration may name any replication once an admin command has set it'
   t.is(map.replication, 5);
   for (const replication of [3, 5])
     t.is(
-      respond(() => checkConfiguration(founded(five, replication), map)),
+      respond(() => checkConfigMatchesCluster(founded(five, replication), map)),
       'done',
     );
 });
@@ -122,7 +126,7 @@ test('a shard that is gaining replicas cannot be stopped or moved manually', (t)
 
 test('hosts and regions are set, validated and removed', (t) => {
   const map = running(five);
-  const set = (on: ClusterMap, said: Said) => orders.setNode(on, { op: 'setNode', node: 'n1', ...said });
+  const set = (on: ClusterMap, said: Said) => orders.setNodeAttributes(on, { op: 'setNode', node: 'n1', ...said });
   const named = after(map, set(map, { host: 'm1', region: 'eu' }));
   t.like(named.nodes[0], { host: 'm1', region: 'eu' });
   t.is(set(named, { host: 'm1' }), undefined);
@@ -145,9 +149,9 @@ test('hosts and regions are set, validated and removed', (t) => {
 
 test('the system shard moves to a newly added third region', (t) => {
   const two = running(inRegions('eu', 'eu', 'us', 'us'));
-  t.false(plannedShards(two).some(({ shardId }) => shardId === systemShardId));
+  t.false(planMovesIgnoringSpace(two).some(({ shardId }) => shardId === systemShardId));
   const homes =
-    plannedShards(after(two, joined(two, { region: 'asia' }))).find(({ shardId }) => shardId === systemShardId)
+    planMovesIgnoringSpace(after(two, joined(two, { region: 'asia' }))).find(({ shardId }) => shardId === systemShardId)
       ?.replicaNodes ?? [];
   t.deepEqual(
     homes.filter((id) => !replicaNodesOf(two.system).includes(id)),
@@ -157,7 +161,7 @@ test('the system shard moves to a newly added third region', (t) => {
 
 test('a status says what the loss of a host or a region would stop', (t) => {
   const warnings = (nodes: readonly Said[], replication = 3): string =>
-    spreadWarnings(running(nodes, replication)).join('\n');
+    failureDomainWarnings(running(nodes, replication)).join('\n');
   t.is(warnings(five), '');
   t.is(warnings(onHosts('a', 'a', 'b', 'c')), '');
   t.is(warnings(inRegions('eu', 'eu', 'us', 'us', 'asia'), 5), '');

@@ -1,7 +1,7 @@
 /** Goal: a change produces exactly the next map, and an invalid map is never accepted. */
 import test from '#ava';
 import { bucketId, type NodeId, systemShardId } from '../../../../../src/base/index.js';
-import { applyChange, checkMap } from '../../../../../src/node/cluster/map/map-changes.js';
+import { applyChange, assertMapInvariants } from '../../../../../src/node/cluster/map/map-changes.js';
 import type { ClusterMap, MapChange } from '../../../../../src/protocol/wire/index.js';
 import { aBucket, aMapNode, defaultClusterSettings } from '../../../../support/builders/maps.js';
 import { aMap, moving, n1, n2, n3, n4 } from '../fake-system.js';
@@ -64,9 +64,9 @@ test('invalid maps are refused: duplicate nodes and replicas, replicas on unknow
     [moving(map, systemShardId, [n4], []), /shard 0 is on n4/],
     [moving(map, 3, [], [n1]), /shard 3 has no replica/],
   ];
-  for (const [each, message] of wrong) t.throws(() => checkMap(each), { message });
+  for (const [each, message] of wrong) t.throws(() => assertMapInvariants(each), { message });
   t.throws(() => applyChange(map, change({ removedNodes: [n3] })), { message: /n3, which is not in the map/ });
-  t.notThrows(() => checkMap(map));
+  t.notThrows(() => assertMapInvariants(map));
 });
 
 test('from feature level 3 on the map remembers removed buckets by their ids alone, also those it had marked', (t) => {
@@ -93,5 +93,7 @@ test('buckets are ordered by id, one that is named again is replaced, and names 
   const again = { ...five, id: bucketId(4) };
   t.deepEqual(applyChange(third, change({ epoch: 4, buckets: [again] })).buckets, [...map.buckets, again, removed]);
   t.throws(() => applyChange(next, change({ epoch: 3, buckets: [again] })), { message: /two buckets have one name/ });
-  t.throws(() => checkMap({ ...map, buckets: [five, removed] }), { message: /a bucket id is in the map twice/ });
+  t.throws(() => assertMapInvariants({ ...map, buckets: [five, removed] }), {
+    message: /a bucket id is in the map twice/,
+  });
 });

@@ -5,10 +5,10 @@ import test from '#ava';
 import { type NodeId, type ShardId, systemShardId } from '../../../../../src/base/index.js';
 import {
   holdsNoReplicas,
-  leadersToSpread,
   movesInFlight,
-  plannedShards,
+  planMovesIgnoringSpace,
   replicaNodesOf,
+  shardsWithNewLeaders,
   withTargetNodes,
 } from '../../../../../src/node/cluster/placement/planning.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
@@ -26,10 +26,10 @@ const withNodes = (map: ClusterMap, ...nodes: readonly MapNode[]): ClusterMap =>
 const condition = (map: ClusterMap, id: NodeId, next: MapNode['condition']): ClusterMap =>
   withNodes(map, { ...(map.nodes.find((node) => node.id === id) as MapNode), condition: next });
 const plan = (map: ClusterMap): ReadonlyMap<number, readonly NodeId[]> =>
-  new Map(plannedShards(map).map(({ shardId, replicaNodes }) => [shardId, replicaNodes]));
+  new Map(planMovesIgnoringSpace(map).map(({ shardId, replicaNodes }) => [shardId, replicaNodes]));
 
 test('a map in balance stays as it is', (t) => {
-  t.deepEqual(plannedShards(aMap(12, [n1, n2, n3])), []);
+  t.deepEqual(planMovesIgnoringSpace(aMap(12, [n1, n2, n3])), []);
 });
 
 test('a new node gets its share, and the system shard stays where it is', (t) => {
@@ -46,9 +46,9 @@ test('a new node gets its share, and the system shard stays where it is', (t) =>
 test('without rebalancing a new node gets nothing, and a leaving node is still emptied', (t) => {
   const still = { ...defaultClusterSettings, rebalance: false };
   const grown = withNodes(aMap(12, [n1, n2, n3], { settings: still }), aMapNode(n4));
-  t.deepEqual(plannedShards(grown), []);
+  t.deepEqual(planMovesIgnoringSpace(grown), []);
   const draining = condition(grown, n2, 'draining');
-  t.is(plannedShards(draining).length, 13, 'every shard and the system shard had a replica there');
+  t.is(planMovesIgnoringSpace(draining).length, 13, 'every shard and the system shard had a replica there');
 });
 
 test('all shards of a leaving node are planned, and no other node loses a replica', (t) => {
@@ -63,7 +63,7 @@ test('all shards of a leaving node are planned, and no other node loses a replic
 
 test('with fewer nodes than replicas nothing is planned', (t) => {
   for (const gone of ['down', 'draining'] as const) {
-    t.deepEqual(plannedShards(condition(aMap(4, [n1, n2, n3]), n3, gone)), []);
+    t.deepEqual(planMovesIgnoringSpace(condition(aMap(4, [n1, n2, n3]), n3, gone)), []);
   }
 });
 
@@ -73,7 +73,7 @@ test('the system shard moves first, then shards with more nodes down, then those
   // Shard 1 is on n1 n2 n3, shard 2 on n2 n3 n4, ... shard 6 on n6 n1 n2.
   let map = condition(condition(whole, n1, 'down'), n2, 'draining');
   map = { ...map, system: { ...map.system, replicas: [n1, n3, n4].map((nodeId) => ({ nodeId })) } };
-  const order = plannedShards(map).map(({ shardId }) => Number(shardId));
+  const order = planMovesIgnoringSpace(map).map(({ shardId }) => Number(shardId));
   t.is(order[0], 0);
   const rest = order.slice(1);
   t.deepEqual(new Set(rest.slice(0, 2)), new Set([1, 6]), 'on both');
@@ -145,7 +145,7 @@ test('leaders are spread evenly over nodes that are up, and a spread map stays a
     shards: skewed.shards.map((shard) => ({ ...shard, replicas: [n1, n2, n3].map((nodeId) => ({ nodeId })) })),
   };
   const after = (map: ClusterMap): ClusterMap => {
-    const moved = new Map(leadersToSpread(map).map((shard) => [shard.id, shard]));
+    const moved = new Map(shardsWithNewLeaders(map).map((shard) => [shard.id, shard]));
     return { ...map, shards: map.shards.map((shard) => moved.get(shard.id) ?? shard) };
   };
   const count = (map: ClusterMap, node: NodeId): number =>
@@ -153,9 +153,9 @@ test('leaders are spread evenly over nodes that are up, and a spread map stays a
   const spread = after(led);
   for (const node of [n1, n2, n3])
     t.true(Math.abs(count(spread, node) - 4) <= 1, `${node} leads within one of its part`);
-  t.deepEqual(leadersToSpread(spread), []);
+  t.deepEqual(shardsWithNewLeaders(spread), []);
   t.is(count(after(condition(spread, n3, 'down')), n3), 0);
-  for (const shard of leadersToSpread(led))
+  for (const shard of shardsWithNewLeaders(led))
     t.deepEqual(replicaNodesOf(shard).toSorted(), [n1, n2, n3], 'only the order changes');
 });
 
@@ -176,7 +176,7 @@ test('for any nodes that join and leave, the plan is feasible, complete, and tak
       const all = newcomer ? [...nodes, aMapNode('n6' as NodeId, { zone: zones[5] as string })] : nodes;
       const map = aMap(shards, names, { nodes: all });
       const up = new Set(all.filter((node) => node.condition === 'up').map(({ id }) => id));
-      const planned = plannedShards(map);
+      const planned = planMovesIgnoringSpace(map);
       if (up.size < 3) {
         t.deepEqual(planned, []);
         return;
@@ -193,7 +193,7 @@ test('for any nodes that join and leave, the plan is feasible, complete, and tak
       const settled = { ...map, system: moved(map.system), shards: map.shards.map(moved) };
       for (const shard of [settled.system, ...settled.shards])
         t.true(replicaNodesOf(shard).every((home) => up.has(home)));
-      t.deepEqual(plannedShards(settled), []);
+      t.deepEqual(planMovesIgnoringSpace(settled), []);
     }),
     { numRuns: 300 },
   );

@@ -90,11 +90,11 @@ test('a node of release 0.3 is taken to have the default reserve', async (t) => 
 test('a drain passes over a full node, and a higher replication factor waits for it', async (t) => {
   const { f, run, held } = await start([n4, n5], false);
   f.watch.see(n4, 'alive', 0, { diskRoom: 'full' });
-  await f.manager.keeper.change((map) => drainNode(map, n3));
+  await f.manager.mapKeeper.change((map) => drainNode(map, n3));
   await run(15);
   t.deepEqual([f.node(n3).condition, held(n4), held(n5)], ['drained', 0, 8]);
   const settings = { ...f.map.settings, replication: 5 };
-  await f.manager.keeper.change(() => ({ kind: 'settingsChanged', summary: '', settings, nodes: [aMapNode(n3)] }));
+  await f.manager.mapKeeper.change(() => ({ kind: 'settingsChanged', summary: '', settings, nodes: [aMapNode(n3)] }));
   await run(5);
   t.deepEqual(f.view().problems, [
     'no node can take a new replica of 9 shards: the disk of n4 is full. Free space or add a node',
@@ -116,11 +116,11 @@ test('a slow move keeps its slot, but does not hold up the repair of lost replic
   const [shard] = f.map.shards as [MapShard];
   f.watch.see(n5, 'alive');
   f.watch.see(dead, 'alive');
-  await f.manager.keeper.change(() => ({ kind: 'nodeJoined', summary: '', nodes: [aMapNode(n5)] }));
+  await f.manager.mapKeeper.change(() => ({ kind: 'nodeJoined', summary: '', nodes: [aMapNode(n5)] }));
   await run(30);
   const homes = replicaNodesOf(f.shard(shard.id));
   const [to, other] = [n1, n2, n3, n4, n5].filter((node) => !homes.includes(node)) as [NodeId, NodeId];
-  await f.manager.keeper.change((map) =>
+  await f.manager.mapKeeper.change((map) =>
     moveReplica(map, { op: 'move', shard: shard.id, from: homes[0] as NodeId, to }),
   );
   f.watch.see(other, 'dead', 60_000);
@@ -172,7 +172,7 @@ test('a node that each attempt fills is tried less and less often', async (t) =>
 test('a drain whose leaderless handoff waits for another node says so', async (t) => {
   const { f, run } = await start([n4], false);
   f.watch.see(n4, 'alive', 0, { leaderlessCopies: 2 });
-  await f.manager.keeper.change((map) => drainNode(map, n4));
+  await f.manager.mapKeeper.change((map) => drainNode(map, n4));
   await run(2);
   t.deepEqual(f.view().problems, []);
   f.watch.see(n2, 'alive', 0, { diskRoom: 'full' });
@@ -195,8 +195,8 @@ test('two replicas share a zone for lack of space only if the third is lost', as
   const { f, run, held } = await start([n4, n5], false);
   const nodes = [n1, n2, n3, n4, n5].map((id, at) => aMapNode(id, { zone: 'abcca'.charAt(at) }));
   f.watch.see(n4, 'alive', 0, { diskRoom: 'full' });
-  await f.manager.keeper.change(() => ({ kind: 'nodeChanged', summary: '', nodes }));
-  await f.manager.keeper.change((map) => drainNode(map, n3));
+  await f.manager.mapKeeper.change(() => ({ kind: 'nodeChanged', summary: '', nodes }));
+  await f.manager.mapKeeper.change((map) => drainNode(map, n3));
   await run(10);
   t.true(holdsNoReplicas(f.map, n5));
   t.regex(f.view().problems.join(), /^no node can take a new replica of 9 shards: the disk of n4 is full/);
@@ -229,13 +229,13 @@ test('a cancelled move returns to its source, not to an earlier target, and stay
   await run(2, () => 0);
   const [{ id }] = f.moving as [MapShard];
   const cancel = async (shardId: ShardId): Promise<void> => {
-    await f.manager.keeper.change((map) => cancelMove(map, shardId, f.manager.reports.get(shardId)));
-    f.manager.moveQueue.dropShard(f.map, shardId);
+    await f.manager.mapKeeper.change((map) => cancelMove(map, shardId, f.manager.reports.get(shardId)));
+    f.manager.moveQueue.dropShardFromPlan(f.map, shardId);
   };
   await cancel(id);
   await run(2, () => 'silent');
-  await f.manager.keeper.change((map) => moveReplica(map, { op: 'move', shard: id, from: n1, to: n4 }));
-  await f.manager.keeper.change((map) => moveReplica(map, { op: 'move', shard: id, from: n4, to: n5 }, true));
+  await f.manager.mapKeeper.change((map) => moveReplica(map, { op: 'move', shard: id, from: n1, to: n4 }));
+  await f.manager.mapKeeper.change((map) => moveReplica(map, { op: 'move', shard: id, from: n4, to: n5 }, true));
   await run(1, () => 0);
   await cancel(id);
   t.deepEqual(replicaNodesOf(f.shard(id)).toSorted(), homes.toSorted());

@@ -3,7 +3,11 @@
  * another node. Each write is recorded with the writes that it had seen.
  */
 import { type Random, randomBetween } from '../../../../../src/base/index.js';
-import { type CausalContext, contextAfter, contextOf } from '../../../../../src/node/leaderless/crdt/causal-context.js';
+import {
+  type CausalContext,
+  contextAfterWrite,
+  contextOf,
+} from '../../../../../src/node/leaderless/crdt/causal-context.js';
 import { emptyObject, mergeObjects } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { type CrdtEntry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
 import { isVisible } from '../../../../../src/node/leaderless/crdt/expiry.js';
@@ -51,7 +55,7 @@ export class Clients {
     let seenDots: VersionVector = emptyVector;
     for (const node of copies) {
       if (node.copy === undefined) continue;
-      const theirs = node.copy.seenOf(key.key);
+      const theirs = node.copy.seenDotsOf(key.key);
       object = mergeObjects(object, seenDots, node.objectOf(key.key), theirs);
       seenDots = joinVectors(seenDots, theirs);
     }
@@ -122,7 +126,7 @@ export class Clients {
     if (this.chance(50)) {
       const entries = [...(known?.entries ?? []), ...mine.filter(({ isDeleted }) => !isDeleted)];
       const writes = new Set([...(known?.writes ?? []), write]);
-      this.known.push({ key, context: contextAfter(known?.context, written), entries, writes, isRead: false });
+      this.known.push({ key, context: contextAfterWrite(known?.context, written), entries, writes, isRead: false });
     }
     return undefined;
   }

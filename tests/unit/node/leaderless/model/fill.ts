@@ -55,17 +55,17 @@ export class Fill {
     const given = new Set(items.map(({ key }) => keyNameOf(key)));
     const some = keys.slice(this.done, upTo).map(({ key }) => key);
     const own = some.filter((key) => into.objects.has(keyNameOf(key)) && !given.has(keyNameOf(key)));
-    const differing = into.open().receiveRange(seen, items, own);
+    const differing = into.open().mergeSyncRange(seen, items, own);
     for (const key of some)
       into.trace(() => `n${into.id} is filled from n${from.id}: ${key.key} -> ${brief(into.objectOf(key))}`);
-    for (const { key, dots } of into.open().announce(differing)) into.noteLeaving(key, dots, into.nextUs());
+    for (const { key, dots } of into.open().reissueWithNewDots(differing)) into.noteLeaving(key, dots, into.nextUs());
     this.done = upTo;
     this.asked = undefined;
   }
 
   private finish(adopted: NodeClock): boolean {
     const { into, from } = this;
-    if (!into.open().adopt(adopted)) {
+    if (!into.open().adoptClock(adopted)) {
       // Fetch what the source has received since the fill began.
       const all = into.open().clock.copy();
       all.addAll(this.clock);

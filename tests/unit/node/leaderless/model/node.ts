@@ -230,7 +230,7 @@ export class ModelNode {
     for (const { object } of parcel.items) {
       for (const { timeUs } of object?.entries ?? []) this.lastUs = Math.max(this.lastUs, timeUs);
     }
-    this.open().receive(parcel);
+    this.open().mergeUpdateBatch(parcel);
     for (const { dots, key, object } of parcel.items) {
       this.noteAll(dots);
       this.trace(

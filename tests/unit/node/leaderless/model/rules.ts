@@ -48,7 +48,7 @@ class StrippedTooEarly extends ReplicaState {
 }
 
 class SeenFromTheTop extends ReplicaState {
-  protected override currentSeenOf(): VersionVector {
+  protected override liveSeenDotsOf(): VersionVector {
     return topOf(this.clock);
   }
 }
@@ -78,7 +78,7 @@ class ExpiredWithoutMark extends ReplicaState {
 }
 
 class NothingAnnounced extends ReplicaState {
-  override announce(): readonly never[] {
+  override reissueWithNewDots(): readonly never[] {
     return [];
   }
 }
@@ -90,10 +90,10 @@ class ContextsNotStripped extends ReplicaState {
 }
 
 class FloorFromTheStart extends ReplicaState {
-  protected override currentSeenOf(key: ObjectKey, base?: VersionVector): VersionVector {
+  protected override liveSeenDotsOf(key: ObjectKey, base?: VersionVector): VersionVector {
     const { fullSync } = this;
     return fullSync === undefined
-      ? super.currentSeenOf(key, base)
+      ? super.liveSeenDotsOf(key, base)
       : new Map([...this.clock.base, ...fullSync.seenDots]);
   }
 }

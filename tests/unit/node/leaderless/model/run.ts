@@ -5,7 +5,7 @@
  * everything, and the result is judged.
  */
 import { randomBetween } from '../../../../../src/base/index.js';
-import { totalOf } from '../../../../../src/node/leaderless/crdt/counts.js';
+import { counterValueOf } from '../../../../../src/node/leaderless/crdt/counts.js';
 import { encodeObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { emptyVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
 import { keyNameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
@@ -352,7 +352,7 @@ export class Run {
         if (first.objects.has(keyNameOf(key.key))) return `${key.name} is there, and its bucket was removed`;
         continue;
       }
-      const total = (field: string): number => totalOf(object.entries.filter((entry) => entry.field === field));
+      const total = (field: string): number => counterValueOf(object.entries.filter((entry) => entry.field === field));
       const wrong = this.world.ledger.judge(key, object, total) ?? this.leftOf(key);
       if (wrong !== undefined) return wrong;
     }

@@ -56,7 +56,7 @@ class ContextsLeftToClocks extends ReplicaState {
 
 class NothingToldInTheSite extends ReplicaState {
   override mergeRemote(key: ObjectKey, sent: CrdtObject): LocalWriteResult {
-    const object = this.mergeObject(this.objects.find(key), this.currentSeenOf(key), sent, emptyVector);
+    const object = this.mergeObject(this.objects.find(key), this.liveSeenDotsOf(key), sent, emptyVector);
     return { object: this.put(key, object), existed: true, total: 0, dots: [] };
   }
 }

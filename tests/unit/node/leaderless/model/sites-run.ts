@@ -5,7 +5,7 @@
  * exchanged, and both sites are judged.
  */
 import { type BucketId, randomBetween } from '../../../../../src/base/index.js';
-import { totalOf } from '../../../../../src/node/leaderless/crdt/counts.js';
+import { counterValueOf } from '../../../../../src/node/leaderless/crdt/counts.js';
 import { type CrdtObject, encodeObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
 import { emptyVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
@@ -472,7 +472,7 @@ class SitesRun {
         const theirs = encodeObject({ entries: other.objectOf(key.key).entries, context: emptyVector });
         if (!theirs.equals(bytes)) return `${key.name} differs on n${first.id} and n${other.id}`;
       }
-      const total = (field: string): number => totalOf(object.entries.filter((entry) => entry.field === field));
+      const total = (field: string): number => counterValueOf(object.entries.filter((entry) => entry.field === field));
       const wrong = this.world.ledger.judge(key, object, total);
       if (wrong !== undefined) return wrong;
       const isLeft = ({ entries, context }: CrdtObject): boolean =>

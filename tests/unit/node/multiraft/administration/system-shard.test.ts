@@ -11,7 +11,11 @@ import { decodeCommandBatch } from '../../../../../src/protocol/wire/index.js';
 import { EntryType } from '../../../../../src/raft/index.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
-type Proposal = { readonly index: number; readonly term: number; readonly settle: (outcome: ProposalOutcome) => void };
+type Proposal = {
+  readonly index: number;
+  readonly term: number;
+  readonly onOutcome: (outcome: ProposalOutcome) => void;
+};
 type Pair = { readonly key: Buffer; readonly value: Buffer };
 
 function fixture() {
@@ -37,7 +41,7 @@ function fixture() {
     get firstIndex() {
       return state.firstIndex;
     },
-    get isRestoring() {
+    get isInstallingSnapshot() {
       return state.isRestoring;
     },
     get lastIndex() {
@@ -114,7 +118,7 @@ test('all records of a write are one entry, and it is done when that is applied'
       ['b', '', 0],
     ],
   );
-  proposals[0]?.settle('applied');
+  proposals[0]?.onOutcome('applied');
   t.is(await written, 'applied');
 });
 
@@ -134,10 +138,10 @@ test('nothing is proposed in a term other than the one of the read', async (t) =
 test('a lost entry did not happen, and an entry with an unknown outcome is reported as unknown', async (t) => {
   const { system, proposals } = fixture();
   const lost = outcomeOf(system.write([{ key: 'a', value: '1' }], 4));
-  proposals[0]?.settle('lost');
+  proposals[0]?.onOutcome('lost');
   t.deepEqual(await lost, ['NOT_LEADER', 'no']);
   const unknown = outcomeOf(system.write([{ key: 'a', value: '2' }], 4));
-  proposals[1]?.settle('unknown');
+  proposals[1]?.onOutcome('unknown');
   t.deepEqual(await unknown, ['NOT_LEADER', 'unknown']);
 });
 
@@ -156,7 +160,7 @@ test('records wait during a leadership transfer, which may fail', async (t) => {
   t.is(proposals.length, 0);
   state.refusal = undefined;
   await clock.advance(100);
-  proposals[0]?.settle('applied');
+  proposals[0]?.onOutcome('applied');
   t.is(await outcome, 'applied');
 });
 
@@ -191,7 +195,7 @@ test('a replica that ever accepted a record reports that, even after compaction;
   const { system, state, held, proposals } = fixture();
   t.false(system.hasRecords);
   const written = system.write([{ key: 'a', value: '1' }], 4);
-  proposals[0]?.settle('applied');
+  proposals[0]?.onOutcome('applied');
   await written;
   t.true(system.hasRecords);
   const later = fixture();

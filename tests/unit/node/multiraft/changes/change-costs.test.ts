@@ -19,7 +19,7 @@ import { VirtualClock } from '../../../../support/virtual-clock.js';
 function started(ringBytes = 1024 * 1024) {
   const clock = new VirtualClock();
   const ring = new ChangeRing(ringBytes);
-  const head = { lastChange: 0, revision: 0 };
+  const head = { lastChangePosition: 0, revision: 0 };
   const counts = { walks: 0, values: 0, removalReads: 0 };
   const group = {
     shardId: 1,

@@ -7,7 +7,7 @@ import test from '#ava';
 import { type ShardId, seededRandom, shardId } from '../../../../../src/base/index.js';
 import { type ComparisonsDeps, ReplicaComparisons } from '../../../../../src/node/multiraft/digests/comparisons.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import { SpanOpener } from '../../../../../src/node/multiraft/groups/span-opener.js';
+import { FailoverStamper } from '../../../../../src/node/multiraft/groups/span-opener.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { decodeCommandBatch } from '../../../../../src/protocol/wire/index.js';
 import { MerkleTree, type ShardDigestState } from '../../../../../src/storage/state-machine/index.js';
@@ -54,7 +54,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
         return { index, term: 1 };
       },
     };
-    const spanOpener = new SpanOpener({ random: seededRandom(1), clock });
+    const spanOpener = new FailoverStamper({ random: seededRandom(1), clock });
     return { shardId: id, replicaId: 1, raft, spanOpener, nodes: new Map([[1, 'n1']]) } as unknown as RaftGroup & {
       raft: typeof raft;
     };
@@ -84,7 +84,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
   const comparisons = new ReplicaComparisons(deps);
   const run = async (ms: number, stepMs: number): Promise<void> => {
     for (const endMs = clock.nowMs() + ms; clock.nowMs() < endMs; ) {
-      comparisons.check(clock.nowMs());
+      comparisons.onTick(clock.nowMs());
       await clock.advance(stepMs);
     }
   };

@@ -11,13 +11,13 @@ import { VirtualClock } from '../../../../support/virtual-clock.js';
 function fixture() {
   const clock = new VirtualClock();
   const failures: unknown[] = [];
-  const made = [1, 2].map((id) => ({ shardId: shardId(id), isMarked: false }) as unknown as RaftGroup);
+  const made = [1, 2].map((id) => ({ shardId: shardId(id), isMarkedForTurn: false }) as unknown as RaftGroup);
   const groups = groupsOf(made, clock, (error) => failures.push(error));
   /** The shards of each turn. */
   const turns: number[][] = [];
   groups.onTurn = () => {
-    const marked = groups.takeMarked();
-    for (const group of marked) group.isMarked = false;
+    const marked = groups.takeMarkedGroups();
+    for (const group of marked) group.isMarkedForTurn = false;
     turns.push(marked.map((group) => Number(group.shardId)));
   };
   const [one, two] = made as [RaftGroup, RaftGroup];
@@ -48,7 +48,7 @@ test('a failed turn stops the node: it is reported once, and no turn follows', a
   groups.markForTurn(one);
   groups.runGuarded(() => t.fail('the node is over'));
   await clock.advance(1);
-  t.deepEqual([failures, turns, groups.hasEnded], [[failure], [], true]);
+  t.deepEqual([failures, turns, groups.hasNodeEnded], [[failure], [], true]);
 });
 
 test('nothing fails after a clean stop', async (t) => {

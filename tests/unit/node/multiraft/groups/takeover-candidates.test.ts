@@ -32,9 +32,9 @@ test('a briefly unresponsive replica is asked as soon as it responds', (t) => {
   active.delete(third);
   t.deepEqual(takeoverCandidates.untriedVoters(group), [second]);
   takeoverCandidates.scheduleRecheck(0);
-  t.false(takeoverCandidates.isDue(50));
+  t.false(takeoverCandidates.isTransferDue(50));
   answering.add(second);
-  t.true(takeoverCandidates.isDue(100));
+  t.true(takeoverCandidates.isTransferDue(100));
   t.deepEqual(responsiveCandidates(takeoverCandidates, group), [second]);
 });
 
@@ -43,7 +43,7 @@ test('a replica that did not take over is asked again with backoff', (t) => {
   answering.add(second);
   const askedMs: number[] = [];
   for (let nowMs = 0; nowMs < 100_000; nowMs += 100) {
-    if (!takeoverCandidates.isDue(nowMs)) continue;
+    if (!takeoverCandidates.isTransferDue(nowMs)) continue;
     const [next] = responsiveCandidates(takeoverCandidates, group);
     if (next === undefined) {
       t.deepEqual(takeoverCandidates.untriedVoters(group), [third]);

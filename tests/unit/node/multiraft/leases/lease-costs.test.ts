@@ -5,7 +5,7 @@
 import test from '#ava';
 import { type BucketId, randomBetween, type ShardId, seededRandom } from '../../../../../src/base/index.js';
 import { leasePage } from '../../../../../src/node/multiraft/leases/lease-list.js';
-import { LedLeases } from '../../../../../src/node/multiraft/leases/led-leases.js';
+import { LeaseTtlTracker } from '../../../../../src/node/multiraft/leases/led-leases.js';
 import { LeaseMemory } from '../../../../../src/node/multiraft/operations/validation/lease-memory.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { encodeLease, type ListedLeases, OperationKind } from '../../../../../src/protocol/wire/index.js';
@@ -53,7 +53,7 @@ function tableOf(count: number, nameBytes = 0): CountingTable {
 test('a grant and a revocation cost the same among 100 leases as among 10,000', (t) => {
   const visitsAmong = (count: number): number => {
     const table = tableOf(count);
-    const led = new LedLeases(1);
+    const led = new LeaseTtlTracker(1);
     led.collectDue(table, 0, 256);
     table.visits = 0;
     for (let nowMs = 1; nowMs <= 50; nowMs++) {
@@ -71,7 +71,7 @@ test('a grant and a revocation cost the same among 100 leases as among 10,000', 
 
 test('leases that expire together are each visited a few times', (t) => {
   const table = tableOf(10_000);
-  const led = new LedLeases(1);
+  const led = new LeaseTtlTracker(1);
   led.collectDue(table, 0, 256);
   table.visits = 0;
   for (let entries = 0; entries < 40; entries++) {
@@ -84,7 +84,7 @@ test('leases that expire together are each visited a few times', (t) => {
 test('exactly the expired leases are due, under random grants, renewals and ends', (t) => {
   const random = seededRandom(testSeed);
   const table = tableOf(0);
-  const led = new LedLeases(1);
+  const led = new LeaseTtlTracker(1);
   const fromMs = new Map<ShardLease, number>();
   let expired = 0;
   for (let nowMs = 0; nowMs < 30_000; nowMs += 10) {

@@ -6,7 +6,7 @@
 import test from '#ava';
 import { levelFor, newestFeatureLevel, nodeId, replicaId, seededRandom } from '../../../../../src/base/index.js';
 import { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import { SpanOpener } from '../../../../../src/node/multiraft/groups/span-opener.js';
+import { FailoverStamper } from '../../../../../src/node/multiraft/groups/span-opener.js';
 import { LeaseKeeper } from '../../../../../src/node/multiraft/leases/lease-keeper.js';
 import { OperationResponder } from '../../../../../src/node/multiraft/operations/operation-responder.js';
 import {
@@ -42,7 +42,7 @@ async function started(history = 0) {
       return { index: fixture.nextIndex + proposed.length - 1, term: this.currentTerm };
     },
   };
-  const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
+  const spans = new FailoverStamper({ random: seededRandom(1), clock: { wallMs: () => 0 } });
   const group = new RaftGroup(testShard, replicaId(1), nodeId('n1'), raft as never, 1000, spans);
   group.leaderTerm = raft.currentTerm;
   const answered: OperationResult[] = [];
@@ -72,7 +72,7 @@ async function started(history = 0) {
   const sendRequest = (kind: OperationKind, revision = 0): void => {
     const condition = revision > 0 ? ConditionKind.Revision : ConditionKind.None;
     const fields = { kind, key: Buffer.from(name), expectedRevision: revision, condition };
-    responses.inflight++;
+    responses.inflightCount++;
     keeper.serve(group, { operation: putOperation(fields), replyTo: 'me', receivedAt: 0, steps: undefined });
   };
   return {
@@ -103,7 +103,7 @@ async function started(history = 0) {
     async pass(ms: number, stepMs = 10): Promise<void> {
       for (let left = ms; left > 0; left -= stepMs) {
         await clock.advance(stepMs);
-        keeper.check(clock.nowMs());
+        keeper.onTick(clock.nowMs());
       }
     },
     elect(term: number): void {
@@ -148,9 +148,9 @@ test('a new leader counts the TTL from its election, and a pause of the node doe
   await pass(4900);
   t.is(proposed.length, 0);
   clock.skip(60_000);
-  keeper.check(clock.nowMs());
+  keeper.onTick(clock.nowMs());
   clock.suspendedMs = 1e9;
-  keeper.check(clock.nowMs());
+  keeper.onTick(clock.nowMs());
   t.is(proposed.length, 0);
   await pass(700);
   t.is(proposed.length, 1);
@@ -269,8 +269,8 @@ test("the migration removes a bucket's expiry from leased keys, once the level a
   await fixture.sync();
   await fixture.restart();
   t.deepEqual(attached(fixture), before, 'the keys have their revisions and leases');
-  const { legacy } = fixture.store.leasesOf(testShard);
-  t.is(legacy.keys.size + legacy.leases.size, 0);
+  const { unmigrated } = fixture.store.leasesOf(testShard);
+  t.is(unmigrated.keys.size + unmigrated.leases.size, 0);
   t.is((await fixture.scan({ nowMs: expiresAtMs })).pairs.length, many.length, 'the key without a lease has expired');
   t.is(fixture.expiryHints, 2, 'that key, and the one in a bucket without a TTL, keep their expiry');
 });

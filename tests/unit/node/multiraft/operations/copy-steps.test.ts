@@ -6,7 +6,7 @@ import {
   encodeCopiedRange,
   encodeRestoredKey,
   encodeRevision,
-  encodeSkip,
+  encodeRevisionSkip,
   KeyChange,
   type MapBucket,
   OperationKind,
@@ -53,7 +53,7 @@ test('a step has ascending versions within its range, and nothing else for their
     [[version(3, 6), range(7)], /cannot write to that bucket otherwise/],
     [[operation(OperationKind.Put, emptyBytes), range(7)], /cannot write to that bucket otherwise/],
     [[operation(OperationKind.Trim, emptyBytes), range(7)], /trimming history requires a revision/],
-    [[operation(OperationKind.Replay, encodeSkip(4)), range(7)], /only its range can skip revisions/],
+    [[operation(OperationKind.Replay, encodeRevisionSkip(4)), range(7)], /only its range can skip revisions/],
     [[{ ...version(3), maxVersions: 65 }, range(7)], /at most 64 versions/],
   ] as const) {
     t.regex(faultOf(thenDo) ?? '', fault);

@@ -10,7 +10,7 @@ import {
   type LeaderReadsDeps,
   type ServableRead,
 } from '../../../../../src/node/multiraft/operations/reads/leader-reads.js';
-import { type LargeResponse, LargeResponses } from '../../../../../src/protocol/transport/index.js';
+import { type LargeResponse, LargeResponsePacer } from '../../../../../src/protocol/transport/index.js';
 import { ConsistencyLevel, codeNumber, type OperationResult } from '../../../../../src/protocol/wire/index.js';
 import { groupsOf } from '../../../../support/builders/groups.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
@@ -22,14 +22,14 @@ class Line {
   readonly log: string[] = [];
   isConnected = true;
   private readonly flushes: (() => void)[] = [];
-  readonly responses: LargeResponses;
+  readonly responses: LargeResponsePacer;
 
   constructor(maxWaitMs?: number, some = limits) {
     const bus = {
       flush: () => new Promise<void>((resolve) => this.flushes.push(resolve)),
       isConnected: () => this.isConnected,
     };
-    this.responses = new LargeResponses(bus, this.clock, maxWaitMs, some);
+    this.responses = new LargeResponsePacer(bus, this.clock, maxWaitMs, some);
   }
 
   add(requester: string, name: string, bytes = 100, mayRefuse = true): void {
@@ -180,7 +180,7 @@ function reads(isReadable = true) {
     largeResponses: line.responses,
     groups: groupsOf(),
     respond: (_: unknown, result: OperationResult) => void answered.push(result),
-    waitsForTransaction: () => false,
+    deferIfLocked: () => false,
   };
   const served = new LeaderReads(deps as unknown as LeaderReadsDeps);
   const add = (requester: string, key: string, requestId: number): void => {

@@ -10,7 +10,7 @@ import type { PendingNodeOperation } from '../../../../../src/node/multiraft/gro
 import { LeaderReads, type LeaderReadsDeps } from '../../../../../src/node/multiraft/operations/reads/leader-reads.js';
 import { LocalReplicaReads } from '../../../../../src/node/multiraft/operations/reads/replica-reads.js';
 import { ShardReads, type ShardReadsDeps } from '../../../../../src/node/multiraft/operations/reads/shard-reads.js';
-import { LargeResponses } from '../../../../../src/protocol/transport/index.js';
+import { LargeResponsePacer } from '../../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,
   errorCodeOf,
@@ -18,13 +18,13 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../../../../src/protocol/wire/index.js';
-import type { ReadValue } from '../../../../../src/storage/state-machine/index.js';
+import type { PointReadResult } from '../../../../../src/storage/state-machine/index.js';
 import { TransactionTable } from '../../../../../src/storage/state-machine/shards/transaction-table.js';
 import { groupsOf } from '../../../../support/builders/groups.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
-const value = { value: Buffer.from('v'), revision: 5, expiresAtMs: 0 } as unknown as ReadValue;
+const value = { value: Buffer.from('v'), revision: 5, expiresAtMs: 0 } as unknown as PointReadResult;
 
 function aRead(level: ConsistencyLevel): PendingNodeOperation {
   const operation = {
@@ -48,10 +48,10 @@ function surroundings() {
   const clock = new VirtualClock();
   const raft = {
     appliedIndex: 10,
-    isRestoring: false,
+    isInstallingSnapshot: false,
     unappliedEntries: [],
     configuration: { voters: [replicaId(1)], outgoing: [] },
-    dataAgeMs: () => undefined,
+    maxStalenessMs: () => undefined,
   };
   const group = { raft, isReadable: true, replicaId: replicaId(1), shardId: shardId(1), waitingReads: [] };
   const store = {
@@ -61,7 +61,7 @@ function surroundings() {
     getMany: (
       _keys: unknown,
       _nowMs: number,
-      done: (error: undefined, values: readonly ReadValue[], damaged: ReadonlyMap<number, Error>) => void,
+      done: (error: undefined, values: readonly PointReadResult[], damaged: ReadonlyMap<number, Error>) => void,
     ) => {
       raft.appliedIndex = 12;
       done(undefined, [value], new Map());
@@ -80,7 +80,7 @@ for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
       clock,
       store,
       groups: groupsOf(),
-      largeResponses: new LargeResponses(bus, clock),
+      largeResponses: new LargeResponsePacer(bus, clock),
       responder: { respond: (_, result) => responses.push(result) },
     });
     t.true(reads.serve(group, aRead(level)));
@@ -109,11 +109,11 @@ test('a linearizable read names what was applied when it was served, not when it
 for (const change of [{ isReadable: false }, { installCount: 1 }]) {
   test(`exists does not call a key absent that a snapshot cleared between its look-ups: ${Object.keys(change)}`, (t) => {
     const { clock, group, store } = surroundings();
-    const getHeads: typeof store.reader.getHeads = (_keys, _nowMs, done) => {
+    const getHeads: typeof store.valueReader.getHeads = (_keys, _nowMs, done) => {
       Object.assign(group, change);
       done(undefined, [undefined], new Map());
     };
-    Object.assign(store, { reader: { getCachedHead: () => undefined, getHeads } });
+    Object.assign(store, { valueReader: { getCachedHead: () => undefined, getHeads } });
     const results: OperationResult[] = [];
     const responses = { respond: (_: PendingNodeOperation, result: OperationResult) => results.push(result) };
     const bus = new LocalBus(clock);
@@ -123,7 +123,7 @@ for (const change of [{ isReadable: false }, { installCount: 1 }]) {
       store,
       responder: responses,
       groups: groupsOf(),
-      largeResponses: new LargeResponses(bus, clock),
+      largeResponses: new LargeResponsePacer(bus, clock),
     };
     const read = aRead(ConsistencyLevel.One);
     const pendingOp = { ...read, operation: { ...read.operation, kind: OperationKind.Exists } };
@@ -133,7 +133,7 @@ for (const change of [{ isReadable: false }, { installCount: 1 }]) {
     const leaderReads = new LeaderReads({
       ...deps,
       ...responses,
-      waitsForTransaction: () => false,
+      deferIfLocked: () => false,
     } as unknown as LeaderReadsDeps);
     leaderReads.add({ pendingOp, level: ConsistencyLevel.Linearizable, group });
     leaderReads.serve();

@@ -15,12 +15,12 @@ import { ResultOutbox } from '../../../../../src/node/multiraft/operations/resul
 import { OperationValidator } from '../../../../../src/node/multiraft/operations/validation/operation-validator.js';
 import { ShardWrites } from '../../../../../src/node/multiraft/operations/writes/shard-writes.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
-import { LargeResponses } from '../../../../../src/protocol/transport/index.js';
+import { LargeResponsePacer } from '../../../../../src/protocol/transport/index.js';
 import {
   codeNumber,
   decodeResultBatch,
   encodeOperationBatch,
-  nodeSubject,
+  nodeOperationsSubject,
   type Operation,
   OperationKind,
   OrderRefusal,
@@ -52,7 +52,7 @@ async function outcomeOf(
 ): Promise<number | 'accepted'> {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
-  const largeResponses = new LargeResponses(bus, clock);
+  const largeResponses = new LargeResponsePacer(bus, clock);
   const outbox = new ResultOutbox(
     bus,
     () => 1,
@@ -62,9 +62,9 @@ async function outcomeOf(
   );
   let accepted = false;
   const limits = { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 10, maxPendingWriteBytes: 1000 };
-  const calls: Pick<StateMachine, 'hasSucceeded' | 'lookUpRequest'> = {
-    hasSucceeded: () => false,
-    lookUpRequest: (_shard, _write, done) => done(false),
+  const calls: Pick<StateMachine, 'isKnownToHaveSucceeded' | 'lookUpRequestOutcome'> = {
+    isKnownToHaveSucceeded: () => false,
+    lookUpRequestOutcome: (_shard, _write, done) => done(false),
   };
   const deps = {
     bus,
@@ -125,7 +125,9 @@ async function outcomeOf(
   bus.subscribe('client', 'answers', ({ payload }) => {
     for (const { code } of decodeResultBatch(payload).results) codes.push(code);
   });
-  bus.publish('client', nodeSubject('test', nodeId('n1')), encodeOperationBatch(batch), { replyTo: 'answers' });
+  bus.publish('client', nodeOperationsSubject('test', nodeId('n1')), encodeOperationBatch(batch), {
+    replyTo: 'answers',
+  });
   await clock.advance(10);
   return accepted ? 'accepted' : (codes[0] ?? -1);
 }

@@ -6,7 +6,7 @@
 import test from '#ava';
 import { type NodeId, nodeId, type ShardId, shardId } from '../../../../../src/base/index.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import type { ReadConfirmation } from '../../../../../src/node/multiraft/groups/pending.js';
+import type { ReadIndexCallback } from '../../../../../src/node/multiraft/groups/pending.js';
 import { ReadIndexes, type ReadIndexesDeps } from '../../../../../src/node/multiraft/operations/reads/read-indexes.js';
 import { groupsOf } from '../../../../support/builders/groups.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
@@ -20,7 +20,7 @@ type FakeGroup = {
   readonly raft: { readonly isLeader: boolean };
   readonly leaderNode: NodeId | undefined;
   isRemoved: boolean;
-  readonly waiting: { index: number; confirmations: readonly ReadConfirmation[] }[];
+  readonly waiting: { index: number; confirmations: readonly ReadIndexCallback[] }[];
   addWaitingReads(waiting: FakeGroup['waiting'][number]): void;
 };
 
@@ -36,11 +36,13 @@ function aGroup(shard: number, leaderNode: NodeId | undefined, on: NodeId): Fake
   };
 }
 
-function fixture(termChecks: ReadIndexesDeps['termChecks'] = { isPossible: () => false, begin: () => false }) {
+function fixture(
+  termChecks: ReadIndexesDeps['termChecks'] = { canCheckTerm: () => false, beginTermCheck: () => false },
+) {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   /** The confirmation rounds requested of the leader, which the test completes. */
-  const rounds: { readonly shard: number; readonly confirm: ReadConfirmation }[] = [];
+  const rounds: { readonly shard: number; readonly confirm: ReadIndexCallback }[] = [];
   const nodeWith = (node: NodeId, groups: readonly FakeGroup[]): ReadIndexes => {
     const indexes = new ReadIndexes({
       bus,
@@ -105,7 +107,7 @@ test('the requests to a node in one turn are one message; each is served once it
     asked.map(({ responses }) => responses),
     [[true], [true], [true]],
   );
-  asking.check(clock.nowMs() + 10_000);
+  asking.onTick(clock.nowMs() + 10_000);
   t.deepEqual(
     asked.map(({ responses }) => responses),
     [[true], [true], [true]],
@@ -189,13 +191,13 @@ test('a lost request or response, a round without a majority and a lagging repli
   bus.filter = () => true;
   rounds[2]?.confirm(5);
   await clock.advance(400);
-  asking.check(clock.nowMs());
+  asking.onTick(clock.nowMs());
   t.deepEqual(
     asked.map(({ responses }) => responses),
     [[], [], [], []],
   );
   await clock.advance(100);
-  asking.check(clock.nowMs());
+  asking.onTick(clock.nowMs());
   t.deepEqual(
     asked.map(({ responses }) => responses),
     [[false], [false], [false], [false]],
@@ -226,8 +228,8 @@ test('malformed requests and responses do no harm', async (t) => {
 
 test('after a term check a follower gives up if it applies slowly, but the leader waits, as the last resort', async (t) => {
   const { clock, nodeWith } = fixture({
-    isPossible: () => true,
-    begin: (_, done) => {
+    canCheckTerm: () => true,
+    beginTermCheck: (_, done) => {
       done(10, 0);
       return true;
     },
@@ -239,7 +241,7 @@ test('after a term check a follower gives up if it applies slowly, but the leade
   const indexes = nodeWith(here, groups);
   const asked = groups.map((group) => sendRequest(indexes, group).responses);
   await clock.runDeferred();
-  indexes.check(clock.nowMs() + 2000);
+  indexes.onTick(clock.nowMs() + 2000);
   for (const { waiting } of groups) for (const { index, confirmations } of waiting) confirmations[0]?.(index);
   t.deepEqual(asked, [[false], [true]]);
 });

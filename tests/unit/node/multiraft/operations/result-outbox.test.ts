@@ -3,7 +3,7 @@ import test from '#ava';
 import type { ReplicaId } from '../../../../../src/base/index.js';
 import { ResultOutbox } from '../../../../../src/node/multiraft/operations/result-outbox.js';
 import { okResult } from '../../../../../src/node/multiraft/operations/results.js';
-import { LargeResponses } from '../../../../../src/protocol/transport/index.js';
+import { LargeResponsePacer } from '../../../../../src/protocol/transport/index.js';
 import { codeNumber, decodeResultBatch } from '../../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
@@ -14,7 +14,7 @@ test('a value that appends grew beyond a message does not stop the node that rea
   const outbox = new ResultOutbox(
     bus,
     () => 1,
-    new LargeResponses(bus, clock),
+    new LargeResponsePacer(bus, clock),
     { scheduleTurn: () => {} },
     () => 0,
   );
@@ -37,7 +37,7 @@ test('the members and siblings of leaderless results count towards their message
   const outbox = new ResultOutbox(
     bus,
     () => 1,
-    new LargeResponses(bus, clock),
+    new LargeResponsePacer(bus, clock),
     { scheduleTurn: () => {} },
     () => 0,
   );
@@ -56,7 +56,7 @@ test('the replica ids in the results of quorum reads count towards their message
   const outbox = new ResultOutbox(
     bus,
     () => 1,
-    new LargeResponses(bus, clock),
+    new LargeResponsePacer(bus, clock),
     { scheduleTurn: () => {} },
     () => 0,
   );

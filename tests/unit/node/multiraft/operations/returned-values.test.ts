@@ -9,7 +9,7 @@ import { OperationResponder } from '../../../../../src/node/multiraft/operations
 import { ResultOutbox } from '../../../../../src/node/multiraft/operations/result-outbox.js';
 import { okResult } from '../../../../../src/node/multiraft/operations/results.js';
 import { OperationValidator } from '../../../../../src/node/multiraft/operations/validation/operation-validator.js';
-import { LargeResponses } from '../../../../../src/protocol/transport/index.js';
+import { LargeResponsePacer } from '../../../../../src/protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../../../../src/protocol/wire/index.js';
 import { putOperation } from '../../../../support/builders/put-operation.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
@@ -67,7 +67,7 @@ test('returned values that wait to be sent hold back a getdel, and no put', asyn
   const real = new ResultOutbox(
     bus,
     () => 1,
-    new LargeResponses(bus, clock),
+    new LargeResponsePacer(bus, clock),
     { scheduleTurn: () => {} },
     () => 0,
   );

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { nodeId, shardId } from '../../../../../src/base/index.js';
 import { ScanServer } from '../../../../../src/node/multiraft/operations/scans/scan-server.js';
-import { LargeResponses } from '../../../../../src/protocol/transport/index.js';
+import { LargeResponsePacer } from '../../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,
   decodeScanPage,
@@ -40,7 +40,7 @@ function fixture() {
     bus,
     clock,
     logger: silentLogger,
-    largeResponses: new LargeResponses(bus, clock),
+    largeResponses: new LargeResponsePacer(bus, clock),
     store: store as never,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits: {} } as never,
     localMap: {

@@ -12,7 +12,7 @@ import {
   systemClock,
 } from '../../../../../src/base/index.js';
 import { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import { SpanOpener } from '../../../../../src/node/multiraft/groups/span-opener.js';
+import { FailoverStamper } from '../../../../../src/node/multiraft/groups/span-opener.js';
 import { OperationResponder } from '../../../../../src/node/multiraft/operations/operation-responder.js';
 import { ShardWrites } from '../../../../../src/node/multiraft/operations/writes/shard-writes.js';
 import {
@@ -35,7 +35,7 @@ function fixture() {
     unappliedEntries: [],
     propose: () => state.refusal ?? { index: ++state.lastIndex, term: state.term },
   };
-  const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
+  const spans = new FailoverStamper({ random: seededRandom(1), clock: { wallMs: () => 0 } });
   const group = new RaftGroup(shardId(1), replicaId(1), nodeId('n1'), raft as never, 1000, spans);
   group.leaderTerm = state.term;
   const answered: OperationResult[] = [];
@@ -50,7 +50,7 @@ function fixture() {
     store: {
       prefetch: () => {},
       oldValueBudget: { estimateBytes: () => 0 },
-      hasSucceeded: () => false,
+      isKnownToHaveSucceeded: () => false,
     } as never,
     groups: [] as never,
     options: { limits: { maxValueBytes: 100 } } as never,
@@ -84,7 +84,7 @@ test('when a leadership ends, proposed writes may still happen, and writes not y
     [1, notLeader, true],
     [2, notLeader, false],
   ]);
-  t.is(answers.inflight, 0);
+  t.is(answers.inflightCount, 0);
 });
 
 test("a write whose log index holds another leader's entry did not happen", (t) => {
@@ -104,10 +104,10 @@ test('the refusal of a duplicate write is not definite: the other copy may take 
   take(2);
   writes.propose(group);
   t.deepEqual(received(), [[2, busy, false]]);
-  t.is(answers.inflight, 1);
+  t.is(answers.inflightCount, 1);
   apply(1, state.term);
   t.deepEqual(received(), [[1, ok, false]]);
-  t.is(answers.inflight, 0);
+  t.is(answers.inflightCount, 0);
 });
 
 test('a duplicate is not refused while the other copy waits for a lock', (t) => {
@@ -129,5 +129,8 @@ test('a put with a request id that exceeds the limit of its bucket leaves no byt
   writes.enqueue(group, { operation, replyTo: 'me', receivedAt: 0, steps: undefined }, batch, bucket, 0);
   writes.propose(group);
   apply(1, state.term);
-  t.deepEqual([operation.kind, answers.inflight, answers.bytesAheadOf(putOperation())], [OperationKind.Refuse, 0, 0]);
+  t.deepEqual(
+    [operation.kind, answers.inflightCount, answers.bytesAheadOf(putOperation())],
+    [OperationKind.Refuse, 0, 0],
+  );
 });

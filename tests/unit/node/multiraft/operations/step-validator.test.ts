@@ -3,8 +3,8 @@ import test from '#ava';
 import { bucketId, emptyBytes, nodeId, type ShardId, toStoredKey } from '../../../../../src/base/index.js';
 import { LocalMap } from '../../../../../src/node/multiraft/map/local-map.js';
 import {
-  StepValidator,
-  type StepValidatorDeps,
+  TransactionStepValidator,
+  type TransactionStepValidatorDeps,
 } from '../../../../../src/node/multiraft/operations/validation/step-validator.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import {
@@ -25,7 +25,7 @@ function refusalIn(bucket: MapBucket): string | undefined {
   const [shardId, nodes] = [1 as ShardId, [nodeId('n1')]];
   const shard = aMapShard({ id: shardId, arcStart: 0, arcEnd: 2 ** 32 }, nodes);
   const localMap = new LocalMap(aClusterMap(nodes, [shard], { buckets: [bucket] }));
-  const deps = { localMap, clock: { disputedMs: 0 }, store: { isDropped: () => false } };
+  const deps = { localMap, clock: { ttlSkewMarginMs: 0 }, store: { isDropped: () => false } };
   const name = { bucketId: bucket.id, key: toStoredKey(bucket, Buffer.from('key')) };
   const compared = { part: ComparedPart.LastRevision, operator: ComparisonOperator.Equal, revision: 0 };
   const value = encodeTransactionStep({
@@ -47,7 +47,11 @@ function refusalIn(bucket: MapBucket): string | undefined {
     othersElse: [],
   });
   const operation = putOperation({ ...name, kind: OperationKind.Transaction, value, maxOldValueBytes: 1000 });
-  return new StepValidator(deps as unknown as StepValidatorDeps).validateAndComplete(operation, shardId, 1)?.message;
+  return new TransactionStepValidator(deps as unknown as TransactionStepValidatorDeps).validateAndComplete(
+    operation,
+    shardId,
+    1,
+  )?.message;
 }
 
 test('the last revision of a key is compared only in an ordered bucket', (t) => {

@@ -28,7 +28,7 @@ test('a decision is returned although a transaction has locked the key in the re
     clock: new VirtualClock(),
     store: { transactionsIn: () => table, hasMovedKey: () => false },
     respond: (_: unknown, result: OperationResult) => void responses.push(result),
-    waitsForTransaction: () => true,
+    deferIfLocked: () => true,
   };
   const reads = new LeaderReads(deps as unknown as LeaderReadsDeps);
   for (const value of [attempt, Buffer.from('attempt2')]) {

@@ -6,7 +6,7 @@ import test from '#ava';
 import { isRingraftError, nodeId, type ReplicaId, replicaId, shardId } from '../../../../../src/base/index.js';
 import { nodeStatus } from '../../../../../src/node/multiraft/administration/status.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import { checkDispensable, stepMembership } from '../../../../../src/node/multiraft/replicas/membership.js';
+import { checkReplicaCanBeSpared, stepMembership } from '../../../../../src/node/multiraft/replicas/membership.js';
 import type { Configuration } from '../../../../../src/raft/index.js';
 import { silentLogger } from '../../../../support/silent-logger.js';
 
@@ -21,7 +21,7 @@ function groupWith(own: ReplicaId, configuration: Configuration, role: 'follower
 
 const refusal = (configuration: Configuration, own = one): string | undefined => {
   try {
-    checkDispensable(groupWith(own, configuration));
+    checkReplicaCanBeSpared(groupWith(own, configuration));
     return undefined;
   } catch (error) {
     return isRingraftError(error) ? error.code : String(error);

@@ -74,12 +74,12 @@ async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, fou
   const store = {
     openShard: async () => position,
     createShard: () => {},
-    replacer: { isPreloaded: async () => false },
+    stateReplacer: { hasUnfinishedPreload: async () => false },
     hasStateOf: async () => false,
-    isInterrupted: async () => false,
+    hasUnfinishedReplacement: async () => false,
   } as unknown as StateMachine;
   const reached: FirstStartStage = startedBefore ? 'done' : 'none';
-  const nodeMetadata = { firstStart: async () => reached, saveFirstStart: async () => {} };
+  const nodeMetadata = { firstStartStage: async () => reached, saveFirstStartStage: async () => {} };
   const shards = [aMapShard({ id: theShard, arcStart: 0, arcEnd: 2 ** 32 }, nodes)];
   const system = aMapShard({ id: systemShardId, arcStart: 0, arcEnd: 0 }, []);
   const localMap = new LocalMap(aClusterMap(founders, shards, { system }));
@@ -91,7 +91,7 @@ async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, fou
     store,
     nodeMetadata,
     localMap,
-    claims: { isCovered: () => false, isCoveredByOpenState: () => false },
+    claims: { isCoveredByAncestor: () => false, isCoveredByOpenState: () => false },
     cleanups: { removeLater: () => {}, openLater: () => {} },
   };
   return openGroups(deps, hostOptions());
@@ -133,7 +133,7 @@ test('pitfall 30: if a crash after a snapshot install leaves the state ahead of 
   t.deepEqual([status.firstIndex, status.lastIndex, status.commitIndex, status.appliedIndex], [10, 9, 9, 9]);
   t.deepEqual([status.currentTerm, status.votedFor], [4, replicaId(3)], 'term and vote stay');
   disk.crash();
-  const recovered = (await openLog(disk)).recovered.get(theShard);
+  const recovered = (await openLog(disk)).recoveredGroups.get(theShard);
   t.is(recovered?.snapshot.index, 9, 'and the log says so itself after the next start');
   t.deepEqual(textsOf(recovered), []);
 });

@@ -25,13 +25,13 @@ test('the leader of a moving shard takes a step at the first tick after the move
     clock: new VirtualClock(),
     logger: silentLogger,
     groups: Object.assign([], { get: () => ({ raft }) }),
-    replicas: { reconcile: () => void steps++, reports: () => [] },
+    replicas: { reconcile: () => void steps++, buildShardReports: () => [] },
   } as unknown as PlacementReconcilerDeps);
   let nowMs = 0;
   const stepsAfter = (change: () => unknown): number => {
     steps = 0;
     change();
-    for (const endMs = nowMs + 30; nowMs < endMs; nowMs += 10) placement.check(nowMs + 10);
+    for (const endMs = nowMs + 30; nowMs < endMs; nowMs += 10) placement.onTick(nowMs + 10);
     return steps;
   };
   const shard = aMapShard({ id: shardId(1), arcStart: 0, arcEnd: 2 ** 32 }, [n4, n2, n3], { leaving: [n1] });

@@ -97,16 +97,16 @@ class Fixture {
         configuration: { voters: [], outgoing: [], learners: [], learnersNext: [] },
       }),
       createShard: () => {},
-      isOpen: () => isDamaged,
+      isShardOpen: () => isDamaged,
       damagedShards: this.damage,
       foregroundActivity: () => 0,
       clearShard: async () => void this.actions.push('cleared'),
-      replacer: { isPreloaded: async () => false },
+      stateReplacer: { hasUnfinishedPreload: async () => false },
       hasStateOf: async () => false,
-      isInterrupted: async (id: number) => this.setting.wasRemoving === true && id === shard1,
+      hasUnfinishedReplacement: async (id: number) => this.setting.wasRemoving === true && id === shard1,
       removeShard: async (id: number, work: Pacer) => {
         this.removalWork = work;
-        const recovered = (await openLog(MemoryDisk.fromImage(this.disk.image()))).recovered.has(shardId(id));
+        const recovered = (await openLog(MemoryDisk.fromImage(this.disk.image()))).recoveredGroups.has(shardId(id));
         this.actions.push(`data of ${id} removed, ${recovered ? 'its replica in the log' : 'its replica gone'}`);
         if (this.holdsRemovals) await new Promise<void>((resolve) => (this.release = resolve));
       },
@@ -132,7 +132,7 @@ class Fixture {
       wal,
       store: this.store(),
       leaderlessStore: { foregroundActivity: () => this.leaderlessDemand },
-      nodeMetadata: { firstStart: async () => reached, saveFirstStart: async () => {} },
+      nodeMetadata: { firstStartStage: async () => reached, saveFirstStartStage: async () => {} },
     };
     const removalListeners = [{ onRemoved: (group: RaftGroup): void => void this.abandoned.push(group) }];
     const persistMap = async (): Promise<void> => void this.actions.push(`map ${localMap.current.epoch} kept`);
@@ -165,7 +165,7 @@ class Fixture {
   }
 
   get waiting(): readonly number[] {
-    return [...this.replicas.waitingReplicas].map((replica) => Number(replica.shardId));
+    return [...this.replicas.replicasAwaitingRebuild].map((replica) => Number(replica.shardId));
   }
 
   invite(fields: Partial<ReplicaInvitation> = {}): string {
@@ -363,7 +363,7 @@ test('a replica that leads, or installs a snapshot, is not replaced for an invit
   leading.invite();
   t.not(leading.group, undefined);
   const installing = await Fixture.start();
-  (installing.group as RaftGroup).isInstalling = true;
+  (installing.group as RaftGroup).isInstallingSnapshot = true;
   installing.invite();
   t.not(installing.group, undefined);
 });
@@ -415,7 +415,7 @@ test('a replica that leads or installs a snapshot is removed once it stops doing
     const fixture = await Fixture.start();
     const { group } = fixture as { group: RaftGroup };
     const set = (value: boolean): void => {
-      if (hold === 'installing') group.isInstalling = value;
+      if (hold === 'installing') group.isInstallingSnapshot = value;
       else setReadonly(group.raft, 'isLeader', value);
     };
     set(true);
@@ -471,5 +471,5 @@ test('a leader invites the node that should have a replica, and names the member
     sent.map(({ payload }) => JSON.parse(payload.toString())),
     [{ op: 'hostReplica', shardId: 1, term: 0, configurationIndex: 0, members: [1, 2, 3] }],
   );
-  t.like(fixture.replicas.reports()[0], { phase: 'waiting', missing: [n4], epoch: 1 });
+  t.like(fixture.replicas.buildShardReports()[0], { phase: 'waiting', missing: [n4], epoch: 1 });
 });

@@ -62,7 +62,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
     localMap: {
       shard: (id: number) => ({ replicas: Array(shards.find((shard) => shard.id === id)?.replicas ?? 0).fill({}) }),
     },
-    store: { damagedShards, isStuck: () => false },
+    store: { damagedShards, isApplyHalted: () => false },
     groups: groupsOf(groups),
     replicas: {
       isReplacing: false,
@@ -97,19 +97,19 @@ test('the engine is rebuilt once, when all other replicas of all shards are up a
   ]);
   const watch = new StateDamageHandler(deps);
   watch.start();
-  watch.check(0);
+  watch.onTick(0);
   t.deepEqual(renewed, []);
   damage.markDamaged(1 as ShardId, 'a block does not read');
   silent.add('n3');
-  watch.check(1000);
+  watch.onTick(1000);
   t.deepEqual(renewed, []);
   silent.clear();
   others.matchIndex = 7;
   groups[1]?.raft.configuration.learners.push(9 as ReplicaId);
-  watch.check(2000);
+  watch.onTick(2000);
   t.deepEqual(renewed, []);
   groups[1]?.raft.configuration.learners.pop();
-  for (const nowMs of [2500, 3000, 4000, 5000, 6000, 7000]) watch.check(nowMs);
+  for (const nowMs of [2500, 3000, 4000, 5000, 6000, 7000]) watch.onTick(nowMs);
   t.deepEqual(renewed, ['shard 1: a block does not read']);
   t.true(groups[0]?.hasHealthyReplacement);
 });
@@ -119,7 +119,7 @@ test('a damaged index costs no shard its state, and the engine is rebuilt for it
   const watch = new StateDamageHandler(deps);
   watch.start();
   damage.markIndexDamaged('a key is not there under its name');
-  watch.check(1000);
+  watch.onTick(1000);
   t.deepEqual(renewed, ['the ordered index: a key is not there under its name']);
   t.is(groups[0]?.damage, undefined);
 });
@@ -132,7 +132,7 @@ test('damaged data without another replica stay; a readable single-replica shard
   lost.damage.markDamaged(1 as ShardId, 'lost');
   const watch = new StateDamageHandler(lost.deps);
   watch.start();
-  watch.check(1000);
+  watch.onTick(1000);
   t.deepEqual(lost.renewed, []);
   t.is(lost.groups[0]?.hasHealthyReplacement, false);
   const other = fixture(t, [
@@ -143,7 +143,7 @@ test('damaged data without another replica stay; a readable single-replica shard
   const second = new StateDamageHandler(other.deps);
   second.start();
   other.others.matchIndex = 7;
-  for (const nowMs of [1000, 2000, 3000, 4000]) second.check(nowMs);
+  for (const nowMs of [1000, 2000, 3000, 4000]) second.onTick(nowMs);
   t.deepEqual(other.renewed, ['shard 2: found before the node served']);
 });
 
@@ -155,10 +155,10 @@ test('without an engine rebuild the replica is recreated, once every other voter
   damage.markDamaged(1 as ShardId, 'damaged');
   // The third voter may have been given up just now: it does not accept the entry.
   others.matchIndex = 6;
-  for (const nowMs of [1000, 2000, 3000, 4000, 5000]) watch.check(nowMs);
+  for (const nowMs of [1000, 2000, 3000, 4000, 5000]) watch.onTick(nowMs);
   t.deepEqual(rebuilt, []);
   others.matchIndex = 7;
-  for (const nowMs of [6000, 7000]) watch.check(nowMs);
+  for (const nowMs of [6000, 7000]) watch.onTick(nowMs);
   t.deepEqual(rebuilt, [1 as ShardId]);
 });
 
@@ -171,7 +171,7 @@ test('a busy shard, whose log is compacted all the time, does not delay a succes
   const raft = groups[0]?.raft as RaftGroup['raft'] & { configurationIndex: number };
   for (let nowMs = 1000; nowMs < 6000 && rebuilt.length === 0; nowMs += 1000) {
     others.matchIndex += 10;
-    watch.check(nowMs);
+    watch.onTick(nowMs);
     raft.configurationIndex += 10;
   }
   t.deepEqual(rebuilt, [1 as ShardId]);
@@ -185,7 +185,7 @@ test('a successor that an earlier incarnation requested takes over, and the engi
   others.matchIndex = 7;
   const watch = new StateDamageHandler(deps);
   watch.start();
-  for (let nowMs = 0; nowMs <= 5000 && rebuilt.length === 0; nowMs += 500) watch.check(nowMs);
+  for (let nowMs = 0; nowMs <= 5000 && rebuilt.length === 0; nowMs += 500) watch.onTick(nowMs);
   t.deepEqual([rebuilt, renewed], [[1], []]);
 });
 
@@ -198,13 +198,13 @@ test('a damaged replica keeps its stand-in during an election', (t) => {
   raft.leader = 0;
   damage.markDamaged(1 as ShardId, 'a block does not read');
   t.true(group?.hasHealthyReplacement);
-  watch.check(1000);
+  watch.onTick(1000);
   t.true(group?.hasHealthyReplacement);
-  watch.check(2900);
+  watch.onTick(2900);
   t.true(group?.hasHealthyReplacement);
-  watch.check(3100);
+  watch.onTick(3100);
   t.false(group?.hasHealthyReplacement, 'nobody was elected in the time of two elections');
   raft.leader = 2;
-  watch.check(3110);
+  watch.onTick(3110);
   t.true(group?.hasHealthyReplacement);
 });

@@ -25,7 +25,7 @@ test('the ring returns all changes after a revision in order, or none if some ar
   const property = fc.property(fc.array(step, { minLength: 40, maxLength: 200, size: 'max' }), (steps) => {
     const ring = new ChangeRing(6000);
     ring.keepsValues = true;
-    const heads: ChangeHead[] = [0, 1, 2].map((at) => ({ lastChange: 0, revision: 10 * at }));
+    const heads: ChangeHead[] = [0, 1, 2].map((at) => ({ lastChangePosition: 0, revision: 10 * at }));
     const all = heads.map(() => [] as { revision: number; key: string; valueBytes: number | undefined }[]);
     for (const { shard, key, value, ask } of steps) {
       if (ask === 30) ring.grow();
@@ -67,7 +67,7 @@ test('the ring returns all changes after a revision in order, or none if some ar
 
 test('changes before the first one that the ring received are unknown', (t) => {
   const ring = new ChangeRing(1000);
-  const head = { lastChange: 0, revision: 6 };
+  const head = { lastChangePosition: 0, revision: 6 };
   ring.append(head, KeyChange.Put, bucketId(1), Buffer.from('a'), Buffer.from('1'), 0);
   t.is(listOf(ring.changesSince(head, 5))?.length, 1);
   t.is(ring.changesSince(head, 4), undefined);
@@ -77,7 +77,7 @@ test('changes before the first one that the ring received are unknown', (t) => {
 
 test('thousands of changes come complete and in order, until they are overwritten or a snapshot skips some', (t) => {
   const ring = new ChangeRing(10_000 * 28);
-  const [head, other] = [0, 0].map((revision) => ({ lastChange: 0, revision })) as [ChangeHead, ChangeHead];
+  const [head, other] = [0, 0].map((revision) => ({ lastChangePosition: 0, revision })) as [ChangeHead, ChangeHead];
   const writeUpTo = (revision: number): void => {
     while (head.revision < revision) {
       for (const each of [other, head]) {

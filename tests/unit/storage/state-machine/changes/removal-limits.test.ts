@@ -63,7 +63,7 @@ test('removal records stay within their count, and a token from before the oldes
   const keys = names(1000);
   await churn(fixture, keys);
   t.is(held(fixture).records, 160);
-  t.is(fixture.store.removals.droppedRecords, 840);
+  t.is(fixture.store.removals.earlyDroppedRecordCount, 840);
   for (const _ of ['running', 'restarted']) {
     t.deepEqual(await told(fixture.store, testShard, 2 * 840), keys.slice(840));
     t.is(await told(fixture.store, testShard, 2 * 840 - 1), undefined);
@@ -278,13 +278,13 @@ test('the hints of a removed bucket are deleted before they are due', async (t) 
   t.is(fixture.expiryHints, 100);
   await apply(fixture, [{ key: '', drop: true }]);
   await until('the hints are gone', () => fixture.expiryHints === 0);
-  t.is(fixture.store.expiryHints.prunedHints, 100);
+  t.is(fixture.store.expiryHints.prunedHintCount, 100);
 });
 
 test('a key that was deleted many times keeps one hint for its versions', async (t) => {
   const fixture = await StoreFixture.start({ minHintsPerPass: 30 });
   const { expiryHints } = fixture.store;
-  expiryHints.setBuckets([{ id: bucket, ttlMs: dayMs }]);
+  expiryHints.setBucketTtls([{ id: bucket, ttlMs: dayMs }]);
   const of = { key: 'a', maxVersions: 3, versionsTtlMs: dayMs };
   for (let timeMs = 1001; timeMs <= 1030; timeMs++) {
     const reclaim = { ...of, kind: CommandKind.Reclaim, expiresAtMs: timeMs };
@@ -346,7 +346,7 @@ test('a key that is missing while a snapshot is installed keeps its hint', async
 test("a removed key keeps its only hint, whatever that hint's time is", async (t) => {
   const fixture = await StoreFixture.start();
   const { expiryHints } = fixture.store;
-  expiryHints.setBuckets([{ id: bucket, ttlMs: dayMs }]);
+  expiryHints.setBucketTtls([{ id: bucket, ttlMs: dayMs }]);
   const of = { key: 'a', maxVersions: 3, versionsTtlMs: dayMs };
   await apply(fixture, [{ ...of, value: 'x' }, of]);
   await fixture.sync();

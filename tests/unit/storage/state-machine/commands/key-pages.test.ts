@@ -133,7 +133,7 @@ test('a page updates an index that was created after its proposal, from old valu
 test('a bulk scan returns the same pairs as any other, and caches none', async (t) => {
   const fixture = await after(t, [pageOf(CommandKind.PutPage)]);
   await fixture.restart();
-  const cached = () => records.filter(({ key }) => fixture.store.reader.isCached(bucket, key)).length;
+  const cached = () => records.filter(({ key }) => fixture.store.valueReader.isCached(bucket, key)).length;
   const page = await fixture.scan({ isBulk: true });
   t.is(cached(), 0);
   t.deepEqual(await fixture.scan(), page);

@@ -49,12 +49,12 @@ function countReads(fixture: StoreFixture) {
 for (const featureLevel of [14, newestFeatureLevel]) {
   test(`removals read large values in portions, and keep none of their bytes (level ${featureLevel})`, async (t) => {
     const { fixture, reads } = await filled(featureLevel, { expiresAtMs: 5000 });
-    const tally = fixture.store.tallies.tallyOf(testShard, bucket);
+    const tally = fixture.store.quotaTallies.tallyOf(testShard, bucket);
     await until('the bucket is counted', () => tally?.state === 'counted');
-    const { reader } = fixture.store;
-    const peek = reader.peek.bind(reader);
+    const { valueReader } = fixture.store;
+    const peek = valueReader.peek.bind(valueReader);
     let keptBytes = 0;
-    reader.peek = (bucketId, key, held) => {
+    valueReader.peek = (bucketId, key, held) => {
       if (held !== undefined && Object.hasOwn(held, 'encoded')) keptBytes += held.encoded.length;
       return peek(bucketId, key, held);
     };
@@ -126,7 +126,7 @@ test('a leader prefetches only the small ones among many values', async (t) => {
   const { fixture, reads } = await filled();
   const commands = [...keys, 'absent'].map((key) => command({ key }));
   fixture.store.prefetch(testShard, { timeStampMs: 0, featureLevel: 0, sessions: [], commands });
-  await until('the small key is known', () => fixture.store.reader.isCached(bucket, Buffer.from('absent')));
+  await until('the small key is known', () => fixture.store.valueReader.isCached(bucket, Buffer.from('absent')));
   t.true(reads.bytes < 10_000, `${reads.bytes} bytes were read`);
 });
 
@@ -166,7 +166,7 @@ test('a closing store reads no further portion, and applies nothing of the entry
   fixture.store.apply(testShard, [entryAt(2, { commands: keys.map((key) => ({ key })) })], () => t.fail('applied'));
   while (reads.bytes < mebibyte) await setImmediate();
   await fixture.store.close();
-  await until('the shard has given up', () => fixture.store.isStuck(testShard));
+  await until('the shard has given up', () => fixture.store.isApplyHalted(testShard));
   t.is(fixture.store.damagedShards.damageCount, 0);
   t.is(await fixture.restart(), 1);
 });

@@ -101,7 +101,7 @@ test('a value that cannot be read stops its shard, and ends the turn', async (t)
   store.oldValueBudget.reserve(2 * maxReadBytes);
   engine.getMany = (_, callback) => void setImmediate(() => callback(new Error('Corruption: bad block'), []));
   store.apply(testShard, [entryAt(2, { featureLevel, commands: [{ key: 'k' }] })], () => t.fail('applied'));
-  await until('the shard has given up', () => store.isStuck(testShard));
+  await until('the shard has given up', () => store.isApplyHalted(testShard));
   t.is(store.oldValueBudget.counters.entriesAppliedAlone, 1);
   let hasTurn = false;
   store.oldValueBudget.enqueueOversized(() => {

@@ -4,15 +4,15 @@
  * Method: random indexes and queries, compared with a filter over a sorted list.
  */
 import test from '#ava';
-import { emptyBytes, keyAfter, mapKey, randomBetween, seededRandom } from '../../../../../src/base/index.js';
+import { bytesToMapKey, emptyBytes, keyAfter, randomBetween, seededRandom } from '../../../../../src/base/index.js';
 import {
   IndexQueries,
   type IndexQueriesDeps,
 } from '../../../../../src/node/multiraft/operations/scans/index-queries.js';
-import { entryOf } from '../../../../../src/protocol/indexes/entries.js';
+import { encodeIndexEntry } from '../../../../../src/protocol/indexes/entries.js';
 import type { ScanRequest } from '../../../../../src/protocol/wire/index.js';
 import { type Engine, engineTypes, openEngine } from '../../../../../src/storage/engine/index.js';
-import { fieldKey } from '../../../../../src/storage/state-machine/indexes/field-keys.js';
+import { secondaryIndexKey } from '../../../../../src/storage/state-machine/indexes/field-keys.js';
 import { IndexChanges } from '../../../../../src/storage/state-machine/indexes/index-changes.js';
 import { writeBatch } from '../../../../../src/storage/state-machine/records/ranges.js';
 import { type EntryQuery, findEntries } from '../../../../../src/storage/state-machine/values/find-entries.js';
@@ -26,7 +26,7 @@ type Page = Parameters<Parameters<typeof findEntries>[3]>[1];
 const index = indexOn(1, '$.n');
 const record = Buffer.from([1]);
 /** Negative integers end in 0xff bytes. */
-const entries = Array.from({ length: 300 }, (_, at) => entryOf(at % 2 === 0 ? at - 150 : `text${at}`));
+const entries = Array.from({ length: 300 }, (_, at) => encodeIndexEntry(at % 2 === 0 ? at - 150 : `text${at}`));
 /** So many keys have this entry that an iterator stops before their end. */
 const popular = entries[40] as Buffer;
 
@@ -38,7 +38,7 @@ async function allPlaces(engine: Engine, changes: IndexChanges, query: Omit<Entr
         error ? reject(error) : resolve(page),
       ),
     );
-    places.push(...pairs.map(({ key }) => mapKey(key)));
+    places.push(...pairs.map(({ key }) => bytesToMapKey(key)));
     if (!more) return places;
     gte = keyAfter(resumeAfter);
   }
@@ -58,11 +58,11 @@ for (const type of engineTypes) {
       for (const entry of entries) {
         for (let at = 0; at < (entry === popular ? 1200 : 2); at++) {
           const key = `${isDrawn(10) || (entry === popular && at < 1000) ? 'elsewhere' : 'key'}${at}`;
-          const name = fieldKey(index, Buffer.concat([entry, Buffer.from(key)]));
+          const name = secondaryIndexKey(index, Buffer.concat([entry, Buffer.from(key)]));
           const isStored = isDrawn(2);
           const isChanged = isDrawn(5);
           if (isStored) batch.put(name, record);
-          if (isChanged) changes.set(mapKey(name), isStored ? null : record);
+          if (isChanged) changes.set(bytesToMapKey(name), isStored ? null : record);
           if (isStored !== isChanged && key.startsWith('key')) present.push({ entry, key });
         }
       }
@@ -78,7 +78,7 @@ for (const type of engineTypes) {
         const asked = [...entries.filter(() => isDrawn(oneIn)), popular, popular];
         const expected = present
           .filter(({ entry }) => asked.includes(entry))
-          .map(({ entry, key }) => mapKey(entry) + key);
+          .map(({ entry, key }) => bytesToMapKey(entry) + key);
         t.deepEqual(
           await allPlaces(engine, changes, { index, entries: asked, limit, maxBytes, accept }),
           expected.sort(),

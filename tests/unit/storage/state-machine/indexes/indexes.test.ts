@@ -203,7 +203,7 @@ for (const isCommitted of [true, false]) {
       other.engine.dump().filter(([key]) => key[0] === fieldTag && key.readUIntBE(3, 6) === id).length;
     other.store.indexes.setDesired([kept, dropped], 10);
     await until('the indexes are built', () => other.store.indexes.builtFractionOf(testShard, dropped) === 1);
-    const preload = other.store.replacer.preload(testShard) as SnapshotPreload;
+    const preload = other.store.stateReplacer.preload(testShard) as SnapshotPreload;
     const noPauses = { pace: async () => {} };
     const half = bytes.length >> 1;
     await preload.add(bytes.subarray(0, half), noPauses);

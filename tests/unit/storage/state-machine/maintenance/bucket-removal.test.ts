@@ -194,7 +194,7 @@ const bytesOf = (store: StoreFixture): number => store.store.statistics.cachedBy
 
 test('a bucket with a cache share keeps its values however much others read, and stays within its share', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 20_000 });
-  store.store.configureBuckets([share(one, 0), share(two, 0.25)]);
+  store.store.configureBucketCaches([share(one, 0), share(two, 0.25)]);
   await store.apply({ commands: some(10, two) });
   await store.apply({ commands: some(1000, one) });
   await store.sync();
@@ -209,7 +209,7 @@ test('a bucket with a cache share keeps its values however much others read, and
 
 test('cache shares that exceed the whole leave other buckets a tenth', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 50_000 });
-  store.store.configureBuckets([share(one, 0), share(two, 1), share(bucketId(3), 1)]);
+  store.store.configureBucketCaches([share(one, 0), share(two, 1), share(bucketId(3), 1)]);
   for (const id of [one, two, 3]) await store.apply({ commands: some(1500, id) });
   await store.sync();
   const inMemory = (id: number): number =>
@@ -228,11 +228,11 @@ test('a bucket whose share is removed and restored finds no stale value in the c
     await store.sync();
   };
   // The common part of the cache keeps the same size throughout.
-  store.store.configureBuckets([share(one, 0), share(two, 0.3)]);
+  store.store.configureBucketCaches([share(one, 0), share(two, 0.3)]);
   await write('old');
-  store.store.configureBuckets([share(one, 0.3), share(two, 0)]);
+  store.store.configureBucketCaches([share(one, 0.3), share(two, 0)]);
   await write('new');
-  store.store.configureBuckets([share(one, 0), share(two, 0.3)]);
+  store.store.configureBucketCaches([share(one, 0), share(two, 0.3)]);
   t.is(await store.readText('a'), 'new');
 });
 
@@ -252,7 +252,7 @@ test('a read finds the newest value however the shares change', async (t) => {
     const model = new Map<string, string | undefined>();
     for (const each of steps) {
       if (each.kind === 'sync') await store.sync();
-      else if (each.kind === 'share') store.store.configureBuckets([share(one, each.a), share(two, each.b)]);
+      else if (each.kind === 'share') store.store.configureBucketCaches([share(one, each.a), share(two, each.b)]);
       else {
         model.set(`${each.id} ${each.key}`, each.value);
         await store.apply({ commands: [{ bucketId: each.id, key: each.key, value: each.value }] });

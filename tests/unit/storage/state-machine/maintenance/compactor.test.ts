@@ -58,8 +58,14 @@ function fixture() {
     async start(): Promise<void> {
       await compactor?.stop();
       deletions = new DeletionSampler();
-      const isDeleting = (): boolean => room.isDeleting;
-      compactor = new Compactor({ engine, deletions, clock, isDeleting, freeBytes: async () => room.freeBytes });
+      const isMassDeletionRunning = (): boolean => room.isDeleting;
+      compactor = new Compactor({
+        engine,
+        deletions,
+        clock,
+        isMassDeletionRunning,
+        freeBytes: async () => room.freeBytes,
+      });
       await compactor.start();
     },
     stop: () => compactor?.stop(),

@@ -66,7 +66,7 @@ test('the hint of a marker that stays for ever is stale, and that of a transient
   await fixture.sync();
   const due = await expiryHints.dueHints(3000, undefined, 10);
   t.deepEqual([due.length, await expiryHints.dropStale(due)], [2, 0], 'while the TTL of the bucket is unknown');
-  expiryHints.setBuckets([{ id: 2 as BucketId, ttlMs: 0 }]);
+  expiryHints.setBucketTtls([{ id: 2 as BucketId, ttlMs: 0 }]);
   t.is(await expiryHints.dropStale(due), 1);
   await fixture.sync();
   const kept = (await expiryHints.dueHints(3000, undefined, 10)).map(({ key }) => userKeyOf(key).toString());

@@ -26,7 +26,7 @@ const apply = (fixture: StoreFixture, ...commands: CommandSpec[]) =>
   fixture.apply({ featureLevel: levelFor('caches'), commands });
 
 async function counted({ store }: StoreFixture): Promise<BucketTally> {
-  const tally = store.tallies.tallyOf(testShard, bucket) as BucketTally;
+  const tally = store.quotaTallies.tallyOf(testShard, bucket) as BucketTally;
   while (tally.state === 'waiting' || tally.state === 'counting') await setImmediate();
   return tally;
 }
@@ -44,7 +44,7 @@ test('writes during a recount count once, including those that were unflushed wh
   const fixture = await filled();
   await fixture.sync();
   const waiting = apply(fixture, { key: 'key-1000' }, { key: 'key-1001', value: 'abc' }, { key: 'other' });
-  t.is(fixture.store.tallies.tallyOf(testShard, bucket)?.state, 'waiting');
+  t.is(fixture.store.quotaTallies.tallyOf(testShard, bucket)?.state, 'waiting');
   await waiting;
   await apply(fixture, { key: 'key-1002', value: '' }, { key: 'key-1003' }, { key: 'new', value: 'a' });
   await apply(fixture, { key: 'new', value: 'abcd' }, { key: 'elsewhere', value: 'a', bucketId: 2 });
@@ -73,7 +73,7 @@ test('a shard is recounted when its arc changes, and after a snapshot', async (t
 
 test('the halves of a midpoint split know their usage at once, and other halves are recounted', async (t) => {
   const fixture = await filled();
-  const { tallies } = fixture.store;
+  const { quotaTallies } = fixture.store;
   await counted(fixture);
   const [deleted, left] = [keys.slice(0, 100), keys.slice(100)];
   await apply(fixture, ...deleted.map((key) => ({ key, maxVersions: 2 })));
@@ -92,13 +92,13 @@ test('the halves of a midpoint split know their usage at once, and other halves 
     [ringSize / 4, shardId(3)],
   ] as const) {
     await split(at, into);
-    const lower = tallies.tallyOf(testShard, bucket);
+    const lower = quotaTallies.tallyOf(testShard, bucket);
     t.like(lower, expected(0, at));
-    t.like(tallies.tallyOf(into, bucket), expected(at, 2 * at));
-    while (lower?.upperTally?.state !== 'counted') await setImmediate();
+    t.like(quotaTallies.tallyOf(into, bucket), expected(at, 2 * at));
+    while (lower?.upperHalfTally?.state !== 'counted') await setImmediate();
   }
   await split(ringSize / 16, shardId(4));
-  t.is(tallies.tallyOf(testShard, bucket)?.state, 'counting');
+  t.is(quotaTallies.tallyOf(testShard, bucket)?.state, 'counting');
   t.like(await counted(fixture), expected(0, ringSize / 16));
 });
 

@@ -18,11 +18,11 @@ test('pins end when there are too many, when they are idle, and when they keep t
   t.deepEqual(closed.splice(0), ['1']);
 
   now.writeBufferBytes += maxPinnedBufferBytes;
-  pins.sweep(maxPinIdleMs + 4);
+  pins.releaseIdleOrExcessPins(maxPinIdleMs + 4);
   t.deepEqual(closed.splice(0), ['2', '3']);
 
   now.writeBufferBytes++;
-  pins.sweep(now.ms);
+  pins.releaseIdleOrExcessPins(now.ms);
   t.deepEqual([closed.length, closed[0], closed.includes('late')], [(maxPins - 2) / 2, '0', false]);
   await pins.stop();
   t.is(closed.length, maxPins - 2);

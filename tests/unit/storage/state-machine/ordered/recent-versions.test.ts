@@ -8,7 +8,7 @@ import type { ShardState } from '../../../../../src/storage/state-machine/shards
 type BucketId = Parameters<RecentVersions['dropTail']>[0];
 
 const mebibyte = 1024 * 1024;
-const shard = { heads: new BucketHeads() } as ShardState;
+const shard = { bucketHeads: new BucketHeads() } as ShardState;
 const everything = { maxBytes: Number.POSITIVE_INFINITY, maxCount: Number.POSITIVE_INFINITY };
 const value = Buffer.alloc(100_000);
 

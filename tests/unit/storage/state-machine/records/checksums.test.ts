@@ -107,7 +107,7 @@ test('an entry that needs a corrupt value is not applied, nor are later ones, an
   await fixture.sync();
   await fixture.sync();
   t.is(applied, 0);
-  t.true(fixture.store.isStuck(testShard));
+  t.true(fixture.store.isApplyHalted(testShard));
   t.deepEqual(fixture.failures, []);
   t.is(await fixture.readText('other'), undefined);
   // The state before that entry is still readable.
@@ -124,11 +124,11 @@ test('a value corrupted in memory is evicted if the engine has it, and otherwise
     const arena = table['arena'];
     const reference = table.find(bucket, key);
     const stored = arena.segmentOf(reference).encoded(wordOffsetOf(reference));
-    t.true(table.isIntact(reference));
+    t.true(table.verifyOrDrop(reference));
     stored[8] = 0x77;
-    t.throws(() => table.isIntact(reference), { message: /unflushed record in memory must be intact/ });
+    t.throws(() => table.verifyOrDrop(reference), { message: /unflushed record in memory must be intact/ });
     table.onWritten([gathered]);
-    t.false(table.isIntact(reference));
+    t.false(table.verifyOrDrop(reference));
     t.is(table.find(bucket, key), 0);
   };
   put('value');

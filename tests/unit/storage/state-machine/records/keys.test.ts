@@ -1,5 +1,5 @@
 import test from '#ava';
-import { type BucketId, bucketId, mapKey } from '../../../../../src/base/index.js';
+import { type BucketId, bucketId, bytesToMapKey } from '../../../../../src/base/index.js';
 import {
   bucketOfDataKey,
   bucketOfKeyString,
@@ -7,10 +7,10 @@ import {
   dataKeyBytes,
   dataKeyString,
   dataRange,
-  indexKey,
-  indexRange,
   isDataKeyOf,
-  ringOfDataKey,
+  orderedIndexKey,
+  orderedIndexRange,
+  ringPositionOfDataKey,
   userKeyOfDataKey,
   userKeyOfIndexKey,
 } from '../../../../../src/storage/state-machine/records/keys.js';
@@ -46,7 +46,7 @@ test('the name of a data key is its bytes, however long the key', (t) => {
   fc.assert(
     fc.property(bucket, ring, fc.oneof(bytes, long), (b, r, key) => {
       const name = dataKeyString(b, r, key);
-      t.is(name, mapKey(dataKey(b, r, key)));
+      t.is(name, bytesToMapKey(dataKey(b, r, key)));
       t.is(bucketOfKeyString(name), b);
     }),
   );
@@ -67,8 +67,8 @@ test('index keys order by bucket and key, and read back', (t) => {
   fc.assert(
     fc.property(bucket, bytes, bucket, bytes, (b1, k1, b2, k2) => {
       const expected = Math.sign(b1 - b2 || Buffer.compare(k1, k2));
-      t.is(Buffer.compare(indexKey(b1, k1), indexKey(b2, k2)), expected as 0);
-      t.deepEqual(userKeyOfIndexKey(indexKey(b1, k1)), k1);
+      t.is(Buffer.compare(orderedIndexKey(b1, k1), orderedIndexKey(b2, k2)), expected as 0);
+      t.deepEqual(userKeyOfIndexKey(orderedIndexKey(b1, k1)), k1);
     }),
   );
 });
@@ -92,9 +92,9 @@ test('a data range holds exactly the arc, the end of the ring and the last bucke
 test('an index range holds exactly its keys', (t) => {
   fc.assert(
     fc.property(bucket, bytes, fc.option(bytes, { nil: undefined }), bucket, bytes, (ours, from, to, other, key) => {
-      const { gte, lt } = indexRange(ours, from, to);
+      const { gte, lt } = orderedIndexRange(ours, from, to);
       for (const one of [ours, other]) {
-        const encoded = indexKey(one, key);
+        const encoded = orderedIndexKey(one, key);
         const isIn = Buffer.compare(encoded, gte) >= 0 && Buffer.compare(encoded, lt) < 0;
         const wanted = Buffer.compare(key, from) >= 0 && (to === undefined || Buffer.compare(key, to) < 0);
         t.is(isIn, one === ours && wanted);
@@ -133,7 +133,7 @@ test('a data key inside a buffer is distinguished from those of other keys and b
     fc.property(bucket, bucket, ring, key, key, fc.nat(9), (one, two, place, a, b, at) => {
       const there = Buffer.concat([Buffer.alloc(at), dataKey(one, place, a), Buffer.alloc(3)]);
       const isOf = (id: BucketId, other: Buffer): boolean => isDataKeyOf(there, at, dataKeyBytes(a), id, other);
-      t.is(ringOfDataKey(there, at), place);
+      t.is(ringPositionOfDataKey(there, at), place);
       t.is(bucketOfDataKey(there, at), one);
       t.true(isOf(one, a));
       t.is(isOf(two, a), one === two);

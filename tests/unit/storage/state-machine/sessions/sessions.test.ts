@@ -1,7 +1,7 @@
 import test from '#ava';
 import type { Outcome } from '../../../../../src/storage/state-machine/sessions/outcome.js';
 import { OutcomeRecord, replayOutcomes } from '../../../../../src/storage/state-machine/sessions/outcome-record.js';
-import { expiredOutcome, SessionTable } from '../../../../../src/storage/state-machine/sessions/sessions.js';
+import { SessionTable, sessionExpiredOutcome } from '../../../../../src/storage/state-machine/sessions/sessions.js';
 import { fc } from '../../../../support/fast-check.js';
 
 const limits = { maxSessions: 3, maxOutcomes: 4, idleMs: 100 };
@@ -35,17 +35,17 @@ test('outcomes are recalled until acknowledged, and duplicates are refused from 
   remember(table, 'client-1', 2, outcome(6));
   t.deepEqual(recall(table, 'client-1', 1), outcome(5));
   touch(table, 'client-1', 2, 2);
-  t.deepEqual(recall(table, 'client-1', 1), expiredOutcome);
+  t.deepEqual(recall(table, 'client-1', 1), sessionExpiredOutcome);
   t.deepEqual(recall(table, 'client-1', 2), outcome(6));
   touch(table, 'client-1', 1, 3);
-  t.deepEqual(recall(table, 'client-1', 1), expiredOutcome, 'ackedBelow never falls');
+  t.deepEqual(recall(table, 'client-1', 1), sessionExpiredOutcome, 'ackedBelow never falls');
 });
 
 test('too many answers: the lowest goes and its repetition is refused', (t) => {
   const table = new SessionTable(limits);
   touch(table, 'client-1', 0, 1);
   for (const sequence of [5, 3, 4, 6, 7]) remember(table, 'client-1', sequence, outcome(sequence));
-  t.deepEqual(recall(table, 'client-1', 3), expiredOutcome);
+  t.deepEqual(recall(table, 'client-1', 3), sessionExpiredOutcome);
   for (const sequence of [4, 5, 6, 7]) t.deepEqual(recall(table, 'client-1', sequence), outcome(sequence));
 });
 
@@ -97,14 +97,14 @@ test('a table that is decoded, or replayed from records of any size, behaves exa
         }
         timeMs += ahead;
         touch(first, client, ackedBelow, timeMs);
-        record.begin(timeMs, [{ clientId: client, ackedBelow }], sequences.length);
+        record.beginEntry(timeMs, [{ clientId: client, ackedBelow }], sequences.length);
         for (const sequence of sequences) {
           if (recall(first, client, sequence) !== undefined) continue;
           const response = outcome(at * 10 + sequence);
           remember(first, client, sequence, response);
           record.add(0, sequence, response);
         }
-        record.finish(at + 1);
+        record.finishEntry(at + 1);
         if (takenAt.includes(at)) replay();
       }
       replay();
@@ -124,7 +124,7 @@ class PlainSession {
   }
 
   recall(sequence: number): Outcome | undefined {
-    return sequence < this.ackedBelow ? expiredOutcome : this.outcomes.get(sequence);
+    return sequence < this.ackedBelow ? sessionExpiredOutcome : this.outcomes.get(sequence);
   }
 
   remember(sequence: number, what: Outcome): void {

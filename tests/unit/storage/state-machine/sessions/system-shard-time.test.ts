@@ -15,7 +15,7 @@ test('a system shard that is ahead in session time deletes no outcome of another
   store.createShard(systemShardId, store.positionOf(testShard).configuration);
   const entries = [1, 2, 3, 4].map((index) => entryAt(index, { featureLevel, timeMs: 10_000 * index, commands: [] }));
   await new Promise((resolve) => store.apply(systemShardId, entries, resolve));
-  await store['cleaner']['runPromise'];
+  await store['shardCleaner']['runPromise'];
   t.deepEqual(await increment(), first);
   t.is(await fixture.readText('counter'), '1');
 });

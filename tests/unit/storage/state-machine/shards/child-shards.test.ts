@@ -65,13 +65,13 @@ test('an index created while a half opens does not count as built there', async 
 
 test('a store closes while a split waits for a stalled engine', async (t) => {
   const fixture = await filled();
-  const pipeline = fixture.store['pipeline'];
+  const pipeline = fixture.store['writePipeline'];
   await new Promise<void>((waits) => {
     pipeline.whenWritten = () => waits();
     void split(fixture).catch(() => {});
   });
   await fixture.store.splitter.stop();
-  t.false(fixture.store.isOpen(half));
+  t.false(fixture.store.isShardOpen(half));
 });
 
 const isInHalf = (key: string): boolean => ringHash(Buffer.from(key)) >= middle;
@@ -114,7 +114,7 @@ test('a split hands over leased keys, legacy records and orphans unchanged', asy
     const leases = fixture.store.leasesOf(half);
     const held = [...leases].map((lease) => [...lease.keys].map(({ key, isLegacy }) => `${key} ${isLegacy}`));
     t.deepEqual(held, [[`${tag}/old true`, `${tag}/new false`], []], source);
-    t.deepEqual([leases.legacy.leases.size, leases.legacy.keys.size], [1, 1], source);
+    t.deepEqual([leases.unmigrated.leases.size, leases.unmigrated.keys.size], [1, 1], source);
     t.is([...leases.orphansWithSameTag(bucketId(2), Buffer.from(tag))].length, 1, source);
     t.like(fixture.store.leasesOf(testShard), { size: 0, keyCount: 0, bytes: 0 }, source);
     await fixture.restart();

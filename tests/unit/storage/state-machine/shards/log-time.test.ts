@@ -14,12 +14,12 @@ test('log time holds still for a timestamp slightly behind, and goes back for on
   shard.advanceTime(100_000);
   shard.advanceTime(50_000);
   t.is(shard.timeMs, 100_000);
-  t.is(shard.expiryOf(50_000 + 7), 100_007, 'a time to live counts from log time');
-  t.is(shard.expiryOf(0), 0, 'no time to live is none');
+  t.is(shard.toLogTimeExpiry(50_000 + 7), 100_007, 'a time to live counts from log time');
+  t.is(shard.toLogTimeExpiry(0), 0, 'no time to live is none');
   shard.advanceTime(100_000 + hourMs);
   shard.advanceTime(101_000);
   t.is(shard.timeMs, 101_000);
-  t.is(shard.expiryOf(101_007), 101_007);
+  t.is(shard.toLogTimeExpiry(101_007), 101_007);
 });
 
 test('session time never falls, and no entry adds more than 10 s to it', (t) => {

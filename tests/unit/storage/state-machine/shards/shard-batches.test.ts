@@ -98,7 +98,7 @@ class Shards {
 
   /** Whether any new keys are held in memory for scans to merge with the index. */
   get knowsAdded(): boolean {
-    const pipeline = this.store['pipeline'];
+    const pipeline = this.store['writePipeline'];
     return pipeline.addedKeys.some((keys) => !keys.isEmpty);
   }
 

@@ -22,11 +22,11 @@ test('a snapshot probes the blocks of the tree by the size of its pointers, not 
     const noise = (at: number): string =>
       createHash('shake128', { outputLength: 600 }).update(`${at}`).digest('binary');
     const fixture = await filled(engine as unknown as MemoryEngine, 1000, noise);
-    const { probe } = engine.separatedValues;
+    const { getManyFromTreeOnly } = engine.separatedValues;
     let probes = 0;
-    engine.separatedValues.probe = (keys, callback) => {
+    engine.separatedValues.getManyFromTreeOnly = (keys, callback) => {
       probes += keys.length;
-      probe(keys, callback);
+      getManyFromTreeOnly(keys, callback);
     };
     await fixture.stageSnapshot();
     await fixture.store.close();

@@ -256,7 +256,7 @@ async function snapshotBytes(source: StoreFixture) {
 }
 
 async function preload(target: StoreFixture, bytes: Buffer): Promise<SnapshotPreload> {
-  const started = target.store.replacer.preload(testShard) as SnapshotPreload;
+  const started = target.store.stateReplacer.preload(testShard) as SnapshotPreload;
   for (let at = 0; at < bytes.length; at += 10_000) await started.add(bytes.subarray(at, at + 10_000), noPauses);
   return started;
 }
@@ -272,7 +272,7 @@ async function large(): Promise<StoreFixture> {
 
 test('only an empty shard is preloaded, and a crash at any batch leaves it empty or complete', async (t) => {
   const source = await large();
-  t.is(source.store.replacer.preload(testShard), undefined);
+  t.is(source.store.stateReplacer.preload(testShard), undefined);
   const { bytes, metadata } = await snapshotBytes(source);
   let partial = 0;
   for (let batches = 0, isFinished = false; !isFinished; batches++) {
@@ -322,7 +322,7 @@ test('a preload refuses a key outside its shard before the checksum is known', a
   const { bytes } = await snapshotBytes(await filled(12, 'new'));
   const otherShard = await StoreFixture.start();
   await otherShard.store.openShard(shardId(2));
-  const ofOtherShard = otherShard.store.replacer.preload(shardId(2)) as SnapshotPreload;
+  const ofOtherShard = otherShard.store.stateReplacer.preload(shardId(2)) as SnapshotPreload;
   await t.throwsAsync(ofOtherShard.add(bytes, noPauses), { message: /key of another shard/ });
   const narrow = await StoreFixture.start();
   narrow.store.setArcResolver(() => ({ start: 0, end: 1 }));

@@ -1,6 +1,6 @@
 /** Goal: after a flush the engine holds exactly the shard's current locks and decisions. */
 import test from '#ava';
-import { mapKey } from '../../../../../src/base/index.js';
+import { bytesToMapKey } from '../../../../../src/base/index.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { Branch } from '../../../../../src/protocol/wire/index.js';
 import { decodeTransactionKey } from '../../../../../src/storage/state-machine/records/transaction-records.js';
@@ -34,8 +34,8 @@ class Shard {
       change();
     };
     this.table.writeTo({
-      put: (key: Buffer, value: Buffer) => note(() => this.records.set(mapKey(key), value)),
-      delete: (key: Buffer) => note(() => this.records.delete(mapKey(key))),
+      put: (key: Buffer, value: Buffer) => note(() => this.records.set(bytesToMapKey(key), value)),
+      delete: (key: Buffer) => note(() => this.records.delete(bytesToMapKey(key))),
     } as never);
     return mutations;
   }

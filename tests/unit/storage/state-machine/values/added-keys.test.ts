@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { BucketId } from '../../../../../src/base/index.js';
-import { AddedKeys, AddedKeysCursor } from '../../../../../src/storage/state-machine/values/added-keys.js';
+import { UnindexedKeys, UnindexedKeysCursor } from '../../../../../src/storage/state-machine/values/added-keys.js';
 import { fc } from '../../../../support/fast-check.js';
 
 const bucket = 7 as BucketId;
@@ -16,12 +16,12 @@ test('a cursor returns each key of the range once, in byte order or in reverse',
   fc.assert(
     fc.property(lists, key, fc.option(key, { nil: undefined }), fc.boolean(), (keys, first, end, reverse) => {
       const sources = keys.map((some) => {
-        const added = new AddedKeys();
+        const added = new UnindexedKeys();
         for (const one of some) added.add(bucket, one);
         added.add(8 as BucketId, 'of another bucket');
         return added.sortedKeys(bucket);
       });
-      const cursor = new AddedKeysCursor(sources, first, end, reverse);
+      const cursor = new UnindexedKeysCursor(sources, first, end, reverse);
       const found: string[] = [];
       for (let next = cursor.peek(); next !== undefined; next = cursor.peek()) {
         found.push(next);
@@ -38,10 +38,10 @@ test('a cursor returns each key of the range once, in byte order or in reverse',
 });
 
 test('keys added after a sorted read are included in the next one', (t) => {
-  const added = new AddedKeys();
+  const added = new UnindexedKeys();
   for (const one of ['b', 'c']) added.add(bucket, one);
   t.deepEqual(added.sortedKeys(bucket), ['b', 'c']);
-  const cursor = new AddedKeysCursor([added.sortedKeys(bucket)], '', undefined, false);
+  const cursor = new UnindexedKeysCursor([added.sortedKeys(bucket)], '', undefined, false);
   added.add(bucket, 'a');
   t.deepEqual(added.sortedKeys(bucket), ['a', 'b', 'c']);
   t.is(cursor.peek(), 'b', 'a cursor is of its moment');

@@ -22,7 +22,7 @@ const heldBytes = ({ bytes, overhead }: ValueTable): number => bytes + overhead.
 /** Fills the cache as reads from the engine do. */
 function fill(table: ValueTable, id: BucketId, from: number, count: number, valueBytes: number): void {
   const encoded = Buffer.alloc(7 + valueBytes);
-  for (let at = from; at < from + count; at++) table.fill(dataKey(id, 0, keyOf(at)), encoded);
+  for (let at = from; at < from + count; at++) table.cacheFromEngine(dataKey(id, 0, keyOf(at)), encoded);
 }
 
 /** Gives each of the buckets 1 to `count` an equal share. */

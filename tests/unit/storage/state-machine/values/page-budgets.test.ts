@@ -11,9 +11,9 @@ import {
 } from '../../../../../src/protocol/indexes/index.js';
 import {
   PageBudget,
-  type ReadValue,
+  type PointReadResult,
   type ScanPageResult,
-  type ShardQuery,
+  type ShardIndexQuery,
 } from '../../../../../src/storage/state-machine/index.js';
 import { isDataKey } from '../../../../../src/storage/state-machine/records/keys.js';
 import { indexOn } from '../../../../support/storage/index-fixture.js';
@@ -65,7 +65,7 @@ async function coldStore(commands: readonly CommandSpec[], featureLevel = newest
     await useIndex();
     Object.assign(read, { entries: 0, valueBytes: 0, maxAtOnceBytes: 0 });
   };
-  const find = (query: Partial<ShardQuery>): Promise<ScanPageResult> => {
+  const find = (query: Partial<ShardIndexQuery>): Promise<ScanPageResult> => {
     const page = { keysOnly: false, limit: 10_000, maxBytes: 50_000, nowMs: 1000, reverse: false, share: 1 };
     const places = {
       index,
@@ -80,9 +80,9 @@ async function coldStore(commands: readonly CommandSpec[], featureLevel = newest
       ),
     );
   };
-  const exist = (keys: readonly string[], nowMs = 1000): Promise<readonly ReadValue[]> => {
+  const exist = (keys: readonly string[], nowMs = 1000): Promise<readonly PointReadResult[]> => {
     const asked = keys.map((key) => ({ bucketId: bucket, key: Buffer.from(key) }));
-    return new Promise((resolve) => fixture.store.reader.getHeads(asked, nowMs, (_, values) => resolve(values)));
+    return new Promise((resolve) => fixture.store.valueReader.getHeads(asked, nowMs, (_, values) => resolve(values)));
   };
   await useIndex();
   await write(commands);
@@ -182,7 +182,9 @@ for (const reverse of [false, true]) {
     const commands = commandsOf(3000).map((each, n) => ({ ...each, expiresAtMs: wanted.includes(n) ? 0 : 2000 }));
     const { fixture, read, find } = await coldStore(commands);
     const accept = (key: Buffer): boolean => wanted.map(keyOf).includes(key.toString());
-    const walk = async (page: (bounds: Bounds & Pick<ShardQuery, 'budget' | 'reverse'>) => Promise<ScanPageResult>) => {
+    const walk = async (
+      page: (bounds: Bounds & Pick<ShardIndexQuery, 'budget' | 'reverse'>) => Promise<ScanPageResult>,
+    ) => {
       const pairs: ScanPageResult['pairs'][number][] = [];
       let bounds: Bounds = { gte: emptyBytes };
       for (let more = true; more; ) {

@@ -11,7 +11,7 @@ import type { EngineBatch } from '../../../../../src/storage/engine/index.js';
 import {
   dataKey,
   isDataKey,
-  ringOfDataKey,
+  ringPositionOfDataKey,
   userKeyOfIndexKey,
 } from '../../../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn } from '../../../../../src/storage/state-machine/records/stored-values.js';
@@ -34,7 +34,7 @@ class KeptBatch implements EngineBatch {
 
   private add(key: Buffer, encoded: Buffer | null): void {
     if (isDataKey(key)) {
-      this.rings.push(ringOfDataKey(key));
+      this.rings.push(ringPositionOfDataKey(key));
       const value = encoded === null ? null : valueIn(decodeValue(encoded)).toString();
       this.data.push([`${key.readUInt16BE(1)} ${key.toString('latin1', 7)}`, value]);
     } else this.index.push([`${key.readUInt16BE(1)} ${userKeyOfIndexKey(key)}`, encoded !== null]);
@@ -178,7 +178,7 @@ class Model {
     if (value === undefined) return;
     const encoded = Buffer.alloc(7 + value.length);
     encoded.write(value, 7);
-    this.table.fill(dataKey(id, ringOf(key), Buffer.from(key)), encoded);
+    this.table.cacheFromEngine(dataKey(id, ringOf(key), Buffer.from(key)), encoded);
   }
 
   /** A state replacement removed the key from the engine. An unflushed mutation still stays. */
@@ -288,7 +288,7 @@ test('new values fit although every cached value was read', (t) => {
   const table = new ValueTable(1_000_000, spreadOut);
   const encoded = Buffer.alloc(107);
   for (const each of range(0, 30_000)) {
-    table.fill(dataKey(one, ringOfNumber(each), Buffer.from(`key-${each}`)), encoded);
+    table.cacheFromEngine(dataKey(one, ringOfNumber(each), Buffer.from(`key-${each}`)), encoded);
     table.markUsed(reference(table, each));
     t.true(table.bytes <= 1_000_000);
   }
@@ -328,7 +328,7 @@ test('all mutations that accumulate while the engine is slow form one batch', (t
   const put = (dataKeyBytes: Buffer): void => {
     written[dataKeyBytes.readUInt32BE(7)] = 1;
     puts++;
-    const ring = ringOfDataKey(dataKeyBytes);
+    const ring = ringPositionOfDataKey(dataKeyBytes);
     if (ring < last) begun++;
     last = ring;
   };

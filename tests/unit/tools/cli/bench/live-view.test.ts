@@ -15,7 +15,7 @@ test('a sparkline shows the maximum as a full bar, a small value as a low bar, a
 });
 
 /** Two seconds of warm-up, then `perSecond` responses in each second, with a latency of `latencyMs`. */
-function viewed(perSecond: readonly number[], nowMs: number, waiting = 0): LiveViewState {
+function viewed(perSecond: readonly number[], nowMs: number, overdueCount = 0): LiveViewState {
   const measurements = new Measurements(2000, 62_000);
   perSecond.forEach((responses, second) => {
     const finishedMs = 2000 + second * 1000 + 500;
@@ -23,8 +23,8 @@ function viewed(perSecond: readonly number[], nowMs: number, waiting = 0): LiveV
       measurements.recordSuccess({ dueMs: finishedMs - 2 - second, sentMs: finishedMs - 1, finishedMs });
     }
   });
-  measurements.advance(nowMs);
-  const load = { inFlight: 1234, waiting };
+  measurements.closeElapsedSeconds(nowMs);
+  const load = { inFlight: 1234, overdueCount };
   return { title: 'put, 5,000/s', nowMs, startMs: 0, endMs: 62_000, measurements, load };
 }
 

@@ -1,14 +1,14 @@
 /** Goal: `kvctl up` prefers the right ports. Method: the choice alone, so that no test touches port 4222. */
 import test from '#ava';
 import {
-  firstPortOf,
+  defaultPortOf,
   type PortChoice,
   preferredPorts,
 } from '../../../../../../src/tools/cli/commands/local/local-address.js';
 import type { Context } from '../../../../../../src/tools/cli/frame/context.js';
 
 test('a new cluster tries 4222, unless its state directory is named or the environment has another port', (t) => {
-  const portWith = (args: object, env: object): number => firstPortOf({ args, io: { env } } as Context);
+  const portWith = (args: object, env: object): number => defaultPortOf({ args, io: { env } } as Context);
   t.is(portWith({}, {}), 4222);
   t.is(portWith({ stateDir: 'state' }, {}), 0);
   t.is(portWith({}, { RINGRAFT_DEFAULT_PORT: '0' }), 0);

@@ -10,8 +10,8 @@ import { loadConfig } from '../../../../../../src/protocol/config/index.js';
 import { localJetStreamSettings } from '../../../../../../src/tools/cli/commands/setup/jetstream-access.js';
 import {
   bootstrapSettings,
-  checkConfigFile,
-  checkCounts,
+  checkConfigMatchesCluster,
+  checkShardAndNodeCounts,
   readBootstrappedCluster,
   recordOrigin,
 } from '../../../../../../src/tools/local-cluster/bootstrap-settings.js';
@@ -167,7 +167,7 @@ test('the bootstrap options of a cluster are recovered from its own configuratio
     t.like(found, { source, secureDirectory: undefined, members: ['n1', 'n2', 'n3', 'n4'] });
     t.like(found.config, { shards: 4, replication: 3 });
     t.is(
-      refusal(() => checkConfigFile(found, source, true)),
+      refusal(() => checkConfigMatchesCluster(found, source, true)),
       '',
       'an option went before it',
     );
@@ -180,15 +180,15 @@ test('the bootstrap options of a cluster are recovered from its own configuratio
     });
     for (const counts of [{}, { shards: 4 }, { nodes: 3 }, { nodes: 4 }])
       t.is(
-        refusal(() => checkCounts(found, counts)),
+        refusal(() => checkShardAndNodeCounts(found, counts)),
         '',
       );
     t.regex(
-      refusal(() => checkCounts(found, { shards: 16 })),
+      refusal(() => checkShardAndNodeCounts(found, { shards: 16 })),
       /^--shards 16: .*created with 4 shards/,
     );
     t.regex(
-      refusal(() => checkCounts(found, { nodes: 5 })),
+      refusal(() => checkShardAndNodeCounts(found, { nodes: 5 })),
       /^--nodes 5: .*has 4 nodes: n1, n2, n3, n4/,
     );
   }));
@@ -202,12 +202,12 @@ test('a changed or different configuration file is refused, with the differences
     const other = join(directory, 'other.json');
     writeFileSync(other, JSON.stringify(file));
     t.regex(
-      refusal(() => checkConfigFile(found, other, false)),
+      refusal(() => checkConfigMatchesCluster(found, other, false)),
       /other\.json conflicts .*: shards is 4 in the cluster, but 16 in the file/,
     );
     writeFileSync(other, JSON.stringify({ ...file, shards: 4, limits: { maxValueBytes: 1000 } }));
     t.is(
-      refusal(() => checkConfigFile(found, other, false)),
+      refusal(() => checkConfigMatchesCluster(found, other, false)),
       '',
       'what may differ does',
     );
@@ -219,7 +219,7 @@ test('a changed or different configuration file is refused, with the differences
     ] as const) {
       writeFileSync(source, JSON.stringify({ ...file, ...change }));
       t.regex(
-        refusal(() => checkConfigFile(found, source, true)),
+        refusal(() => checkConfigMatchesCluster(found, source, true)),
         said,
       );
     }
@@ -228,7 +228,7 @@ test('a changed or different configuration file is refused, with the differences
     writeFileSync(source, JSON.stringify({ ...file, nodes: [...nodes, { id: 'n4' }] }));
     const now = readBootstrappedCluster(directory, 'usual.json');
     t.is(
-      refusal(() => checkConfigFile(now ?? found, source, true)),
+      refusal(() => checkConfigMatchesCluster(now ?? found, source, true)),
       '',
       'it names the nodes there are by now',
     );

@@ -150,7 +150,7 @@ function announcementSubjects({ bucket, keyTokens }: Grant, subjectPrefix: strin
   // of the whole bucket.
   return keyTokens === undefined
     ? subjectAndDescendants(bucketSubject)
-    : keyPatterns(keyTokens).map((keys) => `${bucketSubject}.${keys}`);
+    : keyPatterns(keyTokens).map((pattern) => `${bucketSubject}.${pattern}`);
 }
 
 /** Service discovery excludes STATS: an endpoint's last error may mention another application's bucket. */

@@ -106,7 +106,7 @@ const withFoundingId = (map: ClusterMap, foundingId: string | undefined): Cluste
 
 class ClusterDiscovery {
   private readonly id: ClusterIdAgreement;
-  private readonly foundingStates: FoundingStatePoller;
+  private readonly statePoller: FoundingStatePoller;
   private readonly clusterChooser: ClusterChooser;
   private readonly inbox: string;
   private readonly subscriptions;
@@ -126,13 +126,13 @@ class ClusterDiscovery {
       );
     }
     this.clusterChooser = new ClusterChooser(deps, foundingMap.cluster);
-    this.foundingStates = new FoundingStatePoller(bus, foundingMap, nodeId, (response) =>
+    this.statePoller = new FoundingStatePoller(bus, foundingMap, nodeId, (response) =>
       this.isForeignResponse(response),
     );
     this.id = new ClusterIdAgreement(
       foundingMap,
       nodeId,
-      this.foundingStates.responses,
+      this.statePoller.responses,
       mayHaveId ? random : undefined,
     );
     this.inbox = bus.newInbox();
@@ -148,18 +148,18 @@ class ClusterDiscovery {
 
   close(): void {
     this.clusterChooser.close();
-    this.foundingStates.close();
+    this.statePoller.close();
     for (const subscription of this.subscriptions) subscription.unsubscribe();
   }
 
   async run(): Promise<BootstrapResult> {
     const { bus, clock, foundingMap, stopSignal } = this.deps;
-    const waitLogger = new WaitLogger(this.deps, () => this.foundingStates.heard);
+    const waitLogger = new WaitLogger(this.deps, () => this.statePoller.heard);
     for (;;) {
       const result = this.decide();
       if (result !== undefined) return result;
       waitLogger.logIfDue('waiting for the other founding nodes to confirm that no cluster exists yet');
-      this.foundingStates.poll();
+      this.statePoller.poll();
       if (!this.knowsOwnCluster) this.clusterChooser.startRound(foundingMap.nodes.map(({ id }) => id));
       bus.publish('client', subjectInScope(mapSubject(foundingMap.cluster), this.scope), emptyBytes, {
         replyTo: this.inbox,
@@ -181,14 +181,14 @@ class ClusterDiscovery {
       return { map, mayBootstrap: false };
     }
     if (hasData) {
-      const haveAllResponded = this.isMapMissing && this.foundingStates.allMatch((state) => state !== 'new');
+      const haveAllResponded = this.isMapMissing && this.statePoller.allMatch((state) => state !== 'new');
       return haveAllResponded
         ? { map: withFoundingId(foundingMap, subjectScopeOf(directory)), mayBootstrap: false }
         : undefined;
     }
     const isClusterNameFree = this.knowsOwnCluster || this.clusterChooser.hasSeenNoCluster;
     const isNew =
-      isClusterNameFree && this.isMapMissing && this.foundingStates.allMatch((state) => state !== 'established');
+      isClusterNameFree && this.isMapMissing && this.statePoller.allMatch((state) => state !== 'established');
     const id = isNew ? this.id.decide() : null;
     if (id === null) return undefined;
     if (directory?.clusterId !== undefined && directory.clusterId !== id)
@@ -264,20 +264,20 @@ export async function awaitAllFounders({
   foundingMap,
   shouldContinue,
 }: AwaitFoundersDeps): Promise<boolean> {
-  const foundingStates = new FoundingStatePoller(bus, foundingMap, nodeId);
-  const waitLogger = new WaitLogger({ clock, logger }, () => foundingStates.heard);
+  const statePoller = new FoundingStatePoller(bus, foundingMap, nodeId);
+  const waitLogger = new WaitLogger({ clock, logger }, () => statePoller.heard);
   try {
     while (shouldContinue()) {
       // `established` counts too: a node reports it as soon as it has any record, and an earlier bootstrap may have
       // been interrupted between records.
-      if (foundingStates.allMatch((state) => state !== 'new')) return true;
+      if (statePoller.allMatch((state) => state !== 'new')) return true;
       waitLogger.logIfDue('waiting for every founding node to start before bootstrapping the cluster');
-      foundingStates.poll();
+      statePoller.poll();
       await pause(clock, requestIntervalMs);
     }
     return false;
   } finally {
-    foundingStates.close();
+    statePoller.close();
   }
 }
 

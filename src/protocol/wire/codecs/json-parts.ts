@@ -25,13 +25,13 @@ const messageIdOf = (message: Buffer, partBytes: number): string =>
   `${createHash('sha256').update(message).digest('hex').slice(0, 16)}-${partBytes}`;
 
 /** A node of release 0.2 refuses a request with this operation, and names it. */
-const oversizedRequestFields = { op: 'a request larger than max_payload' };
+const fieldsThatOldNodesRefuse = { op: 'a request larger than max_payload' };
 
 /** Returns the messages that carry `message`. `fields` are added to each part, for a receiver that knows no parts. */
 export function splitIntoParts(
   message: Buffer,
   maxPayloadBytes: number,
-  fields: object = oversizedRequestFields,
+  fields: object = fieldsThatOldNodesRefuse,
 ): readonly Buffer[] {
   if (message.length <= maxPayloadBytes) return [message];
   const encode = (part: JsonPart): Buffer => Buffer.from(JSON.stringify({ part, ...fields }));

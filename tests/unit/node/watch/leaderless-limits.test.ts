@@ -81,9 +81,13 @@ test('a replica that leaves the node while a request waits for its turn is not r
 test('a listing that moves to a lagging replica lowers its token before it sends a key', async (t) => {
   await initHash();
   const clock = new VirtualClock();
-  const sendRequest = (since: string | undefined, dots: number, last: Buffer | undefined) => {
+  const sendRequest = (since: string | undefined, dots: number, resumeAfter: Buffer | undefined) => {
     const seen = new Map([[1, dots]]);
-    const read = async () => ({ keys: Array(maxRecordsPerPage).fill(deleted), shards: [{ shardId, seen }], last });
+    const read = async () => ({
+      keys: Array(maxRecordsPerPage).fill(deleted),
+      shards: [{ shardId, seen }],
+      resumeAfter,
+    });
     const replicas = { arcs: { shards: [shardId], foundingCount: 1 }, read, wallMs: () => 0 } as never;
     const query = {
       bucket: { id: 1, merging: { kind: 'siblings' } } as never,

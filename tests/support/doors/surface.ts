@@ -52,7 +52,12 @@ function compareClasses({ direct, admin }: DoorCluster['doors']): SurfaceCompari
     ['client/sdk', 'Watch', [], 'since next return asyncIterator'],
     ['client/sdk', 'Replica', [], 'ready get has size isCurrent fresh close iterator asyncDispose'],
     ['client/locks', 'Elected', [], `${heldLockMembers} name fencing proclaim`],
-    ['client/locks', 'KeptLease', [], `${heldLockMembers} grant grantUniqueWithRetry require checkOnChange name revision ttlMs`],
+    [
+      'client/locks',
+      'KeptLease',
+      [],
+      `${heldLockMembers} grant grantUniqueWithRetry require checkOnChange name revision ttlMs`,
+    ],
     [
       'client/direct',
       'Client',

@@ -129,12 +129,7 @@ class ClusterDiscovery {
     this.statePoller = new FoundingStatePoller(bus, foundingMap, nodeId, (response) =>
       this.isForeignResponse(response),
     );
-    this.id = new ClusterIdAgreement(
-      foundingMap,
-      nodeId,
-      this.statePoller.responses,
-      mayHaveId ? random : undefined,
-    );
+    this.id = new ClusterIdAgreement(foundingMap, nodeId, this.statePoller.responses, mayHaveId ? random : undefined);
     this.inbox = bus.newInbox();
     this.subscriptions = [
       bus.subscribe('client', adminSubject(foundingMap.cluster, nodeId), (message) => this.respondToFounder(message)),

@@ -66,9 +66,9 @@ export function memoryStatus(
     bufferBytes: Math.max(0, processUsage.externalBytes - valueCacheBytes - logEntryBytes),
     ...engineBreakdown(engine.memoryUse?.()),
   };
-  const deps: MemoryParts = {
+  const parts: MemoryParts = {
     ...knownBreakdown,
     otherBytes: Math.max(0, processUsage.residentBytes - sum(Object.values(knownBreakdown))),
   };
-  return { residentBytes: processUsage.residentBytes, heapBytes: processUsage.usedHeapBytes, parts: deps };
+  return { residentBytes: processUsage.residentBytes, heapBytes: processUsage.usedHeapBytes, parts };
 }

@@ -11,6 +11,7 @@
  * 2. An unwritten record is never evicted, however much memory that takes.
  * 3. References do not limit the number of segments. Every replica caches the same writes, so a limit here would stop
  *    them all.
+ * 4. Adding a record makes space for it, because no `trim` follows a read.
  */
 import { assert, type BucketId } from '../../../base/index.js';
 import { bucketOfDataKey } from '../records/keys.js';
@@ -43,7 +44,10 @@ const largeRecordDivisor = 8;
  * stay empty.
  */
 const standardLargeRecordDivisor = 2;
-/** The maximum number of segments recycled for one new segment. One is enough unless many records are moved. */
+/**
+ * The maximum number of segments recycled for one new segment; a smaller one counts in proportion. One is enough unless
+ * many records are moved.
+ */
 const maxRecycledSegments = 4;
 /** The average memory of a record in `KeyHashIndex`. */
 const slotBytesPerRecord = 32;
@@ -349,7 +353,7 @@ export class ValueArena {
     if (bytes * largeRecordDivisor > segmentBytes && !this.sharesSegment(bucketId, bytes, segmentBytes)) {
       const segment = this.newSegment(partition, bytes, true);
       const recordRef = partition.append(segment, bytes);
-      this.recycle(partition, maxRecycledSegments, segment);
+      this.makeSpaceFor(partition, segment);
       return recordRef;
     }
     for (let isFirst = true; ; isFirst = false) {
@@ -358,7 +362,7 @@ export class ValueArena {
         return partition.append(activeSegment, bytes);
       partition.activeSegment = this.newSegment(partition, partition.segmentBytes, false);
       // Moved records may fill the new segment. The next iteration then adds another, empty one.
-      if (isFirst) this.recycle(partition, maxRecycledSegments, partition.activeSegment);
+      if (isFirst) this.makeSpaceFor(partition, partition.activeSegment);
     }
   }
 
@@ -385,34 +389,44 @@ export class ValueArena {
     // A segment is recycled as a whole, so the last call may have exceeded its budget.
     this.trimBudgetRecords = Math.min(0, this.trimBudgetRecords) + recordCount;
     if (this.trimBudgetRecords <= 0) return;
-    this.recycle(this.sharedPartition, this.sharedPartition.segmentCount);
+    this.trimPartition(this.sharedPartition, this.sharedPartition.segmentCount);
     let isIncomplete = false;
     for (const [id, partition] of this.dedicatedPartitions) {
       // Limits the work for a bucket with a cache eviction policy, whose retained records are copied and may fill most
       // of its share.
       const maxSegments = this.owner.hasPolicy?.(id) === true ? targetSegmentCount : partition.segmentCount;
-      this.recycle(partition, Math.min(maxSegments, partition.segmentCount));
+      this.trimPartition(partition, Math.min(maxSegments, partition.segmentCount));
       isIncomplete ||= maxSegments < partition.segmentCount && partition.bytes > partition.capacity;
     }
     if (this.trimBudgetRecords > 0 && !isIncomplete) this.isShrinking = false;
   }
 
-  /**
-   * Recycles up to `maxSegments` segments to make space for `activeSegment`. Without `activeSegment` it trims, and used records get no
-   * second chance.
-   */
-  private recycle(partition: CachePartition, maxSegments: number, activeSegment?: ArenaSegment): void {
-    // Moving records may itself need a new segment, which must not recurse.
-    if (this.isRecycling) return;
+  /** Recycles up to `maxSegments` segments. Used records get no second chance. */
+  private trimPartition(partition: CachePartition, maxSegments: number): void {
     this.isRecycling = true;
     for (let remainingSegments = maxSegments; remainingSegments > 0 && partition.isOverfull; remainingSegments--) {
       const { oldestSegment } = partition;
-      if (oldestSegment === undefined || oldestSegment === activeSegment) break;
-      if (activeSegment === undefined) {
-        if (this.trimBudgetRecords <= 0) break;
-        this.trimBudgetRecords -= oldestSegment.recordCount;
-      }
-      this.recycleSegment(partition, oldestSegment, activeSegment !== undefined);
+      if (oldestSegment === undefined || this.trimBudgetRecords <= 0) break;
+      this.trimBudgetRecords -= oldestSegment.recordCount;
+      this.recycleSegment(partition, oldestSegment, false);
+    }
+    this.isRecycling = false;
+  }
+
+  private makeSpaceFor(partition: CachePartition, newSegment: ArenaSegment): void {
+    // Moving records may itself need a new segment, which must not recurse.
+    if (this.isRecycling) return;
+    this.isRecycling = true;
+    // A second chance frees nothing of a large record's segment, so a cache of used ones would grow with every read.
+    const wasWithinCapacity = partition.bytes - newSegment.bytes.length <= partition.capacity;
+    for (let remainingSegments = maxRecycledSegments; remainingSegments > 0 && partition.isOverfull; ) {
+      const segment = partition.oldestSegment;
+      if (segment === undefined || segment === newSegment) break;
+      const keepsUsed = wasWithinCapacity || !segment.isLarge;
+      // Keeping a large record copies nothing. An unwritten one still counts, since the whole partition may be unwritten.
+      const isFree = segment.isLarge && segment.dirtySetId(0) === 0 && this.shouldKeep(segment, 0, keepsUsed);
+      if (!isFree) remainingSegments -= Math.min(1, segment.bytes.length / newSegment.bytes.length);
+      this.recycleSegment(partition, segment, keepsUsed);
     }
     this.isRecycling = false;
   }

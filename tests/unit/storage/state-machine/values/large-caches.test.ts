@@ -134,6 +134,40 @@ test('the memory of small values is released when large ones take their place', 
   t.true(heldBytes(table) <= cacheBytes + 2 * mebibyte, `${heldBytes(table)} bytes`);
 });
 
+function readIfCached(table: ValueTable, at: number): void {
+  const reference = table.find(one, keyOf(at));
+  if (reference !== 0) table.markUsed(reference);
+}
+
+test('large values that are read again and again do not outgrow the cache, although nothing is written', (t) => {
+  const table = newTable(16 * mebibyte);
+  let maxBytes = 0;
+  for (let count = 1; count <= 200; count++) {
+    fill(table, one, count - 1, 1, 400_000);
+    for (let at = 0; at < count; at++) readIfCached(table, at);
+    maxBytes = Math.max(maxBytes, table.bytes);
+  }
+  t.true(maxBytes <= 16 * mebibyte + 401_000, `${maxBytes} bytes`);
+});
+
+test('a large value that is read evicts as many smaller ones as it needs', (t) => {
+  const table = newTable(16 * mebibyte);
+  fill(table, one, 0, 200, 140_000);
+  fill(table, one, 200, 25, 1_000_000);
+  t.true(table.bytes <= 16 * mebibyte, `${table.bytes} bytes`);
+});
+
+test('large values that are read often outlast those that are read once', (t) => {
+  const table = newTable(16 * mebibyte);
+  const hotKeys = Array.from({ length: 20 }, (_, at) => at);
+  for (let next = 0; next < 200; next++) {
+    fill(table, one, next, 1, 400_000);
+    for (const at of hotKeys) readIfCached(table, at);
+    t.true(table.bytes <= 16 * mebibyte, `${table.bytes} bytes`);
+  }
+  t.true(hotKeys.every((at) => table.find(one, keyOf(at)) !== 0));
+});
+
 test('a full cache that gives most of its capacity to a bucket shrinks in steps, as fast as reads fill that share', (t) => {
   const cacheBytes = 16 * mebibyte;
   const table = newTable(cacheBytes);

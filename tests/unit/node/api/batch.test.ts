@@ -5,6 +5,7 @@
 import test from '#ava';
 import { refusal } from '../../../support/fakes/fake-cluster.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
+import { countReachable } from '../../../support/reachable.js';
 
 type Results = readonly Record<string, never>[];
 
@@ -137,6 +138,35 @@ test('values are read in rounds, which stop once a value does not fit', async (t
   t.is((JSON.parse(small.body) as { results: object[] }).results.length, 400);
   t.is(asked() - before, 464);
 });
+
+/** Runs a batch of gets whose keys are the sizes of their values. The read of the last key is slow. */
+async function getWithSlowLastKey(sizes: readonly number[]) {
+  const { bus, client, clock } = await startServiceFixture({ maxPayloadBytes: 262_144 });
+  const largeValues: WeakRef<object>[] = [];
+  client.run = async (_, { key }) => {
+    if (String(key) === 'slow') await new Promise<void>((resolve) => clock.after(200, resolve));
+    const value = Buffer.alloc(Number(String(key)) || 0, 'x');
+    if (value.length > 10_000) largeValues.push(new WeakRef(value));
+    return { op: 'get', result: { value, revision: 1, consistency: 'linearizable', stale: false } };
+  };
+  client.batch = (bucket, operations) =>
+    Promise.all(operations.map(async (operation) => ({ ok: true, result: await client.run(bucket, operation) })));
+  const ops = [...sizes, 'slow'].map((size) => ({ op: 'get', key: String(size) }));
+  const response = bus.request('kv.batch.default', Buffer.from(JSON.stringify({ ops })));
+  await clock.advance(100);
+  const heldValues = await countReachable(largeValues);
+  const body = (await clock.until(response)).payload.toString();
+  const { results } = JSON.parse(body) as { results: { value?: string; error?: { code: string } }[] };
+  return { heldValues, outcomes: results.map(({ error, value }) => error?.code ?? value?.length) };
+}
+
+for (const [round, small] of Object.entries({ first: [], later: Array(64).fill(1) })) {
+  test(`a slow read in a ${round} round does not keep values in memory that will not fit`, async (t) => {
+    const { heldValues, outcomes } = await getWithSlowLastKey([...small, ...Array(60).fill(100_000), 20_000]);
+    t.true(heldValues <= 6, `${heldValues} values`);
+    t.deepEqual(outcomes, [...small, 100_000, 100_000, ...Array(58).fill('TOO_LARGE'), 20_000, 0]);
+  });
+}
 
 test('a request id applies to its own operation; a batch without a reply subject is executed', async (t) => {
   const { request, bus, clock, cluster } = await startServiceFixture();

@@ -9,7 +9,7 @@
  * 3. Report what became durable (`persisted`, `snapshotPersisted`) and what was applied (`applied`).
  * 4. Transfer snapshot data outside the core, and step a SnapshotRequest only once its data is staged.
  * 5. Stop the node if an assertion fails, because this replica's state can no longer be trusted.
- * 6. Check `contradiction` after `step`. A replica that has one accepts no more messages.
+ * 6. Check `rollbackContradiction` after `step`. A replica that has one accepts no more messages.
  */
 
 import type { Random, ReplicaId } from '../base/index.js';

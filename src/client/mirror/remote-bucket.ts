@@ -95,7 +95,7 @@ export class RemoteBucket implements MirrorSource {
     this.close();
   }
 
-  /** See `ChangeReader.confirm`. */
+  /** See `ChangeReader.requestCatchUpCheck`. */
   confirm(): number {
     return this.deps.reader.requestCatchUpCheck();
   }

@@ -7,7 +7,7 @@ const isText = (value: unknown): boolean => typeof value === 'string';
 const timePattern = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;
 
 /**
- * The first millisecond whose messages are reported at or after an RFC 3339 time (see `timeOf`). NaN if the text is
+ * The first millisecond whose messages are reported at or after an RFC 3339 time (see `formatTime`). NaN if the text is
  * invalid.
  */
 export function firstMsFrom(time: string): number {

@@ -49,7 +49,7 @@ export class Inbox {
   private lastResponsePartMs = Number.NEGATIVE_INFINITY;
   private onResults: (token: string, message: BusMessage) => void = () => {};
   private isClosed = false;
-  /** See `ServingCluster.route`. Requests for a node or for the manager pass their subject through it. */
+  /** See `ServingCluster.scopeSubject`. Requests for a node or for the manager pass their subject through it. */
   route: (subject: string) => string = (subject) => subject;
   /** The headers of requests that change state. */
   commandHeaders: () => BusHeaders | undefined = () => undefined;

@@ -97,7 +97,7 @@ export class Replication {
     return progress.backlog;
   }
 
-  /** See `Raft.reportSnapshot`. */
+  /** See `Raft.reportSnapshotEnded`. */
   onSnapshotEnded(to: ReplicaId, succeeded: boolean): void {
     const progress = this.replica.followers.get(to);
     if (progress === undefined || (progress.state !== 'snapshot' && !progress.awaitsSnapshot)) return;

@@ -11,7 +11,7 @@ import {
   type ShardComparisons,
 } from '../../protocol/wire/index.js';
 
-/** The maximum wait for a node's response, the same as in `survey`. */
+/** The maximum wait for a node's response, the same as in `surveyNodes`. */
 const responseTimeoutMs = 2000;
 
 /** The latest comparison of each shard, and the shards whose comparison is in progress. */

@@ -133,7 +133,7 @@ function asEdits(allChanges: readonly Change[], { key, options }: CrdtRecord): r
 }
 
 /**
- * The fallback for a cluster that does not support `sendEditsWithRetry`: one operation per member or field. Each costs a node as much
+ * The fallback for a cluster that does not support `edit`: one operation per member or field. Each costs a node as much
  * work as writing the whole key.
  */
 const asSingleOperations = (

@@ -65,7 +65,7 @@ export class LongPolls {
   private readonly subscription: BusSubscription;
   private readonly attempts = new Map<number, LongPollAttempt>();
   private readonly requests = new Set<LongPollRequest>();
-  /** The requests that a caller may join, by identity. */
+  /** The requests that a caller may join, by sharing key. */
   private readonly sharedRequests = new Map<string, LongPollRequest>();
   private readonly pushedPages: PushedPages;
   readonly nodes: LiveNodes;

@@ -21,7 +21,7 @@ const maxCancellationDelayMs = 500;
 const pollingFallbackMs = 600_000;
 
 export class PushedPages {
-  /** By the identity of the request that they answer, oldest first. */
+  /** By the sharing key of the request that they answer, oldest first. */
   private readonly pages = new Map<string, { readonly message: BusMessage; readonly arrivedMs: number }>();
   /** A stream needs both: further responses carry its pages, and heartbeats reveal that its latest page was lost. */
   private readonly probeDelivery = { responses: false, heartbeats: false };
@@ -65,22 +65,22 @@ export class PushedPages {
     this.noStreamingUntilMs = Number.NEGATIVE_INFINITY;
   }
 
-  add(identity: string, message: BusMessage): void {
-    this.pages.delete(identity);
-    this.pages.set(identity, { message, arrivedMs: this.clock.nowMs() });
+  add(sharingKey: string, message: BusMessage): void {
+    this.pages.delete(sharingKey);
+    this.pages.set(sharingKey, { message, arrivedMs: this.clock.nowMs() });
   }
 
   /** The page stays, for other readers of the same keys. */
-  find(identity: string): BusMessage | undefined {
-    const page = this.pages.get(identity);
+  find(sharingKey: string): BusMessage | undefined {
+    const page = this.pages.get(sharingKey);
     return page !== undefined && this.clock.nowMs() - page.arrivedMs <= maxPageAgeMs ? page.message : undefined;
   }
 
   dropExpired(): void {
     const cutoffMs = this.clock.nowMs() - maxPageAgeMs;
-    for (const [identity, { arrivedMs }] of this.pages) {
+    for (const [sharingKey, { arrivedMs }] of this.pages) {
       if (arrivedMs >= cutoffMs) return;
-      this.pages.delete(identity);
+      this.pages.delete(sharingKey);
     }
   }
 }

@@ -49,7 +49,7 @@ export class WatchClient {
     return new ChangeReader({ ...this.deps, prefix, forms, longPolls: this.getLongPolls() }, watchedKeys, since);
   }
 
-  /** @internal A reader whose `isInContact` turns false promptly even if no heartbeats reach this client. */
+  /** @internal A reader whose `isInContactWithLeaders` turns false promptly even if no heartbeats reach this client. */
   openReplicaReader(watchedKeys: WatchedKeyRange): ChangeReader {
     this.getLongPolls().hasLocalReplicas = true;
     return this.openReader(watchedKeys, undefined);

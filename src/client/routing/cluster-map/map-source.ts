@@ -42,7 +42,7 @@ export class MapSource {
     private readonly inbox: Inbox,
     private readonly clock: Clock,
     private readonly onResponse: (response: ClusterMapAnswer) => void,
-    /** See `ServingCluster.selectServingCluster`. */
+    /** See `ServingCluster.select`. */
     private readonly selectServingCluster?: (
       response: ClusterMapAnswer,
       remainingMs: number,

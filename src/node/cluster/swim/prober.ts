@@ -106,7 +106,7 @@ export class Prober {
 
   /**
    * Probes indirectly after the direct probe failed, since other nodes may have a better link. Also sends this node an
-   * `sendEchoToSelf`, to test its own link.
+   * `echo`, to test its own link.
    */
   probeIndirectly(): void {
     const { inflightProbe } = this;

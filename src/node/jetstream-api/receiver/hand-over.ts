@@ -3,7 +3,7 @@
  *
  * 1. `invite`: the successor opens its tap.
  * 2. `forward`: the receiver stops executing, and forwards what it gets. The successor then joins the queue group.
- * 3. `releaseToSuccessor`: the receiver leaves the group and finishes its writes. The successor sorts what it holds, and begins.
+ * 3. `release`: the receiver leaves the group and finishes its writes. The successor sorts what it holds, and begins.
  *
  * Each step is repeated until it has a response. If a node falls silent, the other goes on as in a failover.
  */

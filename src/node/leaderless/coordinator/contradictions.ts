@@ -24,7 +24,7 @@ const clockSkewMarginMs = 60_000;
 
 /**
  * Whether the entry stays the same as time passes. Tombstones, counts with a TTL, and entries that have expired or soon
- * will do not. For `nowMs` see `HybridClock.latestMs`.
+ * will do not. For `nowMs` see `HybridClock.fastestWallClockMs`.
  */
 export const isTimeInvariant = (entry: CrdtEntry, nowMs: number): boolean =>
   !entry.isDeleted &&

@@ -210,7 +210,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     return replicas;
   }
 
-  /** Opens a replica that a split has stored. It serves nothing before `adopt`. */
+  /** Opens a replica that a split has stored. It serves nothing before `adoptLayout`. */
   async openChildReplica(shardId: ShardId, nextLayout: LayoutArcs): Promise<StoredReplica> {
     const replica = await this.openReplica(shardId, nextLayout);
     this.replayingReplicas.set(shardId, replica);

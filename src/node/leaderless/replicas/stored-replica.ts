@@ -332,7 +332,7 @@ export class StoredReplica {
   }
 
   /**
-   * See `ReplicaState.receiveRange`. `localOnlyKeys` lists the local keys in the range that are not in the batch. The caller
+   * See `ReplicaState.mergeSyncRange`. `localOnlyKeys` lists the local keys in the range that are not in the batch. The caller
    * must `lock` the replica.
    */
   applySyncRange(updateBatch: UpdateBatch, localOnlyKeys: readonly ObjectKey[]): Promise<void> {

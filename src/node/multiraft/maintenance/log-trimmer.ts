@@ -37,7 +37,7 @@ export class LogTrimmer {
   private isTrimming = false;
   private bytesAtLastTrim = 0;
   private bytesAtLastPack = 0;
-  /** The number of groups with a member that is catching up from a snapshot, as of the last `pack`. */
+  /** The number of groups with a member that is catching up from a snapshot, as of the last `compactInMemoryLogs`. */
   private restoringGroupCount = 0;
   readonly counters = { logTrims: 0 };
 

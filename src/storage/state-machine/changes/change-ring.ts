@@ -5,7 +5,7 @@
  * Invariants:
  * 1. A shard's revision rises by one with each change. So a watcher that is current up to some revision either gets
  *    every later change, or learns that some were lost.
- * 2. A change counts as lost as soon as any of it may be overwritten, so every change for which `isKept` is true can be
+ * 2. A change counts as lost as soon as any of it may be overwritten, so every change for which `isRetained` is true can be
  *    read.
  *
  * For a key of an ordered bucket, `expires` holds the bucket's own revision. Only announcements and backups read those.

@@ -4,7 +4,7 @@
  *   request key = "q" ring:u32 bucket:u16 crc-32 of the user's key:u32 client id:8 bytes slot:u32
  *   parked key  = system key of kind `ParkedSession`, client id:8 bytes slot:u32
  *
- * `slot` is a slot of the shard's session time (`ShardState.slot`).
+ * `slot` is a slot of the shard's session time (`ShardState.sessionSlot`).
  */
 import { crc32 } from 'node:zlib';
 import type { BucketId, ShardId } from '../../../base/index.js';

@@ -154,7 +154,7 @@ export function dataKey(bucketId: BucketId, ringPosition: number, key: Buffer): 
 
 const scratch = Buffer.allocUnsafeSlow(1024);
 
-/** The data key as a string (see `mapKey`), built without allocating a buffer. */
+/** The data key as a string (see `bytesToMapKey`), built without allocating a buffer. */
 export function dataKeyString(bucketId: BucketId, ringPosition: number, key: Buffer): string {
   const length = dataHeaderBytes + key.length;
   const bytes = length > scratch.length ? Buffer.allocUnsafe(length) : scratch;

@@ -40,7 +40,7 @@ export const consulFields: readonly string[] = [
   'Session',
 ];
 
-/** The fields of etcd's `RangeResponse`, `ResponseHeader` and `KeyWithDisplayValues`. */
+/** The fields of etcd's `RangeResponse`, `ResponseHeader` and `KeyValue`. */
 export const etcdFields = {
   response: ['header', 'kvs', 'more', 'count'],
   header: ['cluster_id', 'member_id', 'revision', 'raft_term'],

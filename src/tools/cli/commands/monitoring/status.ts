@@ -107,7 +107,7 @@ type NodeMemory = { readonly id: string; readonly memoryBytes: number | null; re
 
 /** Explains the node that uses the most memory. Returns an empty string if no node reports its parts. */
 function memoryLine(nodes: readonly NodeMemory[]): string {
-  const nodesWithBreakdown = nodes.filter(({ memoryParts: memoryDeps }) => memoryDeps !== undefined);
+  const nodesWithBreakdown = nodes.filter(({ memoryParts }) => memoryParts !== undefined);
   const [largestNode] = nodesWithBreakdown.sort((a, b) => (b.memoryBytes ?? 0) - (a.memoryBytes ?? 0));
   if (largestNode === undefined) return '';
   const parts = namedMemoryParts(largestNode.memoryParts).map(([name, bytes]) => `${name} ${formatBytes(bytes)}`);
@@ -116,7 +116,7 @@ function memoryLine(nodes: readonly NodeMemory[]): string {
 
 /** Has a row for every node, and a column for every part that some node reports. */
 function memoryTable(nodes: readonly NodeMemory[], colors: Colors): string {
-  const breakdownByNode = nodes.map(({ memoryParts: memoryDeps }) => new Map(namedMemoryParts(memoryDeps)));
+  const breakdownByNode = nodes.map(({ memoryParts }) => new Map(namedMemoryParts(memoryParts)));
   const mostDetailed = breakdownByNode.reduce((best, parts) => (parts.size > best.size ? parts : best), new Map());
   const partNames: readonly string[] = [...mostDetailed.keys()];
   if (partNames.length === 0) return 'no node reports a breakdown of its memory use\n';

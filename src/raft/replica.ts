@@ -66,7 +66,7 @@ export class RaftReplica implements RaftReplicaView {
     this.roleState = new RoleState(this.id, initial.hardState);
     this.log = new RaftLog(initial);
     this.quiescence = new Quiescence(this);
-    this.electionTimer = new ElectionTimer(this, initial.yieldMs ?? 0, initial.firstRetryMs ?? 0);
+    this.electionTimer = new ElectionTimer(this, initial.campaignDelayMs ?? 0, initial.firstRetryMs ?? 0);
   }
 
   /** The membership in force: that of the newest configuration in the log. */

@@ -244,7 +244,7 @@ export type RaftInitialState = {
    * The replica does not campaign for this long after its first tick, so that the preferred leader goes first. Defaults
    * to 0.
    */
-  readonly yieldMs?: number;
+  readonly campaignDelayMs?: number;
   /**
    * The least time for which an election waits for its votes, until the group has had a leader. Votes are slow while hundreds of groups
    * elect at once, and retries would slow them further. Defaults to 0.

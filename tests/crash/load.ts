@@ -103,7 +103,7 @@ export class CrashLoad {
       try {
         if (!(await step())) await sleep(backoffMs);
       } catch (error) {
-        this.violations.add(`a client threw what is no operating error: ${messageOf(error)}`);
+        this.violations.add(`a client threw an unexpected error: ${messageOf(error)}`);
         return;
       }
     }

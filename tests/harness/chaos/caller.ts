@@ -100,7 +100,7 @@ export class Caller {
       if (isConditional && isRingraftError(error, 'CONFLICT'))
         return { kind: 'refused', revision: Number(error.fields.revision ?? 0) };
       if (isRingraftError(error)) return { kind: error.happened === 'no' ? 'failed' : 'unknown', code: error.code };
-      const description = `The ${describeCall(call)} on ${keyName(key)} threw what is no operating error: ${messageOf(error)}`;
+      const description = `The ${describeCall(call)} on ${keyName(key)} threw an unexpected error: ${messageOf(error)}`;
       this.deps.report({ workload, key, description, operations: [] });
       return { kind: 'unknown', code: 'THROWN' };
     }

@@ -115,7 +115,7 @@ export class ChurnHistory {
         return { kind: 'refused' };
       }
       if (!isRingraftError(error)) {
-        this.violations.add(`a client threw what is no operating error: ${messageOf(error)}`);
+        this.violations.add(`a client threw an unexpected error: ${messageOf(error)}`);
         return { kind: 'unknown' };
       }
       if (error.code === 'CLOSED') return undefined;

@@ -91,7 +91,7 @@ export class FailoverWriter {
 
   private recordFailure(writeNumber: number, error: unknown): void {
     if (!isRingraftError(error)) {
-      this.violations.add(`a client threw what is no operating error: ${messageOf(error)}`);
+      this.violations.add(`a client threw an unexpected error: ${messageOf(error)}`);
       return;
     }
     this.totals.codes[error.code] = (this.totals.codes[error.code] ?? 0) + 1;

@@ -92,11 +92,11 @@ export class LeaderlessLoad implements Workload {
     this.clients.start();
   }
 
-  /** Call when the run ends, however it ends. */
   stop(): void {
     this.clients.stop();
   }
 
+  /** Call when the run ends, however it ends. */
   close(): void {
     this.ledger.close();
     this.advertisedClocks.close();

@@ -6,7 +6,7 @@ import test from '#ava';
 import type { Raft, RaftMessage } from '../../../src/raft/index.js';
 import { beat, core, flush, granted, one, sendRequest, three, two } from './one-core.js';
 
-const yieldMs = 1000;
+const campaignDelayMs = 1000;
 /** The first tick comes long after the replica was created, as if loading the rest of the disk were slow. */
 const firstTickMs = 2500;
 
@@ -25,24 +25,24 @@ function standsAtMs(raft: Raft, fromMs: number): number {
 }
 
 test('the yield period starts at the first tick, not when the replica is created', (t) => {
-  const raft = core(two, { yieldMs });
+  const raft = core(two, { campaignDelayMs });
   const atMs = standsAtMs(raft, firstTickMs);
-  t.true(atMs >= firstTickMs + yieldMs && atMs <= firstTickMs + yieldMs + 10, `at ${atMs}`);
+  t.true(atMs >= firstTickMs + campaignDelayMs && atMs <= firstTickMs + campaignDelayMs + 10, `at ${atMs}`);
   t.true(standsAtMs(core(two), firstTickMs) < firstTickMs + 10, 'without it, at once: the leader was long not heard');
 });
 
 test('a yielding replica votes for a candidate, and keeps yielding if that candidate falls silent', (t) => {
-  const raft = core(two, { yieldMs });
+  const raft = core(two, { campaignDelayMs });
   tickTo(raft, firstTickMs);
   raft.step(sendRequest(one, two, 1, { preVote: true }), firstTickMs + 20);
   t.true(granted(flush(raft)));
   raft.step(sendRequest(one, two, 1), firstTickMs + 40);
   t.true(granted(flush(raft)));
-  t.true(standsAtMs(raft, firstTickMs + 50) >= firstTickMs + yieldMs);
+  t.true(standsAtMs(raft, firstTickMs + 50) >= firstTickMs + campaignDelayMs);
 });
 
 test('after its yield period, a replica repeats its campaign at the normal interval', (t) => {
-  const raft = core(two, { yieldMs });
+  const raft = core(two, { campaignDelayMs });
   const firstMs = standsAtMs(raft, firstTickMs);
   const againMs = standsAtMs(raft, firstMs + 10);
   t.true(againMs - firstMs <= 400, `after ${againMs - firstMs} ms`);
@@ -62,18 +62,21 @@ test('the first election of a group waits longer for its votes if asked to, and 
 });
 
 test('a replica stops yielding once it has heard a leader', (t) => {
-  const raft = core(two, { yieldMs });
+  const raft = core(two, { campaignDelayMs });
   tickTo(raft, firstTickMs);
   raft.step(beat(one, two, 1), firstTickMs + 100);
   flush(raft);
-  raft.reportLeaderUnreachable(firstTickMs + yieldMs);
-  const atMs = standsAtMs(raft, firstTickMs + yieldMs);
-  t.true(atMs - (firstTickMs + yieldMs) <= 100, `${atMs - firstTickMs - yieldMs} ms after its leader was unreachable`);
+  raft.reportLeaderUnreachable(firstTickMs + campaignDelayMs);
+  const atMs = standsAtMs(raft, firstTickMs + campaignDelayMs);
+  t.true(
+    atMs - (firstTickMs + campaignDelayMs) <= 100,
+    `${atMs - firstTickMs - campaignDelayMs} ms after its leader was unreachable`,
+  );
 });
 
 test('a leader that fails during the yield period is replaced without extra delay', (t) => {
   for (const isTicked of [true, false]) {
-    const raft = core(two, { yieldMs });
+    const raft = core(two, { campaignDelayMs });
     if (isTicked) tickTo(raft, firstTickMs);
     raft.step(beat(three, two, 1), firstTickMs + 100);
     flush(raft);
@@ -87,7 +90,7 @@ test('a leader that fails during the yield period is replaced without extra dela
 });
 
 test('a sole voter does not yield', (t) => {
-  const raft = core(one, { yieldMs }, [one]);
+  const raft = core(one, { campaignDelayMs }, [one]);
   raft.tick(firstTickMs);
   flush(raft);
   t.true(raft.isLeader);

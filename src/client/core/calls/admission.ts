@@ -107,11 +107,12 @@ export class CallAdmission {
     );
   }
 
-  /** `isAwaited`: a single call waits for this turn, so it must not wait for the rest of its bulk group. */
-  laneOf(turn: CallTurn, isAwaited: boolean): AdmissionLane {
+  /** `hasWaitingSingleCall`: a single call waits for this turn, so it must not wait for the rest of its bulk group. */
+  laneOf(turn: CallTurn, hasWaitingSingleCall: boolean): AdmissionLane {
     if (Array.isArray(turn) ? turn.some((call) => call.isUrgent) : turn.isUrgent) return this.urgentLane;
     const { bulkGroup } = Array.isArray(turn) ? (turn[0] as Call) : turn;
-    if (bulkGroup === undefined || isAwaited) return bytesOf(turn) < largeCallBytes ? this.smallLane : this.largeLane;
+    if (bulkGroup === undefined || hasWaitingSingleCall)
+      return bytesOf(turn) < largeCallBytes ? this.smallLane : this.largeLane;
     let lane = this.bulkLanes.get(bulkGroup);
     if (lane === undefined) {
       lane = new AdmissionLane(this.largeLane.pool, this.largeLane.pool.limit);

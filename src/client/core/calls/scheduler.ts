@@ -70,8 +70,8 @@ export class CallScheduler implements CallOwner {
   constructor(private readonly deps: SchedulerDeps) {
     const { random } = deps;
     this.writer = deps.writer ?? 2 ** 32 * randomBetween(random, 1, 2 ** 16 - 1) + random.nextU32();
-    this.keyQueues = new KeyQueues(this.writer % 2 ** 30, this.abandonedWrites, (turn, isAwaited) =>
-      this.onTurn(turn, isAwaited),
+    this.keyQueues = new KeyQueues(this.writer % 2 ** 30, this.abandonedWrites, (turn, hasWaitingSingleCall) =>
+      this.onTurn(turn, hasWaitingSingleCall),
     );
     this.admission = new CallAdmission(deps, () => this.run());
   }
@@ -181,8 +181,8 @@ export class CallScheduler implements CallOwner {
     return call.bulkGroup === undefined ? this.waiting : this.waitingInBulk;
   }
 
-  private onTurn(turn: CallTurn, isAwaited: boolean): void {
-    const lane = this.admission.laneOf(turn, isAwaited);
+  private onTurn(turn: CallTurn, hasWaitingSingleCall: boolean): void {
+    const lane = this.admission.laneOf(turn, hasWaitingSingleCall);
     if (turn === this.submittingCall && this.admission.canDispatchNow(lane)) this.immediateLane = lane;
     else this.admission.enqueue(lane, turn);
   }

@@ -252,11 +252,11 @@ function buildGroup(
   const { electionTimeoutMs } = options.raft;
   const nonPreferredDelayMs =
     electionTimeoutMs * (restoredLog.hardState.currentTerm === 0 ? 1 + extraElectionTimeouts : 1 / 2);
-  const yieldMs = preferredNode === options.nodeId ? 0 : nonPreferredDelayMs;
+  const campaignDelayMs = preferredNode === options.nodeId ? 0 : nonPreferredDelayMs;
   const initialState = {
     ...restoredLog,
     appliedIndex,
-    yieldMs,
+    campaignDelayMs,
     firstRetryMs: electionTimeoutMs * Math.min(1, extraElectionTimeouts / 4),
   };
   const raft = new Raft({ ...options.raft, replicaId }, random, initialState, clock.nowMs());

@@ -66,7 +66,7 @@ export async function openTable(text: AsyncIterable<string>, options: TableReade
     records: table.records(),
     columns: table.columns,
     rejectsFraming: { opening: header === undefined ? delimiterLine : `${delimiterLine}${header.source}\n` },
-    reimportOptions: () => table.optionsToRepeat,
+    reimportOptions: () => table.reimportOptions,
   };
 }
 
@@ -125,7 +125,7 @@ class TableReader {
   }
 
   /** The detected quoting, as an option. The few rows in the rejects file may not be enough to detect it again. */
-  get optionsToRepeat(): string | undefined {
+  get reimportOptions(): string | undefined {
     return this.mustDetectQuoting && this.isQuotingDecided ? `--quoting ${this.dialect.quoting}` : undefined;
   }
 

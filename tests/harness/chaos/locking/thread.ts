@@ -97,7 +97,7 @@ export class ContenderThread implements ContenderHandle {
 
   /** Reports the failure and releases the caller that waits for the thread. */
   private fail(description: string): void {
-    this.ports.onFailure(`a client threw what is no operating error: ${description}`);
+    this.ports.onFailure(`a client threw an unexpected error: ${description}`);
     this.onDone?.();
   }
 

@@ -236,7 +236,7 @@ export class WatchWorkload implements ChaosWorkload {
       }
     } catch (error) {
       if (isRingraftError(error)) return [];
-      throw new Error(`a scan threw what is no operating error: ${messageOf(error)}`, { cause: error });
+      throw new Error(`a scan threw an unexpected error: ${messageOf(error)}`, { cause: error });
     }
     addEvent({ what: 'caughtUp', isFresh: true }, '', 0);
     return scanEvents;

@@ -8,8 +8,8 @@ import type { KeyWriter } from './writers/key-writer.js';
 
 /**
  * An effect is deterministic: it depends only on its arguments, and "now" is the shard's log time. `previous` is the
- * key's stored value, even if expired. `current` is the same value, or undefined if it has expired. An unconditional
- * put gets neither.
+ * key's stored value, even if expired. `current` is the same value, or undefined if it has expired. A put without a
+ * condition or a write flag may get neither.
  */
 export type CommandEffect<Writer = KeyWriter> = (
   writer: Writer,

@@ -272,7 +272,11 @@ export class DoorCases {
       // A foreign flag that is false asks for nothing. A field is left without a condition only if the wrong one is alone.
       const value = optionTypes[option] === 'flag' || this.generator.valueOf(focus, option);
       const { options } = option in focus.options ? focus : withValue(focus, option, value);
-      return { ...focus, options: op === 'find.where' ? { [option]: options[option] } : options, mistake };
+      // In a transaction, `revision` beside `ifRevision` only gets a warning, since no condition is lost.
+      const isAlone =
+        op === 'find.where' ||
+        (type === 'foreign' && option === 'revision' && op.startsWith('txn.') && 'ifRevision' in options);
+      return { ...focus, options: isAlone ? { [option]: options[option] } : options, mistake };
     });
     return door.canExpress?.(call) === false ? undefined : this.session.run({ door, call });
   }

@@ -81,7 +81,7 @@ t.test('where all nodes are dead one of them can be started, and then the others
     for (const id of ['n1', 'n2']) {
       const { code, stdout, stderr } = await kvctl('node', 'start', id);
       t.equal(code, 0, stderr);
-      t.match(stdout.toString(), new RegExp(`^${id} runs \\(process \\d+\\)\\n$`));
+      t.match(stdout.toString(), new RegExp(`^${id} is running \\(process \\d+\\)\\n$`));
     }
     t.equal((await kvctl('get', 'kept')).stdout.toString(), 'value');
   }),

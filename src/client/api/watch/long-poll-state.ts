@@ -30,7 +30,7 @@ export type LongPollOptions = {
   /** Called when no node is known to hold the request any more. The request is then sent again. */
   readonly onLost?: () => void;
   /**
-   * Identifies the request's content. A caller joins the outstanding request with the same key instead of sending
+   * Identifies the request's content. A caller joins the outstanding request with the same sharing key instead of sending
    * its own, so it may get a response that was built before its call. Only a request with a sharing key opens a stream.
    */
   readonly sharingKey?: string | undefined;

@@ -4,8 +4,8 @@
  * Invariants:
  * 1. The outcome of a write is never lost for lack of space. Space for the short form of every outcome is reserved at
  *    the start, and a batch with too many operations for that is refused before anything is done.
- * 2. Values that will not fit into the response are dropped as they arrive, and later rounds are not read. So a small
- *    request cannot make a node buffer gigabytes.
+ * 2. Values that are unlikely to fit into the response are dropped as they arrive, and later rounds are not read. So a
+ *    small request cannot make a node buffer gigabytes.
  * 3. A value that a write removed is never lost for lack of space either. Such writes share half of the space, reserved
  *    at the start, and one whose value exceeds its share does nothing.
  * 4. The operations on one key take effect in the order of the request.
@@ -90,6 +90,8 @@ export class BatchRun {
   private freeBytes: number;
   /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
   private readonly overflowedOps = new Set<BatchOperation['op']>();
+  /** Repeated reads run one after another, so their timeouts must not add up. */
+  private hasRereadFailed = false;
   /** The space reserved for each write that returns an old value. */
   private readonly bytesPerOldValue: number;
 
@@ -134,7 +136,8 @@ export class BatchRun {
     const bucketGoneErrors: Error[] = [];
     const hold: OnSettled = (position, settled) => {
       if (!settled.ok && isBucketGone(settled.error)) bucketGoneErrors.push(settled.error);
-      held.add(position, this.toOutcome(position, settled), this.itemAt(position).operation.isRead);
+      const isRepeatable = this.itemAt(position).operation.isRead && !this.chains.has(position);
+      held.add(position, this.toOutcome(position, settled), isRepeatable);
     };
     // A bulk call keeps every result until its last one, so it gets only one read of a value.
     const inBulk: number[] = [];
@@ -147,10 +150,25 @@ export class BatchRun {
     }
     await Promise.all([this.runInBulk(inBulk, hold), this.runRound(separate, hold)]);
     if (bucketGoneErrors[0] !== undefined && bucketGoneErrors.length === positions.length) throw bucketGoneErrors[0];
-    held.forEach((outcome, position) => {
-      if (outcome === 'dropped') this.overflowedOps.add(this.itemAt(position).request.op);
-      this.storeEncodedOutcome(position, outcome === 'dropped' ? resultTooLargeError : outcome);
-    });
+    for (const position of positions) {
+      const outcome = held.at(position);
+      this.storeEncodedOutcome(position, typeof outcome === 'number' ? await this.reread(position, outcome) : outcome);
+    }
+  }
+
+  /** Repeats a read whose result was dropped, if that may fit after all. */
+  private async reread(position: number, bytes: number): Promise<BatchItemOutcome> {
+    const { request } = this.itemAt(position);
+    if (!this.hasRereadFailed && bytes - maxShortOutcomeBytes <= this.freeBytes) {
+      try {
+        return this.toOutcome(position, { ok: true, result: await this.context.client.run(this.bucket, request) });
+      } catch (error) {
+        if (!isRingraftError(error)) throw error;
+        this.hasRereadFailed = true;
+      }
+    }
+    if (readsValues(request)) this.overflowedOps.add(request.op);
+    return resultTooLargeError;
   }
 
   /** A bucket that cannot be looked up fails the whole batch, unless the chains that run meanwhile may still find it. */
@@ -246,7 +264,7 @@ export class BatchRun {
     if (isRingraftError(outcome) && (isRingraftError(item) || !item.operation.isRead))
       this.context.onLostWrite?.(outcome);
     if (returnsOldValue(item)) this.freeBytes += this.bytesPerOldValue;
-    const valueBytes = valueBytesOf(outcome);
+    const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
     const fullForm = valueBytes - maxShortOutcomeBytes > this.freeBytes ? undefined : this.encode(outcome);
     const extraBytes = Math.max(0, (fullForm?.length ?? valueBytes) - maxShortOutcomeBytes);
     if (fullForm !== undefined && extraBytes <= this.freeBytes) {

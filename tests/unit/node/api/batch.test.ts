@@ -168,6 +168,24 @@ for (const [round, small] of Object.entries({ first: [], later: Array(64).fill(1
   });
 }
 
+test('space in the response goes to the values in the order of the request, even if they were dropped', async (t) => {
+  const { outcomes } = await getWithSlowLastKey([160_000, 160_000, 160_000, 90_000, 70_000, 70_000, 70_000]);
+  t.deepEqual(outcomes, [160_000, 'TOO_LARGE', 'TOO_LARGE', 90_000, 'TOO_LARGE', 'TOO_LARGE', 'TOO_LARGE', 0]);
+});
+
+test('a read before a write of its key returns the old value, however large the other values are', async (t) => {
+  const { request } = await startServiceFixture({ maxPayloadBytes: 262_144 });
+  await request('kv.put.default.large', 'x'.repeat(160_000));
+  await request('kv.put.default.k', 'x'.repeat(90_000));
+  const gets = ['large', 'large', 'large', 'k'].map((key) => ({ op: 'get', key }));
+  const { body } = await request('kv.batch.default', { ops: [...gets, { op: 'put', key: 'k', value: 'new' }] });
+  const { results } = JSON.parse(body) as { results: { value?: string; error?: { code: string } }[] };
+  t.deepEqual(
+    results.map(({ error, value }) => error?.code ?? value?.length),
+    [160_000, 'TOO_LARGE', 'TOO_LARGE', 90_000, undefined],
+  );
+});
+
 test('a request id applies to its own operation; a batch without a reply subject is executed', async (t) => {
   const { request, bus, clock, cluster } = await startServiceFixture();
   const ops = [

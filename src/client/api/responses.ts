@@ -26,8 +26,8 @@ import {
   Mark,
   type OperationResult,
   type PublicError,
-  type PublicKeyResponse,
   type PublicResponseName,
+  type PublicSingleKeyResponse,
   responseHeaders,
 } from '../../protocol/wire/index.js';
 import { consistencies, levelOf } from '../core/index.js';
@@ -79,7 +79,7 @@ export function toRingraftError(error: PublicError, bucket: string): RingraftErr
  * Converts the response to a single-key operation into the direct client's result format. Throws the error that it
  * contains.
  */
-export function resultOf(response: PublicKeyResponse, bucket: string): OperationResult {
+export function resultOf(response: PublicSingleKeyResponse, bucket: string): OperationResult {
   const { error } = response;
   const result = blankResult();
   copyLeaderlessInfo(result, error ?? response);
@@ -104,7 +104,7 @@ export function resultOf(response: PublicKeyResponse, bucket: string): Operation
 }
 
 /** Encodes the lease's details as the direct client receives them. */
-const encodeLeaseInfoOf = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyResponse): Buffer =>
+const encodeLeaseInfoOf = ({ grantedMs, leftMs, keys, keyCount }: PublicSingleKeyResponse): Buffer =>
   encodeLeaseDetails({
     ttlMs: grantedMs ?? 0,
     leftMs: leftMs ?? 0,
@@ -113,7 +113,7 @@ const encodeLeaseInfoOf = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyRespo
   });
 
 /** Encodes the versions as the direct client receives them, newest first. */
-function encodeVersionsOf({ versions, more }: PublicKeyResponse): Buffer {
+function encodeVersionsOf({ versions, more }: PublicSingleKeyResponse): Buffer {
   const keyVersions = (versions ?? []).map(({ revision, op, value, writtenAtMs, purged }) => ({
     revision: revision ?? 0,
     kind: changeOfName(op) ?? KeyChange.Put,
@@ -127,7 +127,7 @@ function encodeVersionsOf({ versions, more }: PublicKeyResponse): Buffer {
 /** Encodes the leaderless metadata as the direct client receives it, so that both clients return the same results. */
 function copyLeaderlessInfo(
   result: OperationResult,
-  { context, copies, quorum, overlap, siblings, members }: PublicKeyResponse,
+  { context, copies, quorum, overlap, siblings, members }: PublicSingleKeyResponse,
 ): void {
   if (context == null) return;
   result.merged = encodeMergeMetadata({
@@ -141,7 +141,7 @@ function copyLeaderlessInfo(
 
 function copyConsistencyInfo(
   result: OperationResult,
-  { consistency, stale, stalenessMs }: Pick<PublicKeyResponse, 'consistency' | 'stale' | 'stalenessMs'>,
+  { consistency, stale, stalenessMs }: Pick<PublicSingleKeyResponse, 'consistency' | 'stale' | 'stalenessMs'>,
 ): void {
   result.servedLevel = levelOf(consistencies.find((level) => level === consistency));
   result.maybeStale = stale ?? false;
@@ -200,7 +200,7 @@ const numberHeader = (headers: BusHeaders, name: keyof typeof responseHeaders): 
   asNumber(headers[responseHeaders[name]]);
 
 /** Parses a response that has one field as its body and the other fields in headers. */
-export function parseKeyFormResponse(message: BusMessage, { responseBody }: CatalogueEntry): PublicKeyResponse {
+export function parseKeyFormResponse(message: BusMessage, { responseBody }: CatalogueEntry): PublicSingleKeyResponse {
   const error = parseError(message);
   if (error !== undefined) return { error };
   const { headers = {}, payload } = message;
@@ -224,14 +224,14 @@ export function parseKeyFormResponse(message: BusMessage, { responseBody }: Cata
   };
 }
 
-const parseLeaderlessHeaders = (headers: BusHeaders): PublicKeyResponse => ({
+const parseLeaderlessHeaders = (headers: BusHeaders): PublicSingleKeyResponse => ({
   context: headers[leaderlessHeaders.context] ?? null,
   copies: asNumber(headers[leaderlessHeaders.copies]),
   quorum: headers[leaderlessHeaders.quorum] ?? null,
   overlap: headers[leaderlessHeaders.overlap] === 'true',
 });
 
-const parseLease = ({ headers = {}, payload }: BusMessage): PublicKeyResponse => ({
+const parseLease = ({ headers = {}, payload }: BusMessage): PublicSingleKeyResponse => ({
   leftMs: numberHeader(headers, 'leftMs'),
   grantedMs: numberHeader(headers, 'grantedMs'),
   keyCount: numberHeader(headers, 'keyCount'),
@@ -239,7 +239,7 @@ const parseLease = ({ headers = {}, payload }: BusMessage): PublicKeyResponse =>
 });
 
 /** Parses a JSON list of versions. */
-function parseVersions(payload: Buffer): NonNullable<PublicKeyResponse['versions']> {
+function parseVersions(payload: Buffer): NonNullable<PublicSingleKeyResponse['versions']> {
   const list: unknown = parseObject(payload);
   if (!Array.isArray(list)) return [];
   return list.map((item: unknown) => {

@@ -7,7 +7,7 @@
  * either client. Help texts and error messages list the options in the order of the rows.
  */
 import type { Feature } from '../../base/index.js';
-import { type PublicKeyRequest, requestHeaders, type WriteFlags } from '../wire/index.js';
+import { type PublicSingleKeyRequest, requestHeaders, type WriteFlags } from '../wire/index.js';
 import { type CatalogueEntry, type OperationName, operations } from './catalogue.js';
 
 export type RequestOptionType =
@@ -41,7 +41,7 @@ type RequestOptionRow = {
   /** The deletes and operations on an existing lease that refuse this option of `writes`. */
   readonly refusedBy?: readonly OperationName[];
   /** The field in JSON and in `KvRequest` of service.proto. Absent: only the direct client has the option. */
-  readonly field?: keyof PublicKeyRequest;
+  readonly field?: keyof PublicSingleKeyRequest;
   /** The header for a request with the key in the subject. Only a condition may have a field and no header. */
   readonly header?: string;
   /** The flag of kvctl. Absent: kvctl has none, or a global one. */

@@ -3,8 +3,8 @@ import { RingraftError } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   maxPublicBatchOperations,
-  type PublicKeyRequest,
-  type PublicKeyResponse,
+  type PublicSingleKeyRequest,
+  type PublicSingleKeyResponse,
 } from '../../../protocol/wire/index.js';
 import { isProtobuf } from '../dual-form-call.js';
 import type { RequestAttempt } from '../exchange/attempt.js';
@@ -56,7 +56,7 @@ export class BatchContents {
   }
 }
 
-export const operationsOf = (requests: readonly PendingKeyRequest[], nowMs: number): PublicKeyRequest[] =>
+export const operationsOf = (requests: readonly PendingKeyRequest[], nowMs: number): PublicSingleKeyRequest[] =>
   requests.map(({ apiCall, deadlineMs }) => apiCall.toBatchOperation(nodeTimeoutMs(deadlineMs - nowMs)));
 
 export type BatchResponse = ReturnType<typeof decodeResponse<'KvBatchAnswer'>>;
@@ -82,7 +82,7 @@ export function deliverResult(
   exchange: Exchange,
   attempt: RequestAttempt,
   index: number,
-  result: PublicKeyResponse,
+  result: PublicSingleKeyResponse,
 ): void {
   const pending = attempt.requests[index] as PendingKeyRequest | undefined;
   if (pending === undefined || pending.isSettled) return;

@@ -7,8 +7,8 @@ import {
   isReadKind,
   leaderlessHeaders,
   type OperationResult,
-  type PublicKeyRequest,
-  type PublicKeyResponse,
+  type PublicSingleKeyRequest,
+  type PublicSingleKeyResponse,
 } from '../../../protocol/wire/index.js';
 import { DualFormCall, isProtobuf, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
@@ -65,7 +65,7 @@ export class KeyApiCall extends DualFormCall implements ApiCall<OperationResult>
   }
 
   /** Like `message`, as an operation of a batch. */
-  toBatchOperation(timeoutMs: number): PublicKeyRequest {
+  toBatchOperation(timeoutMs: number): PublicSingleKeyRequest {
     const operation = toPublicRequest(this.request, !this.isWrite, timeoutMs);
     operation.op = this.request.name;
     return operation;
@@ -104,7 +104,7 @@ export class KeyApiCall extends DualFormCall implements ApiCall<OperationResult>
   }
 
   /** Like `parseResponse`, for the operation's result in a batch. */
-  parseResult(response: PublicKeyResponse): OperationResult {
+  parseResult(response: PublicSingleKeyResponse): OperationResult {
     if (!response.error && response.revision == null && response.found == null && response.context == null) {
       throw invalidResponseError(this.subject, 'it has no revision', this.isWrite);
     }

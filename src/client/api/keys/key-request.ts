@@ -19,7 +19,7 @@ import {
   isReadKind,
   type Operation,
   OperationKind,
-  type PublicKeyRequest,
+  type PublicSingleKeyRequest,
   requestHeaders,
   validateSubjectSuffix,
 } from '../../../protocol/wire/index.js';
@@ -59,10 +59,10 @@ export function toPublicRequest(
   { name, operation, options }: SingleKeyRequest,
   isRead: boolean,
   timeoutMs: number,
-): PublicKeyRequest {
+): PublicSingleKeyRequest {
   const { key, value } = operation;
   const argumentKind = argumentKindOf(name);
-  const request: PublicKeyRequest = { key, timeoutMs };
+  const request: PublicSingleKeyRequest = { key, timeoutMs };
   for (const optionName in options) {
     const optionSpec = forwardedOptions[name].get(optionName);
     if (optionSpec === undefined || !isOptionSet(optionSpec, options[optionSpec.name])) continue;

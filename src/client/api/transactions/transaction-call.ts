@@ -9,7 +9,7 @@ import { type OptionValues, writeFlagOptions } from '../../../protocol/operation
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   encodePublicRequest,
-  type PublicKeyRequest,
+  type PublicSingleKeyRequest,
   parseScope,
   resentHeader,
   scopeOfKeys,
@@ -44,8 +44,8 @@ const opNames = new Map([...transactionOpNames].map(([name, op]) => [op, name]))
  */
 const successBranchKey = 'then';
 
-function toPublicRequest(work: TransactionWork, bucket: string | null): PublicKeyRequest {
-  const request: PublicKeyRequest = {
+function toPublicRequest(work: TransactionWork, bucket: string | null): PublicSingleKeyRequest {
+  const request: PublicSingleKeyRequest = {
     op: opNames.get(work.op) ?? work.op,
     key: keyBytes(work.key),
     bucket: work.bucket ?? bucket,

@@ -9,7 +9,7 @@ import {
   errorCodeOf,
   type OperationOutcome,
   okCode,
-  type PublicKeyResponse,
+  type PublicSingleKeyResponse,
   refusalMessage,
   TransactionStatus,
   type TransactionStepResponse,
@@ -45,7 +45,11 @@ export const digestsOf = ({ bucket, request }: TransactionInBucket): Digests => 
   elseDigest: digestOf(bucket, request.else),
 });
 
-export function outcomeOf(operation: TransactionWork, response: PublicKeyResponse, bucket: string): TransactionOutcome {
+export function outcomeOf(
+  operation: TransactionWork,
+  response: PublicSingleKeyResponse,
+  bucket: string,
+): TransactionOutcome {
   const { found, value, revision, expiresAtMs } = response;
   const number = response.number ?? response.bytes;
   const outcome: { -readonly [Name in keyof TransactionOutcome]: TransactionOutcome[Name] } = {

@@ -76,7 +76,7 @@ type SubmittingPipeline = Pick<OperationPipeline, 'submit'>;
 export class UniqueWrites {
   private readonly newValueForecast = new NewValueForecast();
   /** The puts in a speculative check, by bucket and key. */
-  private readonly speculativePuts = new Map<string, PendingOperation>();
+  private readonly putsInSpeculativeCheck = new Map<string, PendingOperation>();
   /** The buckets in which the last speculative check of a transaction was wasted. */
   private readonly bucketsWithoutNewValues = new Set<BucketId>();
 
@@ -201,7 +201,7 @@ export class UniqueWrites {
 
   /** Hot path: every single-key operation of a client passes through here. */
   submit(pending: PendingOperation, pipeline: SubmittingPipeline): void {
-    if (this.speculativePuts.size > 0) this.sendEarlierPut(keyIdOf(pending.operation), pipeline);
+    if (this.putsInSpeculativeCheck.size > 0) this.sendEarlierPut(keyIdOf(pending.operation), pipeline);
     if (this.expectsRefusal(pending.operation)) void this.sendSpeculatively(pending, pipeline);
     else pipeline.submit(pending);
   }
@@ -211,9 +211,9 @@ export class UniqueWrites {
    * it.
    */
   private sendEarlierPut(name: string, pipeline: SubmittingPipeline): void {
-    const earlierPut = this.speculativePuts.get(name);
+    const earlierPut = this.putsInSpeculativeCheck.get(name);
     if (earlierPut === undefined) return;
-    this.speculativePuts.delete(name);
+    this.putsInSpeculativeCheck.delete(name);
     pipeline.submit(earlierPut);
   }
 
@@ -237,7 +237,7 @@ export class UniqueWrites {
   private async sendSpeculatively(pending: PendingOperation, pipeline: SubmittingPipeline): Promise<void> {
     const { operation, deadlineMs } = pending;
     const name = keyIdOf(operation);
-    this.speculativePuts.set(name, pending);
+    this.putsInSpeculativeCheck.set(name, pending);
     const options = { timeoutMs: speculativeCheckFraction * (deadlineMs - this.deps.clock.nowMs()), mayBeStale: true };
     const transaction = transactionOf(operation, this.deps.clock, pending.sink.scope);
     // The speculative check changes nothing, so its error is ignored. If the put needs a check, the shard refuses it,
@@ -246,8 +246,8 @@ export class UniqueWrites {
       .withUniquenessChecks(transaction, options)
       .catch(() => undefined);
     if (checkedTransaction?.hasNewValues !== true) this.newValueForecast.recordMiss(operation.bucketId);
-    if (this.speculativePuts.get(name) !== pending) return;
-    this.speculativePuts.delete(name);
+    if (this.putsInSpeculativeCheck.get(name) !== pending) return;
+    this.putsInSpeculativeCheck.delete(name);
     try {
       const result =
         checkedTransaction?.hasNewValues === true

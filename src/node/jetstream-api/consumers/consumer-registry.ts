@@ -64,7 +64,7 @@ const maxUnchargedConfigBytes = 16 * 1024;
 /** A configuration is kept both as it was sent and as a filter, in strings with their own overhead. */
 const memoryPerConfigByte = 8;
 /** The fields of a consumer's info besides its configuration. */
-const infoOverheadBytes = 1024;
+const infoBytesWithoutConfig = 1024;
 const maxWaitingPulls = 16_384;
 /** How long a creation waits for the leaf connection, which follows the node's start or a server's restart. */
 const leafWaitMs = 2500;
@@ -171,7 +171,7 @@ export class ConsumerRegistry {
     if (settings.type === 'push' && !canReplyTo(settings.deliverSubject))
       return badRequest('deliver_subject is reserved for the cluster; use an inbox subject');
     const configBytes = Buffer.byteLength(JSON.stringify(settings.config));
-    if (configBytes + infoOverheadBytes > bus.maxPayloadBytes)
+    if (configBytes + infoBytesWithoutConfig > bus.maxPayloadBytes)
       return badRequest(`the consumer config is too large for a response of ${bus.maxPayloadBytes} bytes`);
     const bucket = await client.bucketNamed(bucketName);
     if (bucket.merging !== undefined) return leaderlessRefusal('CONSUMER.CREATE', bucket);

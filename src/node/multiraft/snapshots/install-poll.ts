@@ -8,7 +8,7 @@ import { responseOf, stepHeaders } from './snapshot-transfer.js';
 
 const pollIntervalMs = 2000;
 /** A node of release 0.3 or older cannot report its work. It counts as advancing for the time that this rate needs. */
-const assumedBytesPerMs = 64;
+const legacyInstallBytesPerMs = 64;
 
 export class InstallPoll {
   private readonly inbox: string;
@@ -23,7 +23,7 @@ export class InstallPoll {
     snapshotBytes: number,
     private readonly onProgress: () => void,
   ) {
-    this.assumeProgressUntilMs = deps.clock.nowMs() + snapshotBytes / assumedBytesPerMs;
+    this.assumeProgressUntilMs = deps.clock.nowMs() + snapshotBytes / legacyInstallBytesPerMs;
     this.inbox = deps.bus.newInbox();
     this.subscription = deps.bus.subscribe('snapshot', this.inbox, (message) => this.receive(message));
     this.timer = deps.clock.after(pollIntervalMs, () => this.poll());

@@ -52,8 +52,8 @@ type ResponseMessages = {
   readonly KvWatchAnswer: messages.IKvWatchAnswer;
   readonly KvTransactionAnswer: messages.IKvTransactionAnswer;
 };
-export type PublicKeyRequest = messages.IKvRequest;
-export type PublicKeyResponse = messages.IKvAnswer;
+export type PublicSingleKeyRequest = messages.IKvRequest;
+export type PublicSingleKeyResponse = messages.IKvAnswer;
 export type PublicError = messages.IKvError;
 
 /** Encodes a request on the client side. */

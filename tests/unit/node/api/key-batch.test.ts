@@ -12,7 +12,7 @@ import {
   keyBatchHeader,
   OperationKind,
   OrderRefusal,
-  type PublicKeyRequest,
+  type PublicSingleKeyRequest,
   parseCallOrder,
 } from '../../../../src/protocol/wire/index.js';
 import { refusal, result } from '../../../support/fakes/fake-cluster.js';
@@ -24,7 +24,7 @@ const get = { op: 'get', key };
 
 test('a key’s batch is refused whole if its subject does not permit an operation', async (t) => {
   const { request, cluster } = await startServiceFixture();
-  const send = async (subject: string, ops: readonly PublicKeyRequest[], headers = {}) => {
+  const send = async (subject: string, ops: readonly PublicSingleKeyRequest[], headers = {}) => {
     const body = encodePublicRequest('KvKeyBatchRequest', { ops: [...ops] });
     const { message } = await request(subject, body, { [keyBatchHeader]: 'true', ...headers });
     return decodePublicResponse('KvBatchAnswer', message.payload);

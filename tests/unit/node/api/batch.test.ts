@@ -147,7 +147,8 @@ async function getWithSlowLastKey(sizes: readonly number[]) {
     if (String(key) === 'slow') await new Promise<void>((resolve) => clock.after(200, resolve));
     const value = Buffer.alloc(Number(String(key)) || 0, 'x');
     if (value.length > 10_000) largeValues.push(new WeakRef(value));
-    return { op: 'get', result: { value, revision: 1, consistency: 'linearizable', stale: false } };
+    const served = { consistency: 'linearizable', maybeStale: false } as const;
+    return { op: 'get', result: { value, revision: 1, ...served }, served };
   };
   client.batch = (bucket, operations) =>
     Promise.all(operations.map(async (operation) => ({ ok: true, result: await client.run(bucket, operation) })));

@@ -16,9 +16,6 @@ export type BatchItems = readonly (BatchItem | RingraftError)[];
 
 export const isValidItem = (item: BatchItem | RingraftError): item is BatchItem => !(item instanceof RingraftError);
 
-export const returnsValue = ({ operation: { answerBody } }: BatchItem): boolean =>
-  answerBody === 'value' || answerBody === 'members' || answerBody === 'versions' || answerBody === 'keys';
-
 /** Parsing gives each operation options of its own, which may therefore be changed. */
 export const optionsOf = ({ request }: BatchItem): { timeoutMs?: number; [callOrder]?: CallOrder } =>
   request.options as object;

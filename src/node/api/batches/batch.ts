@@ -4,8 +4,8 @@
  * Invariants:
  * 1. The outcome of a write is never lost for lack of space. Space for the short form of every outcome is reserved at
  *    the start, and a batch with too many operations for that is refused before anything is done.
- * 2. Values that are unlikely to fit into the response are dropped as they arrive, and later rounds are not read. So a
- *    small request cannot make a node buffer gigabytes.
+ * 2. Values are read no faster than they are placed in the response, so a small request cannot make a node buffer
+ *    gigabytes.
  * 3. A value that a write removed is never lost for lack of space either. Such writes share half of the space, reserved
  *    at the start, and one whose value exceeds its share does nothing.
  * 4. The operations on one key take effect in the order of the request.
@@ -22,6 +22,7 @@ import {
   headersOf,
   jsonFields,
   limitOldValue,
+  type ResponseFields,
   responseOverheadBytes,
   type WireForm,
 } from '../responses/response.js';
@@ -30,11 +31,9 @@ import {
   type BatchItems,
   isValidItem,
   parseItems,
-  returnsValue,
   type SameKeyOperationChain,
   sameKeyChainsOf,
 } from './batch-items.js';
-import { type BatchItemOutcome, HeldOutcomes, valueBytesOf } from './held-outcomes.js';
 
 /** The maximum size of an outcome's short form, which has no key, value or error message. */
 export const maxShortOutcomeBytes = 256;
@@ -44,10 +43,16 @@ export const maxShortOutcomeBytes = 256;
  */
 const firstRoundGets = 64;
 
+type BatchItemOutcome = ResponseFields | RingraftError;
+
 const returnsOldValue = (item: BatchItem | RingraftError): boolean =>
   !isRingraftError(item) && item.operation.returnsOldValue;
 
 const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 'history';
+
+/** The size of the values that were read, which is a lower bound on their encoded size. */
+const valueBytesOf = ({ value, versions = [] }: ResponseFields): number =>
+  versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
 
 export const resultTooLargeError = new RingraftError(
   'TOO_LARGE',
@@ -90,8 +95,6 @@ export class BatchRun {
   private freeBytes: number;
   /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
   private readonly overflowedOps = new Set<BatchOperation['op']>();
-  /** Repeated reads run one after another, so their timeouts must not add up. */
-  private hasRereadFailed = false;
   /** The space reserved for each write that returns an old value. */
   private readonly bytesPerOldValue: number;
 
@@ -122,7 +125,26 @@ export class BatchRun {
 
   async run(): Promise<EncodedResponse> {
     const [firstRound = [], ...laterRounds] = this.planRounds();
-    await this.runFirstRound(firstRound);
+    const unchainedIndexes = firstRound.filter((position) => !this.chains.has(position));
+    const results: Settled<BatchResult>[] = [];
+    const storeResult: OnSettled = (position, settled) => {
+      results[position] = settled;
+    };
+    const [unchainedResults] = await Promise.all([
+      this.runUnchained(unchainedIndexes.map((position) => (this.items[position] as BatchItem).request)),
+      this.runRound(
+        firstRound.filter((position) => this.chains.has(position)),
+        storeResult,
+      ),
+    ]);
+    unchainedResults.forEach(
+      (settled, groupIndex) => void storeResult(unchainedIndexes[groupIndex] as number, settled),
+    );
+    const bucketGoneErrors = results.flatMap((settled) =>
+      !settled.ok && isBucketGone(settled.error) ? [settled.error] : [],
+    );
+    if (bucketGoneErrors[0] !== undefined && bucketGoneErrors.length === firstRound.length) throw bucketGoneErrors[0];
+    results.forEach((settled, position) => void this.storeEncodedOutcome(position, this.toOutcome(position, settled)));
     // These results are encoded on arrival, so that a large round retains no values.
     for (const round of laterRounds)
       await this.runRound(round, (position, settled) =>
@@ -131,59 +153,11 @@ export class BatchRun {
     return this.buildResponse();
   }
 
-  private async runFirstRound(positions: readonly number[]): Promise<void> {
-    const held = new HeldOutcomes(this.context.maxPayloadBytes);
-    const bucketGoneErrors: Error[] = [];
-    const hold: OnSettled = (position, settled) => {
-      if (!settled.ok && isBucketGone(settled.error)) bucketGoneErrors.push(settled.error);
-      const isRepeatable = this.itemAt(position).operation.isRead && !this.chains.has(position);
-      held.add(position, this.toOutcome(position, settled), isRepeatable);
-    };
-    // A bulk call keeps every result until its last one, so it gets only one read of a value.
-    const inBulk: number[] = [];
-    const separate: number[] = [];
-    let valueReads = 0;
-    for (const position of positions) {
-      const item = this.itemAt(position);
-      const isSeparate = this.chains.has(position) || (item.operation.isRead && returnsValue(item) && ++valueReads > 1);
-      (isSeparate ? separate : inBulk).push(position);
-    }
-    await Promise.all([this.runInBulk(inBulk, hold), this.runRound(separate, hold)]);
-    if (bucketGoneErrors[0] !== undefined && bucketGoneErrors.length === positions.length) throw bucketGoneErrors[0];
-    for (const position of positions) {
-      const outcome = held.at(position);
-      this.storeEncodedOutcome(position, typeof outcome === 'number' ? await this.reread(position, outcome) : outcome);
-    }
-  }
-
-  /** Repeats a read whose result was dropped, if that may fit after all. */
-  private async reread(position: number, bytes: number): Promise<BatchItemOutcome> {
-    const { request } = this.itemAt(position);
-    if (!this.hasRereadFailed && bytes - maxShortOutcomeBytes <= this.freeBytes) {
-      try {
-        return this.toOutcome(position, { ok: true, result: await this.context.client.run(this.bucket, request) });
-      } catch (error) {
-        if (!isRingraftError(error)) throw error;
-        this.hasRereadFailed = true;
-      }
-    }
-    if (readsValues(request)) this.overflowedOps.add(request.op);
-    return resultTooLargeError;
-  }
-
   /** A bucket that cannot be looked up fails the whole batch, unless the chains that run meanwhile may still find it. */
-  private async runInBulk(positions: readonly number[], onSettled: OnSettled): Promise<void> {
-    const operations = positions.map((position) => this.itemAt(position).request);
-    const results = await this.context.client.batch(this.bucket, operations).catch((error: Error) => {
-      if (this.chains.size === 0) throw error;
-      return operations.map((): Settled<BatchResult> => ({ ok: false, error }));
-    });
-    results.forEach((settled, index) => void onSettled(positions[index] as number, settled));
-  }
-
-  /** Requires a valid operation at that position. */
-  private itemAt(position: number): BatchItem {
-    return this.items[position] as BatchItem;
+  private runUnchained(operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
+    const results = this.context.client.batch(this.bucket, operations);
+    if (this.chains.size === 0) return results;
+    return results.catch((error: Error) => operations.map(() => ({ ok: false, error })));
   }
 
   /** Runs a key's batch, whose values are expected to fit, in one round. Its results omit the key. */
@@ -226,7 +200,7 @@ export class BatchRun {
     const { context, bucket } = this;
     const groups = new Map<SameKeyOperationChain | undefined, number[]>();
     for (const position of positions) {
-      const { operation, request } = this.itemAt(position);
+      const { operation, request } = this.items[position] as BatchItem;
       const chain = this.chains.get(position);
       if (operation.isRead && this.overflowedOps.has(request.op))
         onSettled(position, { ok: false, error: resultTooLargeError });
@@ -235,7 +209,7 @@ export class BatchRun {
     const completions = [...groups].flatMap(([chain, group]) => {
       const results =
         chain?.run(context, bucket, group) ??
-        group.map((position) => context.client.run(bucket, this.itemAt(position).request));
+        group.map((position) => context.client.run(bucket, (this.items[position] as BatchItem).request));
       // No callback may refer to `results`, or one slow operation would keep the values of all others in memory.
       return results.map((pending, index) =>
         pending.then(
@@ -250,7 +224,7 @@ export class BatchRun {
   private toOutcome(position: number, settled: Settled<BatchResult>, hasKey = true): BatchItemOutcome {
     try {
       if (!settled.ok) throw settled.error;
-      const { operation, request } = this.itemAt(position);
+      const { operation, request } = this.items[position] as BatchItem;
       const responseFields = operation.toResponseFields(settled.result, this.context.clock.wallMs());
       return hasKey ? { key: request.key as Buffer, ...responseFields } : responseFields;
     } catch (error) {

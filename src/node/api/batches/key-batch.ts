@@ -22,7 +22,7 @@ import { ProtobufBody } from '../requests/protobuf-body.js';
 import { keyInSubject } from '../requests/subject-key.js';
 import { type EncodedResponse, responseOverheadBytes } from '../responses/response.js';
 import { BatchRun, batchWeight, maxShortOutcomeBytes } from './batch.js';
-import { type BatchItem, type BatchItems, isValidItem, optionsOf, parseItems, returnsValue } from './batch-items.js';
+import { type BatchItem, type BatchItems, isValidItem, optionsOf, parseItems } from './batch-items.js';
 
 /** This many reads after the last write run whatever the size of the value. */
 const maxUnmeasuredReads = 16;
@@ -107,6 +107,9 @@ async function runKeyBatch(
     if (index > 0 || name !== subjectOperation) context.countOperation(name, clock.nowMs() - startedMs, error);
   });
 }
+
+const returnsValue = ({ operation: { answerBody } }: BatchItem): boolean =>
+  answerBody === 'value' || answerBody === 'members' || answerBody === 'versions' || answerBody === 'keys';
 
 /** The size of the key's value, by the cheapest read that is current. Infinity if that fails. */
 async function measureValueBytes(

@@ -161,15 +161,14 @@ async function getWithSlowLastKey(sizes: readonly number[]) {
   return { heldValues, outcomes: results.map(({ error, value }) => error?.code ?? value?.length) };
 }
 
-for (const [round, small] of Object.entries({ first: [], later: Array(64).fill(1) })) {
-  test(`a slow read in a ${round} round does not keep values in memory that will not fit`, async (t) => {
-    const { heldValues, outcomes } = await getWithSlowLastKey([...small, ...Array(60).fill(100_000), 20_000]);
-    t.true(heldValues <= 6, `${heldValues} values`);
-    t.deepEqual(outcomes, [...small, 100_000, 100_000, ...Array(58).fill('TOO_LARGE'), 20_000, 0]);
-  });
-}
+test('a slow read after the first round does not keep the other values in memory', async (t) => {
+  const small = Array(64).fill(1);
+  const { heldValues, outcomes } = await getWithSlowLastKey([...small, ...Array(60).fill(100_000), 20_000]);
+  t.true(heldValues <= 6, `${heldValues} values`);
+  t.deepEqual(outcomes, [...small, 100_000, 100_000, ...Array(58).fill('TOO_LARGE'), 20_000, 0]);
+});
 
-test('space in the response goes to the values in the order of the request, even if they were dropped', async (t) => {
+test('space in the response goes to the values in the order of the request', async (t) => {
   const { outcomes } = await getWithSlowLastKey([160_000, 160_000, 160_000, 90_000, 70_000, 70_000, 70_000]);
   t.deepEqual(outcomes, [160_000, 'TOO_LARGE', 'TOO_LARGE', 90_000, 'TOO_LARGE', 'TOO_LARGE', 'TOO_LARGE', 0]);
 });

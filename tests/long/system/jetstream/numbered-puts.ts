@@ -49,7 +49,8 @@ export class NumberedPuts {
       const subject = `${this.subjectPrefix}$KV.${put.bucket}.${put.key}`;
       const response = await this.connection.request(subject, String(put.number), { timeout });
       const { seq, error } = response.json<{ seq?: number; error?: { description: string } }>();
-      put.revision = seq;
+      // An error has the sequence 0, as in JetStream.
+      put.revision = error === undefined ? seq : undefined;
       put.outcome = error?.description ?? 'ok';
     } catch (error) {
       const { code } = error as NatsError;

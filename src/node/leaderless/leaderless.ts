@@ -161,6 +161,7 @@ function buildAntiEntropy(
     maxBytesPerSecond: () => localMap.current.settings.snapshotBytesPerSecond,
     buckets,
     clockOf: (node, shardId) => clockExchange.peerClockOf(node, shardId),
+    onIgnored: (node, shardId) => clockExchange.onSyncIgnored(node, shardId),
   });
   new SyncServer(commonDeps);
   const scrubScheduler = new ScrubScheduler({ ...commonDeps, reads: readCoordinator, buckets });

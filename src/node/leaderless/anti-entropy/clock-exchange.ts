@@ -89,6 +89,14 @@ export class ClockExchange {
     return this.peerClocks.get(node)?.get(shardId);
   }
 
+  /**
+   * Forgets the clock of a node that ignored a sync and is not a replica of the shard. It has probably removed its data,
+   * and would otherwise be chosen as the source for ever. If it still has data, it reports its clock again.
+   */
+  onSyncIgnored(node: NodeId, shardId: ShardId): void {
+    if (!this.deps.preferenceList.isReplica(shardId, node)) this.peerClocks.get(node)?.delete(shardId);
+  }
+
   private sendDueClocks(): void {
     const { localReplicas, preferenceList, clock } = this.deps;
     const nowMs = clock.nowMs();

@@ -41,6 +41,8 @@ export type SyncClientDeps = Runtime & {
   readonly buckets: () => readonly MapBucket[];
   /** The last node clock that `node` reported for the shard. */
   readonly clockOf: (node: NodeId, shardId: ShardId) => NodeClock | undefined;
+  /** Called when a reachable node has not responded to a request for the shard's missing dots. */
+  readonly onIgnored: (node: NodeId, shardId: ShardId) => void;
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -104,6 +106,7 @@ export class SyncClient {
         writer.varint(fromChunk);
         clock().write(writer);
       });
+      if (response === undefined && !this.deps.peers.isUnreachable(node)) this.deps.onIgnored(node, shardId);
       if (response === undefined || replica.isRemoved || this.isStopped) return false;
       const nextChunk = response.varint();
       const needsFullSync = response.u8() === 1;

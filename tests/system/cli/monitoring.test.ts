@@ -10,6 +10,7 @@ import type { PollResult } from '../../../src/tools/console/messages/cluster.js'
 import type { KeyPage, KeyRowChanges, TreePage } from '../../../src/tools/console/messages/keys.js';
 import { readyCluster } from '../../support/cluster.js';
 import { startKvctlServer } from '../../support/real-cluster/kvctl-server.js';
+import { untilReplicasAgree } from '../../support/real-cluster/leaderless-replicas.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
@@ -125,6 +126,7 @@ t.test('the console browses, searches, counts and configures every kind of bucke
     await client.manage({ op: 'createBucket', name: bucket, ...settings });
     const users = Array.from({ length: 300 }, (_, at) => [`user/${at}`, `{"age":${at}}`] as const);
     await client.putMany(bucket, [...users, ['z:1', 'x'], ['z:2', 'x']]);
+    if (bucket === 'merging') await untilReplicasAgree(client, bucket);
     const entries = [
       { label: 'user/', hasMore: true },
       { label: 'z:', keys: 2 },

@@ -9,6 +9,7 @@ import { connect } from '../../../src/client/sdk/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { historyOf, versionChecks } from '../../support/checks/version-checks.js';
 import { readyCluster } from '../../support/cluster.js';
+import { untilReplicasAgree } from '../../support/real-cluster/leaderless-replicas.js';
 import { until } from '../../support/until.js';
 
 const cluster = await readyCluster(t, { inProcess: true, shards: 2 });
@@ -111,7 +112,9 @@ t.test('bucket info counts the keys and bytes of every kind of bucket, without d
     await client.put(name, 'small', Buffer.alloc(10));
     await client.put(name, 'large', Buffer.alloc(100_000), { ttlMs: 3_600_000 });
     await client.put(name, 'gone', Buffer.alloc(5000));
+    if (name === 'merged') await untilReplicasAgree(client, name);
     await client.delete(name, 'gone');
+    if (name === 'merged') await untilReplicasAgree(client, name);
     const { size } = JSON.parse(await kvctl('bucket', 'info', name, '-o', 'json', '-t', '60s'));
     t.has(size, { keys: 2, isComplete: true }, name);
     const overhead = size.bytes - bytes;

@@ -10,6 +10,7 @@ import t from '#tap';
 import { connect } from '../../../src/client/sdk/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { untilReplicasAgree } from '../../support/real-cluster/leaderless-replicas.js';
 import { until } from '../../support/until.js';
 
 const cluster = await TestCluster.start({ inProcess: true, shards: 4 });
@@ -113,6 +114,7 @@ t.test('members and fields keep their TTLs through an export and through a backu
   await client.enable('maps', 'k', { ...all, field: 'open', ttlMs: 2 * day });
   await client.add('maps', 'k', 'a', { ...all, field: 'tags' });
   await client.add('maps', 'k', 'b', { ...all, field: 'tags', ttlMs: hour });
+  for (const bucket of ['sets', 'maps']) await untilReplicasAgree(client, bucket);
   const wanted = {
     sets: [
       { key: 'alike', value: '["a","b"]', expiresAtMs: 1, export: 'begin' },

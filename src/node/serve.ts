@@ -191,11 +191,14 @@ export async function serve(
 /** Sizes the caches by the free memory from here on. Returns the source of the `memory` part of the node's status. */
 function manageMemory(
   { memoryGuard }: NodeProcessContext,
-  { engine }: IncarnationResources,
+  { engine, wal }: IncarnationResources,
   { store, leaderlessStore }: NodeStorage,
   host: ClusterNode['host'],
 ) {
-  if (memoryGuard !== undefined) memoryGuard.onCacheFractionChange = () => host.resizeCaches();
+  if (memoryGuard !== undefined) {
+    memoryGuard.backlog = { wal, store, engine, host };
+    memoryGuard.onCacheFractionChange = () => host.resizeCaches();
+  }
   host.resizeCaches();
   const memoryConsumers = { engine, stores: [store, leaderlessStore], host };
   return {

@@ -275,6 +275,13 @@ export class Host {
     return [...this.groups].reduce((sum, { raft }) => sum + raft.logDataBytes, 0);
   }
 
+  /** The data of the committed entries that wait to be applied. Those of a damaged replica never will be, and do not count. */
+  get unappliedBytes(): number {
+    let bytes = 0;
+    for (const { raft, damage } of this.groups) if (damage === undefined) bytes += raft.unappliedBytes;
+    return bytes;
+  }
+
   /** Returns the mean lag of the event loop since the last call. */
   takeLagMs(): number {
     return this.components.ticker.takeLagMs();

@@ -97,8 +97,12 @@ class SegmentedWal implements Wal {
     return this.isDiskFull;
   }
 
+  get backlogBytes(): number {
+    return this.pendingBatch.bytes;
+  }
+
   get isBacklogTooLarge(): boolean {
-    return this.fullSinceMs !== undefined && this.pendingBatch.bytes >= this.options.segmentBytes / 2;
+    return this.fullSinceMs !== undefined && this.backlogBytes >= this.options.segmentBytes / 2;
   }
 
   get statistics(): WalStatistics {

@@ -118,6 +118,8 @@ export type Wal = {
   readonly retainedBytes: number;
   /** The monotonic time at which the write in flight began, for the watchdog. Undefined if there is none. */
   readonly writingSinceMs: number | undefined;
+  /** The size of the appended records whose write has not begun. */
+  readonly backlogBytes: number;
   readonly isFull: boolean;
   /** The monotonic time since which a commit has been waiting for free space. Undefined if none is waiting. */
   readonly fullSinceMs: number | undefined;

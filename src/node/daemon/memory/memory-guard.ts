@@ -38,18 +38,21 @@ export type MemoryLimits = {
    * follower.
    */
   readonly maxInflightBytes: number;
-  /** The limit on entries that arrive while the log is writing earlier ones. */
+  /** The limit on entries that wait while the log writes earlier ones, or creates its next segment. */
   readonly maxWalBacklogBytes: number;
-  /** The limit on applied data that waits for the engine. */
+  /** The limit on applied data that waits for the engine, and separately on committed entries that wait to be applied. */
   readonly maxPendingWriteBytes: number;
 };
 
 /**
  * What the guard reads to explain the memory in use. In a follower whose disk is slower than the majority's, entries
- * pile up in the log and the store. The value cache's overhead and the engine's own memory add to them.
+ * pile up before the log, the state machine and the engine. Each pile needs a limit of its own, because the next step
+ * copies it all at once, which no backpressure can stop. The value cache's overhead and the engine's own memory add to them.
  */
 export type NodeMemoryBacklog = {
-  readonly wal: { readonly writingSinceMs: number | undefined };
+  readonly wal: { readonly writingSinceMs: number | undefined; readonly backlogBytes: number };
+  /** Absent until the node has opened its replicas. */
+  readonly host?: { readonly unappliedBytes: number };
   readonly store: { readonly pendingWriteBytes: number; readonly cacheOverheadBytes: number };
   readonly engine: Pick<Engine, 'memoryUse'>;
 };
@@ -94,6 +97,8 @@ export class MemoryGuard implements MemoryAdmission {
   private droppedAppends = 0;
   /** The bytes that have arrived since the log began its current write. */
   private walBacklog: { sinceMs: number | undefined; bytes: number } = { sinceMs: undefined, bytes: 0 };
+  /** The host's `unappliedBytes`. They are read at most once between two checks, because that visits every group. */
+  private unappliedBytes: number | undefined;
   /** The log and store of the node's current incarnation. */
   backlog: NodeMemoryBacklog | undefined;
   cacheFraction = 1;
@@ -169,12 +174,14 @@ export class MemoryGuard implements MemoryAdmission {
   private hasWalBacklogCapacity(): boolean {
     const sinceMs = this.backlog?.wal.writingSinceMs;
     if (sinceMs === undefined || sinceMs !== this.walBacklog.sinceMs) this.walBacklog = { sinceMs, bytes: 0 };
-    return this.walBacklog.bytes < this.limits.maxWalBacklogBytes;
+    // The log does not know the entries of the current turn yet. It has no write in flight while it waits for a segment.
+    return Math.max(this.walBacklog.bytes, this.backlog?.wal.backlogBytes ?? 0) < this.limits.maxWalBacklogBytes;
   }
 
   private acceptsLargeAppend(): boolean {
-    const isEngineBehind = (this.backlog?.store.pendingWriteBytes ?? 0) > this.limits.maxPendingWriteBytes;
-    if (this.pressure !== 'tight' && !isEngineBehind) return true;
+    this.unappliedBytes ??= this.backlog?.host?.unappliedBytes ?? 0;
+    const waitingBytes = Math.max(this.unappliedBytes, this.backlog?.store.pendingWriteBytes ?? 0);
+    if (this.pressure !== 'tight' && waitingBytes <= this.limits.maxPendingWriteBytes) return true;
     const nowMs = this.deps.clock.nowMs();
     if (nowMs - this.lastLargeAppendMs < largeAppendIntervalMs) return false;
     this.lastLargeAppendMs = nowMs;
@@ -190,6 +197,7 @@ export class MemoryGuard implements MemoryAdmission {
     const { clock, gauge } = this.deps;
     const hasReceivedMuch = this.bytesSinceCheck >= checkEveryBytes;
     this.bytesSinceCheck = 0;
+    this.unappliedBytes = undefined;
     this.pressure = this.currentPressure();
     if (this.pressure === 'roomy') return;
     if (this.isFullGcDue(this.pressure)) {

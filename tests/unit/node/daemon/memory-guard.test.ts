@@ -3,13 +3,18 @@
  * virtual time.
  */
 import test from '#ava';
+import { replicaId } from '../../../../src/base/index.js';
 import { MemoryGuard } from '../../../../src/node/daemon/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
+import { MemoryDisk } from '../../../support/storage/memory-disk.js';
+import { commitLog, entriesOf, openLog, shard, snapshotAt } from '../../../support/storage/wal-calls.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const mebibyte = 1024 * 1024;
 const large = [{ data: Buffer.alloc(600_000) }];
 const small = [{ data: Buffer.alloc(100) }];
+const idleLog = { writingSinceMs: undefined, backlogBytes: 0 };
+const idleStore = { pendingWriteBytes: 0, cacheOverheadBytes: 0 };
 
 function fixture() {
   const clock = new VirtualClock();
@@ -61,7 +66,7 @@ test('writes are refused at the limit, and accepted again although the C library
 test('the slots and policies of a full cache do not keep writes out', async (t) => {
   const { guard, set } = fixture();
   const store = { pendingWriteBytes: 0, cacheOverheadBytes: 30 * mebibyte };
-  guard.backlog = { engine: {}, wal: { writingSinceMs: undefined }, store };
+  guard.backlog = { engine: {}, wal: idleLog, store };
   await set({ resident: 210, alive: 120 });
   t.is(guard.writeRefusalReason(10, 0), undefined);
   await set({ alive: 121 });
@@ -90,7 +95,7 @@ test('entries do not pile up behind a slow log or a slow engine', (t) => {
   const { guard } = fixture();
   const backlog = {
     engine: {},
-    wal: { writingSinceMs: 1 as number | undefined },
+    wal: { writingSinceMs: 1 as number | undefined, backlogBytes: 0 },
     store: { pendingWriteBytes: 0, cacheOverheadBytes: 0 },
   };
   guard.backlog = backlog;
@@ -104,11 +109,47 @@ test('entries do not pile up behind a slow log or a slow engine', (t) => {
   t.deepEqual(taken(), [true, false, false]);
 });
 
+test('entries do not pile up while the log waits for its next segment', async (t) => {
+  const { guard } = fixture();
+  const disk = new MemoryDisk();
+  const wal = await openLog(disk, { segmentBytes: 65_536 });
+  wal.appendGroup(shard(1), replicaId(1), snapshotAt(0, 0));
+  await commitLog(wal);
+  guard.backlog = { engine: {}, wal, store: idleStore };
+  disk.hold();
+  const commits: Promise<void>[] = [];
+  for (let offered = 0; offered < 20; offered++) {
+    const entries = entriesOf(commits.length + 1, ['x'.repeat(600_000)]);
+    if (!guard.acceptsEntries(entries)) continue;
+    wal.appendEntries(shard(1), entries);
+    commits.push(commitLog(wal));
+  }
+  t.is(wal.writingSinceMs, undefined);
+  t.is(commits.length, 2);
+  t.true(guard.acceptsEntries(small));
+  disk.release();
+  await Promise.all(commits);
+  t.true(guard.acceptsEntries(large));
+});
+
+test('entries do not pile up before a state machine that waits for the disk', async (t) => {
+  const { clock, guard } = fixture();
+  const host = { unappliedBytes: 0 };
+  guard.backlog = { engine: {}, wal: idleLog, store: idleStore, host };
+  let acceptedCount = 0;
+  for (; acceptedCount < 20 && guard.acceptsEntries(large); acceptedCount++) host.unappliedBytes += 600_000;
+  t.is(acceptedCount, 4, 'the limit, what arrives between two checks, and the occasional large append');
+  t.true(guard.acceptsEntries(small));
+  host.unappliedBytes = 0;
+  await clock.advance(25);
+  t.true(guard.acceptsEntries(large));
+});
+
 function withIndexes() {
   const { clock, guard, set } = fixture();
   const use = { writeBufferBytes: 0, blockCacheBytes: 0, tableIndexBytes: 0, retainedIndexBytes: 0 };
   const store = { pendingWriteBytes: 0, cacheOverheadBytes: 0 };
-  guard.backlog = { wal: { writingSinceMs: undefined }, store, engine: { memoryUse: () => use } };
+  guard.backlog = { wal: idleLog, store, engine: { memoryUse: () => use } };
   const setIndexes = (mebibytes: number): Promise<void> => {
     use.tableIndexBytes = mebibytes * mebibyte;
     return clock.advance(2000);

@@ -3,10 +3,12 @@
  * unacknowledged write.
  */
 import { join } from 'node:path';
-import { RingraftError, type ShardId } from '../../base/index.js';
+import { crc32 } from 'node:zlib';
+import { emptyBytes, RingraftError, type ShardId } from '../../base/index.js';
 import type { Disk } from './disk.js';
+import { loadEntries, type ScannedSegment } from './entry-loader.js';
 import { WalReplay } from './replay.js';
-import { type SegmentScan, scanSegment } from './scan.js';
+import { scanSegment } from './scan.js';
 import type { RecoveredGroup } from './types.js';
 
 const segmentNamePattern = /^wal-([0-9a-f]{16})\.log$/;
@@ -42,8 +44,6 @@ export type WalRecovery = {
   /** For each shard, the segment of the oldest record that its group needs. */
   readonly oldestSegmentByShard: ReadonlyMap<ShardId, number>;
 };
-
-type ScannedSegment = { readonly sequence: number; readonly path: string; readonly scan: SegmentScan };
 
 export async function recoverWal(disk: Disk, directory: string): Promise<WalRecovery> {
   const sequences = await listSegments(disk, directory);
@@ -100,7 +100,7 @@ export async function recoverWal(disk: Disk, directory: string): Promise<WalReco
   if (nextSequence > Number.MAX_SAFE_INTEGER)
     throw new RingraftError('CORRUPT', 'the write-ahead log has an invalid segment number');
   return {
-    groups: replay.result(),
+    groups: await loadEntries(disk, usedSegments, replay.result()),
     damage: replay.damage,
     segments: keptSegments,
     // The number of an unused segment is used again, so that the numbers have no gaps.
@@ -121,17 +121,22 @@ async function listSegments(disk: Disk, directory: string): Promise<readonly num
   return names.map((name) => Number.parseInt(segmentNamePattern.exec(name)?.[1] ?? '', 16)).sort((a, b) => a - b);
 }
 
+/** All segments share one buffer, so the data of their entries is not valid before `loadEntries`. */
 async function scanSegments(disk: Disk, directory: string, sequences: readonly number[]) {
   let lastBatchNumber: number | undefined;
   const scannedSegments: ScannedSegment[] = [];
+  let buffer = emptyBytes;
   for (const sequence of sequences) {
     const path = segmentPath(directory, sequence);
     const file = await disk.open(path);
-    const bytes = await file.read(0, await file.sizeBytes());
+    const sizeBytes = await file.sizeBytes();
+    if (sizeBytes > buffer.length) buffer = Buffer.allocUnsafeSlow(sizeBytes);
+    const bytes = await file.read(0, sizeBytes, buffer);
     await file.close();
     const scan = scanSegment(bytes, sequence, lastBatchNumber);
     lastBatchNumber = scan.batches[scan.batches.length - 1]?.number ?? lastBatchNumber;
-    scannedSegments.push({ sequence, path, scan });
+    const memory = bytes.subarray(0, scan.validEnd);
+    scannedSegments.push({ sequence, path, scan, memory, checksum: crc32(memory) });
   }
   return { scannedSegments, lastBatchNumber };
 }

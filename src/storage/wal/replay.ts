@@ -28,22 +28,6 @@ const noHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitInde
 const knownCommitOf = ({ hardState, snapshot }: GroupReplay): number =>
   Math.max(hardState.commitIndex, snapshot?.index ?? 0);
 
-/** More than the replicas of a node keep of their applied entries: together, and each at least. */
-const copiedTailBytes = 16 * 1024 * 1024;
-const minCopiedTailBytesPerGroup = 256 * 1024;
-
-/**
- * Copies the last `bytes` of the entries, which an idle replica keeps indefinitely, out of their segments, so that those can be
- * freed. Copying all entries would leave as much memory with the C library, which does not return small allocations to the system.
- */
-function copyTailEntries(entries: RaftEntry[], bytes: number): void {
-  for (let i = entries.length - 1, remainingBytes = bytes; i >= 0 && remainingBytes >= 0; i--) {
-    const entry = entries[i] as RaftEntry;
-    entries[i] = { ...entry, data: Buffer.from(entry.data) };
-    remainingBytes -= entry.data.length;
-  }
-}
-
 export class WalReplay {
   private readonly groups = new Map<ShardId, GroupReplay>();
   /** The first damage found. It also applies to groups that first appear after it. */
@@ -133,7 +117,6 @@ export class WalReplay {
     const recoveredGroups = new Map<ShardId, RecoveredGroup>();
     for (const [shardId, group] of this.groups) {
       const { replicaId, snapshot, hardState, entries } = group;
-      copyTailEntries(entries, Math.max(minCopiedTailBytesPerGroup, copiedTailBytes / this.groups.size));
       const base = snapshot ?? {
         index: 0,
         term: 0,

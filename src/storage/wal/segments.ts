@@ -6,7 +6,7 @@
  * 2. The file of a removed segment may be recycled. Zero-filling a new one writes as many bytes as the log itself, and
  *    stalls other I/O.
  * 3. A damaged segment is kept under another name.
- * 4. A segment that only a reader needs is retained under the name of a spare file. Recovery loads the whole log into memory,
+ * 4. A segment that only a reader needs is retained under the name of a spare file. Recovery reads every segment of the log,
  *    whereas it deletes those files unread.
  */
 import { assert } from '../../base/index.js';

@@ -182,9 +182,10 @@ export class MemoryDisk implements Disk {
         checkAlive();
         this.write(path, inode, Buffer.concat(chunks), position, callback);
       },
-      read: async (position, length) => {
+      read: async (position, length, into) => {
         checkAlive();
-        return Buffer.from(inode.bytes.subarray(position, position + length));
+        const bytes = inode.bytes.subarray(position, position + length);
+        return into === undefined ? Buffer.from(bytes) : into.subarray(0, bytes.copy(into));
       },
       sizeBytes: async () => inode.bytes.length,
       truncate: (sizeBytes) => {

@@ -12,6 +12,8 @@ import { hash64, initHash } from '../../protocol/ring/index.js';
 
 const hashBytes = BigUint64Array.BYTES_PER_ELEMENT;
 const defaultMaxHashes = 1024 * 1024;
+/** The array grows on demand. Allocating its maximum can start a full garbage collection, which costs more than a small import. */
+const initialHashes = 1024;
 
 /** The hashes of a run that have not been merged yet, as indexes into the file. */
 type Run = { from: number; readonly to: number };
@@ -32,23 +34,27 @@ const bytesOf = (hashes: BigUint64Array): Uint8Array =>
 export class DistinctKeyCounter {
   /** Why the temporary file could not be written. The import goes on, and `count` can then be too high. */
   failure: string | undefined;
+  private hashes: BigUint64Array;
   private length = 0;
   private spillFd: number | undefined;
   private readonly runs: Run[] = [];
   private unspilledCount = 0;
 
   private constructor(
-    private readonly hashes: BigUint64Array,
+    private readonly maxHashes: number,
     private readonly directory: string,
-  ) {}
+  ) {
+    this.hashes = new BigUint64Array(Math.min(initialHashes, maxHashes));
+  }
 
   static async create(maxHashes = defaultMaxHashes, directory = tmpdir()): Promise<DistinctKeyCounter> {
     await initHash();
-    return new DistinctKeyCounter(new BigUint64Array(maxHashes), directory);
+    return new DistinctKeyCounter(maxHashes, directory);
   }
 
   add(key: Buffer): void {
-    if (this.length === this.hashes.length) this.spill();
+    if (this.length === this.maxHashes) this.spill();
+    else if (this.length === this.hashes.length) this.grow();
     this.hashes[this.length++] = hash64(key);
   }
 
@@ -65,6 +71,12 @@ export class DistinctKeyCounter {
   close(): void {
     if (this.spillFd !== undefined) closeSync(this.spillFd);
     this.spillFd = undefined;
+  }
+
+  private grow(): void {
+    const hashes = new BigUint64Array(Math.min(2 * this.length, this.maxHashes));
+    hashes.set(this.hashes);
+    this.hashes = hashes;
   }
 
   private spill(): void {

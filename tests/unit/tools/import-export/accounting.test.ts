@@ -286,3 +286,21 @@ test('without a temporary directory the count of keys goes on, and says that it 
   t.is(keys.count(), 4);
   t.regex(keys.failure ?? '', /ENOENT/);
 });
+
+test('counting a few keys takes little memory', async (t) => {
+  const bytesBefore = process.memoryUsage().arrayBuffers;
+  const counters = await Promise.all(Array.from({ length: 100 }, () => DistinctKeyCounter.create()));
+  for (const counter of counters) counter.add(Buffer.from('key'));
+  const bytesPerCounter = (process.memoryUsage().arrayBuffers - bytesBefore) / counters.length;
+  t.true(bytesPerCounter < 1024 * 1024, `${bytesPerCounter} bytes`);
+  t.true(counters.every((counter) => counter.count() === 1));
+});
+
+test('no key is lost while the memory for hashes grows to its maximum', async (t) => {
+  for (const maxHashes of [3000, 20_000]) {
+    const counter = await DistinctKeyCounter.create(maxHashes, directory);
+    for (let at = 0; at < 10_000; at++) counter.add(Buffer.from(`k${at % 7000}`));
+    t.is(counter.count(), 7000);
+    counter.close();
+  }
+});

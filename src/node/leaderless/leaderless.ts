@@ -62,7 +62,10 @@ export type LeaderlessDeps = Pick<BusRuntime, 'bus' | 'logger' | 'random'> & {
   readonly localMap: LeaderlessMapSource;
   /** Resolves once the current cluster map is durable. */
   readonly persistMap: () => Promise<void>;
-  readonly memory?: LargeObjectAdmissionDeps['memory'];
+  /** Absent if the node has no memory limit. */
+  readonly memory?:
+    | (LargeObjectAdmissionDeps['memory'] & { acceptsUpdate(bytes: number, pendingWriteBytes: number): boolean })
+    | undefined;
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -140,6 +143,8 @@ function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions
     clusterTime: clock,
     hybridClock,
     clockPoll,
+    acceptsUpdate: (bytes: number) => deps.memory?.acceptsUpdate(bytes, deps.store.pendingWriteBytes) ?? true,
+    isDiskBehind: () => deps.memory?.isDiskBehind(deps.store.pendingWriteBytes) ?? false,
   };
 }
 

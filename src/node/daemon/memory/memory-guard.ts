@@ -80,6 +80,11 @@ const gcPauseFactors = { full: 4, tight: 1 };
 const idleGcIntervalMs = 1000;
 const maxSmallAppendBytes = 16 * 1024;
 const largeAppendIntervalMs = 250;
+/**
+ * While memory is not full, leaderless updates may exceed the limits of the log and the engine by this factor. A dropped one
+ * can cost a write its quorum, so the writes in flight of several coordinators must fit.
+ */
+const updateBacklogFactor = 3;
 const warnIntervalMs = 60_000;
 const engineCheckIntervalMs = 1000;
 /** The cache shrinks in steps of this fraction, so that not every flush and compaction resizes it. */
@@ -169,6 +174,20 @@ export class MemoryGuard implements MemoryAdmission {
     if (isAccepted) this.walBacklog.bytes += bytes;
     else this.droppedAppends++;
     return isAccepted;
+  }
+
+  isDiskBehind(pendingWriteBytes: number): boolean {
+    const { maxWalBacklogBytes, maxPendingWriteBytes } = this.limits;
+    const factor = this.pressure === 'roomy' ? updateBacklogFactor : 1;
+    const walBacklogBytes = this.backlog?.wal.backlogBytes ?? 0;
+    return walBacklogBytes >= factor * maxWalBacklogBytes || pendingWriteBytes > factor * maxPendingWriteBytes;
+  }
+
+  acceptsUpdate(bytes: number, pendingWriteBytes: number): boolean {
+    this.recordReceivedBytes(bytes);
+    if (!this.isDiskBehind(pendingWriteBytes)) return true;
+    this.droppedAppends++;
+    return false;
   }
 
   private hasWalBacklogCapacity(): boolean {

@@ -26,6 +26,7 @@ const syncStartDelayMs = 300;
 /** The timeout of a request doubles within these bounds, until a peer with a slow disk can finish a sync. */
 const [minTimeoutMs, maxTimeoutMs] = [5000, 320_000];
 const typicalObjectBytes = 512;
+const diskPollIntervalMs = 100;
 /** The maximum number of catch-up rounds at the end of a full sync. After that, another full sync starts later. */
 const maxCatchUpRounds = 5;
 
@@ -37,6 +38,8 @@ export type SyncClientDeps = Runtime & {
   readonly preferenceList: PreferenceList;
   readonly store: LeaderlessStore;
   readonly maxBytesPerSecond: () => number;
+  /** Whether the memory limit allows nothing more to wait for the disk. */
+  readonly isDiskBehind: () => boolean;
   /** The existing leaderless buckets. */
   readonly buckets: () => readonly MapBucket[];
   /** The last node clock that `node` reported for the shard. */
@@ -132,7 +135,12 @@ export class SyncClient {
     request: PeerRequest,
     write: Parameters<LeaderlessPeers['sendRequest']>[2],
   ): Promise<ByteReader | undefined> {
-    const { peers } = this.deps;
+    const { clock, peers, isDiskBehind } = this.deps;
+    // A response is applied without waiting for the disk, so a sync that is faster than the disk would fill the memory.
+    while (isDiskBehind()) {
+      await pause(clock, diskPollIntervalMs);
+      if (this.isStopped) return undefined;
+    }
     const timeoutMs = this.raisedTimeoutsMs.get(syncName) ?? minTimeoutMs;
     const response = await new Promise<ByteReader | PeerFailure>((resolve) =>
       peers.sendRequest(node, request, write, resolve, timeoutMs),

@@ -48,7 +48,12 @@ export type LargeObjectAdmissionDeps = {
   readonly store: Pick<LeaderlessStore, 'valueReader' | 'pendingWriteBytes'>;
   readonly maxPendingWriteBytes: number;
   /** Absent if the node has no memory limit. */
-  readonly memory?: { writeRefusalReason(bytes: number, inflightBytes: number): string | undefined } | undefined;
+  readonly memory?:
+    | {
+        writeRefusalReason(bytes: number, inflightBytes: number): string | undefined;
+        isDiskBehind(pendingWriteBytes: number): boolean;
+      }
+    | undefined;
 };
 
 type Retry = (admittedRequest: CoordinatedRequest) => void;
@@ -93,7 +98,7 @@ export class LargeObjectAdmission {
    */
   busyReason({ operation, key, leaveQueue }: CoordinatedRequest): string | undefined {
     const { store, memory, maxPendingWriteBytes } = this.deps;
-    if (store.pendingWriteBytes > maxPendingWriteBytes)
+    if (store.pendingWriteBytes > maxPendingWriteBytes || memory?.isDiskBehind(store.pendingWriteBytes) === true)
       return 'the disk of this node is not keeping up with writes; retry later';
     if (leaveQueue === undefined || operation.kind === OperationKind.Delete) return undefined;
     const bytes = store.valueReader.cachedStoredBytes(key) ?? this.lastLargeByBucket.get(key.bucketId)?.bytes ?? 0;

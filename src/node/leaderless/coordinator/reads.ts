@@ -47,6 +47,8 @@ export type ReadCoordinatorDeps = {
   readonly peers: LeaderlessPeers;
   readonly preferenceList: PreferenceList;
   readonly largeObjectAdmission: LargeObjectAdmission;
+  /** Whether the node has the memory for an update of this size. */
+  readonly acceptsUpdate: (bytes: number) => boolean;
 };
 
 /** The state of a key on one node. */
@@ -458,6 +460,7 @@ export class ReadCoordinator {
     const encoded = encodeUpdateBatch(updateBatch);
     const sentMs = this.deps.clusterTime.localClock.wallMs();
     for (const { node } of staleViews) {
+      if (node === preferenceList.nodeId && !this.deps.acceptsUpdate(encoded.length)) continue;
       this.counters.readRepairs++;
       if (node === preferenceList.nodeId)
         localReplicas.applyUpdateBatch(updateBatch, encoded, pendingRead.shardCount, () => {});

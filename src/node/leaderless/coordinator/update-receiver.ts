@@ -18,6 +18,8 @@ export type UpdateReceiverDeps = {
   readonly peers: LeaderlessPeers;
   readonly preferenceList: PreferenceList;
   readonly hybridClock: HybridClock;
+  /** Whether the node has the memory for an update of this size. */
+  readonly acceptsUpdate: (bytes: number) => boolean;
 };
 
 type HandlerArgs = Parameters<PeerRequestHandler>;
@@ -47,12 +49,14 @@ export class UpdateReceiver {
   }
 
   private storeBatches(request: HandlerArgs, urgency: Urgency): void {
-    const { localReplicas, journal, preferenceList, hybridClock } = this.deps;
+    const { localReplicas, journal, preferenceList, hybridClock, acceptsUpdate } = this.deps;
     const [from, reader, respond, { shardCount }] = request;
     if (shardCount > preferenceList.shardCount) {
       this.deferUntilSplit(request, urgency);
       return;
     }
+    // The sender gets no response, so that it counts this node as unreachable and sends less.
+    if (!acceptsUpdate(reader.bytes.length)) return;
     // A batch that was delayed this long is rejected: its sender may have lost the writes since, and tombstone
     // collection assumes that it never arrives. A time of 0 means that the writes are on the sender's disk.
     const sentMs = reader.uint53();

@@ -145,6 +145,22 @@ test('entries do not pile up before a state machine that waits for the disk', as
   t.true(guard.acceptsEntries(large));
 });
 
+test('leaderless updates do not pile up behind a slow disk, least of all while memory is full', async (t) => {
+  const { guard, set } = fixture();
+  const wal = { ...idleLog };
+  guard.backlog = { engine: {}, wal, store: idleStore };
+  const acceptsBehind = (logBytes: number, engineBytes: number): boolean => {
+    wal.backlogBytes = logBytes;
+    return guard.acceptsUpdate(100, engineBytes);
+  };
+  const taken = () => [acceptsBehind(0, 0), acceptsBehind(2 * mebibyte, 0), acceptsBehind(0, 2 * mebibyte)];
+  t.deepEqual(taken(), [true, true, true]);
+  t.deepEqual([acceptsBehind(4 * mebibyte, 0), acceptsBehind(0, 4 * mebibyte)], [false, false]);
+  await set({ resident: 210, alive: 150 });
+  t.deepEqual(taken(), [true, false, false]);
+  t.like(guard.counters, { memoryDroppedAppends: 4 });
+});
+
 function withIndexes() {
   const { clock, guard, set } = fixture();
   const use = { writeBufferBytes: 0, blockCacheBytes: 0, tableIndexBytes: 0, retainedIndexBytes: 0 };

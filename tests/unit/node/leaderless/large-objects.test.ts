@@ -54,7 +54,7 @@ test('a small write to a large key is refused while memory is full, a delete is 
     pendingWriteBytes: 0,
     valueReader: { cachedStoredBytes: () => 250_000 } as unknown as LeaderlessStore['valueReader'],
   };
-  const memory = { writeRefusalReason: (bytes: number) => `no space for ${bytes}` };
+  const memory = { writeRefusalReason: (bytes: number) => `no space for ${bytes}`, isDiskBehind: () => false };
   const large = new LargeObjectAdmission({ clock: new VirtualClock(), store, memory, maxPendingWriteBytes: 10 });
   const delays = (): unknown[] =>
     [OperationKind.Touch, OperationKind.Delete].map((kind) =>

@@ -37,7 +37,7 @@ export class Shutdown {
 
   close(): Promise<void> {
     this.deps.cancel();
-    this.closePromise ??= this.deps.pendingReleases().size === 0 ? this.shutDown() : this.releaseLocksThenShutDown();
+    this.closePromise ??= this.deps.pendingReleases().length === 0 ? this.shutDown() : this.releaseLocksThenShutDown();
     return this.closePromise;
   }
 

@@ -91,8 +91,11 @@ const keyNameOf = (bucket: MapBucket, key: Key): KeyName => ({
 
 function comparisonOf(comparison: TransactionComparison, resolveBucket: BucketResolver): StepComparison {
   const { bucket, key, is = '=', revision, value, number } = comparison;
+  const name = keyNameOf(resolveBucket(bucket), key);
+  // Hot path: V8 gives an object that begins with a spread a new hidden class each time.
   const makeComparison = (part: ComparedPart, expectedRevision: number, bytes: Buffer): StepComparison => ({
-    ...keyNameOf(resolveBucket(bucket), key),
+    bucketId: name.bucketId,
+    key: name.key,
     part,
     operator: operators[is],
     revision: expectedRevision,

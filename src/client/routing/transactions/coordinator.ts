@@ -27,7 +27,7 @@ import {
   type TransactionStep,
   type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
-import { CallDeadline, contentionBackoff } from '../../core/index.js';
+import { CallDeadline, contentionBackoff, InFlightList, type InFlightListItem } from '../../core/index.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import { ContentionQueues, lockedKeyNames } from './contention.js';
 import { notStartedError } from './execution.js';
@@ -89,7 +89,7 @@ const keysLockedError = (): RingraftError =>
 
 export class Coordinator {
   /** The attempts and turns that may still hold locks. */
-  readonly pendingLockReleases = new Set<Promise<unknown>>();
+  private readonly lockHolders = new InFlightList<InFlightListItem & { readonly work: Promise<unknown> }>();
   /** The attempts that all shards have finished, by primary shard. They wait for a Forget step. */
   private readonly finishedByShard = new Map<ShardId, FinishedAttempts>();
   private readonly gateReleases: GateReleases;
@@ -102,6 +102,11 @@ export class Coordinator {
     this.stepWindow = new StepWindow(deps.clock, deps.routes);
     this.deps = { ...deps, submit: this.stepWindow.trackSteps(deps.submit) };
     this.gateReleases = new GateReleases(deps.clock);
+  }
+
+  /** Each resolves when an attempt or turn that may still hold locks has ended. */
+  get pendingLockReleases(): readonly Promise<unknown>[] {
+    return this.lockHolders.all.map(({ work }) => work.catch(() => {}));
   }
 
   /** `identity` is the identity from the caller's request id, under which any client may repeat the transaction. */
@@ -283,9 +288,10 @@ export class Coordinator {
 
   /** Makes the client's `close` wait for work that holds or releases locks. */
   private trackForClose<T>(work: Promise<T>): Promise<T> {
-    const remove = (): boolean => this.pendingLockReleases.delete(trackedWork);
-    const trackedWork = work.then(remove, remove);
-    this.pendingLockReleases.add(trackedWork);
+    const holder = { slot: -1, work };
+    const remove = (): void => this.lockHolders.remove(holder);
+    this.lockHolders.add(holder);
+    work.then(remove, remove);
     return work;
   }
 

@@ -6,7 +6,13 @@
  * 2. An error has `happened: 'no'` only if neither this call nor such an earlier one may commit.
  */
 import { bytesToMapKey, type Clock, type Happened, isRingraftError, RingraftError } from '../../../base/index.js';
-import { forwardedOption, type TransactionCall, toBytes } from '../../core/index.js';
+import {
+  forwardedOption,
+  InFlightList,
+  type InFlightListItem,
+  type TransactionCall,
+  toBytes,
+} from '../../core/index.js';
 import type { CallOrdering } from '../call-order.js';
 import { CallScope, cancelledError } from '../call-scope.js';
 import { TransactionExecution } from './execution.js';
@@ -43,7 +49,7 @@ const closedError = (happened: Happened): RingraftError =>
   new RingraftError('CLOSED', 'the client was closed', { happened });
 
 export class TransactionCalls {
-  private readonly runningCalls = new Set<TransactionCall>();
+  private readonly runningCalls = new InFlightList<InFlightListItem & { readonly call: TransactionCall }>();
   /** The latest call of each request. Its `ended` includes the calls before it. */
   private readonly executionsByRequest = new Map<string, RequestExecution>();
   private isClosed = false;
@@ -62,8 +68,11 @@ export class TransactionCalls {
       );
       const member = batch?.add(call, execution);
       const onEnded = member && forwardedBatch?.add(member);
+      const running = { slot: -1, call };
+      this.runningCalls.add(running);
       this.start(call, execution, member, (error) => {
-        if (!this.runningCalls.delete(call)) return;
+        if (!this.runningCalls.has(running)) return;
+        this.runningCalls.remove(running);
         member?.end(error);
         onEnded?.(execution.isDecided);
       });
@@ -73,7 +82,11 @@ export class TransactionCalls {
   /** Fails the running calls. Their locks are released in the background. */
   close(): void {
     this.isClosed = true;
-    for (const call of this.runningCalls) call.fail(closedError(call.transportHandle?.cancel() ?? 'no'));
+    // Failing a call can end others, and those that were made first are failed first.
+    for (const running of this.runningCalls.all.toSorted((a, b) => a.call.sequence - b.call.sequence)) {
+      const { call } = running;
+      if (this.runningCalls.has(running)) call.fail(closedError(call.transportHandle?.cancel() ?? 'no'));
+    }
   }
 
   private start(
@@ -84,7 +97,6 @@ export class TransactionCalls {
   ): void {
     const requestName = idempotencyKeyOf(call);
     const earlierExecution = requestName === undefined ? undefined : this.executionsByRequest.get(requestName);
-    this.runningCalls.add(call);
     execution.mayBeRepeatedRequest = earlierExecution !== undefined || call.options[forwardedOption]?.isResent === true;
     call.transportHandle = {
       cancel() {

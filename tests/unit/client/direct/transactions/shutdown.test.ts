@@ -20,7 +20,7 @@ function start(...endings: readonly Promise<void>[]) {
   };
   const ending = new Shutdown({
     clock,
-    pendingReleases: () => new Set(endings),
+    pendingReleases: () => [...endings],
     cancel() {},
     stop: () => void seen.push(`stopped at ${clock.nowMs()}`),
     bus: undefined,

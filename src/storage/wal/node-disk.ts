@@ -8,10 +8,6 @@ import { InlineReadPolicy } from './inline-read-policy.js';
 import { InlineWritePolicy } from './inline-write-policy.js';
 
 const zeroChunkBytes = 1024 * 1024;
-/** With more chunks than this, copying them into one buffer is cheaper than `writev`. */
-const maxWritevBuffers = 64;
-/** A larger write is never copied. It is the backlog of a slow disk, which may already fill the memory limit. */
-const maxCopiedBytes = 4 * 1024 * 1024;
 
 /**
  * The policies that decide which writes and reads run on the event loop's thread. If one is absent, that kind of I/O
@@ -29,8 +25,7 @@ class NodeDiskFile implements DiskFile {
   // The file is open with O_DSYNC: a write is durable when it returns, in one system call.
   writeDurably(chunks: readonly Buffer[], position: number, callback: (error: Error | undefined) => void): void {
     const totalBytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
-    const shouldCopy = chunks.length > maxWritevBuffers && totalBytes <= maxCopiedBytes;
-    const buffers = shouldCopy ? [Buffer.concat(chunks)] : (chunks as Buffer[]);
+    const buffers = chunks as Buffer[];
     const done = (error: NodeJS.ErrnoException | null, writtenBytes: number): void => {
       if (error !== null) callback(error);
       else if (writtenBytes !== totalBytes)

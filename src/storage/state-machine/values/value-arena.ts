@@ -115,6 +115,16 @@ export class ArenaSegment {
     return this.words[wordOffset + dirtySetField] as number;
   }
 
+  /**
+   * Whether recycling would copy every record and free little. While the engine is behind, that is true of much of the
+   * cache, after every batch.
+   */
+  get isFullOfUnwrittenRecords(): boolean {
+    for (let offset = 0; offset < this.usedBytes; offset += this.recordBytes(offset >>> 2))
+      if (this.dirtySetId(offset >>> 2) === 0 || this.hasFlag(offset >>> 2, RecordFlag.Superseded)) return false;
+    return 2 * this.usedBytes > this.bytes.length;
+  }
+
   /** The record's index in its dirty set. */
   dirtyIndex(wordOffset: number): number {
     return this.words[wordOffset + dirtyIndexField] as number;
@@ -433,7 +443,7 @@ export class ValueArena {
 
   private recycleSegment(partition: CachePartition, segment: ArenaSegment, keepsUsed: boolean): void {
     partition.removeOldest(segment);
-    if (segment.isLarge && this.shouldKeep(segment, 0, keepsUsed)) {
+    if (segment.isLarge ? this.shouldKeep(segment, 0, keepsUsed) : segment.isFullOfUnwrittenRecords) {
       segment.clearFlag(0, RecordFlag.Used);
       partition.push(segment);
       return;

@@ -19,8 +19,10 @@ const keyBytes = 20;
 function fixture(cacheBytes: number) {
   const held = new Set<number>();
   const forgotten = { count: 0 };
+  const moved = { count: 0 };
   const arena = new ValueArena(cacheBytes, {
     onMoved: (from, to) => {
+      moved.count++;
       if (held.delete(from)) held.add(to);
     },
     onEvicted: (reference) => {
@@ -43,7 +45,7 @@ function fixture(cacheBytes: number) {
     arena.trim();
   };
   const inUse = (): readonly ArenaSegment[] => arena['segments'].filter((one) => one !== undefined);
-  return { arena, add, letGo, inUse, forgotten };
+  return { arena, add, letGo, inUse, forgotten, moved };
 }
 
 /** The buffers in use: slabs and standalone allocations. */
@@ -100,4 +102,14 @@ test('small values that follow large ones get no slabs, which would not fit into
   for (let large = 0; large < 50; large++) add(200_000, false);
   for (let small = 0; small < 400; small++) add(30_000, false);
   t.deepEqual(new Set([...memoriesOf(inUse())].map(({ byteLength }) => byteLength)), new Set([MiB / 4]));
+});
+
+test('unwritten records beyond the size of the cache are not copied, and their memory is released once they are written', (t) => {
+  const { arena, add, letGo, moved } = fixture(8 * MiB);
+  for (let count = 0; count < 3 * 64; count++) add(64 * 1024, true);
+  arena.trim();
+  t.is(arena.bytes, 16 * MiB);
+  t.is(moved.count, 0);
+  letGo();
+  t.true(arena.bytes <= 8 * MiB);
 });

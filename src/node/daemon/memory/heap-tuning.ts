@@ -14,11 +14,20 @@ import type { MemoryGauge } from './memory-guard.js';
 export type HeapLimits = {
   /** The headroom by which the heap may grow, in addition to half of its live size. */
   readonly headroomBytes: number;
+  /**
+   * Replaces `headroomBytes` while large values arrive. Their buffers outlive minor collections as they wait for a
+   * commit, and would use up the usual headroom several times a second.
+   */
+  readonly largeValueHeadroomBytes?: number;
   /** The size at which the young generation stops growing. If absent, V8 decides. */
   readonly maxYoungGenerationBytes?: number;
 };
 
-export const defaultHeapLimits: HeapLimits = { headroomBytes: 20 * 1024 * 1024 };
+/** More headroom for large values would gain nothing, because V8 collects after 64 MiB of new buffers in any case. */
+export const defaultHeapLimits: HeapLimits = {
+  headroomBytes: 20 * 1024 * 1024,
+  largeValueHeadroomBytes: 64 * 1024 * 1024,
+};
 const minGrowthPercent = 50;
 const maxGrowthPercent = 400;
 
@@ -48,6 +57,8 @@ function exposeGarbageCollector(): (options?: { type: 'minor' }) => void {
 const payloadBytesPerMinorGc = 8 * 1024 * 1024;
 /** The bytes of messages received since the last collection. */
 let uncollectedBytes = 0;
+/** Whether received messages have triggered a minor collection since the last full one. */
+let hasReceivedLargeValues = false;
 
 /**
  * Returns a callback for the size of every received message, which triggers minor collections early. V8 starts one only
@@ -60,6 +71,7 @@ export function youngBufferCollector(): (payloadBytes: number) => void {
     uncollectedBytes += payloadBytes;
     if (uncollectedBytes < payloadBytesPerMinorGc) return;
     uncollectedBytes = 0;
+    hasReceivedLargeValues = true;
     setImmediate(collect, { type: 'minor' });
   };
 }
@@ -83,12 +95,20 @@ export function processMemoryGauge(logger: Logger): MemoryGauge {
   };
 }
 
+/** Returns the headroom until the next full collection. Must be called once after each. */
+export function nextHeadroomBytes({ headroomBytes, largeValueHeadroomBytes = headroomBytes }: HeapLimits): number {
+  const bytes = hasReceivedLargeValues ? largeValueHeadroomBytes : headroomBytes;
+  hasReceivedLargeValues = false;
+  return bytes;
+}
+
 /** Must be called once, before the heap grows. */
-export function keepHeapSmall({ headroomBytes, maxYoungGenerationBytes }: HeapLimits): void {
+export function keepHeapSmall(limits: HeapLimits): void {
+  const { maxYoungGenerationBytes } = limits;
   Buffer.poolSize = bufferPoolBytes;
   const adjustHeapGrowth = (): void => {
     setFlagsFromString(
-      `--heap-growing-percent=${heapGrowthPercent(getHeapStatistics().used_heap_size, headroomBytes)}`,
+      `--heap-growing-percent=${heapGrowthPercent(getHeapStatistics().used_heap_size, nextHeadroomBytes(limits))}`,
     );
   };
   adjustHeapGrowth();

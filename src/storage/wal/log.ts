@@ -3,7 +3,7 @@
  * time.
  *
  * Invariants:
- * 1. Batches have consecutive numbers. A batch is one write and one sync, and lies in one segment.
+ * 1. Batches have consecutive numbers. A batch is one durable write, and lies in one segment.
  * 2. At most one write is in flight. Records appended meanwhile form the next batch (group commit).
  * 3. A callback runs after its batch is durable, in the order of `commit` calls.
  * 4. A failed write poisons the log, and nothing is written afterwards: whether it reached the disk is unknowable

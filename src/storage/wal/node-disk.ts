@@ -22,7 +22,7 @@ class NodeDiskFile implements DiskFile {
     private readonly ioPolicies: IoPolicies,
   ) {}
 
-  // The file is open with O_DSYNC: a write is durable when it returns, in one system call.
+  // The file is open with O_DSYNC: a write is durable when it returns. Above 1,024 chunks it takes several system calls.
   writeDurably(chunks: readonly Buffer[], position: number, callback: (error: Error | undefined) => void): void {
     const totalBytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
     const buffers = chunks as Buffer[];

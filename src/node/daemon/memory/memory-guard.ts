@@ -193,8 +193,10 @@ export class MemoryGuard implements MemoryAdmission {
   private hasWalBacklogCapacity(): boolean {
     const sinceMs = this.backlog?.wal.writingSinceMs;
     if (sinceMs === undefined || sinceMs !== this.walBacklog.sinceMs) this.walBacklog = { sinceMs, bytes: 0 };
-    // The log does not know the entries of the current turn yet. It has no write in flight while it waits for a segment.
-    return Math.max(this.walBacklog.bytes, this.backlog?.wal.backlogBytes ?? 0) < this.limits.maxWalBacklogBytes;
+    // The log has no write in flight while it waits for a segment. During a write only the accepted entries count, because
+    // leaderless writes may fill the log's backlog beyond this limit.
+    const backlogBytes = sinceMs === undefined ? (this.backlog?.wal.backlogBytes ?? 0) : this.walBacklog.bytes;
+    return backlogBytes < this.limits.maxWalBacklogBytes;
   }
 
   private acceptsLargeAppend(): boolean {

@@ -55,7 +55,7 @@ export class UpdateReceiver {
       this.deferUntilSplit(request, urgency);
       return;
     }
-    // The sender gets no response, so that it counts this node as unreachable and sends less.
+    // The sender gets no response. A write that needs this replica waits for its timeout, which slows its client down.
     if (!acceptsUpdate(reader.bytes.length)) return;
     // A batch that was delayed this long is rejected: its sender may have lost the writes since, and tombstone
     // collection assumes that it never arrives. A time of 0 means that the writes are on the sender's disk.

@@ -132,6 +132,12 @@ test('entries do not pile up while the log waits for its next segment', async (t
   t.true(guard.acceptsEntries(large));
 });
 
+test('leaderless writes that wait for a slow log do not shut out the entries of a follower', (t) => {
+  const { guard } = fixture();
+  guard.backlog = { engine: {}, wal: { writingSinceMs: 1, backlogBytes: 2 * mebibyte }, store: idleStore };
+  t.true(guard.acceptsEntries(large));
+});
+
 test('entries do not pile up before a state machine that waits for the disk', async (t) => {
   const { clock, guard } = fixture();
   const host = { unappliedBytes: 0 };

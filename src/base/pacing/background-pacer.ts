@@ -11,8 +11,11 @@ import { type Clock, pause } from '../clock.js';
 /** The work keeps the event loop for this long before it yields. */
 const workSliceMs = 1;
 
-/** Returns the pause after a slice. `foregroundOperations` counts the foreground operations since the previous pause began. */
-type PausePolicy = (workedMs: number, foregroundOperations: number) => number;
+/**
+ * Returns the pause after a slice. `foregroundOperations` counts the foreground operations since the previous pause began,
+ * and `jobCount` the jobs that divide the share.
+ */
+type PausePolicy = (workedMs: number, foregroundOperations: number, jobCount: number) => number;
 
 /** About as long as a write takes, so that an operation that meets the work finishes without meeting it again. */
 const pauseMsPerOperation = 4;
@@ -22,8 +25,12 @@ const maxPauseMs = 60;
 /** Full speed on an idle node. Every foreground operation adds to the pause, until the work is down to `minShare`. */
 const pausePolicyWithMinShare =
   (minShare: number): PausePolicy =>
-  (workedMs, foregroundOperations) =>
-    Math.min(foregroundOperations * pauseMsPerOperation, workedMs / minShare - workedMs, maxPauseMs);
+  (workedMs, foregroundOperations, jobCount) =>
+    Math.min(
+      jobCount * foregroundOperations * pauseMsPerOperation,
+      (jobCount * workedMs) / minShare - workedMs,
+      jobCount * maxPauseMs,
+    );
 
 /** The cap on an idle node, where a long slice has probably waited for the disk. */
 const maxIdleMaintenancePauseMs = 20;
@@ -34,10 +41,12 @@ const maxIdleMaintenancePauseMs = 20;
 const maxBusyMaintenancePauseMs = 500;
 
 const pausePolicyByPriority = {
-  /** Sending, receiving or installing a snapshot, and a removal that other work waits for. */
+  /** Sending snapshots, all of them together. Much of that time is spent waiting for the engine. */
+  transfer: pausePolicyWithMinShare(0.5),
+  /** Receiving or installing a snapshot, and a removal that other work waits for. */
   snapshot: pausePolicyWithMinShare(0.2),
-  /** Reading a checkpoint for a backup. */
-  backup: pausePolicyWithMinShare(0.1),
+  /** Reading checkpoints for a backup, all of them together. */
+  backup: pausePolicyWithMinShare(0.2),
   /** Deleting a replica that has left the node. Deleting a key costs as much as sending it. */
   removal: pausePolicyWithMinShare(0.05),
   /** Work that leaves even an idle node mostly free: a quarter of the time, and a tenth beside foreground operations. */
@@ -46,6 +55,8 @@ const pausePolicyByPriority = {
       ? Math.min(3 * workedMs, maxIdleMaintenancePauseMs)
       : Math.min(9 * workedMs, maxBusyMaintenancePauseMs),
 } satisfies Record<string, PausePolicy>;
+
+type Priority = keyof typeof pausePolicyByPriority;
 
 /** Returns a counter of foreground operations, which never falls. */
 export type ForegroundCounter = () => number;
@@ -64,8 +75,9 @@ export class BackgroundPacer implements Pacer {
   /** Without `foregroundCount`, the job gets the share of an idle node under any load. */
   constructor(
     private readonly clock: Clock,
-    private readonly priority: keyof typeof pausePolicyByPriority = 'maintenance',
+    private readonly priority: Priority = 'maintenance',
     private readonly foregroundCount: ForegroundCounter = () => 0,
+    private readonly jobCount: () => number = () => 1,
   ) {
     this.lastForegroundCount = foregroundCount();
     this.resumedAtMs = clock.nowMs();
@@ -94,11 +106,35 @@ export class BackgroundPacer implements Pacer {
       : foregroundCount - this.lastForegroundCount;
     this.lastForegroundCount = foregroundCount;
     this.isContended = false;
-    const pauseMs = pausePolicyByPriority[this.priority](workedMs, foregroundOperations) - this.waitedMs;
+    const pausePolicy: PausePolicy = pausePolicyByPriority[this.priority];
+    const pauseMs = pausePolicy(workedMs, foregroundOperations, this.jobCount()) - this.waitedMs;
     if (pauseMs > 0) await pause(this.clock, pauseMs);
     else await new Promise<void>((resolve) => this.clock.defer(resolve));
     this.resumedAtMs = this.clock.nowMs();
     this.waitedMs = 0;
+  }
+}
+
+/**
+ * Concurrent jobs that divide one share of a busy node's time. Unlike the jobs of a `TurnQueue`, they overlap on an idle
+ * node, and one that waits for another node does not hold up the others.
+ */
+export class PacerGroup {
+  private jobCount = 0;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly priority: Priority,
+    private readonly foregroundCount: ForegroundCounter,
+  ) {}
+
+  async run<T>(job: (pacer: BackgroundPacer) => Promise<T>): Promise<T> {
+    this.jobCount++;
+    try {
+      return await job(new BackgroundPacer(this.clock, this.priority, this.foregroundCount, () => this.jobCount));
+    } finally {
+      this.jobCount--;
+    }
   }
 }
 

@@ -2,8 +2,9 @@
  * Goal: background work gets the share of the time that its priority states, and gives way to foreground operations.
  * Method: jobs whose slices take virtual time.
  */
+import { once } from 'node:events';
 import test from '#ava';
-import { BackgroundPacer, TurnQueue } from '../../../src/base/index.js';
+import { BackgroundPacer, PacerGroup, TurnQueue } from '../../../src/base/index.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
 test('maintenance pauses longer while demand rises, and returns to the short pause afterwards', async (t) => {
@@ -42,8 +43,8 @@ async function shareAt(operationsPerSecond: number): Promise<number> {
   return Number((slices / (clock.nowMs() - startMs)).toFixed(1));
 }
 
-test('a backup gets all the time of an idle node, less as the load rises, and never under a tenth', async (t) => {
-  t.deepEqual([await shareAt(0), await shareAt(25), await shareAt(125), await shareAt(50_000)], [1, 0.9, 0.5, 0.1]);
+test('a backup gets all the time of an idle node, less as the load rises, and never under a fifth', async (t) => {
+  t.deepEqual([await shareAt(0), await shareAt(25), await shareAt(125), await shareAt(50_000)], [1, 0.9, 0.5, 0.2]);
 });
 
 test('a backup lets the event loop turn after a slice, also on an idle node', async (t) => {
@@ -118,6 +119,30 @@ test('a snapshot takes all the time of an idle node, and keeps a fifth of a busy
 
 test('jobs that take turns together take the time of one', async (t) => {
   t.is(await percentOf('removal', { isBusy: true, jobs: 8 }), 5);
+});
+
+test('the jobs of a group divide its share of a busy node, and do not pause on an idle one', async (t) => {
+  const clock = new VirtualClock();
+  let demand = 0;
+  const group = new PacerGroup(clock, 'transfer', () => demand);
+  const pauseAfterOneMs = (operations: number) =>
+    group.run(async (pacer) => {
+      clock.skip(1);
+      demand += operations;
+      const fromMs = clock.nowMs();
+      await clock.until(pacer.pace());
+      return clock.nowMs() - fromMs;
+    });
+  t.is(await pauseAfterOneMs(1000), 1);
+  const others = new AbortController();
+  const otherJobs = [1, 2].map(() =>
+    group.run(() => once(others.signal, 'abort').then(() => Promise.reject(new Error('lost')))),
+  );
+  t.is(await pauseAfterOneMs(1000), 5, 'each of three jobs gets a sixth');
+  t.is(await pauseAfterOneMs(0), 0);
+  others.abort();
+  await Promise.allSettled(otherJobs);
+  t.is(await pauseAfterOneMs(1000), 1, 'a job that has failed takes no share');
 });
 
 test('a job that fails gives up its turn', async (t) => {

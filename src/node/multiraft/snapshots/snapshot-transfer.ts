@@ -98,7 +98,6 @@ export class SnapshotTransfer {
       /** Whether the receiver's node sends Raft messages. */
       readonly isReceiverAlive: () => boolean;
       readonly onProgress: () => void;
-      readonly pacer: BackgroundPacer;
       /** The rate limiter that each chunk waits for. */
       readonly bandwidthLimiter: TokenBucket;
       /** Called with the size of every message sent, including retransmissions. */
@@ -121,9 +120,9 @@ export class SnapshotTransfer {
   }
 
   /** Sends the accepted snapshot. Resolves with its size once the receiver has staged and verified all of it. */
-  async stream(nextChunk: (maxBytes: number) => Promise<Buffer | undefined>): Promise<number> {
+  async stream(nextChunk: (maxBytes: number) => Promise<Buffer | undefined>, pacer: BackgroundPacer): Promise<number> {
     let sequence = 0;
-    const { clock, pacer, bandwidthLimiter } = this.deps;
+    const { clock, bandwidthLimiter } = this.deps;
     for (;;) {
       const maxBytes = Math.min(chunkBytes, Math.floor(this.deps.bus.maxPayloadBytes / 2));
       const sourceChunk = await nextChunk(maxBytes);

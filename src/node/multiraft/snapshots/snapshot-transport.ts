@@ -14,11 +14,11 @@
  *    no more than the cluster map's `settings.snapshotBytesPerSecond`.
  */
 import {
-  BackgroundPacer,
   type ForegroundCounter,
   isRingraftError,
   messageOf,
   type NodeId,
+  PacerGroup,
   RingraftError,
   supports,
   TokenBucket,
@@ -66,6 +66,7 @@ export class SnapshotTransport {
   private readonly receiver: SnapshotReceiver;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly bandwidthLimiter: TokenBucket;
+  private readonly pacers: PacerGroup;
   private readonly foregroundActivity: ForegroundCounter = () =>
     this.deps.store.foregroundActivity() + (this.deps.leaderlessStore?.foregroundActivity() ?? 0);
   private readonly progressSources = new Set<() => SentSnapshot>();
@@ -79,6 +80,7 @@ export class SnapshotTransport {
 
   constructor(private readonly deps: SnapshotTransportDeps) {
     this.bandwidthLimiter = new TokenBucket(deps.clock, deps.localMap.current.settings.snapshotBytesPerSecond);
+    this.pacers = new PacerGroup(deps.clock, 'transfer', this.foregroundActivity);
     this.receiver = new SnapshotReceiver({
       clock: deps.clock,
       logger: deps.logger,
@@ -244,7 +246,6 @@ export class SnapshotTransport {
       isStillNeeded,
       onProgress,
       isReceiverAlive: () => hasRecentContact(node),
-      pacer: new BackgroundPacer(clock, 'snapshot', this.foregroundActivity),
       bandwidthLimiter: this.bandwidthLimiter,
       onBytesSent: (bytes) => {
         this.bytesSent += bytes;
@@ -267,8 +268,8 @@ export class SnapshotTransport {
       const rangeFields = storedArc === undefined ? {} : { arcEnd: storedArc.end };
       await transfer.offer({ shardId: group.shardId, request: { ...request, snapshot }, ...rangeFields });
       group.acceptedSnapshotCount++;
-      return await transfer
-        .stream((maxBytes) => source.nextChunk(maxBytes))
+      return await this.pacers
+        .run((pacer) => transfer.stream((maxBytes) => source.nextChunk(maxBytes), pacer))
         .finally(() => group.acceptedSnapshotCount--);
     } finally {
       this.progressSources.delete(readProgress);

@@ -25,6 +25,8 @@ import {
   type Clock,
   emptyBytes,
   keyAfter,
+  type Pacer,
+  type PacerGroup,
   RingraftError,
   type TokenBucket,
 } from '../../../base/index.js';
@@ -57,6 +59,7 @@ import {
 } from '../records/keys.js';
 import { PairVerifier } from '../records/pair-verifier.js';
 import { fullKeyRange, PinnedIterator } from '../records/pinned-iterator.js';
+import { bulkReadAheadBytes } from '../records/ranges.js';
 import { decodeValue, encodedHistoryIn, revisionOfValueAt, type StoredValue } from '../records/stored-values.js';
 import { decodeTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { hasExpired } from '../records/versions.js';
@@ -65,8 +68,6 @@ import { type BackupLineLease, decisionLine, goneLine, keyLine, leaseLine, lockL
 import { settledKeyOf } from './settled-keys.js';
 
 const pairsPerRead = 256;
-/** About one read of small records. */
-const readAheadBytes = 32 * 1024;
 const changesPerRead = 1000;
 const maxRecentBaseAgeMs = 120_000;
 /**
@@ -104,8 +105,8 @@ export type CheckpointDeps = {
   /** Limits the rate at which data is read. */
   readonly rateLimiter: TokenBucket;
   readonly clock: Clock;
-  /** A counter that rises with foreground reads and writes. */
-  readonly foregroundActivity: () => number;
+  /** Paces the reads of all checkpoints together. */
+  readonly pacers: PacerGroup;
   readonly changeRing: ChangeRing;
   /** The newest change of the shard that the checkpoint includes. */
   readonly head: ChangeHead;
@@ -138,7 +139,10 @@ export class Checkpoint {
 
   /** Must be called while the engine holds exactly the state to be captured. */
   constructor(private readonly deps: CheckpointDeps) {
-    this.iterator = new PinnedIterator(deps.engine, { ...fullKeyRange, readAheadBytes });
+    this.iterator = new PinnedIterator(deps.engine, {
+      ...fullKeyRange,
+      readAheadBytes: bulkReadAheadBytes(deps.engine),
+    });
   }
 
   get metadata(): CheckpointFacts {
@@ -302,20 +306,28 @@ export class Checkpoint {
   }
 
   /** `ranges` must be in key order. */
-  private async collectLines(
+  private collectLines(
     ranges: readonly ScanRange[],
     after: string | undefined,
     maxBytes: number,
     formatLine: LineFormatter,
   ): Promise<CheckpointChunk> {
-    const { engine, rateLimiter, clock, foregroundActivity } = this.deps;
+    const { clock, pacers } = this.deps;
     const resumeKey = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
+    const collect = (pacer: Pacer) => this.collectLinesAfter(resumeKey, ranges, maxBytes, formatLine, pacer);
     // Single-key ranges are the recently changed keys of an incremental backup. Reading them takes a fixed share
     // of the time under any load, because a continuous archive must keep up with the writers.
-    const pacer =
-      ranges[0]?.isOneKey === true
-        ? new BackgroundPacer(clock)
-        : new BackgroundPacer(clock, 'backup', foregroundActivity);
+    return ranges[0]?.isOneKey === true ? collect(new BackgroundPacer(clock)) : pacers.run(collect);
+  }
+
+  private async collectLinesAfter(
+    resumeKey: Buffer,
+    ranges: readonly ScanRange[],
+    maxBytes: number,
+    formatLine: LineFormatter,
+    pacer: Pacer,
+  ): Promise<CheckpointChunk> {
+    const { engine, rateLimiter, clock } = this.deps;
     const deadlineMs = clock.nowMs() + maxChunkMs;
     const lines = new LineBuffer();
     let lastVisitedKey: Buffer | undefined;

@@ -8,7 +8,7 @@
  * 2. Checkpoints pin space in the engine, so they are bounded: at most `maxCuts` cuts are kept, and a cut is released
  *    after `maxIdleMs` without a request.
  */
-import { type Clock, messageOf, type ShardId, type Timer, TokenBucket } from '../../../base/index.js';
+import { type Clock, messageOf, PacerGroup, type ShardId, type Timer, TokenBucket } from '../../../base/index.js';
 import type { Barrier, CheckpointFacts } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
@@ -42,12 +42,14 @@ export class Checkpoints {
   private readonly cuts = new Map<string, CutCheckpoints>();
   private readonly rateLimiter: TokenBucket;
   private timer: Timer | undefined;
+  private readonly pacers: PacerGroup;
   private isStopped = false;
   /** Returns the id of this node's replica of a shard. The host sets it. */
   localReplicaId: (shardId: ShardId) => number | undefined = () => undefined;
 
   constructor(private readonly deps: CheckpointsDeps) {
     this.rateLimiter = new TokenBucket(deps.clock, defaultBytesPerSecond);
+    this.pacers = new PacerGroup(deps.clock, 'backup', deps.foregroundActivity);
   }
 
   /** Sets the maximum read rate of all checkpoints together. */
@@ -57,7 +59,7 @@ export class Checkpoints {
 
   /** Takes a checkpoint. Called right after the barrier entry is applied, and returns at once. */
   takeCheckpoint(shard: ShardState, { cut, replicaId }: Barrier): void {
-    const { engine, clock, pipeline, buckets, damagedShards, changeRing, foregroundActivity } = this.deps;
+    const { engine, clock, pipeline, buckets, damagedShards, changeRing } = this.deps;
     const { shardId, arc, position, revision, timeMs } = shard;
     if (this.isStopped || this.localReplicaId(shardId) !== replicaId || damagedShards.reasonOf(shardId) !== undefined)
       return;
@@ -85,7 +87,7 @@ export class Checkpoints {
           bucketIds,
           rateLimiter: this.rateLimiter,
           clock,
-          foregroundActivity,
+          pacers: this.pacers,
           changeRing,
           head,
         }),

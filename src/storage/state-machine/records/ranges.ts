@@ -26,6 +26,13 @@ const pairsPerSlice = 128;
 const mutationsPerBatch = 2048;
 const bytesPerBatch = 1024 * 1024;
 
+/**
+ * The read-ahead of snapshots and backups: a few hundred small pairs. The engine hands a read to JavaScript in one piece,
+ * during which clients wait. It counts the bytes in the tree, where a value in a file is only a pointer.
+ */
+export const bulkReadAheadBytes = ({ separatedValues }: Engine): number =>
+  (separatedValues?.hasFiles() === true ? 16 : 64) * 1024;
+
 /** Whether a batch of long-running work is large enough to be written. */
 export const isBatchFull = ({ size }: Pick<EngineBatch, 'size'>, bytes: number): boolean =>
   size >= mutationsPerBatch || bytes >= bytesPerBatch;

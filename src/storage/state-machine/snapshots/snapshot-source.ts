@@ -15,7 +15,7 @@ import { type Arc, copyBytes, singletonRecordKinds, systemKey } from '../records
 import { writeU32 } from '../records/numbers.js';
 import { PairVerifier } from '../records/pair-verifier.js';
 import { iterateRanges, type PairSource } from '../records/range-list.js';
-import { closeIterator, dataRanges, rangesOfShard } from '../records/ranges.js';
+import { bulkReadAheadBytes, closeIterator, dataRanges, rangesOfShard } from '../records/ranges.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { LocalBuckets } from '../shards/local-buckets.js';
 import type { ShardPosition, ShardState } from '../shards/shard-state.js';
@@ -41,12 +41,8 @@ export type SnapshotSource = {
   close(): Promise<void>;
 };
 
-/**
- * Reads are large, because each read and each check waits for a pool thread. During compactions that wait is longer
- * than the read. They are no larger, because the engine hands a read to JavaScript in one piece, during which clients wait.
- */
-const pairsPerRead = 1024;
-const defaultReadAhead = { readAheadBytes: 128 * 1024 };
+/** About one chunk. Nothing is read before `nextChunk` needs it, because the caller could not pace that work. */
+const pairsPerRead = 256;
 
 function encodeHeader(position: ShardPosition): Buffer {
   const text = JSON.stringify({
@@ -117,7 +113,7 @@ export function openSnapshotSource(
   arc: Arc,
   bucketIds: readonly BucketId[],
   onDamage: (error: Error) => void,
-  readAhead: Pick<EngineRange, 'readAheadBytes'> = defaultReadAhead,
+  readAhead: Pick<EngineRange, 'readAheadBytes'> = { readAheadBytes: bulkReadAheadBytes(engine) },
 ): SnapshotSource {
   const { shardId } = position;
   const keys = singletonRecordKinds.map((kind) => systemKey(shardId, kind));
@@ -153,8 +149,7 @@ class IteratorSnapshotSource implements SnapshotSource {
   private page: readonly EnginePair[] = [];
   /** The number of pairs of `page` that were returned. */
   private pageCursor = 0;
-  /** The next page, which the engine reads on its own threads while this one is encoded and sent. */
-  private nextPage: Promise<readonly EnginePair[]> | undefined;
+  private pendingRead: Promise<unknown> | undefined;
   private isStarted = false;
   private isFinished = false;
 
@@ -216,11 +211,10 @@ class IteratorSnapshotSource implements SnapshotSource {
 
   /** The new page is empty at the end of the snapshot. */
   private async advancePage(): Promise<void> {
-    this.page = await (this.nextPage ?? this.readPage());
+    const pendingRead = this.readPage();
+    this.pendingRead = pendingRead;
+    this.page = await pendingRead;
     this.pageCursor = 0;
-    this.nextPage = this.readPage();
-    // The next turn reports a failure.
-    this.nextPage.catch(() => {});
   }
 
   private async readPage(): Promise<readonly EnginePair[]> {
@@ -241,7 +235,7 @@ class IteratorSnapshotSource implements SnapshotSource {
 
   async close(): Promise<void> {
     this.isFinished = true;
-    await this.nextPage?.catch(() => {});
+    await this.pendingRead?.catch(() => {});
     for (const iterator of this.iterators.splice(0)) await closeIterator(iterator);
   }
 }

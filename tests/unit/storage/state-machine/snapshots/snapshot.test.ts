@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import test from '#ava';
 import { RingraftError, shardId } from '../../../../../src/base/index.js';
-import type { EngineBatch } from '../../../../../src/storage/engine/index.js';
+import type { EngineBatch, EngineIterator } from '../../../../../src/storage/engine/index.js';
 import { nodeSnapshotFiles, type SnapshotPreload } from '../../../../../src/storage/state-machine/index.js';
 import { drainIterator, fullKeyRange } from '../../../../support/storage/engine-calls.js';
 import { StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
@@ -269,6 +269,33 @@ async function large(): Promise<StoreFixture> {
   await source.sync();
   return source;
 }
+
+test('a snapshot reads a few hundred pairs at a time, and only while its caller waits for a chunk', async (t) => {
+  const source = await large();
+  const { engine } = source;
+  const { iterate } = engine;
+  let readPairs = 0;
+  let largestRead = 0;
+  let readsInFlight = 0;
+  engine.iterate = (range) => {
+    const iterator = iterate(range);
+    const next: EngineIterator['next'] = (count, callback) => {
+      readsInFlight++;
+      iterator.next(count, (error, pairs) => {
+        readsInFlight--;
+        readPairs += pairs.length;
+        largestRead = Math.max(largestRead, pairs.length);
+        callback(error, pairs);
+      });
+    };
+    return { next, seek: (key) => iterator.seek(key), close: (callback) => iterator.close(callback) };
+  };
+  const snapshot = await source.store.createSnapshot(testShard);
+  while ((await snapshot.nextChunk(20_000)) !== undefined) t.is(readsInFlight, 0);
+  await snapshot.close();
+  t.true(readPairs > 3300);
+  t.is(largestRead, 256);
+});
 
 test('only an empty shard is preloaded, and a crash at any batch leaves it empty or complete', async (t) => {
   const source = await large();

@@ -133,6 +133,13 @@ export type EngineMemoryUse = {
   readonly retainedIndexBytes: number;
 };
 
+export type CompactionDebt = {
+  /** An estimate of the bytes that compactions have yet to rewrite. */
+  readonly bytes: number;
+  /** Whether the debt is above its limit, so that bulk writers must slow down. */
+  readonly isBehind: boolean;
+};
+
 export type Engine = {
   readonly name: string;
   open(): Promise<void>;
@@ -158,6 +165,8 @@ export type Engine = {
   tables(): readonly EngineTable[];
   /** The memory that the engine holds now. Absent, or undefined, if it cannot tell or is not open. */
   readonly memoryUse?: () => EngineMemoryUse | undefined;
+  /** Absent, or undefined, if the engine cannot tell or is not open. */
+  readonly compactionDebt?: () => CompactionDebt | undefined;
   /** Samples of deleted keys. Absent if deletions leave no tombstones in this engine. */
   readonly deletionSampler?: DeletionSampler;
   /** The value files. Absent if all values are in the tree. */

@@ -8,8 +8,11 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { RocksBinding, RocksChainedBatch, RocksIterator, RocksLevel } from 'level-rocksdb';
 import { assert, emptyBytes, RingraftError } from '../../base/index.js';
+import { compactionDebtOf } from './compaction-debt.js';
+import { lowerCompactionPriority } from './compaction-priority.js';
 import { type DeletionSample, DeletionSampler } from './deletion-sampler.js';
 import type {
+  CompactionDebt,
   Engine,
   EngineBatch,
   EngineCallback,
@@ -22,6 +25,7 @@ import type {
 } from './engine.js';
 import { openError } from './engine-errors.js';
 import { loadRocksdb } from './rocks-binding.js';
+import { TableSyncer } from './table-syncer.js';
 
 const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
@@ -177,11 +181,14 @@ class RocksEngine implements Engine {
   readonly deletionSampler = new DeletionSampler();
   private level: RocksLevel | undefined;
   private batchPool: BatchPool | undefined;
+  private readonly tableSyncer: TableSyncer;
 
   constructor(
     private readonly path: string,
     private readonly memory: EngineMemory,
-  ) {}
+  ) {
+    this.tableSyncer = new TableSyncer(path);
+  }
 
   private get db(): RocksBinding {
     if (this.level === undefined) throw notOpenError();
@@ -209,6 +216,8 @@ class RocksEngine implements Engine {
       );
     });
     this.batchPool = new BatchPool(this.db);
+    this.tableSyncer.start();
+    await lowerCompactionPriority();
   }
 
   async close(): Promise<void> {
@@ -218,6 +227,7 @@ class RocksEngine implements Engine {
     if (this.batchPool !== undefined) this.batchPool.isDatabaseClosed = true;
     this.batchPool = undefined;
     if (levelHandle === undefined) return;
+    await this.tableSyncer.stop();
     await new Promise<void>((resolve, reject) => levelHandle.close((error) => (error ? reject(error) : resolve())));
   }
 
@@ -280,20 +290,31 @@ class RocksEngine implements Engine {
     return new RocksRangeIterator(this.db.iterator(options), this.batchPool);
   }
 
+  private numberOf(property: string): number {
+    return Number(this.db.getProperty(`rocksdb.${property}`));
+  }
+
   readonly memoryUse = (): EngineMemoryUse | undefined => {
     if (this.level === undefined) return undefined;
-    const bytesOf = (property: string): number => Number(this.db.getProperty(`rocksdb.${property}`));
     // RocksDB reports the indexes of the current files only, but the file sizes of all versions that are in use.
-    const tableIndexBytes = bytesOf('estimate-table-readers-mem');
-    const liveBytes = bytesOf('live-sst-files-size');
-    const retainedBytes = Math.max(0, bytesOf('total-sst-files-size') - liveBytes);
+    const tableIndexBytes = this.numberOf('estimate-table-readers-mem');
+    const liveBytes = this.numberOf('live-sst-files-size');
+    const retainedBytes = Math.max(0, this.numberOf('total-sst-files-size') - liveBytes);
     return {
-      writeBufferBytes: bytesOf('size-all-mem-tables'),
-      blockCacheBytes: bytesOf('block-cache-usage'),
+      writeBufferBytes: this.numberOf('size-all-mem-tables'),
+      blockCacheBytes: this.numberOf('block-cache-usage'),
       tableIndexBytes,
       retainedIndexBytes: liveBytes === 0 ? 0 : Math.round((tableIndexBytes * retainedBytes) / liveBytes),
     };
   };
+
+  readonly compactionDebt = (): CompactionDebt | undefined =>
+    this.level &&
+    compactionDebtOf({
+      pendingBytes: this.numberOf('estimate-pending-compaction-bytes'),
+      treeBytes: this.numberOf('live-sst-files-size'),
+      levelZeroFiles: this.numberOf('num-files-at-level0'),
+    });
 
   tables(): readonly EngineTable[] {
     const listing = this.db.getProperty('rocksdb.sstables');

@@ -170,6 +170,7 @@ export class DiskSpaceWaitingEngine implements Engine {
   getMany: Engine['getMany'] = (keys, callback, skipLarge) => this.engine.getMany(keys, callback, skipLarge);
   iterate: Engine['iterate'] = (range) => this.engine.iterate(range);
   memoryUse = () => this.engine.memoryUse?.();
+  compactionDebt = () => this.engine.compactionDebt?.();
   tables: Engine['tables'] = () => this.engine.tables();
   compactRange: Engine['compactRange'] = (gte, lt) => this.engine.compactRange(gte, lt);
   approximateBytes: Engine['approximateBytes'] = (gte, lt) => this.engine.approximateBytes(gte, lt);

@@ -160,6 +160,7 @@ export class ValueSeparatingEngine implements Engine {
   getMany: Engine['getMany'] = (keys, callback, skipLarge) => this.pointerResolver.getMany(keys, callback, skipLarge);
   iterate: Engine['iterate'] = (range) => this.pointerResolver.iterate(range);
   memoryUse = () => this.deps.tree.memoryUse?.();
+  compactionDebt = () => this.deps.tree.compactionDebt?.();
   tables: Engine['tables'] = () => this.deps.tree.tables();
   compactRange: Engine['compactRange'] = (gte, lt) => this.deps.tree.compactRange(gte, lt);
   approximateBytes: Engine['approximateBytes'] = (gte, lt) => this.deps.tree.approximateBytes(gte, lt);

@@ -1,12 +1,17 @@
 /**
  * Goal: batches leave no native memory that only V8's garbage collector frees, and a reused batch keeps nothing of its
- * last use.
+ * last use. Compactions give way to requests, and their debt is known.
  */
+import { randomBytes } from 'node:crypto';
+import { readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { getPriority } from 'node:os';
 import test from '#ava';
 import { AssertionError, RingraftError } from '../../../../src/base/index.js';
+import { compactionDebtOf } from '../../../../src/storage/engine/compaction-debt.js';
 import { type Engine, type EngineBatch, openEngine } from '../../../../src/storage/engine/index.js';
 import { loadRocksdb } from '../../../../src/storage/engine/rocks-binding.js';
+import { rocksEngine } from '../../../../src/storage/engine/rocks-engine.js';
 import { getValues } from '../../../support/storage/engine-calls.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
@@ -135,3 +140,46 @@ test.serial('the indexes of replaced files count for as long as an iterator read
     t.is(engine.memoryUse?.()?.retainedIndexBytes, 0);
   }),
 );
+
+// Only glibc lets RocksDB name its threads.
+if ((process.report.getReport() as { header: { glibcVersionRuntime?: string } }).header.glibcVersionRuntime)
+  test.serial('only the compaction threads get a lower priority', (t) =>
+    withEngine(async () => {
+      const ownPriority = getPriority();
+      const threads = readdirSync('/proc/self/task').map((id) => ({
+        isCompacting: readFileSync(`/proc/self/task/${id}/comm`, 'latin1').startsWith('rocksdb:low'),
+        priority: getPriority(Number(id)),
+      }));
+      t.true(threads.some(({ isCompacting }) => isCompacting));
+      for (const { isCompacting, priority } of threads)
+        t.is(priority, isCompacting ? Math.min(19, ownPriority + 5) : ownPriority);
+    }),
+  );
+
+test.serial('flushed write buffers are debt until they are compacted', (t) =>
+  inDirectory('engine', async (directory) => {
+    const engine = rocksEngine(directory, { blockCacheBytes: 1024 * 1024, writeBufferBytes: 1024 * 1024 });
+    t.is(engine.compactionDebt?.(), undefined);
+    await engine.open();
+    t.deepEqual(engine.compactionDebt?.(), { bytes: 0, isBehind: false });
+    // The tree grows, so each compaction takes longer, and one is soon seen.
+    let batchCount = 0;
+    for (; batchCount < 2000 && engine.compactionDebt?.()?.bytes === 0; batchCount++) {
+      const batch = engine.batch();
+      for (let at = 0; at < 100; at++) batch.put(randomBytes(8), randomBytes(1000));
+      await write(batch);
+    }
+    t.true(batchCount > 10 && batchCount < 2000, `${batchCount} batches`);
+    await engine.compactRange(Buffer.of(0), Buffer.alloc(9, 0xff));
+    t.deepEqual(engine.compactionDebt?.(), { bytes: 0, isBehind: false });
+    await engine.close();
+  }),
+);
+
+test('an engine is behind if it owes 512 MiB and half of its size, or has 16 files in level 0', (t) => {
+  const isBehind = (pendingMiB: number, treeMiB: number, levelZeroFiles = 4): boolean =>
+    compactionDebtOf({ pendingBytes: pendingMiB * 2 ** 20, treeBytes: treeMiB * 2 ** 20, levelZeroFiles }).isBehind;
+  t.deepEqual([isBehind(512, 512), isBehind(513, 513)], [false, true]);
+  t.deepEqual([isBehind(2000, 4000), isBehind(2001, 4000)], [false, true]);
+  t.deepEqual([isBehind(80, 80, 15), isBehind(80, 80, 16)], [false, true]);
+});

@@ -9,6 +9,7 @@ export function storeCounters({
   leaderlessStore,
 }: Pick<HostDeps, 'store' | 'leaderlessStore'>): Readonly<Record<string, number>> {
   const { cacheHits, cacheMisses, cachedBytes, valueFiles } = store.statistics;
+  const { compactionDebt } = store;
   const leaderlessStats = leaderlessStore?.statistics;
   return {
     cacheHits: cacheHits + (leaderlessStats?.cacheHits ?? 0),
@@ -23,6 +24,8 @@ export function storeCounters({
     valueFileLiveBytes: valueFiles?.liveBytes ?? 0,
     valueFileWrittenBytes: valueFiles?.writtenBytes ?? 0,
     valueFileMovedBytes: valueFiles?.movedBytes ?? 0,
+    compactionDebtBytes: compactionDebt?.bytes ?? 0,
+    compactionBehind: compactionDebt?.isBehind === true ? 1 : 0,
   };
 }
 

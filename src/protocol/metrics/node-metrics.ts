@@ -88,6 +88,8 @@ const gaugeCounterNames: ReadonlySet<string> = new Set([
   'catchUpLogBytes',
   'catchUps',
   'clockErrorMs',
+  'compactionBehind',
+  'compactionDebtBytes',
   'inflightOperations',
   'leaderlessCopies',
   'leaderlessDiffering',

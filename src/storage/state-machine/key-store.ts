@@ -19,7 +19,7 @@ import {
 } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
-import type { Engine, ValueFileMetrics } from '../engine/index.js';
+import type { CompactionDebt, Engine, ValueFileMetrics } from '../engine/index.js';
 import { BackgroundTasks } from './background-tasks.js';
 import { ChangeRing } from './changes/change-ring.js';
 import type { RemovalLimits } from './changes/removal-tally.js';
@@ -213,6 +213,11 @@ export abstract class KeyStore {
   /** The memory that the value cache uses beyond its nominal size. */
   get cacheOverheadBytes(): number {
     return this.values.overheadBytes;
+  }
+
+  /** Undefined if the engine does not report it. */
+  get compactionDebt(): CompactionDebt | undefined {
+    return this.engine.compactionDebt?.();
   }
 
   get statistics(): StoreStatistics {

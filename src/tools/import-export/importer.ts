@@ -11,6 +11,7 @@
  *    batch replaces is not written, and frees nothing.
  */
 import {
+  type BulkThrottle,
   bytesToMapKey,
   InFlightWindow,
   isRingraftError,
@@ -79,6 +80,7 @@ export type StoreRecordsOptions = {
   /** Whether the client applies writes in the order of the calls, so that none can overtake an earlier one. */
   readonly appliesInOrder?: boolean;
   readonly rateLimit?: ImportRateLimit | undefined;
+  readonly debtThrottle?: BulkThrottle | undefined;
   readonly wallMs?: () => number;
 };
 
@@ -269,6 +271,7 @@ class Importer {
     this.batch = undefined;
     while (this.inFlight.isFull) await this.inFlight.waitForAny();
     await this.throttle(batch.records.size);
+    await this.options.debtThrottle?.acquire(batch.bytes);
     const done = this.send(batch, this.inFlight.waitForAll()).catch((error: unknown) => {
       this.recordFailure(batch.firstLine, withLine(batch.firstLine, error));
     });

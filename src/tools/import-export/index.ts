@@ -1,3 +1,4 @@
+export { ClusterDebtThrottle } from './cluster-debt.js';
 export { crdtKinds } from './crdt-writer.js';
 export { DistinctKeyCounter } from './distinct-keys.js';
 export { DryRunClient, type DryRunTarget } from './dry-run/dry-run-client.js';

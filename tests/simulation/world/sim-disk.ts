@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import { firstFeatureLevel } from '../../../src/base/index.js';
 import type { DiskSpace } from '../../../src/node/multiraft/index.js';
-import type { Engine, EngineBatch } from '../../../src/storage/engine/index.js';
+import type { CompactionDebt, Engine, EngineBatch } from '../../../src/storage/engine/index.js';
 import type { SnapshotFiles, StagedSnapshot } from '../../../src/storage/state-machine/index.js';
 import type { Disk, DiskFile } from '../../../src/storage/wal/index.js';
 import { type MemoryEngine, memoryEngine } from '../../support/storage/memory-engine.js';
@@ -69,6 +69,8 @@ export class SimMachine {
   /** The start of the last log write that was reported to the node as durable. */
   private lastWrite: IntactRange | undefined;
   readonly engine: MemoryEngine;
+  /** What the engine reports. It has no compactions of its own. */
+  compactionDebt: CompactionDebt | undefined;
   readonly valueDisk: ValueDisk;
   private stagedSnapshots = new Map<string, Buffer>();
   /** The content of `identity.json`. */
@@ -340,6 +342,7 @@ export class SimMachine {
     const { engine } = this;
     return {
       ...engine,
+      compactionDebt: () => this.compactionDebt,
       batch: (): EngineBatch => {
         const batch = engine.batch();
         let bytes = 0;

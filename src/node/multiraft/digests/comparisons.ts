@@ -26,14 +26,14 @@ import { ShardScrubber } from './shard-scrubber.js';
 
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
 const maxConcurrentComparisons = 4;
-/** How long a periodic comparison waits for moves, and for the digests that other leaders begin. They may follow without a gap. */
+/** How long a periodic comparison waits for other work (`mustPostpone`), which may never pause. */
 const maxPostponementMs = 12 * 3_600_000;
 const checkIntervalMs = 1000;
 /** The polling interval while a comparison is running or queued. */
 const busyCheckIntervalMs = 100;
 
 export type ComparisonsDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly store: Pick<StateMachine, 'digests' | 'damagedShards'>;
+  readonly store: Pick<StateMachine, 'digests' | 'damagedShards' | 'compactionDebt'>;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'cluster'>;
@@ -80,16 +80,25 @@ export class ReplicaComparisons {
       else runningShards.delete(id);
     }
     const dueShards = this.scrubbersByShard.dueShards(nowMs, ({ dueMs }) => dueMs);
-    // Digests share one rate, so several at once end no sooner, and each keeps old write buffers and table indexes in
-    // memory. A periodic comparison therefore waits for the digests on this node, whichever leader began them.
-    // It also waits while replicas move, because a digest costs each replica as much as sending a snapshot.
     const requestedShards = dueShards.filter(([, { isRequested }]) => isRequested);
     const isOverdue = runningShards.size === 0 && dueShards.some(([, { dueMs }]) => nowMs - dueMs >= maxPostponementMs);
-    const mustWait = (this.deps.store.digests.isBusy || localMap.current.shards.some(isMoving)) && !isOverdue;
+    const mustWait = dueShards.length > 0 && !isOverdue && this.mustPostpone;
     const shardsToStart = requestedShards.length > 0 || mustWait ? requestedShards : dueShards.slice(0, 1);
     for (const [, scrubber] of shardsToStart.slice(0, Math.max(0, maxConcurrentComparisons - runningShards.size)))
       scrubber.begin(nowMs);
     this.nextCheckMs = nowMs + (runningShards.size + dueShards.length > 0 ? busyCheckIntervalMs : checkIntervalMs);
+  }
+
+  /**
+   * Whether a periodic comparison waits:
+   * 1. For the digests on this node, whichever leader began them. They share one rate, so several at once end no sooner,
+   *    and each keeps old write buffers and table indexes in memory.
+   * 2. While replicas move, because a digest costs each replica as much as sending a snapshot.
+   * 3. For compactions, because a digest keeps the files that they replace on disk.
+   */
+  private get mustPostpone(): boolean {
+    const { store, localMap } = this.deps;
+    return store.digests.isBusy || localMap.current.shards.some(isMoving) || (store.compactionDebt?.bytes ?? 0) > 0;
   }
 
   /** Updates `scrubbersByShard` to the shards that this node leads now. */

@@ -10,7 +10,7 @@
  * 3. The pairs are written before the snapshot's checksum is known. So only keys that clearing the shard would remove
  *    are accepted, and a defective snapshot cannot touch another shard.
  */
-import { type Pacer, RingraftError, systemBucketId } from '../../../base/index.js';
+import { type BulkThrottle, type Pacer, RingraftError, systemBucketId } from '../../../base/index.js';
 import type { SnapshotMetadata } from '../../../raft/index.js';
 import type { Engine, EngineRange } from '../../engine/index.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
@@ -32,6 +32,7 @@ export type PreloadDeps = {
   readonly engine: Engine;
   readonly shard: ShardState;
   readonly indexes: KnownIndexes;
+  readonly throttle: BulkThrottle;
   /** Removes everything of the shard but its intent record. Rejects once the store is closed. */
   readonly clear: () => Promise<void>;
   /** Called once, when the preload is committed or undone. */
@@ -51,10 +52,10 @@ export class SnapshotPreload {
 
   /** The shard must have applied nothing, and must not be applying. */
   constructor(private readonly deps: PreloadDeps) {
-    const { engine, shard, indexes, clear } = deps;
+    const { engine, shard, indexes, throttle, clear } = deps;
     this.arc = shard.arc;
     this.systemRanges = rangesOfShard(shard.shardId, shard.arc, []);
-    this.writer = new SnapshotWriter(engine, shard.shardId, indexes);
+    this.writer = new SnapshotWriter(engine, shard.shardId, indexes, throttle);
     shard.isApplying = true;
     shard.isInTransition = true;
     // The arc may hold what an interrupted installation of a child shard has left.

@@ -7,6 +7,7 @@
 import {
   BackgroundPacer,
   type Clock,
+  DebtThrottle,
   emptyBytes,
   type ForegroundCounter,
   firstFeatureLevel,
@@ -60,11 +61,14 @@ export class StateReplacer {
   private readonly preloads = new Map<ShardId, SnapshotPreload>();
   /** The shards that are being removed, each with the pacer of its removal. */
   private readonly removalPacers = new Map<ShardId, Pacer>();
+  private readonly throttle: DebtThrottle;
   private isStopped = false;
   /** The slices of work that installations and preloads have done. It rises for as long as one of them advances. */
   completedWorkSlices = 0;
 
-  constructor(private readonly deps: StateReplacerDeps) {}
+  constructor(private readonly deps: StateReplacerDeps) {
+    this.throttle = new DebtThrottle(deps.clock, () => deps.engine.compactionDebt?.()?.isBehind === true);
+  }
 
   get isRemovingAnyShard(): boolean {
     return this.removalPacers.size > 0;
@@ -83,6 +87,7 @@ export class StateReplacer {
       engine,
       shard,
       indexes,
+      throttle: this.throttle,
       clear: () => this.clearPreloaded(shard),
       onFinished: () => {
         replacement.end();
@@ -112,6 +117,7 @@ export class StateReplacer {
   /** Resolves once no preload uses the engine. The next start undoes those that are unfinished. */
   async stop(): Promise<void> {
     this.isStopped = true;
+    this.throttle.close();
     for (const preload of [...this.preloads.values()]) {
       preload.abort();
       await preload.untilIdle();
@@ -240,7 +246,17 @@ export class StateReplacer {
     const onCleared = replacement.forget;
     try {
       const bucketIds = await buckets.existingBucketsOf({ shardId });
-      return await replace({ engine, files, shardId, arc, bucketIds, indexes, pacer, onCleared });
+      return await replace({
+        engine,
+        files,
+        shardId,
+        arc,
+        bucketIds,
+        indexes,
+        pacer,
+        throttle: this.throttle,
+        onCleared,
+      });
     } finally {
       await buckets.discover();
       replacement.end();

@@ -17,6 +17,7 @@ import type { RingraftClient, Settled } from '../../../client/core/index.js';
 import { orderedCallsOf } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { featureLevelOf, type MapBucket, type RestoredKey, type Version } from '../../../protocol/wire/index.js';
+import { ClusterDebtThrottle } from '../../import-export/index.js';
 import type { BackupChain } from '../chain.js';
 import { LatestLines } from '../data-files/latest-lines.js';
 import { type BackupLine, leaseIn, restoredKey } from '../data-files/line-format.js';
@@ -78,6 +79,8 @@ export type KeyRestorerDeps = {
 /** Maps a bucket's id in the backup to the name of the bucket that receives its keys. */
 export type BucketNamesById = ReadonlyMap<number, string>;
 
+type KeyBatch = { readonly keys: RestoredKey[]; bytes: number };
+
 export class KeyRestorer {
   private readonly inFlight = new InFlightWindow(maxBatchesInFlight);
   private failure: unknown;
@@ -87,6 +90,7 @@ export class KeyRestorer {
   private keepsLeasedRevisions = false;
   private leasedWriteQueue: Promise<unknown> = Promise.resolve();
   private readonly floor: number;
+  private readonly debtThrottle: ClusterDebtThrottle;
 
   constructor(
     private readonly deps: KeyRestorerDeps,
@@ -94,6 +98,7 @@ export class KeyRestorer {
     private readonly targetBucketNames: BucketNamesById,
   ) {
     this.floor = revisionFloorOf(chain.newestLayer.manifest, deps.clock.wallMs());
+    this.debtThrottle = new ClusterDebtThrottle(deps.client, deps.clock);
   }
 
   /**
@@ -149,7 +154,7 @@ export class KeyRestorer {
     lines: Iterable<BackupLine>,
     isLatest: (line: BackupLine) => boolean = () => true,
   ): Promise<void> {
-    const batchByBucket = new Map<number, { keys: RestoredKey[]; bytes: number }>();
+    const batchByBucket = new Map<number, KeyBatch>();
     const nowMs = this.deps.clock.wallMs();
     for (const line of lines) {
       const { bucket } = line;
@@ -159,16 +164,18 @@ export class KeyRestorer {
       const batch = batchByBucket.get(bucket) ?? { keys: [], bytes: 0 };
       batchByBucket.set(bucket, batch);
       batch.keys.push(key);
+      batch.bytes += key.key.length;
       for (const { value } of key.versions) batch.bytes += value.length;
       if (batch.keys.length < keysPerBatch && batch.bytes < bytesPerBatch) continue;
       batchByBucket.delete(bucket);
-      await this.enqueueBatch(bucket, batch.keys);
+      await this.enqueueBatch(bucket, batch);
     }
-    for (const [bucket, { keys }] of batchByBucket) await this.enqueueBatch(bucket, keys);
+    for (const [bucket, batch] of batchByBucket) await this.enqueueBatch(bucket, batch);
   }
 
   /** Sends a batch. Waits for a free slot among the batches in flight, but not for the response. */
-  private async enqueueBatch(bucket: number, keys: readonly RestoredKey[]): Promise<void> {
+  private async enqueueBatch(bucket: number, { keys, bytes }: KeyBatch): Promise<void> {
+    await this.debtThrottle.acquire(bytes);
     while (this.inFlight.isFull) await this.inFlight.waitForAny();
     if (this.deps.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     if (this.failure !== undefined) throw this.failure;

@@ -2,7 +2,13 @@
 import { type Clock, RingraftError, withUnknownOutcome } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { MergeKind } from '../../../protocol/wire/index.js';
-import { crdtKinds, expiriesIn, type ImportedRecord, storeRecords } from '../../import-export/index.js';
+import {
+  ClusterDebtThrottle,
+  crdtKinds,
+  expiriesIn,
+  type ImportedRecord,
+  storeRecords,
+} from '../../import-export/index.js';
 import { type BackupLine, keyIn, leaseIn, valueIn } from '../data-files/line-format.js';
 
 export type RecordDeps = {
@@ -50,6 +56,7 @@ export async function putRecords(
     signal,
     merge: crdtKinds.find((kind) => kind === merge),
     holdsSiblings: merge === 'siblings',
+    debtThrottle: new ClusterDebtThrottle(client, clock),
     wallMs: () => clock.wallMs(),
   });
   // `storeRecords` does not report an interruption as a failure, although keys are missing.

@@ -10,6 +10,7 @@ import { parseIndexSource, uniqueValuesOf } from '../../../../protocol/indexes/i
 import { enforcesUniqueness, type MapBucket } from '../../../../protocol/wire/index.js';
 import {
   balanceText,
+  ClusterDebtThrottle,
   checkExportMarkers,
   crdtKinds,
   DistinctKeyCounter,
@@ -350,6 +351,8 @@ async function storeImportedRecords(
     ...storeOptions(context, args, job, bucket),
     onRejected: job.rejectsFile?.add,
     rateLimit: maxRate === undefined ? undefined : { maxRate, pause: (ms) => context.pause(ms) },
+    // An application's login may not ask the nodes for their status.
+    debtThrottle: isApplication ? undefined : new ClusterDebtThrottle(await context.connect(), context.clock),
   });
   progress.stop();
   const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined && !io.signal.aborted);

@@ -39,7 +39,7 @@ import { fileNames } from '../../../security/index.js';
 import { exitCodes, type Gauge, startProgressGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type CliCommand, flagArg, optionalStringArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { engineLine } from '../../output/engine-line.js';
+import { engineLine } from '../../output/engine-lines.js';
 import { writeInitialConfig } from '../setup/initial-config.js';
 import { localJetStreamSettings, securedJetStreamNote } from '../setup/jetstream-access.js';
 import { addressNotes, configuredPortOf, defaultPortOf, preferredPorts } from './local-address.js';

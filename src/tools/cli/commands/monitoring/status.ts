@@ -55,7 +55,7 @@ import { differenceText } from '../../diagnostics/replica-differences.js';
 import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { engineLine } from '../../output/engine-line.js';
+import { compactionDebtLine, engineLine, type NodeCompactionDebt } from '../../output/engine-lines.js';
 
 type NodeRow = {
   readonly id: NodeId;
@@ -73,6 +73,8 @@ type NodeRow = {
   readonly disk: NodeStatus['disk'] | null;
   /** The storage engine. Null if the node is down or runs an older release. */
   readonly engine: string | null;
+  /** Absent if the node is down or runs an older release. */
+  readonly compactionDebt?: NodeCompactionDebt;
   /** The damaged replicas, which wait to be replaced. */
   readonly damaged: readonly { readonly shardId: number; readonly reason: string | null }[];
   /** The number of damaged replicas plus their replacements that do not vote yet. */
@@ -159,6 +161,7 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: Clust
     };
   }
   const ledShards = status.shards.filter(({ role }) => role === 'leader');
+  const { compactionDebtBytes, compactionBehind } = status.counters;
   const unusableReplicas = status.shards.filter(
     ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
   );
@@ -178,6 +181,9 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: Clust
     diskSpeed: status.diskSpeed ?? null,
     disk: status.disk ?? null,
     engine: status.engine ?? null,
+    ...(compactionDebtBytes !== undefined && {
+      compactionDebt: { bytes: compactionDebtBytes, isBehind: compactionBehind === 1 },
+    }),
     damaged: status.shards
       .filter(({ role }) => role === 'damaged')
       .map(({ shardId, damage }) => ({ shardId, reason: damage })),
@@ -421,6 +427,7 @@ function render(
     `leaders: ${leaderless === shards.length ? 'none' : report.leaders.message}\n`,
     `receivers: ${report.receivers.message}\n`,
     engineLine(nodes),
+    compactionDebtLine(nodes),
     report.clusterId === null ? '' : `cluster id: ${report.clusterId}\n`,
     withShards ? formatShardTable(shards, colors) : '',
     ...findings.map((finding) => findingLine(finding, colors)),

@@ -63,6 +63,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
     if (decodeCommandBatch(data).featureLevel !== level) throw new Error('the entry names its level');
   };
   const current = { level, shards: [{ leaving: [] as string[] }] };
+  const compactionDebt = { bytes: 0, isBehind: false };
   const deps = {
     bus: new LocalBus(clock),
     clock,
@@ -75,6 +76,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
         },
       },
       damagedShards: { reasonOf: () => undefined },
+      compactionDebt,
     },
     localMap: { isFounded: true, featureLevel: level, current, arcOf: () => arc },
     groups: groupsOf(groups),
@@ -88,7 +90,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false, i
       await clock.advance(stepMs);
     }
   };
-  return { clock, comparisons, groups, times, run, current, most: () => maxConcurrent };
+  return { clock, comparisons, groups, times, run, current, compactionDebt, most: () => maxConcurrent };
 }
 
 test('each shard is compared within the first hour, then every 12 to 24 hours, spread over time', async (t) => {
@@ -138,6 +140,17 @@ test('periodic comparisons wait while a replica moves, and requested ones do not
   await run(2 * hourMs, 60_000);
   t.deepEqual([...times.keys()], [shardId(1)]);
   current.shards = [{ leaving: [] }];
+  await run(hourMs / 4, 60_000);
+  t.is(times.size, 4);
+});
+
+test('periodic comparisons wait for compactions, and requested ones do not', async (t) => {
+  const { times, run, comparisons, compactionDebt } = fixture(4);
+  compactionDebt.bytes = 1;
+  comparisons.scheduleAndReport([shardId(1)]);
+  await run(2 * hourMs, 60_000);
+  t.deepEqual([...times.keys()], [shardId(1)]);
+  compactionDebt.bytes = 0;
   await run(hourMs / 4, 60_000);
   t.is(times.size, 4);
 });

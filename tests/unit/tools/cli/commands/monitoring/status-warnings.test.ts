@@ -57,6 +57,22 @@ test('the newest backup that a node knows is shown, as a warning after 26 hours'
   t.is(await lineOf(aged(27)), 'warning: last good backup: 27 h ago, in "/b/"');
 });
 
+test('compaction debt is shown for the nodes that have some, and is no problem', async (t) => {
+  const owing = (compactionDebtBytes: number, compactionBehind = 0) => ({
+    counters: { compactionDebtBytes, compactionBehind },
+  });
+  t.notRegex((await status([owing(0)])).text, /compaction/);
+  const nodes = [owing(60e6), owing(700e6, 1)];
+  const { code, text } = await status(nodes, '--check');
+  t.is(code, 0);
+  t.is(/^compaction.*/m.exec(text)?.[0], 'compaction debt: n1 60.0 MB, n2 700.0 MB (slows bulk writes)');
+  const report = JSON.parse((await status(nodes, '-o', 'json')).text) as { nodes: { compactionDebt?: object }[] };
+  t.deepEqual(
+    report.nodes.map(({ compactionDebt }) => compactionDebt),
+    [{ bytes: 60e6, isBehind: false }, { bytes: 700e6, isBehind: true }, undefined],
+  );
+});
+
 test('the memory of the largest node is explained, and with --memory that of every node', async (t) => {
   const deps = {
     programBytes: 50e6,

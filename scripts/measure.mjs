@@ -10,7 +10,7 @@ const programs = {
   'nats-library': "the nats package compared with Ringraft's own reader and writer, in clients and in nodes",
   idle: 'the resource use of an idle cluster',
   restart: 'loads many keys; how long nodes take to restart with them',
-  'big-data': 'millions of keys: loading, gets, scans, a restart, a node joining, and memory; beside 0.2 and etcd',
+  'big-data': 'millions of keys: import, reads, disk space, background work under load, restore; beside 0.3 and etcd',
   'scale-out': 'what a get and a put cost the busiest node and nats-server, at 3, 6 and 12 nodes',
   elections: 'sustained full load: no shard changes its leader',
   join: 'a fourth node joins three under load',

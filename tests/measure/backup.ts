@@ -3,10 +3,9 @@
  * Method: each build imports the same file, exports it, backs it up when idle and under a steady load, and restores it
  * into a cluster of another shape.
  */
-import { createWriteStream, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pipeline } from 'node:stream/promises';
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { availableMemoryVariable } from '../../src/protocol/config/index.js';
 import { allocatorEnv } from '../../src/tools/local-cluster/processes.js';
@@ -38,7 +37,6 @@ const optionSpecs = {
 type Options = OptionValues<typeof optionSpecs>;
 
 const randomFillerBytes = 16 * 1024 * 1024;
-const linesPerWrite = 1000;
 
 /** With 512 MiB available, the caches have the sizes of release 0.2. */
 const environment = { ...allocatorEnv, [availableMemoryVariable]: '512MiB' };
@@ -46,13 +44,6 @@ const clusterOptionsOf = () => ({ shards: 16, environment });
 
 const dataSetOf = ({ keys, 'value-bytes': bytes, random, binary }: Options): VersionedDataSet =>
   new VersionedDataSet(keys, bytes, random === 0 ? bytes : randomFillerBytes, binary === 0);
-
-function* ndjsonChunks(data: VersionedDataSet): Generator<string> {
-  for (let from = 0; from < data.keys; from += linesPerWrite) {
-    const length = Math.min(linesPerWrite, data.keys - from);
-    yield Array.from({ length }, (_, index) => `${JSON.stringify(data.firstRecordOf(from + index))}\n`).join('');
-  }
-}
 
 function sectionsOf(title: string, { costs, load }: BackupRunResult, old?: BackupRunResult): readonly ReportSection[] {
   const rows = [...costs].map(([name, { ms, kvctl, nodes, nats, kvctlPeakBytes }]) => [
@@ -75,7 +66,7 @@ async function measure(context: MeasurementContext<Options>): Promise<Measuremen
   const rootDirectory = mkdtempSync(join(tmpdir(), 'ringraft-backups-'));
   try {
     const file = join(rootDirectory, 'keys.ndjson');
-    await pipeline(ndjsonChunks(dataSetOf(options)), createWriteStream(file));
+    await dataSetOf(options).writeImportFile(file);
     const scenarioOf = (build: Build) => ({
       build,
       file,

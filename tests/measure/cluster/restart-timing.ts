@@ -13,7 +13,7 @@ export type RestartTiming = {
   /** The time from the signal to the exit of the process. After a SIGKILL it is the kernel's time alone. */
   readonly stopMs: number;
   readonly servingMs: number;
-  /** The time until the node leads again and has served a linearizable read. */
+  /** The time until the node leads again and has served a linearizable read. NaN if the leaders are packed on another node. */
   readonly firstAnswerMs: number;
   readonly caughtUpMs: number;
   /** The time until all its leaderships are back. */
@@ -67,8 +67,10 @@ export async function restartOne<Options>(
   const sinceStartMs = (atMs: number): number => atMs - startedMs;
   const pollFirstResponse = async (): Promise<number> => {
     const { counters } = await client.nodeStatus(node, readTimeoutMs);
-    if ((counters.gets ?? 0) <= (counters.inflightOperations ?? 0)) throw new NotYet('it answered nothing');
-    return sinceStartMs(performance.now());
+    if ((counters.gets ?? 0) > (counters.inflightOperations ?? 0)) return sinceStartMs(performance.now());
+    const { map: currentMap } = await client.map(readTimeoutMs);
+    if (!currentMap.shards.some((_, index) => preferredLeaderOf(currentMap, index) === node)) return Number.NaN;
+    throw new NotYet('it answered nothing');
   };
   const ledTags = tags.filter((_, index) => preferredLeaderOf(map, index) === node);
   const [firstAnswerMs, caughtUpMs] = await Promise.all([

@@ -8,6 +8,8 @@
  *    next.
  */
 import { isUtf8 } from 'node:buffer';
+import { createWriteStream } from 'node:fs';
+import { pipeline } from 'node:stream/promises';
 import { isRingraftError, seededRandom } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/core/index.js';
 import { forEachChunk, numberedKey, randomValue } from '../../../src/tools/load-generator/index.js';
@@ -18,6 +20,7 @@ import { readBack } from './keys.js';
 const batchesInFlight = 4;
 const maxKeysPerBatch = 2000;
 const maxBytesPerBatch = 4 * 1024 * 1024;
+const linesPerWrite = 1000;
 const headerBytes = 24;
 const maxReportedKeys = 5;
 
@@ -77,6 +80,18 @@ export class VersionedDataSet {
   firstRecordOf(keyNumber: number): { readonly key: string; readonly value?: string; readonly valueB64?: string } {
     const [key, value] = [this.keyOf(keyNumber), this.valueOf(keyNumber, 1)];
     return isUtf8(value) ? { key, value: value.toString() } : { key, valueB64: value.toString('base64') };
+  }
+
+  /** Writes the first version of the keys in [`from`, `to`) to an NDJSON file. */
+  writeImportFile(path: string, from = 0, to = this.keys): Promise<void> {
+    return pipeline(this.ndjsonChunks(from, to), createWriteStream(path));
+  }
+
+  private *ndjsonChunks(from: number, to: number): Generator<string> {
+    for (let start = from; start < to; start += linesPerWrite) {
+      const length = Math.min(linesPerWrite, to - start);
+      yield Array.from({ length }, (_, index) => `${JSON.stringify(this.firstRecordOf(start + index))}\n`).join('');
+    }
   }
 
   /** Records that the first version of every key was imported. */

@@ -1,18 +1,15 @@
 /** The steps that `backup` takes one build through, each with that build's kvctl. Every export is verified. */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { TestClusterOptions } from '../../support/cluster.js';
-import { cpuSeconds, exitedChildrenCpuSeconds, peakResidentBytes } from '../../support/real-cluster/process-stats.js';
 import type { Build } from '../../upgrade/releases.js';
-import { type MeasuredCluster, NotYet } from '../cluster/measured-cluster.js';
+import { type CommandCost, measureCommand, startSettled, waitUntilIdle } from '../cluster/commands.js';
 import type { VersionedDataSet } from '../load/data-set.js';
 import { measurePeakRate, SteadyLoad } from '../load/steady-load.js';
-import { type MeasurementContext, operationTimeoutMs } from '../runner/program.js';
+import type { MeasurementContext } from '../runner/program.js';
 import { formatSeconds } from '../runner/statistics.js';
 
 export type BackupRunOptions = { readonly rate: number; readonly seconds: number };
@@ -28,71 +25,10 @@ export type BackupScenario = {
   readonly directory: string;
 };
 
-/** What one command cost. The processor times are in seconds. */
-type CommandCost = {
-  readonly ms: number;
-  readonly kvctl: number;
-  readonly nodes: number;
-  readonly nats: number;
-  readonly kvctlPeakBytes: number;
-};
-
 export type BackupRunResult = {
   readonly costs: ReadonlyMap<string, CommandCost>;
   readonly load: SteadyLoad | undefined;
 };
-
-/** A node that uses less of a core than this has finished its compactions. */
-const maxIdleShare = 0.08;
-
-const nodeCpuSecondsOf = (measuredCluster: MeasuredCluster): number =>
-  measuredCluster.nodeIds.reduce((sum, id) => sum + cpuSeconds(measuredCluster.pidOf(id)), 0);
-
-/** Waits until the work that the last command left behind is done, so that the next one does not pay for it. */
-function waitUntilIdle(measuredCluster: MeasuredCluster): Promise<void> {
-  const poll = async (): Promise<void> => {
-    const before = nodeCpuSecondsOf(measuredCluster);
-    await sleep(1000);
-    if (nodeCpuSecondsOf(measuredCluster) - before > maxIdleShare * measuredCluster.nodeIds.length)
-      throw new NotYet('they are busy');
-  };
-  return measuredCluster.waitUntil('the nodes are idle', poll, 0);
-}
-
-async function measureCommand(
-  measuredCluster: MeasuredCluster,
-  { kvctl }: Build,
-  args: readonly string[],
-): Promise<CommandCost> {
-  const { cluster, abortSignal: signal } = measuredCluster;
-  const sampleUsage = () => ({
-    ms: performance.now(),
-    kvctl: exitedChildrenCpuSeconds(),
-    nodes: nodeCpuSecondsOf(measuredCluster),
-    nats: cpuSeconds(cluster.nats.pid),
-  });
-  const before = sampleUsage();
-  const allArgs = [kvctl, ...cluster.targetArgs, '--timeout', `${operationTimeoutMs}ms`, ...args];
-  const child = spawn(process.execPath, allArgs, { stdio: ['ignore', 'ignore', 'pipe'], signal });
-  const stderrChunks: Buffer[] = [];
-  child.stderr.on('data', (bytes: Buffer) => stderrChunks.push(bytes));
-  let kvctlPeakBytes = 0;
-  const memoryTimer = setInterval(() => {
-    kvctlPeakBytes = peakResidentBytes(child.pid as number) || kvctlPeakBytes;
-  }, 50);
-  child.once('exit', () => clearInterval(memoryTimer));
-  const [code] = await once(child, 'close');
-  if (code !== 0) throw new Error(`kvctl ${args.join(' ')} ended with ${code}: ${Buffer.concat(stderrChunks)}`);
-  const after = sampleUsage();
-  const usageDelta = (name: keyof typeof after): number => after[name] - before[name];
-  return {
-    ms: usageDelta('ms'),
-    kvctl: usageDelta('kvctl'),
-    nodes: usageDelta('nodes'),
-    nats: usageDelta('nats'),
-    kvctlPeakBytes,
-  };
-}
 
 /** Describes the first difference between an export and the data set, which is in key order too. */
 async function validateExport(path: string, data: VersionedDataSet): Promise<string | undefined> {
@@ -125,14 +61,8 @@ export async function runBackupScenario(
     const problem = await validateExport(exportPath, data);
     if (problem !== undefined) violations.add(`${build.name}: ${name}: ${problem}`);
   };
-  const startCluster = async () => {
-    const client = await measuredCluster.startAll(operationTimeoutMs);
-    await measuredCluster.waitUntilSettled(client);
-    await measuredCluster.cluster.untilLed(({ map }) => map.level === build.level);
-    return client;
-  };
 
-  const client = await startCluster();
+  const client = await startSettled(measuredCluster, build);
   await runCommand('import', 'import', file);
   data.recordImported();
   await waitUntilIdle(measuredCluster);
@@ -156,7 +86,7 @@ export async function runBackupScenario(
   }
 
   measuredCluster = await context.nextCluster(scenario.cluster);
-  await startCluster();
+  await startSettled(measuredCluster, build);
   await runCommand('restore', 'backup', 'restore', idleBackupPath);
   await waitUntilIdle(measuredCluster);
   await runCommand('restore --replace', 'backup', 'restore', idleBackupPath, '--replace');

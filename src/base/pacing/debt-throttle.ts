@@ -7,8 +7,6 @@ import { TokenBucket } from './token-bucket.js';
 
 /** Low enough for one compaction thread to catch up, although it rewrites each byte about ten times. */
 const bytesPerSecondInDebt = 2 * 1024 * 1024;
-/** A larger write counts as this much, so that no writer seems to have stalled. */
-const maxChargedBytes = bytesPerSecondInDebt;
 
 /** What a bulk writer awaits before each batch. */
 export type BulkThrottle = { acquire(bytes: number): Promise<void> };
@@ -24,7 +22,7 @@ export class DebtThrottle implements BulkThrottle {
   }
 
   async acquire(bytes: number): Promise<void> {
-    if (this.isBehind()) await this.rateLimiter.acquire(Math.min(bytes, maxChargedBytes));
+    if (this.isBehind()) await this.rateLimiter.acquire(bytes);
   }
 
   /** Releases the waiting writers, and stops limiting. */

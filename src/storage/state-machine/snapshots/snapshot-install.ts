@@ -7,7 +7,7 @@
  * 2. Every step is idempotent, so `resumeInstall` recovers from a crash at any point.
  * 3. The shard's position is written with the last batch, which is synced and also deletes the intent record.
  */
-import { type BucketId, type BulkThrottle, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
+import { type BucketId, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
 import type { SnapshotMetadata } from '../../../raft/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
 import { ClearedIndexEntryFinder } from '../indexes/cleared-entries.js';
@@ -37,7 +37,6 @@ export type InstallDeps = {
   readonly bucketIds: readonly BucketId[];
   readonly indexes: KnownIndexes;
   readonly pacer: Pacer;
-  readonly throttle: BulkThrottle;
   /** Called for every data key that is removed. */
   readonly onCleared: (dataKey: Buffer) => void;
 };
@@ -94,10 +93,10 @@ export async function resumeInstall(deps: InstallDeps): Promise<boolean> {
 
 async function replaceState(deps: InstallDeps, path: string): Promise<void> {
   await clearShard(deps);
-  const { engine, files, shardId, indexes, pacer, throttle } = deps;
+  const { engine, files, shardId, indexes, pacer } = deps;
   const stream = await files.read(path);
   if (stream === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} has disappeared`);
-  const writer = new SnapshotWriter(engine, shardId, indexes, throttle);
+  const writer = new SnapshotWriter(engine, shardId, indexes);
   const parser = new SnapshotParser((key, value) => writer.put(key, value));
   for await (const chunk of stream) {
     await parseInSlices(parser, chunk, pacer);
@@ -109,7 +108,7 @@ async function replaceState(deps: InstallDeps, path: string): Promise<void> {
 }
 
 /** Removes the shard's data, index entries and system records. The intent record stays. */
-export async function clearShard(deps: Omit<InstallDeps, 'files' | 'throttle'>): Promise<void> {
+export async function clearShard(deps: Omit<InstallDeps, 'files'>): Promise<void> {
   const { engine, shardId, arc, bucketIds, indexes, pacer, onCleared } = deps;
   const clearedEntries = new ClearedIndexEntryFinder(engine, indexes, arc, pacer);
   const replicaRanges = replicaRecordKinds.map((kind) => systemRange(shardId, kind));

@@ -52,10 +52,10 @@ export class SnapshotPreload {
 
   /** The shard must have applied nothing, and must not be applying. */
   constructor(private readonly deps: PreloadDeps) {
-    const { engine, shard, indexes, throttle, clear } = deps;
+    const { engine, shard, indexes, clear } = deps;
     this.arc = shard.arc;
     this.systemRanges = rangesOfShard(shard.shardId, shard.arc, []);
-    this.writer = new SnapshotWriter(engine, shard.shardId, indexes, throttle);
+    this.writer = new SnapshotWriter(engine, shard.shardId, indexes);
     shard.isApplying = true;
     shard.isInTransition = true;
     // The arc may hold what an interrupted installation of a child shard has left.
@@ -72,6 +72,7 @@ export class SnapshotPreload {
   /** Takes the next bytes of the snapshot. Rejects if they are damaged or the preload was aborted. */
   add(bytes: Buffer, pacer: Pacer): Promise<void> {
     return this.enqueue(async () => {
+      await this.deps.throttle.acquire(bytes.length);
       this.throwUnlessLoading();
       await parseInSlices(this.parser, bytes, pacer);
       await this.reportingFailure(this.writer.writeIfFull(pacer));

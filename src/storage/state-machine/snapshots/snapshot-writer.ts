@@ -5,7 +5,7 @@
  * Invariant: the shard's position is written by `commit` alone, in a synced batch that also deletes the intent record.
  * Until then the shard has no state, whatever else the engine holds.
  */
-import { type BulkThrottle, firstFeatureLevel, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
+import { firstFeatureLevel, type Pacer, RingraftError, type ShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair } from '../../engine/index.js';
 import { indexOfSecondaryKey } from '../indexes/field-keys.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
@@ -66,7 +66,6 @@ export class SnapshotWriter {
     private readonly engine: Engine,
     private readonly shardId: ShardId,
     private readonly knownIndexes: KnownIndexes,
-    private readonly throttle: BulkThrottle,
   ) {
     this.indexes = knownIndexes.clone();
     this.positionKey = systemKey(shardId, SystemKind.Position);
@@ -120,7 +119,6 @@ export class SnapshotWriter {
   async writeIfFull(pacer: Pacer): Promise<void> {
     if (!isBatchFull({ size: this.batch.size + this.pairsToDerive.length }, this.batchBytes)) return;
     await this.addDerivedRecords(pacer);
-    await this.throttle.acquire(this.batchBytes);
     await this.writePromise;
     this.removeDroppedIndexEntries();
     this.writePromise = writeBatch(this.batch, false);

@@ -61,6 +61,7 @@ export class StateReplacer {
   private readonly preloads = new Map<ShardId, SnapshotPreload>();
   /** The shards that are being removed, each with the pacer of its removal. */
   private readonly removalPacers = new Map<ShardId, Pacer>();
+  /** Slows preloads only. While a staged snapshot is installed, the replica serves nothing and its log piles up. */
   private readonly throttle: DebtThrottle;
   private isStopped = false;
   /** The slices of work that installations and preloads have done. It rises for as long as one of them advances. */
@@ -246,17 +247,7 @@ export class StateReplacer {
     const onCleared = replacement.forget;
     try {
       const bucketIds = await buckets.existingBucketsOf({ shardId });
-      return await replace({
-        engine,
-        files,
-        shardId,
-        arc,
-        bucketIds,
-        indexes,
-        pacer,
-        throttle: this.throttle,
-        onCleared,
-      });
+      return await replace({ engine, files, shardId, arc, bucketIds, indexes, pacer, onCleared });
     } finally {
       await buckets.discover();
       replacement.end();

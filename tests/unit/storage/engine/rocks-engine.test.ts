@@ -146,10 +146,15 @@ if ((process.report.getReport() as { header: { glibcVersionRuntime?: string } })
   test.serial('only the compaction threads get a lower priority', (t) =>
     withEngine(async () => {
       const ownPriority = getPriority();
-      const threads = readdirSync('/proc/self/task').map((id) => ({
-        isCompacting: readFileSync(`/proc/self/task/${id}/comm`, 'latin1').startsWith('rocksdb:low'),
-        priority: getPriority(Number(id)),
-      }));
+      const threads = readdirSync('/proc/self/task').flatMap((id) => {
+        try {
+          const isCompacting = readFileSync(`/proc/self/task/${id}/comm`, 'latin1').startsWith('rocksdb:low');
+          return [{ isCompacting, priority: getPriority(Number(id)) }];
+        } catch {
+          // The thread has ended.
+          return [];
+        }
+      });
       t.true(threads.some(({ isCompacting }) => isCompacting));
       for (const { isCompacting, priority } of threads)
         t.is(priority, isCompacting ? Math.min(19, ownPriority + 5) : ownPriority);

@@ -33,10 +33,10 @@ test('one node that is behind slows the writer to 2 MiB a second, until it has c
   t.is(await write(100), 0);
 });
 
-test('a large batch waits for a second at most', async (t) => {
+test('the largest batches of an import get the same rate', async (t) => {
   const { write } = fixture();
-  await write(3, 50 * mebibyte);
-  t.is(await write(5, 50 * mebibyte), 5);
+  await write(4, 4 * mebibyte);
+  t.is(await write(5, 4 * mebibyte), 10);
 });
 
 test('a cluster that tells nothing does not slow the writer', async (t) => {

@@ -8,6 +8,7 @@ import { RingraftError, shardId } from '../../../../../src/base/index.js';
 import type { EngineBatch, EngineIterator } from '../../../../../src/storage/engine/index.js';
 import { nodeSnapshotFiles, type SnapshotPreload } from '../../../../../src/storage/state-machine/index.js';
 import { drainIterator, fullKeyRange } from '../../../../support/storage/engine-calls.js';
+import { memoryEngine } from '../../../../support/storage/memory-engine.js';
 import { StoreFixture, testShard } from '../../../../support/storage/store-fixture.js';
 import { inDirectory } from '../../../../support/temporary-directory.js';
 
@@ -295,6 +296,27 @@ test('a snapshot reads a few hundred pairs at a time, and only while its caller 
   await snapshot.close();
   t.true(readPairs > 3300);
   t.is(largestRead, 256);
+});
+
+test('compaction debt slows a preload, but not the installation of a staged snapshot', async (t) => {
+  const source = await large();
+  const { bytes, metadata } = await snapshotBytes(source);
+  const targetWithDebt = async () => {
+    const counts = { debtChecks: 0 };
+    const compactionDebt = () => {
+      counts.debtChecks++;
+      return { bytes: 600e6, isBehind: true };
+    };
+    return { counts, target: await StoreFixture.start({}, Object.assign(memoryEngine(), { compactionDebt })) };
+  };
+  const preloaded = await targetWithDebt();
+  await preloaded.target.store.installSnapshot(testShard, await preload(preloaded.target, bytes), metadata);
+  t.true(preloaded.counts.debtChecks > 0);
+  const staged = await targetWithDebt();
+  const { path } = await source.stageSnapshot(staged.target.files, 100_000);
+  await staged.target.store.installSnapshot(testShard, path, metadata);
+  t.is(staged.counts.debtChecks, 0);
+  for (const { target } of [preloaded, staged]) t.deepEqual(stateOf(target), stateOf(source));
 });
 
 test('only an empty shard is preloaded, and a crash at any batch leaves it empty or complete', async (t) => {

@@ -5,6 +5,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
 import { messageOf } from '../../src/base/index.js';
 import { connect } from '../../src/client/sdk/index.js';
 import { isAtNewestLevel, type TestClusterOptions } from '../support/cluster.js';
@@ -17,6 +18,7 @@ import {
 import type { MeasuredCluster } from './cluster/measured-cluster.js';
 import { baselineSizes, type GrowthDimension, GrowthFixture, type GrowthSizes } from './growth/fixture.js';
 import { type GrowthOperation, operations } from './growth/operations.js';
+import { type ExpectedCost, sampleCost } from './growth/sampling.js';
 import { type GrowthCost, growthOf, tolerance } from './growth/verdict.js';
 import { MeasureUsageError, type OptionValues, requireCpuTime } from './runner/options.js';
 import {
@@ -33,8 +35,12 @@ const idleMs = 2000;
 const maxIdleRounds = 10;
 /** An operation may leave work behind, such as applying on followers. */
 const trailingWorkMs = 50;
-/** One garbage collection can multiply the cost of an operation this short, so it is run once more. */
-const shortOperationMs = 150;
+const pauseBetweenRunsMs = 500;
+/**
+ * By default, V8 collects this process's whole heap after every few mebibytes of received buffers. That costs more than a
+ * short operation, and depends on the fixture and the tools in the heap. Nodes raise their headroom too (`heap-tuning.ts`).
+ */
+const heapGrowthPercent = 400;
 
 const optionSpecs = {
   ...baselineSizes,
@@ -89,6 +95,7 @@ const rows: readonly Pick<GrowthOperation, 'name' | 'scalesWith'>[] = [
 ];
 
 type Costs = ReadonlyMap<string, GrowthCost>;
+type ExpectedCostOf = (operation: GrowthOperation) => ExpectedCost | undefined;
 
 /** Compaction and other upkeep follow the loading, so it waits until the cost no longer falls. */
 async function measureIdleCost(pids: readonly number[], fixture: GrowthFixture): Promise<GrowthCost> {
@@ -115,6 +122,7 @@ async function measureCosts(
   { options, violations }: MeasurementContext<Options>,
   measuredCluster: MeasuredCluster,
   sizes: GrowthSizes,
+  expectedCostOf?: ExpectedCostOf,
 ): Promise<Costs> {
   const client = await measuredCluster.startAll(timeoutMs);
   await measuredCluster.cluster.untilLed(isAtNewestLevel);
@@ -129,14 +137,13 @@ async function measureCosts(
     await fixture.build();
     const idleCost = await measureIdleCost(pids, fixture);
     costs.set(idleOperation.name, idleCost);
-    for (const { name, run, isOneShot } of operations) {
+    for (const operation of operations) {
+      const { name, run, isOneShot } = operation;
       try {
         const measureRun = (): Promise<GrowthCost> =>
           measureCost(pids, idleCost.processorMs / idleMs, () => run(fixture));
-        let cost = await measureRun();
-        for (let runs = 1; isOneShot !== true && runs < (cost.processorMs < shortOperationMs ? 3 : 2); runs++)
-          cost = combineRuns(cost, await measureRun());
-        costs.set(name, cost);
+        const sampler = { measureRun, pause: () => sleep(pauseBetweenRunsMs) };
+        costs.set(name, await (isOneShot === true ? measureRun() : sampleCost(sampler, expectedCostOf?.(operation))));
       } catch (error) {
         violations.add(`${name} failed: ${messageOf(error)}`);
       }
@@ -148,12 +155,6 @@ async function measureCosts(
   return costs.set(restartName, await measureRestartCost(measuredCluster));
 }
 
-/** Of two runs of one operation. The second may reuse the memory that the first one added. */
-const combineRuns = (a: GrowthCost, b: GrowthCost): GrowthCost => ({
-  processorMs: Math.min(a.processorMs, b.processorMs),
-  addedMebibytes: Math.max(a.addedMebibytes, b.addedMebibytes),
-});
-
 function minCost(a: GrowthCost | undefined, b: GrowthCost | undefined): GrowthCost | undefined {
   if (a === undefined || b === undefined) return undefined;
   return {
@@ -164,17 +165,22 @@ function minCost(a: GrowthCost | undefined, b: GrowthCost | undefined): GrowthCo
 
 async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
   requireCpuTime();
+  setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent}`);
   const { options, violations, log } = context;
   const grownDimensions = options.grow.map((position) => dimensions[position - 1] as GrowthDimension);
   if (options.grow.some((position) => position > dimensions.length))
     throw new MeasureUsageError(`--grow takes numbers up to ${dimensions.length}`);
-  const runAt = async (sizes: Options): Promise<Costs> =>
-    measureCosts(context, await context.nextCluster(clusterOptionsOf(sizes)), sizes);
+  const runAt = async (sizes: Options, expectedCostOf?: ExpectedCostOf): Promise<Costs> =>
+    measureCosts(context, await context.nextCluster(clusterOptionsOf(sizes)), sizes, expectedCostOf);
   const firstBaseline = await measureCosts(context, context.measuredCluster, options);
   const largeCosts = new Map<GrowthDimension, Costs>();
   for (const dimension of grownDimensions) {
     log(`${dimension}: ${factor * options[dimension]}`);
-    largeCosts.set(dimension, await runAt({ ...options, [dimension]: factor * options[dimension] }));
+    const expectedCostOf: ExpectedCostOf = ({ name, scalesWith }) => {
+      const usual = firstBaseline.get(name);
+      return usual && { usual, jobRatio: scalesWith.includes(dimension) ? factor : 1 };
+    };
+    largeCosts.set(dimension, await runAt({ ...options, [dimension]: factor * options[dimension] }, expectedCostOf));
   }
   const lastBaseline = await runAt(options);
   const results = rows.map(({ name, scalesWith }) => {

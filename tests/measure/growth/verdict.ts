@@ -15,13 +15,15 @@ const minMebibytes = 24;
 
 export type GrowthRatios = { readonly processor: number; readonly memory: number; readonly isTooFast: boolean };
 
+/** A job that grows tenfold leaves less to fixed costs, so its tolerance is smaller. */
+export const maxRatioOf = (jobRatio: number): number => Math.max(tolerance, 2 * jobRatio);
+
 /** `jobRatio`: how much more the operation has to do at the large size. */
 export function growthOf(baseline: GrowthCost, large: GrowthCost, jobRatio: number): GrowthRatios {
   const ratio = (name: keyof GrowthCost, min: number): number =>
     Math.max(large[name], min) / Math.max(baseline[name], min);
   const processor = ratio('processorMs', minProcessorMs);
   const memory = ratio('addedMebibytes', minMebibytes);
-  // A job that grows tenfold leaves less to fixed costs, so its tolerance is smaller.
-  const maxRatio = Math.max(tolerance, 2 * jobRatio);
+  const maxRatio = maxRatioOf(jobRatio);
   return { processor, memory, isTooFast: processor > maxRatio || memory > maxRatio };
 }

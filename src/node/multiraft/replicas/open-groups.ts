@@ -46,7 +46,7 @@ export type DamagedReplica = {
   readonly shardId: ShardId;
   /** `noReplica` if there was none or its id is unreadable. */
   readonly replicaId: ReplicaId;
-  /** Why the previous replica is unusable. Undefined if there was none. */
+  /** Why the previous replica is unusable. Undefined if there was none, or it was empty. */
   readonly reason: string | undefined;
 };
 

@@ -362,7 +362,7 @@ export class Replicas {
   async discardAndRebuild(
     suspectGroups: readonly RaftGroup[],
     isLostChildShard: (id: ReplicaId) => boolean,
-    reason: string,
+    reason: DamagedReplica['reason'],
   ): Promise<void> {
     const { wal, clock, groups } = this.deps;
     for (const group of suspectGroups) {

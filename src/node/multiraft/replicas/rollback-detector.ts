@@ -15,6 +15,9 @@
  * 3. After a proof, the log mark jumps past all earlier ones. The jump becomes durable only after the condemned
  *    replicas' tombstones, so a crash in between repeats the proof.
  * 4. A replica without which its shard has no majority is kept, because no leader could add its replacement.
+ * 5. A node without data reports no rollback. A new directory takes its incarnation and its log mark from the wall
+ *    clock, so after a wipe the peers may remember greater ones. Empty replicas are still condemned, because they may be
+ *    copies of replicas that have voted since.
  */
 import { assertNever, type NodeId, type ReplicaId, type Runtime } from '../../../base/index.js';
 import type { LogCounters } from '../../../protocol/wire/index.js';
@@ -50,6 +53,8 @@ function isReplaceable({ raft, replicaId }: RaftGroup): boolean {
     (voterSet) => !voterSet.includes(replicaId) || 2 * (voterSet.length - 1) > voterSet.length,
   );
 }
+
+const isEmpty = ({ raft }: RaftGroup): boolean => raft.lastIndex === 0 && raft.configuration.voters.length === 0;
 
 export class RollbackDetector implements RollbackPort {
   readonly counters = { rollbacksFound: 0 };
@@ -95,14 +100,21 @@ export class RollbackDetector implements RollbackPort {
   }
 
   onHigherIncarnation(from: NodeId, incarnation: number): void {
-    const { logger, nodeMetadata, groups, options, restart } = this.deps;
+    const { logger, nodeMetadata, groups, options, replicas, restart } = this.deps;
     if (this.isRestarting || groups.hasNodeEnded || restart === undefined) return;
     this.isRestarting = true;
     const fields = { from, known: incarnation, own: options.incarnation };
-    logger.warn(
-      fields,
-      'another node has seen a later start of this node than its disk records, so the disk may be an older copy: restarting with a higher incarnation number. Keep the other nodes running until this one is ready',
-    );
+    if (this.hasData(replicas.replicaIds)) {
+      logger.warn(
+        fields,
+        'another node has seen a later start of this node than its disk records, so the disk may be an older copy: restarting with a higher incarnation number. Keep the other nodes running until this one is ready',
+      );
+    } else {
+      logger.info(
+        fields,
+        'this node has no data, and another node remembers a higher incarnation number of it: restarting with the next number',
+      );
+    }
     nodeMetadata.saveIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
   }
 
@@ -126,7 +138,7 @@ export class RollbackDetector implements RollbackPort {
     // The shard has gained replicas since the disk was copied, and one of them leads, so the kept replica can be
     // rebuilt.
     this.irreplaceableGroups.delete(group);
-    this.rebuildReplicas((id) => id === group.replicaId, [group]);
+    this.rebuildReplicas((id) => id === group.replicaId, [group], olderDiskMessage);
     return false;
   }
 
@@ -178,6 +190,12 @@ export class RollbackDetector implements RollbackPort {
     logger.error({ shardId, detail, advice }, message);
   }
 
+  /** An id without an open group, such as that of a dormant replica, counts as having data. */
+  private hasData(replicaIds: ReadonlySet<ReplicaId>): boolean {
+    const openGroups = [...this.deps.groups].filter(({ replicaId }) => replicaIds.has(replicaId));
+    return openGroups.length < replicaIds.size || !openGroups.every(isEmpty);
+  }
+
   /** `peerSeenLogMark` is the greatest log mark of this node that a peer is known to have received. */
   private handleRollback(replicaIds: ReadonlySet<ReplicaId>, proof: string, peerSeenLogMark: number): void {
     const { logger, groups, options, onRollback } = this.deps;
@@ -187,16 +205,17 @@ export class RollbackDetector implements RollbackPort {
     this.replicaIdsAtStart = new Set();
     this.logMarkBase =
       Math.max(firstLogMarkOf(options.incarnation), peerSeenLogMark, this.logMark) + logMarksPerIncarnation;
-    // A node that started without replicas has none to rebuild. Only its log mark must advance.
-    if (replicaIds.size > 0) {
+    const hasData = this.hasData(replicaIds);
+    if (hasData) {
       this.counters.rollbacksFound++;
       const shards = replacedGroups.map(({ shardId }) => shardId);
       logger.error(
         { proof, shards },
         `${olderDiskMessage}: its replicas are rebuilt from the other nodes. Keep those running until this node is ready`,
       );
-      onRollback();
     }
+    // A node that started without replicas has none to rebuild. Only its log mark must advance.
+    if (replicaIds.size > 0) onRollback();
     for (const group of irreplaceableGroups) {
       group.isFromRolledBackDisk = true;
       this.irreplaceableGroups.set(group, group.raft.configuration);
@@ -211,13 +230,18 @@ export class RollbackDetector implements RollbackPort {
     this.rebuildReplicas(
       (id) => replicaIds.has(id) && !irreplaceableGroups.some(({ replicaId }) => replicaId === id),
       replacedGroups,
+      hasData ? olderDiskMessage : undefined,
     );
   }
 
-  private rebuildReplicas(isLostChildShard: (id: ReplicaId) => boolean, replacedGroups: readonly RaftGroup[]): void {
+  private rebuildReplicas(
+    isLostChildShard: (id: ReplicaId) => boolean,
+    replacedGroups: readonly RaftGroup[],
+    reason: string | undefined,
+  ): void {
     const { replicas, nodeMetadata, groups } = this.deps;
     replicas
-      .discardAndRebuild(replacedGroups, isLostChildShard, olderDiskMessage)
+      .discardAndRebuild(replacedGroups, isLostChildShard, reason)
       .then(() => nodeMetadata.saveLogMarkBase(this.logMarkBase))
       .catch((error: unknown) => groups.fail(error));
   }

@@ -26,8 +26,8 @@ export function drawClusterFaults(world: SimWorld, plan: Omit<FaultPlan, 'maxFau
   const subsetOf = (allKinds: readonly FaultKind[]): readonly FaultKind[] =>
     isDense || world.chance(0.5) ? allKinds : allKinds.filter(() => world.chance(0.4));
   const commandKinds = subsetOf(kinds.filter(isClusterFault));
-  // A wiped node derives its incarnation number from the wall clock. With a clock that was set back, its peers would
-  // ignore it.
+  // A wiped node derives its incarnation number from the wall clock. With a clock that was set back, it could repeat
+  // its last number, and its peers would not notice the restart.
   const isInfrastructureFault = (kind: FaultKind): boolean =>
     !isClusterFault(kind) && !(kind === 'clock-jump' && commandKinds.includes('lose-disk'));
   const infrastructureKinds = subsetOf(kinds.filter(isInfrastructureFault));

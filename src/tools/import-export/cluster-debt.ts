@@ -16,11 +16,14 @@ export class ClusterDebtThrottle implements BulkThrottle {
   private totalBytes = 0;
   private nextPollMs = Number.NEGATIVE_INFINITY;
 
+  /** Aborting `signal` releases a waiting writer. */
   constructor(
     private readonly client: Pick<RingraftClient, 'map' | 'nodeStatus'>,
     private readonly clock: Clock,
+    signal?: AbortSignal,
   ) {
     this.throttle = new DebtThrottle(clock, () => this.isAnyNodeBehind);
+    signal?.addEventListener('abort', () => this.throttle.close(), { once: true });
   }
 
   acquire(bytes: number): Promise<void> {

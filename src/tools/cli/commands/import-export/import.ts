@@ -352,7 +352,9 @@ async function storeImportedRecords(
     onRejected: job.rejectsFile?.add,
     rateLimit: maxRate === undefined ? undefined : { maxRate, pause: (ms) => context.pause(ms) },
     // An application's login may not ask the nodes for their status.
-    debtThrottle: isApplication ? undefined : new ClusterDebtThrottle(await context.connect(), context.clock),
+    debtThrottle: isApplication
+      ? undefined
+      : new ClusterDebtThrottle(await context.connect(), context.clock, io.signal),
   });
   progress.stop();
   const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined && !io.signal.aborted);

@@ -1,8 +1,12 @@
-/** Goal: a table file is synced while it grows, one sync at a time, and no other file is. */
-import { appendFileSync } from 'node:fs';
+/** Goal: a table file is synced while it grows, one sync at a time, and no other file is. The RocksDB engine does this. */
+import { randomBytes } from 'node:crypto';
+import { appendFileSync, readlinkSync } from 'node:fs';
+import { type FileHandle, open } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import test from '#ava';
+import { rocksEngine } from '../../../../src/storage/engine/rocks-engine.js';
 import { TableSyncer } from '../../../../src/storage/engine/table-syncer.js';
+import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { until } from '../../../support/until.js';
 
@@ -31,3 +35,34 @@ if (process.platform === 'linux')
       t.deepEqual([...syncedNames].sort(), ['000002.sst', '000003.sst', '000004.sst']);
       t.deepEqual([maxRunning, running], [1, 0]);
     }));
+
+if (process.platform === 'linux')
+  test.serial('an open RocksDB engine syncs the tables that it writes', (t) =>
+    inDirectory('engine', async (directory) => {
+      // RocksDB's own syncs are native, so only those of the syncer pass through a file handle.
+      const handle = await open(directory, 'r');
+      const prototype: FileHandle = Object.getPrototypeOf(handle);
+      await handle.close();
+      const { datasync } = prototype;
+      const syncedPaths: string[] = [];
+      prototype.datasync = function (this: FileHandle) {
+        syncedPaths.push(readlinkSync(`/proc/self/fd/${this.fd}`));
+        return datasync.call(this);
+      };
+      const engine = rocksEngine(directory);
+      try {
+        await engine.open();
+        await until('a table is synced', async () => {
+          const batch = engine.batch();
+          batch.put(Buffer.of(1), randomBytes(1000));
+          await writeBatch(batch, false);
+          await engine.compactRange(Buffer.of(0), Buffer.of(2));
+          return syncedPaths.length > 0;
+        });
+      } finally {
+        prototype.datasync = datasync;
+        await engine.close();
+      }
+      for (const path of syncedPaths) t.regex(basename(path), /^\d+\.sst/);
+    }),
+  );

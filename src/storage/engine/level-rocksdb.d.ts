@@ -35,7 +35,11 @@ declare module 'level-rocksdb' {
 
   /** The native binding. It does no encoding: keys and values are Buffers. */
   export type RocksBinding = {
-    getMany(keys: Buffer[], callback: Callback<(Buffer | undefined)[]>): void;
+    getMany(
+      keys: Buffer[],
+      options: { asBuffer: boolean; fillCache: boolean },
+      callback: Callback<(Buffer | undefined)[]>,
+    ): void;
     batch(): RocksChainedBatch;
     getProperty(name: string): string;
     iterator(options: {

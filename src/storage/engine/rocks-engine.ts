@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { RocksBinding, RocksChainedBatch, RocksIterator, RocksLevel } from 'level-rocksdb';
 import { assert, emptyBytes, RingraftError } from '../../base/index.js';
+import { BlockCacheAdmission } from './block-cache-admission.js';
 import { compactionDebtOf } from './compaction-debt.js';
 import { lowerCompactionPriority } from './compaction-priority.js';
 import { type DeletionSample, DeletionSampler } from './deletion-sampler.js';
@@ -182,12 +183,14 @@ class RocksEngine implements Engine {
   private level: RocksLevel | undefined;
   private batchPool: BatchPool | undefined;
   private readonly tableSyncer: TableSyncer;
+  private readonly cacheAdmission: BlockCacheAdmission;
 
   constructor(
     private readonly path: string,
     private readonly memory: EngineMemory,
   ) {
     this.tableSyncer = new TableSyncer(path);
+    this.cacheAdmission = new BlockCacheAdmission(memory.blockCacheBytes, () => this.numberOf('live-sst-files-size'));
   }
 
   private get db(): RocksBinding {
@@ -260,7 +263,8 @@ class RocksEngine implements Engine {
   }
 
   getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void {
-    this.db.getMany(keys as Buffer[], (error, values) => callback(error ?? undefined, values ?? []));
+    const options = { asBuffer: true, fillCache: this.cacheAdmission.admits(keys) };
+    this.db.getMany(keys as Buffer[], options, (error, values) => callback(error ?? undefined, values ?? []));
   }
 
   batch(): EngineBatch {

@@ -24,6 +24,16 @@ function runAsService(): void {
   if (![0, 1, 2].some(isatty)) process.on('SIGHUP', () => {});
 }
 
+/** 0 is V8's default. The module is loaded on demand, because most commands do not need it. */
+const setHeapGrowth = (percent: number): void =>
+  process.getBuiltinModule('node:v8').setFlagsFromString(`--heap-growing-percent=${percent}`);
+
+/**
+ * Buffers count towards the growth of the heap, so by default a backup causes a full collection for every few mebibytes.
+ * Each one occupies all cores of a small machine, and delays the nodes there.
+ */
+const largeBufferHeapGrowthPercent = 400;
+
 export async function main(): Promise<void> {
   const interrupt = new AbortController();
   let isInterruptTimeoutDisabled = false;
@@ -61,6 +71,11 @@ export async function main(): Promise<void> {
   const disableInterruptTimeout = (): void => {
     isInterruptTimeoutDisabled = true;
   };
+  let isHeapGrowthRaised = false;
+  const expectLargeBuffers = (): void => {
+    isHeapGrowthRaised = true;
+    setHeapGrowth(largeBufferHeapGrowthPercent);
+  };
   const adapters = {
     connect,
     connectApplication: connectForChanges,
@@ -74,9 +89,12 @@ export async function main(): Promise<void> {
     version,
     disableInterruptTimeout,
     runAsService,
+    expectLargeBuffers,
     beforeBrokenPipeExit,
     ...adapters,
   });
+  // V8 rejects a code cache that was saved under other flags.
+  if (isHeapGrowthRaised) setHeapGrowth(0);
   // A pending read of standard input would keep the process alive.
   if (interrupt.signal.aborted) process.stdin.destroy();
 }

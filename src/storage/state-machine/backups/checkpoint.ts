@@ -135,6 +135,11 @@ export class Checkpoint {
   /** Whether the base of the incremental backup was taken within `maxRecentBaseAgeMs`. */
   private isBaseRecent = false;
   private changedRanges: { since: number; keys: ReadonlyMap<BucketId, readonly ScanRange[]> | undefined } | undefined;
+  /**
+   * Reused until a part is complete. A paced chunk takes so long that a buffer of its own would survive the minor
+   * garbage collections, and cause a full one every second.
+   */
+  private lines: LineBuffer | undefined;
   private closePromise: Promise<void> | undefined;
 
   /** Must be called while the engine holds exactly the state to be captured. */
@@ -329,7 +334,9 @@ export class Checkpoint {
   ): Promise<CheckpointChunk> {
     const { engine, rateLimiter, clock } = this.deps;
     const deadlineMs = clock.nowMs() + maxChunkMs;
-    const lines = new LineBuffer();
+    this.lines ??= new LineBuffer();
+    const lines = this.lines;
+    lines.clear();
     let lastVisitedKey: Buffer | undefined;
     for (const { gte, lt, isOneKey = false } of ranges) {
       if (Buffer.compare(resumeKey, lt) >= 0) continue;
@@ -339,6 +346,7 @@ export class Checkpoint {
         const pairs: readonly EnginePair[] = await this.readPairs(startKey, lt, isOneKey ? 1 : pairsPerRead);
         await pairVerifier.verify(pairs);
         startKey = undefined;
+        const lengthBefore = lines.length;
         for (const pair of pairs) {
           const lineOrPromise = formatLine(pair, lines);
           const line = typeof lineOrPromise === 'object' ? await lineOrPromise : lineOrPromise;
@@ -352,10 +360,13 @@ export class Checkpoint {
         await pacer.pace();
         const readBytes = pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0);
         await rateLimiter.acquire(readBytes);
-        if (clock.nowMs() >= deadlineMs && startKey !== undefined) return toChunk(lines, startKey);
+        // A chunk that ends within a page costs a seek, and the rest of the page is read again.
+        const isNearlyFull = pairs.length > 1 && 2 * lines.length - lengthBefore > maxBytes;
+        if ((isNearlyFull || clock.nowMs() >= deadlineMs) && startKey !== undefined) return toChunk(lines, startKey);
         startKey = startKey === undefined || isOneKey ? undefined : keyAfter(startKey);
       }
     }
+    this.lines = undefined;
     return toChunk(lines, undefined);
   }
 
@@ -463,9 +474,9 @@ function rangesByBucket(keys: readonly Buffer[]): ReadonlyMap<BucketId, readonly
   return byBucket;
 }
 
-const toChunk = ({ lines, recordCount }: LineBuffer, lastKey: Buffer | undefined): CheckpointChunk => ({
-  lines,
-  records: recordCount,
+const toChunk = (buffer: LineBuffer, lastKey: Buffer | undefined): CheckpointChunk => ({
+  lines: buffer.copyLines(),
+  records: buffer.recordCount,
   next: lastKey?.toString('base64'),
 });
 

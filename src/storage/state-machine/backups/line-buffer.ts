@@ -1,5 +1,6 @@
 /** Collects the lines of one chunk of a checkpoint as bytes. */
 import { isUtf8 } from 'node:buffer';
+import { copyOfBytes } from '../../../base/index.js';
 import { layoutOf } from '../records/bucket-layouts.js';
 import { bucketOfDataKey, dataHeaderBytes, userKeyOfDataKey } from '../records/keys.js';
 import {
@@ -98,8 +99,15 @@ export class LineBuffer {
   length = 0;
   recordCount = 0;
 
-  get lines(): Buffer {
-    return this.bytes.subarray(0, this.length);
+  /** Returns a copy of the lines. */
+  copyLines(): Buffer {
+    return copyOfBytes(this.bytes.subarray(0, this.length));
+  }
+
+  /** Keeps the memory for the next chunk. */
+  clear(): void {
+    this.length = 0;
+    this.recordCount = 0;
   }
 
   add(line: string): void {

@@ -1,5 +1,4 @@
 /** Compression of backup files, on zlib's thread pool. */
-import { buffer } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { createGzip, gunzip } from 'node:zlib';
 
@@ -17,7 +16,7 @@ export const gzip = {
   /** Compresses piece by piece: a whole file at once takes a core from nodes on the same machine for too long. */
   begin(): GzipWriter {
     const stream = createGzip({ level: 4, chunkSize });
-    const compressed = buffer(stream);
+    const compressed = stream.toArray().then(Buffer.concat);
     return {
       write: (bytes) =>
         new Promise((resolve, reject) => stream.write(bytes, (error) => (error ? reject(error) : resolve()))),

@@ -72,6 +72,8 @@ export type CliDependencies = {
   disableInterruptTimeout?(): void;
   /** Makes the process ignore SIGHUP, unless it runs at a terminal. */
   runAsService?(): void;
+  /** Trades memory for fewer garbage collections until the command ends. */
+  expectLargeBuffers?(): void;
   /** Sets the work that the process finishes before it exits because standard output was closed. */
   beforeBrokenPipeExit?(cleanUp: () => Promise<void>): void;
   /** Streams the responses of a watch, starting at the resume token `since`, until the signal is aborted. */
@@ -193,6 +195,10 @@ export class Context {
   /** For a command that runs until it is stopped. systemd does not restart a service that SIGHUP has ended. */
   runAsService(): void {
     this.dependencies.runAsService?.();
+  }
+
+  expectLargeBuffers(): void {
+    this.dependencies.expectLargeBuffers?.();
   }
 
   beforeBrokenPipeExit(cleanUp: () => Promise<void>): void {

@@ -54,6 +54,23 @@ async function linesOf(
   }
 }
 
+test('a chunk ends with a page of the engine, and stays intact while the next ones are read', async (t) => {
+  const keys = Array.from({ length: 1200 }, (_, at) => `key-${at}`);
+  const fixture = await started(t, { commands: keys.map((key) => ({ key, value: 'v'.repeat(50) })) });
+  await takeCopy(fixture);
+  const read = (after?: string) =>
+    fixture.store.checkpoints.read(cut, testShard, { part: 'keys', after, decided: [] }, 65_000);
+  const first = await read();
+  const second = await read(first?.next);
+  const chunks = [first, second, await read(second?.next)];
+  t.deepEqual(
+    chunks.map((chunk) => chunk?.records),
+    [512, 512, 176],
+  );
+  const lines = chunks.flatMap((chunk) => `${chunk?.lines}`.trimEnd().split('\n'));
+  t.deepEqual(lines.map((line) => JSON.parse(line).key).sort(), keys.sort());
+});
+
 test('a copy holds the state at its barrier, in chunks of any size', async (t) => {
   const keys = Array.from({ length: 200 }, (_, at) => `key-${at}`);
   const fixture = await started(t, { commands: keys.map((key) => ({ key, value: `of ${key}` })) });

@@ -60,6 +60,7 @@ export const create: CliCommand = {
         '--consistency one is ignored, because the directory holds regular backups. Taking a regular backup',
       );
     }
+    context.expectLargeBuffers();
     const client = await context.connect();
     const { cluster } = context;
     const gauge = startProgressGauge(io, 'backup', 'shards');

@@ -33,6 +33,8 @@ export type BackupFile = {
   readonly sha256: string;
   /** The ids of the buckets that have lines in the file. */
   readonly buckets: readonly number[];
+  /** The shard of the file's first line, if known. It only decides the order of a restore. */
+  readonly firstShard?: number;
 };
 
 /**

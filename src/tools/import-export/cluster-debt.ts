@@ -20,10 +20,10 @@ export class ClusterDebtThrottle implements BulkThrottle {
   constructor(
     private readonly client: Pick<RingraftClient, 'map' | 'nodeStatus'>,
     private readonly clock: Clock,
-    signal?: AbortSignal,
+    signal: AbortSignal,
   ) {
     this.throttle = new DebtThrottle(clock, () => this.isAnyNodeBehind);
-    signal?.addEventListener('abort', () => this.throttle.close(), { once: true });
+    signal.addEventListener('abort', () => this.throttle.close(), { once: true });
   }
 
   acquire(bytes: number): Promise<void> {

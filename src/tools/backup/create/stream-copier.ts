@@ -55,6 +55,8 @@ export const decodeChunk = ({ records, next, isPacked = false }: CheckpointPiece
 /** A sequence of lines that is read page by page, and can be resumed at any cursor. */
 export type LineStream = {
   readonly name: StreamName;
+  /** Absent if the lines come from several shards. */
+  readonly shardId?: number;
   readonly read: (after: string | undefined) => Promise<LineChunk>;
 };
 
@@ -144,7 +146,7 @@ export class StreamCopier {
       cursors.set(stream.name, cursor);
       this.deps.onRecords(records, lines.length);
       await this.deps.rateLimiter?.acquire(lines.length);
-      const file = await writer.add(lines, records);
+      const file = await writer.add(lines, records, stream.shardId);
       if (file === undefined) continue;
       await this.progressFile.recordProgress(file, cursors);
       cursors.clear();
@@ -178,6 +180,7 @@ export const checkpointPartStream = (
   };
   return {
     name: `${shardId}/${part}`,
+    shardId,
     read: (after) => fetchChunk(deps, nodeId, { ...requestFields, after, decided }),
   };
 };

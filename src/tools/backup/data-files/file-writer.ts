@@ -15,6 +15,8 @@ class PendingFile {
   lineBytes = 0;
   records = 0;
 
+  constructor(readonly firstShard: number | undefined) {}
+
   add(lines: Buffer, records: number): Promise<void> {
     this.recordBuckets(lines.toString('latin1'));
     this.lineBytes += lines.length;
@@ -50,9 +52,9 @@ export class FileWriter {
   ) {}
 
   /** Appends lines. If they fill the current file, stores that file and returns its manifest entry. */
-  async add(lines: Buffer, records: number): Promise<BackupFile | undefined> {
+  async add(lines: Buffer, records: number, shardId?: number): Promise<BackupFile | undefined> {
     if (records === 0) return undefined;
-    this.pendingFile ??= new PendingFile();
+    this.pendingFile ??= new PendingFile(shardId);
     await this.pendingFile.add(lines, records);
     return this.pendingFile.lineBytes >= maxFileBytes ? this.finish() : undefined;
   }
@@ -62,7 +64,7 @@ export class FileWriter {
     const { pendingFile } = this;
     if (pendingFile === undefined) return undefined;
     this.pendingFile = undefined;
-    const { records, buckets } = pendingFile;
+    const { records, buckets, firstShard } = pendingFile;
     const bytes = await pendingFile.end();
     const name = this.nextFileName();
     await this.storage.put(filePathOf(this.id, name), bytes);
@@ -73,6 +75,7 @@ export class FileWriter {
       bytes: bytes.length,
       sha256: sha256Of(bytes),
       buckets: [...buckets].sort((a, b) => a - b),
+      ...(firstShard === undefined ? {} : { firstShard }),
     };
   }
 }

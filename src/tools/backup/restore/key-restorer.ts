@@ -16,7 +16,13 @@ import {
 import type { RingraftClient, Settled } from '../../../client/core/index.js';
 import { orderedCallsOf } from '../../../client/routing/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { featureLevelOf, type MapBucket, type RestoredKey, type Version } from '../../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  featureLevelOf,
+  type MapBucket,
+  type RestoredKey,
+  type Version,
+} from '../../../protocol/wire/index.js';
 import { ClusterDebtThrottle } from '../../import-export/index.js';
 import type { BackupChain } from '../chain.js';
 import { LatestLines } from '../data-files/latest-lines.js';
@@ -69,6 +75,16 @@ export async function raiseRevisionFloorAbove(
   if (outcome?.ok === false) throw outcome.error;
 }
 
+/**
+ * A backup copies several shards at a time, so their files alternate. That spreads a restore over the nodes of a large
+ * cluster. If every node holds every shard, it only makes each compaction rewrite all shards in progress.
+ */
+function inRestoreOrder(files: readonly BackupFile[], { shards }: ClusterMap): readonly BackupFile[] {
+  const nodeCount = new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId))).size;
+  if (shards.some(({ replicas }) => replicas.length < nodeCount)) return files;
+  return files.toSorted((a, b) => (a.firstShard ?? 0) - (b.firstShard ?? 0));
+}
+
 export type KeyRestorerDeps = {
   readonly client: RingraftClient;
   readonly clock: Clock;
@@ -98,7 +114,7 @@ export class KeyRestorer {
     private readonly targetBucketNames: BucketNamesById,
   ) {
     this.floor = revisionFloorOf(chain.newestLayer.manifest, deps.clock.wallMs());
-    this.debtThrottle = new ClusterDebtThrottle(deps.client, deps.clock);
+    this.debtThrottle = new ClusterDebtThrottle(deps.client, deps.clock, deps.signal);
   }
 
   /**
@@ -135,8 +151,10 @@ export class KeyRestorer {
   /** Restores the latest state of each key, reading the newest layer first. */
   async restore(): Promise<void> {
     const latestLines = new LatestLines(this.chain.length - 1);
+    const { map } = await this.deps.client.map();
     for await (const layer of this.chain.layers()) {
-      await mapConcurrent(filesWith(layer.manifest, 'keys', this.bucketIds), maxConcurrentFiles, async (file) => {
+      const files = inRestoreOrder(filesWith(layer.manifest, 'keys', this.bucketIds), map);
+      await mapConcurrent(files, maxConcurrentFiles, async (file) => {
         await this.restoreFile(await readLines(layer, file), (line) => latestLines.acceptIfLatest(line));
         this.deps.onFile(file);
       });

@@ -56,7 +56,7 @@ export async function putRecords(
     signal,
     merge: crdtKinds.find((kind) => kind === merge),
     holdsSiblings: merge === 'siblings',
-    debtThrottle: new ClusterDebtThrottle(client, clock),
+    debtThrottle: new ClusterDebtThrottle(client, clock, signal),
     wallMs: () => clock.wallMs(),
   });
   // `storeRecords` does not report an interruption as a failure, although keys are missing.

@@ -1,5 +1,6 @@
 /**
- * Goal: restores and snapshots slow down for an engine that is behind with its compactions, and still finish.
+ * Goal: restores and snapshots slow down for an engine that is behind with its compactions, and still finish. A restore
+ * chooses the order that causes the least compaction.
  * Method: the same work on a cluster without debt, and with one node whose engine is always behind.
  */
 import test from '#ava';
@@ -24,20 +25,47 @@ async function secondsOf(s: ClusterScenario, work: () => Promise<unknown>): Prom
   return (s.world.nowMs - startMs) / 1000;
 }
 
+async function startBackedUp(s: ClusterScenario) {
+  // zlib's threads do not run on the virtual clock.
+  Object.assign(gzip, syncGzip);
+  await startFilled(s);
+  const { raw: client, process } = s.client;
+  const store = new MemoryStorage(2 ** 24);
+  const { signal } = new AbortController();
+  const deps = { client, clock: process.clock, random: s.world.fork(), signal, onFile: () => {} };
+  await s.wait(createBackup({ ...deps, store, cluster: s.map.cluster, onProgress: () => {} }));
+  const chain = await findChain(store, undefined);
+  const restoreAs = (newBucketName: string) => () =>
+    s.wait(restoreBackup(deps, chain, { bucket: 'default', newBucketName, prefix: undefined, shouldReplace: false }));
+  return { chain, store, restoreAs };
+}
+
+for (const founders of [3, 4]) {
+  test(
+    `a restore into ${founders} nodes ${founders === 3 ? 'writes one shard after another' : 'alternates between shards'}`,
+    clusterScenario({ founders, shards: 2, seeds: [1] }, async (t, s) => {
+      const { chain, store, restoreAs } = await startBackedUp(s);
+      const { files } = chain.newestLayer.manifest;
+      const writtenShards = files.map(({ firstShard }) => firstShard);
+      const readShards: unknown[] = [];
+      const get = store.get.bind(store);
+      store.get = (path) => {
+        readShards.push(files.find(({ name }) => path.endsWith(name))?.firstShard);
+        return get(path);
+      };
+      await restoreAs('copy')();
+      t.notDeepEqual(writtenShards, [1, 1, 2, 2]);
+      t.deepEqual(readShards.slice(-files.length), founders === 3 ? [1, 1, 2, 2] : writtenShards);
+      t.is(await s.wait(s.client.raw.count('copy', {})), keyCount);
+    }),
+  );
+}
+
 test(
   'a restore of 20 MiB waits for any replica that is behind',
   clusterScenario({ shards: 2, seeds: [1] }, async (t, s) => {
-    // zlib's threads do not run on the virtual clock.
-    Object.assign(gzip, syncGzip);
-    await startFilled(s);
-    const { raw: client, process } = s.client;
-    const store = new MemoryStorage(2 ** 24);
-    const { signal } = new AbortController();
-    const deps = { client, clock: process.clock, random: s.world.fork(), signal, onFile: () => {} };
-    await s.wait(createBackup({ ...deps, store, cluster: s.map.cluster, onProgress: () => {} }));
-    const chain = await findChain(store, undefined);
-    const restoreAs = (newBucketName: string) => () =>
-      s.wait(restoreBackup(deps, chain, { bucket: 'default', newBucketName, prefix: undefined, shouldReplace: false }));
+    const { restoreAs } = await startBackedUp(s);
+    const { raw: client } = s.client;
 
     const fastSeconds = await secondsOf(s, restoreAs('fast'));
     s.node('n3').machine.compactionDebt = debt;

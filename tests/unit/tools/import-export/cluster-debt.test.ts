@@ -15,7 +15,7 @@ function fixture(...otherNodes: ('down' | 'silent')[]) {
   const clock = new VirtualClock();
   const counters = { compactionBehind: 1 };
   const client = clusterReporting(...otherNodes, aNode('n3', [], { counters }));
-  const throttle = new ClusterDebtThrottle(client, clock);
+  const throttle = new ClusterDebtThrottle(client, clock, new AbortController().signal);
   /** Returns the seconds that the writer was made to wait. */
   const write = async (batches: number, batchBytes = mebibyte): Promise<number> => {
     const startMs = clock.nowMs();

@@ -26,6 +26,7 @@ export * from './ordered-keys.js';
 export * from './pacing/background-pacer.js';
 export { Backoff } from './pacing/backoff.js';
 export * from './pacing/concurrency.js';
+export * from './pacing/core-gate.js';
 export * from './pacing/debt-throttle.js';
 export { QueueDelayEstimator } from './pacing/queue-delay.js';
 export { retryUntilAvailable } from './pacing/retry.js';

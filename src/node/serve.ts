@@ -62,6 +62,7 @@ import {
   packageVersion,
   readClusterId,
   SiblingMembership,
+  spareCoreProbe,
   startTracing,
   type Tracing,
 } from './daemon/index.js';
@@ -260,6 +261,7 @@ async function openStorage(
     files,
     onFailure: onFatal,
     freeBytes: async () => diskSpace.compactionSpaceBytes,
+    hasSpareCore: spareCoreProbe(),
   });
   const leaderlessStore = await LeaderlessStore.open(leaderlessNamespace(engine), {
     clock,

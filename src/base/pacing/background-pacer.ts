@@ -4,9 +4,11 @@
  *
  * Invariants:
  * 1. The event loop gets a turn after every slice, so a foreground operation waits for one slice at most.
- * 2. Foreground operations lengthen the pauses, but the work always keeps the minimum share of its priority.
+ * 2. Foreground operations lengthen the pauses, but the work keeps the minimum share of its priority. A
+ *    `CoreGate` can lower a larger share to its own minimum.
  */
 import { type Clock, pause } from '../clock.js';
+import type { CoreGate } from './core-gate.js';
 
 /** The work keeps the event loop for this long before it yields. */
 const workSliceMs = 1;
@@ -19,6 +21,8 @@ type PausePolicy = (workedMs: number, foregroundOperations: number, jobCount: nu
 
 /** About as long as a write takes, so that an operation that meets the work finishes without meeting it again. */
 const pauseMsPerOperation = 4;
+/** A `CoreGate` already makes a job wait while an operation runs, so the operation counts for less. */
+const gatedOperationWeight = 0.25;
 /** A long slice has probably waited for the disk or the network, and has not used the processor. */
 const maxPauseMs = 60;
 
@@ -40,6 +44,8 @@ const maxIdleMaintenancePauseMs = 20;
  */
 const maxBusyMaintenancePauseMs = 500;
 
+const postponedPauseMs = 200;
+
 const pausePolicyByPriority = {
   /** Sending snapshots, all of them together. Much of that time is spent waiting for the engine. */
   transfer: pausePolicyWithMinShare(0.5),
@@ -49,6 +55,8 @@ const pausePolicyByPriority = {
   backup: pausePolicyWithMinShare(0.2),
   /** Deleting a replica that has left the node. Deleting a key costs as much as sending it. */
   removal: pausePolicyWithMinShare(0.05),
+  /** The same while replicas move. It does not stop, because a move may be stuck. */
+  postponed: () => postponedPauseMs,
   /** Work that leaves even an idle node mostly free: a quarter of the time, and a tenth beside foreground operations. */
   maintenance: (workedMs, foregroundOperations) =>
     foregroundOperations === 0
@@ -70,13 +78,13 @@ export class BackgroundPacer implements Pacer {
   /** The part of the time since `resumedAtMs` in which the job did not work. */
   private waitedMs = 0;
   private lastForegroundCount: number;
-  private isContended = false;
 
   /** Without `foregroundCount`, the job gets the share of an idle node under any load. */
   constructor(
     private readonly clock: Clock,
     private readonly priority: Priority = 'maintenance',
     private readonly foregroundCount: ForegroundCounter = () => 0,
+    private readonly coreGate?: CoreGate,
     private readonly jobCount: () => number = () => 1,
   ) {
     this.lastForegroundCount = foregroundCount();
@@ -91,25 +99,21 @@ export class BackgroundPacer implements Pacer {
     this.waitedMs += waitedMs;
   }
 
-  /** Makes the next pause as long as under full load, for the sake of work that the foreground counter does not see. */
-  recordContention(): void {
-    this.isContended = true;
-  }
-
   async pace(): Promise<void> {
     const workedMs = this.clock.nowMs() - this.resumedAtMs - this.waitedMs;
     if (workedMs < workSliceMs) return;
     // Operations that arrive during a pause count towards the next one, so the pauses grow under a steady load.
     const foregroundCount = this.foregroundCount();
-    const foregroundOperations = this.isContended
-      ? Number.POSITIVE_INFINITY
-      : foregroundCount - this.lastForegroundCount;
+    const foregroundOperations = foregroundCount - this.lastForegroundCount;
     this.lastForegroundCount = foregroundCount;
-    this.isContended = false;
+    if (foregroundOperations > 0) this.coreGate?.recordForeground();
+    const coreGate = this.coreGate?.isActive === true ? this.coreGate : undefined;
     const pausePolicy: PausePolicy = pausePolicyByPriority[this.priority];
-    const pauseMs = pausePolicy(workedMs, foregroundOperations, this.jobCount()) - this.waitedMs;
+    const weightedOperations = foregroundOperations * (coreGate === undefined ? 1 : gatedOperationWeight);
+    const pauseMs = pausePolicy(workedMs, weightedOperations, this.jobCount()) - this.waitedMs;
     if (pauseMs > 0) await pause(this.clock, pauseMs);
     else await new Promise<void>((resolve) => this.clock.defer(resolve));
+    if (coreGate !== undefined) await coreGate.pass(workedMs, this.waitedMs + Math.max(0, pauseMs));
     this.resumedAtMs = this.clock.nowMs();
     this.waitedMs = 0;
   }
@@ -126,12 +130,14 @@ export class PacerGroup {
     private readonly clock: Clock,
     private readonly priority: Priority,
     private readonly foregroundCount: ForegroundCounter,
+    private readonly coreGate?: CoreGate,
   ) {}
 
   async run<T>(job: (pacer: BackgroundPacer) => Promise<T>): Promise<T> {
     this.jobCount++;
     try {
-      return await job(new BackgroundPacer(this.clock, this.priority, this.foregroundCount, () => this.jobCount));
+      const jobCount = (): number => this.jobCount;
+      return await job(new BackgroundPacer(this.clock, this.priority, this.foregroundCount, this.coreGate, jobCount));
     } finally {
       this.jobCount--;
     }

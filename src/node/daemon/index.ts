@@ -26,4 +26,5 @@ export { SiblingMembership } from './processes/sibling.js';
 export * from './restart-loop.js';
 export { scopedClock } from './scoped-clock.js';
 export * from './signals.js';
+export { spareCoreProbe } from './spare-cores.js';
 export { startTracing, type Tracing } from './tracing.js';

@@ -4,7 +4,14 @@
  * Invariant: what `apply` reports is visible to every read that starts afterwards.
  */
 
-import { type BucketId, bytesToMapKey, type IdRanges, type ShardId } from '../../base/index.js';
+import {
+  type BucketId,
+  bytesToMapKey,
+  CoreGate,
+  type IdRanges,
+  type ShardId,
+  type SpareCoreProbe,
+} from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { type CommandBatch, type FailoverLog, type KeyName, okCode } from '../../protocol/wire/index.js';
 import type { Configuration, RaftEntry, SnapshotMetadata } from '../../raft/index.js';
@@ -38,6 +45,8 @@ import { BucketViews } from './views/bucket-views.js';
 export type StateMachineOptions = KeyStoreOptions & {
   /** The memory for the eviction orders of buckets. Defaults to the size of the cache. */
   readonly evictionOrderBytes?: number;
+  /** If absent, background work never waits for a core. */
+  readonly hasSpareCore?: SpareCoreProbe | undefined;
 };
 
 export type ShardIndexQuery = Omit<FindQuery, 'hasAppliedSinceStart' | 'isWrittenSinceStart'> &
@@ -49,6 +58,8 @@ export class StateMachine extends KeyStore {
   readonly oldValueBudget: OldValueBudget;
   readonly splitter: Splitter;
   readonly digests: Digests;
+  /** Shared by the node's snapshots, backups and removals. */
+  readonly coreGate: CoreGate | undefined;
   /** The checkpoints for backups. */
   readonly checkpoints: Checkpoints;
   readonly bucketViews: BucketViews;
@@ -90,7 +101,10 @@ export class StateMachine extends KeyStore {
       new VersionReader({ ...deps, recentVersions: this.recentVersions, shardOf }),
     );
     this.bucketViews = backgroundTasks.add(new BucketViews(this.scanDeps, writePipeline, shardOf));
-    this.checkpoints = backgroundTasks.add(new Checkpoints({ ...deps, changeRing: this.changeRing }));
+    this.coreGate = options.hasSpareCore && new CoreGate(clock, options.hasSpareCore);
+    this.checkpoints = backgroundTasks.add(
+      new Checkpoints({ ...deps, changeRing: this.changeRing, coreGate: this.coreGate }),
+    );
     this.digests = backgroundTasks.add(new Digests(deps));
     this.quotaTallies = backgroundTasks.add(new QuotaTallies({ ...deps, evictionOrderBytes }));
     this.indexes = backgroundTasks.add(new IndexReconciler({ ...deps, knownIndexes: this.knownIndexes }));

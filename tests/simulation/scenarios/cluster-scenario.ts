@@ -30,6 +30,7 @@ export type ClusterScenarioOptions = Pick<SimClusterOptions, 'locationOf'> & {
   readonly replication?: number;
   readonly management?: Partial<ClusterSettings>;
   readonly limits?: Partial<SimNodeSettings['limits']>;
+  readonly cpu?: SimNodeSettings['cpu'];
   readonly seeds?: readonly number[];
 };
 
@@ -55,6 +56,7 @@ export class ClusterScenario extends BaseScenario {
       replication = 3,
       management = {},
       limits = {},
+      cpu,
       ...otherOptions
     }: ClusterScenarioOptions,
   ) {
@@ -65,6 +67,7 @@ export class ClusterScenario extends BaseScenario {
       limits: { ...defaultHostLimits, ...limits },
       segmentBytes: 256 * 1024,
       cacheBytes: 100_000,
+      cpu,
     };
     const options = { founders, spares, shards, replication, settings, ...otherOptions };
     this.options = { ...options, management: { downAfterMs: 4000, ...management } };

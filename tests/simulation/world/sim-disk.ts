@@ -71,6 +71,8 @@ export class SimMachine {
   readonly engine: MemoryEngine;
   /** What the engine reports. It has no compactions of its own. */
   compactionDebt: CompactionDebt | undefined;
+  /** The time that a lookup in the engine takes. */
+  engineLookupMs = 0;
   readonly valueDisk: ValueDisk;
   private stagedSnapshots = new Map<string, Buffer>();
   /** The content of `identity.json`. */
@@ -343,6 +345,11 @@ export class SimMachine {
     return {
       ...engine,
       compactionDebt: () => this.compactionDebt,
+      getMany: (keys, callback) =>
+        engine.getMany(keys, (error, values) => {
+          if (this.engineLookupMs === 0) callback(error, values);
+          else this.after(this.engineLookupMs, () => callback(error, values));
+        }),
       batch: (): EngineBatch => {
         const batch = engine.batch();
         let bytes = 0;

@@ -251,12 +251,14 @@ export class SimNode {
     const openedWal = mutationHooks.wal(await openWal(this.machine.disk, log));
     const wal = this.deps.managed?.observeLog(this.id, openedWal) ?? openedWal;
     const files = this.machine.files;
+    const { cpu } = this.deps.settings;
     const store = await StateMachine.open(engine, {
       clock,
       cacheBytes,
       files,
       onFailure: onFatal,
       pending: pendingLimits,
+      hasSpareCore: cpu && (() => !cpu.isContended),
       ...(sessions === undefined ? {} : { sessions }),
       ...(changeBytes === undefined ? {} : { changeBytes }),
       ...upkeep,

@@ -84,17 +84,11 @@ test('a wait for the other end of a transfer counts as a pause, not as work', as
 });
 
 /** The percentage of the time in which concurrent jobs of 1 ms slices worked. */
-async function percentOf(
-  priority: 'snapshot' | 'removal',
-  { isBusy = false, isContended = false, jobs = 1 } = {},
-): Promise<number> {
+async function percentOf(priority: 'snapshot' | 'removal', { isBusy = false, jobs = 1 } = {}): Promise<number> {
   const slices = 100;
   const clock = new VirtualClock();
   const pacer = new BackgroundPacer(clock, priority, () => (isBusy ? 10 * clock.nowMs() : 0));
-  const turns = new TurnQueue(() => {
-    if (isContended) pacer.recordContention();
-    return pacer.pace();
-  });
+  const turns = new TurnQueue(() => pacer.pace());
   const runJob = (): Promise<void> =>
     turns.run(async (turn) => {
       for (let slice = 0; slice < slices; slice++) {
@@ -106,10 +100,9 @@ async function percentOf(
   return Math.round((100 * jobs * slices) / clock.nowMs());
 }
 
-test('a removal takes all the time of an idle node, and a twentieth beside clients or other contention', async (t) => {
+test('a removal takes all the time of an idle node, and a twentieth beside clients', async (t) => {
   t.is(await percentOf('removal'), 100);
   t.is(await percentOf('removal', { isBusy: true }), 5);
-  t.is(await percentOf('removal', { isContended: true }), 5);
 });
 
 test('a snapshot takes all the time of an idle node, and keeps a fifth of a busy one', async (t) => {

@@ -288,11 +288,11 @@ export class Replicas {
     const foregroundActivity = (): number =>
       deps.store.foregroundActivity() + (deps.leaderlessStore?.foregroundActivity() ?? 0);
     const urgentPacer = new BackgroundPacer(deps.clock, 'snapshot', foregroundActivity);
-    const pacer = new BackgroundPacer(deps.clock, 'removal', foregroundActivity);
+    const pacer = new BackgroundPacer(deps.clock, 'removal', foregroundActivity, deps.store.coreGate);
+    const postponedPacer = new BackgroundPacer(deps.clock, 'postponed');
     return new TurnQueue(() => {
       if (this.isRemovalBlockingWork) return urgentPacer.pace();
-      if (deps.localMap.current.shards.some(isMoving)) pacer.recordContention();
-      return pacer.pace();
+      return (deps.localMap.current.shards.some(isMoving) ? postponedPacer : pacer).pace();
     });
   }
 

@@ -11,6 +11,7 @@
  */
 import {
   BackgroundPacer,
+  type CoreGate,
   type ForegroundCounter,
   messageOf,
   type Pacer,
@@ -48,6 +49,7 @@ export type SnapshotReceiverDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
   readonly foregroundActivity: ForegroundCounter;
+  readonly coreGate: CoreGate | undefined;
   /** A counter that rises while this node installs snapshots or clears space for them. */
   readonly installProgressCounter: () => number;
   /** Starts a preload, or returns undefined if the replica's snapshot must be staged. */
@@ -76,7 +78,7 @@ export class SnapshotReceiver {
   stagedBytes = 0;
 
   constructor(private readonly deps: SnapshotReceiverDeps) {
-    this.pacer = new BackgroundPacer(deps.clock, 'snapshot', deps.foregroundActivity);
+    this.pacer = new BackgroundPacer(deps.clock, 'snapshot', deps.foregroundActivity, deps.coreGate);
     this.idleSinceMs = deps.clock.nowMs();
   }
 

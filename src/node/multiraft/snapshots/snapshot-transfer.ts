@@ -131,12 +131,13 @@ export class SnapshotTransfer {
       // A single record may exceed a chunk. The stored responses to a shard's clients can take many megabytes.
       for (let offset = 0; offset < sourceChunk.length; offset += maxBytes) {
         const chunk = sourceChunk.subarray(offset, offset + maxBytes);
-        await pacer.pace();
         const waitStartMs = clock.nowMs();
         await bandwidthLimiter.acquire(chunk.length);
         await this.waitForAcks(windowChunks - 1);
         pacer.recordWait(clock.nowMs() - waitStartMs);
         this.sendStep('chunk', ++sequence, chunk);
+        // The pause comes before the next read, which would otherwise compete with the receiver on a shared machine.
+        await pacer.pace();
       }
     }
     await this.waitForAcks(0);

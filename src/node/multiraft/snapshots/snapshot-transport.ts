@@ -80,7 +80,7 @@ export class SnapshotTransport {
 
   constructor(private readonly deps: SnapshotTransportDeps) {
     this.bandwidthLimiter = new TokenBucket(deps.clock, deps.localMap.current.settings.snapshotBytesPerSecond);
-    this.pacers = new PacerGroup(deps.clock, 'transfer', this.foregroundActivity);
+    this.pacers = new PacerGroup(deps.clock, 'transfer', this.foregroundActivity, deps.store.coreGate);
     this.receiver = new SnapshotReceiver({
       clock: deps.clock,
       logger: deps.logger,
@@ -88,6 +88,7 @@ export class SnapshotTransport {
       ...(deps.diskSpace === undefined ? {} : { diskSpace: deps.diskSpace }),
       groups: deps.groups,
       foregroundActivity: this.foregroundActivity,
+      coreGate: deps.store.coreGate,
       installProgressCounter: () => deps.store.stateReplacer.completedWorkSlices,
       startPreload: (group) => this.startPreload(group),
       prepareRange: (group, arcEnd) => this.prepareRange(group, arcEnd),

@@ -8,7 +8,15 @@
  * 2. Checkpoints pin space in the engine, so they are bounded: at most `maxCuts` cuts are kept, and a cut is released
  *    after `maxIdleMs` without a request.
  */
-import { type Clock, messageOf, PacerGroup, type ShardId, type Timer, TokenBucket } from '../../../base/index.js';
+import {
+  type Clock,
+  type CoreGate,
+  messageOf,
+  PacerGroup,
+  type ShardId,
+  type Timer,
+  TokenBucket,
+} from '../../../base/index.js';
 import type { Barrier, CheckpointFacts } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
@@ -36,6 +44,7 @@ export type CheckpointsDeps = {
   readonly changeRing: ChangeRing;
   /** A counter that rises with foreground reads and writes. */
   readonly foregroundActivity: () => number;
+  readonly coreGate: CoreGate | undefined;
 };
 
 export class Checkpoints {
@@ -49,7 +58,7 @@ export class Checkpoints {
 
   constructor(private readonly deps: CheckpointsDeps) {
     this.rateLimiter = new TokenBucket(deps.clock, defaultBytesPerSecond);
-    this.pacers = new PacerGroup(deps.clock, 'backup', deps.foregroundActivity);
+    this.pacers = new PacerGroup(deps.clock, 'backup', deps.foregroundActivity, deps.coreGate);
   }
 
   /** Sets the maximum read rate of all checkpoints together. */

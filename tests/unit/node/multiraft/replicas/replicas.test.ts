@@ -261,7 +261,7 @@ test('a removal gives way to a move, unless that move brings the shard back', as
     return clock.nowMs() - startedMs;
   };
   t.is(await pauseMsWith(elsewhere), 0);
-  t.is(await pauseMsWith(mapWith(aMapShard(arc, [n4, n2], { leaving: [n3] }), 4)), 19);
+  t.is(await pauseMsWith(mapWith(aMapShard(arc, [n4, n2], { leaving: [n3] }), 4)), 200);
   t.is(await pauseMsWith(mapWith(aMapShard(arc, [n1, n4, n2], { leaving: [n3] }), 5)), 0);
 });
 
@@ -323,7 +323,7 @@ for (const [what, beginWaiting] of Object.entries(waitsForRemoval)) {
       return clock.nowMs() - startedMs;
     };
     await pauseMs();
-    t.is(await pauseMs(), 19);
+    t.is(await pauseMs(), 200);
     beginWaiting(fixture);
     t.is(await pauseMs(), 0);
   });

@@ -11,6 +11,15 @@ export const asBuffer = (bytes: Uint8Array): Buffer =>
 /** Up to this length a loop is faster than a call of native code. */
 export const maxLoopCopyBytes = 32;
 
+/** Like `Buffer.equals`, but faster for short input, as most keys and all ids are. */
+export function areBytesEqual(left: Buffer, right: Buffer): boolean {
+  const { length } = left;
+  if (length !== right.length) return false;
+  if (length > maxLoopCopyBytes) return left.equals(right);
+  for (let index = length - 1; index >= 0; index--) if (left[index] !== right[index]) return false;
+  return true;
+}
+
 /** Like `Buffer.from`, but faster for short ASCII text, as most keys are. */
 export function utf8Bytes(text: string): Buffer {
   if (text.length > maxLoopCopyBytes) return Buffer.from(text);

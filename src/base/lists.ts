@@ -58,3 +58,46 @@ export function lowerBound<Element>(sorted: readonly Element[], isBelow: (elemen
   }
   return low;
 }
+
+/** Concatenates two lists, without a copy if one is empty. For the hot path, where a spread would reserve 17 more slots. */
+export function concatLists<First, Second = First>(
+  first: readonly First[],
+  second: readonly Second[],
+): readonly (First | Second)[] {
+  if (second.length === 0) return first;
+  if (first.length === 0) return second;
+  const items = new Array<First | Second>(first.length + second.length);
+  for (let i = 0; i < first.length; i++) items[i] = first[i] as First;
+  for (let i = 0; i < second.length; i++) items[first.length + i] = second[i] as Second;
+  return items;
+}
+
+/** Like `flatMap`, which is slow, but without a copy for a single item. */
+export const flatMapLists = <Item, Result>(
+  items: readonly Item[],
+  listOf: (item: Item) => readonly Result[],
+): readonly Result[] => (items.length === 1 ? listOf(items[0] as Item) : items.flatMap(listOf));
+
+/** Up to this length, comparing all pairs of a list is faster than building a `Map`. */
+const maxPairwiseItems = 8;
+
+/**
+ * Keeps the last of each group of equal items, at the position of the first. `isSame` must hold exactly for the items
+ * with the same `idOf`.
+ */
+export function distinctItems<Item>(
+  items: readonly Item[],
+  isSame: (left: Item, right: Item) => boolean,
+  idOf: (item: Item) => string,
+): readonly Item[] {
+  if (items.length > maxPairwiseItems) return [...new Map(items.map((item) => [idOf(item), item])).values()];
+  const distinct = items.slice();
+  let count = 0;
+  for (const item of items) {
+    let index = 0;
+    while (index < count && !isSame(distinct[index] as Item, item)) index++;
+    distinct[index] = item;
+    if (index === count) count++;
+  }
+  return count === items.length ? items : distinct.slice(0, count);
+}

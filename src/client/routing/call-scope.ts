@@ -9,7 +9,9 @@ export class CallScope implements Cancellable {
   isCancelled = false;
   /** Becomes 'unknown' when a write of the scope has succeeded, or has ended without a known outcome. */
   happened: Happened = 'no';
-  private readonly cancelCallbacks = new Set<() => void>();
+  /** Most scopes have one callback at a time, and so need no `Set`. */
+  private firstCallback: (() => void) | undefined = undefined;
+  private laterCallbacks: Set<() => void> | undefined = undefined;
 
   /** Throws once the scope is cancelled. */
   throwIfCancelled(): void {
@@ -18,17 +20,23 @@ export class CallScope implements Cancellable {
 
   /** `cancel` is called if the scope is cancelled before `removeCancelCallback`. */
   addCancelCallback(cancel: () => void): void {
-    this.cancelCallbacks.add(cancel);
+    if (this.firstCallback === undefined && this.laterCallbacks === undefined) this.firstCallback = cancel;
+    else if (cancel !== this.firstCallback) this.laterCallbacks = (this.laterCallbacks ?? new Set()).add(cancel);
   }
 
   removeCancelCallback(cancel: () => void): void {
-    this.cancelCallbacks.delete(cancel);
+    if (cancel === this.firstCallback) this.firstCallback = undefined;
+    else this.laterCallbacks?.delete(cancel);
   }
 
   cancel(): Happened {
     this.isCancelled = true;
-    for (const cancel of this.cancelCallbacks) cancel();
-    this.cancelCallbacks.clear();
+    // A callback that is added from now on goes into the `Set`, so that it is called too.
+    this.laterCallbacks ??= new Set();
+    this.firstCallback?.();
+    this.firstCallback = undefined;
+    for (const cancel of this.laterCallbacks) cancel();
+    this.laterCallbacks.clear();
     return this.happened;
   }
 }

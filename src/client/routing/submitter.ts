@@ -1,9 +1,10 @@
 /** Prepares operations for the pipeline, and runs those that are steps of a longer call. */
+import type { RingraftError } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { BusRuntime } from '../../protocol/transport/index.js';
-import { hasWriteFlags, type Operation, OperationKind } from '../../protocol/wire/index.js';
+import { hasWriteFlags, type Operation, OperationKind, type OperationResult } from '../../protocol/wire/index.js';
 import { attachTrace, checkSize, checkTimeout, type TraceSource } from '../core/index.js';
-import { cancelledError } from './call-scope.js';
+import { type CallScope, cancelledError } from './call-scope.js';
 import { prepareForLevel } from './cluster-map/feature-gates.js';
 import type { RoutingTable } from './cluster-map/routing-table.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
@@ -22,6 +23,42 @@ export type SubmitterDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
 };
 
 type OperationTiming = Pick<PendingOperation, 'deadlineMs' | 'timeoutMs'>;
+
+/** Settles the promise of one step, and records in the step's scope whether it may have happened. */
+class StepSink implements OutcomeSink {
+  private cancel: (() => void) | undefined = undefined;
+
+  constructor(
+    private readonly deps: SubmitterDeps,
+    readonly scope: CallScope | undefined,
+    private readonly resolve: (result: OperationResult | Promise<OperationResult>) => void,
+    private readonly reject: (error: Error) => void,
+  ) {}
+
+  cancelWithScope(pending: PendingOperation): void {
+    if (this.scope === undefined) return;
+    this.cancel = () => this.fail(pending, cancelledError(this.deps.pipeline.cancel(pending)));
+    this.scope.addCancelCallback(this.cancel);
+  }
+
+  succeed({ isWrite }: PendingOperation, result: OperationResult): void {
+    this.leaveScope(isWrite);
+    this.resolve(result);
+  }
+
+  fail({ operation, deadlineMs }: PendingOperation, error: RingraftError): void {
+    this.leaveScope(error.happened === 'unknown');
+    if (!isUniqueCheckMissing(error) || operation.stamp !== undefined) this.reject(error);
+    else this.resolve(this.deps.uniqueWrites().write(operation, deadlineMs, undefined, this.scope));
+  }
+
+  private leaveScope(mayHaveHappened: boolean): void {
+    const { scope, cancel } = this;
+    if (scope === undefined) return;
+    if (cancel !== undefined) scope.removeCancelCallback(cancel);
+    if (mayHaveHappened) scope.happened = 'unknown';
+  }
+}
 
 export class Submitter {
   constructor(private readonly deps: SubmitterDeps) {}
@@ -45,23 +82,9 @@ export class Submitter {
     return new Promise((resolve, reject) => {
       scope?.throwIfCancelled();
       checkTimeout(timeoutMs);
-      const cancel = (): void => sink.fail(pending, cancelledError(pipeline.cancel(pending)));
-      const sink: OutcomeSink = {
-        scope,
-        succeed({ isWrite }, result) {
-          scope?.removeCancelCallback(cancel);
-          if (scope !== undefined && isWrite) scope.happened = 'unknown';
-          resolve(result);
-        },
-        fail({ deadlineMs }, error) {
-          scope?.removeCancelCallback(cancel);
-          if (scope !== undefined && error.happened === 'unknown') scope.happened = 'unknown';
-          if (!isUniqueCheckMissing(error) || operation.stamp !== undefined) reject(error);
-          else resolve(uniqueWrites().write(operation, deadlineMs, undefined, scope));
-        },
-      };
+      const sink = new StepSink(this.deps, scope, resolve, reject);
       const pending = this.prepare(operation, { deadlineMs: clock.nowMs() + timeoutMs, timeoutMs }, sink, false);
-      scope?.addCancelCallback(cancel);
+      sink.cancelWithScope(pending);
       uniqueWrites().submit(pending, pipeline);
     });
   };

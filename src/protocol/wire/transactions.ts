@@ -4,7 +4,7 @@
  * throw BAD_REQUEST for malformed input. Decoded bytes are views of the input.
  */
 
-import { type BucketId, bytesToMapKey } from '../../base/index.js';
+import { areBytesEqual, type BucketId, bytesToMapKey } from '../../base/index.js';
 import { messages } from '../proto/index.js';
 import { decode, encode, typedCodec } from './codecs/message-codec.js';
 import type { OperationKind } from './operations.js';
@@ -38,6 +38,9 @@ export type KeyName = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /** A key with its bucket, as one string. */
 export const keyIdOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${bytesToMapKey(key)}`;
+
+export const isSameKey = (left: KeyName, right: KeyName): boolean =>
+  left.bucketId === right.bucketId && areBytesEqual(left.key, right.key);
 
 export type StepComparison = KeyName & {
   readonly part: ComparedPart;

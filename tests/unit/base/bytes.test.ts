@@ -3,7 +3,7 @@
  * byte values at which a carry or a range end can go wrong.
  */
 import test from '#ava';
-import { keyAfter, prefixEnd, utf8Bytes } from '../../../src/base/index.js';
+import { areBytesEqual, keyAfter, prefixEnd, utf8Bytes } from '../../../src/base/index.js';
 
 const bytes = [0x00, 0x01, 0xfe, 0xff];
 const longer = (keys: readonly Buffer[]): Buffer[] =>
@@ -33,5 +33,14 @@ test('the range from a key to its successor contains only that key', (t) => {
 test('utf8Bytes encodes short and long text as Buffer.from does', (t) => {
   for (const last of ['', '\x7f', '\x80', 'é', '😀', '\ud800']) {
     for (const text of [last, `key${last}`, last.padStart(40, 'k')]) t.deepEqual(utf8Bytes(text), Buffer.from(text));
+  }
+});
+
+test('areBytesEqual notices a difference in the length or in any byte', (t) => {
+  for (const length of [0, 1, 8, 32, 33]) {
+    const zeros = Buffer.alloc(length);
+    t.true(areBytesEqual(zeros, Buffer.alloc(length)));
+    t.false(areBytesEqual(zeros, Buffer.alloc(length + 1)));
+    for (let at = 0; at < length; at++) t.false(areBytesEqual(zeros, Buffer.alloc(length).fill(1, at, at + 1)));
   }
 });

@@ -57,6 +57,9 @@ class KeyQueue {
   }
 }
 
+/** Whether the queue was created for the call that is being added. */
+const isNew = ({ waiting }: KeyQueue): boolean => waiting === undefined;
+
 function queuesOf({ keyQueues }: Call): readonly KeyQueue[] {
   if (keyQueues === undefined) return [];
   return keyQueues instanceof KeyQueue ? [keyQueues] : (keyQueues as KeyQueue[]);
@@ -93,6 +96,11 @@ export class KeyQueues {
     if (isMultiKey(access)) {
       const queues = access.map((keyAccess) => this.queueOf(keyAccess));
       call.keyQueues = queues;
+      if (queues.every(isNew)) {
+        this.grantTurnOnAllKeys(call, call);
+        this.onTurn(call, false);
+        return;
+      }
       for (const queue of queues) this.enqueue(queue, call);
       if (this.tryGrantTurnOnAllKeys(call, call)) this.onTurn(call, false);
       return;
@@ -250,11 +258,10 @@ export class KeyQueues {
   /** Gives a multi-key call its turn, if it is next on all its keys. */
   private tryGrantTurnOnAllKeys(call: Call, turn: CallTurn): boolean {
     const queues = queuesOf(call);
-    const accessAt = (index: number): KeyAccess => (call.access as readonly KeyAccess[])[index] as KeyAccess;
-    const isExclusive = (index: number): boolean =>
-      accessAt(index).isWrite || this.abandonedWrites.has(accessAt(index));
+    const access = call.access as readonly KeyAccess[];
     const isNext = (queue: KeyQueue, index: number): boolean =>
-      queue.head === call && (queue.permits(isExclusive(index)) || queue.exclusiveTurn === turn);
+      queue.head === call &&
+      (queue.permits(this.isExclusive(access[index] as KeyAccess)) || queue.exclusiveTurn === turn);
     const startIndex = this.blockedKeyIndex.get(call) ?? 0;
     for (let checkedCount = 0; checkedCount < queues.length; checkedCount++) {
       const index = (startIndex + checkedCount) % queues.length;
@@ -262,12 +269,24 @@ export class KeyQueues {
       if (index !== startIndex) this.blockedKeyIndex.set(call, index);
       return false;
     }
+    this.grantTurnOnAllKeys(call, turn);
+    return true;
+  }
+
+  private grantTurnOnAllKeys(call: Call, turn: CallTurn): void {
+    const queues = queuesOf(call);
     call.state = CallState.Ready;
-    for (const [index, queue] of queues.entries()) {
+    for (let index = 0; index < queues.length; index++) {
+      const queue = queues[index] as KeyQueue;
+      const access = (call.access as readonly KeyAccess[])[index] as KeyAccess;
+      if (call.bulkGroup === undefined) queue.hasWaitingSingleCall = true;
       queue.waiting?.shift();
-      queue.grantTurn(call, accessAt(index).isWrite, isExclusive(index) ? turn : undefined);
+      queue.grantTurn(call, access.isWrite, this.isExclusive(access) ? turn : undefined);
       if (queue.head !== undefined) this.changedQueues.push(queue);
     }
-    return true;
+  }
+
+  private isExclusive(access: KeyAccess): boolean {
+    return access.isWrite || this.abandonedWrites.has(access);
   }
 }

@@ -2,11 +2,12 @@
  * Converts a transaction request to its wire form. The request must have passed `checkTransaction`.
  */
 
-import { emptyBytes, RingraftError, toStoredKey, userKeyOf } from '../../../base/index.js';
+import { concatLists, distinctItems, emptyBytes, RingraftError, toStoredKey, userKeyOf } from '../../../base/index.js';
 import { applyWriteFlags } from '../../../protocol/operations/index.js';
 import {
   ComparedPart,
   ComparisonOperator,
+  isSameKey,
   type KeyName,
   keyIdOf,
   type MapBucket,
@@ -137,7 +138,7 @@ const isWrite = ({ kind }: TransactionOperation): boolean => kind !== OperationK
 
 /** Refuses two writes of one key. All operations see the state before the transaction, so they have no order. */
 function refuseDuplicateWrites(operations: readonly TransactionOperation[]): void {
-  if (operations.length < 2) return;
+  if (operations.length < 2 || distinctItems(operations, isSameKey, keyIdOf).length === operations.length) return;
   const writtenKeys = new Set<string>();
   for (const operation of operations) {
     if (!isWrite(operation)) continue;
@@ -157,7 +158,7 @@ export function resolveTransaction(request: TransactionRequest, resolveBucket: B
   refuseDuplicateWrites(elseDo);
   if (request.receipt !== undefined)
     return withReceipt({ comparisons, thenDo, elseDo }, request.receipt, resolveBucket);
-  const allOperations = [...thenDo, ...elseDo];
+  const allOperations = concatLists(thenDo, elseDo);
   const primaryKey = allOperations.find(isWrite) ?? allOperations[0] ?? comparisons[0];
   if (primaryKey === undefined) throw badRequest('a transaction requires at least one comparison or operation');
   return { comparisons, thenDo, elseDo, primaryKey: { bucketId: primaryKey.bucketId, key: primaryKey.key } };

@@ -106,15 +106,17 @@ export function transactionResultOf(
     const [failedOutcome] = outcomes as readonly [OperationOutcome];
     throw errorOfOutcome(branchOperations[failedOutcome.place], failedOutcome);
   }
-  const outcomesByPosition = new Map(outcomes.map((outcome) => [outcome.place, outcome]));
-  const receipt = outcomesByPosition.get(receiptPosition)?.value;
+  const receipt = outcomes.findLast(({ place }) => place === receiptPosition)?.value;
   if ((receipt === undefined) !== (request.receipt === undefined)) throw requestIdReusedError();
   if (receipt !== undefined) {
-    const receiptRevision = outcomesByPosition.get(0)?.revision ?? 0;
+    const receiptRevision = outcomes.findLast(({ place }) => place === 0)?.revision ?? 0;
     return { succeeded, results: [], receipt, ...(receiptRevision > 0 && { receiptRevision }) };
   }
+  const outcomesByPosition = new Array<OperationOutcome | undefined>(branchOperations.length);
+  for (const outcome of outcomes)
+    if (outcome.place < branchOperations.length) outcomesByPosition[outcome.place] = outcome;
   const results = branchOperations.map((operation, place) => {
-    const outcome = outcomesByPosition.get(place);
+    const outcome = outcomesByPosition[place];
     if (outcome === undefined) throw requestIdReusedError();
     return outcomeOf(operation, outcome, bucket);
   });

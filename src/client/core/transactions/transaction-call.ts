@@ -1,5 +1,5 @@
 /** A transaction with a checked and captured request. */
-import { bytesToMapKey } from '../../../base/index.js';
+import { areBytesEqual, bytesToMapKey, concatLists, distinctItems } from '../../../base/index.js';
 import type { TransactionScope } from '../../../protocol/wire/index.js';
 import { Call, type KeyAccess } from '../calls/call.js';
 import { transactionIdempotencyKey } from '../calls/repeated-writes.js';
@@ -19,6 +19,11 @@ type Forwardable = { readonly [forwardedOption]?: { readonly isResent: boolean }
 
 type KeyedPart = { readonly bucket?: string | undefined; readonly key: Key; readonly value?: Key | undefined };
 
+const isWriteAccess = ({ isWrite }: KeyAccess): boolean => isWrite;
+const hasSameKey = (left: KeyAccess, right: KeyAccess): boolean =>
+  left.bucket === right.bucket && areBytesEqual(left.key, right.key);
+const keyIdOfAccess = ({ bucket, key }: KeyAccess): string => `${bucket} ${bytesToMapKey(key)}`;
+
 export class TransactionCall extends Call {
   readonly access: readonly KeyAccess[];
   readonly bytes: number;
@@ -35,18 +40,18 @@ export class TransactionCall extends Call {
     protected readonly reject: (error: Error) => void,
   ) {
     super(timeoutMs);
-    const keys = new Map<string, KeyAccess>();
     let bytes = 0;
-    const addAccess = (part: KeyedPart, isWrite: boolean): void => {
-      const access = { bucket: part.bucket ?? bucket, key: toBytes(part.key, 'key'), isWrite };
-      const name = `${access.bucket} ${bytesToMapKey(access.key)}`;
-      if (isWrite || !keys.has(name)) keys.set(name, access);
-      bytes += access.key.length + (part.value?.length ?? 0) + partOverheadBytes;
+    const accessOf = (part: KeyedPart, isWrite: boolean): KeyAccess => {
+      const key = toBytes(part.key, 'key');
+      bytes += key.length + (part.value?.length ?? 0) + partOverheadBytes;
+      return { bucket: part.bucket ?? bucket, key, isWrite };
     };
-    for (const comparison of request.if ?? []) addAccess(comparison, false);
-    for (const operation of [...(request.do ?? []), ...(request.else ?? [])])
-      addAccess(operation, operation.op !== 'get');
-    this.access = unorderedOption in options ? [] : [...keys.values()];
+    const compared = (request.if ?? []).map((comparison) => accessOf(comparison, false));
+    const used = concatLists(request.do ?? [], request.else ?? []).map((part) => accessOf(part, part.op !== 'get'));
+    // The last access of a key counts, and that must be its write if it has one.
+    const writesLast = used.every(isWriteAccess) ? used : concatLists(used, used.filter(isWriteAccess));
+    this.access =
+      unorderedOption in options ? [] : distinctItems(concatLists(compared, writesLast), hasSameKey, keyIdOfAccess);
     this.bytes = bytes;
   }
 

@@ -84,9 +84,14 @@ export class LevelWait {
     feature: Feature,
     submit: (operation: Operation, timeoutMs: number, ...args: Args) => Promise<OperationResult>,
   ): typeof submit {
-    return async (operation, timeoutMs, ...args) => {
-      if (!supports(featureLevelOf(this.deps.routes.map), feature)) await this.until(feature, timeoutMs);
-      return submit(operation, timeoutMs, ...args);
+    // Hot path: an async function would wrap the promise in two more.
+    return (operation, timeoutMs, ...args) => {
+      try {
+        if (supports(featureLevelOf(this.deps.routes.map), feature)) return submit(operation, timeoutMs, ...args);
+        return this.until(feature, timeoutMs).then(() => submit(operation, timeoutMs, ...args));
+      } catch (error) {
+        return Promise.reject(error);
+      }
     };
   }
 

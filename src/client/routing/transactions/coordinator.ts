@@ -11,7 +11,10 @@
  *    holds a lock. One that loses repeatedly waits for its turn (turns.ts).
  */
 import {
+  areBytesEqual,
+  concatLists,
   emptyBytes,
+  flatMapLists,
   isRingraftError,
   RingraftError,
   type Runtime,
@@ -197,25 +200,35 @@ export class Coordinator {
     }
   }
 
-  private async runOneRound(
+  private runOneRound(
     transaction: RefusableTransaction,
     parts: readonly ShardPart[],
     identity: RequestIdentity | undefined,
     turns: TransactionTurns,
     timeoutMs: number,
   ): Promise<RoundResult> {
-    const { primaryKey, maxJsonBytes = 0, commit = this.deps.submit, execution, batchMember } = transaction;
-    const [primaryPart, ...otherParts] = parts as [ShardPart, ...ShardPart[]];
+    const primaryPart = parts[0] as ShardPart;
+    if (parts.length === 1 && !needsDecideStep(transaction, identity))
+      return this.runInOneStep(transaction, primaryPart, identity, timeoutMs);
+    const attempt = (remainingMs: number) =>
+      this.trackForClose(this.attempt(transaction, primaryPart, parts.slice(1), identity, turns, remainingMs));
+    if (turns.isNeeded) return this.trackForClose(this.attemptInTurn(transaction, identity, turns, timeoutMs, attempt));
+    if (identity === undefined || !transaction.execution.mayBeRepeatedRequest || parts.length === 1)
+      return attempt(timeoutMs);
     const deadline = new CallDeadline(this.deps.clock, timeoutMs);
-    if (otherParts.length > 0 || needsDecideStep(transaction, identity)) {
-      const attempt = (remainingMs: number) =>
-        this.trackForClose(this.attempt(transaction, primaryPart, otherParts, identity, turns, remainingMs));
-      if (turns.isNeeded)
-        return this.trackForClose(this.attemptInTurn(transaction, identity, turns, timeoutMs, attempt));
-      if (identity === undefined || !execution.mayBeRepeatedRequest || otherParts.length === 0)
-        return attempt(timeoutMs);
-      return (await this.fetchRecordedOutcome(transaction, identity, timeoutMs)) ?? attempt(deadline.remainingMs());
-    }
+    return this.fetchRecordedOutcome(transaction, identity, timeoutMs).then(
+      (outcome) => outcome ?? attempt(deadline.remainingMs()),
+    );
+  }
+
+  private async runInOneStep(
+    transaction: RefusableTransaction,
+    primaryPart: ShardPart,
+    identity: RequestIdentity | undefined,
+    timeoutMs: number,
+  ): Promise<RoundResult> {
+    const { primaryKey, maxJsonBytes = 0, commit = this.deps.submit, execution, batchMember } = transaction;
+    const deadline = new CallDeadline(this.deps.clock, timeoutMs);
     const step = { kind: StepKind.Transact, ...primaryPart, ...transaction.digests, maxJsonBytes };
     const operation = stepOperation(primaryKey, step, identity ?? this.identityFor(primaryPart));
     if (batchMember !== undefined && !(await batchMember.waitForCommitTurn())) return 'outOfOrder';
@@ -317,7 +330,7 @@ export class Coordinator {
     const { commit = submit, execution, batchMember } = transaction;
     execution.scope.throwIfCancelled();
     const attempt = Buffer.from(this.deps.newIdentity(), 'latin1');
-    const keys = otherParts.flatMap(distinctKeysOf);
+    const keys = flatMapLists(otherParts, distinctKeysOf);
     const deadline = new CallDeadline(clock, timeoutMs);
     let branch: Branch = Branch.None;
     this.gateReleases.onPrepare(keys);
@@ -355,10 +368,10 @@ export class Coordinator {
         notAfterMs: prepared.notAfterMs,
         othersHold: prepared.comparisonsHold,
         othersThen: withScope(
-          [...forwardedOutcomes.thenOutcomes, ...thenRefusals, ...(receipt ? [receipt] : [])],
+          concatLists(forwardedOutcomes.thenOutcomes, receipt ? [...thenRefusals, receipt] : thenRefusals),
           transaction,
         ),
-        othersElse: withScope([...forwardedOutcomes.elseOutcomes, ...elseRefusals], transaction),
+        othersElse: withScope(concatLists(forwardedOutcomes.elseOutcomes, elseRefusals), transaction),
         keys,
         maxJsonBytes,
       };
@@ -377,7 +390,9 @@ export class Coordinator {
         return 'outOfOrder';
       }
       branch =
-        response.status === TransactionStatus.Done && response.attempt.equals(attempt) ? response.branch : Branch.None;
+        response.status === TransactionStatus.Done && areBytesEqual(response.attempt, attempt)
+          ? response.branch
+          : Branch.None;
       if (response.status === TransactionStatus.Aborted) return turns.recordLostConflict([primaryKey]);
       return forwardedOutcomes === prepared ? response : withParticipantOutcomes(response, prepared);
     } finally {
@@ -417,15 +432,14 @@ export class Coordinator {
     branch: Branch,
   ): Promise<void> {
     const { submit, routes } = this.deps;
-    await Promise.all(
-      keysByShard(keys, routes).map((shardKeys) => {
-        const [routingKey] = shardKeys as [KeyName];
-        return submit(
-          stepOperation(routingKey, { kind: StepKind.Finish, attempt, keys: shardKeys, branch }),
-          finishTimeoutMs,
-        );
-      }),
-    );
+    const steps = keysByShard(keys, routes).map((shardKeys) => {
+      const [routingKey] = shardKeys as [KeyName];
+      return submit(
+        stepOperation(routingKey, { kind: StepKind.Finish, attempt, keys: shardKeys, branch }),
+        finishTimeoutMs,
+      );
+    });
+    await (steps.length === 1 ? steps[0] : Promise.all(steps));
     if (branch !== Branch.None) this.scheduleForgetStep(primaryKey, attempt);
   }
 

@@ -1,5 +1,5 @@
 /** The first phase of a two-phase commit, and what the primary shard needs to know of its outcomes. */
-import { isRingraftError, lowest, RingraftError } from '../../../base/index.js';
+import { concatLists, flatMapLists, isRingraftError, RingraftError } from '../../../base/index.js';
 import {
   Branch,
   type KeyName,
@@ -22,43 +22,55 @@ type PrepareOutcome = {
   readonly notAfterMs: number;
 };
 
+type PrepareResult = PrepareOutcome | 'outdated' | { readonly blocked: readonly KeyName[] };
+
 /**
  * Returns a key of each shard in which another transaction has a lock, or `outdated` if a required comparison does not
  * hold. If it rejects, nothing has happened.
  */
-export async function prepareAll(
+export function prepareAll(
   otherParts: readonly ShardPart[],
   prepare: (part: ShardPart) => Promise<TransactionStepResponse>,
-): Promise<PrepareOutcome | 'outdated' | { readonly blocked: readonly KeyName[] }> {
+): Promise<PrepareResult> {
+  if (otherParts.length === 1)
+    return prepare(otherParts[0] as ShardPart).then(
+      (response) => combineResponses(otherParts, [response]),
+      throwAsNotHappened,
+    );
   // Wait for all of them: a step still in flight could lock keys after they were released.
-  const results = await Promise.allSettled(otherParts.map(prepare));
-  const responses: TransactionStepResponse[] = [];
-  for (const result of results) {
-    if (result.status === 'rejected') throw asNotHappened(result.reason);
-    responses.push(result.value);
-  }
+  return Promise.allSettled(otherParts.map(prepare)).then((results) =>
+    combineResponses(
+      otherParts,
+      results.map((result) => (result.status === 'rejected' ? throwAsNotHappened(result.reason) : result.value)),
+    ),
+  );
+}
+
+function throwAsNotHappened(error: unknown): never {
+  throw asNotHappened(error);
+}
+
+function combineResponses(parts: readonly ShardPart[], responses: readonly TransactionStepResponse[]): PrepareResult {
   if (responses.some(({ status }) => status === TransactionStatus.Outdated)) return 'outdated';
-  const blocked = otherParts
-    .filter((_, index) => responses[index]?.status !== TransactionStatus.Prepared)
-    .map(anyKeyOf);
-  if (blocked.length > 0) return { blocked };
-  const expiryTimes = responses.map(({ expiresAtMs }) => expiresAtMs).filter((endMs) => endMs > 0);
+  const blockedParts = parts.filter((_, index) => responses[index]?.status !== TransactionStatus.Prepared);
+  if (blockedParts.length > 0) return { blocked: blockedParts.map(anyKeyOf) };
+  let notAfterMs = Number.MAX_SAFE_INTEGER;
+  for (const { timeMs, expiresAtMs } of responses) {
+    notAfterMs = Math.min(notAfterMs, timeMs + maxAttemptMs);
+    if (expiresAtMs > 0) notAfterMs = Math.min(notAfterMs, expiresAtMs - maxSkewMs);
+  }
   return {
     comparisonsHold: responses.every(({ holds }) => holds),
-    thenOutcomes: responses.flatMap(({ outcomes }) => outcomes),
-    elseOutcomes: responses.flatMap(({ elseOutcomes }) => elseOutcomes),
-    notAfterMs: Math.min(
-      lowest(responses.map(({ timeMs }) => timeMs)) + maxAttemptMs,
-      lowest(expiryTimes) - maxSkewMs,
-      Number.MAX_SAFE_INTEGER,
-    ),
+    thenOutcomes: flatMapLists(responses, ({ outcomes }) => outcomes),
+    elseOutcomes: flatMapLists(responses, ({ elseOutcomes }) => elseOutcomes),
+    notAfterMs,
   };
 }
 
 type ParticipantOutcomes = Pick<PrepareOutcome, 'thenOutcomes' | 'elseOutcomes'>;
 
 export const hasValues = ({ thenOutcomes, elseOutcomes }: ParticipantOutcomes): boolean =>
-  [thenOutcomes, elseOutcomes].some((outcomes) => outcomes.some(({ value }) => value.length > 0));
+  concatLists(thenOutcomes, elseOutcomes).some(({ value }) => value.length > 0);
 
 /**
  * Keeps only the failed outcomes of the other shards, which the primary shard needs for its decision. It would merely
@@ -76,7 +88,7 @@ export function withParticipantOutcomes(
 ): TransactionStepResponse {
   if (response.status !== TransactionStatus.Done) return response;
   const otherOutcomes = response.branch === Branch.Then ? thenOutcomes : elseOutcomes;
-  return { ...response, outcomes: [...response.outcomes, ...otherOutcomes] };
+  return { ...response, outcomes: concatLists(response.outcomes, otherOutcomes) };
 }
 
 /** Sets `happened: 'no'` on the error of a step before the decision. */

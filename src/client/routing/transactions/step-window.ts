@@ -18,7 +18,13 @@ const maxStepsInFlight = 512;
 const stalledAfterMs = 250;
 
 /** `lastProgressMs` is when a step last succeeded, or when the shard ceased to be idle. */
-type ShardStepLoad = { stepsInFlight: number; lastProgressMs: number; readonly waiting: Set<WaitingAttempt> };
+type ShardStepLoad = {
+  stepsInFlight: number;
+  lastProgressMs: number;
+  readonly waiting: Set<WaitingAttempt>;
+  readonly onStepSucceeded: () => void;
+  readonly onStepEnded: () => void;
+};
 type WaitingAttempt = { readonly shards: readonly ShardStepLoad[]; readonly start: () => void };
 
 export class StepWindow {
@@ -37,15 +43,7 @@ export class StepWindow {
       const shard = this.shardStepsOf(shardOf(this.routes, operation));
       this.stepsInFlight++;
       if (shard.stepsInFlight++ === 0) shard.lastProgressMs = this.clock.nowMs();
-      const onStepEnded = (): void => {
-        this.stepsInFlight--;
-        shard.stepsInFlight--;
-        this.wake(shard);
-      };
-      result.then(() => {
-        shard.lastProgressMs = this.clock.nowMs();
-        onStepEnded();
-      }, onStepEnded);
+      result.then(shard.onStepSucceeded, shard.onStepEnded);
       return result;
     };
   }
@@ -106,11 +104,25 @@ export class StepWindow {
   }
 
   private shardStepsOf(id: ShardId): ShardStepLoad {
-    let shard = this.shards.get(id);
-    if (shard === undefined) {
-      shard = { stepsInFlight: 0, lastProgressMs: 0, waiting: new Set() };
-      this.shards.set(id, shard);
-    }
+    return this.shards.get(id) ?? this.addShard(id);
+  }
+
+  private addShard(id: ShardId): ShardStepLoad {
+    const shard: ShardStepLoad = {
+      stepsInFlight: 0,
+      lastProgressMs: 0,
+      waiting: new Set(),
+      onStepSucceeded: () => {
+        shard.lastProgressMs = this.clock.nowMs();
+        shard.onStepEnded();
+      },
+      onStepEnded: () => {
+        this.stepsInFlight--;
+        shard.stepsInFlight--;
+        if (shard.waiting.size > 0) this.wake(shard);
+      },
+    };
+    this.shards.set(id, shard);
     return shard;
   }
 }

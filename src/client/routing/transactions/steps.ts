@@ -1,13 +1,14 @@
 /** Encodes two-phase commit steps as operations, and splits a transaction by shard. */
-import { emptyBytes, type ShardId } from '../../../base/index.js';
+import { concatLists, distinctItems, emptyBytes, pushOrCreate, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   ComparedPart,
   ComparisonOperator,
   decodeTransactionResponse,
-  distinctKeysById,
   encodeTransactionStep,
+  isSameKey,
   type KeyName,
+  keyIdOf,
   type Operation,
   OperationKind,
   type OperationResult,
@@ -48,12 +49,12 @@ export function stepOperation(
     noOptions,
     returnsResponse,
   );
-  return Object.assign(operation, identity);
+  return identity === undefined ? operation : Object.assign(operation, identity);
 }
 
 /** Whether the response contains values and may be large. Such responses are recorded on disk, not in memory. */
 export const returnsValues = ({ thenDo, elseDo }: ShardPart): boolean =>
-  [...thenDo, ...elseDo].some(({ kind }) => kind === OperationKind.Get);
+  concatLists(thenDo, elseDo).some(({ kind }) => kind === OperationKind.Get);
 
 export const decodeStepResponse = ({ value }: OperationResult): TransactionStepResponse =>
   decodeTransactionResponse(value);
@@ -75,7 +76,8 @@ export const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => rout
 /**
  * The distinct keys of a part. They are deduplicated because every replica receives them and keeps them for a while.
  */
-export const distinctKeysOf = (part: ShardPart): readonly KeyName[] => [...distinctKeysById(part).values()];
+export const distinctKeysOf = ({ comparisons, thenDo, elseDo }: ShardPart): readonly KeyName[] =>
+  distinctItems(concatLists(comparisons, concatLists(thenDo, elseDo)), isSameKey, keyIdOf);
 
 /** Any one key of a part. */
 export const anyKeyOf = ({ comparisons, thenDo, elseDo }: ShardPart): KeyName =>
@@ -83,7 +85,7 @@ export const anyKeyOf = ({ comparisons, thenDo, elseDo }: ShardPart): KeyName =>
 
 /** Splits a transaction by shard. The primary shard's part comes first. */
 export function partsByShard(transaction: ResolvedTransaction, routes: RoutingTable): readonly ShardPart[] {
-  const parts = new Map<ShardId, { [Name in keyof ShardPart]: ShardPart[Name][number][] }>();
+  const parts = new Map<ShardId, { -readonly [Name in keyof ShardPart]: ShardPart[Name][number][] }>();
   const partOf = (keyName: KeyName) => {
     const shard = shardOf(routes, keyName);
     const existingPart = parts.get(shard);
@@ -93,14 +95,24 @@ export function partsByShard(transaction: ResolvedTransaction, routes: RoutingTa
     return part;
   };
   partOf(transaction.primaryKey);
-  for (const comparison of transaction.comparisons) partOf(comparison).comparisons.push(comparison);
-  for (const operation of transaction.thenDo) partOf(operation).thenDo.push(operation);
-  for (const operation of transaction.elseDo) partOf(operation).elseDo.push(operation);
+  for (const comparison of transaction.comparisons) {
+    const part = partOf(comparison);
+    part.comparisons = pushOrCreate(part.comparisons, comparison);
+  }
+  for (const operation of transaction.thenDo) {
+    const part = partOf(operation);
+    part.thenDo = pushOrCreate(part.thenDo, operation);
+  }
+  for (const operation of transaction.elseDo) {
+    const part = partOf(operation);
+    part.elseDo = pushOrCreate(part.elseDo, operation);
+  }
   return [...parts.values()];
 }
 
 /** Groups keys by their current shard. */
 export function keysByShard(keys: readonly KeyName[], routes: RoutingTable): readonly (readonly KeyName[])[] {
+  if (keys.length === 1) return [keys];
   const byShard = new Map<ShardId, KeyName[]>();
   for (const keyName of keys) {
     const shard = shardOf(routes, keyName);

@@ -1,6 +1,13 @@
 /** Implements `transact`: resolves the request's buckets, runs the coordinator and builds the result. */
 
-import { type Feature, RingraftError, type Runtime, supports } from '../../../base/index.js';
+import {
+  concatLists,
+  distinctItems,
+  type Feature,
+  RingraftError,
+  type Runtime,
+  supports,
+} from '../../../base/index.js';
 import { type OptionValues, type RequestOptionName, writeFlagOptions } from '../../../protocol/operations/index.js';
 import {
   featureLevelOf,
@@ -58,6 +65,9 @@ const scopeFeatureWaitMs = 500;
 
 const usesFlag = (request: TransactionCall['request'], name: RequestOptionName): boolean =>
   [...(request.do ?? []), ...(request.else ?? [])].some((operation: OptionValues) => operation[name] === true);
+
+const writesOf = ({ thenDo, elseDo }: RefusableTransaction): readonly KeyName[] =>
+  concatLists(thenDo, elseDo).filter(({ kind }) => kind !== OperationKind.Get);
 
 export class TransactionRunner {
   constructor(private readonly deps: TransactionRunnerDeps) {}
@@ -143,10 +153,14 @@ export class TransactionRunner {
       execution,
       batchMember,
     };
-    const writes = thenDo.concat(elseDo).filter(({ kind }) => kind !== OperationKind.Get);
-    if (batchMember !== undefined) batchMember.writtenKeys = writes;
+    if (batchMember !== undefined) batchMember.writtenKeys = writesOf(transaction);
     else if (call.needsFence)
-      await this.deps.callOrdering.fence(writes, call, Math.max(1, remainingMs()), execution.preparationScope);
+      await this.deps.callOrdering.fence(
+        writesOf(transaction),
+        call,
+        Math.max(1, remainingMs()),
+        execution.preparationScope,
+      );
     const { requestId } = call.options;
     const identity = requestId === undefined ? batchMember && this.newIdentity() : sessionOfRequestId(requestId);
     return conditions.length === 0
@@ -233,9 +247,15 @@ export class TransactionRunner {
   }
 
   /** A call with little time still waits for one fresh map, so that it learns whether a bucket exists. */
-  private resolveBucketsInTime(call: TransactionCall, execution: TransactionExecution): Promise<BucketsByName> {
+  private resolveBucketsInTime(
+    call: TransactionCall,
+    execution: TransactionExecution,
+  ): BucketsByName | Promise<BucketsByName> {
     const { buckets, clock } = this.deps;
     const names = bucketNamesOf(call);
+    const onlyBucket = names.length === 1 ? buckets.known(names[0] as string) : undefined;
+    if (onlyBucket !== undefined && onlyBucket.merging === undefined)
+      return new Map<string, MapBucket>().set(names[0] as string, onlyBucket);
     const bucketsByName = this.findBuckets(names);
     if (names.every((name) => buckets.known(name) !== undefined)) return bucketsByName;
     return execution
@@ -266,12 +286,14 @@ export class TransactionRunner {
   }
 }
 
-function bucketNamesOf({ bucket, request }: TransactionCall): string[] {
-  const names = new Set<string>();
-  for (const parts of [request.if, request.do, request.else, request.receipt && [request.receipt]]) {
-    for (const part of parts ?? []) names.add(part.bucket ?? bucket);
-  }
-  return [...names];
+function bucketNamesOf({ bucket, request }: TransactionCall): readonly string[] {
+  const operations = concatLists(request.do ?? [], request.else ?? []);
+  const parts = concatLists(concatLists(request.if ?? [], operations), request.receipt ? [request.receipt] : []);
+  return distinctItems(
+    parts.map((part) => part.bucket ?? bucket),
+    Object.is,
+    String,
+  );
 }
 
 const areSameConditions = (

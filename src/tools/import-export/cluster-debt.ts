@@ -20,17 +20,21 @@ export class ClusterDebtThrottle implements BulkThrottle {
   constructor(
     private readonly client: Pick<RingraftClient, 'map' | 'nodeStatus'>,
     private readonly clock: Clock,
-    signal: AbortSignal,
+    private readonly signal: AbortSignal,
   ) {
     this.throttle = new DebtThrottle(clock, () => this.isAnyNodeBehind);
-    signal.addEventListener('abort', () => this.throttle.close(), { once: true });
   }
 
-  acquire(bytes: number): Promise<void> {
+  async acquire(bytes: number): Promise<void> {
     this.totalBytes += bytes;
     // The writer does not wait for the poll, which a silent node would delay.
     if (this.totalBytes > unpolledBytes && this.clock.nowMs() >= this.nextPollMs) void this.poll();
-    return this.throttle.acquire(bytes);
+    if (this.signal.aborted) return;
+    // A restore has a throttle for each leaderless bucket, so a listener must not outlive its wait.
+    const release = (): void => this.throttle.close();
+    this.signal.addEventListener('abort', release);
+    await this.throttle.acquire(bytes);
+    this.signal.removeEventListener('abort', release);
   }
 
   /** Never rejects. A node that does not respond, or runs a release without the counter, counts as not behind. */

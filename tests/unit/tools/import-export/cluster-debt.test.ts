@@ -2,6 +2,7 @@
  * Goal: a bulk writer slows down while any node is behind with its compactions, and only then.
  * Method: nodes whose status a test sets, on a virtual clock.
  */
+import { getEventListeners } from 'node:events';
 import test from '#ava';
 import { ClusterDebtThrottle } from '../../../../src/tools/import-export/index.js';
 import { aNode, clusterReporting } from '../../../support/builders/statuses.js';
@@ -61,6 +62,13 @@ test('kvctl import asks the nodes for their debt, unless it is small', async (t)
   };
   t.is(await statusRequestsOf(10), 0);
   t.true((await statusRequestsOf(100)) >= 3);
+});
+
+test('a throttle leaves no listener on its signal', async (t) => {
+  const { client, clock } = fixture();
+  const { signal } = new AbortController();
+  await new ClusterDebtThrottle(client, clock, signal).acquire(mebibyte);
+  t.deepEqual(getEventListeners(signal, 'abort'), []);
 });
 
 const importedRows = 300;

@@ -56,7 +56,6 @@ export const archive: CliCommand = {
   commandLineOnly: ['plaintext'],
   async run(context, args) {
     context.runAsService();
-    context.expectLargeBuffers();
     const { io, clock, signal } = context;
     const intervalMs = parseDuration(stringArg(args, 'every'));
     if (intervalMs < minIntervalMs)

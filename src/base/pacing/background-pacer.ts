@@ -5,7 +5,7 @@
  * Invariants:
  * 1. The event loop gets a turn after every slice, so a foreground operation waits for one slice at most.
  * 2. Foreground operations lengthen the pauses, but the work keeps the minimum share of its priority. A
- *    `CoreGate` can lower a larger share to its own minimum.
+ *    `CoreGate` adds waits of its own.
  */
 import { type Clock, pause } from '../clock.js';
 import type { CoreGate } from './core-gate.js';
@@ -21,7 +21,7 @@ type PausePolicy = (workedMs: number, foregroundOperations: number, jobCount: nu
 
 /** About as long as a write takes, so that an operation that meets the work finishes without meeting it again. */
 const pauseMsPerOperation = 4;
-/** A `CoreGate` already makes a job wait while an operation runs, so the operation counts for less. */
+/** Where a `CoreGate` already makes a job wait while operations run, they count for less. */
 const gatedOperationWeight = 0.25;
 /** A long slice has probably waited for the disk or the network, and has not used the processor. */
 const maxPauseMs = 60;
@@ -109,7 +109,8 @@ export class BackgroundPacer implements Pacer {
     if (foregroundOperations > 0) this.coreGate?.recordForeground();
     const coreGate = this.coreGate?.isActive === true ? this.coreGate : undefined;
     const pausePolicy: PausePolicy = pausePolicyByPriority[this.priority];
-    const weightedOperations = foregroundOperations * (coreGate === undefined ? 1 : gatedOperationWeight);
+    const weightedOperations =
+      foregroundOperations * (coreGate?.hasDelayedRecently === true ? gatedOperationWeight : 1);
     const pauseMs = pausePolicy(workedMs, weightedOperations, this.jobCount()) - this.waitedMs;
     if (pauseMs > 0) await pause(this.clock, pauseMs);
     else await new Promise<void>((resolve) => this.clock.defer(resolve));

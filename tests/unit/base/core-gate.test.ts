@@ -1,5 +1,5 @@
 /**
- * Goal: background work waits for a spare core while its node has clients, and still keeps a fifth of its time.
+ * Goal: background work waits for a spare core while its node has clients, and still keeps an eighth of its time.
  * Method: a job of 1 ms slices on a virtual clock, and a scripted run queue.
  */
 import test from '#ava';
@@ -20,29 +20,36 @@ function jobOf(priority: 'transfer' | 'removal', operationsPerSecond: number) {
       clock.skip(1);
       await clock.until(pacer.pace());
     }
-    return Math.round((100 * workedMs) / (clock.nowMs() - startMs));
+    return Math.round((200 * workedMs) / (clock.nowMs() - startMs)) / 2;
   };
 }
 
 test('a transfer sits out a short compaction, and then continues', async (t) => {
   const percentOn = jobOf('transfer', 200);
-  t.deepEqual([await percentOn('free'), await percentOn('saturated'), await percentOn('free')], [80, 1, 80]);
+  t.deepEqual([await percentOn('free'), await percentOn('saturated'), await percentOn('free')], [80, 0.5, 80]);
 });
 
-test('a transfer keeps a fifth of its time on a machine that is always saturated', async (t) => {
+test('a transfer keeps an eighth of its time on a machine that is always saturated', async (t) => {
   for (const operationsPerSecond of [200, 50_000])
-    t.is(await jobOf('transfer', operationsPerSecond)('saturated', 5), 20);
+    t.is(await jobOf('transfer', operationsPerSecond)('saturated', 5), 12.5);
 });
 
 test('a long run on a free machine does not allow an equally long wait', async (t) => {
   const percentOn = jobOf('transfer', 200);
   await percentOn('free', 15);
   await percentOn('saturated', 22);
-  t.is(await percentOn('saturated'), 20);
+  t.is(await percentOn('saturated'), 12.5);
 });
 
-test('a job with a smaller share is not slowed further', async (t) => {
+test('a job with a smaller share earns no credit', async (t) => {
   t.is(await jobOf('removal', 50_000)('saturated'), 5);
+});
+
+test('a slice that an overloaded machine has drawn out is not followed by a wait', async (t) => {
+  const clock = new VirtualClock();
+  const startMs = clock.nowMs();
+  await clock.until(new CoreGate(clock, () => false).pass(5000, 60));
+  t.is(clock.nowMs(), startMs);
 });
 
 test('a node without clients does not wait for a core', async (t) => {

@@ -4,6 +4,7 @@
  */
 import test from '#ava';
 import { CoreGate } from '../../../../src/base/index.js';
+import { isMoving } from '../../../../src/protocol/wire/index.js';
 import { createBackup } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
 import { useSyncGzip } from '../../../support/backup/sync-gzip.js';
@@ -42,11 +43,16 @@ test.serial(
 
     waitedMs = 0;
     s.node('n3').start();
-    await s.untilSettled('n3 is a member', 60_000, () => s.map.nodes.length === 3);
+    await s.until(() => s.map.nodes.length === 3, 60_000, 'n3 is a member');
     await s.manage({ op: 'drain', node: 'n2' });
-    await s.untilSettled('n2 is drained', 60_000);
+    await s.until(
+      () => s.map.shards.every((shard) => !isMoving(shard) && shard.replicas.some(({ nodeId }) => nodeId === 'n3')),
+      60_000,
+      'n3 has a replica',
+    );
     isWriting = false;
     await s.wait(writes);
+    await s.untilSettled('n2 is drained', 60_000);
     t.true(waitedMs > 0, 'the move has waited');
     t.is(await s.wait(client.count('default', {})), keyCount);
   }),

@@ -54,7 +54,8 @@ export class CoreGate {
       this.creditMs -= intervalMs;
       await pause(this.clock, intervalMs);
       this.lastWaitMs = this.clock.nowMs();
-      this.creditMs -= Math.max(0, this.lastWaitMs - dueMs);
+      // A process that was frozen must not owe that time afterwards.
+      this.creditMs = Math.max(0, this.creditMs - Math.max(0, this.lastWaitMs - dueMs));
     }
   }
 }

@@ -52,6 +52,17 @@ test('a slice that an overloaded machine has drawn out is not followed by a wait
   t.is(clock.nowMs(), startMs);
 });
 
+test('a freeze during a wait does not disable later waits', async (t) => {
+  const clock = new VirtualClock();
+  const gate = new CoreGate(clock, () => false);
+  const frozenWait = gate.pass(1, 0);
+  clock.skip(60_000);
+  await clock.until(frozenWait);
+  const startMs = clock.nowMs();
+  await clock.until(gate.pass(1, 1));
+  t.is(clock.nowMs() - startMs, 6);
+});
+
 test('a node without clients does not wait for a core', async (t) => {
   t.is(await jobOf('transfer', 0)('saturated'), 100);
 });

@@ -151,7 +151,7 @@ export class KeyRestorer {
   /** Restores the latest state of each key, reading the newest layer first. */
   async restore(): Promise<void> {
     const latestLines = new LatestLines(this.chain.length - 1);
-    const { map } = await this.deps.client.map();
+    const { map } = await this.deps.client.map(writeTimeoutMs);
     for await (const layer of this.chain.layers()) {
       const files = inRestoreOrder(filesWith(layer.manifest, 'keys', this.bucketIds), map);
       await mapConcurrent(files, maxConcurrentFiles, async (file) => {

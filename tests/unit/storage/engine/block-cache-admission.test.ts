@@ -1,4 +1,4 @@
-/** Goal: scattered lookups in a large tree bypass the block cache. Method: RocksDB, and its own count of cached bytes. */
+/** Goal: scattered lookups in a large tree add nothing to the block cache. Method: RocksDB, and its own count of cached bytes. */
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -34,6 +34,7 @@ export class DefaultSubjects {
   private timer: Timer | undefined;
 
   constructor(private readonly deps: DefaultSubjectsDeps) {
+    deps.writeSubjects.markUndecided(writeSubject);
     this.inbox = deps.bus.newInbox();
     this.responseSubscription = deps.bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
     this.probeForOtherResponders();

@@ -213,10 +213,15 @@ export class ReceiverElection {
     this.orderedFromTick = this.ticks + queueGroupLeaveTicks;
   }
 
+  /** The subjects must be complete, because other nodes execute writes in no order on those that a receiver lacks. */
+  private get canReceive(): boolean {
+    return !this.isStopping && this.deps.subjects.isComplete && allowsOneReceiver(this.deps.map());
+  }
+
   private get isEligible(): boolean {
     const { map, nodeId, reception } = this.deps;
     const isMember = map().nodes.some(({ id }) => id === nodeId);
-    return isMember && allowsOneReceiver(map()) && !this.isStopping && !reception.isCutOff;
+    return isMember && this.canReceive && !reception.isCutOff;
   }
 
   /** The nodes that could take over, the best first. */
@@ -386,7 +391,7 @@ export class ReceiverElection {
   }
 
   private claimRole(previousReceiver: 'absent' | 'silent' | 'contested'): void {
-    if (this.intake !== undefined || this.isStopping || !allowsOneReceiver(this.deps.map())) return;
+    if (this.intake !== undefined || !this.canReceive) return;
     const intake = this.openIntake();
     intake.isSoleReceiver = previousReceiver === 'absent';
     if (previousReceiver === 'contested') {

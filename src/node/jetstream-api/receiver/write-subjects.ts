@@ -10,18 +10,31 @@ export class WriteSubjects {
   private readonly queueGroupBySubject = new Map<string, string>();
   private readonly supersets = new Map<string, Superset>();
   private readonly subscribers = new Map<Subscribe, Map<string, BusSubscription | undefined>>();
+  private readonly undecidedSubjects = new Set<string>();
 
   get all(): readonly string[] {
     return [...this.queueGroupBySubject.keys()];
   }
 
+  /** Whether no further subject is about to be added. */
+  get isComplete(): boolean {
+    return this.undecidedSubjects.size === 0;
+  }
+
+  /** Announces that `add` or `remove` will soon be called for the subject. */
+  markUndecided(subject: string): void {
+    this.undecidedSubjects.add(subject);
+  }
+
   add(subject: string, queue: string, superset?: Superset): void {
+    this.undecidedSubjects.delete(subject);
     if (superset !== undefined) this.supersets.set(subject, superset);
     this.queueGroupBySubject.set(subject, queue);
     for (const [subscribe, subscriptions] of this.subscribers) subscriptions.set(subject, subscribe(subject, queue));
   }
 
   remove(subject: string): void {
+    this.undecidedSubjects.delete(subject);
     this.queueGroupBySubject.delete(subject);
     for (const subscriptions of this.subscribers.values()) {
       subscriptions.get(subject)?.unsubscribe();

@@ -6,6 +6,7 @@
  */
 import test from '#ava';
 import { newestFeatureLevel, pause } from '../../../../src/base/index.js';
+import { DefaultSubjects } from '../../../../src/node/jetstream-api/default-subjects.js';
 import { ReceiverElection } from '../../../../src/node/jetstream-api/receiver/election.js';
 import type { WriteSink } from '../../../../src/node/jetstream-api/receiver/intake.js';
 import { ReorderBuffer } from '../../../../src/node/jetstream-api/receiver/reorder-buffer.js';
@@ -64,15 +65,18 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
     };
   }
 
-  function boot(nodeId: string) {
+  /** With `probesFirst`, the node serves `$KV.>` only after its probe for JetStream, as a real one does. */
+  function boot(nodeId: string, probesFirst = false) {
     const process = lifeOf(nodeId);
     const bus = network.connect(nodeId, process);
     const subjects = new WriteSubjects();
-    subjects.add('$KV.>', 'kv');
     const reception = { ...alwaysSubscribedReception(bus) };
     const leaf = hasLeaf ? new SimLeaf(network, bus) : undefined;
     leaf?.followServer('n1');
     const ports = { bus, clock: process.clock, logger: silentLogger, leaf, reception, subjects, sink: sinkOf(process) };
+    if (probesFirst)
+      new DefaultSubjects({ ...ports, cluster: 'c', writeSubjects: subjects, handle() {}, canReplyTo: () => true });
+    else subjects.add('$KV.>', 'ringraft-c');
     const election = new ReceiverElection({ ...ports, cluster: 'c', nodeId, map: () => map, maxBytes: 1e7 } as never);
     const crash = () => {
       process.end();
@@ -106,7 +110,7 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
   };
   await run(3000 + world.between(0, 250));
   await stream(50);
-  return { network, shard, nodes, leadership, settings, run, stream, outcome };
+  return { network, shard, nodes, leadership, settings, boot, run, stream, outcome };
 }
 
 async function* clusters() {
@@ -242,6 +246,20 @@ test('a node serves the subjects that the receiver lacks', async (t) => {
   await run(300);
   await stream(50);
   t.like(await outcome(), { failed: 0, receivers: ['n1'] });
+});
+
+test('a receiver that restarts keeps the order while its probe for JetStream is unanswered', async (t) => {
+  for await (const { nodes, boot, stream, outcome, seed } of clusters()) {
+    nodes[2].bus.subscribe('client', '$JS.API.INFO', () => {});
+    await stream(50);
+    nodes[0].crash();
+    const restarted = boot('n1', true);
+    await stream(2000);
+    const { misordered, failed } = await outcome();
+    t.is(misordered, 0, seed);
+    t.true(failed < 100, `${seed}: ${failed} failed`);
+    t.true(restarted.election.isReceiver, seed);
+  }
 });
 
 test('with spread leaders the receiver moves to the zone of the leaders', async (t) => {

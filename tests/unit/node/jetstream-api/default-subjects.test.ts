@@ -45,6 +45,7 @@ function start(keepsStreams = false) {
     bus,
     published,
     handled,
+    writeSubjects,
     send,
     tick: () => due(),
     isServing: () => handlers.has('$KV.>') && handlers.has('$JS.API.>'),
@@ -64,6 +65,17 @@ test('it serves if nothing or its own cluster responds to the probe, and respond
     send('$JS.API.>', { subject: '$JS.API.INFO', replyTo: 'program' });
     t.deepEqual([published.at(-1), handled], [{ subject: 'other', ...from('own') }, ['$JS.API.INFO']]);
   }
+});
+
+test('the write subjects are complete once the first probe has ended, whatever its result', (t) => {
+  for (const response of [{ noResponders: true }, from('own'), from('other'), {}, undefined]) {
+    const { send, tick, writeSubjects } = start();
+    t.false(writeSubjects.isComplete);
+    if (response === undefined) tick();
+    else send('inbox', response);
+    t.true(writeSubjects.isComplete);
+  }
+  t.true(start(true).writeSubjects.isComplete);
 });
 
 test('it stops for JetStream or another cluster, and does not take over when that is silent', (t) => {

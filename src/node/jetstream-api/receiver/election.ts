@@ -213,7 +213,7 @@ export class ReceiverElection {
     this.orderedFromTick = this.ticks + queueGroupLeaveTicks;
   }
 
-  /** The subjects must be complete, because other nodes execute writes in no order on those that a receiver lacks. */
+  /** Other nodes execute writes unordered on any subject that the receiver does not report, so its list must be complete. */
   private get canReceive(): boolean {
     return !this.isStopping && this.deps.subjects.isComplete && allowsOneReceiver(this.deps.map());
   }

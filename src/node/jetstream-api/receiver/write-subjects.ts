@@ -16,7 +16,7 @@ export class WriteSubjects {
     return [...this.queueGroupBySubject.keys()];
   }
 
-  /** Whether no further subject is about to be added. */
+  /** Whether every subject has been decided. */
   get isComplete(): boolean {
     return this.undecidedSubjects.size === 0;
   }

@@ -110,7 +110,7 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
   };
   await run(3000 + world.between(0, 250));
   await stream(50);
-  return { network, shard, nodes, leadership, settings, boot, run, stream, outcome };
+  return { network, shard, nodes, client, leadership, settings, boot, run, stream, outcome };
 }
 
 async function* clusters() {
@@ -260,6 +260,18 @@ test('a receiver that restarts keeps the order while its probe for JetStream is 
     t.true(failed < 100, `${seed}: ${failed} failed`);
     t.true(restarted.election.isReceiver, seed);
   }
+});
+
+test('nodes that all restart choose a receiver once their probes for JetStream have timed out', async (t) => {
+  const { nodes, client, boot, run, stream, outcome } = await start(1, false);
+  client.subscribe('client', '$JS.API.INFO', () => {});
+  await run(50);
+  for (const { crash } of nodes) crash();
+  const restarted = ids.map((id) => boot(id, true));
+  await run(2500);
+  await stream(100);
+  t.like(await outcome(), flawless);
+  t.is(restarted.filter(({ election }) => election.isReceiver).length, 1);
 });
 
 test('with spread leaders the receiver moves to the zone of the leaders', async (t) => {

@@ -4,9 +4,9 @@
  */
 
 import { RingraftError, systemRandom } from '../../../../base/index.js';
-import { formatBytes, formatExactSize, parseByteRate, pluralize } from '../../../../base/text/index.js';
-import { createBackup, keyCountOf, totalBytesOf } from '../../../backup/index.js';
-import { exitCodes, json, startProgressGauge, write } from '../../../terminal/index.js';
+import { formatBytes, formatCount, formatExactSize, parseByteRate, pluralize } from '../../../../base/text/index.js';
+import { type BackupProgress, createBackup, keyCountOf, totalBytesOf } from '../../../backup/index.js';
+import { exitCodes, type Gauge, json, startProgressGauge, write } from '../../../terminal/index.js';
 import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
 import {
@@ -33,6 +33,12 @@ function parseRateOption(rateText: string | undefined): number | undefined {
     'BAD_REQUEST',
     `--rate must be at least ${formatExactSize(minBytesPerSecond)} per second, not ${rateText}`,
   );
+}
+
+/** The keys are part of the count, because without a terminal every new note is a line of output. */
+export function showBackupProgress(gauge: Gauge, { shards, shardsDone, records, isResumed }: BackupProgress): void {
+  const count = `${formatCount(shardsDone)} of ${pluralize(shards, 'shard')}  ${pluralize(records, 'key')}`;
+  gauge.show(shardsDone, shards, isResumed ? 'resumed' : '', count);
 }
 
 export const create: CliCommand = {
@@ -78,10 +84,8 @@ export const create: CliCommand = {
         allowsPlaintext: allowsPlaintext(args),
         warnOfPlaintext: (message) => context.warn(message),
         maxBytesPerSecond,
-        onProgress: ({ shards, shardsDone, records, isResumed }) => {
-          if (clock.nowMs() < progressStartMs) return;
-          const notes = [...(isResumed ? ['resumed'] : []), pluralize(records, 'key')];
-          gauge.show(shardsDone, shards, shards === shardsDone ? notes.join(', ') : (notes[0] as string));
+        onProgress: (progress) => {
+          if (clock.nowMs() >= progressStartMs) showBackupProgress(gauge, progress);
         },
       });
       gauge.stop();

@@ -34,6 +34,7 @@ const buildSteps: Record<Release['version'], readonly (readonly string[])[]> = {
   '0.1': [['scripts/build-proto.mjs'], compile('tsconfig.json'), ['scripts/bundle.mjs']],
   '0.2': stepsWithLibrary,
   '0.3': stepsWithLibrary,
+  '0.4': stepsWithLibrary,
 };
 
 /** Where the releases whose RocksDB needs a repair load its native code from. */

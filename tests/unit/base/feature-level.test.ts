@@ -28,7 +28,7 @@ function tableOf(heading: string): readonly (readonly string[])[] {
     .map((row) => cellsOf(row).slice(1));
 }
 
-/** Levels 1 to 15. A new release adds its level; no line is ever edited. */
+/** Levels 1 to 16. A new release adds its level; no line is ever edited. */
 const released = [
   '',
   'levelInRecords valueChecksums durableOutcomes',
@@ -49,6 +49,8 @@ const released = [
     'logMarks entryQueries checkedIndexes valueHeads snapshotPreloads objectHeads termChecks wideBucketNames ' +
     'retainedRemovals snapshotScans bucketLabels orderedBuckets largeValues keyPages bulkScans leaderlessSplits ' +
     'keptTtls wildcardFilters mirrorSplits largeMaps',
+  'scopedSubjects writeStamps packedLeaders receivers callOrder branchDigests pinnedListings versionTraits ' +
+    'declaredBuckets',
 ];
 
 test('released levels keep the features that they had at their release', (t) => {

@@ -121,7 +121,7 @@ for (const level of [14, 15]) {
   );
 
   test(
-    `a node whose saved map has level ${level} finds the only other running node, which has level 16`,
+    `a node whose saved map has level ${level} finds the only other running node, which has the newest level`,
     clusterScenario(heldAt(level), async (_, s) => {
       await s.start();
       await s.runFor(500);
@@ -151,7 +151,7 @@ test(
     s.whenChanged('levelRaised', () => s.isolate([late.name], 0));
     await s.manage({ op: 'settings', set: { level: 0 } });
     await s.runFor(4000);
-    t.deepEqual(nodeLevels(s).sort(), [15, 16, 16]);
+    t.deepEqual(nodeLevels(s).sort(), [15, newestFeatureLevel, newestFeatureLevel]);
     s.healPartitions();
     await untilRisen(s);
   }),

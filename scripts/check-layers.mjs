@@ -223,8 +223,7 @@ export function check(files, plan = rooms) {
   }
   breaches.push(...crowdedFolders(files), ...repeatedTypeNames(files));
   for (const cycle of cycles(edges)) breaches.push(`src: a cycle of folders: ${cycle.join(' -> ')}`);
-  for (const cycle of cycles(fileImports(files))) breaches.push(`src: a cycle of files: ${cycle.join(' -> ')}`);
-  return breaches;
+  return [...breaches, ...fileCycles(files)];
 }
 
 function crowdedFolders(files) {
@@ -250,21 +249,23 @@ function repeatedTypeNames(files) {
     .map(([name, paths]) => `src: type ${name} is declared in ${paths.join(' and ')}: give each a specific name`);
 }
 
-/** File of src -> the files that it imports or re-exports, including those that it needs only for types. */
-function fileImports(files) {
-  const inSrc = files.filter(({ path }) => path.startsWith('src/'));
-  const pathOf = new Map(inSrc.map(({ path }) => [path.replace(/\.tsx?$/, '.js'), path]));
+const bareImportPattern = /^import '([^']+)'/gm;
+
+/** The cycles of files that import or re-export each other. In src, even imports of types or of the file itself count. */
+function fileCycles(files) {
+  const pathOf = new Map(files.map(({ path }) => [path.replace(/\.tsx?$/, '.js'), path]));
   const edges = new Map();
-  for (const { path, text } of inSrc) {
+  for (const { path, text } of files) {
     const imported = new Set();
-    for (const [, from, dynamic] of text.matchAll(importPattern)) {
+    for (const [statement, from, dynamic] of [...text.matchAll(importPattern), ...text.matchAll(bareImportPattern)]) {
       const target = from ?? dynamic;
       const file = target.startsWith('.') ? pathOf.get(resolveImport(path, target).join('/')) : undefined;
-      if (file !== undefined) imported.add(file);
+      const isHarmless = file === path || /^\s*(?:import|export) type\b/.test(statement);
+      if (file !== undefined && (path.startsWith('src/') || !isHarmless)) imported.add(file);
     }
     edges.set(path, imported);
   }
-  return edges;
+  return cycles(edges).map((cycle) => `${areaOf(cycle[0])}: a cycle of files: ${cycle.join(' -> ')}`);
 }
 
 /** The modules of src that lack the index.ts through which other modules import them. */
@@ -291,22 +292,24 @@ function cycles(edges) {
 function* sources(directory) {
   for (const entry of readdirSync(directory, { withFileTypes: true })) {
     const path = join(directory, entry.name);
-    if (entry.isDirectory() && entry.name !== 'generated') yield* sources(path);
-    else if (/\.tsx?$/.test(entry.name)) yield path;
+    if (entry.isDirectory() && !['generated', 'dist', 'node_modules'].includes(entry.name)) yield* sources(path);
+    else if (/\.(tsx?|mjs)$/.test(entry.name)) yield path;
   }
 }
 
-/** Reads all of src/ and tests/ in the form that `check` takes. */
-export const readTree = () =>
-  [...sources(join(root, 'src')), ...sources(join(root, 'tests'))].map((path) => ({
-    path: relative(root, path).split(sep).join('/'),
-    text: readFileSync(path, 'utf8'),
-  }));
+/** Reads the sources in these directories, in the form that `check` takes. */
+export const readTree = (directories = ['src', 'tests']) =>
+  directories
+    .flatMap((directory) => [...sources(join(root, directory))])
+    .map((path) => ({
+      path: relative(root, path).split(sep).join('/'),
+      text: readFileSync(path, 'utf8'),
+    }));
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const files = readTree();
   const missing = foldersWithoutIndex(files).map((folder) => `src/${folder}: has no index.ts`);
-  const breaches = [...check(files), ...missing];
+  const breaches = [...check(files), ...missing, ...fileCycles(readTree(['scripts', 'docs/examples']))];
   for (const breach of breaches) console.error(breach);
   console.log(`layering: ${files.length} files, ${breaches.length} breaches`);
   process.exitCode = breaches.length === 0 ? 0 : 1;

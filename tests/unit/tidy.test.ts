@@ -123,6 +123,18 @@ test('files do not import each other in a cycle, even for types', (t) => {
   ]);
 });
 
+test('tests do not import each other in a cycle, except for types', (t) => {
+  const breachesOf = (text: string): string[] =>
+    checker.check([
+      { path: 'tests/support/a.ts', text: "import { b } from './b.js';" },
+      { path: 'tests/support/b.ts', text },
+    ]);
+  const cycle = 'tests: a cycle of files: tests/support/a.ts -> tests/support/b.ts -> tests/support/a.ts';
+  t.deepEqual(breachesOf("import { a } from './a.js';"), [cycle]);
+  t.deepEqual(breachesOf("import './a.js';"), [cycle]);
+  t.deepEqual(breachesOf("import type { A } from './a.js';"), []);
+});
+
 test('a folder has at most 32 files side by side', (t) => {
   const filesIn = (folder: string, length: number): File[] =>
     Array.from({ length }, (_, index) => ({ path: `${folder}/a${index}.ts`, text: '' }));

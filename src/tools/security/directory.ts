@@ -11,8 +11,8 @@ import { isIP } from 'node:net';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { type JetStreamSubjects, servesJetStream } from '../../protocol/config/index.js';
 import { SecureFiles } from './files.js';
-import type { Application } from './grants.js';
-import { leafSettingsIn, type ServerUser, serverConfigText } from './nats-config.js';
+import { type Application, isGranted } from './grants.js';
+import { leafSettingsIn, restrictsLeafLogins, type ServerUser, serverConfigText } from './nats-config.js';
 import {
   adminPermissions,
   applicationPermissions,
@@ -63,8 +63,16 @@ export type SecuredDirectory = {
   readonly state: SecurityState;
   readonly files: readonly string[];
   readonly users: readonly SecureUser[];
-  /** Whether a running nats-server needs a restart, not just a reload, to use the new files. */
-  readonly needsRestart: boolean;
+  /** Whether the directory knows of a leafnode port. A file that includes its configuration may open one too. */
+  readonly hasLeafPort: boolean;
+  /**
+   * Why a running nats-server needs a restart. It cannot reload an address, and a reload checks only client and
+   * WebSocket connections again (`reloadAuthorization` in its server/reload.go): leaf connections keep their login and
+   * permissions, and routes their certificate.
+   */
+  readonly restartReason: 'address' | 'leafLogin' | 'authority' | undefined;
+  /** The applications that keep a login but have lost keys. Their open watches last until the nodes restart. */
+  readonly narrowedUsers: readonly UserName[];
 };
 
 /** Every certificate includes these hosts, so that clients on the server's machine can connect. */
@@ -110,7 +118,8 @@ export async function createSecureDirectory(
   files.writeSecret(fileNames.authorityKey, authority.keyPem);
   await issueAndWriteCertificate(files, state, nowMs);
   for (const user of usersOf(state)) writeNewSeed(files, user);
-  return { ...writeConfigFiles(files, state, clusterConfig, ''), needsRestart: isSecured };
+  const restartReason = isSecured ? 'authority' : undefined;
+  return { ...writeConfigFiles(files, state, clusterConfig, ''), restartReason, narrowedUsers: [] };
 }
 
 /** Removes the application files of a directory that is being replaced, since their keys will no longer work. */
@@ -152,8 +161,20 @@ export async function changeSecureDirectory(
   const serverConfigContent = files.has(fileNames.server) ? files.read(fileNames.server) : '';
   const opensLeafPort = previousState.leafPort !== undefined && leafSettingsIn(serverConfigContent) === undefined;
   const hasAddressChanged = listenAddressOf(previousState) !== listenAddressOf(desiredState) || opensLeafPort;
-  const state = hasAddressChanged ? { ...desiredState, addressChangedMs: nowMs } : desiredState;
-  const clusterConfig = JSON.parse(files.read(fileNames.nodes)) as object;
+  const clusterConfig = JSON.parse(files.read(fileNames.nodes)) as NodeSettings;
+  const narrowedUsers = narrowedUsersOf(previousState, change);
+  const hadLeafPort =
+    leafSettingsIn(serverConfigContent) !== undefined || clusterConfig.jetstreamLeafServers !== undefined;
+  const changesLeafLogin =
+    hadLeafPort &&
+    [...change.rotate, ...change.remove.map(applicationUser), ...narrowedUsers].some(
+      (user) => user === 'node' || !restrictsLeafLogins(serverConfigContent),
+    );
+  const state = {
+    ...desiredState,
+    ...(hasAddressChanged && { addressChangedMs: nowMs }),
+    ...(changesLeafLogin && { leafLoginChangedMs: nowMs }),
+  };
   const previousUsers = usersOf(previousState);
   const unknownName = change.rotate.find((user) => !usersOf(state).includes(user));
   if (unknownName !== undefined) throw noSuchUser(directory, unknownName);
@@ -163,8 +184,16 @@ export async function changeSecureDirectory(
     if (!previousUsers.includes(user) || change.rotate.includes(user)) writeNewSeed(files, user);
   const result = writeConfigFiles(files, state, clusterConfig, serverConfigContent);
   for (const user of previousUsers) if (!usersOf(state).includes(user)) removeUserFiles(files, user);
-  return { ...result, needsRestart: hasAddressChanged };
+  if (changesLeafLogin) return { ...result, narrowedUsers, restartReason: 'leafLogin' };
+  return { ...result, narrowedUsers, restartReason: hasAddressChanged ? 'address' : undefined };
 }
+
+const narrowedUsersOf = ({ applications }: SecurityState, { add }: SecureChange): readonly UserName[] =>
+  add
+    .filter(({ name, grants }) =>
+      applications.some((previous) => previous.name === name && previous.grants.some((old) => !isGranted(old, grants))),
+    )
+    .map(({ name }) => applicationUser(name));
 
 const noSuchUser = (directory: string, user: string): RingraftError =>
   new RingraftError('NOT_FOUND', `${directory} has no login ${user}`);
@@ -187,7 +216,7 @@ function writeConfigFiles(
   state: SecurityState,
   nodeSettings: NodeSettings,
   serverConfigContent: string,
-): Omit<SecuredDirectory, 'needsRestart'> {
+): Omit<SecuredDirectory, 'restartReason' | 'narrowedUsers'> {
   const { leafPort } = state;
   const existingLeafSettings = leafSettingsIn(serverConfigContent);
   // An existing port keeps its settings, because nats-server refuses a reload that changes them.
@@ -206,13 +235,14 @@ function writeConfigFiles(
       : nodeSettings.jetstreamLeafServers;
   const clusterConfig = { ...nodeSettings, jetstreamLeafServers };
   const users = serverUsers(files, state, clusterConfig);
+  const hasLeafPort = leafPort !== undefined || jetstreamLeafServers !== undefined;
   files.write(
     fileNames.server,
     serverConfigText({
       listen: listenAddressOf(state),
       leaf:
         leafPort === undefined ? undefined : { ...leafSettings, listen: listenAddressOf({ ...state, port: leafPort }) },
-      hasLeafPort: leafPort !== undefined || jetstreamLeafServers !== undefined,
+      hasLeafPort,
       certFile: files.pathOf(fileNames.certificate),
       keyFile: files.pathOf(fileNames.certificateKey),
       caFile: files.pathOf(fileNames.authority),
@@ -229,7 +259,7 @@ function writeConfigFiles(
     inboxPrefix: inboxPrefixOf(name),
     ...permissions,
   }));
-  return { directory: files.directory, state, files: files.writtenFiles, users: userSummaries };
+  return { directory: files.directory, state, files: files.writtenFiles, users: userSummaries, hasLeafPort };
 }
 
 type UserPermissions = { readonly name: UserName; readonly permissions: Permissions };

@@ -40,6 +40,13 @@ export function parseGrant(text: string): Grant {
 export const grantText = ({ bucket, keyTokens }: Grant): string =>
   keyTokens === undefined ? bucket : [bucket, ...keyTokens, '>'].join('.');
 
+/** Whether one of the grants includes every key of `grant`. */
+export const isGranted = (grant: Grant, grants: readonly Grant[]): boolean =>
+  grants.some(
+    ({ bucket, keyTokens = [] }) =>
+      bucket === grant.bucket && keyTokens.every((token, index) => token === grant.keyTokens?.[index]),
+  );
+
 /** Parses a list in which `name:grant` starts an application, and each item without a name adds a grant to it. */
 export function parseApplications(items: readonly string[]): readonly Application[] {
   const applications: { name: string; grants: Grant[] }[] = [];

@@ -40,6 +40,9 @@ const subjectListText = (subjects: readonly string[]): string =>
 /** Only nodes may connect as leaf nodes, because some nats-servers do not check what a leaf node publishes. */
 const clientsOnlySetting = '\n      allowed_connection_types: ["STANDARD"]';
 
+/** Whether an existing configuration lets no user but `node` connect as a leaf node. */
+export const restrictsLeafLogins = (configText: string): boolean => configText.includes(clientsOnlySetting);
+
 const userText = ({ name, publicKey, permissions }: ServerUser, hasLeafPort: boolean): string => `    # ${name}
     {
       nkey: ${publicKey}${hasLeafPort && name !== 'node' ? clientsOnlySetting : ''}

@@ -17,6 +17,8 @@ export type SecurityState = SubjectRoots & {
   readonly applications: readonly Application[];
   /** When the server's listen address last changed, if ever. */
   readonly addressChangedMs?: number;
+  /** When a login that may have had leaf connections was last withdrawn or narrowed, if ever. */
+  readonly leafLoginChangedMs?: number;
 };
 
 const formatVersion = 1;

@@ -13,7 +13,10 @@ import t from '#tap';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { endpoints } from '../../../src/node/api/endpoints.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
+import { isConnection } from '../../../src/protocol/transport/connections/nats-dial.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
+import { ServerPool } from '../../../src/protocol/transport/lanes/server-pool.js';
+import { dialWire } from '../../../src/protocol/transport/wire-client/wire-dial.js';
 import { readState } from '../../../src/tools/local-cluster/state.js';
 import { collect } from '../../support/collect.js';
 import type { RunResult } from '../../support/kvctl.js';
@@ -477,6 +480,22 @@ t.test('users that are removed are out after a reload, whatever was changed befo
   await init('--remove-app', 'third');
   t.equal(await reload(), 'Reloaded server configuration');
   t.equal(await isLetIn(third), false);
+
+  const oldNodeSeed = join(root, 'node.nk');
+  writeFileSync(oldNodeSeed, readFileSync(join(place, 'node.nk')));
+  const servers = [`tls://127.0.0.1:${serverPort + 3200}`];
+  const dialAsLeaf = () =>
+    dialWire(
+      new ServerPool(servers).next(),
+      { name: 'test', servers, tls: access.tls, nkeySeedFile: oldNodeSeed },
+      { lane: 'client', timeoutMs: 60_000, signal: new AbortController().signal, isLeaf: true },
+    );
+  const leaf = await dialAsLeaf();
+  if (!isConnection(leaf)) throw new Error(leaf.messageTemplate);
+  t.match(await init('--rotate-key', 'node'), 'restart every nats-server');
+  t.equal(await reload(), 'Reloaded server configuration');
+  t.equal(await leaf.flush(), true, 'as kvctl said, a reload leaves the leaf connection open');
+  t.match(await dialAsLeaf(), { code: 'DENIED' }, 'it cannot return after a restart');
 });
 
 t.test("the product's own users caused no permission violation", (t) => {

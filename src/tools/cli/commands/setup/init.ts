@@ -29,7 +29,12 @@ import { bucketKindHelp, bucketsWithoutKindNote, initialBuckets } from './initia
 import { defaultPort, initialConfig, leafPortOf, parseHost, portOf, readExistingConfig } from './initial-config.js';
 import { plainJetStreamNote, securedJetStreamNote } from './jetstream-access.js';
 import { printPermissionRefresh } from './refreshed-permissions.js';
-import { printTransactionLimits, type ReloadInstructions, reloadInstructions } from './reload-instructions.js';
+import {
+  printTransactionLimits,
+  type ReloadInstructions,
+  reloadInstructions,
+  remainingAccessNotes,
+} from './reload-instructions.js';
 import { findLocalClusterToSecure, securedStartCommand } from './securing-local.js';
 
 const secureChangeOptions = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
@@ -205,10 +210,11 @@ async function printSecuredDirectory(
   secured: SecuredDirectory,
   { hint, next, notes }: ReloadInstructions,
 ): Promise<void> {
-  const { directory, files, users, needsRestart } = secured;
+  const { directory, files, users, restartReason, narrowedUsers } = secured;
   printTransactionLimits(context.io, secured.state);
   if (context.args.output === 'json') {
-    await write(context.io.out, json({ directory, files, users, next, needsRestart }));
+    const restarts = { needsRestart: restartReason !== undefined, needsNodeRestart: narrowedUsers.length > 0 };
+    await write(context.io.out, json({ directory, files, users, next, notes, ...restarts }));
     return;
   }
   const lines = [
@@ -252,9 +258,10 @@ async function initSecureDirectory(context: Context, args: Arguments, directory:
     const secured = await createSecuredCluster(context, args, directory);
     const nodes = loadConfig(join(directory, fileNames.nodes)).nodes.map(({ id }) => id);
     const hint = `next, start a local cluster with \`${securedStartCommand(context, directory)}\`, or start each program yourself:`;
-    const notes = secured.needsRestart
-      ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
-      : [];
+    const notes =
+      secured.restartReason === 'authority'
+        ? ['first stop any nats-server and nodes that use the old files: a running server still accepts the old keys']
+        : [];
     await printSecuredDirectory(context, secured, { hint, next: commandsAfterCreation(secured, nodes), notes });
     return;
   }
@@ -267,7 +274,13 @@ async function initSecureDirectory(context: Context, args: Arguments, directory:
         `note: the configuration has no bucket ${bucket}. If the cluster lacks it too, run \`kvctl bucket create ${bucket}\`\n`,
       );
   }
-  await printSecuredDirectory(context, secured, reloadInstructions(context, secured));
+  for (const { name } of change.add) {
+    if (change.remove.includes(name) && !change.rotate.includes(applicationUser(name)))
+      context.warn(`${name} keeps its key, because it is added again. To withdraw the key, use --rotate-key ${name}`);
+  }
+  const instructions = reloadInstructions(context, secured);
+  const notes = [...instructions.notes, ...remainingAccessNotes(secured, change)];
+  await printSecuredDirectory(context, secured, { ...instructions, notes });
 }
 
 export const init: CliCommand = {

@@ -27,7 +27,7 @@ const permissionChangeLines = (
 export async function printPermissionRefresh(context: Context, refreshed: RefreshResult): Promise<void> {
   const { io, args } = context;
   const { directory, files, users, state, unsafeSubjects } = refreshed;
-  const { hint, next, notes } = reloadInstructions(context, { directory, state, needsRestart: false });
+  const { hint, next, notes } = reloadInstructions(context, { directory, state, restartReason: undefined });
   const hasChanged = files.length > 0;
   for (const { name, problem } of users) {
     if (problem !== undefined) io.err.write(`note: ${name} may lack permissions: ${problem}\n`);
@@ -39,7 +39,10 @@ export async function printPermissionRefresh(context: Context, refreshed: Refres
     );
   }
   if (args.output === 'json') {
-    await write(io.out, json({ directory, files, users, unsafeSubjects, next: hasChanged ? next : [] }));
+    await write(
+      io.out,
+      json({ directory, files, users, unsafeSubjects, ...(hasChanged ? { next, notes } : { next: [], notes: [] }) }),
+    );
     return;
   }
   const path = shellQuote(join(directory, fileNames.server));

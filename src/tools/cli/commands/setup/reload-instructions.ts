@@ -1,7 +1,7 @@
 /**
- * The commands that make a running nats-server apply a configuration change. A reload applies users, permissions and
- * certificates. A new address needs a restart; until then the server rejects every reload entirely, and reports that
- * only in its log.
+ * The commands that make a running nats-server apply a configuration change. A reload applies users and permissions
+ * to clients, and certificates to new connections. A new address needs a restart; until then the server rejects every
+ * reload entirely, and reports that only in its log.
  */
 import { join } from 'node:path';
 import { formatTime, pluralize, shellQuote } from '../../../../base/text/index.js';
@@ -10,6 +10,7 @@ import {
   applicationUser,
   fileNames,
   maxBucketsPerTransaction,
+  type SecureChange,
   type SecuredDirectory,
   type SecurityState,
 } from '../../../security/index.js';
@@ -29,7 +30,7 @@ const verifyReloadNote =
 const localClusterNote =
   'a server that `kvctl up` started always listens on 127.0.0.1, so a reload is enough for it, unless a leafnode port was added';
 
-type SecurityChange = Pick<SecuredDirectory, 'directory' | 'state' | 'needsRestart'>;
+type SecurityChange = Pick<SecuredDirectory, 'directory' | 'state' | 'restartReason'>;
 
 type ServerCommands = { readonly reload: readonly string[]; readonly restart: readonly string[] };
 
@@ -52,23 +53,53 @@ function serverCommands({ stateDirectory, processes }: Context, directory: strin
 
 export function reloadInstructions(
   context: Context,
-  { directory, state, needsRestart }: SecurityChange,
+  { directory, state, restartReason }: SecurityChange,
 ): ReloadInstructions {
-  const { reload: next, restart } = serverCommands(context, directory);
-  if (needsRestart) {
+  const { reload, restart } = serverCommands(context, directory);
+  if (restartReason === 'leafLogin') {
+    const reason = 'a reload does not end the leaf connections of the old login';
+    return { hint: `next, restart every nats-server, because ${reason}:`, next: restart, notes: [] };
+  }
+  if (restartReason === 'address') {
     const reason = 'its address has changed, and it rejects every reload until it is restarted';
     return { hint: `next, restart nats-server, because ${reason}:`, next: restart, notes: [localClusterNote] };
   }
-  const reload = { hint: 'next, if nats-server is running, reload it:', next };
-  if (state.addressChangedMs === undefined) return { ...reload, notes: [verifyReloadNote] };
-  const addressChangeText = `the server's address was changed at ${formatTime(state.addressChangedMs)}`;
-  return {
-    ...reload,
-    notes: [
-      verifyReloadNote,
-      `${addressChangeText}. If it has been running since before then, restart it instead: \`${restart.join(' && ')}\``,
-    ],
-  };
+  const earlierRestartNote = (subject: string, changedMs: number | undefined): readonly string[] =>
+    changedMs === undefined
+      ? []
+      : [
+          `${subject} was changed at ${formatTime(changedMs)}. If the server has been running since before then, restart it instead: \`${restart.join(' && ')}\``,
+        ];
+  const notes = [
+    verifyReloadNote,
+    ...earlierRestartNote("the server's address", state.addressChangedMs),
+    ...earlierRestartNote('a login with leaf connections', state.leafLoginChangedMs),
+  ];
+  return { hint: 'next, if nats-server is running, reload it:', next: reload, notes };
+}
+
+/** Names the access that outlasts the reload or restart of nats-server, and the way to end it. */
+export function remainingAccessNotes(
+  { hasLeafPort, narrowedUsers, restartReason }: SecuredDirectory,
+  { rotate, remove, renewCertificate, hosts }: SecureChange,
+): readonly string[] {
+  const notes = narrowedUsers.map(
+    (user) =>
+      `then restart the nodes, one at a time. Until then, the open watches of ${user} still receive the keys that it has lost`,
+  );
+  if (!hasLeafPort && restartReason === undefined && rotate.length + remove.length + narrowedUsers.length > 0)
+    notes.push('if the server has a leafnode port of your own, a reload ends no connection there: restart it instead');
+  const routeAdvice = 'To lock out such a machine, replace the CA with --force';
+  if (renewCertificate || hosts !== undefined) {
+    notes.push(
+      `the old certificate stays valid until it expires, so a machine with its key can still join a NATS cluster as a route. ${routeAdvice}`,
+    );
+  } else if (rotate.includes('node')) {
+    notes.push(
+      `a machine that has ${fileNames.certificateKey} can still join a NATS cluster as a route, and use the old key through its own server. ${routeAdvice}`,
+    );
+  }
+  return notes;
 }
 
 /** Tells the user of `kvctl init --secure` which applications cannot use all their buckets in one transaction. */

@@ -13,6 +13,10 @@ import { maskOperands } from '../../../../../../src/tools/cli/frame/operands.js'
 import { type FakeRunResult, fastForwardClock, kvctl } from '../../../../../support/fakes/fake-client.js';
 
 type Told = {
+  readonly next: readonly string[];
+  readonly notes: readonly string[];
+  readonly needsRestart: boolean;
+  readonly needsNodeRestart: boolean;
   readonly files: readonly string[];
   readonly users: readonly { readonly name: string; readonly publicKey: string; readonly publish: readonly string[] }[];
 };
@@ -296,6 +300,67 @@ test('a change that needs a restart of nats-server says so, and later changes re
     /restart nats-server/,
     'the same address',
   );
+});
+
+test('withdrawing a login that may have leaf connections needs a restart, and later changes remember it', async (t) => {
+  const { path, read, init } = place(t);
+  await init('--app', 'a:orders', '--app', 'b:orders', '--app', 'c:orders');
+  const reload = { needsRestart: false, next: ['nats-server --signal reload'] };
+  t.like(await init('--rotate-key', 'admin', '--rotate-key', 'a', '--remove-app', 'b'), reload);
+  const rotated = await init('--rotate-key', 'node');
+  t.like(rotated, { needsRestart: true, next: ['nats-server --signal quit'] });
+  t.regex(rotated.notes.join(), /server-key\.pem.*route.*--force/);
+  const later = await init('--add-app', 'd:orders');
+  t.like(later, reload);
+  t.regex(later.notes.join(), /leaf connections.*restart it instead/);
+
+  // Without `allowed_connection_types`, every user may connect as a leaf node.
+  const unrestricted = read('nats-server.conf').replaceAll(/\n.*allowed_connection_types:.*/g, '');
+  for (const [option, value, needsRestart] of [
+    ['--add-app', 'a:orders,carts', false],
+    ['--add-app', 'a:carts', true],
+    ['--rotate-key', 'admin', true],
+    ['--remove-app', 'c', true],
+  ] as const) {
+    writeFileSync(path('nats-server.conf'), unrestricted);
+    t.like(await init(option, value), { needsRestart }, `${option} ${value}`);
+  }
+});
+
+test('without a leafnode port, a reload withdraws the key of the nodes', async (t) => {
+  const { path, read, init } = place(t);
+  await init();
+  for (const name of ['security.json', 'cluster.config.json']) {
+    const { leafPort, jetstreamLeafServers, ...fields } = JSON.parse(read(name));
+    writeFileSync(path(name), JSON.stringify(fields));
+  }
+  t.true((await init('--rotate-key', 'node')).needsRestart, 'the server still has the port');
+  const rotated = await init('--rotate-key', 'node');
+  t.false(rotated.needsRestart);
+  t.regex(rotated.notes.join(), /leafnode port of your own/);
+});
+
+test('the nodes need a restart if an application keeps its login and loses keys', async (t) => {
+  const { init } = place(t);
+  await init('--app', 'shop:orders.eu.de.>');
+  for (const [grants, needsNodeRestart] of [
+    ['orders.eu.>', false],
+    ['orders,carts', false],
+    ['orders', true],
+    ['orders.eu.>', true],
+    ['orders.europe.>', true],
+  ] as const) {
+    t.like(await init('--add-app', `shop:${grants}`), { needsRestart: false, needsNodeRestart }, grants);
+  }
+  t.false((await init('--remove-app', 'shop')).needsNodeRestart);
+});
+
+test('a change says which old key or certificate stays valid', async (t) => {
+  const { run, init } = place(t);
+  await init('--app', 'shop:orders');
+  t.regex((await init('--renew-certificate')).notes.join(), /old certificate.*--force/);
+  t.regex((await run('--remove-app', 'shop', '--add-app', 'shop:orders')).err, /keeps its key.*--rotate-key shop/);
+  t.notRegex((await run('--remove-app', 'shop', '--add-app', 'shop:orders', '--rotate-key', 'shop')).err, /keeps/);
 });
 
 test('securing an existing configuration keeps its names, settings and data', async (t) => {

@@ -6,6 +6,7 @@ import { execFile, spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { killLocalCluster } from '../../src/tools/local-cluster/index.js';
+import { kvdNodeOption } from '../runner/node-flags.js';
 import { kvctlPath, kvdPath } from '../support/cluster.js';
 import type { NamedFile, PageProgram } from './blocks.js';
 import { InProcessKvctl } from './in-process-kvctl.js';
@@ -61,7 +62,14 @@ export class ExampleWorkspace {
       ([name]) => !/^(KV|NATS_URL$|TAP|NODE_OPTIONS$|NODE_EXTRA_CA_CERTS$|FORCE_COLOR$)/.test(name),
     );
     const PATH = [this.binDirectory, dirname(process.execPath), process.env.PATH].join(delimiter);
-    return { ...Object.fromEntries(inheritedVariables), PATH, HOME: join(this.root, 'home'), NO_COLOR: '1', TZ: 'UTC' };
+    return {
+      ...Object.fromEntries(inheritedVariables),
+      PATH,
+      HOME: join(this.root, 'home'),
+      NO_COLOR: '1',
+      TZ: 'UTC',
+      NODE_OPTIONS: kvdNodeOption,
+    };
   }
 
   /** The page's directory, which starts empty. `page` is a name without spaces or slashes. */

@@ -1,14 +1,14 @@
 /** Finds test files and runs them in processes: ava files in suites, and tap files on workers. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { getPriority, setPriority, tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { packageRoot } from '../../src/base/index.js';
 import { withoutAws } from '../support/backup/aws-environment.js';
 import { testSeed } from '../support/seed.js';
-import { nodeFlags } from './node-flags.js';
+import { kvdNodeOption, nodeFlags } from './node-flags.js';
 import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type JobOutcome, tapOutcome } from './outcome.js';
 
 /** A job with several files reports each to `onFile` as soon as it ends. */
@@ -60,12 +60,20 @@ const isLongTest = (path: string): boolean => path.startsWith('dist/tests/long/'
 /** The workers that wait for their next file. */
 const idleWorkers: RunnerProcess[] = [];
 
+/** Long tests run other versions of Node and other package managers, so their environment stays as it is. */
+function workerFor(path: string): RunnerProcess {
+  const args = [...nodeFlags, 'dist/tests/runner/tap-worker.js'];
+  if (isLongTest(path)) return spawnTestProcess(args, {}, 'ipc');
+  const NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} ${kvdNodeOption}`.trim();
+  return idleWorkers.pop() ?? spawnTestProcess(args, { NODE_OPTIONS }, 'ipc');
+}
+
 /** A worker is reused only after a file has passed, so that one failure causes no others. */
 const tapJob =
   (path: string): TestJob =>
   async () => {
     const startedMs = performance.now();
-    const worker = idleWorkers.pop() ?? spawnTestProcess([...nodeFlags, 'dist/tests/runner/tap-worker.js'], {}, 'ipc');
+    const worker = workerFor(path);
     let output = '';
     const fileEnd = await new Promise<FileEnd>((done, fail) => {
       worker.onLine = (line) => {
@@ -91,11 +99,15 @@ export function stopIdleWorkers(): void {
   for (const worker of idleWorkers.splice(0)) stopWorker(worker);
 }
 
-export function suiteJob(name: string, paths: readonly string[]): TestJob {
+const lowestPriority = 19;
+
+/** `niceness` lowers the priority of the suite's processes. */
+export function suiteJob(name: string, paths: readonly string[], niceness = 0): TestJob {
   const ava = join(root, 'node_modules', 'ava', 'entrypoints', 'cli.mjs');
   return async (onFile) => {
     const output = new AvaOutput(paths);
     const suite = spawnTestProcess([ava, '--no-color', '--', ...paths], { TEST_SUITE: name }, 'ignore');
+    if (suite.child.pid !== undefined) setPriority(suite.child.pid, Math.min(lowestPriority, getPriority() + niceness));
     suite.onLine = (line) => {
       const file = output.readLine(line);
       if (file !== undefined) onFile?.(file);
@@ -119,18 +131,31 @@ function suiteOf(path: string): string {
 /** These suites take long for their number of files: one computes, and the other waits for real servers. */
 const firstSuites = ['simulation', 'conformance'];
 
+/** This suite runs in virtual time, so beside real clusters it can make do with the CPU time that they leave idle. */
+const backgroundSuite = 'simulation';
+const backgroundNiceness = 10;
+
 /** The longest suites come first, so that the run does not end with an idle core. */
 export function jobsFor(paths: readonly string[]): {
   readonly suites: readonly TestJob[];
   readonly tapJobs: readonly TestJob[];
+  /** These need no core of their own, and can start at once. */
+  readonly backgroundSuites: readonly TestJob[];
 } {
   const avaPaths = paths.filter((path) => !usesTap(path));
+  const tapJobs = paths.filter(usesTap).map(tapJob);
   const suites = [...new Set(avaPaths.map(suiteOf))]
     .map((name) => ({ name, files: avaPaths.filter((path) => suiteOf(path) === name) }))
     .sort(
       (a, b) =>
         Number(firstSuites.includes(b.name)) - Number(firstSuites.includes(a.name)) || b.files.length - a.files.length,
-    )
-    .map(({ name, files }) => suiteJob(name, files));
-  return { suites, tapJobs: paths.filter(usesTap).map(tapJob) };
+    );
+  // In a long run, the simulations need far more than the idle time.
+  const hasIdleTime = tapJobs.length > 0 && !paths.some(isLongTest);
+  const background = suites.filter(({ name }) => hasIdleTime && name === backgroundSuite);
+  return {
+    suites: suites.filter((suite) => !background.includes(suite)).map(({ name, files }) => suiteJob(name, files)),
+    tapJobs,
+    backgroundSuites: background.map(({ name, files }) => suiteJob(name, files, backgroundNiceness)),
+  };
 }

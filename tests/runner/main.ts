@@ -41,8 +41,12 @@ async function main(targets: readonly string[]): Promise<number> {
   }
   print(`Node ${process.versions.node}, TEST_SEED=${testSeed}`);
   const startedMs = performance.now();
-  const { suites, tapJobs } = jobsFor([...new Set(targets.flatMap(testFilesOf))]);
-  const outcomes = await runAll({ computing: suites.map(withPrinting), waiting: tapJobs.map(withPrinting) });
+  const { suites, tapJobs, backgroundSuites } = jobsFor([...new Set(targets.flatMap(testFilesOf))]);
+  const [scheduledOutcomes, ...backgroundOutcomes] = await Promise.all([
+    runAll({ computing: suites.map(withPrinting), waiting: tapJobs.map(withPrinting) }),
+    ...backgroundSuites.map((suite) => withPrinting(suite)()),
+  ]);
+  const outcomes = [...scheduledOutcomes, ...backgroundOutcomes];
   stopIdleWorkers();
 
   const files = outcomes.flatMap((outcome) => outcome.files);

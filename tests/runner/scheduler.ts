@@ -6,13 +6,13 @@
  * 2. At most two jobs run for each core, since the idle time of a container's host says nothing about its CPU quota.
  * 3. While jobs that mostly wait are queued, those that only compute get at most half of the cores.
  */
-import { availableParallelism, cpus } from 'node:os';
+import { availableParallelism, cpus, getPriority } from 'node:os';
 import { type Clock, systemClock } from '../../src/base/index.js';
 
 export type MachineLoad = {
   readonly clock: Clock;
   readonly cores: number;
-  /** The time that all cores together have spent idle. */
+  /** The time that all cores together have spent idle, or on work that gives way to the jobs. */
   idleMs(): number;
 };
 
@@ -22,7 +22,7 @@ const minIdleCores = 0.3;
 const thisMachine: MachineLoad = {
   clock: systemClock,
   cores: Math.min(availableParallelism(), 8),
-  idleMs: () => cpus().reduce((sum, { times }) => sum + times.idle, 0),
+  idleMs: () => cpus().reduce((sum, { times }) => sum + times.idle + (getPriority() > 0 ? 0 : times.nice), 0),
 };
 
 type JobKind = 'computing' | 'waiting';

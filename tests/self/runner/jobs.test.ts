@@ -3,6 +3,7 @@
  * Method: small test files, written for the occasion, go through the real ava and tap.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { getPriority } from 'node:os';
 import { join, relative } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { packageRoot } from '../../../src/base/index.js';
@@ -49,6 +50,18 @@ test('a suite fails when a rejection goes unhandled after its tests have passed'
     [0, 1, 0],
   ]);
   t.regex(outcome.report, /stray/);
+});
+
+test('beside real clusters the simulations run in the background, at a lower priority', async (t) => {
+  const countsFor = (...targets: string[]) => {
+    const { suites, backgroundSuites } = jobsFor(targets.flatMap(testFilesOf));
+    return [suites.length, backgroundSuites.length];
+  };
+  t.deepEqual(countsFor('simulation', 'counts'), [2, 0]);
+  t.deepEqual(countsFor('simulation', 'counts', 'documents'), [1, 1]);
+  const check = `t.is((await import('node:os')).getPriority(), ${Math.min(19, getPriority() + 1)})`;
+  const outcome = await suiteJob('suite', written(t, [withAva(`test('nice', async (t) => ${check});`)]), 1)();
+  t.deepEqual(countsOf(outcome), [[1, 0, 0]]);
 });
 
 test('a tap file fails by a test or by its exit code', async (t) => {

@@ -14,6 +14,8 @@ export type ComparedWatch = {
   readonly events: unknown[];
   /** The number of messages that the server owes so far, including those that `ignoreDeletes` hides. */
   expectedMessages: number;
+  /** Whether the server's pending counts for this watch are known to be unreliable. */
+  isMiscounted?: boolean;
   hasEnded: boolean;
   readonly consumer: PushConsumer;
   stop(): void;

@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { Kvm } from '@nats-io/kv';
 import { seededRandom } from '../../../src/base/index.js';
 import { ComparedBucket, type ComparedWatch } from './bucket.js';
-import { CallSource, type DrawnKvCall, isWrite } from './calls.js';
+import { CallSource, type DrawnKvCall, type DrawnWatchOptions, isWrite } from './calls.js';
 import type { ComparedServer } from './servers.js';
 
 /** Ends the wait for an event that never comes. It is no limit on speed. */
@@ -29,6 +29,17 @@ export const formatDifference = (description: string, real: unknown, candidate: 
 
 const isError = (result: unknown): boolean => typeof result === 'object' && result !== null && 'error' in result;
 
+/**
+ * nats-server 2.9 miscounts the pending messages of a consumer that has a wildcard filter and starts between two versions of
+ * a key (`filteredPendingLocked` in its filestore.go). It delivers the right messages.
+ */
+const isMiscountedBefore210 = ({ key, resumeFromRevision }: DrawnWatchOptions): boolean =>
+  resumeFromRevision > 0 && /[*>]/.test(String(key));
+
+/** The client derives an event's `delta`, and whether it is an update, from the pending count. */
+const withoutPendingCount = (event: unknown): unknown =>
+  typeof event === 'string' ? event.replace(/ delta \d+| (?:initial|update)$/g, '') : event;
+
 async function hasCaughtUp(watch: ComparedWatch): Promise<boolean> {
   if (!watch.options.ignoreDeletes) return watch.events.length >= watch.expectedMessages;
   // The client drops the deletes, so only the server knows whether it has sent them.
@@ -38,11 +49,14 @@ async function hasCaughtUp(watch: ComparedWatch): Promise<boolean> {
 
 /** Waits until both watches have all that is due, or until they differ. */
 async function compareWatches(id: number, real: ComparedWatch, candidate: ComparedWatch): Promise<string | undefined> {
+  const compared = real.isMiscounted ? withoutPendingCount : (event: unknown) => event;
   const deadlineMs = performance.now() + maxWaitMs;
   for (;;) {
     const areCaughtUp = (await hasCaughtUp(real)) && (await hasCaughtUp(candidate));
     const commonLength = Math.min(real.events.length, candidate.events.length);
-    const at = real.events.slice(0, commonLength).findIndex((event, index) => event !== candidate.events[index]);
+    const at = real.events
+      .slice(0, commonLength)
+      .findIndex((event, index) => compared(event) !== compared(candidate.events[index]));
     const report = (description: string, from: number) =>
       formatDifference(
         `watch ${id} ${description}, from event ${from + 1}`,
@@ -65,14 +79,28 @@ class BucketComparison {
     private readonly source: CallSource,
     private readonly real: ComparedBucket,
     private readonly candidate: ComparedBucket,
+    private readonly isRealBefore210: boolean,
   ) {}
+
+  /**
+   * Replaces JetStream's count of a new watch's initial entries by the candidate's, where JetStream's is unreliable.
+   * Both servers must then deliver that many.
+   */
+  private excusesCount(call: DrawnKvCall): boolean {
+    if (call.type !== 'watch' || !this.isRealBefore210 || !isMiscountedBefore210(call.options)) return false;
+    const [real, candidate] = [this.real.watches.get(call.id), this.candidate.watches.get(call.id)];
+    if (real === undefined || candidate === undefined) return false;
+    real.isMiscounted = true;
+    real.expectedMessages = candidate.expectedMessages;
+    return true;
+  }
 
   async step(call: DrawnKvCall): Promise<string | undefined> {
     const real = this.real;
     const candidate = this.candidate;
     const [expected, observed] = await Promise.all([real.resultOf(call), candidate.resultOf(call)]);
     this.trace.push(`${this.trace.length + 1}. ${toJson(call)} -> ${toJson(expected).slice(0, 160)}`);
-    if (!isDeepStrictEqual(expected, observed))
+    if (!this.excusesCount(call) && !isDeepStrictEqual(expected, observed))
       return `${formatDifference(`the answers to ${toJson(call)} differ`, expected, observed)} ${candidate.lastError}`;
     // Two equal timeouts, or a call that the client itself refuses, would otherwise count as agreement.
     if (isError(expected) && !(isWrite(call) && 'status' in (expected as object)))
@@ -109,7 +137,7 @@ export async function compareWithJetStream(
   const open = async ({ manager }: ComparedServer) =>
     new ComparedBucket(await new Kvm(manager.jetstream()).create(bucket, { ...source.settings }), { manager, name });
   const buckets = await Promise.all([open(real), open(candidate)]);
-  const comparison = new BucketComparison(source, ...buckets);
+  const comparison = new BucketComparison(source, ...buckets, real.isBefore210);
   const problem = await comparison.run(run.calls);
   for (const comparedBucket of buckets) comparedBucket.stopWatches();
   await Promise.all([real, candidate].map(({ manager }) => manager.streams.delete(name)));

@@ -13,6 +13,7 @@ import { isRingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/core/index.js';
 import { SmallDisk } from '../../../../src/tools/faults/index.js';
 import { isAtNewestLevel, TestCluster } from '../../../support/cluster.js';
+import { hangGuardMs } from '../../../support/hang-guard.js';
 import { smallDiskSkipReason as skip } from '../../../support/storage/small-disk.js';
 import { until } from '../../../support/until.js';
 
@@ -94,29 +95,29 @@ for (const engine of ['rocksdb', 'classic-level']) {
     const values = new Map<string, Buffer>();
     let keys = 0;
     // Text below 4 KiB stays in the tree, and this does not compress.
-    const putOne = async (): Promise<void> => {
+    const putOne = async (timeoutMs: number): Promise<void> => {
       const [key, value] = [`key-${keys++}`, Buffer.from(randomBytes(2925).toString('base64'))];
-      if ((await codeOf(client.put(bucket, key, value, { timeoutMs: 1000 }))) === 'done') values.set(key, value);
+      if ((await codeOf(client.put(bucket, key, value, { timeoutMs }))) === 'done') values.set(key, value);
     };
     /** Writes `count` times 250 kB. */
-    const write = async (count: number): Promise<void> => {
-      for (let n = 0; n < count; n++) await Promise.all(Array.from({ length: 64 }, putOne));
+    const write = async (count: number, timeoutMs: number): Promise<void> => {
+      for (let n = 0; n < count; n++) await Promise.all(Array.from({ length: 64 }, () => putOne(timeoutMs)));
     };
     // The engine's memtable is then nearly full, and too large to flush to a file.
-    await write(60);
+    await write(60, hangGuardMs);
     await sleep(4000);
     const engineIsFull = (): boolean => cluster.logOf('n1').includes('the storage engine found the disk full');
     // Sometimes the log alone takes all remaining space.
-    for (let tries = 0; !engineIsFull() && tries < 5; tries++) {
+    await until('the engine has found the disk full', async () => {
       disk.removeFiller();
       disk.fill(15 * mebibyte);
       for (let before = -1; values.size > before; ) {
         before = values.size;
-        await write(2);
+        await write(2, 1000);
       }
       await sleep(4000);
-    }
-    t.ok(engineIsFull(), 'the engine has met the end');
+      return engineIsFull();
+    });
     t.ok((await client.get(bucket, 'key-0'))?.value.equals(values.get('key-0') as Buffer), 'it is read meanwhile');
     disk.removeFiller();
     await until('the node has begun anew', async () => cluster.logOf('n1').split('"serving"').length === 3);

@@ -16,6 +16,12 @@ const runLength = 4;
 const keysInUse = 16;
 /** Longer than a node works on a write. */
 const timeout = 8000;
+/**
+ * The window of pending puts grows with each response within `targetLatencyMs`, and shrinks with each later one. A slow
+ * machine therefore gets fewer puts, instead of a queue in which they time out.
+ */
+const targetLatencyMs = 200;
+const maxWindow = 128;
 
 export type Put = {
   readonly bucket: string;
@@ -29,6 +35,10 @@ export type Put = {
 export class NumberedPuts {
   readonly puts: Put[] = [];
   private count = 0;
+  private readonly pending = new Set<Put>();
+  private window = 1;
+  /** The number of the first put of an outage, while that lasts. */
+  private outageStart: number | undefined;
 
   constructor(
     private readonly connection: NatsConnection,
@@ -36,7 +46,14 @@ export class NumberedPuts {
     private readonly keyPrefix: string,
   ) {}
 
+  /** The puts to a failed receiver get no response, so the window does not apply until a later one succeeds. */
+  expectOutage(): void {
+    this.outageStart = this.count;
+  }
+
+  /** Sends nothing while the window is full. */
   sendRun(): void {
+    if (this.outageStart === undefined && this.pending.size >= this.window) return;
     const generation = Math.floor(this.count / (keysInUse * history));
     const key = `${this.keyPrefix}.${generation}.${(this.count / runLength) % keysInUse}`;
     for (let at = 0; at < runLength; at++, this.count++)
@@ -45,6 +62,8 @@ export class NumberedPuts {
 
   private async send(put: Put): Promise<void> {
     this.puts.push(put);
+    this.pending.add(put);
+    const sentMs = performance.now();
     try {
       const subject = `${this.subjectPrefix}$KV.${put.bucket}.${put.key}`;
       const response = await this.connection.request(subject, String(put.number), { timeout });
@@ -55,6 +74,12 @@ export class NumberedPuts {
     } catch (error) {
       const { code } = error as NatsError;
       put.outcome = code === ErrorCode.NoResponders ? 'no responders' : code;
+    }
+    const change = performance.now() - sentMs < targetLatencyMs ? 1 : -1;
+    if (this.pending.delete(put)) this.window = Math.min(Math.max(this.window + change, 1), maxWindow);
+    if (put.outcome === 'ok' && this.outageStart !== undefined && put.number >= this.outageStart) {
+      this.outageStart = undefined;
+      this.pending.clear();
     }
   }
 

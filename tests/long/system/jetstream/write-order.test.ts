@@ -95,6 +95,7 @@ function check(
     const sending = setInterval(() => writers[turn++ % writers.length]?.sendRun(), sendEveryMs);
     try {
       await untilServed();
+      if (kind === 'failure') for (const writer of writers) writer.expectOutage();
       await act(receiver, untilServed);
       await untilOneReceiver();
       await untilStandby();

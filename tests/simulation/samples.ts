@@ -25,7 +25,12 @@ import { QuotaLoad, quotaRounds, quotaScenario } from './workloads/quota-load.js
 /** Conditions on all results of a sample, by their descriptions. */
 export type SeedCoverage<Result> = Readonly<Record<string, (results: readonly Result[]) => boolean>>;
 
-export type SeedSample<Result> = { readonly seeds: number; readonly coverage: SeedCoverage<Result> };
+export type SeedSample<Result> = {
+  readonly seeds: number;
+  /** The minimum number of seeds without `TEST_FULL=1`. The default is 1. */
+  readonly sampleSeeds?: number;
+  readonly coverage: SeedCoverage<Result>;
+};
 
 type TestBody = (t: ExecutionContext) => Promise<void>;
 
@@ -43,7 +48,7 @@ export const missingKindCount = (results: readonly SeedResult[], kinds: readonly
   kinds.filter((kind) => !results.some(({ injected }) => kind in injected)).length;
 
 function sampleTest<Result>(
-  { seeds, coverage }: SeedSample<Result>,
+  { seeds, sampleSeeds = 1, coverage }: SeedSample<Result>,
   run: (t: ExecutionContext, seed: number, runsTwice: boolean) => Promise<Result>,
 ): TestBody {
   return async (t) => {
@@ -51,7 +56,7 @@ function sampleTest<Result>(
     const uncovered = (): string[] => Object.keys(coverage).filter((name) => !coverage[name]?.(results));
     for (
       let index = 0;
-      index < sampled(seeds, 1) || (index < seeds + maxExtraSeeds && uncovered().length > 0);
+      index < sampled(seeds, sampleSeeds) || (index < seeds + maxExtraSeeds && uncovered().length > 0);
       index++
     ) {
       t.timeout(seedTimeoutMs);

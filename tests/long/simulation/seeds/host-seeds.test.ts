@@ -2,17 +2,18 @@
 import test from '#ava';
 import { lockSample, missingKindCount, simulationSample, sum } from '../../../simulation/samples.js';
 import { faultKinds } from '../../../simulation/world/faults/faults.js';
+import { sampled } from '../../../support/sampled.js';
 
 test.serial(
   'reads and writes are linearizable under all faults',
   simulationSample([], {
     seeds: 170,
     coverage: {
-      'successful operations': (all) => sum(all, ({ operations }) => operations.ok) > 30_000,
-      elections: (all) => sum(all, ({ elections }) => elections) > 340,
+      'successful operations': (all) => sum(all, ({ operations }) => operations.ok) > sampled(30_000),
+      elections: (all) => sum(all, ({ elections }) => elections) > sampled(340),
       'entries read back from disk': (all) => sum(all, ({ entriesReadBack }) => entriesReadBack) > 0,
-      snapshots: (all) => sum(all, ({ snapshots }) => snapshots) > 17,
-      'rebuilt replicas': (all) => sum(all, ({ repairs }) => repairs) > 6,
+      snapshots: (all) => sum(all, ({ snapshots }) => snapshots) > sampled(17),
+      'rebuilt replicas': (all) => sum(all, ({ repairs }) => repairs) > sampled(6, 0),
       'nearly every kind of fault': (all) => missingKindCount(all, faultKinds) <= 3,
     },
   }),
@@ -33,7 +34,7 @@ test.serial(
   'watchers keep a true copy of a bucket',
   simulationSample(['--watched'], {
     seeds: 50,
-    coverage: { events: (all) => sum(all, ({ watches }) => watches.events) > 2500 },
+    coverage: { events: (all) => sum(all, ({ watches }) => watches.events) > sampled(2500) },
   }),
 );
 
@@ -42,8 +43,8 @@ test.serial(
   simulationSample(['--transactions'], {
     seeds: 40,
     coverage: {
-      transactions: (all) => sum(all, ({ transactions }) => transactions.done) > 800,
-      backups: (all) => sum(all, ({ transactions }) => transactions.backups) > 40,
+      transactions: (all) => sum(all, ({ transactions }) => transactions.done) > sampled(800),
+      backups: (all) => sum(all, ({ transactions }) => transactions.backups) > sampled(40),
       'incremental backups': (all) => all.some(({ transactions }) => transactions.increments > 0),
     },
   }),
@@ -53,8 +54,8 @@ test.serial(
   'indexes and data agree after every applied entry and every batch of the engine',
   simulationSample(['--indexed'], {
     seeds: 30,
-    coverage: { 'checks of indexes': (all) => sum(all, ({ indexChecks }) => indexChecks) > 3000 },
+    coverage: { 'checks of indexes': (all) => sum(all, ({ indexChecks }) => indexChecks) > sampled(3000) },
   }),
 );
 
-test.serial('a lock has one holder at a time while leaders fail and clocks jump by hours', lockSample(6));
+test.serial('a lock has one holder at a time while leaders fail and clocks jump by hours', lockSample(sampled(6, 2)));

@@ -1,6 +1,7 @@
 /** Goal: leaderless buckets pass larger samples of seeds. Method: `samples.ts`. */
 import test from '#ava';
 import { simulationSample, sum } from '../../../simulation/samples.js';
+import { sampled } from '../../../support/sampled.js';
 
 const minWritesPerSeed = 38;
 
@@ -17,7 +18,10 @@ for (const [title, flags, seeds] of samples) {
     `leaderless buckets ${title}`,
     simulationSample(['--leaderless', ...flags], {
       seeds,
-      coverage: { writes: (all) => sum(all, ({ leaderless }) => leaderless.writes) > minWritesPerSeed * seeds },
+      sampleSeeds: sampled(seeds),
+      coverage: {
+        writes: (all) => sum(all, ({ leaderless }) => leaderless.writes) > minWritesPerSeed * sampled(seeds),
+      },
     }),
   );
 }

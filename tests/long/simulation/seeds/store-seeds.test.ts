@@ -3,6 +3,7 @@ import test from '#ava';
 import type { SeedResult } from '../../../simulation/mode.js';
 import { missingKindCount, simulationSample } from '../../../simulation/samples.js';
 import { PairTable } from '../../../simulation/store/features.js';
+import { isFullRun } from '../../../support/sampled.js';
 
 function holesIn(results: readonly SeedResult[]): readonly string[] {
   const table = new PairTable();
@@ -14,8 +15,11 @@ test.serial(
   'all features hold together',
   simulationSample(['--store'], {
     seeds: 100,
-    // Few runs have thousands of keys.
-    coverage: { 'every pair of the usual features': (all) => holesIn(all).every((pair) => pair.includes('bulk')) },
+    sampleSeeds: 4,
+    // Few runs have thousands of keys. No small sample has every pair.
+    coverage: isFullRun
+      ? { 'every pair of the usual features': (all) => holesIn(all).every((pair) => pair.includes('bulk')) }
+      : {},
   }),
 );
 
@@ -40,9 +44,9 @@ test.serial(
     ['--store', '--on', 'new-cluster,old-machines,upgrade,recovery,leaderless,move', '--off', 'others'],
     {
       seeds: 30,
-      coverage: Object.fromEntries(
-        strayVariants.map((variant) => [variant, (all) => missingKindCount(all, [variant]) === 0]),
-      ),
+      coverage: isFullRun
+        ? Object.fromEntries(strayVariants.map((variant) => [variant, (all) => missingKindCount(all, [variant]) === 0]))
+        : { 'half of the variants': (all) => missingKindCount(all, strayVariants) <= strayVariants.length / 2 },
     },
   ),
 );

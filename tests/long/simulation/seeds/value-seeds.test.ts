@@ -14,6 +14,7 @@ test.serial(
   'one engine with value files agrees with a map under every kind of fault',
   valueSample({
     seeds: 360,
+    sampleSeeds: 36,
     coverage: Object.fromEntries(counted.map((name) => [name, (all) => all.some(({ counts }) => counts[name] > 0)])),
   }),
 );

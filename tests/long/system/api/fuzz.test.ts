@@ -13,11 +13,12 @@ import { connectNats } from '../../../../src/protocol/transport/index.js';
 import { readyCluster } from '../../../support/cluster.js';
 import { RawNats } from '../../../support/nats/raw-nats.js';
 import { residentBytes } from '../../../support/real-cluster/process-stats.js';
+import { sampled } from '../../../support/sampled.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { until } from '../../../support/until.js';
 
-const publicMessages = 4000;
-const internalMessages = 4000;
+const publicMessages = sampled(4000, 1000);
+const internalMessages = sampled(4000, 1000);
 /** The maximum growth factor of a node's memory, relative to its size after a warm-up. */
 const maxGrowth = 3;
 

@@ -10,6 +10,7 @@ import { compareOverlaps, missedUnderWrites } from '../../../support/jetstream-c
 import { recentNatsServer } from '../../../support/jetstream-comparison/recent-server.js';
 import { startJetStream, startRingraft } from '../../../support/jetstream-comparison/servers.js';
 import { findNatsBinary } from '../../../support/nats/nats-server.js';
+import { sampled } from '../../../support/sampled.js';
 import { testSeed } from '../../../support/seed.js';
 
 for (const [name, server] of Object.entries({ usual: { path: findNatsBinary() }, recent: recentNatsServer() })) {
@@ -22,13 +23,13 @@ for (const [name, server] of Object.entries({ usual: { path: findNatsBinary() },
       else process.env.NATS_SERVER = before;
     });
 
-    for (let seed = testSeed; seed < testSeed + 20 && t.passing(); seed++) {
+    for (let seed = testSeed; seed < testSeed + sampled(20, 2) && t.passing(); seed++) {
       const report =
         (await compareWithJetStream(real, ringraft, { seed, calls: 400 })) ??
         (await compareOverlaps(real, ringraft, { seed, rounds: 6 }));
       t.ok(report === undefined, `seed ${seed}`, { report });
     }
-    for (let seed = testSeed; seed < testSeed + 3; seed++) {
+    for (let seed = testSeed; seed < testSeed + sampled(3, 1); seed++) {
       for (const each of [real, ringraft])
         t.same(
           await missedUnderWrites(each, seed),

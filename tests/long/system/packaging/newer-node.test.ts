@@ -7,10 +7,11 @@ import { join } from 'node:path';
 import t, { type Test } from '#tap';
 import { packageRoot } from '../../../../src/base/index.js';
 import { install, npm, readJson, runCommand } from '../../../support/deployment/installed.js';
+import { isFullRun } from '../../../support/sampled.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { releasedBuild, releases } from '../../../upgrade/releases.js';
 
-const lines = [20, 22, 24, 26] as const;
+const lines = isFullRun ? ([20, 22, 24, 26] as const) : ([24, 26] as const);
 type Line = (typeof lines)[number];
 
 const nodeIn = (directory: string, line: Line): string =>

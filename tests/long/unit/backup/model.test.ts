@@ -4,13 +4,14 @@
  * any one rule omitted.
  */
 import test from '#ava';
+import { sampled } from '../../../support/sampled.js';
 import { type Mistake, playRuns } from '../../../unit/tools/backup/model/play.js';
 import { mistakes } from '../../../unit/tools/backup/model/rules.js';
 
 test('a backup is a consistent cut', (t) => {
-  const { backups, failure } = playRuns(1, 3000);
+  const { backups, failure } = playRuns(1, sampled(3000));
   t.is(failure, undefined);
-  t.true(backups > 1000, `${backups} backups were whole`);
+  t.true(backups > sampled(1000), `${backups} backups were whole`);
 });
 
 for (const mistake of Object.keys(mistakes) as Mistake[]) {

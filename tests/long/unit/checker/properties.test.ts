@@ -12,6 +12,7 @@ import { search } from '../../../harness/checker/search.js';
 import { findFailingWindow } from '../../../harness/checker/windows.js';
 import { fc } from '../../../support/fast-check.js';
 import { anyHistory, isLinearizableByBruteForce, recordedHistory } from '../../../support/oracles/histories.js';
+import { sampled } from '../../../support/sampled.js';
 
 /** The register model without operation footprints. */
 const { footprint: _, ...plain } = registerModel;
@@ -44,7 +45,7 @@ test('the verdict matches brute force, with and without footprints', (t) => {
     return checkHistory(history).ok === isGood && checkHistory(history, { model: plain }).ok === isGood;
   };
   t.notThrows(() => fc.assert(fc.property(anyHistory(6), agrees), { numRuns: 6000 }));
-  t.true(verdicts.good > 1000 && verdicts.bad > 1000, JSON.stringify(verdicts));
+  t.true(verdicts.good > sampled(1000) && verdicts.bad > sampled(1000), JSON.stringify(verdicts));
 });
 
 test('the verdict is the same with and without footprints, on histories of 14 operations', (t) => {
@@ -64,7 +65,7 @@ test('a read of a value that was overwritten before it began is rejected', (t) =
     return checkHistory(mutant).ok === false;
   };
   t.notThrows(() => fc.assert(fc.property(seed, rejects), { numRuns: 1000 }));
-  t.true(mutated > 800, `${mutated}`);
+  t.true(mutated > sampled(800), `${mutated}`);
 });
 
 test('a reported counterexample also fails, and is a subset of the history', (t) => {
@@ -78,7 +79,7 @@ test('a reported counterexample also fails, and is a subset of the history', (t)
     return isPart && !isLinearizableByBruteForce(operations) && longestPrefix.length <= operations.length;
   };
   t.notThrows(() => fc.assert(fc.property(anyHistory(6), isWitness), { numRuns: 2000 }));
-  t.true(failures > 500, `${failures}`);
+  t.true(failures > sampled(500), `${failures}`);
 });
 
 test('removing operations together with all that may have observed them keeps a valid history valid', (t) => {
@@ -102,7 +103,7 @@ test('a window fails only if the whole history does', (t) => {
     return checkHistory(history, { model: plain }).ok === false;
   };
   t.notThrows(() => fc.assert(fc.property(anyHistory(24), isFair), { numRuns: 3000 }));
-  t.true(failures > 500, `${failures}`);
+  t.true(failures > sampled(500), `${failures}`);
 });
 
 test("no window of a real register's history fails", (t) => {
@@ -122,7 +123,7 @@ test('writes with an unknown outcome that no operation can have observed make no
     return isLinearizableByBruteForce(history) === isLinearizableByBruteForce(seen);
   };
   t.notThrows(() => fc.assert(fc.property(anyHistory(6), isSame), { numRuns: 3000 }));
-  t.true(removed > 300, `${removed}`);
+  t.true(removed > sampled(300), `${removed}`);
 });
 
 test('the linearization respects real time and the register model', (t) => {

@@ -16,6 +16,7 @@ import {
   recordedTransactions,
   timedCall,
 } from '../../../support/oracles/transaction-histories.js';
+import { sampled } from '../../../support/sampled.js';
 
 test('the verdict matches brute force', (t) => {
   const verdicts = { good: 0, bad: 0 };
@@ -24,8 +25,8 @@ test('the verdict matches brute force', (t) => {
     verdicts[isGood ? 'good' : 'bad']++;
     return checkHistory(history).ok === isGood;
   };
-  t.notThrows(() => fc.assert(fc.property(anyTransactions(6), agrees), { numRuns: 5000 }));
-  t.true(verdicts.good > 1000 && verdicts.bad > 1000, JSON.stringify(verdicts));
+  t.notThrows(() => fc.assert(fc.property(anyTransactions(6), agrees), { numRuns: 5000, sampleRuns: 1000 }));
+  t.true(verdicts.good > sampled(1000) && verdicts.bad > sampled(1000), JSON.stringify(verdicts));
 });
 
 test('a reported counterexample also fails, and is a subset of the history', (t) => {
@@ -38,7 +39,7 @@ test('a reported counterexample also fails, and is a subset of the history', (t)
     return isPart && !isSerializableByBruteForce(result.operations as Parameters<typeof isSerializableByBruteForce>[0]);
   };
   t.notThrows(() => fc.assert(fc.property(anyTransactions(6), isWitness), { numRuns: 3000 }));
-  t.true(failures > 500, `${failures}`);
+  t.true(failures > sampled(500), `${failures}`);
 });
 
 test('one key gets the same verdict with and without a transaction beside it', (t) => {

@@ -5,13 +5,14 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
+import { sampled } from '../../../support/sampled.js';
 import { factsOf, GossipCluster, namesOf } from '../../../unit/node/cluster/swim/gossip-cluster.js';
 
 const median = (numbers: readonly number[]): number =>
   [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length / 2)] as number;
 const figures = (numbers: readonly number[]): string =>
   `median ${median(numbers).toFixed(1)}, most ${Math.max(...numbers).toFixed(1)} periods of ${numbers.length} times`;
-const deathsACluster = 5;
+const deathsACluster = sampled(5, 1);
 
 /** Stops one node at a time until all others consider it dead, and restarts it before the next. */
 async function periodsToDetect(seed: number, nodes: number, how: 'crash' | 'halt', max: number): Promise<number[]> {
@@ -36,8 +37,8 @@ async function periodsToDetect(seed: number, nodes: number, how: 'crash' | 'halt
 }
 
 for (const [nodes, max, seeds] of [
-  [5, 8, 10],
-  [20, 12, 4],
+  [5, 8, sampled(10)],
+  [20, 12, sampled(4)],
   [100, 15, 1],
 ] as const) {
   for (const how of ['crash', 'halt'] as const) {
@@ -52,7 +53,7 @@ for (const [nodes, max, seeds] of [
 
 test('100 nodes that start in one moment all know each other within 12 periods', async (t) => {
   const took: number[] = [];
-  for (let seed = 1; seed <= 2; seed++) {
+  for (let seed = 1; seed <= sampled(2, 1); seed++) {
     const cluster = new GossipCluster(seed, namesOf(100));
     for (const name of cluster.names) cluster.start(name);
     took.push(await cluster.periodsUntil(12, () => cluster.allSeeAll('alive'), 'all alive'));
@@ -110,7 +111,7 @@ test('facts and newer map epochs reach all of 20 nodes', async (t) => {
 });
 
 test('a newer map epoch reaches all of 5 nodes by gossip within 4 periods', async (t) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= sampled(20); seed++) {
     const cluster = await GossipCluster.started(seed, 5);
     for (const { detector } of cluster.nodes.values()) {
       detector.onMapEpoch((epoch) => detector.setMetadata(factsOf({ mapEpoch: epoch })));

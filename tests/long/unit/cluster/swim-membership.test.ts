@@ -5,6 +5,7 @@
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
 import { gossipSubject } from '../../../../src/protocol/wire/index.js';
+import { sampled } from '../../../support/sampled.js';
 import {
   cluster as clusterName,
   factsOf,
@@ -78,7 +79,7 @@ test('each side of a 2|3 partition declares the other dead, and it heals without
 });
 
 test('a 50|50 partition heals within 30 periods without further deaths', async (t) => {
-  for (const seed of [1, 2]) {
+  for (let seed = 1; seed <= sampled(2, 1); seed++) {
     const cluster = await GossipCluster.started(seed, 100);
     const [one, other] = [cluster.names.slice(0, 50), cluster.names.slice(50)];
     cluster.cutBetween(one, other, true);

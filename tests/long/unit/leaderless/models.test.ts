@@ -3,18 +3,19 @@
  * Method: many random runs of the real rules, which must also find each of a set of mutants.
  */
 import test from '#ava';
+import { sampled } from '../../../support/sampled.js';
 import { type Mistake, playRuns } from '../../../unit/node/leaderless/model/play.js';
 import { mistakes } from '../../../unit/node/leaderless/model/rules.js';
 import { type SiteMistake, siteMistakes } from '../../../unit/node/leaderless/model/sites-rules.js';
 import { playSites } from '../../../unit/node/leaderless/model/sites-run.js';
 
-test('2,000 runs of replicas converge', (t) => t.is(playRuns(1, 2000, 'none'), undefined));
+test('replicas converge', (t) => t.is(playRuns(1, sampled(2000), 'none'), undefined));
 
 for (const mistake of (Object.keys(mistakes) as Mistake[]).filter((name) => name !== 'none')) {
   test(`the mistake "${mistake}" of a replica is found`, (t) => t.not(playRuns(1, 5000, mistake), undefined));
 }
 
-test('1,200 runs of two sites converge', (t) => t.is(playSites(1, 1200, 'none'), undefined));
+test('two sites converge', (t) => t.is(playSites(1, sampled(1200), 'none'), undefined));
 
 for (const mistake of (Object.keys(siteMistakes) as SiteMistake[]).filter((name) => name !== 'none')) {
   test(`the mistake "${mistake}" of a site is found`, (t) => t.not(playSites(1, 3000, mistake), undefined));

@@ -52,7 +52,7 @@ function drawOperation(context: CallsContext, target: CallTarget): PlannedOperat
 }
 
 const summaryOf = ({ results }: TransactionDone<string>): string =>
-  JSON.stringify(results, ['key', 'op', 'value', 'number', 'found']);
+  JSON.stringify(results, ['op', 'value', 'number', 'found']);
 
 /** Runs a transaction on distinct keys. Some are repeated under their request id, with the same or with other keys. */
 export async function transact(
@@ -103,14 +103,17 @@ export async function transact(
   }
   if (firstWriteIndex < 0) return;
   const suffix = world.pick(['', '-other']);
+  const showsOtherKey =
+    suffix !== '' &&
+    firstOutcome.results.some(({ op }, index) => index !== firstWriteIndex && (op === 'get' || op === 'incr'));
   const repeatOutcome = await build(suffix)
     .run(requestIdOption)
     .catch((error: unknown) =>
-      suffix !== '' && isRingraftError(error, 'BAD_REQUEST')
+      showsOtherKey && isRingraftError(error, 'BAD_REQUEST') && error.happened === 'unknown'
         ? undefined
         : context.assertExplained(`the repeat of ${name}`, error),
     );
-  if (repeatOutcome !== undefined && summaryOf(repeatOutcome) !== summaryOf(firstOutcome))
+  if (repeatOutcome !== undefined && (showsOtherKey || summaryOf(repeatOutcome) !== summaryOf(firstOutcome)))
     throw ledger.violation(
       'result',
       accesses[0] as LedgerAccess,

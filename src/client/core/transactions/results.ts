@@ -1,6 +1,8 @@
 /**
  * Builds the result of a transaction from a shard's or a node's response. A response has positions instead of keys, and
- * under a request id it may be that of another transaction. So a shard stores a digest of the branch with it.
+ * under a request id it may be that of an attempt with other keys. So a shard stores a digest of the branch with it.
+ *
+ * Invariant: a retry gets the stored outcome, unless that would show one key's value as that of another.
  */
 import { createHash } from 'node:crypto';
 import { asBuffer, ConflictError, RingraftError } from '../../../base/index.js';
@@ -81,10 +83,20 @@ export function errorOfOutcome(operation: TransactionWork | undefined, outcome: 
   return new RingraftError(code === okCode ? 'BAD_REQUEST' : (errorCodeOf(code) ?? 'BAD_REQUEST'), message);
 }
 
+/** The first attempt has taken effect, so a caller that repeats the work under a new id would do it twice. */
 const requestIdReusedError = (): RingraftError =>
-  new RingraftError('BAD_REQUEST', 'the request id was already used for a different transaction; use a new id', {
-    happened: 'no',
-  });
+  new RingraftError(
+    'BAD_REQUEST',
+    'a transaction with other operations or keys has already run under this request id. Repeat those to get its result',
+    { happened: 'unknown' },
+  );
+
+/** Whether the stored outcome at a position is that of another operation or key. Without a digest, that is unknown. */
+function isOfOtherOperation(position: number, stored: Buffer | undefined, sent: Buffer | undefined): boolean {
+  const [start, end] = [digestBytesPerOperation * position, digestBytesPerOperation * (position + 1)];
+  if (!stored?.length || sent === undefined) return false;
+  return !stored.subarray(start, end).equals(sent.subarray(start, end));
+}
 
 /** Throws if an operation of the chosen branch was impossible. `digests` are those that the request was sent with. */
 export function transactionResultOf(
@@ -98,13 +110,12 @@ export function transactionResultOf(
   if (branch === Branch.None)
     throw new RingraftError('BAD_REQUEST', 'the request id was already used for a single write; use a new id');
   const succeeded = branch === Branch.Then;
-  const expectedDigest = succeeded ? digests?.thenDigest : digests?.elseDigest;
-  if (digest?.length && expectedDigest?.equals(digest.subarray(0, expectedDigest.length)) === false)
-    throw requestIdReusedError();
+  const sentDigest = succeeded ? digests?.thenDigest : digests?.elseDigest;
   const branchOperations = (succeeded ? request.do : request.else) ?? [];
   if (status === TransactionStatus.Impossible) {
     const [failedOutcome] = outcomes as readonly [OperationOutcome];
-    throw errorOfOutcome(branchOperations[failedOutcome.place], failedOutcome);
+    const { place } = failedOutcome;
+    throw errorOfOutcome(isOfOtherOperation(place, digest, sentDigest) ? undefined : branchOperations[place], failedOutcome);
   }
   const receipt = outcomes.findLast(({ place }) => place === receiptPosition)?.value;
   if ((receipt === undefined) !== (request.receipt === undefined)) throw requestIdReusedError();
@@ -118,7 +129,11 @@ export function transactionResultOf(
   const results = branchOperations.map((operation, place) => {
     const outcome = outcomesByPosition[place];
     if (outcome === undefined) throw requestIdReusedError();
-    return outcomeOf(operation, outcome, bucket);
+    if (!isOfOtherOperation(place, digest, sentDigest)) return outcomeOf(operation, outcome, bucket);
+    if (operation.op === 'get' || operation.op === 'incr') throw requestIdReusedError();
+    // The stored number may be the value of a counter.
+    const { found, revision, expiresAtMs } = outcome;
+    return outcomeOf(operation, { found, revision, expiresAtMs }, bucket);
   });
   return { succeeded, results };
 }

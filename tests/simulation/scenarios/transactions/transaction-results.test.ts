@@ -6,18 +6,16 @@ import { pause } from '../../../../src/base/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { bytes, text } from '../../../../src/client/sdk/index.js';
-import { bucketName, outcomeOf, testBothTransports } from './transaction-fixture.js';
+import { bucketName, createUniqueIndex, outcomeOf, testBothTransports } from './transaction-fixture.js';
 
-const ofAnother = {
-  code: 'BAD_REQUEST',
-  happened: 'no',
-  message: 'the request id was already used for a different transaction; use a new id',
-};
+const ofAnother = { code: 'BAD_REQUEST', happened: 'unknown' };
 
-testBothTransports('a request id is refused with other keys or operations than it was stored with', async (t, door) => {
+/** With the tag, all keys are in one shard. */
+const tags = ['{t}', ''];
+
+testBothTransports("a retry is refused if its stored outcome would show another key's value", async (t, door) => {
   const { bucket, values } = door;
-  // With the tag, all keys are in one shard.
-  for (const tag of ['{t}', '']) {
+  for (const tag of tags) {
     const [taken, first, second] = [`${tag}a`, `${tag}b`, `${tag}c`];
     await Promise.all([bucket.put(first, 1), bucket.put(second, 2)]);
     const begin = () => bucket.transaction().incr(taken).get(`${tag}d`);
@@ -26,11 +24,49 @@ testBothTransports('a request id is refused with other keys or operations than i
     t.like(await outcomeOf(() => take(second)), ofAnother);
     t.like(await outcomeOf(() => begin().get(first).incr(first).run({ requestId: 'take' })), ofAnother);
     t.deepEqual(await take(first), result);
-    const claim = (key: string) => outcomeOf(() => begin().put(key, 0, { ifAbsent: true }).run({ requestId: 'claim' }));
-    t.like(await claim(second), { code: 'CONFLICT' });
-    t.like(await claim(first), ofAnother);
     t.deepEqual(await values(taken, first, second), [1, undefined, 2]);
   }
+});
+
+testBothTransports('a retry that writes other later keys gets the stored outcome', async (t, { bucket, values }) => {
+  for (const tag of tags) {
+    const [balance, rate] = [`${tag}balance`, `${tag}rate`];
+    await bucket.put(rate, 7);
+    const begin = () => bucket.transaction().incr(balance, -5);
+    const pay = async (row: string) => {
+      const steps = begin().put(`${tag}row${row}`, 5).delete(`${tag}due${row}`).get(rate);
+      const { succeeded, results } = await steps.run({ requestId: 'pay' });
+      return { succeeded, results: results.map(({ key: _, ...outcome }) => outcome) };
+    };
+    const first = await pay('1');
+    t.deepEqual(await pay('2'), first);
+    t.deepEqual(await values(balance, `${tag}row1`, `${tag}row2`), [-5, 5, undefined]);
+
+    await begin().incr(rate).run({ requestId: 'count' });
+    for (const steps of [begin().put(`${tag}log`, 0), begin().append(`${tag}log`, 'x')]) {
+      const { results } = await steps.run({ requestId: 'count' });
+      t.like(results[1], { found: true, number: undefined, bytes: undefined }, 'the counter is not shown');
+    }
+  }
+});
+
+testBothTransports('a retry with other later keys gets a stored refusal, which names none of them', async (t, { bucket }) => {
+  for (const tag of tags) {
+    await bucket.put(`${tag}taken`, 1);
+    const claim = (key: string) =>
+      bucket.transaction().incr(`${tag}a`).put(tag + key, 0, { ifAbsent: true }).run({ requestId: 'claim' });
+    await t.throwsAsync(claim('taken'), { code: 'CONFLICT', message: /taken/ });
+    t.notRegex((await t.throwsAsync(claim('free'), { code: 'CONFLICT' })).message, /free/);
+    t.is(await bucket.get(`${tag}a`), undefined);
+  }
+});
+
+testBothTransports('a retry with another later key is not refused for its own unique value', async (t, door) => {
+  await createUniqueIndex(door);
+  const signUp = (key: string) =>
+    door.bucket.transaction().incr('users').put(key, { email: 'anna' }, { ifAbsent: true }).run({ requestId: 'id' });
+  for (const key of ['u1', 'u2']) t.like(await signUp(key), { succeeded: true });
+  t.deepEqual(await door.values('users', 'u1', 'u2'), [1, { email: 'anna' }, undefined]);
 });
 
 testBothTransports(
@@ -43,7 +79,7 @@ testBothTransports(
 );
 
 testBothTransports('a retry may drop trailing operations, but no others', async (t, { bucket }) => {
-  for (const tag of ['{t}', '']) {
+  for (const tag of tags) {
     const run = (keys: string) =>
       [...keys].reduce((steps, key) => steps.incr(tag + key), bucket.transaction()).run({ requestId: 'id' });
     const { results } = await run('abc');

@@ -155,11 +155,12 @@ for (const [at, [name, { create, stored, isUnique, args = [], input, error }]] o
   });
 }
 
-t.test('a dry run reports a missing bucket, and all rejected records at once', async (t) => {
-  t.match(await cluster.kvctl(['import', '-b', 'nowhere', '--dry-run'], { input: ndjson(good) }), {
-    code: 3,
-    stderr: /NOT_FOUND: .*nowhere/,
-  });
+t.test('a dry run warns of a missing bucket, and reports all rejected records at once', async (t) => {
+  const early = ['import', '-b', 'nowhere', '--dry-run', '-o', 'json'];
+  const checked = await cluster.kvctl(early, { input: ndjson(good) });
+  t.match(checked, { code: 0, stderr: /^warning: .*nowhere/m });
+  t.has(JSON.parse(checked.stdout.toString()), { records: 1 });
+  t.equal((await cluster.kvctl(early, { input: `${ndjson(good)}nonsense\n` })).code, 2, 'the file is still checked');
   const input = `${ndjson(sized('k'.repeat(101), 1), good)}nonsense\n`;
   const { stderr } = await cluster.kvctl(['import', '--dry-run'], { input });
   t.match(stderr, /2 records would be rejected.*\n {2}line 1: .*\n {2}line 3: invalid JSON/);

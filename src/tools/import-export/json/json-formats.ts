@@ -39,7 +39,7 @@ export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 /** `rows` is the field that holds the array of rows; `a.b` means `b` inside `a`. */
 export type JsonOptions = ColumnOptions &
   ImportReporter &
-  AdviceOptions & { readonly rows?: string | undefined; readonly fromLine?: number };
+  AdviceOptions & { readonly rows?: string | undefined; readonly fromLine?: number; readonly skipsErrors?: boolean };
 
 const listFrame: RecordFraming = { opening: '[\n', separator: ',', closing: ']\n' };
 const mapFrame: RecordFraming = { opening: '{\n', separator: ',', closing: '}\n' };
@@ -137,8 +137,10 @@ export function openJson(
   if (kind.type === 'lines' || kind.type === 'sequence') warnOfInnerRows(head, options);
   // The rejects file is NDJSON, unless an import with the same options would misread that.
   const rowsFrame = format === 'json' ? listFrame : undefined;
-  const withKeyCheck = (groups: RecordGroups): RecordGroups =>
-    options.key === undefined && (options.fromLine ?? 1) === 1 ? requireKeyOption(groups) : groups;
+  const withKeyCheck = (groups: RecordGroups): RecordGroups => {
+    if (options.key !== undefined || (options.fromLine ?? 1) !== 1) return groups;
+    return options.skipsErrors === true ? warnOfKeyOption(groups, options) : requireKeyOption(groups);
+  };
   if (kind.type === 'lines')
     return {
       description: 'NDJSON',
@@ -183,6 +185,18 @@ export function openJson(
       const records = readMap(json, options, asMembers);
       return { ...openedSource('an object in JSON', records, asMembers ? mapFrame : undefined), mayBeMisread };
     }
+  }
+}
+
+/** With `--skip-errors` no file is refused as a whole, because a valid row may follow any number of others. */
+async function* warnOfKeyOption(groups: RecordGroups, { notify }: ImportReporter): RecordGroups {
+  let isAtStart = true;
+  for await (const group of groups) {
+    const [first] = group;
+    if (isAtStart && first !== undefined && isBadRecord(first) && first.error.fields.option === 'key')
+      notify('warning: the first record has the wrong fields. Check whether the file needs --key');
+    isAtStart &&= first === undefined;
+    yield group;
   }
 }
 

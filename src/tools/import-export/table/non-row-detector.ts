@@ -2,7 +2,7 @@
  * Recognizes the comments and footers among the rows of a table.
  *
  * Invariant: a line that is a valid row is skipped only if an option says so, if it is a comment like those above the
- * table, or if it is clearly a total. Any other suspicious line is imported, and named in a note.
+ * table, or if it has the sums of the columns. Any other suspicious line is imported, and named in a note.
  */
 import { pluralize, shellQuote } from '../../../base/text/index.js';
 import type { TextWindow } from '../files/text-window.js';
@@ -65,8 +65,11 @@ export class NonRowDetector {
 
   /** Whether a row is skipped as a total. `window` is at the line below it. */
   skipIfTotalRow(source: string, cells: Cells, line: number, window: TextWindow, dialect: TableDialect): boolean {
-    if (this.options.toLine !== undefined || !this.totals.isTotalRow(cells, window, window.offset, dialect))
+    if (this.options.toLine !== undefined) return false;
+    if (!this.totals.isTotalRow(cells, window, window.offset, dialect)) {
+      this.totals.addToSums(cells);
       return false;
+    }
     this.skippedTotals.push({ text: quotedExcerpt(source), line, lastLine: window.line - 1 });
     return true;
   }

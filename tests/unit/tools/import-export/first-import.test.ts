@@ -67,8 +67,30 @@ test('totals that leave a column empty are skipped, unless --to-line includes th
   t.deepEqual((await run(text, '--key id --to-line 4')).keys, ['a', 'b', 'Total']);
 });
 
+test('a last row is skipped only if each of its figures is the sum of its column', async (t) => {
+  for (const [cells, total, isSkipped] of [
+    ['0.1|0.2', '0.3', true],
+    ['"$1,200.50"|$(200)', '"$1,000.50"', true],
+    ['"1.200,50 €"|"-0,25 €"', '"1 200,25 €"', true],
+    ['4|n/a|', '4', true],
+    ['1|2', '2', false],
+    ['0.1|0.2', '0.31', false],
+    ['x|y', '0', false],
+    ['2026-01-01|2026-01-02', '2026-01-03', false],
+  ] as const) {
+    const rows = cells.split('|').map((cell, at) => `k${at},x,1,${cell}\n`);
+    const text = `id,name,n,amount\n${rows.join('')}Total,,${rows.length},${total}\n`;
+    const { code, keys, err } = await run(text, '--key id');
+    t.deepEqual([code, !keys.includes('Total'), !/^warning: read "Total/m.test(err)], [0, isSkipped, isSkipped], text);
+  }
+});
+
+test('rows before --from-line count towards the totals', async (t) => {
+  t.deepEqual((await run(`${table}Total,,3\n`, '--key id --from-line 3')).keys, ['b']);
+});
+
 test('whether a total is skipped does not depend on where a chunk of the input ends', async (t) => {
-  const top = `id,name,n\n${'a,x,1\n'.repeat(20_000)}Total,,3\n`;
+  const top = `id,name,n\n${'a,x,1\n'.repeat(20_000)}Total,,20000\n`;
   for (const [rest, keys] of [
     ['\n', ['a']],
     ['b,y,2\n', ['a', 'Total', 'b']],

@@ -162,7 +162,7 @@ test('--dry-run says what would be stored, and needs no cluster', async (t) => {
   t.is(out.toString(), 'a table with semicolons: 2 records, 4 B\n  "a" = "1"\n  "b" = "2"\n');
   t.is(client.entries.size, 0);
   t.deepEqual(client.calls, []);
-  t.regex(err, /^only the file was checked, not the bucket: there is no cluster$/m);
+  t.regex(err, /^warning: only the file was checked, not the bucket: there is no cluster$/m);
 });
 
 test('prefixes select keys and are prepended to them', async (t) => {

@@ -69,10 +69,23 @@ test('a comment with a quoted cell of several lines is skipped as a whole', asyn
   }
 });
 
-test('JSON that needs --key stops with one command, even with --skip-errors', async (t) => {
-  const lines = Array.from({ length: 3000 }, (_, id) => `{"id":${id}}\n`).join('');
-  for (const text of ['[{"id":1,"n":"x"},{"id":2,"n":"y"}]', '[{"id":1}]', lines]) {
-    for (const args of [skipping(), '--dry-run']) {
+const rowsWithoutKey = Array.from({ length: 1200 }, (_, id) => `{"id":${id}}\n`).join('');
+const filesWithoutKey = ['[{"id":1,"n":"x"},{"id":2,"n":"y"}]', '[{"id":1}]', rowsWithoutKey];
+
+test('--skip-errors continues past any number of JSON rows without a key, and warns', async (t) => {
+  for (const text of filesWithoutKey) {
+    const { code, err } = await run(text, skipping());
+    t.deepEqual([code, err.match(/kvctl import .*--key id/g)?.length], [0, 1], err);
+    t.regex(err, /^warning: .*--key/m);
+  }
+  const { summary, err } = await runImport(`${rowsWithoutKey}{"key":"a","value":"1"}\n{"id":1}\n`, skipping().split(' '));
+  t.like(summary, { read: 1202, stored: 1, putAside: 1201 });
+  t.is(err.match(/^warning: /gm)?.length, 1);
+});
+
+test('JSON that needs --key stops with one command', async (t) => {
+  for (const text of filesWithoutKey) {
+    for (const args of ['', '--dry-run']) {
       const { code, err } = await run(text, args);
       t.deepEqual([code, err.match(/kvctl import .*--key id/g)?.length], [2, 1], err);
       t.notRegex(err, /use --skip-errors|rejected and written/);

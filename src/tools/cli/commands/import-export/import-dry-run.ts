@@ -22,9 +22,8 @@ import { keyFields, valueFields } from '../../options/key-options.js';
 
 export type DryRunLookup = {
   readonly target?: DryRunTarget;
-  /** Why the cluster could not be asked. A file can be tried without a cluster. */
-  readonly unreachableReason?: string;
-  readonly missingBucketError?: RingraftError;
+  /** Why there is no target. A file can be tried without a cluster, and before its bucket is created. */
+  readonly noTargetReason?: string;
 };
 
 /** `key` is as in `lookUpBucket`. */
@@ -38,7 +37,7 @@ export async function lookUpDryRunTarget(
     const isApplication = (await context.connectApplication()) !== undefined;
     const { bucket } = await lookUpBucket(context, context.args.bucket, isApplication ? await firstKey() : undefined);
     if (bucket === undefined)
-      return { missingBucketError: notInClusterError(context.cluster, 'bucket', context.args.bucket) };
+      return { noTargetReason: notInClusterError(context.cluster, 'bucket', context.args.bucket).message };
     const shards = isApplication ? undefined : (await (await context.connect()).map(timeoutMs)).map.shards;
     const { maxPayloadBytes } = client as { readonly maxPayloadBytes?: number };
     // A file that names no nodes was written for a client, and does not have their limits.
@@ -56,7 +55,7 @@ export async function lookUpDryRunTarget(
     };
   } catch (error) {
     if (!hasCode(error, unavailableCodes, 'CONFIG')) throw error;
-    return { unreachableReason: error.message };
+    return { noTargetReason: error.message };
   }
 }
 

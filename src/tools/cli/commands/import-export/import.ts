@@ -150,6 +150,7 @@ function importOptions(context: Context, args: Arguments, { notes, rowLedger }: 
     commandWith: (addedOptions) => importCommandLine(context, args, addedOptions),
     rows: optionalStringArg(args, 'rows'),
     fromLine: parseFromLine(args),
+    skipsErrors: args.skipErrors !== undefined,
     keyEncoding: context.args.keyEncoding,
     valueEncoding: context.args.valueEncoding,
     redisDatabase: optionalCount(args, 'redisDatabase', '--redis-database', 0),
@@ -418,7 +419,7 @@ async function runDryRun(
   optionalCount(args, 'maxRate', '--max-rate', 1);
   const [preview, refusals] = [new ImportPreview(), new RejectedRecords()];
   let records = preview.observe(job.records);
-  const { target, unreachableReason, missingBucketError } = await lookUpDryRunTarget(context, async () => {
+  const { target, noTargetReason } = await lookUpDryRunTarget(context, async () => {
     const { key, groups } = await peekFirstKey(records);
     records = groups;
     return key;
@@ -439,7 +440,7 @@ async function runDryRun(
   progress.stop();
   if (io.signal.aborted) return exitCodes.interrupted;
   const balance = rowBalanceOf(job, storeResult, storeResult.failure === undefined, rejects.count);
-  const failure = refusals.firstErrorOr(storeResult.failure) ?? missingBucketError;
+  const failure = refusals.firstErrorOr(storeResult.failure);
   const { description } = job.recordSource;
   if (context.args.output !== 'json') {
     if (failure === undefined || balance.stored > 0)
@@ -447,8 +448,7 @@ async function runDryRun(
   } else if (failure === undefined)
     await write(io.out, json({ is: description, ...preview.fields, ...balanceFields(balance) }));
   io.err.write(`${balanceText(balance, 'to store')}\n${escapeKeepingLines(refusals.text(storeResult.failure))}`);
-  if (unreachableReason !== undefined)
-    io.err.write(`only the file was checked, not the bucket: ${unreachableReason}\n`);
+  if (noTargetReason !== undefined) io.err.write(`warning: only the file was checked, not the bucket: ${noTargetReason}\n`);
   const unchecked = [...client.skippedChecks, 'free disk space', 'writes by other clients'];
   if (target !== undefined && failure === undefined) io.err.write(`not checked: ${unchecked.join('; ')}\n`);
   io.err.write('nothing was stored: --dry-run\n');

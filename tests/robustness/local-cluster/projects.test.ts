@@ -1,14 +1,14 @@
 /**
- * Goal: commands and printed advice reach the intended local cluster from another project and from a subdirectory.
+ * Goal: commands and printed advice reach the intended local cluster, also from another project.
  * Method: real processes. A free port stands in for 4222.
  */
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from '#tap';
 import { findNatsServer, startDetached, systemProcesses } from '../../../src/tools/local-cluster/index.js';
-import { kvctlPath, kvdPath, runProgram } from '../../support/cluster.js';
+import { kvdPath } from '../../support/cluster.js';
 import { inProject, smallClusterArgs } from '../../support/real-cluster/local-project.js';
 import { until } from '../../support/until.js';
 
@@ -48,26 +48,20 @@ t.test("the file of a stopped cluster selects programs that were started by hand
   }),
 );
 
-t.test("in a subdirectory, advice applies to the parent's cluster, and --foreground does not", (t) =>
-  inProject(async ({ cwd, kvctl, kvctlIn, defaultPort }) => {
-    mkdirSync(join(cwd, 'src'));
-    const below = kvctlIn('src');
+t.test('a moved address, and a configuration that differs, come with advice', (t) =>
+  inProject(async ({ cwd, kvctl, defaultPort }) => {
     await kvctl('init', '--nodes', '1');
     await kvctl('up', '--shards', '1');
     await kvctl('down');
     const other = createServer().listen(defaultPort, '127.0.0.1');
     await once(other, 'listening');
-    const moved = await below('up').finally(() => other.close());
-    t.match(moved.err, `\`cd ${cwd} && kvctl down && kvctl up --port ${defaultPort}\``);
-    await below('down');
+    const moved = await kvctl('up').finally(() => other.close());
+    t.match(moved.err, `\`kvctl down && kvctl up --port ${defaultPort}\``);
+    await kvctl('down');
 
     const file = join(cwd, 'cluster.config.json');
     writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), shards: 2 }));
-    t.match(await failureOf(below('up')), `use \`cd ${cwd} && kvctl up --fresh\``);
-    t.notOk(existsSync(join(cwd, 'src', '.ringraft')));
-    // Without a nats-server, the command ends once it has chosen the cluster.
-    const options = { cwd: join(cwd, 'src'), env: { NATS_SERVER: join(cwd, 'missing') } };
-    t.match(await runProgram(kvctlPath, ['up', '--foreground'], options), { stderr: /this starts a separate cluster/ });
+    t.match(await failureOf(kvctl('up')), 'use `kvctl up --fresh`');
   }),
 );
 

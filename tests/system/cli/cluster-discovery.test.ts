@@ -61,10 +61,13 @@ t.test('commands find their cluster', (t) =>
         err: `no local cluster is running (looked in ${state})\n`,
       });
 
-      t.match(await kvctl(deep, 'up'), { code: 0, out: `${url}\n`, err: `using the local cluster in ${state}.` });
-      const separate = await kvctl(deep, 'up', '--fresh', '--nodes', '1', '--shards', '1', '--port', '0');
-      t.match(separate, { code: 0, err: 'note: this starts a separate cluster' });
+      t.match(await kvctl(deep, 'get', 'k'), { code: 2, err: `\`cd ${project} && kvctl up\`` });
+
+      t.match(await kvctl(project, 'up'), { code: 0, out: `${url}\n` });
+      const separate = await runProgram(kvctlPath, ['up'], { cwd: deep, env: { ...env, RINGRAFT_DEFAULT_PORT: '0' } });
+      t.match(separate, { code: 0, stderr: `\`cd ${project} && kvctl up\`` }, "it names the parent's cluster");
       t.equal((await kvctl(deep, 'get', 'k')).code, 3);
+      t.equal((await kvctl(deep, 'down')).code, 0);
       t.equal((await kvctl(project, 'get', 'k')).out, 'v');
     } finally {
       await killLocalCluster(join(deep, '.ringraft'));

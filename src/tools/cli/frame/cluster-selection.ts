@@ -52,6 +52,12 @@ export class ClusterSelection {
     return this.cachedStateSearch;
   }
 
+  /** The command line that starts the local cluster. A plain `kvctl up` in a subdirectory would create another one. */
+  get upCommand(): string {
+    const { directory } = this.stateSearch;
+    return directory === this.ownStateDirectory ? 'kvctl up' : commandLineFor(directory, 'up');
+  }
+
   private findStateDirectory(): StateSearch {
     const ownSearch = { directory: this.ownStateDirectory, lastSearched: dirname(this.ownStateDirectory) };
     if (this.args.stateDir !== undefined) return ownSearch;
@@ -166,13 +172,13 @@ export class ClusterSelection {
   private runningServers(localState: LocalState): readonly string[] {
     const brokers = localState.brokers.filter(this.isRunning);
     if (brokers.length > 0) return serverUrlsOf({ ...localState, brokers });
-    const message = 'the local cluster is no longer running. Start it with `kvctl up`, or select another with --server';
+    const message = `the local cluster is no longer running. Start it with \`${this.upCommand}\`, or select another with --server`;
     throw new RingraftError('UNREACHABLE', message);
   }
 
   private noClusterError(): RingraftError {
     const message = existsSync(effectiveConfigPathOf(this.stateSearch.directory))
-      ? 'the local cluster is stopped. Start it with `kvctl up`, or select another with --server or --config'
+      ? `the local cluster is stopped. Start it with \`${this.upCommand}\`, or select another with --server or --config`
       : `no cluster found (${searchLocationText(this.stateSearch)}). Start one with \`kvctl up\`, or select one with --server or --config`;
     return new RingraftError('CONFIG', message);
   }

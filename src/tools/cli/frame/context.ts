@@ -152,6 +152,10 @@ export class Context {
     return this.clusterSelection.ownStateDirectory;
   }
 
+  get upCommand(): string {
+    return this.clusterSelection.upCommand;
+  }
+
   get stateSearch(): StateSearch {
     return this.clusterSelection.stateSearch;
   }

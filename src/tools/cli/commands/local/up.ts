@@ -120,7 +120,7 @@ function lastSecureDirectory({ stateDirectory, configPath }: Context): string | 
 }
 
 /** A login of a secured local cluster in `--config` selects that cluster. It does not describe a new one. */
-function withoutLoginConfig(baseContext: Context, args: Arguments): Context {
+function contextOfLogin(baseContext: Context, args: Arguments): Context | undefined {
   const { config, stateDir } = baseContext.args;
   if (
     config === undefined ||
@@ -128,31 +128,22 @@ function withoutLoginConfig(baseContext: Context, args: Arguments): Context {
     flagArg(args, 'fresh') ||
     existsSync(baseContext.ownStateDirectory)
   )
-    return baseContext;
+    return undefined;
   const plainContext = baseContext.withoutConfig();
-  return lastSecureDirectory(plainContext) === dirname(baseContext.configPath) ? plainContext : baseContext;
+  return lastSecureDirectory(plainContext) === dirname(baseContext.configPath) ? plainContext : undefined;
 }
 
 /**
- * In a subdirectory, only a plain `kvctl up` starts the cluster of a parent. Options that describe a cluster create one
- * in the working directory, so that `--fresh` never deletes the data of another, and `--foreground` never stops it.
+ * A script that runs `kvctl up` goes on to change and to stop that cluster. So unlike other commands, `up` takes a
+ * parent's cluster only if one of its logins names it.
  */
-function selectClusterContext(
-  baseContext: Context,
-  requested: Omit<UpOptions, 'defaultConfig'>,
-  isForeground: boolean,
-): Context {
-  const { stateDirectory, ownStateDirectory, io } = baseContext;
+function selectClusterContext(baseContext: Context, args: Arguments): Context {
+  const loginContext = contextOfLogin(baseContext, args);
+  if (loginContext !== undefined) return loginContext;
+  const { stateDirectory, ownStateDirectory, upCommand, io } = baseContext;
   if (stateDirectory === ownStateDirectory) return baseContext;
-  const { port, nodes, shards, config, secureDirectory, topology, fresh } = requested;
-  const options = [port, nodes, shards, config, secureDirectory, topology, baseContext.args.cluster];
-  if (!fresh && !isForeground && options.every((option) => option === undefined)) {
-    io.err.write(`using the local cluster in ${stateDirectory}. For a separate one here, run \`kvctl init\` first\n`);
-    return baseContext;
-  }
-  const projectDirectory = dirname(stateDirectory);
   io.err.write(
-    `note: this starts a separate cluster. To apply these options to the one in ${projectDirectory}, run the command there\n`,
+    `note: this starts a separate cluster in ${ownStateDirectory}. To start the one in ${stateDirectory}, run \`${upCommand}\`\n`,
   );
   return baseContext.withoutParentSearch();
 }
@@ -418,9 +409,8 @@ export const up: CliCommand = {
       .example('$0 up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster')
       .example('$0 up --topology clustered --nodes 5', 'start a cluster for partition tests'),
   async run(baseContext, args) {
-    const selectedContext = withoutLoginConfig(baseContext, args);
-    const requested = parseUpOptions(selectedContext, args);
-    const context = selectClusterContext(selectedContext, requested, flagArg(args, 'foreground'));
+    const context = selectClusterContext(baseContext, args);
+    const requested = parseUpOptions(context, args);
     const { io, stateDirectory, ownStateDirectory, configPath } = context;
     const defaultConfig =
       stateDirectory === ownStateDirectory ? configPath : join(dirname(stateDirectory), defaultConfigName);

@@ -1,41 +1,27 @@
 /**
- * Builds a release from the history into `.build/release-COMMIT`, with the release's own compiler, scripts and locked dependencies.
+ * Builds a release from the history into `.build/release-COMMIT`, with the release's own scripts and locked dependencies.
+ * The build has only what tests run. Type declarations would cost more than all the rest, so `surface/released` keeps them.
  *
  * Invariants:
  * 1. A build is made in a temporary directory and then renamed, so a directory of that name is complete.
  * 2. The lock only saves work. Two processes that build at the same time still get a correct result.
  * 3. A build does not depend on the version of Node that made it.
  */
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
+import { build as transpile } from 'esbuild';
 import { packageRoot } from '../../src/base/index.js';
 import { installPackages, run } from './release-packages.js';
 import type { Release } from './releases.js';
 
 const lockPollMs = 200;
 
-const compiler = join('node_modules', 'typescript', 'bin', 'tsc');
-/** Types were checked before the release; the compiler writes the same code without the check. */
-const compile = (project: string) => [compiler, '-p', project, '--noCheck', '--sourceMap', 'false'];
-
-const stepsWithLibrary = [
-  ['scripts/build-proto.mjs'],
-  compile('tsconfig.json'),
-  compile('tsconfig.pages.json'),
-  ['scripts/bundle.mjs'],
-  compile('tsconfig.types.json'),
-  ['scripts/declarations.mjs'],
-];
-
-/** The steps of each release's `scripts/bootstrap.mjs`, as arguments of Node. */
-const buildSteps: Record<Release['version'], readonly (readonly string[])[]> = {
-  '0.1': [['scripts/build-proto.mjs'], compile('tsconfig.json'), ['scripts/bundle.mjs']],
-  '0.2': stepsWithLibrary,
-  '0.3': stepsWithLibrary,
-  '0.4': stepsWithLibrary,
-};
+/** The statement of the releases' `scripts/build-proto.mjs` that writes the types of the messages. */
+const messageTypes = /^ *execFileSync\(.*'pbts'.*$/gm;
+/** The statements of the releases' `scripts/bundle.mjs` that make the console, the S3 client and the bills of materials. */
+const unusedBundles = /^(await bundlePages\(\);|await bundle\('s3',[\s\S]*?^\}\);|writeSboms\(\);)$/gm;
 
 /** Where the releases whose RocksDB needs a repair load its native code from. */
 const rocksdbPrebuilds: Partial<Record<Release['version'], string>> = {
@@ -74,13 +60,35 @@ function disableDeepBind({ version }: Release, directory: string): void {
   writeFileSync(path, readFileSync(path, 'utf8').replace('lastPlainNode = 20;', 'lastPlainNode = Infinity;'));
 }
 
+/** Every release has `isolatedModules`, so its files can be compiled one by one, without their types. */
+async function compile(directory: string): Promise<void> {
+  const names = readdirSync(join(directory, 'src'), { recursive: true, encoding: 'utf8' });
+  await transpile({
+    absWorkingDir: directory,
+    entryPoints: names.filter((name) => /(?<!\.d)\.ts$/.test(name)).map((name) => join('src', name)),
+    outbase: '.',
+    outdir: 'dist',
+    platform: 'node',
+    target: 'es2022',
+    logLevel: 'error',
+  });
+}
+
+async function runScriptWithout(directory: string, name: string, statements: RegExp): Promise<void> {
+  const script = join(directory, 'scripts', name);
+  writeFileSync(script, readFileSync(script, 'utf8').replaceAll(statements, ''));
+  await run(directory, process.execPath, [script]);
+}
+
 async function build(release: Release, directory: string): Promise<void> {
   const stagingDirectory = mkdtempSync(`${directory}-unfinished-`);
   try {
     await extract(release, stagingDirectory);
     await installPackages(stagingDirectory);
     disableDeepBind(release, stagingDirectory);
-    for (const step of buildSteps[release.version]) await run(stagingDirectory, process.execPath, step);
+    await runScriptWithout(stagingDirectory, 'build-proto.mjs', messageTypes);
+    await compile(stagingDirectory);
+    await runScriptWithout(stagingDirectory, 'bundle.mjs', unusedBundles);
     await repairRocksdb(release, stagingDirectory);
     renameSync(stagingDirectory, directory);
   } catch (error) {

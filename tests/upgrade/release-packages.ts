@@ -1,11 +1,11 @@
 /**
- * Fills the `node_modules` of a release with exactly the packages of its lock file. Nearly all of them are installed in this
- * checkout already, and are linked from there. npm fetches the others.
+ * Fills the `node_modules` of a release with the packages of its lock file that its programs need. Nearly all of them are
+ * installed in this checkout already, and are linked from there. npm fetches the others.
  */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFileSync, existsSync, linkSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { promisify } from 'node:util';
 import { messageOf, packageRoot } from '../../src/base/index.js';
 
@@ -27,15 +27,38 @@ type LockedPackage = {
   readonly integrity: string;
   readonly os?: readonly string[];
   readonly cpu?: readonly string[];
+  readonly dependencies?: Dependencies;
+  readonly devDependencies?: Dependencies;
+  readonly optionalDependencies?: Dependencies;
 };
+
+type Dependencies = Readonly<Record<string, string>>;
+
+/** Test tools, compilers and the S3 client have most of the files of `node_modules`. */
+const unusedPackages = /^@(aws-sdk|biomejs|microsoft|smithy|types)\/|^(ava|echarts|fast-check|knip|playwright-core|tap|typescript)$/;
 
 function lockedPackages(root: string): readonly LockedPackage[] {
   const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'));
   // An entry has a name of its own only if it is installed under an alias.
   return Object.keys(packages)
     .map((path): LockedPackage => ({ path, name: path.split('node_modules/').at(-1), ...packages[path] }))
-    .filter(({ path, os }) => path !== '' && (os?.includes(process.platform) ?? true))
+    .filter(({ os }) => os?.includes(process.platform) ?? true)
     .filter(({ cpu }) => cpu?.includes(process.arch) ?? true);
+}
+
+/** Follows the dependencies from the lock file's entry '', which describes the release itself. */
+function neededPackages(root: string): readonly LockedPackage[] {
+  const byPath = new Map(lockedPackages(root).map((lockedPackage) => [lockedPackage.path, lockedPackage]));
+  const resolve = (from: string, name: string): LockedPackage | undefined =>
+    byPath.get(posix.join(from, 'node_modules', name)) ?? (from === '.' ? undefined : resolve(posix.dirname(from), name));
+  const needed = new Set([byPath.get('') as LockedPackage]);
+  for (const { path, dependencies, devDependencies, optionalDependencies } of needed) {
+    for (const name of Object.keys({ ...dependencies, ...devDependencies, ...optionalDependencies })) {
+      const dependency = unusedPackages.test(name) ? undefined : resolve(path, name);
+      if (dependency !== undefined) needed.add(dependency);
+    }
+  }
+  return [...needed].slice(1);
 }
 
 /** A hard link keeps the file when this checkout later installs another version. */
@@ -76,7 +99,7 @@ export async function installPackages(directory: string): Promise<void> {
   const root = packageRoot();
   const pathByIntegrity = new Map(lockedPackages(root).map(({ integrity, path }) => [integrity, join(root, path)]));
   const missingPackages: LockedPackage[] = [];
-  for (const lockedPackage of lockedPackages(directory)) {
+  for (const lockedPackage of neededPackages(directory)) {
     const source = pathByIntegrity.get(lockedPackage.integrity);
     if (source === undefined) missingPackages.push(lockedPackage);
     // npm leaves out an optional package that does not suit this machine.

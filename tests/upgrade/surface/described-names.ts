@@ -1,10 +1,12 @@
 /** The names that a build promises to programs and operators, read from its own modules, help texts and descriptions. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
 import { pathToFileURL } from 'node:url';
+import { gunzipSync } from 'node:zlib';
 import protobuf from 'protobufjs';
 import type * as baseModule from '../../../src/base/index.js';
+import { packageRoot } from '../../../src/base/index.js';
 import type * as configModule from '../../../src/protocol/config/index.js';
 import type * as wireModule from '../../../src/protocol/wire/index.js';
 import type * as cliModule from '../../../src/tools/cli/index.js';
@@ -34,13 +36,20 @@ function sourcesOf({ root }: Build, extension: string): SurfaceNames {
   return productFiles.map((name) => read(root, 'src', name));
 }
 
+/** A release's declarations are kept as it shipped them: each `dist/lib/*.d.ts` of its commit, compressed with gzip. */
+function declarationsOf({ name, root }: Build, path: string): string {
+  if (name === 'present') return read(root, path);
+  const kept = join(packageRoot(), 'tests', 'upgrade', 'surface', 'released', name, `${basename(path)}.gz`);
+  return gunzipSync(readFileSync(kept)).toString();
+}
+
 /** What programs can import, by the name that they import. */
 export async function entryPointsOf(build: Build): Promise<ReadonlyMap<string, EntryPoint>> {
   const entryPoints = new Map<string, EntryPoint>();
   for (const [path, target] of Object.entries(manifestOf(build).exports ?? {})) {
     if (typeof target === 'string') continue;
     const module = await load<EntryPoint['module']>(build.root, target.default);
-    entryPoints.set(`ringraft${path.slice(1)}`, { declarations: read(build.root, target.types), module });
+    entryPoints.set(`ringraft${path.slice(1)}`, { declarations: declarationsOf(build, target.types), module });
   }
   return entryPoints;
 }

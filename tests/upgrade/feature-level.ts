@@ -68,7 +68,8 @@ export async function checkReleaseIsRefused(
     await cluster.signal('n3', 'SIGTERM');
   } else {
     t.equal(await emptiedNode.exited, 2, 'nor does it start on an empty directory');
-    t.match(emptiedNode.log.join(''), `has feature level ${present.level}, this kvd speaks ${released.level}`);
+    const reason = `has feature level ${present.level}, (this kvd speaks|but this kvd supports only) ${released.level}`;
+    t.match(emptiedNode.log.join(''), new RegExp(reason));
   }
   rmSync(directory, { recursive: true });
   renameSync(`${directory} of before`, directory);

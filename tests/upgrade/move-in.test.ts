@@ -1,18 +1,21 @@
-/** Goal: `kvctl move-in` never takes a cluster for JetStream, whichever of the two is of release 0.3. */
+/** Goal: `kvctl move-in` never takes a cluster for JetStream, whichever of the two is of a release. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import t from '#tap';
+import { supports } from '../../src/base/index.js';
 import { readyCluster } from '../support/cluster.js';
 import { until } from '../support/until.js';
 import { untilLevel } from './feature-level.js';
 import { presentBuild, releasedBuild, releases } from './releases.js';
 
-const [released, present] = [await releasedBuild(releases[2]), await presentBuild()];
+const present = await presentBuild();
+const releasedBuilds = await Promise.all(releases.filter(({ level }) => supports(level, 'orderedBuckets')).map(releasedBuild));
+const pairs = releasedBuilds.flatMap((released) => [
+  { tool: released, nodes: present },
+  { tool: present, nodes: released },
+]);
 
-for (const [tool, nodes] of [
-  [released, present],
-  [present, released],
-] as const) {
+for (const { tool, nodes } of pairs) {
   t.test(`kvctl of ${tool.name} is refused without --from, with nodes of ${nodes.name}`, async (t) => {
     const settings = () => ({ jetstreamDefault: true });
     const cluster = await readyCluster(t, { kvd: nodes.kvd, nodes: 1, shards: 1, settings });

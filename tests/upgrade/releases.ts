@@ -22,6 +22,10 @@ export const releases = [
   { version: '0.4', commit: '444c5e0a39a914ffc2e9ef647ed241c4ee601dae', level: 16 },
 ] as const satisfies readonly Release[];
 
+/** CI upgrades this release node by node. For the earlier ones, the long tier does that. */
+export const lastRelease = releases.at(-1) as Release;
+export const earlierReleases = releases.slice(0, -1);
+
 /** A whole build of Ringraft. */
 export type Build = {
   readonly name: Release['version'] | 'present';

@@ -7,6 +7,7 @@ import { untilLevel } from '../feature-level.js';
 import type { Build } from '../releases.js';
 import { bootstrapBuckets } from '../stored-data.js';
 import { backups } from './backups.js';
+import { branchDigests } from './branch-digests.js';
 import { caches } from './caches.js';
 import { connectPrograms, type FeatureCheck, type FeatureScenario } from './feature.js';
 import { history } from './history.js';
@@ -45,6 +46,7 @@ const features: readonly (readonly [string, GatedFeature, FeatureScenario])[] = 
   ['a bucket of a JetStream client', 'orderedBuckets', jetstream],
   ['values of 1 MiB', 'largeValues', largeValues],
   ['outcomes of requests', 'requestKinds', requestOutcomes],
+  ['digests of transactions', 'branchDigests', branchDigests],
   ['lineage', 'lineage', lineage],
   ['leaderless keys in split shards', 'leaderlessSplits', leaderlessSplits],
   ['split shards', 'splits', splits],

@@ -1,0 +1,8 @@
+/** The secured rolling upgrades from the releases before the last one. */
+import t from '#tap';
+import { earlierReleases } from '../../upgrade/releases.js';
+import { upgradeSecured } from '../../upgrade/secure-upgrade.js';
+
+for (const release of earlierReleases) {
+  t.test(`a rolling restart upgrades a secured local cluster of release ${release.version}`, (t) => upgradeSecured(t, release, { isRolling: true }));
+}

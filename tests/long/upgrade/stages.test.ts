@@ -1,0 +1,8 @@
+/** The stages of an upgrade, and its rollback, from the releases before the last one. */
+import t from '#tap';
+import { earlierReleases } from '../../upgrade/releases.js';
+import { upgradeInStages } from '../../upgrade/staged-upgrade.js';
+
+for (const release of earlierReleases) {
+  t.test(`from release ${release.version} to this build, back, and forward again`, (t) => upgradeInStages(t, release));
+}

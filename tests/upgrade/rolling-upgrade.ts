@@ -1,0 +1,103 @@
+/**
+ * Goal: a rolling upgrade of a released cluster under load goes unnoticed: no operation fails, nothing is lost, and
+ * nothing is applied twice.
+ * Method: each release bootstraps a cluster and writes data of every kind that it has. This build's nodes take over its
+ * directories one after another, while programs of the release and of this build work on it. Clients and kvctl must get
+ * no error. From release 0.3 on, neither must plain requests, which are never sent again, and the load goes on while the
+ * leaders are packed and the leading node restarts. With older releases, a plain request that fails is sent again.
+ */
+import type { Test } from 'tap';
+import { supports } from '../../src/base/index.js';
+import type { TestCluster } from '../support/cluster.js';
+import { clientDoor, connectTo, kvctlDoor, requestDoor } from './doors.js';
+import { untilLevel } from './feature-level.js';
+import { connectPrograms } from './features/feature.js';
+import { startReleasedCluster, storeFeatures } from './features/index.js';
+import { UpgradeLoad } from './load.js';
+import { LockContention } from './lock-contention.js';
+import { type Build, presentBuild, type Release, releasedBuild } from './releases.js';
+import { copyReplica, passLeadership, replaceNode, untilOneReceiver, untilTrimmed } from './replacement.js';
+import { storeData, storedDataDifferences } from './stored-data.js';
+
+/** Starts the contention, and returns the function that ends and checks it. */
+async function contendForLock(t: Test, cluster: TestCluster, builds: readonly Build[]): Promise<() => Promise<void>> {
+  const contention = new LockContention(await Promise.all(builds.map((build) => connectPrograms(t, cluster, build))));
+  t.teardown(() => contention.stop());
+  return async () => {
+    await contention.stop();
+    t.comment(`turns at the lock: ${JSON.stringify(contention.turns)}`);
+    t.strictSame(contention.violations, [], 'the old and the new client excluded each other');
+    t.equal(Object.keys(contention.turns).length, builds.length, 'and both held the lock');
+  };
+}
+
+export async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
+  const [released, present] = [await releasedBuild(release), await presentBuild()];
+  const cluster = await startReleasedCluster(t, released);
+  const { url } = cluster.nats;
+  const client = await connectTo(url, released);
+  t.teardown(() => client.close());
+  const checkFeatures = await storeFeatures(t, cluster, released);
+  const stored = await storeData(client);
+  await untilTrimmed(cluster, client);
+
+  const losesRequests = release.version === '0.1' || release.version === '0.2';
+  const requests = await requestDoor(url, { retries: losesRequests });
+  const load = new UpgradeLoad([
+    await clientDoor(url, released),
+    await clientDoor(url, present),
+    requests,
+    kvctlDoor(cluster, released),
+  ]);
+  t.teardown(() => load.close());
+  load.start();
+  // Release 0.1 has no locks.
+  const checkLock = release.version === '0.1' ? undefined : await contendForLock(t, cluster, [released, present]);
+  const replace = async (id: string, build: Build): Promise<void> => {
+    const step = `${id} is ${build === present ? 'upgraded' : 'downgraded'}`;
+    const { log } = cluster.nodeOf(id);
+    const code = await load.runStep(step, () => replaceNode(cluster, id, build));
+    t.equal(code, 0, step, { log: log.join('').slice(-3000) });
+  };
+  const packLeaders = (step: string) =>
+    load.runStep(step, async () => {
+      await cluster.output('cluster', 'set', 'leaders=packed');
+      return untilOneReceiver(cluster, client);
+    });
+  const canPack = supports(release.level, 'packedLeaders');
+  // Each node must lead a shard to send a snapshot of it.
+  if (canPack) await cluster.output('cluster', 'set', 'leaders=spread');
+  await replace('n1', present);
+  await load.runStep('a released node sends a snapshot', () => copyReplica(cluster, client, { from: 'n2', to: 'n1' }));
+  await load.runStep('an upgraded node sends a snapshot', () => copyReplica(cluster, client, { from: 'n1', to: 'n3' }));
+  await load.runStep('leadership goes there and back', () => passLeadership(client, 'n1', 'n2'));
+  if (canPack) await packLeaders('the leaders of a mixed cluster are packed');
+  await replace('n2', present);
+  // While one node runs the release, the others can be downgraded.
+  await replace('n2', released);
+  await replace('n2', present);
+  await replace('n3', present);
+  await load.runStep('the feature level rises', () => untilLevel(cluster, client, present.level));
+  if (!losesRequests) {
+    const receiver = await packLeaders('the leaders are packed');
+    await load.runStep('the leading node restarts', async () => {
+      t.equal(await replaceNode(cluster, receiver, present), 0, 'the leading node restarts');
+      await untilOneReceiver(cluster, client);
+    });
+  }
+  await load.stop();
+  t.comment(`${load.operations} operations; the slowest, in ms: ${JSON.stringify(Object.fromEntries(load.slowestMs))}`);
+  t.comment(`plain requests sent again: ${JSON.stringify(requests.requester.retryCounts)}`);
+  t.strictSame(load.failures, [], 'no operation failed');
+  await checkLock?.();
+
+  const reader = await clientDoor(url, released);
+  t.teardown(() => reader.close());
+  t.strictSame(await load.verify(reader), [], 'nothing written meanwhile is lost or there twice');
+  t.strictSame(
+    await storedDataDifferences(client, stored),
+    [],
+    'the client that was there before sees what was stored',
+  );
+  await checkFeatures(present);
+}

@@ -1,0 +1,140 @@
+/**
+ * Goal: a secured cluster that the released `kvctl up --secure` runs is upgraded by this build's `kvctl cluster
+ * rolling-restart`, with the released keys and configurations, while an application works on it.
+ * Method: the application sends plain requests with request ids, and retries those without a response. Its acknowledged
+ * writes are read back. The released library and today's use the released login before and after the upgrade.
+ */
+import { spawnSync } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect, nkeyAuthenticator } from 'nats';
+import type { Test } from 'tap';
+import { loadConfig } from '../../src/protocol/config/index.js';
+import { readState } from '../../src/tools/local-cluster/state.js';
+import { runProgram } from '../support/cluster.js';
+import { collect } from '../support/collect.js';
+import { freePort } from '../support/free-port.js';
+import { until } from '../support/until.js';
+import { operationTimeoutMs, Requester } from './doors.js';
+import { eventsUntilCaughtUp } from './features/feature.js';
+import { lockOptions } from './features/locks.js';
+import { libraryOf } from './programs.js';
+import { type Build, presentBuild, type Release, releasedBuild } from './releases.js';
+
+const pauseMs = 100;
+/** Bounds the load however long the upgrade takes. */
+const maxOrders = 10_000;
+
+/** Connects the build's library with the application's login. Returns a check of the calls that need rights of their own. */
+async function connectApplication(t: Test, build: Build, config: string): Promise<(stage: string) => Promise<void>> {
+  const library = await libraryOf(build);
+  const store = await library.connect({ config, timeout: operationTimeoutMs });
+  t.teardown(() => store.close());
+  const bucket = store.bucket('orders', { codec: library.text });
+  return async (stage) => {
+    const prefix = `${stage}/${build.name}/`;
+    const [a, b, c] = [`${prefix}a`, `${prefix}b`, `${prefix}c`];
+    const held = await bucket.lock('report', lockOptions);
+    await Promise.all([bucket.put(a, '1'), bucket.put(b, '2')]);
+    await bucket.transaction().delete(a).put(c, '3').run();
+    await held.release();
+    const title = `the ${build.name} library works with the released login ${stage} the upgrade`;
+    t.strictSame(await collect(bucket.keys({ prefix })), [b, c], title);
+    t.match((await eventsUntilCaughtUp(bucket.watch({ key: c }))).events, [`put ${c} 3`], 'and watches');
+  };
+}
+
+/** Unless `isRolling` is set, the cluster has one node, which is stopped for the upgrade. */
+export async function upgradeSecured(t: Test, release: Release, { isRolling }: { isRolling: boolean }): Promise<void> {
+  const [released, present] = [await releasedBuild(release), await presentBuild()];
+  const root = mkdtempSync(join(tmpdir(), 'ringraft upgrade '));
+  t.teardown(() => rmSync(root, { recursive: true, force: true }));
+  const [keys, stateDirectory] = [join(root, 'keys'), join(root, 'state')];
+  const attempt = (kvctl: string, ...args: string[]) =>
+    runProgram(kvctl, ['--state-dir', stateDirectory, '-t', '60s', ...args], { cwd: root, env: { NO_COLOR: '1' } });
+  const run = async (kvctl: string, ...args: string[]): Promise<string> => {
+    const { code, stdout, stderr } = await attempt(kvctl, ...args);
+    t.equal(
+      code,
+      0,
+      `kvctl ${args.join(' ')} ${code === 0 ? '' : stdout.toString().slice(-500)} ${stderr.slice(-500)}`,
+    );
+    return stdout.toString();
+  };
+  await run(released.kvctl, 'init', '--secure', keys, '--app', 'shop:orders', '--port', String(await freePort()));
+  t.teardown(() => runProgram(present.kvctl, ['--state-dir', stateDirectory, 'down'], { cwd: root }));
+  await run(released.kvctl, 'up', '--secure', keys, '--shards', '3', ...(isRolling ? [] : ['--nodes', '1']));
+  await run(released.kvctl, 'put', 'greeting', 'hello');
+  const pids = readState(stateDirectory)?.nodes.map(({ pid }) => pid);
+
+  const { nats } = loadConfig(join(keys, 'app-shop.config.json'));
+  const connection = await connect({
+    servers: [...nats.servers],
+    tls: { caFile: nats.tls?.caFile ?? '' },
+    authenticator: nkeyAuthenticator(Buffer.from(readFileSync(nats.nkeySeedFile ?? '', 'utf8').trim())),
+    inboxPrefix: nats.inboxPrefix ?? '',
+  });
+  t.teardown(() => connection.close());
+  // Release 0.1 has no library, and its logins lack the rights for these calls.
+  const builds = release.version === '0.1' ? [] : [released, present];
+  const checks = await Promise.all(
+    builds.map((build) => connectApplication(t, build, join(keys, 'app-shop.config.json'))),
+  );
+  for (const check of checks) await check('before');
+  const shop = new Requester(connection, 'orders');
+  const orders: string[] = [];
+  const counts: number[] = [];
+  let isUpgrading = true;
+  const application = (async () => {
+    while (isUpgrading && orders.length < maxOrders) {
+      const id = `order-${orders.length}`;
+      await shop.request('put', id, `of ${id}`, randomUUID());
+      orders.push(id);
+      counts.push(Number(await shop.request('incr', 'count', '', id)));
+      await sleep(pauseMs);
+    }
+  })();
+  if (isRolling) await run(present.kvctl, 'cluster', 'rolling-restart');
+  else for (const step of ['stop', 'start']) await run(present.kvctl, 'node', step, 'n1');
+  isUpgrading = false;
+  await application;
+  for (const check of checks) await check('after');
+
+  const nodes = readState(stateDirectory)?.nodes ?? [];
+  t.equal(nodes.length, pids?.length);
+  for (const { id, pid } of nodes) {
+    t.notOk(pids?.includes(pid), `${id} was restarted`);
+    t.match(
+      spawnSync('ps', ['-o', 'args=', '-p', String(pid)], { encoding: 'utf8' }).stdout,
+      present.kvd,
+      'by this build',
+    );
+  }
+  t.comment(`${orders.length} orders meanwhile; requests sent again: ${JSON.stringify(shop.retryCounts)}`);
+  t.strictSame(
+    counts,
+    orders.map((_, at) => at + 1),
+    'each was counted once',
+  );
+  const read = await Promise.all(orders.map((id) => shop.request('get', id)));
+  t.strictSame(
+    read,
+    orders.map((id) => `of ${id}`),
+    'and each is there',
+  );
+  t.equal(await run(released.kvctl, 'get', 'greeting'), 'hello');
+  // The restart waits only a limited time for the leaders to return, and a released kvctl reports a transfer as a problem.
+  await t.resolves(
+    until('the released kvctl finds the cluster healthy', async () => {
+      const { code, stdout, stderr } = await attempt(released.kvctl, 'cluster', 'status');
+      if (code !== 0) throw new Error(`exit code ${code}\n${stdout}${stderr}`);
+      return true;
+    }),
+  );
+  await t.rejects(connection.request('kv.get.default.greeting', '', { timeout: 20_000 }), {
+    code: 'PERMISSIONS_VIOLATION',
+  });
+}

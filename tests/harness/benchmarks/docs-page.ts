@@ -8,8 +8,16 @@ import type { ChartMetric } from './charts.js';
 import { filterSystems, groupByGuarantee, hasWeakerGuarantees, isStaleRead } from './guarantees.js';
 import { busyMachineWarning } from './machine.js';
 import type { PeerName } from './peer.js';
-import { formatMs, notesOf } from './report.js';
-import type { BenchmarkComparison, ComparisonMeta, SystemResult, WorkloadResult } from './results.js';
+import { formatRatio, ratioExplanation } from './ratio-table.js';
+import { describeRepeats, formatMs, notesOf } from './report.js';
+import {
+  type BenchmarkComparison,
+  type ComparisonMeta,
+  type SystemResult,
+  throughputRatioOf,
+  type WorkloadResult,
+} from './results.js';
+import { medianRangeOf } from './statistics.js';
 
 const beginMarker = '<!-- figures: written by bench:compare -- --docs -->';
 const endMarker = '<!-- end of figures -->';
@@ -40,8 +48,10 @@ export function formatBenchmarksPage(
       .join('\n'),
     'Operations per second: the median, with the lowest and the highest repeat. Bold marks the fastest of the systems with equal guarantees.',
     tableOf(systems, shownWorkloads, formatThroughputCell),
+    ...formatRatiosToEtcd(meta, systems, shownWorkloads),
     'Latency in ms at p50 / p99 / p99.9, then the CPU time of all servers per operation, in µs:',
     tableOf(systems, shownWorkloads, formatCostCell),
+    formatWaitingCores(systems, shownWorkloads),
     ...(loadResult === undefined ? [] : [formatMemory(loadResult, systems)]),
     ...chartMetrics.map((metric) => `![${metric} of each workload and system](benchmarks-${metric}.svg)`),
     notes.map((text) => `- ${text}`).join('\n'),
@@ -59,17 +69,34 @@ const moveToEnd = <Item>(items: readonly Item[], isLast: (item: Item) => boolean
 const describeMachine = ({ processor, cores, memoryGb, system, disk, node }: ComparisonMeta['machine']): string =>
   `${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}`;
 
-function formatSetup({ machine, command, systems, repeats, seconds, shards, otherLoad }: ComparisonMeta): string {
+function formatSetup(meta: ComparisonMeta): string {
+  const { machine, command, systems, shards, otherLoad } = meta;
   const busyWarning = busyMachineWarning(machine, otherLoad);
   const rows = systems.map(
     ({ title, version, deployment, client }) => `| ${title} | ${version} | ${deployment} | ${client} |`,
   );
   return `\`${command}\` on ${describeMachine(machine)}.
-${repeats === 1 ? 'One run' : `${repeats} interleaved repeats`} of ${seconds} s; Ringraft with ${shards} shards.${busyWarning === undefined ? '' : ` **Not to be quoted:** ${busyWarning}.`}
+The figures are from ${describeRepeats(meta)}. Ringraft has ${shards} shards.${busyWarning === undefined ? '' : ` **Not to be quoted:** ${busyWarning}.`}
 
 | system | version | deployment and durability | client |
 |---|---|---|---|
 ${rows.join('\n')}`;
+}
+
+function formatRatiosToEtcd(
+  { slices }: ComparisonMeta,
+  systems: ComparisonMeta['systems'],
+  workloads: readonly WorkloadResult[],
+): readonly string[] {
+  const sharedWorkloads = workloads.filter(({ results }) => results.etcd !== undefined);
+  if (slices === undefined || sharedWorkloads.length === 0) return [];
+  const otherSystems = systems.filter(({ name }) => name !== 'etcd');
+  return [
+    `Ratios to etcd. ${ratioExplanation}`,
+    tableOf(otherSystems, sharedWorkloads, ({ results }, result) =>
+      formatRatio(throughputRatioOf(result, results.etcd)),
+    ),
+  ];
 }
 
 type CellFormatter = (workload: WorkloadResult, result: SystemResult) => string;
@@ -115,6 +142,15 @@ function formatRate(workload: WorkloadResult, { perSecond }: SystemResult): stri
     .map(([, result]) => result.perSecond);
   const isFastest = rivalRates.length > 1 && perSecond === highest(rivalRates);
   return isFastest ? `**${formatCount(perSecond)}**` : formatCount(perSecond);
+}
+
+function formatWaitingCores(systems: ComparisonMeta['systems'], workloads: readonly WorkloadResult[]): string {
+  const texts = systems.flatMap(({ name, title }) => {
+    const repeats = workloads.flatMap(({ results }) => results[name]?.repeats ?? []);
+    const cores = repeats.flatMap(({ slices }) => slices?.waitingCores ?? []);
+    return cores.length === 0 ? [] : `${title}: ${medianRangeOf(cores).median.toFixed(2)}`;
+  });
+  return texts.length === 0 ? '' : `Cores that the servers used between their slices: ${texts.join('; ')}.`;
 }
 
 /** The resident memory of each server process after the keys are loaded. */
@@ -192,13 +228,13 @@ export function formatReadmeTable(comparison: BenchmarkComparison): string {
 /** The versions, the machine, and the tables of throughput and latency for docs/performance.md. */
 export function formatPerformanceSummary(comparison: BenchmarkComparison): string {
   const narrowed = narrowToSystems(summarySystems, comparison);
-  const { machine, systems, repeats, seconds, shards } = narrowed.meta;
+  const { machine, systems, repeats, shards } = narrowed.meta;
   // A title begins with the name of its product.
   const versions = new Set(systems.map(({ title, version }) => `${title.split(/[ ,]/)[0]} ${version}`));
   return [
     `- Versions: ${[...versions].join(', ')}.
 - Machine: ${describeMachine(machine)}.
-- Each figure is ${repeats === 1 ? 'from one run' : `the median of ${repeats} repeats`} of ${seconds} s. Ringraft has ${shards} shards.`,
+- Each figure is ${repeats === 1 ? 'from' : 'the median of'} ${describeRepeats(narrowed.meta)}. Ringraft has ${shards} shards.`,
     headlineTable(narrowed, 'operations a second', formatRate),
     headlineTable(
       narrowed,

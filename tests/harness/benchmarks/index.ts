@@ -16,5 +16,5 @@ export { formatTables } from './report.js';
 export { type BenchmarkComparison, parseComparison, ResultCollector } from './results.js';
 export { ServerProcesses } from './server-processes.js';
 export { isAtLeastVersion } from './server-programs.js';
-export { groupByShardCount, rotate } from './session.js';
+export { groupByShardCount } from './session.js';
 export { medianRangeOf, ratioOf } from './statistics.js';

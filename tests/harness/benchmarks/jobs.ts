@@ -25,6 +25,19 @@ const loadBackoff = new Backoff(10, 2560);
 
 const classifyError: ErrorClassifier = (error) => (error instanceof PeerError ? error : classifyOperatingError(error));
 
+/** Watches stay open between the slices of a workload, because opening them costs more than a slice. */
+let openWatches: { readonly purpose: string; readonly tracker: WatchTracker } | undefined;
+
+async function watchTrackerFor(client: PeerClient, { workload, route }: RunJob): Promise<WatchTracker | undefined> {
+  const purpose = `${workload.name} ${route}`;
+  if (openWatches?.purpose === purpose) return openWatches.tracker;
+  await openWatches?.tracker.close();
+  openWatches = undefined;
+  if (workload.watchers === undefined) return undefined;
+  openWatches = { purpose, tracker: await WatchTracker.start(client, workload.dataset, workload.watchers) };
+  return openWatches.tracker;
+}
+
 /**
  * Runs a closed loop with `inFlight` concurrent operations. `onMeasurementEdge` is called when the measurement window begins and
  * ends.
@@ -39,9 +52,7 @@ export async function runWorkload(
   const random = seededRandom(job.seed);
   const chooser = new KeyChooser(workload.dataset.records, workload.keys, random);
   const value = randomValue(workload.dataset.valueBytes, random);
-  const { watchers } = workload;
-  const watchTracker =
-    watchers === undefined ? undefined : await WatchTracker.start(client, workload.dataset, watchers);
+  const watchTracker = await watchTrackerFor(client, job);
   const operations = new OperationRunner({ client, job, chooser, random, value, watchTracker });
   const run = new LoadRun({
     clock: systemClock,
@@ -54,7 +65,6 @@ export async function runWorkload(
     onMeasurementEdge,
   });
   await run.run();
-  await watchTracker?.close();
   const { missed, inserted } = operations;
   return { ...countsOf(run.measurements), ...run.cpuUsage, missed, inserted };
 }

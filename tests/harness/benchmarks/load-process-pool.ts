@@ -2,10 +2,11 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { highest, RingraftError } from '../../../src/base/index.js';
-import { LatencyHistogram } from '../../../src/tools/load-generator/index.js';
+import { type HistogramCounts, LatencyHistogram } from '../../../src/tools/load-generator/index.js';
 import type { LoadCommand, LoadCounts, LoadProcessReport, RunJob } from './load-protocol.js';
 import type { PeerTarget } from './peer.js';
 import { type ServerProcess, totalCpuSeconds } from './server-processes.js';
+import { sumOf } from './statistics.js';
 import type { BenchmarkWorkload, Dataset } from './workload.js';
 
 const programPath = fileURLToPath(new URL('./load-process.js', import.meta.url));
@@ -28,6 +29,9 @@ export type RunMeasurement = {
   readonly serverCores: number;
   readonly setting: DriverSetting;
 };
+
+/** A measurement that can be merged with others. */
+export type Slice = RunMeasurement & { readonly seconds: number; readonly latencies: readonly HistogramCounts[] };
 
 /** One load process. It executes one command at a time. */
 class LoadProcess {
@@ -105,7 +109,7 @@ export class LoadProcessPool {
     return this.processes.slice(0, count);
   }
 
-  async load(dataset: Dataset, setting: DriverSetting, onKeys: (keys: number) => void): Promise<RunMeasurement> {
+  async load(dataset: Dataset, setting: DriverSetting, onKeys: (keys: number) => void): Promise<Slice> {
     const [firstProcess] = (await this.ensureProcesses(1)) as [LoadProcess];
     firstProcess.onReport = (report) => {
       if (report.type === 'progress') onKeys(report.keys);
@@ -122,7 +126,7 @@ export class LoadProcessPool {
     warmupSeconds: number,
     seconds: number,
     seed: number,
-  ): Promise<RunMeasurement> {
+  ): Promise<Slice> {
     const processes = await this.ensureProcesses(setting.processes);
     const cpuAtEdge = new Map<string, number>();
     const reports = processes.map((loadProcess, index) => {
@@ -173,33 +177,53 @@ function countsOf(report: LoadProcessReport): LoadCounts {
   return report.counts;
 }
 
-function combineCounts(
-  allCounts: readonly LoadCounts[],
-  serverSeconds: number,
-  setting: DriverSetting,
-): RunMeasurement {
-  const histogram = new LatencyHistogram();
-  const errors: Record<string, number> = {};
-  for (const counts of allCounts) {
-    histogram.add(counts.latencies);
-    for (const [code, count] of Object.entries(counts.errors)) errors[code] = (errors[code] ?? 0) + count;
-  }
-  const sum = (value: (counts: LoadCounts) => number): number =>
-    allCounts.reduce((total, counts) => total + value(counts), 0);
+function combineCounts(allCounts: readonly LoadCounts[], serverSeconds: number, setting: DriverSetting): Slice {
   const seconds = highest(
     allCounts.map((counts) => counts.seconds),
     0.001,
   );
+  const latencies = allCounts.map((counts) => counts.latencies);
   return {
-    perSecond: sum((counts) => counts.operations / counts.seconds),
-    p50Ms: histogram.percentile(50) / 1000,
-    p99Ms: histogram.percentile(99) / 1000,
-    p999Ms: histogram.percentile(99.9) / 1000,
-    errors,
-    missed: sum(({ missed }) => missed),
-    clientCores: sum(({ cpuSeconds }) => cpuSeconds) / seconds,
+    perSecond: sumOf(allCounts.map((counts) => counts.operations / counts.seconds)),
+    ...percentilesOf(latencies),
+    ...failuresOf(allCounts),
+    clientCores: sumOf(allCounts.map(({ cpuSeconds }) => cpuSeconds)) / seconds,
     clientBusy: highest(allCounts.map(({ utilization }) => utilization)),
     serverCores: serverSeconds / seconds,
     setting,
+    seconds,
+    latencies,
   };
+}
+
+/** Merges slices with one setting, as if they had been one run. There must be at least one. */
+export function mergeSlices(slices: readonly Slice[]): RunMeasurement {
+  const seconds = sumOf(slices.map((slice) => slice.seconds));
+  const meanOf = (field: 'perSecond' | 'clientCores' | 'clientBusy' | 'serverCores'): number =>
+    sumOf(slices.map((slice) => slice[field] * slice.seconds)) / seconds;
+  return {
+    perSecond: meanOf('perSecond'),
+    ...percentilesOf(slices.flatMap(({ latencies }) => latencies)),
+    ...failuresOf(slices),
+    clientCores: meanOf('clientCores'),
+    clientBusy: meanOf('clientBusy'),
+    serverCores: meanOf('serverCores'),
+    setting: (slices[0] as Slice).setting,
+  };
+}
+
+function percentilesOf(latencies: readonly HistogramCounts[]): Pick<RunMeasurement, 'p50Ms' | 'p99Ms' | 'p999Ms'> {
+  const histogram = new LatencyHistogram();
+  for (const counts of latencies) histogram.add(counts);
+  const msAt = (percentile: number): number => histogram.percentile(percentile) / 1000;
+  return { p50Ms: msAt(50), p99Ms: msAt(99), p999Ms: msAt(99.9) };
+}
+
+type Failures = Pick<RunMeasurement, 'errors' | 'missed'>;
+
+function failuresOf(parts: readonly Failures[]): Failures {
+  const errors: Record<string, number> = {};
+  for (const [code, count] of parts.flatMap((part) => Object.entries(part.errors)))
+    errors[code] = (errors[code] ?? 0) + count;
+  return { errors, missed: sumOf(parts.map(({ missed }) => missed)) };
 }

@@ -30,6 +30,7 @@ import { checkWorkloads, inspectOtherBuild, type OtherBuild } from './ringraft/o
 import { RingraftPeer } from './ringraft/peer.js';
 import { debianPackageOf, findServerPrograms, type ServerPrograms } from './server-programs.js';
 import { BenchmarkSession } from './session.js';
+import { planSlices } from './slices.js';
 
 const docsDirectory = join(packageRoot(), 'docs');
 const readmePath = join(packageRoot(), 'README.md');
@@ -133,6 +134,7 @@ async function measure(flags: CompareFlags, stopSignal: AbortSignal): Promise<Be
     }),
     repeats,
     seconds,
+    slices: planSlices(seconds, flags.maxSliceSeconds).rounds,
     shards,
     skipped,
     otherLoad,

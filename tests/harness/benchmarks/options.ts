@@ -52,9 +52,11 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
                          ordered also in those ways; a workload of --only that the other build cannot run is refused
   --without-leaf         also measure the peers plain and ordered in clusters without leaf links
   --bare                 also compare minimal programs that only sync puts and answer gets
-  --repeats N            interleaved; medians are shown                      [default: 3; quick: 1]
-  --seconds S            duration of each measurement                        [default: 5; quick: 2]
-  --warmup S             warm-up before each measurement                     [default: 1; quick: 0.5]
+  --repeats N            each with new clusters; medians are shown           [default: 3; quick: 1]
+  --seconds S            measured time of each system, workload and repeat   [default: 5; quick: 2]
+  --slice S              the systems take turns in slices of up to this time;
+                         operations with a high latency get longer ones      [default: 0.25]
+  --warmup S             warm-up before each workload, at least one slice    [default: 1; quick: 0.5]
   --settle S             once for each cluster, before its first measurement [default: 10; quick: 2]
   --shards N             shards of Ringraft                                  [default: 16]
   --brokers N            nats-servers of Ringraft and the bare programs: 1, as in \`kvctl up\`, or more [default: 3]
@@ -119,6 +121,7 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
     usesNatsJs,
     repeats: countOption('repeats', quick ? 1 : 3),
     seconds,
+    maxSliceSeconds: parseDuration(values.slice ?? '0.25') / 1000,
     warmupSeconds,
     settleSeconds,
     trialSeconds: Math.min(seconds, quick ? 1 : 2),
@@ -192,6 +195,7 @@ function parseRawFlags(args: readonly string[]) {
         'nats-js': flag,
         repeats: text,
         seconds: text,
+        slice: text,
         warmup: text,
         settle: text,
         shards: text,

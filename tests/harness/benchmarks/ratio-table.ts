@@ -1,30 +1,37 @@
 /** The throughput of each way to use Ringraft, as a multiple of the same way in another build, and of the other systems. */
 import { type Colors, table } from '../../../src/tools/terminal/index.js';
-import { basePeerOf, otherBuildPeers, type PeerName } from './peer.js';
-import type { BenchmarkComparison } from './results.js';
-import { ratioOf } from './statistics.js';
+import type { PeerName } from './peer.js';
+import { type BenchmarkComparison, otherBuildPeerOf, throughputRatioOf } from './results.js';
+import type { RatioEstimate } from './statistics.js';
 
 const otherSystems: readonly PeerName[] = ['etcd', 'jetstream-sync', 'jetstream'];
 
+export function formatRatio({ throughput, interval }: Partial<RatioEstimate> = {}): string {
+  if (throughput === undefined) return '-';
+  const format = (value: number): string => value.toFixed(throughput >= 10 ? 1 : 2);
+  return `${format(throughput)}${interval === undefined ? '' : ` (${interval.map(format).join(' to ')})`}`;
+}
+
+export const ratioExplanation =
+  'A ratio compares the throughput in neighbouring slices. Its 95 % confidence interval is in brackets.';
+
 /** Returns the title and the table, or nothing if no other build took part. */
 export function ratioTableOf({ meta: { systems }, workloads }: BenchmarkComparison, colors: Colors): readonly string[] {
-  const otherBuildSystems = systems.filter(({ name }) => name in otherBuildPeers);
   const competitors = systems.filter(({ name }) => otherSystems.includes(name));
   const rows = systems.flatMap(({ name, title }) => {
-    const counterpart = otherBuildSystems.find((system) => basePeerOf(system.name) === basePeerOf(name));
-    if (counterpart === undefined || counterpart.name === name) return [];
+    const counterpart = systems.find((system) => system.name === otherBuildPeerOf(name));
+    if (counterpart === undefined) return [];
     return workloads.flatMap(({ workload, results }) => {
-      const result = results[name];
-      if (result === undefined) return [];
+      if (results[name] === undefined) return [];
       const ratios = [counterpart, ...competitors].map((system) =>
-        ratioOf(result.perSecond, results[system.name]?.perSecond ?? 0),
+        throughputRatioOf(results[name], results[system.name]),
       );
-      return [[title, workload, ...ratios.map((ratio) => ratio?.toFixed(2) ?? '-')]];
+      return [[title, workload, ...ratios.map((ratio) => formatRatio(ratio))]];
     });
   });
   const columns = ['SYSTEM', 'WORKLOAD', 'OTHER BUILD', ...competitors.map(({ name }) => name.toUpperCase())];
   const headers = columns.map((name, index) => ({ name, right: index > 1 }));
   return rows.length === 0
     ? []
-    : ['RATIOS: the median throughput, divided by that of each column.', table(headers, rows, colors)];
+    : ['RATIOS: the throughput, divided by that of each column.', table(headers, rows, colors)];
 }

@@ -5,8 +5,9 @@ import { type Colors, table } from '../../../src/tools/terminal/index.js';
 import { maxClientUtilization } from './driver-setting.js';
 import { groupByGuarantee } from './guarantees.js';
 import { busyMachineWarning } from './machine.js';
-import { ratioTableOf } from './ratio-table.js';
-import type { BenchmarkComparison, SystemResult, WorkloadResult } from './results.js';
+import { formatRatio, ratioExplanation, ratioTableOf } from './ratio-table.js';
+import type { BenchmarkComparison, ComparisonMeta, SystemResult, WorkloadResult } from './results.js';
+import { medianRangeOf, type RatioEstimate, roundSignificant } from './statistics.js';
 
 const columns = [
   'WORKLOAD',
@@ -19,14 +20,20 @@ const columns = [
   'DIRECT CLIENT IS',
   'CLIENT',
   'SERVERS',
+  'WAITING',
   'us/OP',
   'ERRORS',
 ];
 
 export const formatMs = (value: number): string =>
   value >= 100 ? value.toFixed(0) : value.toFixed(value >= 10 ? 1 : 2);
-const formatRatio = (value: number | undefined): string =>
-  value === undefined ? '-' : `${value >= 10 ? value.toFixed(0) : value.toFixed(value >= 1 ? 1 : 2)}x`;
+
+/** How the figures of a run were measured, as a noun phrase. */
+export function describeRepeats({ repeats, seconds, slices }: ComparisonMeta): string {
+  const length =
+    slices === undefined ? `${seconds} s` : `${slices} alternating slices of ${roundSignificant(seconds / slices)} s`;
+  return `${repeats === 1 ? 'one run' : `${repeats} repeats`} of ${length}`;
+}
 
 export function formatTables({ meta, workloads }: BenchmarkComparison, colors: Colors): string {
   const titles = new Map(meta.systems.map(({ name, title }) => [name, title]));
@@ -36,7 +43,7 @@ export function formatTables({ meta, workloads }: BenchmarkComparison, colors: C
         const result = workloadResult.results[name];
         return result === undefined
           ? []
-          : [rowOf(workloadResult, titles.get(name) ?? name, result, workloadResult.ratios[name]?.throughput)];
+          : [rowOf(workloadResult, titles.get(name) ?? name, result, workloadResult.ratios[name])];
       }),
     );
   const headers = columns.map((name, index) => ({ name, right: index > 1 }));
@@ -52,12 +59,13 @@ export function formatTables({ meta, workloads }: BenchmarkComparison, colors: C
   return [
     ...sections,
     ...ratioTableOf({ meta, workloads }, colors),
-    `${meta.command}, ${meta.date}; ${meta.repeats} interleaved, ${meta.seconds} s each; Ringraft with ${meta.shards} shards`,
+    `${meta.command}, ${meta.date}; ${describeRepeats(meta)}; Ringraft with ${meta.shards} shards`,
     `${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}`,
     ...systems,
     ...meta.skipped.map((text) => `left out: ${text}`),
     ...(busyWarning === undefined ? [] : [`note: ${busyWarning}`]),
-    'CLIENT and SERVERS are cores in use; us/OP is CPU time of all servers for one operation',
+    'CLIENT and SERVERS are cores in use, WAITING those of the servers between their slices; us/OP is CPU time of all servers for one operation',
+    ...(meta.slices === undefined ? [] : [ratioExplanation]),
     ...notesOf(workloads).map((text) => `note: ${text}`),
     '',
   ].join('\n');
@@ -67,12 +75,13 @@ function rowOf(
   { workload }: WorkloadResult,
   title: string,
   result: SystemResult,
-  ratio: number | undefined,
+  ratio: Partial<RatioEstimate> | undefined,
 ): readonly string[] {
   const { perSecond, p50Ms, p99Ms, p999Ms, range, clientCores, serverCores, serverMicrosPerOperation, errors, missed } =
     result;
   const [min, max] = range.perSecond;
   const isSingleRepeat = result.repeats.length === 1;
+  const waitingCores = result.repeats.flatMap(({ slices }) => slices?.waitingCores ?? []);
   return [
     workload,
     title,
@@ -84,6 +93,7 @@ function rowOf(
     formatRatio(ratio),
     clientCores.toFixed(2),
     serverCores.toFixed(2),
+    waitingCores.length === 0 ? '-' : medianRangeOf(waitingCores).median.toFixed(2),
     serverMicrosPerOperation.toFixed(0),
     missed > 0 ? `${errors}, ${missed} missed` : String(errors),
   ];

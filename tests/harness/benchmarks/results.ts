@@ -4,8 +4,16 @@
 
 import type { RunMeasurement } from './load-process-pool.js';
 import type { MachineInfo } from './machine.js';
-import type { PeerName } from './peer.js';
-import { type MedianRange, medianRangeOf, ratioOf, roundSignificant } from './statistics.js';
+import { basePeerOf, otherBuildPeers, type PeerName } from './peer.js';
+import {
+  estimateRatio,
+  type MedianRange,
+  medianRangeOf,
+  type PairedSlices,
+  type RatioEstimate,
+  ratioOf,
+  roundSignificant,
+} from './statistics.js';
 import type { BenchmarkWorkload } from './workload.js';
 
 type SystemInfo = {
@@ -22,7 +30,10 @@ export type ComparisonMeta = {
   readonly machine: MachineInfo;
   readonly systems: readonly SystemInfo[];
   readonly repeats: number;
+  /** The measured time of each system for each workload, in one repeat. */
   readonly seconds: number;
+  /** The number of slices into which that time is divided. Absent in results from an earlier version, which had none. */
+  readonly slices?: number;
   /** Ringraft's shard count, unless a workload sets its own. */
   readonly shards: number;
   /** Systems that were left out, and why. */
@@ -32,8 +43,17 @@ export type ComparisonMeta = {
 };
 
 export type RepeatResult = RunMeasurement & {
-  /** The resident memory of each server process at the end of the repeat, in megabytes. */
+  /** The resident memory of each server process after the workload, in megabytes. */
   readonly residentMb: Readonly<Record<string, number>>;
+  /** Absent if the workload is the loading of a dataset, and in results from an earlier version. */
+  readonly slices?: {
+    /** Slices of two systems are neighbours if they have the same repeat and the same index. */
+    readonly repeat: number;
+    readonly seconds: number;
+    readonly perSecond: readonly number[];
+    /** The cores that the servers used while they waited for their turn. */
+    readonly waitingCores: number;
+  };
 };
 
 /** The medians over the repeats. `range` has the minimum and maximum of throughput, p50 and p99. */
@@ -59,7 +79,7 @@ export type SystemResult = {
 };
 
 /** The result of Ringraft's direct client, divided by the other system's. */
-type PeerRatios = { readonly throughput?: number; readonly p50?: number; readonly p99?: number };
+type PeerRatios = Partial<RatioEstimate> & { readonly p50?: number; readonly p99?: number };
 
 export type WorkloadResult = {
   readonly workload: string;
@@ -67,6 +87,8 @@ export type WorkloadResult = {
   readonly describe: string;
   readonly results: Readonly<Partial<Record<PeerName, SystemResult>>>;
   readonly ratios: Readonly<Partial<Record<PeerName, PeerRatios>>>;
+  /** The throughput of each way to use Ringraft, divided by that of the same way in the build of `--before`. */
+  readonly ratiosToOtherBuild?: Readonly<Partial<Record<PeerName, RatioEstimate>>>;
   /** Notes on systems that have no result, or whose result needs a caveat. */
   readonly notes: readonly string[];
 };
@@ -105,6 +127,7 @@ export class ResultCollector {
         describe: description,
         results,
         ratios: ratiosOf(results),
+        ...(names.includes('before') && { ratiosToOtherBuild: ratiosToOtherBuildOf(results) }),
         notes: [...(this.notes.get(name) ?? [])],
       };
     });
@@ -165,12 +188,39 @@ function ratiosOf(results: WorkloadResult['results']): WorkloadResult['ratios'] 
 }
 
 function ratiosBetween(ringraftResult: SystemResult, otherResult: SystemResult): PeerRatios {
-  const [throughput, p50, p99] = (['perSecond', 'p50Ms', 'p99Ms'] as const).map((metric) =>
+  const [p50, p99] = (['p50Ms', 'p99Ms'] as const).map((metric) =>
     ratioOf(ringraftResult[metric], otherResult[metric]),
   );
   return {
-    ...(throughput === undefined ? {} : { throughput: roundSignificant(throughput) }),
+    ...throughputRatioOf(ringraftResult, otherResult),
     ...(p50 === undefined ? {} : { p50: roundSignificant(p50) }),
     ...(p99 === undefined ? {} : { p99: roundSignificant(p99) }),
   };
+}
+
+/** The peer that uses the other build in the same way, unless this peer is of that build itself. */
+export const otherBuildPeerOf = (name: PeerName): PeerName | undefined =>
+  name in otherBuildPeers
+    ? undefined
+    : (Object.keys(otherBuildPeers) as PeerName[]).find((other) => basePeerOf(other) === basePeerOf(name));
+
+function ratiosToOtherBuildOf(results: WorkloadResult['results']): Partial<Record<PeerName, RatioEstimate>> {
+  return Object.fromEntries(
+    (Object.keys(results) as PeerName[]).flatMap((name) => {
+      const otherName = otherBuildPeerOf(name);
+      const ratio = otherName && throughputRatioOf(results[name], results[otherName]);
+      return ratio === undefined ? [] : [[name, ratio]];
+    }),
+  );
+}
+
+/** The ratio of neighbouring slices. Without such slices it is the ratio of the medians, and has no interval. */
+export function throughputRatioOf(dividend?: SystemResult, divisor?: SystemResult): RatioEstimate | undefined {
+  if (dividend === undefined || divisor === undefined) return undefined;
+  const pairs = dividend.repeats.flatMap(({ slices }): PairedSlices[] => {
+    const neighbours = divisor.repeats.find((other) => other.slices?.repeat === slices?.repeat)?.slices;
+    return slices === undefined || neighbours === undefined ? [] : [[slices.perSecond, neighbours.perSecond]];
+  });
+  const ofMedians = ratioOf(dividend.perSecond, divisor.perSecond);
+  return estimateRatio(pairs) ?? (ofMedians === undefined ? undefined : { throughput: roundSignificant(ofMedians) });
 }

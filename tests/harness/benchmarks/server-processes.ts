@@ -2,7 +2,7 @@
 
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { RingraftError } from '../../../src/base/index.js';
+import { pause, RingraftError, systemClock } from '../../../src/base/index.js';
 import {
   type LocalProcess,
   logTail,
@@ -10,7 +10,7 @@ import {
   startDetached,
   waitUntilStopped,
 } from '../../../src/tools/local-cluster/index.js';
-import { cpuSeconds, residentBytes } from '../../support/real-cluster/process-stats.js';
+import { cpuSeconds, residentBytes, threadCpuSeconds } from '../../support/real-cluster/process-stats.js';
 
 /** The data is discarded, so there is no need to wait for a slow shutdown. */
 const stopTimeoutMs = 2000;
@@ -29,6 +29,27 @@ function unlessExited(read: () => number): number {
 /** The user and system time of all threads since the processes started. */
 export const totalCpuSeconds = (servers: readonly ServerProcess[]): number =>
   servers.reduce((sum, { pid }) => sum + unlessExited(() => cpuSeconds(pid)), 0);
+
+const quietPollMs = 25;
+/** Idle servers use less than this, and a compaction or a garbage collection more. */
+const maxQuietCores = 0.4;
+
+/** Waits until the servers have finished the work that a load left behind, or until the timeout. */
+export async function waitUntilQuiet(servers: readonly ServerProcess[], timeoutMs: number): Promise<void> {
+  const sample = () => ({
+    // The process's own counter advances in steps of 10 ms, which is too coarse here.
+    cpuMs: 1000 * servers.reduce((sum, { pid }) => sum + unlessExited(() => threadCpuSeconds(pid)), 0),
+    atMs: systemClock.nowMs(),
+  });
+  let last = sample();
+  const deadlineMs = last.atMs + timeoutMs;
+  while (last.atMs < deadlineMs) {
+    await pause(systemClock, quietPollMs);
+    const next = sample();
+    if (next.cpuMs - last.cpuMs < maxQuietCores * (next.atMs - last.atMs)) return;
+    last = next;
+  }
+}
 
 /** Resident memory in megabytes (10^6). */
 export const residentMegabytes = ({ pid }: ServerProcess): number => unlessExited(() => residentBytes(pid)) / 1e6;

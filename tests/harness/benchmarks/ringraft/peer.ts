@@ -28,11 +28,12 @@ import {
   fileNames,
   parseApplications,
 } from '../../../../src/tools/security/index.js';
-import { type BenchmarkPeer, noLeafPeers, type PeerStartOptions, type PeerTarget } from '../peer.js';
+import { type BenchmarkPeer, basePeerOf, noLeafPeers, type PeerStartOptions, type PeerTarget } from '../peer.js';
 import { environmentAsShipped, type ServerProcess } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
 import type { BenchmarkWorkload } from '../workload.js';
 import { bucketName, clusterName } from './client.js';
+import { findDistantServer } from './distant-server.js';
 import {
   argumentsFor,
   hasOrderedBuckets,
@@ -219,7 +220,9 @@ export class RingraftPeer implements BenchmarkPeer {
     if (otherBuild === undefined && hasLeafLinks && !(await waitForSingleReceiver(state, connectTo)))
       this.caveats.add('in at least one repeat, several nodes received requests');
     const configFile = secureDirectory && join(secureDirectory, configFileOf(applicationUser(applicationName)));
-    return { peer: this.name, servers: serverUrlsOf(state), ...(configFile && { configFile }) };
+    const isDirect = basePeerOf(this.name) === 'ringraft';
+    const servers = isDirect && this.brokers > 1 ? [await findDistantServer(state, connectTo)] : serverUrlsOf(state);
+    return { peer: this.name, servers, ...(configFile && { configFile }) };
   }
 
   servers(): readonly ServerProcess[] {

@@ -19,13 +19,13 @@ const options = [
   '500ms',
   '--warmup',
   '100ms',
+  '--settle',
+  '300ms',
   '--records',
   '400',
   '--client-processes',
   '1',
 ];
-
-/** Three systems hold elections one after another, on a machine that may be busy. */
 
 t.test('every installed system responds, and nothing is left behind', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-compare-test-'));
@@ -50,6 +50,7 @@ t.test('every installed system responds, and nothing is left behind', async (t) 
       t.ok(result !== undefined && result.serverCores > 0 && result.residentMb > 10, `${name} ${workload} servers`);
       t.equal(result?.errors, 0, `${name} ${workload} errors`);
       t.equal(result?.missed, 0, `${name} ${workload} reads that found nothing`);
+      t.equal(result?.repeats[0]?.slices?.perSecond.length, meta.slices, `${name} ${workload} slices`);
       if (name !== 'ringraft') t.ok((ratios[name]?.throughput ?? 0) > 0, `${name} ${workload} ratio`);
     }
   }
@@ -59,7 +60,7 @@ t.test('every installed system responds, and nothing is left behind', async (t) 
 
 for (const client of [[], ['--nats-js']]) {
   t.test(`an ordered bucket is measured through the same client as JetStream ${client}`, async (t) => {
-    const chosen = ['--only', 'put@1,get@16,watch@1', '--peers', 'ordered,jetstream', '--settle', '300ms'];
+    const chosen = ['--only', 'put@1,get@16,watch@1', '--peers', 'ordered,jetstream'];
     const { code, stdout, stderr } = await runProgram(programPath, [...chosen, ...client, '-o', 'json', ...options]);
     for (const line of stderr.trim().split('\n')) t.comment(line);
     t.equal(code, 0);

@@ -17,6 +17,7 @@ test('by default every workload is measured three times, and systems with equal 
   t.like(all, {
     repeats: 3,
     seconds: 5,
+    maxSliceSeconds: 0.25,
     shards: 16,
     brokers: 3,
     installed: false,
@@ -130,6 +131,7 @@ test('invalid options are rejected', (t) => {
     [['--peers', 'etcd', '--nats-js'], /--nats-js needs one of the peers/],
     [['--repeats', '0'], /--repeats/],
     [['--seconds', 'long'], /invalid duration/],
+    [['--slice', '0'], /too short/],
     [['-o', 'xml'], /xml/],
     [['--fast'], /--fast/],
     [['extra'], /extra/],

@@ -107,6 +107,48 @@ test('beside another build, each client is compared with the same client there',
   );
 });
 
+test('ratios come from slices of the same repeat, and every output gives their intervals', (t) => {
+  const book = new ResultCollector();
+  const add = (name: 'ringraft' | 'before' | 'etcd', index: number, rate: number): void => {
+    const slices = { repeat: index, seconds: 0.25, perSecond: [rate, rate, rate, rate], waitingCores: 0.03 };
+    book.add('put@1', name, repeat(rate, { slices }), undefined);
+  };
+  // The machine is three times as fast in the second repeat, and the other build has failed in the first.
+  add('ringraft', 0, 1000);
+  add('etcd', 0, 500);
+  add('ringraft', 1, 3000);
+  add('etcd', 1, 1500);
+  add('before', 1, 3000);
+  const systems = (['ringraft', 'etcd', 'before'] as const).map((name) => ({
+    name,
+    title: name,
+    version: '1',
+    deployment: '',
+    client: '',
+  }));
+  const sliced = book.comparison({ ...comparison().meta, systems, repeats: 2, seconds: 1, slices: 4 }, workloads);
+  t.like(sliced.workloads[0]?.ratios.etcd, { throughput: 2, interval: [2, 2] });
+  t.deepEqual(sliced.workloads[0]?.ratiosToOtherBuild, { ringraft: { throughput: 1, interval: [1, 1] } });
+  const text = formatTables(sliced, colorsFor({}, {}));
+  t.regex(text, /\nringraft +put@1 +1\.00 \(1\.00 to 1\.00\) +2\.00 \(2\.00 to 2\.00\)\n/);
+  t.regex(text, / 1\.50 +0\.03 /);
+  t.regex(formatBenchmarksPage(sliced, []), /\| put@1 \| 2\.00 \(2\.00 to 2\.00\) \|/);
+  t.regex(formatBenchmarksPage(sliced, []), /ringraft: 0\.03; etcd: 0\.03/);
+  t.regex(formatPerformanceSummary(sliced), /2 repeats of 4 alternating slices of 0\.25 s/);
+});
+
+test('the results of an earlier version are not described as slices', (t) => {
+  const earlier = comparison();
+  for (const text of [
+    formatTables(earlier, colorsFor({}, {})),
+    formatBenchmarksPage(earlier, []),
+    formatPerformanceSummary(earlier),
+  ]) {
+    t.regex(text, /3 repeats of 5 s/);
+    t.notRegex(text, /(alternating|neighbouring) slices/);
+  }
+});
+
 test('a workload without a result has a note, or is left out', (t) => {
   t.deepEqual(
     comparison().workloads.map(({ workload, notes }) => [workload, notes]),
@@ -121,8 +163,8 @@ test('a workload without a result has a note, or is left out', (t) => {
 test('the tables show results, errors and caveats', (t) => {
   const text = formatTables(comparison(), colorsFor({}, {}));
   t.regex(text, /put@1 +Ringraft +1,000 +900-1,300 +1\.00 +4\.00 +5\.00 +- /);
-  t.regex(text, /\n +etcd +250 +240-260 .* 4\.0x .* 6\n/);
-  t.regex(text, /\nput@1 +JetStream KV +2,000 +- .* 0\.50x .* 0, 3 missed\n/);
+  t.regex(text, /\n +etcd +250 +240-260 .* 4\.00 .* 6\n/);
+  t.regex(text, /\nput@1 +JetStream KV +2,000 +- .* 0\.50 .* 0, 3 missed\n/);
   t.regex(text, /note: etcd: errors were TIMEOUT \(put@1\)/);
   t.regex(text, /note: jetstream: its load processes were saturated.*\(put@1\)/);
   t.notRegex(text, /note: ringraft/);

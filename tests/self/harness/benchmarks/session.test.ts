@@ -6,24 +6,25 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { catalogue, findBestSetting, groupByShardCount, rotate } from '../../../harness/benchmarks/index.js';
+import { catalogue, findBestSetting, groupByShardCount } from '../../../harness/benchmarks/index.js';
 import type { BenchmarkPeer } from '../../../harness/benchmarks/peer.js';
 import { ResultCollector } from '../../../harness/benchmarks/results.js';
 import { BenchmarkSession } from '../../../harness/benchmarks/session.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
 type Trial = Parameters<typeof findBestSetting>[3];
-type Measured = Awaited<ReturnType<Trial>>;
 
 /** A fake system whose throughput and client load depend on the route and the number of processes. */
 function system(perSecond: Readonly<Record<string, number>>, busy: number): { trial: Trial; tried: string[] } {
   const tried: string[] = [];
-  const trial: Trial = async (setting) => {
-    const name = `${setting.route} ${setting.processes}`;
-    tried.push(name);
-    const stats = { p50Ms: 1, p99Ms: 2, p999Ms: 3, errors: {}, missed: 0, clientCores: 1, serverCores: 1 };
-    const measured: Measured = { ...stats, perSecond: perSecond[name] ?? 0, clientBusy: busy, setting };
-    return measured;
+  const trial: Trial = async (settings) => {
+    const names = settings.map(({ route, processes }) => `${route} ${processes}`);
+    tried.push(names.join(' beside '));
+    return settings.map((setting, index) => ({
+      setting,
+      perSecond: perSecond[names[index] ?? ''] ?? 0,
+      clientBusy: busy,
+    }));
   };
   return { trial, tried };
 }
@@ -31,13 +32,13 @@ function system(perSecond: Readonly<Record<string, number>>, busy: number): { tr
 test('the faster route is chosen', async (t) => {
   const { trial, tried } = system({ 'spread 1': 10, 'leader 1': 12 }, 0.5);
   t.deepEqual(await findBestSetting(['spread', 'leader'], 256, 2, trial), { route: 'leader', processes: 1 });
-  t.deepEqual(tried, ['spread 1', 'leader 1']);
+  t.deepEqual(tried, ['spread 1 beside leader 1']);
 });
 
 test('a saturated client gets another process if that raises throughput', async (t) => {
   const worth = system({ 'spread 1': 10, 'spread 2': 14, 'spread 3': 14.1 }, 0.95);
   t.deepEqual(await findBestSetting(['spread'], 256, 4, worth.trial), { route: 'spread', processes: 2 });
-  t.deepEqual(worth.tried, ['spread 1', 'spread 2', 'spread 3']);
+  t.deepEqual(worth.tried, ['spread 1', 'spread 1 beside spread 2', 'spread 2 beside spread 3']);
   const useless = system({ 'spread 1': 10, 'spread 2': 9 }, 0.95);
   t.deepEqual(await findBestSetting(['spread'], 256, 2, useless.trial), { route: 'spread', processes: 1 });
 });
@@ -59,12 +60,6 @@ test('workloads with the same shard count share a cluster', (t) => {
     catalogue().length,
   );
   for (const { shards, workloads } of stages.slice(1)) t.true(workloads.every((one) => one.shards === shards));
-});
-
-test('each system goes first once', (t) => {
-  const orders = [0, 1, 2, 3].map((repeat) => rotate(['a', 'b', 'c'], repeat).join(''));
-  t.deepEqual(orders, ['abc', 'bca', 'cab', 'abc']);
-  t.deepEqual(rotate([], 1), []);
 });
 
 test('a system that fails to start is retried once, in an empty directory', (t) =>
@@ -89,7 +84,7 @@ test('a system that fails to start is retried once, in an empty directory', (t) 
         actions.push('stop');
       },
     };
-    const times = { seconds: 1, warmupSeconds: 0, settleSeconds: 0, trialSeconds: 0 };
+    const times = { seconds: 1, maxSliceSeconds: 1, warmupSeconds: 0, settleSeconds: 0, trialSeconds: 0 };
     const workloads = catalogue().filter(({ name }) => name === 'put@1');
     const said: string[] = [];
     const options = {

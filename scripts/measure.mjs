@@ -7,7 +7,6 @@ import { bootstrap } from './bootstrap.mjs';
 const programs = {
   failover: 'kills leaders: the time until their shards accept writes again',
   receiver: 'kills, stops and drains the leading node: failover times and errors of plain requests; beside 0.3',
-  'nats-library': "the nats package compared with Ringraft's own reader and writer, in clients and in nodes",
   idle: 'the resource use of an idle cluster',
   restart: 'loads many keys; how long nodes take to restart with them',
   'big-data': 'millions of keys: import, reads, disk space, background work under load, restore; beside 0.3 and etcd',
@@ -19,24 +18,20 @@ const programs = {
   rolling: 'every node is restarted under load, one after another',
   churn: 'nodes join and leave at random: clients must see one linearizable store',
   shards: 'clusters with different shard counts start, serve, restart and grow',
-  'many-shards': 'many shards compared with few: throughput and CPU time per put',
   unique: 'writes with a new unique value compared with plain writes: CPU time and counts per write',
-  leaderless: 'puts and gets of leaderless buckets compared with a Raft bucket',
   regions: 'puts and gets in a cluster of three regions, near the leaders and far from them',
   watch: 'the cost of idle watches, and the latency of change notifications',
   silence: 'notification latency when the node that serves a watch stops responding',
-  large: 'one client reads large values: the effect on other clients',
   crowd:
     'a node with --memory under 200 clients that scan, count and find: its memory, and the effect on other clients',
   memory: 'nodes with and without --memory under large values: resident memory against the limit',
   growth: 'every operation at a typical size and at ten times that size: CPU time and memory',
-  processes: 'one process per machine compared with several: throughput and CPU time per put',
-  imports: 'data packages of the npm registry and files of a million rows: imported, exported, compared',
   backup: 'a million keys are imported, exported, backed up and restored; beside 0.2 and etcd',
-  evictions: 'hit rates of the eviction policies on zipfian, scanning and shifting workloads; any machine',
   counts: 'messages, syncs, bytes, copies and memory of an operation; takes seconds on any machine',
 };
-const [name] = process.argv.splice(2, 1);
+/** These share one program, which takes the name as its first argument. */
+const events = ['join', 'death', 'drain', 'rolling'];
+const name = process.argv[2];
 if (!Object.hasOwn(programs, name ?? '')) {
   const list = Object.entries(programs).map(([each, what]) => `  ${each.padEnd(13)}${what}\n`);
   const isAsked = name === '--help' || name === '-h';
@@ -47,4 +42,5 @@ if (!Object.hasOwn(programs, name ?? '')) {
 // The test fixture would limit nats-server to one core.
 process.env.GOMAXPROCS ??= String(availableParallelism());
 await bootstrap({ natsServer: true });
-await import(`../dist/tests/measure/${name}.js`);
+if (!events.includes(name)) process.argv.splice(2, 1);
+await import(`../dist/tests/measure/${events.includes(name) ? 'events' : name}.js`);

@@ -12,7 +12,7 @@ import { ValueTable } from '../../../src/storage/state-machine/values/value-tabl
 export type CacheLoadSize = { readonly keys: number; readonly requests: number; readonly seed: number };
 
 /** The numbers of the requested keys, in order. */
-export type KeySequence = Uint32Array;
+type KeySequence = Uint32Array;
 
 /** The key of rank n is requested in proportion to n^-exponent. */
 function zipfian({ keys, requests, seed }: CacheLoadSize, exponent: number): KeySequence {

@@ -7,6 +7,7 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { packageRoot } from '../../src/base/index.js';
 import { withoutAws } from '../support/backup/aws-environment.js';
+import { withoutExtraCertificates } from '../support/extra-certificates.js';
 import { testSeed } from '../support/seed.js';
 import { kvdNodeOption, nodeFlags } from './node-flags.js';
 import { AvaOutput, type FileEnd, type FileOutcome, fileEndIn, type JobOutcome, tapOutcome } from './outcome.js';
@@ -41,7 +42,7 @@ function spawnTestProcess(args: readonly string[], env: NodeJS.ProcessEnv, chann
   const child = spawn(process.execPath, args, {
     cwd: root,
     // All files get the same seed, even if it is random. `kvctl up` takes a free port instead of 4222.
-    env: { ...withoutAws(process.env, awsHome), TEST_SEED: String(testSeed), RINGRAFT_DEFAULT_PORT: '0', ...env },
+    env: { ...withoutAws(env, awsHome), TEST_SEED: String(testSeed), RINGRAFT_DEFAULT_PORT: '0' },
     stdio: ['ignore', 'pipe', 'pipe', channel],
   });
   const exited = new Promise<number>((done, fail) => child.on('error', fail).on('close', (code) => done(code ?? 1)));
@@ -63,9 +64,9 @@ const idleWorkers: RunnerProcess[] = [];
 /** Long tests run other versions of Node and other package managers, so their environment stays as it is. */
 function workerFor(path: string): RunnerProcess {
   const args = [...nodeFlags, 'dist/tests/runner/tap-worker.js'];
-  if (isLongTest(path)) return spawnTestProcess(args, {}, 'ipc');
+  if (isLongTest(path)) return spawnTestProcess(args, process.env, 'ipc');
   const NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} ${kvdNodeOption}`.trim();
-  return idleWorkers.pop() ?? spawnTestProcess(args, { NODE_OPTIONS }, 'ipc');
+  return idleWorkers.pop() ?? spawnTestProcess(args, { ...withoutExtraCertificates(process.env), NODE_OPTIONS }, 'ipc');
 }
 
 /** A worker is reused only after a file has passed, so that one failure causes no others. */
@@ -106,7 +107,8 @@ export function suiteJob(name: string, paths: readonly string[], niceness = 0): 
   const ava = join(root, 'node_modules', 'ava', 'entrypoints', 'cli.mjs');
   return async (onFile) => {
     const output = new AvaOutput(paths);
-    const suite = spawnTestProcess([ava, '--no-color', '--', ...paths], { TEST_SUITE: name }, 'ignore');
+    const env = isLongTest(name) ? process.env : withoutExtraCertificates(process.env);
+    const suite = spawnTestProcess([ava, '--no-color', '--', ...paths], { ...env, TEST_SUITE: name }, 'ignore');
     if (suite.child.pid !== undefined) setPriority(suite.child.pid, Math.min(lowestPriority, getPriority() + niceness));
     suite.onLine = (line) => {
       const file = output.readLine(line);

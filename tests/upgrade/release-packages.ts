@@ -8,13 +8,15 @@ import { copyFileSync, existsSync, linkSync, mkdirSync, readdirSync, readFileSyn
 import { join, posix } from 'node:path';
 import { promisify } from 'node:util';
 import { messageOf, packageRoot } from '../../src/base/index.js';
+import { withExtraCertificates } from '../support/extra-certificates.js';
 
 const maxOutputBytes = 64 << 20;
 
 /** Returns the command's standard output. */
 export async function run(directory: string, command: string, args: readonly string[]): Promise<string> {
   try {
-    return (await promisify(execFile)(command, args, { cwd: directory, maxBuffer: maxOutputBytes })).stdout;
+    const options = { cwd: directory, env: withExtraCertificates(process.env), maxBuffer: maxOutputBytes };
+    return (await promisify(execFile)(command, args, options)).stdout;
   } catch (error) {
     throw new Error(`${messageOf(error)}\n${(error as { stdout?: string }).stdout ?? ''}`, { cause: error });
   }
@@ -35,7 +37,8 @@ type LockedPackage = {
 type Dependencies = Readonly<Record<string, string>>;
 
 /** Test tools, compilers and the S3 client have most of the files of `node_modules`. */
-const unusedPackages = /^@(aws-sdk|biomejs|microsoft|smithy|types)\/|^(ava|echarts|fast-check|knip|playwright-core|tap|typescript)$/;
+const unusedPackages =
+  /^@(aws-sdk|biomejs|microsoft|smithy|types)\/|^(ava|echarts|fast-check|knip|playwright-core|tap|typescript)$/;
 
 function lockedPackages(root: string): readonly LockedPackage[] {
   const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'));
@@ -50,7 +53,8 @@ function lockedPackages(root: string): readonly LockedPackage[] {
 function neededPackages(root: string): readonly LockedPackage[] {
   const byPath = new Map(lockedPackages(root).map((lockedPackage) => [lockedPackage.path, lockedPackage]));
   const resolve = (from: string, name: string): LockedPackage | undefined =>
-    byPath.get(posix.join(from, 'node_modules', name)) ?? (from === '.' ? undefined : resolve(posix.dirname(from), name));
+    byPath.get(posix.join(from, 'node_modules', name)) ??
+    (from === '.' ? undefined : resolve(posix.dirname(from), name));
   const needed = new Set([byPath.get('') as LockedPackage]);
   for (const { path, dependencies, devDependencies, optionalDependencies } of needed) {
     for (const name of Object.keys({ ...dependencies, ...devDependencies, ...optionalDependencies })) {

@@ -7,6 +7,7 @@ import { createUser } from 'nkeys.js';
 import type { Test } from 'tap';
 import { packageRoot } from '../../../src/base/index.js';
 import { S3Server, s3Env } from '../backup/s3-server.js';
+import { withExtraCertificates } from '../extra-certificates.js';
 import { inDirectory } from '../temporary-directory.js';
 
 const root = packageRoot();
@@ -18,7 +19,7 @@ type ShellCommandResult = { readonly code: number | string; readonly stdout: str
 /** The environment of a user's shell, without the variables that the npm running the tests sets for its scripts. */
 const shellEnvironment = (): NodeJS.ProcessEnv => {
   const userVariables = Object.entries(process.env).filter(([name]) => !/^(npm_|NATS_URL$|KVCTL_)/.test(name));
-  return Object.fromEntries(userVariables);
+  return withExtraCertificates(Object.fromEntries(userVariables));
 };
 
 export const runCommand = (cwd: string, command: string, ...args: string[]): Promise<ShellCommandResult> =>

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { newestFeatureLevel, packageRoot } from '../../src/base/index.js';
+import { newestFeatureLevel, packageRoot, supports } from '../../src/base/index.js';
 import { buildRelease } from './release-builder.js';
 
 export type Release = {
@@ -25,6 +25,10 @@ export const releases = [
 /** CI upgrades this release node by node. For the earlier ones, the long tier does that. */
 export const lastRelease = releases.at(-1) as Release;
 export const earlierReleases = releases.slice(0, -1);
+
+/** The settings under which every node leads some shards, whatever the load. Before release 0.4 they always did. */
+export const spreadLeaders = ({ level }: Pick<Release, 'level'>): object =>
+  supports(level, 'packedLeaders') ? { management: { leaders: 'spread' } } : {};
 
 /** A whole build of Ringraft. */
 export type Build = {

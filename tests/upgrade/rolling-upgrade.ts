@@ -15,7 +15,7 @@ import { connectPrograms } from './features/feature.js';
 import { startReleasedCluster, storeFeatures } from './features/index.js';
 import { UpgradeLoad } from './load.js';
 import { LockContention } from './lock-contention.js';
-import { type Build, presentBuild, type Release, releasedBuild } from './releases.js';
+import { type Build, presentBuild, type Release, releasedBuild, spreadLeaders } from './releases.js';
 import { copyReplica, passLeadership, replaceNode, untilOneReceiver, untilTrimmed } from './replacement.js';
 import { storeData, storedDataDifferences } from './stored-data.js';
 
@@ -33,7 +33,8 @@ async function contendForLock(t: Test, cluster: TestCluster, builds: readonly Bu
 
 export async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const [released, present] = [await releasedBuild(release), await presentBuild()];
-  const cluster = await startReleasedCluster(t, released);
+  // Each node must lead a shard to send a snapshot of it.
+  const cluster = await startReleasedCluster(t, released, { settings: spreadLeaders(release) });
   const { url } = cluster.nats;
   const client = await connectTo(url, released);
   t.teardown(() => client.close());
@@ -64,14 +65,11 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
       await cluster.output('cluster', 'set', 'leaders=packed');
       return untilOneReceiver(cluster, client);
     });
-  const canPack = supports(release.level, 'packedLeaders');
-  // Each node must lead a shard to send a snapshot of it.
-  if (canPack) await cluster.output('cluster', 'set', 'leaders=spread');
   await replace('n1', present);
   await load.runStep('a released node sends a snapshot', () => copyReplica(cluster, client, { from: 'n2', to: 'n1' }));
   await load.runStep('an upgraded node sends a snapshot', () => copyReplica(cluster, client, { from: 'n1', to: 'n3' }));
   await load.runStep('leadership goes there and back', () => passLeadership(client, 'n1', 'n2'));
-  if (canPack) await packLeaders('the leaders of a mixed cluster are packed');
+  if (supports(release.level, 'packedLeaders')) await packLeaders('the leaders of a mixed cluster are packed');
   await replace('n2', present);
   // While one node runs the release, the others can be downgraded.
   await replace('n2', released);

@@ -16,7 +16,7 @@ import { loadConfig } from '../../src/protocol/config/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { runProgram } from '../support/cluster.js';
 import { collect } from '../support/collect.js';
-import { freePort } from '../support/free-port.js';
+import { freePortWithLeaf } from '../support/real-cluster/secure-cluster.js';
 import { until } from '../support/until.js';
 import { operationTimeoutMs, Requester } from './doors.js';
 import { eventsUntilCaughtUp } from './features/feature.js';
@@ -47,7 +47,7 @@ async function connectApplication(t: Test, build: Build, config: string): Promis
   };
 }
 
-/** Unless `isRolling` is set, the cluster has one node, which is stopped for the upgrade. */
+/** Unless `isRolling` is set, the cluster has one node, and the application pauses for the upgrade. */
 export async function upgradeSecured(t: Test, release: Release, { isRolling }: { isRolling: boolean }): Promise<void> {
   const [released, present] = [await releasedBuild(release), await presentBuild()];
   const root = mkdtempSync(join(tmpdir(), 'ringraft upgrade '));
@@ -64,7 +64,8 @@ export async function upgradeSecured(t: Test, release: Release, { isRolling }: {
     );
     return stdout.toString();
   };
-  await run(released.kvctl, 'init', '--secure', keys, '--app', 'shop:orders', '--port', String(await freePort()));
+  const port = await freePortWithLeaf();
+  await run(released.kvctl, 'init', '--secure', keys, '--app', 'shop:orders', '--port', String(port));
   t.teardown(() => runProgram(present.kvctl, ['--state-dir', stateDirectory, 'down'], { cwd: root }));
   await run(released.kvctl, 'up', '--secure', keys, '--shards', '3', ...(isRolling ? [] : ['--nodes', '1']));
   await run(released.kvctl, 'put', 'greeting', 'hello');
@@ -98,9 +99,9 @@ export async function upgradeSecured(t: Test, release: Release, { isRolling }: {
     }
   })();
   if (isRolling) await run(present.kvctl, 'cluster', 'rolling-restart');
-  else for (const step of ['stop', 'start']) await run(present.kvctl, 'node', step, 'n1');
   isUpgrading = false;
   await application;
+  if (!isRolling) for (const step of ['stop', 'start']) await run(present.kvctl, 'node', step, 'n1');
   for (const check of checks) await check('after');
 
   const nodes = readState(stateDirectory)?.nodes ?? [];

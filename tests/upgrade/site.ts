@@ -10,7 +10,7 @@ import { until } from '../support/until.js';
 import { connectTo } from './doors.js';
 import { untilLevel } from './feature-level.js';
 import { runKvctl } from './programs.js';
-import type { Build, Release } from './releases.js';
+import { type Build, type Release, spreadLeaders } from './releases.js';
 import { bootstrapBuckets } from './stored-data.js';
 
 /** How a level is held: by a variable of the nodes, or by a command whose last word ends with the level. */
@@ -47,7 +47,8 @@ export class UpgradeSite {
 
   static async start(t: Test, released: Build): Promise<UpgradeSite> {
     const environment = {};
-    const settings = { buckets: [...bootstrapBuckets, { name: 'other', id: 4 }] };
+    // Otherwise the recorded responses would depend on the load of the machine.
+    const settings = { ...spreadLeaders(released), buckets: [...bootstrapBuckets, { name: 'other', id: 4 }] };
     const cluster = await TestCluster.start({ kvd: released.kvd, shards: 3, settings, environment, inProcess: true });
     t.teardown(() => cluster.stop());
     const site = new UpgradeSite(cluster, await cluster.client(), environment);

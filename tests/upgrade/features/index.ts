@@ -56,7 +56,7 @@ const features: readonly (readonly [string, GatedFeature, FeatureScenario])[] = 
 ];
 
 /** Starts a cluster of the release that can store every kind of data, and that stops with the test. */
-export async function startReleasedCluster(t: Test, { kvd, level }: Build, { engine = 'rocksdb' } = {}) {
+export async function startReleasedCluster(t: Test, { kvd, level }: Build, { engine = 'rocksdb', settings = {} } = {}) {
   const hasConsumers = supports(level, 'orderedBuckets');
   const cluster = await TestCluster.start({
     kvd,
@@ -65,6 +65,7 @@ export async function startReleasedCluster(t: Test, { kvd, level }: Build, { eng
     inProcess: true,
     natsConfig: hasConsumers ? `${largePayloadConfig}\nleafnodes { ${leafListen} }` : '',
     settings: (nats) => ({
+      ...settings,
       buckets: bootstrapBuckets,
       engine: { type: engine },
       // With the minimum size, logs are trimmed and replicas can be made from snapshots alone.

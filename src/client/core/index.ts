@@ -40,6 +40,7 @@ export {
   readOperation,
   restoreOperation,
   sessionOfRequestId,
+  shortenRequestId,
   toBytes,
   writeOperation,
 } from './operation-builder.js';

@@ -149,6 +149,10 @@ function encodeLeaseOption({ lease, leaseRevision }: WriteOptions): Buffer {
   return encodeLease({ name: toBytes(lease, 'lease'), revision });
 }
 
+/** Makes a request id of any text that is not empty. */
+export const shortenRequestId = (text: string): string =>
+  text.length > maxRequestIdLength ? createHash('sha256').update(text).digest('hex') : text;
+
 /** A request id acts as a session of its own: the client id and the sequence are derived from its hash. */
 export function sessionOfRequestId(requestId: string): Pick<Operation, 'clientId' | 'sequence'> {
   if (requestId.length === 0 || requestId.length > maxRequestIdLength) {

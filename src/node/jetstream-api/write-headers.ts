@@ -1,7 +1,6 @@
 /** Translates the headers of a JetStream publish into a write. As in nats-server, an empty value counts as absent. Pure. */
-import { createHash } from 'node:crypto';
 import { parseMessageTtl } from '../../base/index.js';
-import type { WriteOptions } from '../../client/core/index.js';
+import { shortenRequestId, type WriteOptions } from '../../client/core/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import { type MapBucket, Mark, maxTtlMs } from '../../protocol/wire/index.js';
 import { requiredLevelHeader } from './api-level.js';
@@ -32,7 +31,6 @@ const knownHeaders: ReadonlySet<string> = new Set(Object.values(headerNames));
 
 /** No key reaches this revision, so a write that expects it fails with the key's real one. */
 const impossibleRevision = 2 ** 48 - 1;
-const maxRequestIdLength = 256;
 
 export type WriteRequest = {
   readonly key: string;
@@ -62,7 +60,7 @@ function conditionsOf({
     ...(lastSequence && {
       ifRevision: /^\d+$/.test(lastSequence) ? Math.min(Number(lastSequence), impossibleRevision) : impossibleRevision,
     }),
-    ...(id && { requestId: id.length > maxRequestIdLength ? createHash('sha256').update(id).digest('hex') : id }),
+    ...(id && { requestId: shortenRequestId(id) }),
   };
 }
 

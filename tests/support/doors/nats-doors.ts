@@ -1,6 +1,6 @@
 /**
  * Adapters for plain NATS requests: the key in the subject with headers, or the bucket in the subject with JSON or
- * protobuf, alone or in a batch.
+ * protobuf, alone or in a batch. Beside a body, each option is at random a field, a header or both.
  */
 import { headers, type Msg, type NatsConnection } from 'nats';
 import { type Random, randomBetween, toJsonBytes } from '../../../src/base/index.js';
@@ -320,27 +320,69 @@ const messageTypes: Readonly<Record<string, readonly [request: string, response:
   findRank: ['KvFindRequest', 'KvAnswer'],
 };
 
-type BodyExchange = (nats: NatsConnection, subject: string, op: string, fields: ModelFields) => Promise<ModelFields>;
+/** The fields of a body, and the headers beside it. */
+type BodyRequest = readonly [fields: ModelFields, headerFields: ModelFields];
+type BodyExchange = (nats: NatsConnection, subject: string, op: string, request: BodyRequest) => Promise<ModelFields>;
 
-const protobufExchange: BodyExchange = async (nats, subject, op, { where, ...fields }) => {
+/** A body refuses these values, while in a header they are redundant. */
+const isRedundantAsHeader = ({ op, options }: ModelCall, option: OptionName): boolean =>
+  option === 'ifRevision'
+    ? options.ifAbsent === true
+    : option === 'consistency' && queries.includes(op) && ['lease', 'quorum'].includes(String(options.consistency));
+
+/** Moves or copies some options of a call without an injected mistake from its `fields` to headers. */
+function withHeaders(call: ModelCall, fields: ModelFields, flipCoin: () => boolean): BodyRequest {
+  const bodyFields: Record<string, unknown> = { ...fields };
+  const headerFields: Record<string, unknown> = {};
+  for (const option of call.mistake === undefined ? (Object.keys(call.options) as OptionName[]) : []) {
+    const [field = '', header] = [fieldNames[option], headerNames[option]];
+    const value = fields[field];
+    if (header === undefined || value === undefined || isRedundantAsHeader(call, option) || flipCoin()) continue;
+    if (Buffer.isBuffer(value)) headerFields[`${header}-B64`] = value.toString('base64');
+    else headerFields[header] = value;
+    if (flipCoin() || flipCoin()) delete bodyFields[field];
+  }
+  return [bodyFields, headerFields];
+}
+
+const protobufExchange: BodyExchange = async (nats, subject, op, [{ where, ...fields }, headerFields]) => {
   const [requestType, responseType] = messageTypes[op] ?? ['KvRequest', 'KvAnswer'];
   const body = encodeMessage(requestType, where === undefined ? fields : { ...fields, where: JSON.stringify(where) });
-  const response = await request(nats, subject, body, { 'Content-Type': 'application/protobuf' });
+  const response = await request(nats, subject, body, { 'Content-Type': 'application/protobuf', ...headerFields });
   return checkedHeaders(response, decodeMessage(responseType, response.data));
 };
 
+const nullFields = Object.fromEntries(Object.values(fieldNames).map((field) => [field, null]));
+
+/** As a language with fixed records would send it: null for each option that is absent, also in the items of lists. */
+function withNulls(fields: ModelFields): ModelFields {
+  const entries = Object.entries(fields).map(([name, value]) => [
+    name,
+    ['ops', 'if', 'then', 'else', 'changes'].includes(name) ? (value as ModelFields[]).map(withNulls) : value,
+  ]);
+  return { ...nullFields, ...Object.fromEntries(entries) };
+}
+
 const jsonExchange =
   (flipCoin: () => boolean): BodyExchange =>
-  async (nats, subject, _op, fields) => {
-    const response = await request(nats, subject, JSON.stringify(toJsonValue(fields, flipCoin())), {});
+  async (nats, subject, _op, [fields, headerFields]) => {
+    const body = JSON.stringify(toJsonValue(flipCoin() ? withNulls(fields) : fields, flipCoin()));
+    const response = await request(nats, subject, body, headerFields);
     return checkedHeaders(response, response.json());
   };
 
-async function sendAlone(exchange: BodyExchange, logins: NatsLogins, call: ModelCall): Promise<CallOutcome> {
+type BodySender = { readonly exchange: BodyExchange; readonly logins: NatsLogins; readonly flipCoin: () => boolean };
+
+async function sendAlone({ exchange, logins, flipCoin }: BodySender, call: ModelCall): Promise<CallOutcome> {
   const { op, bucket, parts = [] } = call;
   if (!parts.some(({ options }) => options.inBucket !== undefined)) {
     const fields = { timeoutMs: hangTimeoutMs, ...fieldsOf(call) };
-    const response = await exchange(logins.application, `kv.${endpointOf(op)}.${bucket}`, op, fields);
+    const response = await exchange(
+      logins.application,
+      `kv.${endpointOf(op)}.${bucket}`,
+      op,
+      withHeaders(call, fields, flipCoin),
+    );
     return resultOf(op, await releaseSnapshot(logins.application, bucket, response));
   }
   const partsWithBucket = parts.map((part) => ({ ...part, options: { inBucket: bucket, ...part.options } }));
@@ -350,15 +392,17 @@ async function sendAlone(exchange: BodyExchange, logins: NatsLogins, call: Model
   const [login, subject] = hasBucketsInSubject
     ? [logins.application, `kv.txn.+.${buckets.join('.')}`]
     : [logins.administrator, 'kv.txn'];
-  return resultOf(op, await exchange(login, subject, op, fields));
+  return resultOf(op, await exchange(login, subject, op, withHeaders(call, fields, flipCoin)));
 }
 
 /** The last operation of each batch is invalid, which must not affect the rest. */
-async function sendInBatch(exchange: BodyExchange, { application }: NatsLogins, call: ModelCall): Promise<CallOutcome> {
+async function sendInBatch({ exchange, logins, flipCoin }: BodySender, call: ModelCall): Promise<CallOutcome> {
   const op = singleOps[call.op] ?? call.op;
-  const ops = (call.keys ?? [call.key]).map((key) => ({ op, ...fieldsOf({ ...call, op, key }) }));
-  const fields = { timeoutMs: hangTimeoutMs, ops: [...ops, { op: 'nothing' }] };
-  const { error, results = [] } = await exchange(application, `kv.batch.${call.bucket}`, 'batch', fields);
+  const [sharedFields, headerFields] = withHeaders(call, fieldsOf({ ...call, op }), flipCoin);
+  const ops = (call.keys ?? [call.key]).map((key) => ({ op, ...sharedFields, key: bytesOf(key) }));
+  const fields = { timeoutMs: headerFields['Kv-Timeout'] ?? hangTimeoutMs, ops: [...ops, { op: 'nothing' }] };
+  const subject = `kv.batch.${call.bucket}`;
+  const { error, results = [] } = await exchange(logins.application, subject, 'batch', [fields, headerFields]);
   if (error !== undefined && error !== null) return { error: error as ModelFields };
   const items = (results as ModelFields[]).map(({ siblings, ...result }) =>
     resultOf(op, (siblings as unknown[] | undefined)?.length ? { ...result, siblings } : result),
@@ -369,8 +413,7 @@ async function sendInBatch(exchange: BodyExchange, { application }: NatsLogins, 
 
 function bodyDoors(
   name: string,
-  exchange: BodyExchange,
-  logins: NatsLogins,
+  sender: BodySender,
   traits: Partial<Door> & Pick<Door, 'canMistype'>,
 ): [alone: Door, inBatch: Door] {
   const sharedTraits = { names: bodyNames, unsupportedOptions, ...traits } as const;
@@ -393,7 +436,7 @@ function bodyDoors(
       ignoredOptions,
       adapterNames,
       canExpress,
-      send: (call) => sendAlone(exchange, logins, call),
+      send: (call) => sendAlone(sender, call),
     },
     {
       name: `${name} in a batch`,
@@ -401,7 +444,7 @@ function bodyDoors(
       ...sharedTraits,
       ignoredOptions,
       adapterNames,
-      send: (call) => sendInBatch(exchange, logins, call),
+      send: (call) => sendInBatch(sender, call),
     },
   ];
 }
@@ -417,12 +460,21 @@ function isBadInProtobuf(op: ModelOp, option: OptionName, value: unknown): boole
 
 export function natsDoors(logins: NatsLogins, random: Random) {
   const flipCoin = (): boolean => randomBetween(random, 0, 1) === 0;
-  const [json, jsonBatch] = bodyDoors('JSON', jsonExchange(flipCoin), logins, {
-    canMistype: (_op, _option, value) => isJsonValue(value),
-  });
-  const [protobuf, protobufBatch] = bodyDoors('protobuf', protobufExchange, logins, {
-    canMistype: isBadInProtobuf,
-    hasNumericFields: true,
-  });
+  const [json, jsonBatch] = bodyDoors(
+    'JSON',
+    { exchange: jsonExchange(flipCoin), logins, flipCoin },
+    {
+      // In a condition of a find, null is a value.
+      canMistype: (op, _option, value) => isJsonValue(value) && (value !== null || op === 'find.where'),
+    },
+  );
+  const [protobuf, protobufBatch] = bodyDoors(
+    'protobuf',
+    { exchange: protobufExchange, logins, flipCoin },
+    {
+      canMistype: isBadInProtobuf,
+      hasNumericFields: true,
+    },
+  );
   return { raw: rawDoor(logins, flipCoin), json, jsonBatch, protobuf, protobufBatch };
 }

@@ -73,10 +73,15 @@ export const optionsOutsideModel = {
   'kv.watch': 'key headers_only ignoreDeletes include resumeFromRevision initializedFn',
   'kv.watch in JSON': watchFields.join(' '),
   'kv.watch with headers': watchHeaders.join(' '),
+  'kv.watch with headers beside JSON': watchHeaders.join(' '),
   'kv.batch in JSON': 'ops timeoutMs',
 };
 
 type UnmodelledCalls = Readonly<Record<keyof typeof optionsOutsideModel, (options: never) => unknown>>;
+
+/** JSON has no NaN, and null would mean that the option is absent. No option accepts a fraction either. */
+const jsonOf = (fields: object): string =>
+  JSON.stringify(fields, (_name, value) => (Number.isNaN(value) ? 0.5 : value));
 
 async function callsOf({
   cluster,
@@ -145,10 +150,11 @@ async function callsOf({
     'kv.purge': (options) => kv.purge('key', options),
     'kv.history': (options) => kv.history(options),
     'kv.watch': (options) => kv.watch(options),
-    'kv.watch in JSON': (options) => request('kv.watch.default', JSON.stringify(options)),
+    'kv.watch in JSON': (options) => request('kv.watch.default', jsonOf(options)),
+    'kv.watch with headers beside JSON': (options) => request('kv.watch.default', '{}', options),
     'kv.watch with headers': (options) => request('kv.watch.default.>', '', options),
     'kv.batch in JSON': (options: object) =>
-      request('kv.batch.default', JSON.stringify({ ops: [{ op: 'get', key: 'k' }], ...options })),
+      request('kv.batch.default', jsonOf({ ops: [{ op: 'get', key: 'k' }], ...options })),
   };
   return [calls, () => replica.close()];
 }

@@ -1,13 +1,26 @@
 /** The operations of every kind of batch: how they are parsed, and how those on one key are run in order. */
 import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
-import { type BatchOperation, type BatchResult, type CallOrder, callOrder } from '../../../client/core/index.js';
+import {
+  type BatchOperation,
+  type BatchResult,
+  type CallOrder,
+  callOrder,
+  shortenRequestId,
+} from '../../../client/core/index.js';
 import { inOrder } from '../../../client/routing/index.js';
 import { type OperationName, operationNames } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import { callOrderHeader, maxPublicBatchOperations, parseCallOrder } from '../../../protocol/wire/index.js';
+import {
+  callOrderHeader,
+  keyBatchHeader,
+  maxPublicBatchOperations,
+  parseCallOrder,
+  requestHeaders,
+} from '../../../protocol/wire/index.js';
 import type { RequestContext } from '../endpoint.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
+import { bodyFieldsWithHeaders, optionHeadersOf } from '../requests/header-fields.js';
 import { timeoutOf } from '../requests/options.js';
 
 export type BatchItem = { readonly operation: KeyOperationHandler; readonly request: BatchOperation };
@@ -17,19 +30,48 @@ export type BatchItems = readonly (BatchItem | RingraftError)[];
 export const isValidItem = (item: BatchItem | RingraftError): item is BatchItem => !(item instanceof RingraftError);
 
 /** Parsing gives each operation options of its own, which may therefore be changed. */
-export const optionsOf = ({ request }: BatchItem): { timeoutMs?: number; [callOrder]?: CallOrder } =>
-  request.options as object;
+export const optionsOf = ({
+  request,
+}: BatchItem): { timeoutMs?: number; requestId?: string; [callOrder]?: CallOrder } => request.options as object;
 
-function parseItem(openFields: () => RequestFieldReader, timeoutMs: number | undefined): BatchItem | RingraftError {
+/** Whether the header is an option of the batch itself. Each operation takes the others as if it were sent alone. */
+export const isBatchHeader = (name: string): boolean => name === requestHeaders.timeoutMs;
+
+const isOperationHeader = (name: string): boolean => !isBatchHeader(name) && name !== keyBatchHeader;
+
+/** What the operations of a batch take from the request. */
+type SharedOptions = {
+  readonly timeoutMs: number | undefined;
+  readonly headers: BusMessage['headers'];
+  /** For each key, the number of writes so far that have their request id from a header. */
+  writeCounts?: Map<string, number>;
+};
+
+/** A shard would take a key's second write with the same request id for a retry of the first, and skip it. */
+function distinguishRequestId(item: BatchItem, shared: SharedOptions): void {
+  const options = optionsOf(item);
+  if (options.requestId === undefined) return;
+  const key = bytesToMapKey(item.request.key as Buffer);
+  shared.writeCounts ??= new Map();
+  const count = shared.writeCounts.get(key) ?? 0;
+  shared.writeCounts.set(key, count + 1);
+  // No header contains a line break, so this is not the id of another batch.
+  if (count > 0) options.requestId = shortenRequestId(`${options.requestId}\n${count}`);
+}
+
+function parseItem(openFields: () => RequestFieldReader, shared: SharedOptions): BatchItem | RingraftError {
+  const { timeoutMs, headers } = shared;
   try {
-    const fields = openFields();
-    const name = fields.string('op');
-    if (name === undefined) throw badRequest(`${fields.nameOf('op')} is missing`);
+    const body = openFields();
+    const name = body.string('op');
+    if (name === undefined) throw badRequest(`${body.nameOf('op')} is missing`);
     const operation = keyOperations.get(name as OperationName);
     if (operation === undefined)
       throw badRequest(`unknown op ${quoted(name)}; it must be one of ${operationNames.join(', ')}`);
+    const fields = headers === undefined ? body : bodyFieldsWithHeaders(body, headers, operation);
     const item = { operation, request: operation.parse(fields) };
     fields.finish();
+    if (fields !== body && body.string('requestId') === undefined) distinguishRequestId(item, shared);
     if (timeoutMs !== undefined) optionsOf(item).timeoutMs ??= timeoutMs;
     return item;
   } catch (error) {
@@ -61,7 +103,8 @@ export function parseItems(fields: RequestFieldReader, headers: BusMessage['head
       `a batch can have at most ${maxPublicBatchOperations} operations, not ${openers.length}`,
     );
   }
-  const items = openers.map((openFields) => parseItem(openFields, timeoutMs));
+  const shared = { timeoutMs, headers: optionHeadersOf(headers, isOperationHeader) };
+  const items = openers.map((openFields) => parseItem(openFields, shared));
   applyCallOrderHeader(items, headers);
   return items;
 }

@@ -24,6 +24,7 @@ import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { parseMarkerOptions, writeValueOrMarker } from '../marked-keys.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
+import { isOptionHeader, rawFieldsWithHeaders } from '../requests/header-fields.js';
 import { RawRequest } from '../requests/raw-request.js';
 import { type EncodedResponse, errorFields } from '../responses/response.js';
 import { operationsPerWeightUnit } from './batch.js';
@@ -98,7 +99,7 @@ export function prepareRawBatch(
   if (headers[rawBatchHeader] !== 'true' || key === undefined || !['put', 'del', 'txn'].includes(endpoint))
     throw badRequest(`header ${rawBatchHeader} must be true, and requires put, del or txn with the key in the subject`);
   const conflictingHeader = Object.keys(headers).find(
-    (name) => name !== rawBatchHeader && /^(kv|ringraft)-/i.test(name),
+    (name) => name !== rawBatchHeader && (isOptionHeader(headers, name) || /^ringraft-/i.test(name)),
   );
   if (conflictingHeader !== undefined)
     throw badRequest(
@@ -106,7 +107,8 @@ export function prepareRawBatch(
     );
   const writeStarters = decodeRawBatch(message.payload).map((write): StartWrite => {
     const shape = { subject: 'key', body: write.op === 'put' ? 'value' : undefined } as const;
-    const fields = new RawRequest(shape, key, { ...message, headers: write.headers, payload: write.payload });
+    const body = new RawRequest(shape, key, { ...message, headers: write.headers, payload: write.payload });
+    const fields = rawFieldsWithHeaders(body, write.headers, false);
     try {
       return prepareWrite(endpoint, write, deductQueueTime(fields, waitedMs));
     } catch (error) {

@@ -6,6 +6,7 @@ import { snapshotsOf } from '../../../client/routing/index.js';
 import type { RangeReadBudget } from '../admission/range-read-admission.js';
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, type RequestFieldReader } from '../requests/fields.js';
+import { timeoutOf } from '../requests/options.js';
 import type { EncodedResponse } from '../responses/response.js';
 
 /** A request that waits for a snapshot occupies a slot that other scans need, so it soon leaves retries to its client. */
@@ -72,6 +73,8 @@ export function prepareRenewOrRelease(
   if (id === undefined) throw badRequest(`${fields.nameOf(notice)} requires ${fields.nameOf('snapshotId')}`);
   // A caller with rights to some keys must name them in the subject of every request.
   fields.bytes('prefix');
+  // A program may state a timeout in all its requests. A notice has one of its own.
+  timeoutOf(fields);
   fields.finish();
   const run = async ({ client }: RequestContext) => {
     await (await snapshotsOf(client).named(bucket, id)).tell(notice);

@@ -1,5 +1,5 @@
 /**
- * Uniform access to the fields of a request in any form: headers with a raw body, a JSON object, or a protobuf message.
+ * Uniform access to the fields of a request in any form: a raw body, a JSON object or a protobuf message, and headers.
  * Parsing is strict: a field that the endpoint does not read is refused, because a misspelt condition would otherwise
  * turn a conditional write into an unconditional one. The methods throw BAD_REQUEST for invalid input.
  */
@@ -51,6 +51,9 @@ export function checkedInteger(fields: RequestFieldReader, name: string, value: 
   const range = min === Number.MIN_SAFE_INTEGER ? 'between -2^53 and 2^53' : `of at least ${min}`;
   throw badRequest(`${fields.nameOf(name)} must be an integer ${range}`);
 }
+
+/** NaN unless the text is a decimal integer. */
+export const integerIn = (text: string): number => (/^-?\d{1,16}$/.test(text) ? Number(text) : Number.NaN);
 
 const base64Pattern = /^[A-Za-z0-9+/]*={0,2}$/;
 

@@ -1,4 +1,4 @@
-/** Reads the fields of a JSON request body. */
+/** Reads the fields of a JSON request body. A field that is null counts as absent, whatever its name. */
 import { isUtf8 } from 'node:buffer';
 import { isRecord } from '../../../base/index.js';
 import { checkEditItems } from '../../../protocol/wire/index.js';
@@ -44,7 +44,7 @@ export class JsonBody implements RequestFieldReader {
 
   private readField(name: string): unknown {
     this.consumedFieldNames.add(name);
-    return Object.hasOwn(this.fields, name) ? this.fields[name] : undefined;
+    return Object.hasOwn(this.fields, name) ? (this.fields[name] ?? undefined) : undefined;
   }
 
   string(name: string): string | undefined {
@@ -100,7 +100,7 @@ export class JsonBody implements RequestFieldReader {
   }
 
   private firstUnreadField(): string | undefined {
-    return Object.keys(this.fields).find((name) => !this.consumedFieldNames.has(name));
+    return Object.keys(this.fields).find((name) => !this.consumedFieldNames.has(name) && this.fields[name] !== null);
   }
 
   hasUnreadFields(): boolean {

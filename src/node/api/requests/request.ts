@@ -1,17 +1,19 @@
 /**
- * Turns a request in any of the three forms into `RequestFieldReader`. The raw form has the key in the subject, a raw body and
- * headers. The other two have the bucket in the subject and a JSON or protobuf body.
+ * Turns a request in any of the three forms into `RequestFieldReader`. The raw form has the key in the subject and a raw body.
+ * The other two have the bucket in the subject and a JSON or protobuf body. All three take options in headers.
  */
 import { emptyBytes, findDuplicateField, isRingraftError } from '../../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../../protocol/transport/index.js';
 import { contentTypeHeader, keyBatchHeader, rawBatchHeader, scopeSeparator } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
+import { isBatchHeader } from '../batches/batch-items.js';
 import { prepareKeyBatch } from '../batches/key-batch.js';
 import { prepareRawBatch } from '../batches/raw-batch.js';
 import type { ApiEndpoint, PreparedRequest } from '../endpoint.js';
 import type { WireForm } from '../responses/response.js';
 import type { EndpointBinding } from '../watch/long-poll-request.js';
 import { badRequest, quoted, type RequestFieldReader } from './fields.js';
+import { bodyFieldsWithHeaders, optionHeadersOf, rawFieldsWithHeaders } from './header-fields.js';
 import { JsonBody } from './json-body.js';
 import { timeoutOf } from './options.js';
 import { ProtobufBody } from './protobuf-body.js';
@@ -78,6 +80,14 @@ function fieldsOf(
 ): RequestFieldReader {
   if (message.hasBadHeaders === true)
     throw badRequest(`the headers are malformed, or have more than ${maxHeaderBytes} bytes`);
+  const body = bodyOf(endpoint, target, form, message);
+  if (form === 'raw') return rawFieldsWithHeaders(body, message.headers, endpoint.isRead);
+  // The other headers of a batch belong to its operations.
+  const headers = endpoint.name === 'batch' ? optionHeadersOf(message.headers, isBatchHeader) : message.headers;
+  return bodyFieldsWithHeaders(body, headers, endpoint);
+}
+
+function bodyOf(endpoint: ApiEndpoint, target: SubjectTarget, form: WireForm, message: BusMessage): RequestFieldReader {
   const { payload } = message;
   switch (form) {
     case 'raw':

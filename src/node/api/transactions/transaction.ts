@@ -146,6 +146,8 @@ type TransactionParseContext = ReturnType<typeof subjectLimitsOf> & {
   readonly bucket: string;
   readonly form: WireForm;
   readonly isResent: boolean;
+  /** The timeout of the batch, for a transaction without its own. */
+  readonly timeoutMs?: number | undefined;
 };
 type ParsedTransaction = {
   readonly weight: number;
@@ -164,6 +166,7 @@ export function prepareTransaction(
   const orderText = headers?.[callOrderHeader];
   const orders = orderText === undefined ? undefined : parseCallOrder(orderText, Math.max(1, batch.length));
   if (batch.length === 0) return parseTransaction(fields, context, orders?.[0]);
+  const timeoutMs = timeoutOf(fields);
   fields.finish();
   if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${callOrderHeader}`);
   if (batch.length > maxPipelinedTransactions) {
@@ -172,7 +175,7 @@ export function prepareTransaction(
       `a batch can have at most ${maxPipelinedTransactions} transactions, not ${batch.length}`,
     );
   }
-  return parseBatch(batch, context, orders);
+  return parseBatch(batch, { ...context, timeoutMs }, orders);
 }
 
 /** The batch stops at a transaction that is refused here, as at any other whose outcome is not stored. */
@@ -221,7 +224,7 @@ function parseTransaction(
   };
   const parsedOptions = omitUndefined<TransactionOptions>({
     requestId: fields.string('requestId'),
-    timeoutMs: timeoutOf(fields),
+    timeoutMs: timeoutOf(fields) ?? context.timeoutMs,
   });
   const options = { ...parsedOptions, [callOrder]: order, [forwardedOption]: { isResent } };
   fields.finish();

@@ -55,7 +55,8 @@ const isHeaders = (value: unknown): value is RawWrite['headers'] =>
 export function decodeRawBatch(body: Buffer): RawWrite[] {
   let offset = body.indexOf('\n') + 1;
   const writes = parseDescriptors(body.toString('utf8', 0, offset)).map((item): RawWrite => {
-    const { op, headers = {}, bytes = 0, ...unknownFields } = item ?? {};
+    const fields = Object.fromEntries(Object.entries(item ?? {}).filter(([, value]) => value !== null));
+    const { op, headers = {}, bytes = 0, ...unknownFields } = fields;
     const isValidLength = typeof bytes === 'number' && Number.isInteger(bytes) && bytes >= 0;
     if (
       (op !== 'put' && op !== 'del') ||

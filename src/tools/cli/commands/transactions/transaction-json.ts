@@ -14,7 +14,6 @@ import {
   type OptionDescription,
   optionKind,
   optionKinds,
-  orNull,
   RingraftError,
   unknownNameMessage,
 } from '../../../../base/index.js';
@@ -70,8 +69,8 @@ const operationSchemas = new Map(
 );
 const transactionSchema = knownOptions(
   {
-    ...Object.fromEntries(['if', 'then', 'else'].map((name) => [name, orNull(requestFields.if)])),
-    requestId: orNull(optionKinds.text),
+    ...Object.fromEntries(['if', 'then', 'else'].map((name) => [name, requestFields.if])),
+    requestId: optionKinds.text,
   },
   'field',
 );
@@ -96,12 +95,10 @@ function parseItem(
   ignorableFields: readonly string[],
   warn: WarningSink,
 ): JsonObject {
-  const isUsed = ([name, value]: readonly [string, unknown]): boolean => {
+  const isUsed = ([name]: readonly [string, unknown]): boolean => {
     const field = name.replace(/^(key|value)B64$/, '$1');
-    if (value === null && (field === 'key' || field === 'value')) return false;
-    if (field in description || !(ignorableFields.includes(field) || (value === null && field === 'revision')))
-      return true;
-    if (value !== null) warn(`the field ${name} has no effect`);
+    if (field in description || !ignorableFields.includes(field)) return true;
+    warn(`the field ${name} has no effect`);
     return false;
   };
   const fields = Object.fromEntries(Object.entries(rawFields).filter(isUsed));
@@ -143,9 +140,14 @@ function parseItemList(
   });
 }
 
+/** A reviver for `JSON.parse`. A field that is null counts as absent. */
+function dropNullField(this: unknown, name: string, value: unknown): unknown {
+  return value === null && name !== '' && !Array.isArray(this) ? undefined : value;
+}
+
 function parseJsonBody(text: string): JsonObject {
   try {
-    return JSON.parse(text) as JsonObject;
+    return JSON.parse(text, dropNullField) as JsonObject;
   } catch (cause) {
     throw new RingraftError('BAD_REQUEST', `the transaction is not valid JSON: ${messageOf(cause)}`, { cause });
   }
@@ -168,5 +170,5 @@ export function parseJsonTransaction(
     else: parseItemList(body, 'else', parseJsonOperation, warn),
   };
   checkTransaction(request, undefined);
-  return { request: request as TransactionRequest, requestId: (body.requestId ?? undefined) as string | undefined };
+  return { request: request as TransactionRequest, requestId: body.requestId as string | undefined };
 }

@@ -109,6 +109,18 @@ test('JSON fields that cannot change their part are ignored with a warning', (t)
   ]);
 });
 
+test('null in a JSON field means that the field is absent', (t) => {
+  const { request } = parseJsonTransaction(
+    '{"if":[{"key":"a","bucket":null,"is":null,"revision":0,"number":null}],"then":[{"op":"put","key":"a","value":"1","ttlMs":null,"expectedRevision":null,"expectedValue":null}],"timeoutMs":null}',
+    (message) => t.fail(message),
+  );
+  t.deepEqual(request, {
+    if: [{ key: key('a'), revision: 0 }],
+    do: [{ op: 'put', key: key('a'), value: key('1') }],
+    else: [],
+  });
+});
+
 test('writes take conditions, and a quoted word is no flag', (t) => {
   t.deepEqual(parse('put a "--ttl" --absent\ndel --revision=7 b\nput c {"a":1}').do, [
     { op: 'put', key: key('a'), value: key('--ttl'), ifAbsent: true },

@@ -139,6 +139,24 @@ async function startStandby(t: Ending, setup: Setup, subjects: readonly string[]
 const limitedTo = (permissions: object): string =>
   `accounts { STORE { users: [${JSON.stringify({ ...node, permissions })}] } }`;
 
+test("the link does not lose its connection again and again for a message above its account's limit", async (t) => {
+  const logins = `accounts { STORE { users: [${JSON.stringify(node)}], limits { max_payload: 50000 } } }`;
+  const { nats, servers, bus } = await start(t, { logins });
+  const sizes: number[] = [];
+  bus.subscribe('client', 'sizes', ({ payload }) => sizes.push(payload.length));
+  const link = new LeafLink({ ...nats, servers }, bus, () => {});
+  t.teardown(() => link.close());
+  /** Returns false if the link refuses the message, and undefined if the server closes the connection. */
+  const publish = async (bytes: number): Promise<boolean | undefined> => {
+    await until('the link is usable', () => link.hasSubscriber('sizes'));
+    return link.publish('sizes', Buffer.alloc(bytes), {}) && ((await link.flush()) === true || undefined);
+  };
+  // Older servers do not apply the limit to a leaf connection, and deliver the message.
+  await until('the message is refused or delivered', async () => (await publish(60_000)) !== undefined);
+  t.true(await publish(50_000));
+  await until('a message within the limit arrives', () => sizes.includes(50_000));
+});
+
 test('a standby survives a restart, hides internal reply subjects, and reports denied subjects', async (t) => {
   const logins = limitedTo({ subscribe: ['_INBOX.>', 'kv.>', '$KV.>', '$JS.>'] });
   const subjects = ['secret', 'secrets.>', '$KV.>', 'kv.>'];

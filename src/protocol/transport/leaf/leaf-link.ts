@@ -8,6 +8,8 @@
  * 1. A message is sent only to a subject that this login may publish to, because some servers do not check that. The
  *    server announces subscribers only for such subjects.
  * 2. The link is usable only after a test message has arrived under another subject on the current connection.
+ * 3. A message is refused if the last connection was closed for one of its size. Newer servers close a leaf connection
+ *    for a message above the `max_payload` of its account or user, but announce that limit only to clients.
  */
 import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription, PublishOptions } from '../bus.js';
@@ -61,6 +63,7 @@ export class LeafLink implements LeafPort {
   private readonly lane: NatsLane<WireConnection>;
   private readonly standbyLink: StandbyLink;
   private readonly closeController = new AbortController();
+  private refusedMessageBytes = Number.POSITIVE_INFINITY;
 
   /** Connects in the background. `bus` receives the test message. `onProblem` is called when `problem` changes. */
   constructor(
@@ -72,7 +75,7 @@ export class LeafLink implements LeafPort {
     this.standbyLink = new StandbyLink(options, bus);
     const events: LaneEvents = {
       onConnectionChange: (_, isConnected) => {
-        if (isConnected) void this.runSelfTest(this.lane.connection as WireConnection);
+        if (isConnected) this.onConnected(this.lane.connection as WireConnection);
         else this.setProblem(this.notConnectedMessage);
       },
       onError: (_, { message }) => {
@@ -95,6 +98,15 @@ export class LeafLink implements LeafPort {
     this.problem = problem;
     this.onProblem(problem);
     this.onChange(undefined);
+  }
+
+  private onConnected(connection: WireConnection): void {
+    connection.refusedMessageBytes = this.refusedMessageBytes;
+    void connection.closed.then(() => {
+      const isTooLarge = /^Maximum Payload Violation/i.test(connection.lastError ?? '');
+      this.refusedMessageBytes = isTooLarge ? connection.largestMessageBytes : Number.POSITIVE_INFINITY;
+    });
+    void this.runSelfTest(connection);
   }
 
   private async runSelfTest(connection: WireConnection): Promise<void> {

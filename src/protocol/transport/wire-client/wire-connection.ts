@@ -50,6 +50,10 @@ export class WireConnection implements Connection, ServerEvents {
   readonly subscribedSubjects = new Set<string>();
   /** On a leaf connection: receives every message. */
   queueHandler: ServerEvents['onLeafMessage'];
+  /** On a leaf connection: a size that the server is known to refuse, although its `INFO` allows it. */
+  refusedMessageBytes = Number.POSITIVE_INFINITY;
+  /** The size of the largest message published, with its headers. */
+  largestMessageBytes = 0;
   private messagesSinceYield = 0;
 
   /** With `isLeaf` it speaks the protocol of a leaf node, and subscribes only through `LeafQueues`. */
@@ -156,8 +160,10 @@ export class WireConnection implements Connection, ServerEvents {
   publish(subject: string, payload: Buffer | readonly Buffer[], bytes: number, options?: PublishOptions): boolean {
     const headers = options === undefined ? '' : formatHeaders(options.headers, options.status);
     const headerBytes = headers === '' ? 0 : Buffer.byteLength(headers);
-    if (headerBytes + bytes > (this.info as ServerInfo).max_payload) return false;
-    this.pings.onPublish(headerBytes + bytes);
+    const messageBytes = headerBytes + bytes;
+    if (messageBytes > (this.info as ServerInfo).max_payload || messageBytes >= this.refusedMessageBytes) return false;
+    if (messageBytes > this.largestMessageBytes) this.largestMessageBytes = messageBytes;
+    this.pings.onPublish(messageBytes);
     if (!this.isClosed)
       this.writer.publish(subject, options?.replyTo || undefined, headers, headerBytes, payload, bytes);
     return true;

@@ -57,7 +57,7 @@ function prepareKeyRequest(
       operation.returnsOldValue ? limitOldValue(freeBytes, form, parsed) : parsed,
     );
     const responseFields = trimVersionsToFit(operation.toResponseFields(result, clock.wallMs()), form, freeBytes);
-    const response = keyResponse(form, { key, ...responseFields }, operation.answerBody);
+    const response = keyResponse(form, { key, ...responseFields }, operation.answerBody, maxPayloadBytes);
     if (name !== 'exists' || form !== 'raw') return response;
     const { ordered, merging } = await client.bucketNamed(bucket);
     const keepsOrder = merging === undefined && keepsCallOrder();

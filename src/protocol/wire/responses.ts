@@ -13,12 +13,11 @@ export const errorResponse = ({
 });
 
 /**
- * Encodes a response as one message, or in parts if it exceeds the maximum payload (with thousands of shards, say). An
+ * Returns a response as one message, or in parts if it exceeds the maximum payload (with thousands of shards, say). An
  * oversized response must neither stop the node nor leave the request unanswered. `remedy` is advice for the operator,
  * if it is too large even for parts.
  */
-export function encodeJsonResponse(response: object, maxPayloadBytes: number, remedy: string): readonly Buffer[] {
-  const bytes = Buffer.from(JSON.stringify(response));
+export function splitResponse(bytes: Buffer, maxPayloadBytes: number, remedy: string): readonly Buffer[] {
   const tooLargeResponse = (advice: string): { readonly error: ErrorBody } => {
     const message = `the response has ${bytes.length} bytes, but a NATS message can have at most ${maxPayloadBytes} (max_payload): ${advice}`;
     return { error: { code: 'TOO_LARGE', message, happened: 'no' } };
@@ -31,3 +30,6 @@ export function encodeJsonResponse(response: object, maxPayloadBytes: number, re
     tooLargeResponse('raise max_payload, or use a client of release 0.3 or later, which reads it in parts'),
   );
 }
+
+export const encodeJsonResponse = (response: object, maxPayloadBytes: number, remedy: string): readonly Buffer[] =>
+  splitResponse(Buffer.from(JSON.stringify(response)), maxPayloadBytes, remedy);

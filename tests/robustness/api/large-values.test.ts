@@ -95,7 +95,7 @@ t.test('max_payload is lowered, and raised again', async (t) => {
     t.match(await refusalOfPull(nats, name, 'kept'), needs, `${name}: JetStream pull`);
     if (name === 'ordered') await t.rejects(kv.get('kept', { revision: 1 }), { message: needs });
   }
-  t.match((await cluster.kvctl(['backup', 'create', join(cluster.directory, 'more')])).stderr, needs);
+  await t.resolves(cluster.output('backup', 'create', join(cluster.directory, 'more')), 'a backup comes in parts');
 
   await cluster.signal('n3', 'SIGTERM');
   rmSync(cluster.dataDirectoryOf('n3'), { recursive: true });

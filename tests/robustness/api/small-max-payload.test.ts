@@ -3,17 +3,23 @@
  * would be, and refuses by name what cannot fit. Method: a server with a limit of 64 KiB, and work that needs more.
  */
 import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
 import t from '#tap';
 import { levelFor, maxLevelVariable } from '../../../src/base/index.js';
+import { connectRequests } from '../../../src/client/api/index.js';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
+import { connectNats } from '../../../src/protocol/transport/index.js';
 import { mapSubject } from '../../../src/protocol/wire/index.js';
 import { paddingBuckets } from '../../simulation/world/faults/large-map.js';
 import { allShardsLed, readyCluster, TestCluster } from '../../support/cluster.js';
+import { digestOf, largeBuckets, largeValue } from '../../support/real-cluster/large-values.js';
 import { until } from '../../support/until.js';
 
 const maxPayload = 65_536;
+/** An object literal with this key would look like a promise. */
+const success = 'then';
 
 t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
   const cluster = await readyCluster(t, { shards: 2, inProcess: true, natsConfig: `max_payload: ${maxPayload}` });
@@ -40,12 +46,9 @@ t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
   await client.put('other', 'largest', largest);
   t.ok((await client.get('other', 'largest'))?.value.equals(largest));
   await t.rejects(client.put('other', 'larger', Buffer.alloc(maxPayload)), { code: 'TOO_LARGE' });
-  for (let times = 0; times < 3; times++) await client.append('other', 'grown', Buffer.alloc(40_000, 'z'));
-  const tooLarge = { code: 'TOO_LARGE', message: /grown|120000 bytes.*max_payload/ };
-  await t.rejects(client.get('other', 'grown'), tooLarge);
-  await t.rejects(async () => {
-    for await (const _ of client.scan('other'));
-  }, tooLarge);
+  for (const length of [40_000, maxPayload - 40_128]) await client.append('other', 'grown', Buffer.alloc(length, 'z'));
+  await t.rejects(client.append('other', 'grown', 'z'), { code: 'TOO_LARGE', happened: 'no', message: /max_payload/ });
+  t.equal((await client.get('other', 'grown'))?.value.length, maxPayload - 128);
   const names: string[] = [];
   for await (const { key } of client.scan('other', { keysOnly: true })) names.push(key.toString());
   t.same(names, ['grown', 'largest']);
@@ -56,6 +59,69 @@ t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
   cluster.startNode('n3');
   await until('n3 has two snapshots', () => cluster.logOf('n3').split('"msg":"installed a snapshot"').length > 2);
   for (const id of cluster.nodeIds) t.ok(cluster.nodeOf(id).isRunning, `${id} runs`);
+});
+
+t.test("what an account's max_payload lets in can be read", async (t) => {
+  const account = `accounts { STORE { users: [{ user: u, password: p }], limits { max_payload: ${maxPayload} } } }`;
+  const natsConfig = `max_payload: 2MB\n${account}\nno_auth_user: u`;
+  const cluster = await readyCluster(t, {
+    shards: 1,
+    inProcess: true,
+    natsConfig,
+    settings: { buckets: largeBuckets },
+  });
+  const client = await cluster.client();
+  const nats = await connect({ servers: cluster.nats.url });
+  const bus = await connectNats({ name: 'test', servers: [cluster.nats.url], connectTimeoutMs: 60_000 }, ['client']);
+  const api = connectRequests(bus, { prefix: 'kv', ownsBus: true, timeoutMs: 60_000 });
+  t.teardown(async () => {
+    await api.close();
+    await nats.close();
+  });
+  const request = async (subject: string, body?: object): Promise<object> =>
+    (await nats.request(`kv.${subject}`, body && JSON.stringify(body), { timeout: 60_000 })).json();
+
+  await t.test('JSON has base64 in place of text that is too long when it is escaped', async (t) => {
+    const zeros = Buffer.alloc(12_000);
+    const found = { valueB64: zeros.toString('base64') };
+    const get = { op: 'get', key: 'zeros' };
+    for (const { name } of largeBuckets) {
+      await client.put(name, 'zeros', zeros);
+      t.has(await request(`get.${name}`, { key: 'zeros' }), found, `${name}: get`);
+      t.has(await request(`scan.${name}`, {}), { items: [found] }, `${name}: scan`);
+      t.has(await request(`watch.${name}`, {}), { events: [found] }, `${name}: watch`);
+      t.has(await request(`batch.${name}`, { ops: [get] }), { results: [found] }, `${name}: batch`);
+      if (name === 'leaderless') continue;
+      t.has(await request(`history.${name}.zeros`), [found], `${name}: history`);
+      t.has(await request(`txn.${name}`, { [success]: [get] }), { results: [found] }, `${name}: txn`);
+      t.has(await request(`getdel.${name}`, { key: 'zeros' }), found, `${name}: getdel`);
+    }
+    await client.put('sharded', 'fits', Buffer.alloc(10_000));
+    t.has(await request('get.sharded', { key: 'fits' }), { value: '\0'.repeat(10_000) });
+  });
+
+  const largest = largeValue(maxPayload - 200);
+  await t.test('a value beyond a page of a snapshot is read by its key, unless that has changed', async (t) => {
+    const values = { 'page.a': largest, 'page.b': Buffer.from('small'), 'page.c': largest };
+    for (const [key, value] of Object.entries(values)) await api.put('sharded', key, value);
+    const read = async (changedKey: string): Promise<string[]> => {
+      const digests: string[] = [];
+      for await (const { value } of api.scan('sharded', { prefix: Buffer.from('page.'), snapshot: true }))
+        if (digests.push(digestOf(value)) === 1) await api.put('sharded', changedKey, 'later');
+      return digests;
+    };
+    t.same(await read('page.d'), Object.values(values).map(digestOf));
+    await t.rejects(read('page.c'), { code: 'SNAPSHOT_LOST', message: /too large for a scan page/ });
+  });
+
+  await t.test('a backup has the keys whose records exceed a message', async (t) => {
+    const versions = [largeValue(30_000), largeValue(30_000), largeValue(30_000)];
+    for (const version of versions) await client.put('ordered', 'versions', version);
+    const backups = join(cluster.directory, 'backups');
+    await cluster.output('backup', 'create', backups);
+    await cluster.output('backup', 'restore', backups, 'sharded', '--as', 'restored');
+    t.equal(digestOf((await client.get('restored', 'page.a'))?.value), digestOf(largest));
+  });
 });
 
 t.test(

@@ -195,7 +195,7 @@ t.test('a client that is closed in the middle of a scan releases its snapshot', 
   }
 });
 
-t.test('a value that is too large for a page of a snapshot is read by its key, unless that has changed', async (t) => {
+t.test('a page of a snapshot has a value that is too large as text in JSON, even if its key has changed', async (t) => {
   const store = await connect({ config: configOf('app-web'), timeout: '60s' });
   t.teardown(() => store.close());
   const carts = store.bucket('carts', { codec: text });
@@ -213,10 +213,8 @@ t.test('a value that is too large for a page of a snapshot is read by its key, u
     return items;
   };
   t.ok(isDeepStrictEqual(await read(() => carts.put('web.escaped.e', 'later')), written));
-  await t.rejects(
-    read(() => carts.put('web.escaped.d', 'later')),
-    { code: 'SNAPSHOT_LOST', message: /too large for a scan page/ },
-  );
+  const withLater = [...written, ['web.escaped.e', 'later']];
+  t.ok(isDeepStrictEqual(await read(() => carts.put('web.escaped.d', 'later')), withLater));
   await until('the snapshots are released', async () => (await openSnapshots()) === 0);
   await carts.deleteMany([...written.map(([key]) => key), 'web.escaped.e']);
 });

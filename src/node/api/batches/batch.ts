@@ -18,6 +18,7 @@ import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import type { RequestFieldReader } from '../requests/fields.js';
 import {
   type EncodedResponse,
+  encodeJson,
   errorFields,
   headersOf,
   jsonFields,
@@ -280,7 +281,7 @@ export class BatchRun {
     }
     // Concatenated protobuf messages decode as one message with all their results.
     if (this.form === 'protobuf') return encodePublicResponse('KvBatchAnswer', { results: [fields] });
-    return Buffer.from(`${JSON.stringify(fields)},`);
+    return encodeJson(fields, this.freeBytes + maxShortOutcomeBytes, ',');
   }
 
   private buildResponse(): EncodedResponse {

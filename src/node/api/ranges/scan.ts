@@ -17,6 +17,7 @@ import { omitUndefined, timeoutOf } from '../requests/options.js';
 import {
   bytesField,
   type EncodedResponse,
+  encodeJson,
   formatByteList,
   headersOf,
   keyResponse,
@@ -205,8 +206,8 @@ export class ScanPageBuilder {
 
   /** Returns false if the item and its resume token do not fit. */
   private add(item: ScanItem, resumeAfter: Buffer): boolean {
-    const chunk = this.encode(item);
     const resumeBytes = maxJsonBytesPerByte * resumeAfter.length;
+    const chunk = this.encode(item, this.maxBytes - resumeBytes);
     if (this.bytes + chunk.length + resumeBytes > this.maxBytes) return false;
     this.chunks.push(chunk);
     this.bytes += chunk.length;
@@ -214,7 +215,7 @@ export class ScanPageBuilder {
     return true;
   }
 
-  private encode(scanItem: ScanItem): Buffer {
+  private encode(scanItem: ScanItem, maxBytes: number): Buffer {
     const { key, value, revision, siblings, expiresAtMs } = scanItem;
     const snapshotExpiry = this.snapshotId === undefined || expiresAtMs === undefined ? undefined : { expiresAtMs };
     const expiry = this.hasLifetimes ? lifetimeFields(scanItem, this.form) : snapshotExpiry;
@@ -231,7 +232,7 @@ export class ScanPageBuilder {
     // Leaderless buckets have no revisions, and JSON omits undefined fields.
     const json =
       revision === 0 ? { ...fields, revision: undefined, siblings: siblings && formatByteList(siblings) } : fields;
-    return Buffer.from(`${JSON.stringify(json)},`);
+    return encodeJson(json, maxBytes, ',');
   }
 
   /** `more` tells the client to request the next page, with `after` set to `resumeAfter`. */

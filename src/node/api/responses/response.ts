@@ -105,6 +105,30 @@ export function bytesField(
 /** Renders each item as text, or as `{base64}` if it is not UTF-8. The values of sets and maps use the same form. */
 export const formatByteList = (list: readonly Buffer[]): readonly JsonBytes[] => list.map(toJsonBytes);
 
+/** Escaping makes text up to six times as long, and base64 only a third longer. */
+const isShorterAsBase64 = (json: unknown): json is string =>
+  typeof json === 'string' &&
+  Buffer.byteLength(JSON.stringify(json)) > Math.ceil(Buffer.byteLength(json) / 3) * 4 + '{"base64":""}'.length;
+
+const base64Of = (text: string): string => Buffer.from(text).toString('base64');
+
+/** A replacer for `JSON.stringify`. It changes the results of `bytesField` for a value, and those of `formatByteList`. */
+function withShortestValues(_name: string, json: unknown): unknown {
+  if (Array.isArray(json)) return json.map((item) => (isShorterAsBase64(item) ? { base64: base64Of(item) } : item));
+  if (typeof json !== 'object' || json === null || !('value' in json)) return json;
+  const { value, ...otherFields } = json;
+  return isShorterAsBase64(value) ? { ...otherFields, valueB64: base64Of(value) } : json;
+}
+
+/**
+ * Encodes a response or one of its items, followed by `suffix`. If that exceeds `maxBytes`, each value takes the shorter of
+ * text and base64. The result may still be too large.
+ */
+export function encodeJson(json: object, maxBytes: number, suffix = ''): Buffer {
+  const asText = Buffer.from(JSON.stringify(json) + suffix);
+  return asText.length <= maxBytes ? asText : Buffer.from(JSON.stringify(json, withShortestValues) + suffix);
+}
+
 /** Renders one version as JSON. Only a put has a value. */
 const formatVersion = ({ op, value, ...version }: KeptVersion): object => ({
   op,
@@ -137,7 +161,7 @@ const headerFields = Object.entries(responseHeaders).map(([name, header]) => ({
   header,
 }));
 
-function rawResponse(fields: ResponseFields, body: keyof ResponseFields | undefined): EncodedResponse {
+function rawHeadersOf(fields: ResponseFields): BusHeaders {
   const headers: Record<string, string> = {};
   for (const { name, header } of headerFields) {
     const field = fields[name];
@@ -149,28 +173,40 @@ function rawResponse(fields: ResponseFields, body: keyof ResponseFields | undefi
       if (field !== undefined) headers[header] = String(typeof field === 'object' ? field.length : field);
     }
   }
-  if (body === 'versions') {
-    return { payload: Buffer.from(JSON.stringify((fields.versions ?? []).map(formatVersion))), headers };
-  }
+  return headers;
+}
+
+function rawResponse(
+  fields: ResponseFields,
+  body: keyof ResponseFields | undefined,
+  maxPayloadBytes: number,
+): EncodedResponse {
+  const headers = rawHeadersOf(fields);
+  if (body === 'versions') return jsonResponse((fields.versions ?? []).map(formatVersion), headers, maxPayloadBytes);
   const field = body === undefined ? undefined : fields[body];
   if (field === undefined) return { payload: emptyBytes, headers };
-  if (typeof field === 'object' && !Buffer.isBuffer(field)) {
-    return { payload: Buffer.from(JSON.stringify(formatByteList(field))), headers };
-  }
+  if (typeof field === 'object' && !Buffer.isBuffer(field))
+    return jsonResponse(formatByteList(field), headers, maxPayloadBytes);
   return { payload: Buffer.isBuffer(field) ? field : Buffer.from(String(field)), headers };
 }
 
-/** `body` names the field that is the body in the raw form. */
+const jsonResponse = (json: object, headers: BusHeaders, maxPayloadBytes: number): EncodedResponse => ({
+  payload: encodeJson(json, maxPayloadBytes - headerBytes(headers)),
+  headers,
+});
+
+/** `body` names the field that is the body in the raw form. `maxPayloadBytes` matters only for JSON with values. */
 export function keyResponse(
   form: WireForm,
   fields: ResponseFields,
   body: keyof ResponseFields | undefined,
+  maxPayloadBytes = Number.POSITIVE_INFINITY,
 ): EncodedResponse {
   switch (form) {
     case 'raw':
-      return rawResponse(fields, body);
+      return rawResponse(fields, body, maxPayloadBytes);
     case 'json':
-      return { payload: Buffer.from(JSON.stringify(jsonFields(fields))), headers: jsonHeaders };
+      return jsonResponse(jsonFields(fields), jsonHeaders, maxPayloadBytes);
     case 'protobuf':
       return { payload: encodePublicResponse('KvAnswer', fields), headers: protobufHeaders };
   }
@@ -243,7 +279,7 @@ export function errorResponse(form: WireForm, error: RingraftError): EncodedResp
       ...headersOf(form),
       [errorHeaders.error]: text,
       [errorHeaders.errorCode]: String(statusOf(error.code)),
-      ...rawResponse(errorBody, undefined).headers,
+      ...rawHeadersOf(errorBody),
     },
   };
 }
@@ -258,7 +294,8 @@ export const maxJsonBytesPerByte = 6;
  * nothing, because a removed value could not be fetched again.
  */
 export function limitOldValue(freeBytes: number, form: WireForm, operation: BatchOperation): BatchOperation {
-  const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? freeBytes / maxJsonBytesPerByte : freeBytes));
+  // In JSON a value takes at most the space of its base64.
+  const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? Math.floor(freeBytes / 4) * 3 : freeBytes));
   return { ...operation, options: { ...operation.options, maxOldValueBytes } } as BatchOperation;
 }
 

@@ -11,6 +11,7 @@ import { encodePublicResponse } from '../../../protocol/wire/index.js';
 import { omitUndefined } from '../requests/options.js';
 import {
   type EncodedResponse,
+  encodeJson,
   errorFields,
   headerBytes,
   headersOf,
@@ -50,13 +51,10 @@ const toResponseFields = ({
 }: TransactionOutcome): ResponseFields =>
   omitUndefined<ResponseFields>({ key, value, number, bytes, found, revision, expiresAtMs });
 
-const asJson = (succeeded: boolean, results: readonly object[]): Buffer =>
-  Buffer.from(JSON.stringify({ succeeded, results }));
-
-const encode = (form: WireForm, succeeded: boolean, results: readonly ResponseFields[]): Buffer =>
+const encode = (form: WireForm, succeeded: boolean, results: readonly ResponseFields[], maxBytes: number): Buffer =>
   form === 'protobuf'
     ? encodePublicResponse('KvTransactionAnswer', { succeeded, results })
-    : asJson(succeeded, results.map(jsonFields));
+    : encodeJson({ succeeded, results: results.map(jsonFields) }, maxBytes);
 
 /** Includes the values that fit, in order. Each of the rest is replaced by its length and `valueOmitted`. */
 function withValuesThatFit(results: readonly ResponseFields[], maxPayloadBytes: number): readonly object[] {
@@ -81,19 +79,20 @@ export function transactionResponse(
   // This always fits, because the receipt came in a request that was larger than this response.
   if (receipt !== undefined)
     return { payload: encodePublicResponse('KvTransactionAnswer', { succeeded, receipt, receiptRevision }), headers };
-  const fits = (payload: Buffer): boolean => payload.length + headerBytes(headers) <= maxPayloadBytes;
+  const maxBytes = maxPayloadBytes - headerBytes(headers);
   const fields = results.map(toResponseFields);
-  const fullPayload = encode(form, succeeded, fields);
-  if (fits(fullPayload)) return { payload: fullPayload, headers };
+  const fullPayload = encode(form, succeeded, fields, maxBytes);
+  if (fullPayload.length <= maxBytes) return { payload: fullPayload, headers };
   if (!results.some(isWrite)) {
     const message = `the values that the transaction reads exceed the message limit of ${maxPayloadBytes} bytes, so nothing was changed; read fewer keys`;
     throw new RingraftError('TOO_LARGE', message);
   }
   // The keys can be dropped, because the order of the results identifies them.
   const fieldsWithoutKeys = fields.map(({ key: _key, ...rest }) => rest);
-  const shortPayload = encode(form, succeeded, fieldsWithoutKeys);
-  if (fits(shortPayload) || form === 'protobuf') return { payload: shortPayload, headers };
-  return { payload: asJson(succeeded, withValuesThatFit(fieldsWithoutKeys, maxPayloadBytes)), headers };
+  const shortPayload = encode(form, succeeded, fieldsWithoutKeys, maxBytes);
+  if (shortPayload.length <= maxBytes || form === 'protobuf') return { payload: shortPayload, headers };
+  const fittingResults = withValuesThatFit(fieldsWithoutKeys, maxPayloadBytes);
+  return { payload: encodeJson({ succeeded, results: fittingResults }, maxBytes), headers };
 }
 
 /** The maximum size of the tag and length before an item of a repeated protobuf field. */

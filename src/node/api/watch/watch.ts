@@ -30,6 +30,7 @@ import { timeoutOf } from '../requests/options.js';
 import {
   bytesField,
   type EncodedResponse,
+  encodeJson,
   formatByteList,
   headersOf,
   responseOverheadBytes,
@@ -178,7 +179,7 @@ function pageFormatOf(
   const name = `${form} ${maxBytes} ${hasLineage} ${maxTokenLength}`;
   let pageFormat = pageFormats.get(name);
   if (pageFormat === undefined) {
-    const eventCache = new EncodedEventCache((event) => encodeEvent(form, event));
+    const eventCache = new EncodedEventCache((event) => encodeEvent(form, event, maxBytes));
     pageFormat = {
       newSink: () => new EventPage(form, maxBytes, eventCache),
       hasLineage,
@@ -192,6 +193,7 @@ function pageFormatOf(
 function encodeEvent(
   form: WireForm,
   { op, key, value, revision, expiresAtMs, siblings, isLeased, version }: WatchResponseEvent,
+  maxBytes: number,
 ): Buffer {
   const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }), ...version };
   if (form === 'protobuf') {
@@ -199,9 +201,7 @@ function encodeEvent(
   }
   const valueField = value === undefined ? {} : bytesField('value', value);
   const revisionFields = revision === 0 ? { siblings: siblings && formatByteList(siblings) } : { revision };
-  return Buffer.from(
-    `${JSON.stringify({ op, ...bytesField('key', key), ...valueField, ...revisionFields, ...lifetime })},`,
-  );
+  return encodeJson({ op, ...bytesField('key', key), ...valueField, ...revisionFields, ...lifetime }, maxBytes, ',');
 }
 
 /** Collects events until the message is full. */
@@ -230,7 +230,7 @@ class EventPage implements EventSink<EncodedResponse> {
       if (this.count > 0) return false;
       // The event does not fit even alone, so it is sent without its value. The watcher can get the key.
       const { value: _, siblings: __, ...eventWithoutValue } = event;
-      encodedEvent = encodeEvent(this.form, eventWithoutValue);
+      encodedEvent = encodeEvent(this.form, eventWithoutValue, this.maxBytes);
     }
     this.encodedEvents.push(encodedEvent);
     this.bytes += encodedEvent.length;

@@ -37,6 +37,7 @@ import {
   type RecoveryAnswer,
   type RecoveryRequest,
   slowDiskMessage,
+  splitResponse,
   withPartJoining,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
@@ -122,7 +123,8 @@ export class AdminServer {
 
   private encode(response: AdminResponse | ChangeFeedResponse): readonly Buffer[] {
     const { maxPayloadBytes } = this.deps.bus;
-    if ('lines' in response) return [encodeCheckpointChunk(response.piece, response.lines)];
+    if ('lines' in response)
+      return splitResponse(encodeCheckpointChunk(response.piece, response.lines), maxPayloadBytes, 'raise max_payload');
     if (!('notLed' in response)) return encodeJsonResponse(response, maxPayloadBytes, 'request one shard at a time');
     const bytes = encodeChangesResponse(response);
     if (bytes.length <= maxPayloadBytes) return [bytes];

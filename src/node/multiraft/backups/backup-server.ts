@@ -18,7 +18,6 @@ import {
   featureLevelOf,
   type MapBucket,
   type MergeKind,
-  responseTooLargeAdvice,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { isLeaderless, type LeaderlessService, memberExpiries, readViewOf } from '../../leaderless/index.js';
@@ -134,11 +133,9 @@ export class BackupServer {
     // The header holds the last key, which can be longer than the usual reserve.
     const maxBytes = bus.maxPayloadBytes - encodeCheckpointChunk({ ...header, isPacked: true }, emptyBytes).length;
     if (lines.length <= maxBytes) return { piece: header, lines };
-    // A single long record may not fit, because binary data grows by a third as base64 in JSON.
-    const compressed = gzipSync(lines);
-    if (compressed.length <= maxBytes) return { piece: { ...header, isPacked: true }, lines: compressed };
-    const message = `a chunk of the backup has ${compressed.length} bytes, but a NATS message can have at most ${bus.maxPayloadBytes}: it ${responseTooLargeAdvice(compressed.length + bus.maxPayloadBytes - maxBytes)}`;
-    throw new RingraftError('TOO_LARGE', message);
+    // A single long record may not fit, because binary data grows by a third as base64 in JSON. If compression does not
+    // make up for that, the chunk is sent in parts, which clients before release 0.3 cannot read.
+    return { piece: { ...header, isPacked: true }, lines: gzipSync(lines) };
   }
 }
 

@@ -101,7 +101,7 @@ export class ResultOutbox {
     return buffer;
   }
 
-  /** Replaces an oversized result with an error. Appends can grow a value beyond the server's maximum payload, and that can be lowered. */
+  /** Replaces an oversized result with an error. The maximum payload can be lowered, and may differ between servers. */
   private errorIfOversized(result: OperationResult, maxPayloadBytes: number): OperationResult {
     const bytes = valueBytesOf(result) + replicaBytesOf(result) + 2 * resultOverheadBytes;
     if (bytes <= maxPayloadBytes) return result;

@@ -6,7 +6,7 @@ export const defaultMaxValueBytes = 512 * 1024;
 export const maxOrdinaryValueBytes = 900_000;
 export const maxLargeValueBytes = 1024 * 1024;
 
-/** The `max_payload` for large values. It leaves space for the longest key, and for base64 in JSON responses and backups. */
+/** The `max_payload` for large values. It leaves space for the longest key, and for base64 in JSON responses. */
 export const largePayloadBytes = 2 * 1024 * 1024;
 
 /** The part of a message between leaderless replicas that is not available for objects. */

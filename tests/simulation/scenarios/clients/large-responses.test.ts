@@ -83,12 +83,12 @@ test(
 
 test(
   'a completed getdel is not reported as failed when it is repeated in an encoding too large for its value',
-  clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
+  clusterScenario({ shards: 1, seeds: [1], limits: { maxValueBytes: 60_000 } }, async (t, s) => {
     await s.start();
     const api = await startScenarioService(s);
-    await putPictures(s, Buffer.alloc(20_000, 1));
+    await putPictures(s, Buffer.alloc(52_000, 1));
     const first = await api.request('kv.getdel.default.front', Buffer.alloc(0), { 'Kv-Request-Id': 'take' });
-    t.is(first.payload.length, 20_000);
+    t.is(first.payload.length, 52_000);
     const again = { key: 'front', requestId: 'take' };
     const error = { code: 'TOO_LARGE', happened: 'unknown' };
     t.like(await api.json('kv.getdel.default', again), { error });

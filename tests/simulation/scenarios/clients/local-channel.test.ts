@@ -52,8 +52,8 @@ async function askAll(client: RingraftClient, name: string): Promise<readonly st
     outcomes.push(`${consistency}: ${await outcomeOf(client.lookUp(bucket, `${name}-read`, { consistency }))}`);
   }
   const grown = `${name}-grown`;
-  for (let part = 0; part < 3; part++) await client.append(bucket, grown, Buffer.alloc(30_000, 'x'));
-  outcomes.push(`grown: ${await outcomeOf(client.get(bucket, grown))}`);
+  for (let part = 0; part < 2; part++) await client.append(bucket, grown, Buffer.alloc(30_000, 'x'));
+  outcomes.push(`grown: ${await outcomeOf(client.append(bucket, grown, Buffer.alloc(30_000, 'x')))}`);
   outcomes.push(`too large: ${await outcomeOf(client.put(bucket, grown, Buffer.alloc(65_000)))}`);
   return outcomes;
 }

@@ -16,7 +16,7 @@ async function start() {
 
 test('a value that only some forms can carry is removed only by those', async (t) => {
   const { sendRequest, put, exists } = await start();
-  // In JSON each of these bytes takes six characters.
+  // In JSON these bytes are too long both as text and as base64.
   const value = '\u0001'.repeat(15_000);
   await put('k', value);
   const refused = JSON.parse((await sendRequest('kv.getdel.default', { key: 'k' })).body);

@@ -389,8 +389,8 @@ function areReplicasUnchanged(confirmedReplicas: ConfirmedReplicas): boolean {
 }
 
 /**
- * Encodes the page, or an error if it is too large. A page has at least one pair, whose value appends may have grown
- * beyond the maximum payload.
+ * Encodes the page, or an error if it is too large. A page has at least one pair, whose value may have been written
+ * under a higher maximum payload.
  */
 function encodeWithinPayload(page: ShardScanPage, maxPayloadBytes: number): Buffer {
   const payload = encodeScanPage(page);

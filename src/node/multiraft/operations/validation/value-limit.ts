@@ -34,9 +34,16 @@ function valueLimitOf(deps: ValueLimitDeps): number {
   return configuredBytes === undefined ? defaultMaxValueBytes : maxOrdinaryValueBytes;
 }
 
-/** The size to which appends may grow a value. */
+/** What the result of a get takes of a message besides its value. */
+const getResultOverheadBytes = 128;
+
+/** The size to which appends may grow a value. Unlike a put, that value has never had to fit into a message. */
 export const appendLimitOf = (deps: ValueLimitDeps, bucket: MapBucket | undefined): number =>
-  Math.min(bucket?.maxValueBytes || maxLargeValueBytes, valueLimitOf(deps));
+  Math.min(
+    bucket?.maxValueBytes || maxLargeValueBytes,
+    valueLimitOf(deps),
+    deps.bus.maxPayloadBytes - getResultOverheadBytes,
+  );
 
 /** What the cluster lacks for a large value. */
 function missingRequirementMessage({ localMap, bus }: ValueLimitDeps, payloadBytes: number): string {
@@ -55,16 +62,19 @@ export function validateValueSize(deps: ValueLimitDeps, bytes: number, bucket: M
   return `${limitMessage}; a value of ${bytes} bytes ${missingRequirementMessage(deps, maxPayloadNeededForValue(bytes, bucket.merging !== undefined))}`;
 }
 
-/** The end of the error message for an append beyond the limit. It is empty unless large values would raise that. */
+/** The end of the error message for an append beyond the limit. It is empty unless NATS or an upgrade could raise that. */
 export function appendAdviceOf(deps: ValueLimitDeps, bucket: MapBucket | undefined): string {
   const limitBytes = appendLimitOf(deps, bucket);
   const maxPossibleBytes = Math.min(
     bucket?.maxValueBytes || maxLargeValueBytes,
     deps.options.limits.maxValueBytes ?? maxLargeValueBytes,
   );
-  return limitBytes < maxPossibleBytes
-    ? `; a value of more than ${limitBytes} bytes ${missingRequirementMessage(deps, largePayloadBytes)}`
-    : '';
+  if (limitBytes >= maxPossibleBytes) return '';
+  const requirement =
+    limitBytes < valueLimitOf(deps)
+      ? `needs a higher max_payload than the ${deps.bus.maxPayloadBytes} of this node's server or account`
+      : missingRequirementMessage(deps, largePayloadBytes);
+  return `; a value of more than ${limitBytes} bytes ${requirement}`;
 }
 
 /**

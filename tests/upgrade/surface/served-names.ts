@@ -21,6 +21,9 @@ type Connections = {
 /** Only nodes use these subjects, and they add the cluster id once no released node can be a member. */
 const scopeBetweenNodes = /(?<=^_kv\.test\.(?!node\.|scan\.|admin\.)[^@]+)@[0-9a-f]{16}/;
 
+/** The id of the cluster, and that of a node's reception, differ in every run. */
+const randomId = /(?<=@|\.reception\.n1\.)[0-9a-f]+/;
+
 /** Reply inboxes have random names, and are left out. */
 async function subscriptionsAt(monitorPort: number): Promise<SurfaceNames> {
   const response = await fetch(`http://127.0.0.1:${monitorPort}/connz?subs=detail`);
@@ -30,7 +33,7 @@ async function subscriptionsAt(monitorPort: number): Promise<SurfaceNames> {
     .flatMap(({ subscriptions_list_detail: subscriptions = [] }) => subscriptions)
     .filter(({ subject }) => !/inbox/i.test(subject))
     .map(({ subject, qgroup }) => (qgroup === undefined ? subject : `${subject} in queue ${qgroup}`))
-    .map((name) => name.replace(scopeBetweenNodes, ''));
+    .map((name) => name.replace(scopeBetweenNodes, '').replace(randomId, 'ID'));
 }
 
 function fieldsOf(value: unknown, path: string): SurfaceNames {

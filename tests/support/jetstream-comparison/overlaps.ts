@@ -148,7 +148,8 @@ export async function missedUnderWrites({ manager }: ComparedServer, seed: numbe
   const kv = await new Kvm(manager.jetstream()).create(`listed-${seed}`, { history });
   const keys = Array.from({ length: 1500 }, (_, at) => `key.${at}`);
   const put = (batchKeys: readonly string[]) => Promise.all(batchKeys.map((key) => kv.put(key, key.padEnd(200))));
-  for (let at = 0; at < keys.length; at += 500) await put(keys.slice(at, at + 500));
+  // A node gives up a write after 5 s, which a large burst can take on a busy machine.
+  for (let at = 0; at < keys.length; at += 50) await put(keys.slice(at, at + 50));
   const listings = {
     keys: () => collect(kv.keys()),
     watch: () => announcedKeys(kv, {}),

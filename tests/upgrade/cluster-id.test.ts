@@ -14,18 +14,22 @@ import { until } from '../support/until.js';
 import { untilLevel } from './feature-level.js';
 import { releasedBuild, releases } from './releases.js';
 
-async function untilRivalsAreNamed(cluster: TestCluster, strays: readonly TestProcess[], backups: string): Promise<void> {
-    await until('the old manager declares its n3 down, although the new n3 runs', () =>
-      strays.some(({ log }) => /"kind":"nodeChanged".*n3/.test(log.join(''))),
-    );
-    const rivals = /2 clusters named test have a majority \(ids \w{16}, \w{16}\)/;
-    await until('status names both clusters, also when it reaches the old one', async () =>
-      rivals.test((await cluster.kvctl(['status'])).stdout.toString()),
-    );
-    await until('a restore is refused', async () => {
-      const { code, stderr } = await cluster.kvctl(['backup', 'restore', backups, '--replace', '--dry-run']);
-      return code === 4 && rivals.test(stderr);
-    });
+async function untilRivalsAreNamed(
+  cluster: TestCluster,
+  strays: readonly TestProcess[],
+  backups: string,
+): Promise<void> {
+  await until('the old manager declares its n3 down, although the new n3 runs', () =>
+    strays.some(({ log }) => /"kind":"nodeChanged".*n3/.test(log.join(''))),
+  );
+  const rivals = /2 clusters named test have a majority \(ids \w{16}, \w{16}\)/;
+  await until('status names both clusters, also when it reaches the old one', async () =>
+    rivals.test((await cluster.kvctl(['status'])).stdout.toString()),
+  );
+  await until('a restore is refused', async () => {
+    const { code, stderr } = await cluster.kvctl(['backup', 'restore', backups, '--replace', '--dry-run']);
+    return code === 4 && rivals.test(stderr);
+  });
 }
 
 async function untilWithdrawn(cluster: TestCluster): Promise<void> {

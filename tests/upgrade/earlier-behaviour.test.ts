@@ -15,7 +15,10 @@ t.test('a secured directory can do without a leafnode port', (t) =>
     const read = (name: string): string => readFileSync(join(keys, name), 'utf8');
     const remove = (name: string, field: string): void =>
       writeFileSync(join(keys, name), JSON.stringify({ ...JSON.parse(read(name)), [field]: undefined }));
-    const hasLeafPort = () => [/^leafnodes/m.test(read('nats-server.conf')), /LeafServers/.test(read('cluster.config.json'))];
+    const hasLeafPort = () => [
+      /^leafnodes/m.test(read('nats-server.conf')),
+      /LeafServers/.test(read('cluster.config.json')),
+    ];
     t.equal((await kvctl(['init', '--secure', keys])).code, 0);
     t.same(hasLeafPort(), [true, true]);
     remove('security.json', 'leafPort');

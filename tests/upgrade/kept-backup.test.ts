@@ -26,7 +26,9 @@ async function restoreAndCheck(t: Test, directory: string, moreBuckets: readonly
   t.same(JSON.parse(await kvctl('history', '-b', 'texts', 'text', '-o', 'json')), JSON.parse(expected('history.json')));
   t.equal(await kvctl('get', '-b', 'carts', 'cart'), 'pears');
   t.match((await cluster.kvctl(['put', '-b', 'users', 'bert', '{"email":"anna@example.com"}'])).stderr, /NOT_UNIQUE/);
-  const [firstId = ''] = (await kvctl('backup', 'ls', directory)).split('\n').flatMap((line) => /^2\S+/.exec(line) ?? []);
+  const [firstId = ''] = (await kvctl('backup', 'ls', directory))
+    .split('\n')
+    .flatMap((line) => /^2\S+/.exec(line) ?? []);
   return { kvctl, firstId };
 }
 

@@ -9,7 +9,9 @@ import { untilLevel } from './feature-level.js';
 import { presentBuild, releasedBuild, releases } from './releases.js';
 
 const present = await presentBuild();
-const releasedBuilds = await Promise.all(releases.filter(({ level }) => supports(level, 'orderedBuckets')).map(releasedBuild));
+const releasedBuilds = await Promise.all(
+  releases.filter(({ level }) => supports(level, 'orderedBuckets')).map(releasedBuild),
+);
 const pairs = releasedBuilds.flatMap((released) => [
   { tool: released, nodes: present },
   { tool: present, nodes: released },

@@ -3,8 +3,12 @@ import t from '#tap';
 import { earlierReleases, lastRelease } from './releases.js';
 import { upgradeAtOnce, upgradeInStages } from './staged-upgrade.js';
 
-t.test(`from release ${lastRelease.version} to this build, back, and forward again`, (t) => upgradeInStages(t, lastRelease));
+t.test(`from release ${lastRelease.version} to this build, back, and forward again`, (t) =>
+  upgradeInStages(t, lastRelease),
+);
 
 for (const release of earlierReleases) {
-  t.test(`the programs of release ${release.version} get the same responses from this build`, (t) => upgradeAtOnce(t, release));
+  t.test(`the programs of release ${release.version} get the same responses from this build`, (t) =>
+    upgradeAtOnce(t, release),
+  );
 }

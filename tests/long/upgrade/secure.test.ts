@@ -4,5 +4,7 @@ import { earlierReleases } from '../../upgrade/releases.js';
 import { upgradeSecured } from '../../upgrade/secure-upgrade.js';
 
 for (const release of earlierReleases) {
-  t.test(`a rolling restart upgrades a secured local cluster of release ${release.version}`, (t) => upgradeSecured(t, release, { isRolling: true }));
+  t.test(`a rolling restart upgrades a secured local cluster of release ${release.version}`, (t) =>
+    upgradeSecured(t, release, { isRolling: true }),
+  );
 }

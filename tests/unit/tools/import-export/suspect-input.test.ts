@@ -78,7 +78,10 @@ test('--skip-errors continues past any number of JSON rows without a key, and wa
     t.deepEqual([code, err.match(/kvctl import .*--key id/g)?.length], [0, 1], err);
     t.regex(err, /^warning: .*--key/m);
   }
-  const { summary, err } = await runImport(`${rowsWithoutKey}{"key":"a","value":"1"}\n{"id":1}\n`, skipping().split(' '));
+  const { summary, err } = await runImport(
+    `${rowsWithoutKey}{"key":"a","value":"1"}\n{"id":1}\n`,
+    skipping().split(' '),
+  );
   t.like(summary, { read: 1202, stored: 1, putAside: 1201 });
   t.is(err.match(/^warning: /gm)?.length, 1);
 });

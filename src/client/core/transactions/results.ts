@@ -115,7 +115,10 @@ export function transactionResultOf(
   if (status === TransactionStatus.Impossible) {
     const [failedOutcome] = outcomes as readonly [OperationOutcome];
     const { place } = failedOutcome;
-    throw errorOfOutcome(isOfOtherOperation(place, digest, sentDigest) ? undefined : branchOperations[place], failedOutcome);
+    throw errorOfOutcome(
+      isOfOtherOperation(place, digest, sentDigest) ? undefined : branchOperations[place],
+      failedOutcome,
+    );
   }
   const receipt = outcomes.findLast(({ place }) => place === receiptPosition)?.value;
   if ((receipt === undefined) !== (request.receipt === undefined)) throw requestIdReusedError();

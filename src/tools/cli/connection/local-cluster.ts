@@ -19,6 +19,7 @@ export function requireLocalCluster(context: Context, advice: string): LocalStat
 /** The dependencies for stopping and starting single local nodes. */
 export const localControlOf = (context: Context): LocalControl => {
   const { processes, clock, stateDirectory, signal, timeoutMs } = context;
-  const currentState = (): LocalState => requireLocalCluster(context, `run \`${context.upCommand}\` if it was stopped meanwhile`);
+  const currentState = (): LocalState =>
+    requireLocalCluster(context, `run \`${context.upCommand}\` if it was stopped meanwhile`);
   return { processes, clock, stateDirectory, signal, timeoutMs, currentState };
 };

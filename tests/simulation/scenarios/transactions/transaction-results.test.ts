@@ -50,16 +50,23 @@ testBothTransports('a retry that writes other later keys gets the stored outcome
   }
 });
 
-testBothTransports('a retry with other later keys gets a stored refusal, which names none of them', async (t, { bucket }) => {
-  for (const tag of tags) {
-    await bucket.put(`${tag}taken`, 1);
-    const claim = (key: string) =>
-      bucket.transaction().incr(`${tag}a`).put(tag + key, 0, { ifAbsent: true }).run({ requestId: 'claim' });
-    await t.throwsAsync(claim('taken'), { code: 'CONFLICT', message: /taken/ });
-    t.notRegex((await t.throwsAsync(claim('free'), { code: 'CONFLICT' })).message, /free/);
-    t.is(await bucket.get(`${tag}a`), undefined);
-  }
-});
+testBothTransports(
+  'a retry with other later keys gets a stored refusal, which names none of them',
+  async (t, { bucket }) => {
+    for (const tag of tags) {
+      await bucket.put(`${tag}taken`, 1);
+      const claim = (key: string) =>
+        bucket
+          .transaction()
+          .incr(`${tag}a`)
+          .put(tag + key, 0, { ifAbsent: true })
+          .run({ requestId: 'claim' });
+      await t.throwsAsync(claim('taken'), { code: 'CONFLICT', message: /taken/ });
+      t.notRegex((await t.throwsAsync(claim('free'), { code: 'CONFLICT' })).message, /free/);
+      t.is(await bucket.get(`${tag}a`), undefined);
+    }
+  },
+);
 
 testBothTransports('a retry with another later key is not refused for its own unique value', async (t, door) => {
   await createUniqueIndex(door);

@@ -448,7 +448,8 @@ async function runDryRun(
   } else if (failure === undefined)
     await write(io.out, json({ is: description, ...preview.fields, ...balanceFields(balance) }));
   io.err.write(`${balanceText(balance, 'to store')}\n${escapeKeepingLines(refusals.text(storeResult.failure))}`);
-  if (noTargetReason !== undefined) io.err.write(`warning: only the file was checked, not the bucket: ${noTargetReason}\n`);
+  if (noTargetReason !== undefined)
+    io.err.write(`warning: only the file was checked, not the bucket: ${noTargetReason}\n`);
   const unchecked = [...client.skippedChecks, 'free disk space', 'writes by other clients'];
   if (target !== undefined && failure === undefined) io.err.write(`not checked: ${unchecked.join('; ')}\n`);
   io.err.write('nothing was stored: --dry-run\n');

@@ -127,7 +127,9 @@ t.test('recovery points continue during a new full backup, and then build on it'
   for (const { name, bytes } of files) await storage.put(filePathOf(id, name), Buffer.alloc(bytes));
   const stages: { readonly atMs: number; readonly held: string }[] = [];
   const newest = async () =>
-    (await listBackups(storage)).slice(known.length).findLast(({ manifest }) => manifest?.bases === undefined);
+    (await listBackups(storage))
+      .slice(known.length)
+      .findLast(({ manifest }) => manifest !== undefined && manifest.bases === undefined);
   for (let more = 3, stage = 0; more > 0; stage++) {
     await client.putMany('default', [
       ['key-1', `${stage}`],

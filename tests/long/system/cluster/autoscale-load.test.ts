@@ -116,7 +116,7 @@ t.test('nodes join when the load rises, and are drained and stopped when it fall
       t.comment(await kvctl('cluster', 'advice', '--target-ops', '100'));
 
       t.equal(await endLoad(), undefined, 'no write has failed');
-      await second.untilSaid(/is removed.*is removed/s);
+      await second.untilSaid(/auto-\d+ is removed.*auto-\d+ is removed/s);
       t.comment(first.said() + second.said());
       t.same(
         (await members()).map(({ id }) => id),

@@ -1,7 +1,7 @@
 /** The stages of an upgrade from the last release, and the programs of earlier ones. The long tier has their stages. */
 import t from '#tap';
+import { upgradeAtOnce, upgradeInStages } from './procedures/staged-upgrade.js';
 import { earlierReleases, lastRelease } from './releases.js';
-import { upgradeAtOnce, upgradeInStages } from './staged-upgrade.js';
 
 t.test(`from release ${lastRelease.version} to this build, back, and forward again`, (t) =>
   upgradeInStages(t, lastRelease),

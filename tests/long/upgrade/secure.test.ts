@@ -1,7 +1,7 @@
 /** The secured rolling upgrades from the releases before the last one. */
 import t from '#tap';
+import { upgradeSecured } from '../../upgrade/procedures/secure-upgrade.js';
 import { earlierReleases } from '../../upgrade/releases.js';
-import { upgradeSecured } from '../../upgrade/secure-upgrade.js';
 
 for (const release of earlierReleases) {
   t.test(`a rolling restart upgrades a secured local cluster of release ${release.version}`, (t) =>

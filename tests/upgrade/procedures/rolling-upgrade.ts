@@ -7,17 +7,17 @@
  * leaders are packed and the leading node restarts. With older releases, a plain request that fails is sent again.
  */
 import type { Test } from 'tap';
-import { supports } from '../../src/base/index.js';
-import type { TestCluster } from '../support/cluster.js';
-import { clientDoor, connectTo, kvctlDoor, requestDoor } from './doors.js';
-import { untilLevel } from './feature-level.js';
-import { connectPrograms } from './features/feature.js';
-import { startReleasedCluster, storeFeatures } from './features/index.js';
-import { UpgradeLoad } from './load.js';
-import { LockContention } from './lock-contention.js';
-import { type Build, presentBuild, type Release, releasedBuild, spreadLeaders } from './releases.js';
-import { copyReplica, passLeadership, replaceNode, untilOneReceiver, untilTrimmed } from './replacement.js';
-import { storeData, storedDataDifferences } from './stored-data.js';
+import { supports } from '../../../src/base/index.js';
+import type { TestCluster } from '../../support/cluster.js';
+import { clientDoor, connectTo, kvctlDoor, requestDoor } from '../doors.js';
+import { untilLevel } from '../feature-level.js';
+import { connectPrograms } from '../features/feature.js';
+import { startReleasedCluster, storeFeatures } from '../features/index.js';
+import { UpgradeLoad } from '../load.js';
+import { LockContention } from '../lock-contention.js';
+import { type Build, presentBuild, type Release, releasedBuild, spreadLeaders } from '../releases.js';
+import { copyReplica, passLeadership, replaceNode, untilOneReceiver, untilTrimmed } from '../replacement.js';
+import { storeData, storedDataDifferences } from '../stored-data.js';
 
 /** Starts the contention, and returns the function that ends and checks it. */
 async function contendForLock(t: Test, cluster: TestCluster, builds: readonly Build[]): Promise<() => Promise<void>> {

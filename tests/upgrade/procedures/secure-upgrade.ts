@@ -12,17 +12,17 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, nkeyAuthenticator } from 'nats';
 import type { Test } from 'tap';
-import { loadConfig } from '../../src/protocol/config/index.js';
-import { readState } from '../../src/tools/local-cluster/state.js';
-import { runProgram } from '../support/cluster.js';
-import { collect } from '../support/collect.js';
-import { freePortWithLeaf } from '../support/real-cluster/secure-cluster.js';
-import { until } from '../support/until.js';
-import { operationTimeoutMs, Requester } from './doors.js';
-import { eventsUntilCaughtUp } from './features/feature.js';
-import { lockOptions } from './features/locks.js';
-import { libraryOf } from './programs.js';
-import { type Build, presentBuild, type Release, releasedBuild } from './releases.js';
+import { loadConfig } from '../../../src/protocol/config/index.js';
+import { readState } from '../../../src/tools/local-cluster/state.js';
+import { runProgram } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
+import { freePortWithLeaf } from '../../support/real-cluster/secure-cluster.js';
+import { until } from '../../support/until.js';
+import { operationTimeoutMs, Requester } from '../doors.js';
+import { eventsUntilCaughtUp } from '../features/feature.js';
+import { lockOptions } from '../features/locks.js';
+import { libraryOf } from '../programs.js';
+import { type Build, presentBuild, type Release, releasedBuild } from '../releases.js';
 
 const pauseMs = 100;
 /** Bounds the load however long the upgrade takes. */

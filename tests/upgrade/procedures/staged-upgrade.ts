@@ -9,14 +9,14 @@
  */
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { supports } from '../../src/base/index.js';
-import { featureLevelOf } from '../../src/protocol/wire/index.js';
-import { checkReleaseIsRefused } from './feature-level.js';
-import { orderedBucketChecks } from './ordered-refusals.js';
-import { recordResponses } from './recorded-responses.js';
-import type { Recording } from './recording.js';
-import { type Build, lastRelease, presentBuild, type Release, releasedBuild } from './releases.js';
-import { adviceFor, type LevelHold, UpgradeSite } from './site.js';
+import { supports } from '../../../src/base/index.js';
+import { featureLevelOf } from '../../../src/protocol/wire/index.js';
+import { checkReleaseIsRefused } from '../feature-level.js';
+import { orderedBucketChecks } from '../ordered-refusals.js';
+import { recordResponses } from '../recorded-responses.js';
+import type { Recording } from '../recording.js';
+import { type Build, lastRelease, presentBuild, type Release, releasedBuild } from '../releases.js';
+import { adviceFor, type LevelHold, UpgradeSite } from '../site.js';
 
 type Upgrade = {
   readonly site: UpgradeSite;

@@ -3,6 +3,7 @@ import { notInClusterError } from '../../base/index.js';
 import {
   type BucketAdminCommand,
   type BucketIndex,
+  type ClusterMap,
   findLiveBucket,
   type MapBucket,
   normalizeBucket,
@@ -24,6 +25,11 @@ export async function runBucketCommand(
   if ('bucket' in response) return { bucket: normalizeBucket(response.bucket), epoch: response.epoch };
   throw unexpectedResponse();
 }
+
+export const hasBucket =
+  (name: string) =>
+  ({ buckets }: ClusterMap): boolean =>
+    findLiveBucket(buckets, name) !== undefined;
 
 export async function fetchBuckets(client: RingraftClient, timeoutMs: number) {
   const { epoch, buckets } = await fetchMap(client, timeoutMs);

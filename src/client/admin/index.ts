@@ -1,13 +1,21 @@
 export type { RequestedBucketSettings } from '../../protocol/wire/index.js';
 export { BackupReporter } from './backup-reporter.js';
 export { type BucketSize, measureBucket, measureCurrentValues } from './bucket-size.js';
-export { fetchBucket, fetchBuckets, runBucketCommand, type ShownBucket, toBucketDescription } from './buckets.js';
+export {
+  fetchBucket,
+  fetchBuckets,
+  hasBucket,
+  runBucketCommand,
+  type ShownBucket,
+  toBucketDescription,
+} from './buckets.js';
 export { fetchLeases } from './leases.js';
 export {
   fetchMap,
   fetchMapHistory,
   fetchView,
   findNode,
+  latestMap,
   remainingMoveCount,
   runAdminCommand,
   tryFetchView,

@@ -1,6 +1,8 @@
 /** Collects the leases of a bucket from the leaders of its shards. */
 import type { ListedLease } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../core/index.js';
+import { hasBucket } from './buckets.js';
+import { latestMap } from './manager-requests.js';
 
 export type BucketLeases = {
   /** Sorted by name. */
@@ -12,8 +14,8 @@ export type BucketLeases = {
 };
 
 export async function fetchLeases(client: RingraftClient, bucket: string, timeoutMs: number): Promise<BucketLeases> {
+  const map = await latestMap(client, hasBucket(bucket), timeoutMs);
   const { id } = await client.bucketNamed(bucket);
-  const { map } = await client.map(timeoutMs);
   const nodes = [
     ...new Set(map.shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
   ];

@@ -21,6 +21,21 @@ export async function fetchMap(client: Pick<RingraftClient, 'manage'>, timeoutMs
   throw unexpectedResponse();
 }
 
+/**
+ * The map with every change that was confirmed before the call, by which the client then also routes. Every answer that
+ * says "exists", "not found" or "differs" must follow from it.
+ *
+ * While no manager responds, it is a node's copy if that `suffices`, and otherwise the call rejects with NO_LEADER. A copy
+ * may describe what it has, but cannot show that something is missing or different.
+ */
+export async function latestMap(
+  client: Pick<RingraftClient, 'map' | 'latestMap'>,
+  suffices?: (nodeMap: ClusterMap) => boolean,
+  timeoutMs?: number,
+): Promise<ClusterMap> {
+  return client.latestMap?.(suffices, timeoutMs) ?? (await client.map(timeoutMs)).map;
+}
+
 export async function fetchMapHistory(
   client: RingraftClient,
   limit: number,

@@ -4,6 +4,7 @@ import type { Where } from '../../protocol/indexes/index.js';
 import type {
   BackupAnswer,
   BackupRequest,
+  ClusterMap,
   ClusterMapAnswer,
   InspectedSource,
   ListedLeases,
@@ -102,6 +103,8 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   bucketNamed(name: string): Promise<MapBucket>;
   /** Fetches the cluster map and the known leaders. */
   map(timeoutMs?: number): Promise<ClusterMapAnswer>;
+  /** @internal See the function `latestMap`. It is not part of the public type, which programs may implement. */
+  latestMap?(suffices?: (nodeMap: ClusterMap) => boolean, timeoutMs?: number): Promise<ClusterMap>;
   /**
    * The status of one node. Rejects with UNREACHABLE at once if the node is not listening. With `shardId` it reports
    * only that shard, in detail; an older node reports all its shards, without detail.

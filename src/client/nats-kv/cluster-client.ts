@@ -30,6 +30,9 @@ type RequestManyConnection = {
   requestMany(subject: string, payload: string, options: { maxWait: number }): Promise<AsyncIterable<NatsMessage>>;
 };
 
+/** How long a query waits for the manager before it takes a node's copy of the map. */
+const maxManagerWaitMs = 1000;
+
 const toBuffer = (data: Uint8Array): Buffer => Buffer.from(data.buffer, data.byteOffset, data.byteLength);
 
 export class KvClusterClient {
@@ -69,35 +72,36 @@ export class KvClusterClient {
   /** `kvctlCommand` is the equivalent kvctl command, for the error message if NATS denies the request. */
   private async requestJson<Result>(
     subject: string,
-    request: object | undefined,
+    request: ManagerRequest | undefined,
     kvctlCommand: string,
+    timeoutMs = this.timeoutMs ?? defaultTimeoutMs,
   ): Promise<Result> {
+    const isQuery = request === undefined || request.op === 'map';
     const payload = request === undefined ? '' : JSON.stringify(request);
     const { connection, resender } = this.requester;
     const send = (timeout: number) => connection.request(subject, payload, { timeout });
-    const responsePromise = resender.send(send, this.timeoutMs ?? defaultTimeoutMs, request === undefined);
+    const responsePromise = resender.send(send, timeoutMs, isQuery);
     const { data } = await responsePromise.catch((error: unknown) => {
       throw isDenied(error)
         ? badRequestError(`this call requires an administrator's login; an administrator can run: ${kvctlCommand}`)
         : error;
     });
-    const fullPayload =
-      request === undefined && isPart(toBuffer(data)) ? await this.requestMultipart(subject) : undefined;
+    const fullPayload = isQuery && isPart(toBuffer(data)) ? await this.requestMultipart(subject, payload) : undefined;
     const response = JSON.parse(textOf(fullPayload ?? data)) as Result & { readonly error?: object };
     if (response.error !== undefined) throw errorOf(response.error);
     return response;
   }
 
   /**
-   * Repeats an empty request whose response is larger than a message, since `request` yields only the first part.
+   * Repeats a query whose response is larger than a message, since `request` yields only the first part.
    * Returns undefined if the connection cannot read several responses.
    */
-  private async requestMultipart(subject: string): Promise<Buffer | undefined> {
+  private async requestMultipart(subject: string, payload: string): Promise<Buffer | undefined> {
     const connection = this.requester.connection as Partial<RequestManyConnection>;
     if (connection.requestMany === undefined) return undefined;
     const maxWait = this.timeoutMs ?? defaultTimeoutMs;
     const joiner = new PartJoiner();
-    for await (const { data } of await connection.requestMany(subject, '', { maxWait })) {
+    for await (const { data } of await connection.requestMany(subject, payload, { maxWait })) {
       const fullPayload = joiner.accept(toBuffer(data));
       if (fullPayload !== undefined) return fullPayload;
     }
@@ -108,12 +112,17 @@ export class KvClusterClient {
     });
   }
 
+  /** The manager's map, which has every confirmed change. While no manager responds, it is a node's copy. */
   private async fetchMap(kvctlCommand = 'kvctl bucket ls'): Promise<ClusterMap> {
-    const { map } = await this.requestJson<{ readonly map: ClusterMap }>(
-      mapSubject(await this.resolveClusterName()),
-      undefined,
+    type Response = { readonly map: ClusterMap };
+    const cluster = await this.resolveClusterName();
+    const waitMs = Math.min(maxManagerWaitMs, this.timeoutMs ?? defaultTimeoutMs);
+    const { map } = await this.requestJson<Response>(
+      managerSubject(cluster),
+      { op: 'map' },
       kvctlCommand,
-    );
+      waitMs,
+    ).catch(() => this.requestJson<Response>(mapSubject(cluster), undefined, kvctlCommand));
     return map;
   }
 
@@ -132,16 +141,21 @@ export class KvClusterClient {
     return statuses;
   }
 
-  /** Asks as a watcher of the bucket, and otherwise for the cluster map: nodes up to release 0.3 tell a watcher too little. */
-  async describe(name: string): Promise<DescribedBucket> {
+  /** The result lacks `replication` if the login may not watch the whole bucket, or a node up to release 0.3 responds. */
+  describeAsWatcher(name: string): Promise<Partial<SourceDescription>> {
     const request = { operation: 'watch', bucket: name, key: '>', timeoutMs: this.timeoutMs };
-    let { bucket, replication } = await this.requester.request({ ...request, options: { 'Kv-Describe': true } }).then(
-      ({ data }): Partial<SourceDescription> => JSON.parse(textOf(data)).description ?? {},
-      (error: unknown): Partial<SourceDescription> => {
+    return this.requester.request({ ...request, options: { 'Kv-Describe': true } }).then(
+      ({ data }) => JSON.parse(textOf(data)).description ?? {},
+      (error: unknown) => {
         if (isDenied(error) || isStoreError(error, 'BAD_REQUEST')) return {};
         throw error;
       },
     );
+  }
+
+  /** Asks as a watcher of the bucket, and otherwise for the cluster map. */
+  async describe(name: string): Promise<DescribedBucket> {
+    let { bucket, replication } = await this.describeAsWatcher(name);
     if (replication === undefined) {
       const map = await this.fetchMap();
       bucket = map.buckets.find((candidate) => candidate.name === name && !candidate.isRemoved);

@@ -87,7 +87,10 @@ export class Kvm {
   private async bucketExists(name: string, options: BucketOptions): Promise<boolean> {
     try {
       const { isOrdered } = await this.requester.fetchBucketKind(name, 'a', timeoutMsOf(options));
-      if (options.ordered && !isOrdered)
+      // A key is read by the nodes' own maps, which may still have a bucket that was just removed.
+      const { bucket, replication } = await this.cluster.withTimeout(timeoutMsOf(options)).describeAsWatcher(name);
+      if (bucket === undefined && replication !== undefined) return false;
+      if (options.ordered && !(bucket === undefined ? isOrdered : bucket.ordered))
         throw badRequestError(
           `bucket ${name} already exists and is not ordered; omit the option ordered, or use another name`,
           'ordered',

@@ -3,7 +3,7 @@
  * administration. A subclass decides when calls are dispatched.
  */
 import { checkedOptions, isRingraftError } from '../../base/index.js';
-import type { ClusterMapAnswer, MapBucket } from '../../protocol/wire/index.js';
+import type { ClusterMap, ClusterMapAnswer, MapBucket } from '../../protocol/wire/index.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -222,6 +222,12 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
   async map(timeoutMs = this.timeoutMs): Promise<ClusterMapAnswer> {
     this.checkOpen();
     return this.deps.maps.fetch(checkedTimeoutMs(timeoutMs));
+  }
+
+  /** @internal See the function `latestMap`. */
+  async latestMap(suffices = (_nodeMap: ClusterMap) => true, timeoutMs = this.timeoutMs): Promise<ClusterMap> {
+    this.checkOpen();
+    return this.buckets.latestMap(suffices, checkedTimeoutMs(timeoutMs));
   }
 
   protected openAdministration(): Administration {

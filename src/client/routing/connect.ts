@@ -6,8 +6,8 @@ import { Inbox, rejectWhenClosed } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, clusterIdHeader } from '../../protocol/wire/index.js';
 import type { ConnectOptions } from '../core/index.js';
 import { ClosableClock, defaultTimeoutMs, validateConnectOptions } from '../core/index.js';
+import { ManagerMap } from './cluster-map/manager-map.js';
 import { MapSource } from './cluster-map/map-source.js';
-import { RollbackCheck } from './cluster-map/rollback-check.js';
 import { RoutingTable } from './cluster-map/routing-table.js';
 import { ServingCluster } from './cluster-map/serving-cluster.js';
 import type { RoutingDeps } from './wiring.js';
@@ -60,11 +60,11 @@ export async function connectRouting<Client>(
       (token) => inbox.subjectOf(token),
       (subject) => servingCluster.scopeSubject(subject),
     );
-    const rollbackCheck = new RollbackCheck(inbox, routes);
-    routes.onOlderMap = () => void rollbackCheck.run();
+    const managerMap = new ManagerMap(inbox, routes, clock);
+    routes.onOlderMap = () => managerMap.checkForRollback();
     onMapResponse = (newerMap) => routes.update(newerMap, clock.nowMs());
     options.door?.followBuckets?.((map) => onMapResponse({ map, leaders: [] }));
-    return create({ bus, inbox, maps, routes, clock, random: options.random ?? systemRandom });
+    return create({ bus, inbox, maps, managerMap, routes, clock, random: options.random ?? systemRandom });
   } catch (error) {
     inbox.close();
     if (options.ownsBus) await bus.close();

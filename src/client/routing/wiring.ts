@@ -7,6 +7,7 @@ import { Administration } from './administration/administration.js';
 import { CallOrdering } from './call-order.js';
 import { BucketNames } from './cluster-map/bucket-names.js';
 import { LevelWait } from './cluster-map/feature-gates.js';
+import type { ManagerMap } from './cluster-map/manager-map.js';
 import type { MapSource } from './cluster-map/map-source.js';
 import { MapWaits } from './cluster-map/map-waits.js';
 import type { RoutingTable } from './cluster-map/routing-table.js';
@@ -33,6 +34,8 @@ import { createRestoreMethods, PagedWrites } from './writes/paged-writes.js';
 export type RoutingDeps = Pick<BusRuntime, 'bus' | 'random'> & {
   readonly inbox: Inbox;
   readonly maps: MapSource;
+  /** @internal */
+  readonly managerMap: ManagerMap;
   readonly routes: RoutingTable;
   readonly clock: ClosableClock;
 };
@@ -61,9 +64,9 @@ export function buildSenders({
   onMapDoubted: onMapMaybeStale,
   onMapOutdated,
 }: WiringContext) {
-  const { bus, inbox, maps, routes, clock, random } = deps;
+  const { bus, inbox, maps, managerMap, routes, clock, random } = deps;
   const { cluster, door: localChannel, node } = options;
-  const buckets = new BucketNames({ cluster, maps, routes, clock, timeoutMs, checkOpen });
+  const buckets = new BucketNames({ cluster, maps, managerMap, routes, clock, timeoutMs, checkOpen });
   const clientId = newClientId(random);
   const writer = writerIdOfClient(clientId);
   const newIdentity = (): string => newClientId(random);
@@ -100,14 +103,14 @@ export function buildSenders({
 
 /** The path of a call on one key, from the choice of its route to a sender. */
 export function buildKeyCallComponents(context: WiringContext, senders: Senders) {
-  const { deps, options, timeoutMs, checkOpen, isClosed, uniqueWrites } = context;
+  const { deps, options, checkOpen, isClosed, uniqueWrites } = context;
   const { routes, clock } = deps;
   const { buckets, levels: featureLevelWait, oldValues, pipeline, replicaReads, writer } = senders;
   const { traceparent } = options;
   const submitter = new Submitter({ ...deps, pipeline, oldValues, traceparent, uniqueWrites, checkOpen });
   const submitToLeader = submitter.submit;
   const reads = new ReadRouter({ clock, routes, replicaReads, submitToLeader });
-  const mapWaits = new MapWaits({ ...deps, buckets, featureLevelWait, timeoutMs, isClosed });
+  const mapWaits = new MapWaits({ ...deps, buckets, featureLevelWait, isClosed });
   const callOrdering = new CallOrdering(routes, submitToLeader, writer);
   const router = new KeyRouter({
     ...deps,

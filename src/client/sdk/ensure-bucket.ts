@@ -65,7 +65,7 @@ type BucketDeclaration = {
 };
 
 const backoff = new Backoff(100, 400);
-/** A node learns of a change shortly after the administrator, so a difference counts only if it lasts this many looks. */
+/** A node up to release 0.4 describes a bucket by a map that may lag, so a difference counts only if it lasts this many looks. */
 const maxMismatchChecks = 4;
 
 export async function ensureBucket(deps: EnsureDeps, name: string, options: EnsureBucketOptions): Promise<BucketInfo> {

@@ -334,7 +334,7 @@ export class ManagerServer {
   }
 
   private async changeMap(manager: Manager, draft: MapChangeDrafter): Promise<ManagerAnswer> {
-    const epoch = await manager.mapKeeper.change((map) => this.checkMapSize(map, draft(map)));
+    const epoch = await manager.mapKeeper.command((map) => this.checkMapSize(map, draft(map)));
     manager.wake();
     return { done: true, epoch };
   }
@@ -348,7 +348,7 @@ export class ManagerServer {
   ): Promise<ManagerAnswer> {
     let bucket: MapBucket | undefined;
     let originalChange: MapChange | undefined;
-    const latestEpoch = await manager.mapKeeper.change((map) => {
+    const latestEpoch = await manager.mapKeeper.command((map) => {
       // Check for a retry inside the serialized step, because the command's first attempt may have been in flight
       // until now.
       originalChange = orderId === undefined ? undefined : manager.mapKeeper.findChangeByCommandId(orderId);

@@ -52,6 +52,9 @@ export function unsupported(operation: string, description: string): JetStreamRe
   return refusal(500, match?.[1] ?? generalErrorCode, description);
 }
 
+export const isUnsupported = (result: unknown): boolean =>
+  (result as Partial<JetStreamRefusal> | undefined)?.error?.code === 500;
+
 /** The error has only JetStream's fields, because Python's client raises a TypeError for any other. */
 export function refusalFromError(error: RingraftError): JetStreamRefusal {
   if (error.code === 'BUCKET_FULL') return refusal(503, 10077, 'maximum bytes exceeded');

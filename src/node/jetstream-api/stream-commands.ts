@@ -6,8 +6,8 @@
  * bucket at every start.
  */
 
-import { isRingraftError, withUnknownOutcome } from '../../base/index.js';
-import { runBucketCommand } from '../../client/admin/index.js';
+import { isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { hasBucket, latestMap, runBucketCommand } from '../../client/admin/index.js';
 import {
   type ClusterMap,
   combineFilters,
@@ -47,12 +47,19 @@ type Operation = 'STREAM.CREATE' | 'STREAM.UPDATE';
 const managerTimeoutMs = 4500;
 const manageBucketsHint = 'or set jetstreamManagesBuckets in the configuration of the nodes';
 
+/** Each further attempt needs another client to create the bucket and remove it again in between. */
+const maxAttempts = 3;
+
+/** Either the bucket stays as it is, or it is created or changed. */
+type StreamPlan =
+  | { readonly unchangedBucket: MapBucket }
+  | { readonly existingBucket: MapBucket | undefined; readonly requested: RequestedStreamSettings };
+
 export async function configureStream(
   deps: JetStreamDeps,
   operation: Operation,
   stream: string,
   config: StreamConfig,
-  isRetry = false,
 ): Promise<StreamInfo | JetStreamRefusal> {
   if ((config.name ?? stream) !== stream) return streamNameMismatch;
   if (config.mirror_direct && !config.mirror) return mirrorDirectWithoutMirror;
@@ -60,7 +67,43 @@ export async function configureStream(
   if (name === undefined) {
     return unsupported(operation, 'Ringraft does not support streams: this domain has only key-value buckets');
   }
-  const { map } = await deps.client.map();
+  const planFor = (map: ClusterMap) => planStream(deps, operation, name, config, map);
+  const isMalformed = 'error' in parseStreamSettings({ ...config, description: null, metadata: null });
+  for (let attempt = 0; attempt < maxAttempts; attempt++) {
+    const map = await latestMap(deps.client, (nodeMap) => isMalformed || !('error' in planFor(nodeMap)));
+    const plan = planFor(map);
+    if ('error' in plan) return plan;
+    if ('unchangedBucket' in plan) return streamInfoOf(plan.unchangedBucket, map, deps);
+    const { existingBucket, requested } = plan;
+    const op = existingBucket === undefined ? 'createBucket' : 'configureBucket';
+    let isConfigured = false;
+    try {
+      const { bucket } = await runBucketCommand(
+        deps.client,
+        { op, name, ...settingsFor(config, requested, existingBucket, map) },
+        managerTimeoutMs,
+      );
+      isConfigured = true;
+      if (isOrdered(bucket) && requested.history < (existingBucket?.history ?? 1))
+        await dropMessages(deps, bucket, combineFilters(['>']), (revisions) => revisions.slice(0, -requested.history));
+      return await streamInfoOf(bucket, map, deps, existingBucket === undefined);
+    } catch (error) {
+      if (isConfigured) throw withUnknownOutcome(error, 'the bucket has the new settings');
+      // After a conflict, another client has created the bucket meanwhile.
+      if (!isRingraftError(error, 'CONFLICT')) throw error;
+    }
+  }
+  // A client would take a conflict for a failed compare-and-swap.
+  throw new RingraftError('BUSY', `other clients keep creating and removing bucket ${name}; retry`);
+}
+
+function planStream(
+  deps: Pick<JetStreamDeps, 'managesBuckets'>,
+  operation: Operation,
+  name: string,
+  config: StreamConfig,
+  map: ClusterMap,
+): StreamPlan | JetStreamRefusal {
   const existingBucket = findLiveBucket(map.buckets, name);
   if (existingBucket === undefined && !deps.managesBuckets) {
     return unsupported(
@@ -77,7 +120,7 @@ export async function configureStream(
   const ignoresLabels = !deps.managesBuckets || (isUnlabelled && !isUpdate);
   const requested = parseStreamSettings(ignoresLabels ? { ...config, description: null, metadata: null } : config);
   if ('error' in requested) return requested;
-  if (existingBucket !== undefined && !isUpdate) return confirmUnchanged(deps, map, existingBucket, config, requested);
+  if (existingBucket !== undefined && !isUpdate) return confirmUnchanged(deps, existingBucket, config, requested);
   if (existingBucket === undefined && isUpdate) return streamNotFound;
   const reason = unsupportedReason(name, isSharded ? withoutPlacement(config) : config, map.replication);
   if (reason !== undefined) return unsupported(operation, reason);
@@ -89,36 +132,18 @@ export async function configureStream(
   if (existingBucket?.evict !== undefined && requested.maxBytes === 0) {
     return unsupported(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
   }
-  const op = existingBucket === undefined ? 'createBucket' : 'configureBucket';
-  let isConfigured = false;
-  try {
-    const { bucket } = await runBucketCommand(
-      deps.client,
-      { op, name, ...settingsFor(config, requested, existingBucket, map) },
-      managerTimeoutMs,
-    );
-    isConfigured = true;
-    if (isOrdered(bucket) && requested.history < (existingBucket?.history ?? 1))
-      await dropMessages(deps, bucket, combineFilters(['>']), (revisions) => revisions.slice(0, -requested.history));
-    return await streamInfoOf(bucket, map, deps, existingBucket === undefined);
-  } catch (error) {
-    if (isConfigured) throw withUnknownOutcome(error, 'the bucket has the new settings');
-    if (!isRingraftError(error, 'CONFLICT') || isRetry) throw error;
-    // Another client has created it meanwhile.
-    return configureStream(deps, operation, stream, config, true);
-  }
+  return { existingBucket, requested };
 }
 
-async function confirmUnchanged(
-  deps: JetStreamDeps,
-  map: ClusterMap,
+function confirmUnchanged(
+  deps: Pick<JetStreamDeps, 'managesBuckets'>,
   bucket: MapBucket,
   config: StreamConfig,
   requested: RequestedStreamSettings,
-): Promise<StreamInfo | JetStreamRefusal> {
+): StreamPlan | JetStreamRefusal {
   const { name } = bucket;
   const mismatches = describeMismatches(config, requested, bucket, deps.managesBuckets);
-  if (mismatches.length === 0) return streamInfoOf(bucket, map, deps);
+  if (mismatches.length === 0) return { unchangedBucket: bucket };
   const advice = deps.managesBuckets
     ? 'Update it instead'
     : `To change it, run kvctl bucket config ${name}, ${manageBucketsHint}`;
@@ -136,7 +161,8 @@ export async function deleteStream(
       `JetStream clients may not remove buckets; run kvctl bucket rm ${name ?? '<bucket>'}, ${manageBucketsHint}`,
     );
   }
-  const bucket = name === undefined ? undefined : findLiveBucket((await client.map()).map.buckets, name);
+  if (name === undefined) return streamNotFound;
+  const bucket = findLiveBucket((await latestMap(client, hasBucket(name))).buckets, name);
   if (bucket === undefined) return streamNotFound;
   if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.DELETE', bucket);
   await runBucketCommand(client, { op: 'removeBucket', name: bucket.name }, managerTimeoutMs);

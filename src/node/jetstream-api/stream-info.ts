@@ -1,5 +1,6 @@
 /** Describes buckets as streams: their configuration, and their state. */
 import { supports } from '../../base/index.js';
+import { hasBucket, latestMap } from '../../client/admin/index.js';
 import {
   type ClusterMap,
   defaultDuplicateWindow,
@@ -129,7 +130,7 @@ export async function handleStreamInfo(
 ): Promise<StreamInfo | JetStreamRefusal> {
   const name = bucketNameOfStream(stream);
   if (name === undefined) return streamNotFound;
-  const { map } = await deps.client.map();
+  const map = await latestMap(deps.client, hasBucket(name));
   return withBucket(deps.client, name, async (bucket) => {
     if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.INFO', bucket);
     const info = await streamInfoOf(bucket, map, deps);

@@ -1,11 +1,11 @@
 /** Presents buckets to JetStream clients as streams whose subjects are the keys. */
 
 import type { Clock } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import { type RingraftClient, withBucket as withCachedBucket } from '../../client/core/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { OrderedReads } from '../watch/index.js';
-import { type JetStreamRefusal, unsupported } from './errors.js';
+import { isUnsupported, type JetStreamRefusal, unsupported } from './errors.js';
 import type { ShardedBucketCounter } from './sharded-bucket-counter.js';
 
 const streamPrefix = 'KV_';
@@ -63,4 +63,19 @@ export type JetStreamDeps = {
 /** All that writes and purges need. */
 export type JetStreamWriteDeps = Pick<JetStreamDeps, 'client' | 'orderedReads'>;
 
-export { withBucket } from '../../client/core/index.js';
+/**
+ * Calls `action` with the bucket of this name. A refusal for the bucket's kind reaches no shard that could report the bucket
+ * as removed, so `action` is called again if the name has another bucket by now.
+ */
+export const withBucket = <T>(
+  client: RingraftClient,
+  name: string,
+  action: (bucket: MapBucket) => Promise<T>,
+): Promise<T> =>
+  withCachedBucket(client, name, async (bucket) => {
+    const result = await action(bucket);
+    if (!isUnsupported(result)) return result;
+    await client.latestMap?.();
+    const currentBucket = await client.bucketNamed(name);
+    return currentBucket.id === bucket.id ? result : action(currentBucket);
+  });

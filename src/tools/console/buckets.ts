@@ -1,6 +1,13 @@
 /** The console's requests for one bucket: its size, its settings and its indexes. */
 import { RingraftError } from '../../base/index.js';
-import { createUniqueIndex, fetchBucket, measureBucket, runBucketCommand } from '../../client/admin/index.js';
+import {
+  createUniqueIndex,
+  fetchBucket,
+  hasBucket,
+  latestMap,
+  measureBucket,
+  runBucketCommand,
+} from '../../client/admin/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
 import { indexProgress, surveyNodes } from '../health/index.js';
 import { type ConsoleDeps, nodeTimeoutMs } from './deps.js';
@@ -9,12 +16,11 @@ import type { BucketDetail, BucketSizeView } from './messages/buckets.js';
 import type { ConsoleCommandFields, ConsoleQueryFields } from './messages/requests.js';
 import { describeDataLoss, parseSettings, settingViewsOf } from './settings-form.js';
 
-/** Reads any node's cluster map, so it works without a manager. */
 export async function describeBucket(
   { client, timeoutMs }: ConsoleDeps,
   query: ConsoleQueryFields['bucket'],
 ): Promise<BucketDetail> {
-  const { map } = await client.map(timeoutMs);
+  const map = await latestMap(client, hasBucket(query.bucket), timeoutMs);
   const bucket = findLiveBucket(map.buckets, query.bucket);
   if (bucket === undefined) throw new RingraftError('NOT_FOUND', `bucket ${query.bucket} not found`);
   const ids = bucket.indexes === undefined ? [] : map.nodes.map(({ id }) => id);

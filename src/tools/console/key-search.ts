@@ -1,5 +1,6 @@
 /** Searches a bucket by substring or by index. A request does a bounded amount of work, and says where to continue. */
 import { keyAfter } from '../../base/index.js';
+import { latestMap } from '../../client/admin/index.js';
 import type { ScanItem } from '../../client/core/index.js';
 import { indexedValues, parseCondition, parseIndexSource } from '../../protocol/indexes/index.js';
 import { findLiveBucket } from '../../protocol/wire/index.js';
@@ -88,7 +89,7 @@ export async function findByIndex(
 ): Promise<SearchResultPage> {
   const condition = /^\s*[=<>!]/.test(where) ? ` ${where.trimStart()}` : `=${where}`;
   const conditions = where === '' ? {} : parseCondition(index + condition).conditions;
-  const { map } = await client.map(timeoutMs);
+  const map = await latestMap(client, undefined, timeoutMs);
   const definition = findLiveBucket(map.buckets, bucket)?.indexes?.find(({ name }) => name === index);
   const rows: KeyRow[] = [];
   let nextToken: string | null = null;

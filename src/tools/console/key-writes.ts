@@ -4,6 +4,7 @@
  */
 import { assertNever, keyAfter, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
+import { latestMap } from '../../client/admin/index.js';
 import type { RingraftClient, WriteOptions } from '../../client/core/index.js';
 import type { ConsoleDeps } from './deps.js';
 import { invalidFieldError, requireTypedConfirmation } from './fields.js';
@@ -26,7 +27,7 @@ async function writeConditionOf(
     return { context };
   }
   // The bucket may have been recreated with another mode since the console last fetched the map.
-  await client.map();
+  await latestMap(client);
   const { mode } = await client.bucketNamed(bucket);
   if (mode === 'leaderless') {
     if (revision) throw invalidFieldError('revision', `bucket ${bucket} is leaderless: its keys have no revision`);

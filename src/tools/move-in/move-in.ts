@@ -9,6 +9,7 @@
  */
 import { firstFeatureLevel, isRingraftError, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import { pluralize } from '../../base/text/index.js';
+import { latestMap } from '../../client/admin/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
 import { KeyChange, type MapBucket } from '../../protocol/wire/index.js';
 import { VersionComparison, type VersionComparisonDeps, type VersionComparisonResult } from './comparison.js';
@@ -271,7 +272,7 @@ export async function moveIn(deps: MoveInDeps): Promise<MoveInResult> {
   const { isCreated, isChanged, id } = await prepareTarget(deps, info);
   let move: BucketMove | undefined;
   try {
-    const { map } = await client.map(timeoutMs);
+    const map = await latestMap(client, undefined, timeoutMs);
     const bucket = await client.bucketNamed(name);
     if (bucket.id !== id)
       throw new RingraftError('CONFLICT', `bucket ${name} was replaced by another bucket of that name. Run this again`);

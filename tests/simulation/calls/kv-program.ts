@@ -24,7 +24,7 @@ function headersOf(initialValues: Readonly<Record<string, string>>): NatsHeaders
   };
 }
 
-const connectionOn = (bus: SimEndpoint): NatsConnection => ({
+export const connectionOn = (bus: SimEndpoint): NatsConnection => ({
   request: (subject, payload = '', { timeout, headers } = { timeout: 1000 }) =>
     new Promise((resolve, reject) => {
       const replyTo = bus.newInbox();

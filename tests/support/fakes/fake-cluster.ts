@@ -27,6 +27,7 @@ import {
   encodeResultBatch,
   encodeScanPage,
   type MapShard,
+  managerSubject,
   mapSubject,
   nodeOperationsSubject,
   type Operation,
@@ -117,6 +118,7 @@ export class FakeCluster {
   /** Whether nodes also serve scans of shards that they do not lead, as followers in contact with the leader do. */
   servesReplicas = false;
   mapRequests = 0;
+  isManagerSilent = false;
   /** The requested rebuilds, as `shard on node`. */
   readonly rebuilds: string[] = [];
   /** The error with which a leader refuses a leadership transfer. */
@@ -195,6 +197,16 @@ export class FakeCluster {
           this.mapRequests++;
           const response = { map: this.map, leaders: this.leaders };
           if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(response)));
+        },
+        { queue: queueGroup },
+      ),
+      // Any running node stands in for the manager, which has only its map.
+      bus.subscribe(
+        'client',
+        managerSubject(cluster),
+        ({ payload, replyTo }) => {
+          if (replyTo !== undefined && !this.isManagerSilent && JSON.parse(payload.toString()).op === 'map')
+            bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map: this.map })));
         },
         { queue: queueGroup },
       ),

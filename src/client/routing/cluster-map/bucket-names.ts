@@ -1,6 +1,6 @@
 /**
  * Resolves bucket names. The cached map can be stale: a bucket may have been created since, or removed and its name
- * reused. A node that serves the map may also lag briefly.
+ * reused. A node that serves the map may lag too, so only the manager's map shows that something is missing.
  */
 
 import {
@@ -8,19 +8,20 @@ import {
   isRingraftError,
   notInClusterError,
   pause,
-  type RingraftError,
+  RingraftError,
   withOwnProperties,
 } from '../../../base/index.js';
-import type { MapBucket } from '../../../protocol/wire/index.js';
+import type { ClusterMap, MapBucket } from '../../../protocol/wire/index.js';
 import type { Method, ReadOptions } from '../../core/index.js';
 import { isBucketGone } from '../../core/index.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
+import type { ManagerMap } from './manager-map.js';
 import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 
 /** A map younger than this is not fetched again to look for a leader or a bucket. */
 export const minMapRefetchAgeMs = 100;
-/** Pauses between look-ups of an unknown bucket. A misspelt name fails after all of them. */
+/** Pauses between look-ups while no manager responds. The last one is repeated. */
 const lookupPausesMs = [100, 200, 400];
 /** Maximum wait for a newer map before a client-side refusal is returned. */
 const refreshTimeoutMs = 1000;
@@ -28,6 +29,8 @@ const refreshTimeoutMs = 1000;
 export type BucketNamesParts = {
   readonly cluster: string;
   readonly maps: MapSource;
+  /** @internal */
+  readonly managerMap: ManagerMap;
   readonly routes: RoutingTable;
   readonly clock: Clock;
   readonly timeoutMs: number;
@@ -63,24 +66,61 @@ export class BucketNames {
     if (this.isLost(bucket)) throw lostHistoryError('no');
   }
 
+  /** @internal See the function `latestMap`. */
+  async latestMap(suffices: (nodeMap: ClusterMap) => boolean, timeoutMs = this.deps.timeoutMs): Promise<ClusterMap> {
+    const { maps, managerMap, routes, clock, checkOpen } = this.deps;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    const remainingMs = (): number => Math.max(1, deadlineMs - clock.nowMs());
+    for (let retries = 0; ; retries++) {
+      checkOpen();
+      // Half of the time is kept for asking a node.
+      if (await managerMap.sync(remainingMs() / 2)) return routes.map;
+      checkOpen();
+      await maps.fetch(remainingMs()).catch((error: unknown) => {
+        if (retries === 0 || !isRingraftError(error)) throw error;
+      });
+      // A login that may not ask the manager can only give the nodes time to catch up.
+      if (suffices(routes.map) || (managerMap.isDenied && retries === lookupPausesMs.length)) return routes.map;
+      const pauseMs = lookupPausesMs[Math.min(retries, lookupPausesMs.length - 1)] as number;
+      if (pauseMs >= remainingMs()) {
+        if (managerMap.isDenied) return routes.map;
+        throw this.noManager();
+      }
+      await pause(clock, pauseMs);
+    }
+  }
+
   /**
-   * Looks the bucket up, and refreshes the map while it is missing or fails `isExpected`. A bucket that still fails
-   * `isExpected` after the last refresh is returned anyway.
+   * Looks the bucket up, in newer maps if it is missing or fails `isExpected`. A bucket that fails `isExpected` in the
+   * manager's map too is returned anyway.
    */
   async find(bucket: string, isExpected: (candidate: MapBucket) => boolean = () => true): Promise<MapBucket> {
-    const { maps, routes, clock, timeoutMs, checkOpen } = this.deps;
-    const cachedBucket = routes.bucket(bucket);
-    if (cachedBucket !== undefined && isExpected(cachedBucket)) return cachedBucket;
-    for (const pauseMs of [0, ...lookupPausesMs]) {
-      if (pauseMs > 0) await pause(clock, pauseMs);
+    const candidate = await this.lookUp(bucket, isExpected);
+    if (candidate === undefined) throw this.notFound(bucket);
+    return candidate;
+  }
+
+  /** The manager is asked last, so a bucket that a node knows is found as fast without one. */
+  private async lookUp(name: string, isExpected: (candidate: MapBucket) => boolean): Promise<MapBucket | undefined> {
+    const { maps, routes, timeoutMs, checkOpen } = this.deps;
+    const isFound = (): boolean => {
+      const candidate = routes.bucket(name);
+      return candidate !== undefined && isExpected(candidate);
+    };
+    if (!isFound() && maps.ageMs() >= minMapRefetchAgeMs) {
       checkOpen();
-      if (maps.ageMs() >= minMapRefetchAgeMs) await maps.fetch(timeoutMs);
-      const candidate = routes.bucket(bucket);
-      if (candidate !== undefined && isExpected(candidate)) return candidate;
+      await maps.fetch(timeoutMs);
     }
-    const fallbackBucket = routes.bucket(bucket);
-    if (fallbackBucket !== undefined) return fallbackBucket;
-    throw this.notFound(bucket);
+    if (!isFound()) await this.latestMap(isFound);
+    return routes.bucket(name);
+  }
+
+  /** @internal */
+  noManager(): RingraftError {
+    return new RingraftError(
+      'NO_LEADER',
+      `cannot tell whether the bucket exists as requested: the nodes know of none, and no manager of cluster ${this.deps.cluster} responds to confirm that. Check the name; \`kvctl status\` shows which nodes are missing`,
+    );
   }
 
   notFound(bucket: string): RingraftError {
@@ -98,23 +138,23 @@ export class BucketNames {
     });
   }
 
+  /** @internal Like `renew`, before a refusal. It asks the manager, because a node's map may have what was just replaced. */
+  async confirm(): Promise<void> {
+    if (!(await this.deps.managerMap.sync(this.deps.timeoutMs / 2))) await this.renew();
+  }
+
   /** Refreshes the map and returns the different bucket that now has this bucket's name, if any. */
   async successorOf(bucket: MapBucket): Promise<MapBucket | undefined> {
-    await this.renew();
+    await this.confirm();
     const successor = this.known(bucket.name);
     return this.isSame(bucket, successor) ? undefined : successor;
   }
 
   /** The bucket that has the name now that `removedBucket` is removed, if any. */
   async after(removedBucket: MapBucket): Promise<MapBucket | undefined> {
-    const { maps, routes, clock, timeoutMs } = this.deps;
-    for (const pauseMs of lookupPausesMs) {
-      await maps.fetch(timeoutMs);
-      const successor = routes.bucket(removedBucket.name);
-      if (!this.isSame(removedBucket, successor)) return successor;
-      await pause(clock, pauseMs);
-    }
-    return undefined;
+    const isSuccessor = (candidate: MapBucket | undefined): boolean => !this.isSame(removedBucket, candidate);
+    const candidate = await this.lookUp(removedBucket.name, isSuccessor);
+    return isSuccessor(candidate) ? candidate : undefined;
   }
 
   /**

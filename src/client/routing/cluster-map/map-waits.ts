@@ -4,6 +4,7 @@
  * Invariants:
  * 1. A wait ends with its call's deadline or cancellation.
  * 2. Calls that were made together share each lookup and its outcome, however late they are dispatched.
+ * 3. A lookup that began before a call was made never tells it that there is no bucket.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
@@ -20,7 +21,6 @@ export type MapWaitsDeps = {
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
   readonly featureLevelWait: LevelWait;
-  readonly timeoutMs: number;
   readonly isClosed: () => boolean;
 };
 
@@ -44,6 +44,7 @@ const maxCachedLookups = 256;
 
 type Lookup = {
   readonly outcome: Promise<MapBucket | undefined>;
+  readonly startedAtMs: number;
   /** It serves the calls that were made before this time. */
   joinableUntilMs: number;
   isRunning: boolean;
@@ -63,26 +64,24 @@ export class MapWaits {
 
   /** Waits for the call's bucket, and briefly for the feature level that the call needs. */
   waitForBucket(routedCall: RoutedCall, resume: ResumeCall): void {
-    const { clock, maps, routes, buckets, featureLevelWait, timeoutMs } = this.deps;
+    const { clock, maps, routes, buckets, featureLevelWait } = this.deps;
     const { call } = routedCall;
     const feature = missingFeature(routes.map, call.method, call.options);
     const startMs = clock.nowMs();
-    const hasShortDeadline = call.deadlineMs - startMs < 4 * minMapRefetchAgeMs;
     const waitForBucket = async (): Promise<MapBucket> => {
       if (feature !== undefined) await featureLevelWait.until(feature, call.timeoutMs);
-      // A call with little time cannot wait until the cached map is old enough to be fetched again.
-      else if (hasShortDeadline) await maps.fetch(timeoutMs);
       return buckets.find(call.bucket);
     };
     const makeTimeoutError = (): Error => {
-      const isMissing = routes.bucket(call.bucket) === undefined && maps.ageMs() <= clock.nowMs() - startMs;
+      const hasNodeResponded =
+        routes.bucket(call.bucket) === undefined && maps.ageMs() <= clock.nowMs() - startMs + minMapRefetchAgeMs;
       const message = `no node sent the cluster map within ${Math.round(call.timeoutMs)} ms`;
-      return asLookupError(isMissing ? buckets.notFound(call.bucket) : new RingraftError('UNREACHABLE', message));
+      return asLookupError(hasNodeResponded ? buckets.noManager() : new RingraftError('UNREACHABLE', message));
     };
     const lookup = () => waitForBucket().catch((error: Error) => Promise.reject(asLookupError(error)));
     this.wait(
       routedCall,
-      `find ${feature} ${feature ? call.timeoutMs : hasShortDeadline} ${call.bucket}`,
+      `find ${feature} ${feature && call.timeoutMs} ${call.bucket}`,
       lookup,
       makeTimeoutError,
       resume,
@@ -128,20 +127,30 @@ export class MapWaits {
   private shareLookup(call: KeyCall, lookupKey: string, start: () => Lookup['outcome']): Lookup['outcome'] {
     const lookups = this.lookups;
     const { clock } = this.deps;
-    const calledAtMs = call.bulkGroup?.submittedMs ?? call.deadlineMs - call.timeoutMs;
+    const calledAtMs = Math.min(clock.nowMs(), call.bulkGroup?.submittedMs ?? call.deadlineMs - call.timeoutMs);
     const existingLookup = lookups.get(lookupKey);
     // An unordered read is the copy of an earlier one, which it only tries to speed up.
     const isCopy = !call.isWrite && call.access !== call;
+    if (existingLookup !== undefined && calledAtMs <= existingLookup.startedAtMs) return existingLookup.outcome;
     if (
       existingLookup !== undefined &&
       (calledAtMs < existingLookup.joinableUntilMs || (isCopy && existingLookup.isRunning))
-    )
-      return existingLookup.outcome;
+    ) {
+      const lookUpAgain = (): Lookup['outcome'] => {
+        if (lookups.get(lookupKey) === existingLookup) lookups.delete(lookupKey);
+        return this.shareLookup(call, lookupKey, start);
+      };
+      return existingLookup.outcome.then(
+        (bucket) => bucket ?? lookUpAgain(),
+        (error: unknown) => (isRingraftError(error, 'NOT_FOUND') ? lookUpAgain() : Promise.reject(error)),
+      );
+    }
     const onEnd = (): void => {
       lookup.isRunning = false;
       lookup.joinableUntilMs = Math.min(lookup.joinableUntilMs, clock.nowMs());
     };
     const lookup: Lookup = {
+      startedAtMs: clock.nowMs(),
       outcome: start().finally(onEnd),
       isRunning: true,
       joinableUntilMs: clock.nowMs() + lookupSharingWindowMs,

@@ -188,7 +188,7 @@ export class BucketFinds {
       if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
     });
     if (queryPlan?.indexRange !== undefined) return queryPlan;
-    await this.deps.buckets.renew();
+    await (queryPlan === undefined ? this.deps.buckets.confirm() : this.deps.buckets.renew());
     return this.resolveIndexFromMap(name, selection, droppedIndex);
   }
 

@@ -105,9 +105,10 @@ export class BucketScans {
     // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
     if (
       cachedBucket !== undefined &&
-      (isEmpty || isLevelUnsupported(cachedBucket, options) || isSnapshotUnsupported(cachedBucket))
+      (isLevelUnsupported(cachedBucket, options) || isSnapshotUnsupported(cachedBucket))
     )
-      await buckets.renew();
+      await buckets.confirm();
+    else if (cachedBucket !== undefined && isEmpty) await buckets.renew();
     const mapBucket = await buckets.find(bucket);
     if (isSnapshotUnsupported(mapBucket)) throw snapshotUnsupportedError(mapBucket);
     if (isEmpty) return;

@@ -76,7 +76,7 @@ export class Snapshots {
   private async find(name: string): Promise<MapBucket> {
     const { buckets } = this.deps;
     // A refusal reaches no node, so no node would report that the name belongs to another bucket by now.
-    if (buckets.known(name)?.merging !== undefined) await buckets.renew();
+    if (buckets.known(name)?.merging !== undefined) await buckets.confirm();
     return buckets.find(name);
   }
 

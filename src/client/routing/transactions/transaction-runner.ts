@@ -117,7 +117,7 @@ export class TransactionRunner {
 
   private async isAnyBucketRecreated(bucketsByName: BucketsByName): Promise<boolean> {
     const { buckets } = this.deps;
-    await buckets.renew();
+    await buckets.confirm();
     return [...bucketsByName.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
   }
 
@@ -272,7 +272,7 @@ export class TransactionRunner {
     for (const name of names) {
       // The client refuses a transaction on a leaderless bucket itself, so no node would report that the bucket was
       // recreated with another mode.
-      if (buckets.known(name)?.merging !== undefined) await buckets.renew();
+      if (buckets.known(name)?.merging !== undefined) await buckets.confirm();
       const mapBucket = buckets.known(name) ?? (await buckets.find(name));
       if (mapBucket.merging !== undefined) {
         throw new RingraftError(

@@ -6,6 +6,7 @@ import type { RingraftClient } from '../../../client/core/index.js';
 import {
   areLocksSuspended,
   type BucketRules,
+  type ClusterMap,
   decodeSourceLink,
   decodeStoredRules,
   encodePublicResponse,
@@ -22,7 +23,7 @@ import {
 import type { PreparedRequest } from '../endpoint.js';
 import { headersOf, type WireForm } from '../responses/response.js';
 
-type Client = Pick<RingraftClient, 'map' | 'get'>;
+type Client = Pick<RingraftClient, 'map' | 'latestMap' | 'get'>;
 
 /**
  * A mirror is described as it would be after its promotion, so that the source's settings and indexes pass down a chain
@@ -39,7 +40,8 @@ function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRule
 
 /** A missing bucket is not an error, because a mirror must still learn which cluster it has reached. */
 async function describeBucket(client: Client, name: string, nowMs: number): Promise<SourceDescription> {
-  const { map } = await client.map();
+  const hasBucket = ({ buckets }: ClusterMap): boolean => findLiveBucket(buckets, name) !== undefined;
+  const map = (await client.latestMap?.(hasBucket)) ?? (await client.map()).map;
   const baseDescription = {
     ...(map.lineage && { cluster: map.lineage.cluster }),
     nowMs,

@@ -137,6 +137,22 @@ export class MapKeeper {
     return step;
   }
 
+  /**
+   * Like `change`, for an admin command. A refusal, or a command that changes nothing, goes through no log. So it counts
+   * only once the keeper has confirmed its leadership: a successor may have changed the map. Rejects with NOT_LEADER otherwise.
+   */
+  async command(draft: (map: ClusterMap) => ChangeDraft | undefined): Promise<number> {
+    let draftedChange: ChangeDraft | undefined;
+    try {
+      return await this.change((map) => {
+        draftedChange = draft(map);
+        return draftedChange;
+      });
+    } finally {
+      if (draftedChange === undefined) await this.deps.system.confirmLeadership(this.deps.term);
+    }
+  }
+
   private async commit(draft: ChangeDraft): Promise<number> {
     const { clock, random, system, term, onChange } = this.deps;
     const epoch = this.map.epoch + 1;

@@ -1,5 +1,6 @@
 /** What data commands need to know about a bucket. An administrator reads the cluster map, and an application asks a node. */
 import { emptyBytes, failoverCodes, hasCode, RingraftError } from '../../../base/index.js';
+import { hasBucket, latestMap } from '../../../client/admin/index.js';
 import { areLocksSuspended, findLiveBucket, type MapBucket, type MergeKind } from '../../../protocol/wire/index.js';
 import type { Context } from '../frame/context.js';
 
@@ -19,7 +20,7 @@ export const cannotDescribeError = (): RingraftError =>
 export async function lookUpBucket(context: Context, name: string, key: Buffer = emptyBytes): Promise<BucketLookup> {
   const application = await context.connectApplication();
   if (application === undefined) {
-    const { map } = await (await context.connect()).map(context.timeoutMs);
+    const map = await latestMap(await context.connect(), hasBucket(name), context.timeoutMs);
     return { bucket: findLiveBucket(map.buckets, name), areLocksHeld: areLocksSuspended(map, context.clock.wallMs()) };
   }
   const description = await application.describe(name, context.signal, key);

@@ -60,17 +60,25 @@ export async function fetchNodeMap({ timeoutMs, cluster }: Context, client: Ring
 
 /**
  * Fetches the manager's map. Without a manager, or with `--consistency one`, returns a node's copy and warns on stderr.
+ * A copy cannot show that something is missing, so the lack of a manager is an error unless the copy `suffices`.
  */
-export async function fetchMapWithFallback(context: Context, client: RingraftClient): Promise<ClusterMap> {
+export async function fetchMapWithFallback(
+  context: Context,
+  client: RingraftClient,
+  suffices = (_nodeMap: ClusterMap) => true,
+): Promise<ClusterMap> {
   const { args, io, timeoutMs } = context;
+  let noManagerError: unknown;
   if (args.consistency !== 'one') {
     try {
       return withNormalizedBuckets(await fetchMap(client, timeoutMs));
     } catch (error) {
       if (!isNoMajorityError(error)) throw error;
+      noManagerError = error;
     }
   }
   const map = await fetchNodeMap(context, client);
+  if (noManagerError !== undefined && !suffices(map)) throw noManagerError;
   const reason = args.consistency === 'one' ? '' : 'no manager responds, so this is ';
   io.err.write(`kvctl: possibly stale: ${reason}a node's copy of the cluster map\n`);
   return map;

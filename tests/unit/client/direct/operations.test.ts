@@ -89,7 +89,7 @@ test('wrong arguments are BAD_REQUEST and nothing is sent', async (t) => {
   t.is(cluster.batches.length, 0);
 });
 
-test('an unknown bucket is NOT_FOUND after a few map refreshes, within a second', async (t) => {
+test("an unknown bucket is NOT_FOUND as soon as the manager's map lacks it too", async (t) => {
   const { clock, cluster, client } = await startFixture();
   await clock.advance(1000);
   const before = cluster.mapRequests;
@@ -99,8 +99,8 @@ test('an unknown bucket is NOT_FOUND after a few map refreshes, within a second'
     t.true(isRingraftError(error, 'NOT_FOUND'));
     t.regex((error as Error).message, /no bucket "none"/);
   }
-  t.is(cluster.mapRequests, before + 4, 'together');
-  t.true(clock.nowMs() < 2000);
+  t.is(cluster.mapRequests, before + 1, 'together');
+  t.true(clock.nowMs() < 1100);
 });
 
 test('a bucket that is newer than the cached map is found', async (t) => {
@@ -114,6 +114,7 @@ test('a bucket that is newer than the cached map is found', async (t) => {
 
 test('a newly created bucket is found although the first nodes tried do not know it yet', async (t) => {
   const { clock, cluster, client } = await startFixture();
+  cluster.isManagerSilent = true;
   await clock.advance(1000);
   const put = client.put('fresh', 'k', 'v');
   await clock.advance(250);

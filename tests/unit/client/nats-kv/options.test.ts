@@ -182,7 +182,7 @@ test("a bucket's timeout limits every request", async (t) => {
   await kv.put('k', 'v');
   await kv.destroy();
   const [check, ...others] = sent.map(({ timeout }) => Math.round(Number(timeout)));
-  t.deepEqual([check, others.pop(), others.length], [115_000, 100_000, 2]);
+  t.deepEqual([check, others.pop(), others.length], [115_000, 100_000, 3]);
   t.true(
     others.every((timeout) => timeout <= 115_000 && timeout > 5750),
     'the put and its check share one timeout',

@@ -1,6 +1,6 @@
 /** kvctl bucket info: shows a bucket's settings and size, the build progress of its indexes, and whether its replicas match. */
 import { isRingraftError, notInClusterError, RingraftError } from '../../../../base/index.js';
-import { measureBucket, measureCurrentValues } from '../../../../client/admin/index.js';
+import { hasBucket, measureBucket, measureCurrentValues } from '../../../../client/admin/index.js';
 import { type ClusterMap, findLiveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
 import {
   bucketComparisonSummary,
@@ -77,7 +77,7 @@ export const info: CliCommand = {
       return exitCodes.ok;
     }
     const client = await context.connect();
-    const map = await fetchMapWithFallback(context, client);
+    const map = await fetchMapWithFallback(context, client, hasBucket(name));
     const bucket = findLiveBucket(map.buckets, name);
     if (bucket === undefined) throw bucketNotFound(context, name);
     await printBucket(context, bucket, map.epoch, await fetchBucketDetails(context, map, bucket));

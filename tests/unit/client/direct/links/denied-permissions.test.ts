@@ -7,7 +7,8 @@ import { emptyBytes } from '../../../../../src/base/index.js';
 import { connectClient } from '../../../../../src/client/direct/index.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import { Inbox } from '../../../../../src/protocol/transport/inbox.js';
-import { rejectionOf } from '../../../../support/fakes/client-fixture.js';
+import { managerSubject } from '../../../../../src/protocol/wire/index.js';
+import { rejectionOf, startFixture } from '../../../../support/fakes/client-fixture.js';
 import { LocalBus } from '../../../../support/fakes/local-bus.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
@@ -34,6 +35,19 @@ test('a request to a forbidden subject fails with DENIED, and other requests kee
   t.true(clock.nowMs() < hangTimeoutMs);
   t.like(await rejectionOf(clock, other), { code: 'TIMEOUT' });
   t.like(await rejectionOf(clock, inbox.request('secret', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked anew');
+});
+
+test('a login that may not reach the manager believes the nodes that a bucket is missing', async (t) => {
+  const { clock, bus, client } = await startFixture();
+  let attempts = 0;
+  bus.filter = ({ subject }) => {
+    if (subject !== managerSubject('test')) return true;
+    attempts++;
+    clock.after(1, () => bus.denySubject(subject));
+    return false;
+  };
+  t.like(await rejectionOf(clock, client.get('none', 'k')), { code: 'NOT_FOUND' });
+  t.is(attempts, 1);
 });
 
 test('every request fails while the inbox subscription is forbidden', async (t) => {

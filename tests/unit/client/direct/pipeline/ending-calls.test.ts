@@ -26,6 +26,7 @@ for (const [name, call] of Object.entries(calls)) {
   test(`${name} sends no operation after an abort`, async (t) => {
     for (const afterMs of [0, 50]) {
       const { clock, cluster, client } = await startFixture();
+      cluster.isManagerSilent = true;
       let received = 0;
       cluster.script = () => {
         received++;
@@ -38,6 +39,7 @@ for (const [name, call] of Object.entries(calls)) {
       control.abort();
       const happened = name === 'a write' && afterMs > 0 ? 'unknown' : 'no';
       t.like(await rejectionOf(clock, ended), { code: 'CLOSED', happened });
+      cluster.isManagerSilent = false;
       await clock.advance(4000);
       t.is(received, before);
       t.is(clock.pendingTimers, 0);
@@ -47,6 +49,7 @@ for (const [name, call] of Object.entries(calls)) {
   test(`${name} leaves no timer after close`, async (t) => {
     const { clock, cluster, client } = await startFixture();
     cluster.script = () => 'lost';
+    cluster.isManagerSilent = true;
     const ended = call(client, {}).catch((error: unknown) => error);
     await clock.advance(65);
     await client.close();
@@ -57,9 +60,11 @@ for (const [name, call] of Object.entries(calls)) {
 }
 
 test('the wait for a bucket ends at the deadline of the call', async (t) => {
-  const { clock, client } = await startFixture();
-  const startMs = clock.nowMs();
+  const { clock, cluster, client } = await startFixture();
   t.like(await rejectionOf(clock, client.get('missing', 'k', { timeoutMs: 50 })), { code: 'NOT_FOUND' });
+  cluster.isManagerSilent = true;
+  const startMs = clock.nowMs();
+  t.like(await rejectionOf(clock, client.get('missing', 'k', { timeoutMs: 50 })), { code: 'NO_LEADER' });
   t.is(clock.nowMs() - startMs, 50);
 });
 

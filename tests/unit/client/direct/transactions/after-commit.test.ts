@@ -86,6 +86,7 @@ test('a write in a batch that is refused after a lost response may have happened
 test('a batch keeps the outcomes of its writes when the client is closed while it looks for a bucket', async (t) => {
   const { clock, cluster, client } = await startFixture();
   cluster.script = ({ requestId, key }) => (key.toString() === 'b' ? refusal(requestId, 'NOT_FOUND') : undefined);
+  cluster.isManagerSilent = true;
   clock.after(50, () => void client.close());
   const outcomes = await clock.until(
     client.putMany('default', [

@@ -1,6 +1,7 @@
 /** Routes each JetStream API request to its handler. */
 
 import { isRingraftError, type RingraftError } from '../../base/index.js';
+import { latestMap } from '../../client/admin/index.js';
 import { flowControlPrefix, flowControlVerb } from '../../protocol/config/index.js';
 import { type BusMessage, overlapsSubject } from '../../protocol/transport/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
@@ -89,7 +90,7 @@ function streamListPageOf(map: ClusterMap, body: RequestBody, limit: number): St
 
 /** As in JetStream, a stream whose state cannot be read now is named in `missing`. */
 async function listStreams(deps: JetStreamHandlerDeps, body: RequestBody): Promise<object> {
-  const { map } = await deps.client.map();
+  const map = await latestMap(deps.client);
   const page = streamListPageOf(map, body, maxStreamsListed);
   const missing: string[] = [];
   const describe = (bucket: MapBucket) =>
@@ -103,7 +104,7 @@ async function listStreams(deps: JetStreamHandlerDeps, body: RequestBody): Promi
 }
 
 async function listStreamNames({ client }: JetStreamHandlerDeps, body: RequestBody): Promise<StreamListPage<string>> {
-  const page = streamListPageOf((await client.map()).map, body, maxNames);
+  const page = streamListPageOf(await latestMap(client), body, maxNames);
   return { ...page, streams: page.streams.map(({ name }) => streamNameOf(name)) };
 }
 
@@ -141,7 +142,7 @@ async function accountInfo(deps: JetStreamHandlerDeps): Promise<object> {
     max_bytes_required: false,
   };
   const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
-  const streams = streamBucketsIn((await deps.client.map()).map).length;
+  const streams = streamBucketsIn(await latestMap(deps.client)).length;
   return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiVersion, total: 0, errors: 0 } };
 }
 
@@ -182,6 +183,8 @@ const handlers: Readonly<Record<string, Handler>> = {
   INFO: accountInfo,
   'CONSUMER.CREATE': ({ consumers, domain }, subjectSuffix, { config }, { replyTo = '' }) =>
     consumers.create(subjectSuffix, config, flowControlPrefix(domain), replyTo),
+  'CONSUMER.DURABLE.CREATE': ({ consumers, domain }, subjectSuffix, { config }, { replyTo = '' }) =>
+    consumers.create(subjectSuffix, config, flowControlPrefix(domain), replyTo, true),
   'CONSUMER.NAMES': consumerNames,
   'CONSUMER.INFO': consumerHandler('INFO'),
   'CONSUMER.DELETE': consumerHandler('DELETE'),

@@ -99,7 +99,9 @@ export function unsupportedReason(bucket: string, config: StreamConfig, replicat
   const subject = subjectOf(bucket, '>');
   const field = unsupportedFields.find((field) => isSet(config[field]));
   if (field !== undefined) return `Ringraft does not support the stream setting ${field}`;
-  if (!isDeepStrictEqual(subjects ?? [subject], [subject])) return `subjects must contain only ${subject}`;
+  // The PHP client asks for keys of one token. A bucket takes those and all others.
+  const isBucketSubject = (only: string): boolean => isDeepStrictEqual(subjects ?? [subject], [only]);
+  if (![subject, subjectOf(bucket, '*')].some(isBucketSubject)) return `subjects must contain only ${subject}`;
   if ((retention ?? 'limits') !== 'limits') return 'retention must be "limits"';
   const limit = ['max_msgs', 'max_consumers'].find((field) => limitOf(config[field]) > 0);
   if (limit !== undefined) return `Ringraft does not support the stream setting ${limit}`;

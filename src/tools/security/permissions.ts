@@ -60,6 +60,10 @@ const ownInbox = (user: UserName): string => `${inboxPrefixOf(user)}.>`;
 const jetStreamApiSubjects = (roots: SubjectRoots, suffixes: readonly string[]): readonly string[] =>
   suffixes.flatMap((suffix) => jetStreamSubjects(roots, suffix));
 
+/** Acknowledgements go to the reply subjects of a consumer's messages, which are the same in every domain. */
+const acknowledgementSubjects = (roots: SubjectRoots, suffix: string): readonly string[] =>
+  jetStreamSubjects(roots, '>').length === 0 ? [] : [`$JS.ACK.${suffix}`];
+
 export const nodePermissions = (roots: SubjectRoots): Permissions => ({
   publish: [
     `_kv.${roots.cluster}.>`,
@@ -74,6 +78,7 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
     '$SRV.>',
     ownInbox('node'),
     ...jetStreamApiSubjects(roots, ['>']),
+    ...acknowledgementSubjects(roots, '>'),
   ],
 });
 
@@ -84,6 +89,7 @@ export const adminPermissions = (roots: SubjectRoots): Permissions => ({
     `${roots.subjectPrefix}.>`,
     '$SRV.>',
     ...jetStreamApiSubjects(roots, ['>']),
+    ...acknowledgementSubjects(roots, '>'),
   ],
   subscribe: [ownInbox('admin'), `${announcementRoot(roots.subjectPrefix)}.>`],
 });
@@ -130,6 +136,7 @@ function jetStreamGrantSubjects({ bucket, keyTokens }: Grant): readonly string[]
       // that names the alternative. If NATS denied them, the client would only time out.
       ...['DELETE', 'PURGE'].map((verb) => `STREAM.${verb}.${stream}`),
       ...subjectAndDescendants(`CONSUMER.CREATE.${stream}`),
+      `CONSUMER.DURABLE.CREATE.${stream}.>`,
       ...consumerSubjects,
     ];
   }
@@ -162,6 +169,12 @@ export const applicationPermissions = ({ name, grants }: Application, roots: Sub
     ...transactionScopes(grants).map((scope) => multiBucketTxnSubject(scope, roots.subjectPrefix)),
     ...discoverySubjects,
     ...new Set(grants.flatMap((grant) => jetStreamApiSubjects(roots, jetStreamGrantSubjects(grant)))),
+    // Only for whole buckets: the subject names no key, and JetStream beside the cluster answers `+NXT` on it with a message.
+    ...new Set(
+      grants.flatMap(({ bucket, keyTokens }) =>
+        keyTokens === undefined ? acknowledgementSubjects(roots, `KV_${bucket}.>`) : [],
+      ),
+    ),
   ],
   subscribe: [
     ownInbox(applicationUser(name)),

@@ -169,7 +169,7 @@ t.test('what is not served is refused by name', async (t) => {
   const refusals: readonly (readonly [object, RegExp, string?])[] = [
     [{ deliver_subject: undefined, priority_groups: ['a'] }, /not support the consumer setting priority_groups/],
     [{ durable_name: 'mine' }, /not support the consumer setting durable_name/],
-    [{ deliver_subject: undefined, ack_policy: 'explicit' }, /ack_policy none/],
+    [{ deliver_subject: undefined, ack_policy: 'some' }, /ack_policy must be/],
     [{ deliver_policy: 'first' }, /deliver_policy must be one of/],
     [{ deliver_policy: 'last' }, /requires an ordered bucket/],
     [{ deliver_subject: 'kv.put.Rooms.a' }, /reserved for the cluster/],

@@ -101,9 +101,26 @@ async function checkPermissions(t: Test, shop: NatsConnection, web: NatsConnecti
   const wider = JSON.stringify({ config: pulling('$KV.carts.>') });
   const response = await web.request('$JS.API.CONSUMER.CREATE.KV_carts.own.$KV.carts.web.>', wider, { timeout });
   t.match(response.json(), { error: { description: /did not match/ } }, 'a wider filter in the body');
-  const acknowledged = JSON.stringify({ config: { ack_policy: 'explicit', deliver_subject: '_INBOX.app.shop.acks' } });
-  const refusal = await shop.request('$JS.API.CONSUMER.CREATE.KV_carts', acknowledged, { timeout });
-  t.match(refusal.string(), /may not subscribe to \$JS\.ACK/, 'acknowledgements that would never arrive');
+
+  const acknowledged = { name: 'acknowledged', ack_policy: 'explicit', inactive_threshold: 600e9 } as const;
+  await (await jetstreamManager(shop, { timeout })).consumers.add('KV_carts', acknowledged);
+  const { reply = '' } = await shop.request('$JS.API.CONSUMER.MSG.NEXT.KV_carts.acknowledged', '', {
+    timeout,
+    noMux: true,
+  });
+  await t.rejects(web.request(reply, '+ACK', { timeout }), denied, "the acknowledgement of another user's message");
+  await t.resolves(shop.request(reply, '+ACK', { timeout }));
+
+  const watcher = shop.subscribe('_INBOX.app.shop.watcher', { max: 1 });
+  const durable = JSON.stringify({
+    stream_name: 'KV_orders',
+    config: { durable_name: 'w', deliver_subject: watcher.getSubject() },
+  });
+  const createDurable = (nats: NatsConnection) =>
+    nats.request('$JS.API.CONSUMER.DURABLE.CREATE.KV_carts.w', durable, { timeout });
+  await t.rejects(createDurable(web), denied, 'a durable consumer, whose subject has no filter');
+  await createDurable(shop);
+  t.match(await collect(watcher), [{ subject: '$KV.carts.office.a' }], 'the bucket of the subject, not of the body');
 
   const ofShop = { name: 'shops', ack_policy: 'none', inactive_threshold: 600e9 } as const;
   await (await jetstreamManager(shop, { timeout })).consumers.add('KV_carts', ofShop);

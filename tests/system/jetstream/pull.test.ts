@@ -143,6 +143,87 @@ async function transcriptOf({ manager }: ComparedServer, nats: NatsConnection): 
   return seen;
 }
 
+/** The requests with which basis-company/nats (PHP) and gnat (Elixir) create, list and watch a bucket. */
+async function transcriptOfPhpAndElixir(nats: NatsConnection): Promise<Record<string, unknown>> {
+  type Response = { name: string; num_ack_pending: number; config?: object; error?: object };
+  const call = async (subject: string, body: object, reply = createInbox()) =>
+    (await nats.request(`$JS.API.${subject}`, JSON.stringify(body), { timeout, noMux: true, reply })).json<Response>();
+  const create = (subject: string, config: object, reply?: string) =>
+    call(`CONSUMER.${subject}`, { stream_name: 'KV_users', config: { deliver_policy: 'all', ...config } }, reply);
+  const { pull } = consumersOf(nats, 'users');
+  const acknowledge = (line = '', text = '+ACK') =>
+    nats.request(line.split(' ')[1]?.replace('time', '1') ?? '', text, { timeout });
+  const seen: Record<string, unknown> = {};
+  const stream = { name: 'KV_users', subjects: ['$KV.users.*'], max_msgs_per_subject: 1, discard: 'new' };
+  seen.created = [
+    (await call('STREAM.CREATE.KV_users', stream)).error,
+    (await call('STREAM.CREATE.KV_users', stream)).error,
+  ];
+  for (const key of ['a', 'b', 'c']) await nats.request(`$KV.users.${key}`, key, { timeout });
+
+  await create(
+    'CREATE.KV_users.php',
+    { name: 'php', ack_policy: 'explicit', inactive_threshold: timeout * ms },
+    '_REQS.client.1',
+  );
+  const pullAsPhp = async (body: object) => (await pull('php', { batch: 1, ...body }, 1, 'handler.client'))[0];
+  const listed = [await pullAsPhp({}), await pullAsPhp({}), await pullAsPhp({})];
+  for (const line of [listed[0], listed[2]]) await acknowledge(line);
+  seen.php = [...listed, await pullAsPhp({ expires: 100 * ms })];
+  seen.unacknowledged = (await call('CONSUMER.INFO.KV_users.php', {})).num_ack_pending;
+  await acknowledge(listed[1], '-NAK');
+  // The number of pending messages of a redelivery differs between versions of nats-server.
+  seen.redelivered = (await pullAsPhp({}))?.split('.time.')[0];
+
+  const pager = { name: 'pager', ack_policy: 'all', max_ack_pending: 2, inactive_threshold: timeout * ms };
+  await create('CREATE.KV_users.pager', pager);
+  const page = await pull('pager', { batch: 2, no_wait: true }, 2);
+  await acknowledge(page[1]);
+  seen.elixir = [
+    page,
+    await pull('pager', { batch: 2, no_wait: true }),
+    await pull('pager', { batch: 2, no_wait: true }),
+  ];
+
+  const watcher = nats.subscribe(createInbox(), { max: 4 });
+  const durable = {
+    durable_name: 'watcher',
+    deliver_subject: watcher.getSubject(),
+    ack_policy: 'none',
+    max_deliver: 1,
+  };
+  seen.watcher = (await create('DURABLE.CREATE.KV_users.watcher', { ...durable, max_ack_pending: -1 })).name;
+  await nats.request('$KV.users.d', 'd', { timeout });
+  seen.watched = (await collect(watcher)).map(({ subject }) => subject);
+  seen.unwatched = (await call('CONSUMER.DELETE.KV_users.watcher', {})).error;
+  return seen;
+}
+
+t.test('the requests of the PHP and Elixir clients get the answers of JetStream', async (t) => {
+  const [expected, actual] = await Promise.all([transcriptOfPhpAndElixir(toReal), transcriptOfPhpAndElixir(old)]);
+  t.match(expected, { php: [/ a$/, / b$/, / c$/, /^408/], unacknowledged: 1, watcher: 'watcher' });
+  for (const step in expected) t.strictSame(actual[step], expected[step], step);
+});
+
+t.test(
+  'only the watch of the Elixir client may be durable, and only the PHP client may pull to its inbox',
+  async (t) => {
+    const errorOf = async (rest: string, config: object) => {
+      const body = JSON.stringify({ config: { durable_name: 'd', deliver_subject: createInbox(), ...config } });
+      const response = await old.request(`$JS.API.CONSUMER.DURABLE.CREATE.KV_ordered${rest}`, body, { timeout });
+      return response.json<{ error?: { err_code: number } }>().error?.err_code;
+    };
+    t.equal(await errorOf('.d', { ack_policy: 'explicit' }), 10012);
+    t.equal(await errorOf('.d', { deliver_subject: undefined }), 10012);
+    t.equal(await errorOf('.d', { durable_name: undefined }), 10003);
+    t.equal(await errorOf('.d', { filter_subject: '$KV.sharded.>' }), 10003);
+    for (const rest of ['', '.other', '.d.more']) t.equal(await errorOf(rest, {}), 10003, rest);
+    const { create, pull } = consumersOf(old, 'ordered');
+    await create('private');
+    t.match(await pull('private', { batch: 1 }, 1, 'handler.client'), [/^400 /]);
+  },
+);
+
 t.test('bare pull requests get the messages and statuses that JetStream sends', async (t) => {
   const [expected, actual] = await Promise.all([transcriptOf(real, toReal), transcriptOf(ours, old)]);
   t.match(expected.bytesOfTwo, [/ v5$/, / v6$/, /^409 Message Size Exceeds MaxBytes/]);

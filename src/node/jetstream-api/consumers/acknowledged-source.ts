@@ -1,6 +1,6 @@
 /**
- * The entries of a push consumer whose client acknowledges them. No key-value call needs that, but it is the default of
- * some clients when a program subscribes to the subjects of a bucket. The client publishes to a message's reply subject.
+ * The entries of a consumer whose client acknowledges them, by publishing to a message's reply subject. The PHP and Elixir
+ * clients list a bucket that way, and it is the default of others when a program subscribes to the subjects of a bucket.
  *
  * Invariants:
  * 1. A delivered entry is returned again after the wait, until it is acknowledged or has had all its deliveries.
@@ -99,8 +99,18 @@ export class AcknowledgedSource implements ConsumerSource {
     await this.source.open();
   }
 
-  hasMore(): Promise<boolean> {
-    return this.queue.length > 0 ? Promise.resolve(true) : this.source.hasMore();
+  async hasMore(): Promise<boolean> {
+    // A page may arrive while the source is asked, which then no longer counts it.
+    return this.hasUndelivered || (await this.source.hasMore()) || this.hasUndelivered;
+  }
+
+  /** Whether an entry that has left the source waits for its first delivery, or is due for another. */
+  private get hasUndelivered(): boolean {
+    if (this.queue.length > 0 || this.pendingFetch?.isDone) return true;
+    const nowMs = this.deps.clock.nowMs();
+    return [...this.unacknowledged.values()].some(
+      ({ dueMs, deliveries }) => dueMs <= nowMs && deliveries < this.settings.maxDeliveries,
+    );
   }
 
   async next(): Promise<readonly ConsumerEntry[] | undefined> {

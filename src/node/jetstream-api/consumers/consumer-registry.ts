@@ -7,6 +7,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { isRingraftError, type NodeId, pause, RingraftError } from '../../../base/index.js';
+import { hasBucket, latestMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import type { BusRuntime, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
 import { Inbox } from '../../../protocol/transport/index.js';
@@ -127,7 +128,8 @@ export class ConsumerRegistry {
     const { client, cluster } = this.deps;
     const name = bucketNameOfStream(stream);
     if (name === undefined) return streamNotFound;
-    const [{ map }] = await Promise.all([client.map(), client.bucketNamed(name)]);
+    const map = await latestMap(client, hasBucket(name));
+    if (!hasBucket(name)(map)) return streamNotFound;
     const nodes = map.nodes.filter(({ condition }) => condition !== 'down');
     const lists = await Promise.all(nodes.map(({ id }) => fetchNamesFrom(this.inbox, cluster, id, name)));
     return [...new Set(lists.flat())].sort();
@@ -150,13 +152,14 @@ export class ConsumerRegistry {
 
   /**
    * `subjectSuffix` is `<stream>[.<name>[.<filter>]]`, and `flowControlPrefix` the prefix of the client's answers to flow control.
-   * Rejects with a RingraftError if the store refuses the listing.
+   * `isDurable`: the request came on `CONSUMER.DURABLE.CREATE`. Rejects with a RingraftError if the store refuses the listing.
    */
   async create(
     subjectSuffix: string,
     config: unknown,
     flowControlPrefix: string,
     replyTo: string,
+    isDurable = false,
   ): Promise<object | JetStreamRefusal> {
     const { bus, client, canReplyTo } = this.deps;
     const [stream = '', name, ...filter] = subjectSuffix.split('.');
@@ -165,7 +168,7 @@ export class ConsumerRegistry {
     const leafLink = this.leafLink;
     if (leafLink === undefined) return noLeafLinkRefusal(bucketName);
     const { leaf } = leafLink;
-    const subjectFields = { name, replyTo, filter: filter.length === 0 ? undefined : filter.join('.') };
+    const subjectFields = { name, replyTo, isDurable, filter: filter.length === 0 ? undefined : filter.join('.') };
     const settings = parseConsumerSettings(bucketName, subjectFields, config, randomBytes(8).toString('hex'));
     if ('error' in settings) return settings;
     if (settings.type === 'push' && !canReplyTo(settings.deliverSubject))
@@ -173,13 +176,8 @@ export class ConsumerRegistry {
     const configBytes = Buffer.byteLength(JSON.stringify(settings.config));
     if (configBytes + infoBytesWithoutConfig > bus.maxPayloadBytes)
       return badRequest(`the consumer config is too large for a response of ${bus.maxPayloadBytes} bytes`);
-    const bucket = await client.bucketNamed(bucketName);
-    if (bucket.merging !== undefined) return leaderlessRefusal('CONSUMER.CREATE', bucket);
-    if (settings.seek !== undefined && !isOrdered(bucket) && !(settings.seek === 'last' && settings.filter.isOneKey))
-      return unsupported(
-        'CONSUMER.CREATE',
-        'deliver_policy by_start_time, or deliver_policy last for several keys, requires an ordered bucket',
-      );
+    const refusal = await withBucket(client, bucketName, async (bucket) => bucketKindRefusal(bucket, settings));
+    if (refusal !== undefined) return refusal;
     await this.waitUntilDeliverable(leaf, () => isInboxHidden(leaf, settings, replyTo));
     if (this.registered.size + this.openingCount >= maxConsumers && !this.endOldestConsumer('isIdle')) {
       throw new RingraftError(
@@ -262,8 +260,8 @@ export class ConsumerRegistry {
     const subject = consumerSubject(cluster, bucket, settings.name);
     // A client that repeats its request replaces the first consumer.
     this.registered.get(subject)?.consumer.end('deleted');
-    // That one may be on another node, and would get the pull requests too. This node subscribes only afterwards.
-    if (settings.type === 'pull') bus.publish('client', subject, Buffer.from('DELETE'));
+    // That one may be on another node, and would get the pull requests too, or deliver twice. This node subscribes only afterwards.
+    if (settings.type === 'pull' || settings.hasDurableName) bus.publish('client', subject, Buffer.from('DELETE'));
     const deps = { ...this.deps, ...leafLink, waitingSlots: this.waitingSlots, onEnd: () => this.remove(subject) };
     const consumer =
       settings.type === 'pull'
@@ -386,6 +384,15 @@ export class ConsumerRegistry {
     this.namesSubscription?.unsubscribe();
     this.inbox.close();
   }
+}
+
+function bucketKindRefusal(bucket: MapBucket, { seek, filter }: ConsumerSettings): JetStreamRefusal | undefined {
+  if (bucket.merging !== undefined) return leaderlessRefusal('CONSUMER.CREATE', bucket);
+  if (seek === undefined || isOrdered(bucket) || (seek === 'last' && filter.isOneKey)) return undefined;
+  return unsupported(
+    'CONSUMER.CREATE',
+    'deliver_policy by_start_time, or deliver_policy last for several keys, requires an ordered bucket',
+  );
 }
 
 const hiddenClientMessage =

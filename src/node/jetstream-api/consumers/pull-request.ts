@@ -61,9 +61,9 @@ function parse(text: string): PullRequest | MessageStatus {
 
 /** Returns the status of a refusal, with nats-server's text where it has one. */
 export function parsePullRequest(replyTo: string, text: string, settings: PullSettings): PullRequest | MessageStatus {
-  const { inboxPrefix, maxBatch, maxExpiresMs, maxRequestBytes } = settings;
+  const { inboxPrefixes, maxBatch, maxExpiresMs, maxRequestBytes } = settings;
   if (!isLiteralSubject(replyTo)) return badPullStatus('the reply subject is too long or has wildcards');
-  if (!replyTo.startsWith(inboxPrefix))
+  if (!inboxPrefixes.some((prefix) => replyTo.startsWith(prefix)))
     return badPullStatus('the reply subject must have the inbox prefix that the consumer was created with');
   const request = parse(text);
   if ('code' in request) return request;

@@ -5,6 +5,8 @@
  * Invariants:
  * 1. A request ends with its last message, with a status that says what is left of it, or with its subscriber.
  * 2. A request that does not wait ends early only if a read that began after its arrival found nothing more, or failed.
+ * 3. A short request does not expire empty while entries are pending and being read. The PHP client would take that for the
+ *    end of the bucket, because JetStream has its messages at hand.
  */
 import { isRingraftError, type Timer } from '../../../base/index.js';
 import { formatHeaders, type MessageStatus } from '../../../protocol/transport/index.js';
@@ -43,6 +45,8 @@ type WaitingPull = Pick<PullRequest, 'heartbeatMs' | 'isNoWait'> & {
 
 /** A timer cannot wait arbitrarily long. */
 const maxTimerMs = 3_600_000;
+/** How often an overdue request checks whether it still waits for pending entries. */
+const overdueCheckMs = 20;
 
 /**
  * Some clients subscribe once with a wildcard, and give each request its own last token. From 2.10 on, nats-server has one
@@ -171,15 +175,21 @@ export class PullConsumer extends Consumer {
   }
 
   /** Expires the request, or sends its heartbeats. */
-  private scheduleTick(request: WaitingPull): void {
+  private scheduleTick(request: WaitingPull, minDelayMs = 1): void {
     const { clock } = this.deps;
-    const expiresAtMs = (): number =>
-      Math.min(request.expiresAtMs, request.hasSubscriber ? Infinity : request.arrivedMs + clientGraceMs);
+    const graceEndsAtMs = request.arrivedMs + clientGraceMs;
+    const expiresAtMs = (): number => Math.min(request.expiresAtMs, request.hasSubscriber ? Infinity : graceEndsAtMs);
+    const awaitsPendingEntry = (): boolean =>
+      !request.hasReceivedMessages &&
+      this.pending > 0 &&
+      this.acks?.blockedSinceMs === undefined &&
+      clock.nowMs() < graceEndsAtMs;
     const nextHeartbeatMs = (): number => request.lastSentMs + request.heartbeatMs;
-    const afterMs = Math.max(1, Math.min(expiresAtMs(), nextHeartbeatMs()) - clock.nowMs());
+    const afterMs = Math.max(minDelayMs, Math.min(expiresAtMs(), nextHeartbeatMs()) - clock.nowMs());
     request.timer = clock.after(Math.min(afterMs, maxTimerMs), () => {
       if (clock.nowMs() >= expiresAtMs()) {
-        this.closeRequest(request, timeoutStatusOf(request));
+        if (awaitsPendingEntry()) this.scheduleTick(request, overdueCheckMs);
+        else this.closeRequest(request, timeoutStatusOf(request));
         return;
       }
       if (clock.nowMs() >= nextHeartbeatMs()) this.sendStatus(request, this.heartbeatMessage());
@@ -229,7 +239,7 @@ export class PullConsumer extends Consumer {
       return;
     }
     if (!this.deliver(request.replyTo, message)) return;
-    this.endOnReaderReconnect(request.replyTo);
+    if (this.acks === undefined) this.endOnReaderReconnect(request.replyTo);
     request.messagesLeft--;
     request.bytesLeft -= bytes;
     request.hasReceivedMessages = true;
@@ -245,7 +255,7 @@ export class PullConsumer extends Consumer {
 
   /**
    * A client notices lost messages only by the next one, which may never come. So the consumer ends if the last
-   * reader's subscription returns, as it does after a reconnect.
+   * reader's subscription returns, as it does after a reconnect. With acknowledgements, lost messages are repeated instead.
    */
   private endOnReaderReconnect(replyTo: string): void {
     if (this.lastReader?.replyTo === replyTo) return;

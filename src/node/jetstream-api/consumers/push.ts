@@ -190,8 +190,14 @@ export class PushConsumer extends Consumer {
   }
 
   protected onEnded(endReason: ConsumerEndReason): void {
-    // A client that acknowledges replaces no consumer by itself, and would take a repeated message for a redelivery.
-    const canRestart = this.acks === undefined;
+    const { hasDurableName, name } = this.pushSettings;
+    // A client that acknowledges or names a durable consumer replaces none by itself, and would take a repeated message for a redelivery.
+    const canRestart = this.acks === undefined && !hasDurableName;
+    if (endReason === 'lost' && hasDurableName)
+      this.deps.logger.warn(
+        { stream: this.stream, consumer: name },
+        'a JetStream consumer with a durable name has ended: its client may not notice, and must start its watch again',
+      );
     if (endReason === 'bucketRemoved' || (endReason === 'lost' && !canRestart)) this.send(consumerDeleted);
     // Clients that ignore that status learn of the removal when they fail to create their next consumer.
     if (endReason !== 'deleted' && canRestart) this.triggerClientRestart();

@@ -1,4 +1,4 @@
-/** Validates the request that creates a consumer. Only ephemeral consumers are served. */
+/** Validates the request that creates a consumer. Every consumer is ephemeral, even one with a durable name. */
 import { combineFilters, inboxRootOf, type KeyFilter, validateSubjectSuffix } from '../../../protocol/wire/index.js';
 import { withLevels } from '../api-level.js';
 import {
@@ -37,7 +37,6 @@ export type ConsumerSettings = {
   readonly seek?: 'last' | { readonly timeMs: number };
   readonly filter: KeyFilter;
   readonly isHeadersOnly: boolean;
-  /** Only a push consumer can have them. */
   readonly acks?: AckSettings;
   /** How long the consumer is kept without a subscriber or a pull request. */
   readonly inactiveMs: number;
@@ -49,6 +48,8 @@ export type PushSettings = ConsumerSettings & {
   readonly type: 'push';
   readonly deliverSubject: string;
   readonly hasFlowControl: boolean;
+  /** Its client counts on the server to keep it, and so never replaces it. */
+  readonly hasDurableName: boolean;
   /** 0: no heartbeats. */
   readonly heartbeatMs: number;
 };
@@ -56,10 +57,10 @@ export type PushSettings = ConsumerSettings & {
 export type PullSettings = ConsumerSettings & {
   readonly type: 'pull';
   /**
-   * The prefix of all subjects that it delivers to. A pull request names no filter, so NATS cannot hold a user to its keys.
+   * The prefixes of all subjects that it delivers to. A pull request names no filter, so NATS cannot hold a user to its keys.
    * But it lets only the user that created the consumer subscribe here.
    */
-  readonly inboxPrefix: string;
+  readonly inboxPrefixes: readonly string[];
   readonly maxWaiting: number;
   /** The limits of one request. Infinity if there is none. */
   readonly maxBatch: number;
@@ -72,6 +73,8 @@ export type CreateSubjectFields = {
   readonly name: string | undefined;
   readonly filter: string | undefined;
   readonly replyTo: string;
+  /** The subject is `CONSUMER.DURABLE.CREATE`. */
+  readonly isDurable?: boolean;
 };
 
 /** The fields of nats-server's `ConsumerConfig` that are set, with their types checked. */
@@ -177,12 +180,29 @@ function parseConfig(rawConfig: object): { readonly config: Config } | JetStream
   return { config };
 }
 
+/**
+ * The Elixir client gives the consumer of a watch a durable name, and deletes it afterwards. No other durable consumer is
+ * served: one that is acknowledged or pulled is meant to keep its position, which ends with its node.
+ */
+function durableRefusal(
+  config: Config,
+  { name, filter, isDurable }: CreateSubjectFields,
+): JetStreamRefusal | undefined {
+  if (config.durable_name === undefined && !isDurable) return undefined;
+  if (!isDurable || !config.deliver_subject || config.ack_policy !== 'none')
+    return unsupportedCreateRefusal(
+      'Ringraft does not support the consumer setting durable_name, except on CONSUMER.DURABLE.CREATE with a deliver_subject and ack_policy none',
+    );
+  const isNamedBySubject = name !== undefined && config.durable_name === name && filter === undefined;
+  return isNamedBySubject
+    ? undefined
+    : badRequest('the subject must end with the stream and the durable_name of config');
+}
+
 function unsupportedReason(config: Config): string | undefined {
-  const unsupportedFields = ['durable_name', 'deliver_group', 'rate_limit_bps', 'pause_until', 'priority_groups'];
+  const unsupportedFields = ['deliver_group', 'rate_limit_bps', 'pause_until', 'priority_groups'];
   const setting = unsupportedFields.find((name) => config[name]);
   if (setting !== undefined) return `Ringraft does not support the consumer setting ${setting}`;
-  if (config.ack_policy !== 'none' && !config.deliver_subject)
-    return 'a pull consumer of a Ringraft bucket requires ack_policy none';
   if (!['none', 'all', 'explicit'].includes(config.ack_policy as string))
     return 'ack_policy must be none, all or explicit';
   if (config.replay_policy !== 'instant') return 'a consumer of a Ringraft bucket requires replay_policy instant';
@@ -253,7 +273,17 @@ function pushSettingsOf(commonSettings: ConsumerSettings, config: Config): PushS
     heartbeatMs,
     inactiveMs,
     hasFlowControl: config.flow_control === true,
+    hasDurableName: config.durable_name !== undefined,
   };
+}
+
+/**
+ * The PHP client has fixed inboxes: `_REQS.` for responses and `handler.` for what it pulls. A user that may use this client
+ * must be able to subscribe to both.
+ */
+function inboxPrefixesOf(replyTo: string): readonly string[] {
+  const inboxRoot = inboxRootOf(replyTo);
+  return inboxRoot.startsWith('_REQS.') ? [inboxRoot, 'handler.'] : [inboxRoot];
 }
 
 function pullSettingsOf(
@@ -268,15 +298,17 @@ function pullSettingsOf(
   );
   if (nonIntegerField !== undefined) return badRequest(`${nonIntegerField} must be an integer`);
   const maxWaiting = Number(config.max_waiting) || defaultMaxWaiting;
+  const settingsWithAcks = withAcks(commonSettings, config);
+  if ('error' in settingsWithAcks) return settingsWithAcks;
   return {
-    ...commonSettings,
+    ...settingsWithAcks,
     type: 'pull',
-    inboxPrefix: inboxRootOf(replyTo),
+    inboxPrefixes: inboxPrefixesOf(replyTo),
     maxWaiting,
     maxBatch: Number(config.max_batch) || Infinity,
     maxExpiresMs: nanosToMs(config.max_expires) || Infinity,
     maxRequestBytes: Number(config.max_bytes) || Infinity,
-    config: { ...commonSettings.config, max_waiting: maxWaiting },
+    config: { ...settingsWithAcks.config, max_waiting: maxWaiting },
   };
 }
 
@@ -291,6 +323,8 @@ export function parseConsumerSettings(
   const parsed = parseConfig(rawConfig);
   if ('error' in parsed) return parsed;
   const { config } = parsed;
+  const refusal = durableRefusal(config, subjectFields);
+  if (refusal !== undefined) return refusal;
   const reason = unsupportedReason(config);
   if (reason !== undefined) return unsupportedCreateRefusal(reason);
   // A user that is limited to some keys is held to the filter in the subject.

@@ -12,7 +12,12 @@ function start(config: object, budget = new ConsumerMemoryBudget(1_000_000, () =
   const given = { deliver_subject: 'to', ack_policy: 'explicit', ...config };
   const { acks } = parseConsumerSettings('b', named, given, 'c') as Required<PushSettings>;
   const pages = [[1, 2, 3].map((revision) => ({ op: 'put', key: 'k', revision, value: Buffer.alloc(1000) }))];
-  const inner = { open: async () => {}, next: async () => pages.pop() ?? new Promise(() => {}), close: () => {} };
+  const inner = {
+    open: async () => {},
+    next: async () => pages.pop() ?? new Promise(() => {}),
+    hasMore: async () => false,
+    close: () => {},
+  };
   let handle = (_: object): void => {};
   const subscribe = (_lane: string, _subject: string, handler: typeof handle) => {
     handle = handler;
@@ -38,6 +43,18 @@ test('an entry is repeated after each backoff, and its last delivery frees its p
   const { source, deliver } = start({ backoff: [1e9, 5e9], max_deliver: 3, max_ack_pending: 2 });
   await source.open();
   for (const expected of ['1,2 at 0', '1,2 at 1', '1,2 at 6', '3 at 11']) t.is(await deliver(), expected);
+});
+
+test('an entry that is due again counts for a pull request that does not wait', async (t) => {
+  const { source, deliver, respond } = start({ max_deliver: 2 });
+  await source.open();
+  await deliver();
+  t.false(await source.hasMore());
+  respond(2, '-NAK');
+  t.true(await source.hasMore());
+  t.is(await deliver(), '2 at 0');
+  respond(4, '-NAK');
+  t.false(await source.hasMore(), 'it has had all its deliveries');
 });
 
 test('an acknowledgement may be cumulative, late, or ask for a delay', async (t) => {

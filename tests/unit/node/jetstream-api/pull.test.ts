@@ -1,6 +1,9 @@
 /** Goal: a pull consumer reads only what its client asks for and its server takes, and few requests can wait. */
 import test from '#ava';
+import { pause } from '../../../../src/base/index.js';
 import { ConsumerRegistry } from '../../../../src/node/jetstream-api/consumers/consumer-registry.js';
+import { PullConsumer } from '../../../../src/node/jetstream-api/consumers/pull.js';
+import { type PullSettings, parseConsumerSettings } from '../../../../src/node/jetstream-api/consumers/settings.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -90,6 +93,33 @@ test('a consumer whose client has stopped gives its page to one that needs the s
   t.deepEqual([seen.values, live.has('stopped')], [1, true]);
   await clock.advance(2000);
   t.deepEqual([seen.values, live.has('stopped')], [2, false]);
+});
+
+test('a short request outlasts the read of an entry that is pending, and expires if none is', async (t) => {
+  const clock = new VirtualClock();
+  const statuses: (number | undefined)[] = [];
+  const leaf = {
+    hasSubscriber: () => true,
+    publish: (_subject: string, _payload: Buffer, { status }: { status?: { code: number } }) =>
+      statuses.push(status?.code),
+  };
+  const source = {
+    pending: 1,
+    async next() {
+      await pause(clock, source.pending > 0 ? 500 : 60_000);
+      source.pending = 0;
+      return [{ op: 'put', key: 'k', revision: 1, value: Buffer.from('v'), valueBytes: 1 }];
+    },
+  };
+  const settings = parseConsumerSettings('b', { name: 'c', filter: undefined, replyTo: '_INBOX.a' }, {}, 'c');
+  const deps = { clock, leaf, interest: { listen: () => () => {} }, waitingSlots: { free: 1 } };
+  const consumer = new PullConsumer(deps as never, 'b', settings as PullSettings, source as never);
+  consumer.start();
+  for (const waitMs of [600, 100]) {
+    consumer.acceptPullRequest('_INBOX.b', '{"batch":1,"expires":100000000}');
+    await clock.advance(waitMs);
+  }
+  t.deepEqual(statuses, [undefined, 408]);
 });
 
 test('512 requests wait at a consumer by default, and 16,384 at a node', async (t) => {

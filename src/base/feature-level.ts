@@ -162,6 +162,8 @@ export const featureLevels = {
   versionTraits: 16,
   /** A bucket notes that a JetStream client has declared all its settings, and the manager checks the origin of a moved one. */
   declaredBuckets: 16,
+  /** The map lists the former replicas of a moved shard, and leaderless quorums must hold among them too. */
+  jointQuorums: 17,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

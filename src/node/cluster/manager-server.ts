@@ -47,6 +47,7 @@ import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js
 import type { ChangeDraft } from './map/map-keeper.js';
 import { validateMapSize } from './map/map-size.js';
 import type { NodeWatch } from './node-watch.js';
+import type { FindHandedOff } from './placement/handoffs.js';
 import { placementView } from './placement/placement-view.js';
 import { holdsNoReplicas } from './placement/planning.js';
 import { checkNoMirror, splitShard } from './placement/splits.js';
@@ -170,7 +171,8 @@ export class ManagerServer {
         ownMap: () => host.localMap.current,
       };
       const requestStatus = (node: NodeId, shardId: ShardId): void => this.statusRequests.request(node, shardId);
-      const deps = { clock, logger, nodeWatch, raftView: host, bus, onFatal, requestStatus };
+      const findHandedOff: FindHandedOff = async (...args) => (await host.handoffSurvey?.findHandedOff(...args)) ?? [];
+      const deps = { clock, logger, nodeWatch, raftView: host, bus, onFatal, requestStatus, findHandedOff };
       const manager = await Manager.start(deps, keeperDeps, () => this.awaitFoundingMap(term));
       if (this.stopped || this.term !== term) {
         manager.stop();

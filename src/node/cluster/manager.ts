@@ -27,10 +27,11 @@ import { isMissingIdentities } from './map/identities.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperDeps, maxShardsPerChange } from './map/map-keeper.js';
 import { validateMapSize } from './map/map-size.js';
 import type { NodeWatch } from './node-watch.js';
+import { draftFinishedHandoffs, type FindHandedOff, shardsAwaitingHandoff } from './placement/handoffs.js';
 import { MoveQueue } from './placement/move-queue.js';
 import { MoveTargets } from './placement/move-targets.js';
 import { MoveWatch, type MoveWatchDeps } from './placement/move-watch.js';
-import { holdsNoReplicas, replicaNodesOf, withMoveFinished } from './placement/planning.js';
+import { hasLeaderlessBuckets, holdsNoReplicas, replicaNodesOf, withMoveFinished } from './placement/planning.js';
 import { AutoSplitter, draftFinishedSplits, draftGrowthSplits } from './placement/splits.js';
 import { ShardLoads } from './shard-loads.js';
 
@@ -43,6 +44,7 @@ export type ManagerDeps = Pick<Runtime, 'clock' | 'logger'> & {
   readonly raftView: RaftLivenessView;
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly requestStatus: MoveWatchDeps['requestStatus'];
+  readonly findHandedOff: FindHandedOff;
   /** Called for an error that no later term can repair. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 };
@@ -57,6 +59,8 @@ export class Manager {
   private readonly leaderBalancer: LeaderLoadBalancer;
   private readonly leaderMode: LeaderModeController;
   private lastSpreadKey = '';
+  /** The shards whose joint quorums the next step ends. */
+  private handedOffShards: readonly MapShard[] = [];
   private timer: Timer | undefined;
   private isStepping = false;
   /** `wake` was called since the current step began. */
@@ -115,7 +119,8 @@ export class Manager {
   private scheduleStep(): void {
     this.timer?.cancel();
     if (this.stopped) return;
-    const afterMs = this.isWoken ? 0 : this.isIdle ? idleStepMs : stepIntervalMs;
+    const isWaiting = !this.isIdle || shardsAwaitingHandoff(this.map).length > 0;
+    const afterMs = this.isWoken ? 0 : isWaiting ? stepIntervalMs : idleStepMs;
     this.timer = this.deps.clock.after(afterMs, () => {
       this.isStepping = true;
       this.isWoken = false;
@@ -165,12 +170,28 @@ export class Manager {
     if (isMissingIdentities(this.map)) await this.mapKeeper.change(draftMissingIdentities);
     await this.mapKeeper.change((map) => this.draftNodeConditions(map));
     await this.mapKeeper.change((map) => this.draftFinishedMoves(map));
+    if (shardsAwaitingHandoff(this.map).length > 0) await this.finishHandoffs();
     await this.mapKeeper.change((map) => this.draftDrainedNodes(map));
     if (this.mayHaveSplits) await this.splitShards();
     await this.mapKeeper.change((map) => this.draftNewMoves(map));
     await this.mapKeeper.change((map) => this.draftLeaderMode(map) ?? this.draftLeaderSpread(map));
     if (!this.isIdle) this.leaderBalancer.discardSamples();
     if (this.leaderBalancer.isSampleDue) await this.mapKeeper.change((map) => this.leaderBalancer.draftChange(map));
+  }
+
+  /** The nodes are asked in the background, so that one which does not respond delays no other step. */
+  private async finishHandoffs(): Promise<void> {
+    await this.mapKeeper.change((map) => {
+      const shards = hasLeaderlessBuckets(map) ? this.handedOffShards : shardsAwaitingHandoff(map);
+      this.handedOffShards = shards.slice(maxShardsPerChange);
+      return draftFinishedHandoffs(map, shards.slice(0, maxShardsPerChange));
+    });
+    const { map, deps } = this;
+    deps.findHandedOff(map, shardsAwaitingHandoff(map), this.moveQueue.lostNodes(map, 0)).then((shards) => {
+      if (shards.length === 0) return;
+      this.handedOffShards = shards;
+      this.wake();
+    }, deps.onFatal);
   }
 
   private get mayHaveSplits(): boolean {

@@ -23,6 +23,7 @@ import type { Wal } from '../../storage/wal/index.js';
 import { CausalStability } from './anti-entropy/causal-stability.js';
 import { ClockExchange } from './anti-entropy/clock-exchange.js';
 import { HandoffBacklog } from './anti-entropy/handoff-backlog.js';
+import { HandoffSurvey } from './anti-entropy/handoff-survey.js';
 import { ReplicaMaintenance } from './anti-entropy/maintenance.js';
 import { ScrubScheduler } from './anti-entropy/scrub-scheduler.js';
 import { SharedTombstoneCollector } from './anti-entropy/shared-tombstone-collector.js';
@@ -42,6 +43,7 @@ import { ClockPoll } from './nodes/clock-poll.js';
 import type { ClusterTime } from './nodes/cluster-time.js';
 import { HybridClock } from './nodes/hybrid-clock.js';
 import { LeaderlessPeers } from './nodes/peers.js';
+import { PlacementFence } from './nodes/placement-fence.js';
 import { PreferenceList } from './nodes/preference-list.js';
 import { Journal } from './replicas/journal.js';
 import { ReplicaSet } from './replicas/replica-set.js';
@@ -106,7 +108,8 @@ const maxAttemptWaitMs = 3200;
 function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions) {
   const { clock, bus, localMap } = deps;
   const layout = new LeaderlessLayout(localMap);
-  const preferenceList = new PreferenceList(layout, options.nodeId, clock);
+  const fence = new PlacementFence(deps, options.nodeId);
+  const preferenceList = new PreferenceList(layout, options.nodeId, clock, fence);
   const journal = new Journal(deps);
   const localReplicas = new ReplicaSet({
     ...deps,
@@ -121,6 +124,7 @@ function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions
     bus,
     clock,
     layout,
+    fence,
     ...options,
     sendsParts: () => preferenceList.supports('largeValues'),
   });
@@ -135,6 +139,7 @@ function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions
     ...deps,
     localMap: layout,
     layout,
+    fence,
     onFatal,
     journal,
     localReplicas,
@@ -177,7 +182,8 @@ function buildAntiEntropy(
   const handoffBacklog = new HandoffBacklog(commonDeps);
   const maintenance = new ReplicaMaintenance({ ...commonDeps, handoffBacklog, map: () => layout.current });
   const repairTasks = [syncClient, maintenance, scrubScheduler, tombstoneCollector, siteTombstones];
-  return { exchange: clockExchange, handoffBacklog, scrubScheduler, siteTombstones, repairTasks };
+  const handoffSurvey = new HandoffSurvey({ ...commonDeps, stability });
+  return { exchange: clockExchange, handoffBacklog, handoffSurvey, scrubScheduler, siteTombstones, repairTasks };
 }
 
 export class LeaderlessService {
@@ -185,10 +191,12 @@ export class LeaderlessService {
   private readonly preferenceList: PreferenceList;
   private readonly layout: LeaderlessLayout;
   private readonly replicaSplitter: ReplicaSplitter;
+  private readonly fence: PlacementFence;
   private readonly scans: SplitScans;
   readonly clockPoll: ClockPoll;
   readonly localReplicas: ReplicaSet;
   readonly scrubScheduler: ScrubScheduler;
+  readonly handoffSurvey: HandoffSurvey;
   readonly watchedReplicas: WatchedReplicas;
   /** Reads whole buckets for backups. */
   readonly backupReader: BackupReader;
@@ -208,7 +216,7 @@ export class LeaderlessService {
   ) {
     const { clock, store } = deps;
     const commonDeps = buildCommonDeps(deps, options);
-    const { layout, preferenceList, journal, localReplicas, peers, clockPoll } = commonDeps;
+    const { layout, fence, preferenceList, journal, localReplicas, peers, clockPoll } = commonDeps;
     const largeObjectAdmission = new LargeObjectAdmission({
       ...deps,
       maxPendingWriteBytes: options.limits.maxPendingWriteBytes,
@@ -218,6 +226,7 @@ export class LeaderlessService {
     const {
       exchange: clockExchange,
       handoffBacklog,
+      handoffSurvey,
       scrubScheduler,
       siteTombstones,
       repairTasks,
@@ -238,6 +247,8 @@ export class LeaderlessService {
     };
     const replicaSplitter = new ReplicaSplitter({ ...commonDeps, onFatal: deps.onFatal, onSplit });
     this.layout = layout;
+    this.fence = fence;
+    this.handoffSurvey = handoffSurvey;
     this.replicaSplitter = replicaSplitter;
     this.scans = new SplitScans({ ...commonDeps, wallMs: () => clock.wallMs() });
     this.preferenceList = preferenceList;
@@ -250,7 +261,7 @@ export class LeaderlessService {
     this.watchedReplicas = new WatchedReplicas(commonDeps);
     this.backupReader = new BackupReader(commonDeps);
     this.siteTombstones = siteTombstones;
-    this.components = [peers, clockPoll, journal, clockExchange, ...repairTasks, replicaSplitter];
+    this.components = [peers, clockPoll, journal, clockExchange, ...repairTasks, replicaSplitter, fence];
     this.counterSources = [
       handoffBacklog,
       peers,
@@ -277,6 +288,7 @@ export class LeaderlessService {
 
   /** Opens the local replicas as soon as a leaderless bucket exists, so that the first write does not wait for that. */
   onMap(): void {
+    this.fence.onMap();
     this.replicaSplitter.splitIfNeeded();
     const { current } = this.layout;
     if (current.buckets.some((bucket) => isLeaderless(bucket) && !bucket.isRemoved))

@@ -228,6 +228,11 @@ export class Host {
     return this.leaderless?.localReplicas.size ?? 0;
   }
 
+  /** Finds out for the manager which moved shards have their leaderless data. */
+  get handoffSurvey(): LeaderlessService['handoffSurvey'] | undefined {
+    return this.leaderless?.handoffSurvey;
+  }
+
   /** The source of changes in leaderless buckets for this node's watchers. */
   get watchedReplicas(): WatchedReplicas | undefined {
     return this.leaderless?.watchedReplicas;

@@ -9,7 +9,7 @@
  * 3. If the cluster is ready, any one node may be stopped.
  */
 import { lowest, type NodeId, type ShardId } from '../../base/index.js';
-import { type ClusterMap, isMoving, leaderlessShards, type MapShard } from '../wire/index.js';
+import { type ClusterMap, isMoving, LeaderlessPlacement, leaderlessShards, type MapShard } from '../wire/index.js';
 import { maxQuorumOf } from './leaderless-quorums.js';
 import {
   type ExcludedReplica,
@@ -99,10 +99,13 @@ export class ClusterHealth {
   get margin(): number {
     const requiredReplicas = maxQuorumOf(this.map.buckets.filter(({ merging }) => merging?.isStrict === true));
     const { refillingNodes } = this;
-    const quorumMargins = (requiredReplicas === 0 ? [] : this.map.shards).map(({ replicas }) => {
-      const upReplicas = replicas.filter(({ nodeId }) => this.isUp(nodeId));
-      const completeReplicas = upReplicas.filter(({ nodeId }) => !refillingNodes.includes(nodeId));
-      return upReplicas.length < requiredReplicas ? -1 : Math.max(0, completeReplicas.length - requiredReplicas);
+    const quorumMargins = (requiredReplicas === 0 ? [] : this.map.shards).map((shard) => {
+      const placement = new LeaderlessPlacement(shard, this.map.nodes);
+      if (placement.quorumOf((node) => this.isUp(node)) < requiredReplicas) return -1;
+      return Math.max(
+        0,
+        placement.quorumOf((node) => this.isUp(node) && !refillingNodes.includes(node)) - requiredReplicas,
+      );
     });
     return Math.max(-1, lowest([...this.allShards.map(({ margin }) => margin), ...quorumMargins]));
   }
@@ -225,15 +228,24 @@ export class ClusterHealth {
   private leaderlessQuorumBlocker(id: string): StopBlocker | undefined {
     const quorum = maxQuorumOf(this.map.buckets);
     if (quorum === 0) return undefined;
-    for (const { id: shard, replicas } of leaderlessShards(this.map)) {
-      const otherReplicas = replicas.filter(({ nodeId }) => nodeId !== id);
-      if (otherReplicas.length === replicas.length) continue;
-      const others = otherReplicas.flatMap(({ nodeId: node }) => {
-        const reason = this.leaderlessReasonOf(node);
+    for (const shard of leaderlessShards(this.map)) {
+      const placement = new LeaderlessPlacement(shard, this.map.nodes);
+      if (!placement.holders.some((node) => node === id)) continue;
+      const others = placement.holders.flatMap((node) => {
+        const reason = node === id ? undefined : this.leaderlessReasonOf(node);
         return reason === undefined ? [] : [{ node, reason }];
       });
-      if (otherReplicas.length - others.length < Math.min(quorum, otherReplicas.length))
-        return { type: 'copies', shard, others };
+      const remainingQuorum = placement.quorumOf(
+        (holder) => holder !== id && !others.some(({ node }) => node === holder),
+      );
+      if (
+        remainingQuorum <
+        Math.min(
+          quorum,
+          placement.quorumOf((node) => node !== id),
+        )
+      )
+        return { type: 'copies', shard: shard.id, others };
     }
     return undefined;
   }

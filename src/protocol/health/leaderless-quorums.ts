@@ -1,6 +1,6 @@
 /** What the read and write quorums of leaderless buckets need. Pure. */
 import { highest, type NodeId } from '../../base/index.js';
-import type { ClusterMap, MapBucket, MapShard } from '../wire/index.js';
+import { type ClusterMap, LeaderlessPlacement, type MapBucket, type MapShard } from '../wire/index.js';
 
 /** The largest read or write quorum of these buckets, or 0 if none of them is leaderless. */
 export const maxQuorumOf = (buckets: readonly MapBucket[]): number =>
@@ -16,7 +16,7 @@ export const maxQuorumOf = (buckets: readonly MapBucket[]): number =>
  * quorum: otherwise any node serves any key.
  */
 export function shardsWithoutQuorum(
-  { shards }: ClusterMap,
+  { shards, nodes }: ClusterMap,
   bucket: MapBucket,
   upNodes: readonly NodeId[],
 ): readonly MapShard[] {
@@ -24,6 +24,6 @@ export function shardsWithoutQuorum(
   if (upNodes.length === 0) return shards;
   const requiredReplicas = bucket.merging.isStrict ? maxQuorumOf([bucket]) : 0;
   return shards.filter(
-    ({ replicas }) => replicas.filter(({ nodeId }) => upNodes.includes(nodeId)).length < requiredReplicas,
+    (shard) => new LeaderlessPlacement(shard, nodes).quorumOf((node) => upNodes.includes(node)) < requiredReplicas,
   );
 }

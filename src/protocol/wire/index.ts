@@ -13,6 +13,7 @@ export * from './call-order.js';
 export * from './changes.js';
 export * from './cluster/cluster-id.js';
 export * from './cluster/cluster-map.js';
+export * from './cluster/leaderless-placement.js';
 export * from './cluster/leadership.js';
 export * from './cluster/lineage.js';
 export * from './cluster/loads.js';

@@ -120,7 +120,8 @@ export class RecoveryMapBuilder {
 
   private buildRecoveredShard(plan: ShardPlan): MapShard {
     const { adding: _adding, evenLeader: _evenLeader, isLost: _isLost, isSplitting, ...shardFields } = plan.shard;
-    const shard = { ...shardFields, epoch: this.epoch, leaving: [] };
+    // Leaderless quorums must not wait for former replicas that are lost.
+    const { formerReplicas: _formerReplicas, ...shard } = { ...shardFields, epoch: this.epoch, leaving: [] };
     if (!('source' in plan)) return this.buildShardWithoutSurvivor(shard, plan.outcome);
     const { source, voters, outcome } = plan;
     if (source.shardId !== shard.id) {

@@ -2,16 +2,18 @@
 
 import { ClockExchange } from '../../../src/node/leaderless/anti-entropy/clock-exchange.js';
 import { ReplicaMaintenance } from '../../../src/node/leaderless/anti-entropy/maintenance.js';
+import { QuorumRound } from '../../../src/node/leaderless/coordinator/quorum-round.js';
 import { WriteCoordinator } from '../../../src/node/leaderless/coordinator/writes.js';
 import type { CrdtObject } from '../../../src/node/leaderless/crdt/crdt-object.js';
 import { EntryKind } from '../../../src/node/leaderless/crdt/entry.js';
 import { emptyVector } from '../../../src/node/leaderless/crdt/version-vector.js';
 import { LeaderlessService } from '../../../src/node/leaderless/index.js';
 import { ClusterTime } from '../../../src/node/leaderless/nodes/cluster-time.js';
+import { PreferenceList } from '../../../src/node/leaderless/nodes/preference-list.js';
 import type { Journal } from '../../../src/node/leaderless/replicas/journal.js';
 import { ReplicaSet } from '../../../src/node/leaderless/replicas/replica-set.js';
 import { ReplicaState } from '../../../src/node/leaderless/replicas/replica-state.js';
-import { OperationKind } from '../../../src/protocol/wire/index.js';
+import { LeaderlessPlacement, OperationKind } from '../../../src/protocol/wire/index.js';
 import { setReadonly } from '../../support/patching.js';
 
 /** More than the number of nodes, so that an actor modulo this number identifies its node. */
@@ -136,7 +138,26 @@ function counterNeverExpires(): void {
   };
 }
 
+/** Coordinators and replicas ignore the former replicas of a moved shard. */
+function quorumsNotJoint(): void {
+  const { placementOf } = PreferenceList.prototype;
+  PreferenceList.prototype.placementOf = function (this: PreferenceList, shardId) {
+    const replicas = placementOf.call(this, shardId).replicas.map((nodeId) => ({ nodeId }));
+    return new LeaderlessPlacement({ replicas }, []);
+  };
+}
+
+/** A coordinator counts the acknowledgement of a node that has fenced it off. */
+function fencedWriteCounted(): void {
+  const { recordAck } = QuorumRound.prototype;
+  QuorumRound.prototype.recordAck = function (this: QuorumRound, node) {
+    recordAck.call(this, node, 0);
+  };
+}
+
 export const leaderlessMutants = {
+  'quorums-not-joint': quorumsNotJoint,
+  'fenced-write-counted': fencedWriteCounted,
   'own-clock-trusted': ownClockTrusted,
   'expiry-by-one-clock': expiryByOneClock,
   'counter-never-expires': counterNeverExpires,

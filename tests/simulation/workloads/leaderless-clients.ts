@@ -283,6 +283,9 @@ export class LeaderlessClients {
     const context = this.deps.ledger.seenByRead(response.result.requestId);
     this.checkRead(bucket, key, response, { context, earliestMs });
     this.contexts.set(`${bucket.name} ${key}`, Buffer.from(response.metadata.context));
+    const isStrictQuorumRead = bucket.merging?.isStrict === true && level !== ConsistencyLevel.One;
+    if (isStrictQuorumRead && !response.metadata.isOverlapping)
+      throw new Violation('overlap', `a strict read of ${bucket.name} ${key} at ${response.node.id} has no overlap`);
     if (!response.metadata.isOverlapping) return;
     for (const { write } of this.acknowledged.slice(0, acknowledgedBefore)) {
       if (write.name !== name || covers(context, write.actor, write.counter)) continue;

@@ -303,6 +303,9 @@ export class SimCluster {
     if (this.clusterChecks.map === undefined) return 'the cluster is not founded';
     const movingShard = allShards(map).find(isMoving);
     if (movingShard !== undefined) return `shard ${movingShard.id} is being moved off ${movingShard.leaving}`;
+    const jointShard = map.shards.find(({ formerReplicas }) => formerReplicas !== undefined);
+    if (jointShard !== undefined)
+      return `shard ${jointShard.id} awaits the leaderless data of ${jointShard.formerReplicas}`;
     const splittingShard = map.shards.find(({ isSplitting }) => isSplitting);
     if (splittingShard !== undefined) return `shard ${splittingShard.id} is being split off`;
     const maySplit = supports(featureLevelOf(map), 'splits') && mirrorBlockingSplits(map) === undefined;

@@ -18,6 +18,7 @@ import {
   type MapRecovery,
 } from '../../../protocol/wire/index.js';
 import type { SystemShard } from '../../multiraft/index.js';
+import { withFormerReplicas } from '../placement/planning.js';
 import { generateIdentities } from './identities.js';
 import { applyChange, assertMapInvariants } from './map-changes.js';
 import {
@@ -158,7 +159,10 @@ export class MapKeeper {
     const epoch = this.map.epoch + 1;
     // A change of leadership only reorders replicas. Moves in flight and leaderless replicas would take a new epoch for
     // a new placement.
-    const shards = draft.leadership !== undefined ? draft.shards : draft.shards?.map((shard) => ({ ...shard, epoch }));
+    const shards =
+      draft.leadership !== undefined
+        ? draft.shards
+        : draft.shards?.map((shard) => ({ ...withFormerReplicas(this.map, shard), epoch }));
     const draftedChange: MapChange = {
       ...draft,
       ...(shards === undefined ? {} : { shards }),

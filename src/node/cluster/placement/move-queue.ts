@@ -145,7 +145,7 @@ export class MoveQueue {
   }
 
   /** The nodes that are down, or are leaving and have been unreachable for `minMs`. */
-  private lostNodes({ nodes }: ClusterMap, minMs: number): readonly NodeId[] {
+  lostNodes({ nodes }: ClusterMap, minMs: number): readonly NodeId[] {
     const { nodeWatch } = this.deps;
     const isLongUnreachable = (id: NodeId): boolean =>
       !isReachable(nodeWatch, id) && nodeWatch.livenessOf(id).durationMs >= minMs;

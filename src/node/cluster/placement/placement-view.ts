@@ -1,8 +1,9 @@
 /** Tells operators what keeps replicas from being placed. The texts have no running times, so that pollers print each once. */
 import { groupBy } from '../../../protocol/ring/index.js';
-import { allShards, type PlacementView } from '../../../protocol/wire/index.js';
+import { allShards, LeaderlessPlacement, type PlacementView } from '../../../protocol/wire/index.js';
 import type { Manager } from '../manager.js';
 import type { NodeWatch } from '../node-watch.js';
+import { shardsAwaitingHandoff } from './handoffs.js';
 import { unavailableReason } from './move-targets.js';
 import { holdsNoReplicas, replicaNodesOf, upNodesOf } from './planning.js';
 
@@ -53,6 +54,21 @@ function waitingHandoffProblems({ map }: Manager, nodeWatch: NodeWatch): readonl
   });
 }
 
+/** Only the operator can declare the writes lost that a majority of a shard's former replicas may have had alone. */
+function lostFormerReplicaProblems({ map, moveQueue }: Manager): readonly string[] {
+  const lostNodes = moveQueue.lostNodes(map, 0);
+  const awaitedNodesByShard = shardsAwaitingHandoff(map).flatMap((shard) => {
+    const { formerReplicas, formerMajority } = new LeaderlessPlacement(shard, map.nodes);
+    const awaitedNodes = formerReplicas.filter((node) => lostNodes.includes(node));
+    return formerReplicas.length - awaitedNodes.length < formerMajority ? [awaitedNodes] : [];
+  });
+  if (awaitedNodesByShard.length === 0) return [];
+  const nodes = [...new Set(awaitedNodesByShard.flat())].sort().join(', ');
+  return [
+    `the leaderless quorums of ${formatShardCount(awaitedNodesByShard.length)} wait for data on ${nodes}. Start these nodes, or decommission those that are lost for good`,
+  ];
+}
+
 export function placementView(manager: Manager, nodeWatch: NodeWatch): PlacementView {
   const { map, moveQueue, moveTargets, loads } = manager;
   const { withheld, unplaced } = moveQueue.shortfall;
@@ -63,6 +79,7 @@ export function placementView(manager: Manager, nodeWatch: NodeWatch): Placement
       ...stuckMoveProblems(manager),
       ...unplacedShardProblems(manager),
       ...waitingHandoffProblems(manager, nodeWatch),
+      ...lostFormerReplicaProblems(manager),
     ],
     warnings: [...skippedNodes].map(
       (node) => `${node} does not get its share of replicas: ${moveTargets.rejectionReason(node)}`,

@@ -4,7 +4,7 @@
  * A step never removes a replica directly. It names the target nodes, and the old nodes stay listed as leaving until
  * the shard's leader reports that the new replicas are in place.
  */
-import { type NodeId, type ShardId, systemShardId } from '../../../base/index.js';
+import { type NodeId, type ShardId, supports, systemShardId } from '../../../base/index.js';
 import {
   DomainSpread,
   type FreeSpace,
@@ -19,6 +19,7 @@ import {
 import {
   allShards,
   type ClusterMap,
+  featureLevelOf,
   isMoving,
   type MapNode,
   type MapShard,
@@ -217,6 +218,22 @@ export function withMoveFinished({ adding: _, ...shard }: MapShard): MapShard {
   if (shard.forced?.isEmpty !== true) return { ...shard, leaving: [] };
   const { isEmpty: _isEmpty, ...forced } = shard.forced;
   return { ...shard, leaving: [], forced };
+}
+
+export const hasLeaderlessBuckets = ({ buckets }: ClusterMap): boolean =>
+  buckets.some(({ merging, isRemoved }) => merging !== undefined && !isRemoved);
+
+/**
+ * Returns the shard's entry for the map after `map`, with its former replicas if its nodes change. They stay the same
+ * until the handoff is done (`handoffs.ts`), however often the shard moves meanwhile.
+ */
+export function withFormerReplicas(map: ClusterMap, shard: MapShard): MapShard {
+  if (!supports(featureLevelOf(map), 'jointQuorums') || !hasLeaderlessBuckets(map)) return shard;
+  const previousShard = map.shards.find(({ id }) => id === shard.id);
+  if (previousShard === undefined) return shard;
+  const [previousNodes, nodes] = [replicaNodesOf(previousShard), replicaNodesOf(shard)];
+  if (nodes.length === previousNodes.length && nodes.every((node) => previousNodes.includes(node))) return shard;
+  return { ...shard, formerReplicas: previousShard.formerReplicas ?? previousNodes, movedEpoch: map.epoch + 1 };
 }
 
 /** The number of replicas being moved, over all shards. */

@@ -1,11 +1,12 @@
 /**
  * Causal stability: collects from every node its node clock of some shards, and the time up to which that clock is
- * final. These reports decide which tombstones can be collected (`../replicas/tombstone-rule.ts`).
+ * final. These reports decide which tombstones can be collected (`../replicas/tombstone-rule.ts`), and when the handoff
+ * of a moved shard is done (`handoff-survey.ts`).
  *
  * Invariant: once a node has reported a time, it rejects every update batch that was sent before that time and that its
  * sender may have lost since.
  */
-import type { Clock, ShardId } from '../../../base/index.js';
+import type { Clock, NodeId, ShardId } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { maxSkewMs, maxUpdateAgeMs } from '../nodes/hybrid-clock.js';
@@ -17,7 +18,9 @@ import type { StabilityReport } from '../replicas/tombstone-rule.js';
 
 const timeoutMs = 2000;
 /** The node clocks of this many shards fit into one message. */
-const maxShardsPerRequest = 64;
+export const maxShardsPerReport = 64;
+/** The state of a shard in a report. Release 0.4 and earlier ones send no 2, and read it as 1. */
+const [noReplica, incompleteReplica, completeReplica] = [0, 1, 2];
 
 export type CausalStabilityDeps = {
   readonly clock: Clock;
@@ -27,7 +30,8 @@ export type CausalStabilityDeps = {
   readonly preferenceList: PreferenceList;
 };
 
-export type NodeStabilityReport = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, StabilityReport> };
+type ReplicaReport = StabilityReport & { readonly isComplete: boolean };
+export type NodeStabilityReport = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, ReplicaReport> };
 
 export class CausalStability {
   constructor(private readonly deps: CausalStabilityDeps) {
@@ -43,10 +47,11 @@ export class CausalStability {
     const { clock, localReplicas } = this.deps;
     const wallMs = clock.wallMs();
     const untilUs = Math.max(0, wallMs - maxUpdateAgeMs) * 1000;
-    const shardReportOf = (shardId: ShardId): StabilityReport => {
+    const shardReportOf = (shardId: ShardId): ReplicaReport => {
       const sinceUs =
         Math.max(0, Math.ceil(wallMs - (clock.nowMs() - localReplicas.actorSinceMs(shardId))) + maxSkewMs) * 1000;
-      return { untilUs, sinceUs, clock: localReplicas.get(shardId)?.state.clock.copy() };
+      const replica = localReplicas.get(shardId);
+      return { untilUs, sinceUs, clock: replica?.state.clock.copy(), isComplete: replica?.isComplete === true };
     };
     return { wallMs, shards: new Map(shards.map((shardId) => [shardId, shardReportOf(shardId)])) };
   }
@@ -58,17 +63,13 @@ export class CausalStability {
   async collectReports(
     shards: readonly ShardId[],
   ): Promise<ReadonlyMap<ShardId, readonly StabilityReport[]> | undefined> {
-    const { preferenceList, peers, journal, clock } = this.deps;
-    const { otherNodes, shardCount } = preferenceList;
+    const { preferenceList, peers, clock } = this.deps;
+    const { nodeId, otherNodes, shardCount } = preferenceList;
     if (otherNodes.some((node) => peers.isUnreachable(node))) return undefined;
     const reportsByShard = new Map<ShardId, readonly StabilityReport[]>();
-    for (let offset = 0; offset < shards.length; offset += maxShardsPerRequest) {
-      const batch = shards.slice(offset, offset + maxShardsPerRequest);
-      const ownReport = this.buildReport(batch);
-      const durableReport = new Promise<NodeStabilityReport>((resolve) =>
-        journal.afterDurable(() => resolve(ownReport)),
-      );
-      const reports = await Promise.all([durableReport, ...otherNodes.map((node) => this.requestReport(node, batch))]);
+    for (let offset = 0; offset < shards.length; offset += maxShardsPerReport) {
+      const batch = shards.slice(offset, offset + maxShardsPerReport);
+      const reports = await Promise.all([nodeId, ...otherNodes].map((node) => this.reportOf(node, batch)));
       const areAllValid = reports.every(
         (report) => report !== undefined && Math.abs(report.wallMs - clock.wallMs()) < maxSkewMs,
       );
@@ -82,12 +83,15 @@ export class CausalStability {
     return reportsByShard;
   }
 
-  private requestReport(
-    node: PreferenceList['nodeId'],
-    shards: readonly ShardId[],
-  ): Promise<NodeStabilityReport | undefined> {
+  /** The report of a node, which may be this one. Undefined if the node does not respond. */
+  reportOf(node: NodeId, shards: readonly ShardId[]): Promise<NodeStabilityReport | undefined> {
+    const { preferenceList, peers, journal } = this.deps;
+    if (node === preferenceList.nodeId) {
+      const report = this.buildReport(shards);
+      return new Promise((resolve) => journal.afterDurable(() => resolve(report)));
+    }
     return new Promise((resolve) =>
-      this.deps.peers.sendRequest(
+      peers.sendRequest(
         node,
         PeerRequest.StabilityReport,
         (writer) => {
@@ -104,22 +108,24 @@ export class CausalStability {
 function writeReport(writer: ByteWriter, { wallMs, shards }: NodeStabilityReport): void {
   writer.uint53(wallMs);
   writer.varint(shards.size);
-  for (const [shardId, { untilUs, sinceUs, clock }] of shards) {
+  for (const [shardId, { untilUs, sinceUs, clock, isComplete }] of shards) {
     writer.varint(shardId);
     writer.uint53(untilUs);
     writer.uint53(sinceUs);
-    writer.u8(clock === undefined ? 0 : 1);
+    writer.u8(clock === undefined ? noReplica : isComplete ? completeReplica : incompleteReplica);
     clock?.write(writer);
   }
 }
 
 function readReport(reader: ByteReader): NodeStabilityReport {
   const wallMs = reader.uint53();
-  const shards = new Map<ShardId, StabilityReport>();
+  const shards = new Map<ShardId, ReplicaReport>();
   for (let remaining = reader.itemCount(16); remaining > 0; remaining--) {
     const shardId = reader.varint() as ShardId;
     const [untilUs, sinceUs] = [reader.uint53(), reader.uint53()];
-    shards.set(shardId, { untilUs, sinceUs, clock: reader.u8() === 0 ? undefined : NodeClock.read(reader) });
+    const state = reader.u8();
+    const clock = state === noReplica ? undefined : NodeClock.read(reader);
+    shards.set(shardId, { untilUs, sinceUs, clock, isComplete: state === completeReplica });
   }
   return { wallMs, shards };
 }

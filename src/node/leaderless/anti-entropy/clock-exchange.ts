@@ -118,14 +118,30 @@ export class ClockExchange {
   /** The former holders whose data an incomplete replica may still lack. */
   private awaitedFormerHolders({ shardId, isComplete, state }: StoredReplica): readonly NodeId[] {
     const { preferenceList } = this.deps;
-    if (isComplete || !preferenceList.isReplica(shardId)) return [];
+    if (isComplete || !preferenceList.isHolder(shardId)) return [];
+    const dispensableNodes = this.dispensableFormerReplicas(shardId);
     return preferenceList.formerHoldersOf(shardId).filter((node) => {
       const peerClock = this.peerClockOf(node, shardId);
       return (
+        !dispensableNodes.includes(node) &&
         this.emptyFormerHolders.get(shardId)?.has(node) !== true &&
         (peerClock === undefined || !state.clock.includes(peerClock))
       );
     });
+  }
+
+  /**
+   * The lost former replicas without which the local replica may become complete. A former replica that has lost data
+   * needs a majority of the others, because it may have shared a write only with the lost ones.
+   */
+  private dispensableFormerReplicas(shardId: ShardId): readonly NodeId[] {
+    const { preferenceList, peers } = this.deps;
+    const { formerReplicas, formerMajority } = preferenceList.placementOf(shardId);
+    const lostNodes = formerReplicas.filter(
+      (node) => preferenceList.isBeingReplaced(node) && peers.isUnreachable(node),
+    );
+    const hasMajorityOfOthers = formerReplicas.length - lostNodes.length - 1 >= formerMajority;
+    return hasMajorityOfOthers || !formerReplicas.includes(preferenceList.nodeId) ? lostNodes : [];
   }
 
   private shouldSendClock(node: NodeId, { shardId, state }: StoredReplica, nowMs: number): boolean {
@@ -248,6 +264,7 @@ export class ClockExchange {
       shards.push(shardId);
       if (!this.isSameLayout(shardCount)) continue;
       clocksByShard.set(shardId, clock);
+      this.emptyFormerHolders.get(shardId)?.delete(node);
       const replica = localReplicas.get(shardId);
       if (replica !== undefined) this.actOnPeerClocks(replica);
     }
@@ -266,7 +283,7 @@ export class ClockExchange {
     const clocks = peerNodes.map((node) => this.peerClockOf(node, shardId));
     const source = peerNodes.find((node) => !peers.isUnreachable(node));
     if (replica.isDamaged && source !== undefined) onBehind(replica, source);
-    if (!preferenceList.isReplica(shardId)) {
+    if (!preferenceList.isHolder(shardId)) {
       if (replica.isDamaged) return;
       const peersHaveAll = peerNodes.length > 0 && clocks.every((peerClock) => peerClock?.includes(clock) === true);
       if (peersHaveAll) localReplicas.remove(shardId);

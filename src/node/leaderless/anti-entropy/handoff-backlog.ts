@@ -9,7 +9,7 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 export type HandoffBacklogDeps = {
   readonly clock: Clock;
   readonly localReplicas: Iterable<Pick<StoredReplica, 'shardId' | 'isComplete'>> & { readonly size: number };
-  readonly preferenceList: Pick<PreferenceList, 'isReplica'>;
+  readonly preferenceList: Pick<PreferenceList, 'isHolder'>;
 };
 
 /** Measures how long a count has been above 0 without decreasing. */
@@ -40,7 +40,7 @@ export class HandoffBacklog {
     const { clock, localReplicas, preferenceList } = this.deps;
     let [fallbackCount, incompleteCount] = [0, 0];
     for (const { shardId, isComplete } of localReplicas) {
-      if (!preferenceList.isReplica(shardId)) fallbackCount++;
+      if (!preferenceList.isHolder(shardId)) fallbackCount++;
       else if (!isComplete) incompleteCount++;
     }
     const nowMs = clock.nowMs();

@@ -2,7 +2,8 @@
  * Write quorum tracking: counts the acknowledgements of writes that are replicated together, and responds to each write
  * once it has its quorum or cannot reach it.
  */
-import { OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
+import type { NodeId } from '../../../base/index.js';
+import { type LeaderlessPlacement, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import { type CoordinatedRequest, okResult, refusalResult } from './coordinated-request.js';
 
 /** A write that has been applied locally and waits for its quorum. */
@@ -21,15 +22,18 @@ export type PendingQuorumWrite = {
 
 /** The writes to one shard that are replicated together. */
 export class QuorumRound {
-  /** The number of replicas (`replicaAcks`) and of fallback replicas (`fallbackAcks`) that have the writes on disk. */
+  /** The number of nodes that have the writes on disk, fallback replicas included. */
+  private totalAcks = 0;
+  /** Those of them that have not fenced the coordinator off, and the quorum that they make. */
+  private readonly countedNodes: NodeId[] = [];
   private replicaAcks = 0;
-  private fallbackAcks = 0;
   /** The number of acknowledgements that are still awaited. */
   outstandingAcks = 0;
 
   constructor(
     private readonly writes: readonly PendingQuorumWrite[],
-    private readonly isCoordinatorReplica: boolean,
+    private readonly placement: LeaderlessPlacement,
+    private readonly movedEpoch: number,
   ) {}
 
   get isDone(): boolean {
@@ -41,14 +45,10 @@ export class QuorumRound {
     return this.writes.some(({ hasResponded, clientRequest }) => !hasResponded && !clientRequest.isStrict);
   }
 
-  recordLocalAck(): void {
-    this.outstandingAcks--;
-    this.recordAck(this.isCoordinatorReplica);
-  }
-
-  recordAck(isReplica: boolean): void {
-    if (isReplica) this.replicaAcks++;
-    else this.fallbackAcks++;
+  recordAck(node: NodeId, fenceEpoch: number): void {
+    this.totalAcks++;
+    if (fenceEpoch <= this.movedEpoch) this.countedNodes.push(node);
+    this.replicaAcks = this.placement.quorumOf((holder) => this.countedNodes.includes(holder));
     this.respondIfDecided(false);
   }
 
@@ -58,30 +58,33 @@ export class QuorumRound {
   }
 
   private respondIfDecided(isFinal: boolean): void {
-    const totalAcks = this.replicaAcks + this.fallbackAcks;
     // Fallback replicas count only when no acknowledgement is awaited any more.
-    const countedAcks = this.outstandingAcks > 0 ? this.replicaAcks : totalAcks;
+    const countedAcks = this.outstandingAcks > 0 ? this.replicaAcks : this.totalAcks;
     for (const write of this.writes) {
       if (write.hasResponded) continue;
       const { clientRequest, quorum } = write;
       const hasQuorum = (clientRequest.isStrict ? this.replicaAcks : countedAcks) >= quorum;
-      if (!hasQuorum && !(isFinal && totalAcks > 0)) continue;
+      if (!hasQuorum && !(isFinal && this.totalAcks > 0)) continue;
       write.hasResponded = true;
       clientRequest.respond(
-        hasQuorum || !clientRequest.isStrict ? this.successResult(write, totalAcks) : this.quorumMissedResult(write),
+        hasQuorum || !clientRequest.isStrict ? this.successResult(write) : this.quorumMissedResult(write),
       );
     }
   }
 
-  private successResult(
-    { clientRequest, existed, total, context, quorum, isPartial }: PendingQuorumWrite,
-    totalAcks: number,
-  ): OperationResult {
+  private successResult({
+    clientRequest,
+    existed,
+    total,
+    context,
+    quorum,
+    isPartial,
+  }: PendingQuorumWrite): OperationResult {
     const { requestId, kind } = clientRequest.operation;
     const result = okResult(requestId, {
       context,
       values: [],
-      copies: totalAcks,
+      copies: this.totalAcks,
       isQuorumMissed: isPartial || this.replicaAcks < quorum,
       isOverlapping: false,
     });

@@ -8,9 +8,16 @@
  *    of the key's writes.
  * 2. Each object is read together with its replica's clock. A missing entry counts as replaced only if that replica has
  *    seen its dot.
+ * 3. A read is judged by the placement with which it began. A node that has fenced that placement off does not count.
  */
 import { type Clock, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
-import { ConsistencyLevel, type Operation, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
+import {
+  ConsistencyLevel,
+  type LeaderlessPlacement,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+} from '../../../protocol/wire/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CausalContext, contextOf, contextOfEntries, encodeCausalContext } from '../crdt/causal-context.js';
 import { type CrdtObject, decodeStored, emptyObject, hasSameEntries, mergeObjects } from '../crdt/crdt-object.js';
@@ -59,6 +66,8 @@ type PendingRead = {
   readonly shardId: ReturnType<PreferenceList['shardOf']>;
   /** Identifies the layout that `shardId` is of. */
   readonly shardCount: number;
+  readonly placement: LeaderlessPlacement;
+  readonly movedEpoch: number;
   readonly quorum: number;
   readonly done: (pendingRead: PendingRead) => void;
   /** After this time, keys that did not fit into a peer's response are not requested again. */
@@ -73,6 +82,8 @@ type PendingRead = {
   /** The local replica's object, once it has been read. */
   localObject: CrdtObject | undefined;
   views: KeyReplicaView[];
+  /** The nodes that have responded, even without a replica, and have not fenced the read off. */
+  readonly countedNodes: NodeId[];
   outstandingCount: number;
   /** The nodes that have not been asked yet: replicas first, then fallback nodes. */
   readonly candidateNodes: NodeId[];
@@ -127,9 +138,13 @@ export class ReadCoordinator {
 
   /**
    * Reads the key from `quorum` replicas and merges the result into the local replica. `done` receives the responses of
-   * the complete replicas.
+   * the complete replicas, and the quorum that the read has reached.
    */
-  readAndMerge(key: ObjectKey, quorum: number, done: (replicas: readonly KeyReplicaView[]) => void): void {
+  readAndMerge(
+    key: ObjectKey,
+    quorum: number,
+    done: (replicas: readonly KeyReplicaView[], count: number) => void,
+  ): void {
     this.read(key, quorum, (pendingRead) => {
       const { object, seenDots } = this.mergeViews(pendingRead, pendingRead.views);
       const dots = this.reflectedDots(pendingRead, object, pendingRead.views);
@@ -138,7 +153,11 @@ export class ReadCoordinator {
         updateBatch,
         encodeUpdateBatch(updateBatch),
         pendingRead.shardCount,
-        () => done(pendingRead.views.filter(({ isComplete }) => isComplete)),
+        () =>
+          done(
+            pendingRead.views.filter(({ isComplete }) => isComplete),
+            reachedQuorumOf(pendingRead),
+          ),
       );
     });
   }
@@ -157,19 +176,16 @@ export class ReadCoordinator {
     done: (pendingRead: PendingRead) => void,
     clientRequest?: CoordinatedRequest,
   ): void {
-    const { preferenceList, localReplicas, peers, clock } = this.deps;
+    const { preferenceList, localReplicas, clock } = this.deps;
     const shardId = preferenceList.shardOf(key);
     if (localReplicas.deferIfSplitting(shardId, () => this.read(key, quorum, done, clientRequest))) return;
-    const replicas = preferenceList.replicasOf(shardId).filter((node) => node !== preferenceList.nodeId);
-    const reachableNodes = replicas.filter((node) => !peers.isUnreachable(node));
-    const candidateNodes =
-      reachableNodes.length < replicas.length
-        ? [...reachableNodes, ...preferenceList.fallbacksFor(shardId)]
-        : [...reachableNodes, ...preferenceList.formerHoldersOf(shardId)];
+    const placement = preferenceList.placementOf(shardId);
     const pendingRead: PendingRead = {
       key,
       shardId,
       shardCount: preferenceList.shardCount,
+      placement,
+      movedEpoch: preferenceList.movedEpoch,
       quorum,
       done,
       deadlineMs: clientRequest?.deadlineMs ?? clock.nowMs() + internalReadTimeoutMs,
@@ -180,8 +196,9 @@ export class ReadCoordinator {
         preferenceList.supports('objectHeads'),
       localObject: undefined,
       views: [],
+      countedNodes: [],
       outstandingCount: 0,
-      candidateNodes: candidateNodes.filter((node) => node !== preferenceList.nodeId && !peers.isUnreachable(node)),
+      candidateNodes: this.candidateNodesOf(shardId, placement),
       isDone: false,
     };
     if (localReplicas.get(shardId) === undefined && !preferenceList.isReplica(shardId)) {
@@ -196,6 +213,22 @@ export class ReadCoordinator {
     if (!pendingRead.wantsOutlines || (kind !== 'set' && kind !== 'map')) this.finishOrAskMoreNodes(pendingRead);
   }
 
+  private candidateNodesOf(shardId: ShardId, { holders }: LeaderlessPlacement): NodeId[] {
+    const { preferenceList, peers } = this.deps;
+    const otherNodes = holders.some((node) => peers.isUnreachable(node))
+      ? preferenceList.fallbacksFor(shardId)
+      : preferenceList.formerHoldersOf(shardId);
+    return [...holders, ...otherNodes.filter((node) => !holders.includes(node))].filter(
+      (node) => node !== preferenceList.nodeId && !peers.isUnreachable(node),
+    );
+  }
+
+  /** `state` is undefined if the node has no replica of the shard. */
+  private recordResponse(pendingRead: PendingRead, node: NodeId, state: ReplicaKeyState | undefined): void {
+    if (state !== undefined) pendingRead.views.push({ ...state, node });
+    if (this.deps.peers.fenceEpochOf(node) <= pendingRead.movedEpoch) pendingRead.countedNodes.push(node);
+  }
+
   private readLocal(replica: StoredReplica, pendingRead: PendingRead): void {
     const { key, clientRequest } = pendingRead;
     const onStored = (stored: Buffer | undefined): void => {
@@ -207,7 +240,7 @@ export class ReadCoordinator {
       if (pendingRead.isDone) return;
       const localView = this.localViewOf(replica, key, stored);
       pendingRead.localObject = localView.object;
-      pendingRead.views.push({ ...localView, node: this.deps.preferenceList.nodeId });
+      this.recordResponse(pendingRead, this.deps.preferenceList.nodeId, localView);
       this.finishOrAskMoreNodes(pendingRead);
     };
     replica.readEncoded(
@@ -242,25 +275,26 @@ export class ReadCoordinator {
     return {
       object,
       seenDots: state.seenDotsOf(key),
-      isComplete: isComplete && this.deps.preferenceList.isReplica(shardId),
+      isComplete: isComplete && this.deps.preferenceList.isHolder(shardId),
       isDurable: isDurable && state.hasDotsOf(key, object),
     };
   }
 
   private finishOrAskMoreNodes(pendingRead: PendingRead): void {
     if (pendingRead.isDone) return;
-    const completeCount = pendingRead.views.filter(({ isComplete }) => isComplete).length;
-    if (
-      completeCount >= pendingRead.quorum ||
-      (pendingRead.outstandingCount === 0 && pendingRead.candidateNodes.length === 0)
-    ) {
+    const { quorum, placement, candidateNodes } = pendingRead;
+    const count = reachedQuorumOf(pendingRead);
+    if (count >= quorum || (pendingRead.outstandingCount === 0 && candidateNodes.length === 0)) {
       pendingRead.isDone = true;
       pendingRead.done(pendingRead);
       return;
     }
-    while (completeCount + pendingRead.outstandingCount < pendingRead.quorum && pendingRead.candidateNodes.length > 0) {
+    // A joint quorum asks all holders at once, because a response may count in only one of the two sets.
+    const isNeeded = (node: NodeId): boolean =>
+      count + pendingRead.outstandingCount < quorum || (placement.isJoint && placement.holders.includes(node));
+    while (candidateNodes.length > 0 && isNeeded(candidateNodes[0] as NodeId)) {
       pendingRead.outstandingCount++;
-      this.enqueueFor(pendingRead.candidateNodes.shift() as NodeId, pendingRead);
+      this.enqueueFor(candidateNodes.shift() as NodeId, pendingRead);
     }
   }
 
@@ -293,7 +327,7 @@ export class ReadCoordinator {
       for (; count < pendingReads.length && response.hasMore; count++) {
         const pendingRead = pendingReads[count] as PendingRead;
         const view = decodeReadResult(response, pendingRead.localObject);
-        if (view !== undefined && !pendingRead.isDone) pendingRead.views.push({ ...view, node });
+        if (!pendingRead.isDone) this.recordResponse(pendingRead, node, view);
       }
       return count;
     };
@@ -379,7 +413,7 @@ export class ReadCoordinator {
     const { operation, bucket, mergeRequest, isStrict } = clientRequest;
     const { requestId, kind, value } = operation;
     const { views } = pendingRead;
-    const completeCount = views.filter(({ isComplete }) => isComplete).length;
+    const completeCount = reachedQuorumOf(pendingRead);
     if (isStrict && completeCount < pendingRead.quorum) {
       const message = `read quorum missed in bucket ${bucket.name}: ${completeCount} of ${pendingRead.quorum} required replicas responded; check that the nodes are up`;
       return refusalResult(requestId, 'NO_QUORUM', message, false);
@@ -392,7 +426,10 @@ export class ReadCoordinator {
     const { merging } = bucket;
     const isContained = kind === OperationKind.Contains && contains(object, field, value, nowMs);
     const view = readViewOf(object, merging.kind, field, nowMs, kind !== OperationKind.Get);
-    const replicaCount = this.deps.preferenceList.maxQuorumOf(pendingRead.shardId);
+    const replicaCount = Math.max(
+      pendingRead.placement.size,
+      this.deps.preferenceList.maxQuorumOf(pendingRead.shardId),
+    );
     const isOverlapping = merging.isStrict && completeCount + merging.writeQuorum > replicaCount;
     const result = okResult(requestId, {
       context: encodeCausalContext(responseContextOf(object, seenDots, operation, field), clientRequest.key),
@@ -478,6 +515,14 @@ export class ReadCoordinator {
       }
     }
   }
+}
+
+function reachedQuorumOf({ placement, countedNodes, views }: PendingRead): number {
+  const hasResponded = (node: NodeId): boolean => countedNodes.includes(node);
+  return placement.readQuorumOf(
+    hasResponded,
+    (node) => hasResponded(node) && views.some((view) => view.node === node && view.isComplete),
+  );
 }
 
 const requestedKeyOf = ({ key, wantsOutlines, localObject }: PendingRead): RequestedKey => ({

@@ -6,7 +6,8 @@
  *
  * Invariants:
  * 1. A write gets one dot and one response, whatever happens to its replication.
- * 2. Only acknowledgements of data on disk count. A fallback replica does not count as a replica.
+ * 2. Only acknowledgements of data on disk count. A fallback replica does not count as a replica, nor does a node that
+ *    has fenced the coordinator off. During a move the quorum is joint (`LeaderlessPlacement`).
  * 3. A strict removal without a context first reads enough replicas to see every write that met its quorum.
  * 4. A strict write never responds with `quorum: missed`. A strict removal is refused if a read without a quorum could
  *    leave it without effect.
@@ -52,8 +53,8 @@ export type WriteCoordinatorDeps = {
   readonly largeObjectAdmission: LargeObjectAdmission;
 };
 
-/** The responses to the read before a write, and the number that make its quorum. */
-type QuorumRead = { readonly views: readonly KeyReplicaView[]; readonly requiredCount: number };
+/** The responses to the read before a write, the quorum that they make, and the one that the write needs. */
+type QuorumRead = { readonly views: readonly KeyReplicaView[]; readonly count: number; readonly requiredCount: number };
 type ApplyWrite = (replica: StoredReplica, read?: QuorumRead) => void;
 
 /** The operations that have no effect on a value that the coordinator has not seen. */
@@ -161,15 +162,18 @@ export class WriteCoordinator {
     const shardId = this.shardOf(clientRequest);
     const { readQuorum, writeQuorum } = clientRequest.bucket.merging;
     const needsQuorum = this.readsQuorumFirst(clientRequest, context);
-    const overlapQuorum = Math.max(1, preferenceList.maxQuorumOf(shardId) - writeQuorum + 1);
+    const overlapQuorum = Math.max(1, preferenceList.replicaCountOf(shardId) - writeQuorum + 1);
     const requiredCount = needsQuorum ? Math.min(readQuorum, overlapQuorum) : readQuorum;
     // A strict removal must see every write that met its quorum, however small the read quorum is.
     const isRemoval = clientRequest.isStrict && actsOnExistingValue(clientRequest);
-    reads.readAndMerge(clientRequest.key, isRemoval ? Math.max(requiredCount, overlapQuorum) : requiredCount, (views) =>
-      // The local replica may have been removed and created again, or split, during the read.
-      localReplicas.withReplicaOfKey(clientRequest.key, (replica) =>
-        replica.schedule([clientRequest.key], () => applyWrite(replica, { views, requiredCount })),
-      ),
+    reads.readAndMerge(
+      clientRequest.key,
+      isRemoval ? Math.max(requiredCount, overlapQuorum) : requiredCount,
+      (views, count) =>
+        // The local replica may have been removed and created again, or split, during the read.
+        localReplicas.withReplicaOfKey(clientRequest.key, (replica) =>
+          replica.schedule([clientRequest.key], () => applyWrite(replica, { views, count, requiredCount })),
+        ),
     );
   }
 
@@ -223,7 +227,6 @@ export class WriteCoordinator {
     const { clusterTime, preferenceList, peers } = this.deps;
     const { requestId } = operation;
     const shardId = preferenceList.shardOf(key);
-    const replicas = preferenceList.replicasOf(shardId);
     const quorum = this.quorumOf(clientRequest);
     if (quorum > preferenceList.maxQuorumOf(shardId)) {
       const message = `the write quorum must be at most ${preferenceList.maxQuorumOf(shardId)}, the number of replicas, not ${quorum}`;
@@ -244,9 +247,9 @@ export class WriteCoordinator {
     const busyReason = this.deps.largeObjectAdmission.busyReason(clientRequest);
     if (busyReason !== undefined) return refusalResult(requestId, 'BUSY', busyReason, false);
     if (!isStrict) return undefined;
-    const reachableCount = replicas.filter(
-      (node) => node === preferenceList.nodeId || !peers.isUnreachable(node),
-    ).length;
+    const reachableCount = preferenceList
+      .placementOf(shardId)
+      .quorumOf((node) => node === preferenceList.nodeId || !peers.isUnreachable(node));
     if (reachableCount >= quorum) return undefined;
     const message = `nothing was written: ${reachableCount} of ${quorum} required replicas of bucket ${bucket.name} can be reached; check that the nodes are up`;
     return refusalResult(requestId, 'NO_QUORUM', message, false);
@@ -304,11 +307,9 @@ export class WriteCoordinator {
     const { clusterTime, hybridClock } = this.deps;
     const { operation, key, bucket, mergeRequest } = clientRequest;
     const isPartial =
-      read !== undefined &&
-      read.views.length < read.requiredCount &&
-      this.mayMissEntries(replica, clientRequest, context);
+      read !== undefined && read.count < read.requiredCount && this.mayMissEntries(replica, clientRequest, context);
     if (isPartial && clientRequest.isStrict) {
-      const message = `nothing was written: the write must first read ${read.requiredCount} replicas, and ${read.views.length} responded; check that the nodes are up`;
+      const message = `nothing was written: the write must first read ${read.requiredCount} replicas, and ${read.count} responded; check that the nodes are up`;
       clientRequest.respond(refusalResult(operation.requestId, 'NO_QUORUM', message, false));
       return;
     }
@@ -374,8 +375,10 @@ export class WriteCoordinator {
     object: CrdtObject,
     { views }: QuorumRead,
   ): void {
-    const upToDateViews = views.filter((view) => view.isDurable && hasSameEntries(view.object, object));
-    if (upToDateViews.length >= this.quorumOf(clientRequest)) return;
+    const isUpToDate = (node: NodeId): boolean =>
+      views.some((view) => view.node === node && view.isDurable && hasSameEntries(view.object, object));
+    if (this.deps.preferenceList.placementOf(replica.shardId).quorumOf(isUpToDate) >= this.quorumOf(clientRequest))
+      return;
     for (const { key, dots } of replica.state.reissueWithNewDots([clientRequest.key]))
       replica.queueOutgoing(key, object, dots);
   }
@@ -396,12 +399,16 @@ export class WriteCoordinator {
     const { preferenceList, journal, peers, clusterTime } = this.deps;
     const replicationsByNode = new Map<NodeId, ShardReplication[]>();
     const writtenAtMs = clusterTime.localClock.wallMs();
+    const { nodeId, movedEpoch } = preferenceList;
+    // The writes are already in the local clock, so a fence that rises before they are durable does not concern them.
+    const localFenceEpoch = peers.fenceEpochOf(nodeId);
     for (const [replica, writes] of pendingWrites) {
-      const isFromReplica = preferenceList.isReplica(replica.shardId);
-      const round = new QuorumRound(writes, isFromReplica);
-      const isLocalQuorum = isFromReplica && writes.every(({ quorum }) => quorum === 1);
-      const triedNodes = new Set([preferenceList.nodeId]);
       const { shardId } = replica;
+      const placement = preferenceList.placementOf(shardId);
+      const round = new QuorumRound(writes, placement, movedEpoch);
+      const isLocalQuorum =
+        writes.every(({ quorum }) => quorum === 1) && placement.quorumOf((node) => node === nodeId) > 0;
+      const triedNodes = new Set([nodeId]);
       const replication: ShardReplication = {
         shardId,
         round,
@@ -413,7 +420,8 @@ export class WriteCoordinator {
       };
       round.outstandingAcks++;
       journal.afterDurable(() => {
-        round.recordLocalAck();
+        round.outstandingAcks--;
+        round.recordAck(nodeId, localFenceEpoch);
         this.tryNextFallback(replication);
       });
       replication.updateBatches = replica.takeOutgoing(peers.maxBytes).map(encodeUpdateBatch);
@@ -424,8 +432,8 @@ export class WriteCoordinator {
         replication.isEmpty = true;
         replication.updateBatches = [encodeUpdateBatch({ shardId, seenDots: emptyVector, items: [] })];
       }
-      for (const node of preferenceList.replicasOf(replica.shardId)) {
-        if (node === preferenceList.nodeId) continue;
+      for (const node of placement.holders) {
+        if (node === nodeId) continue;
         replication.triedNodes.add(node);
         if (!peers.isUnreachable(node)) this.addReplication(replicationsByNode, node, replication);
       }
@@ -499,8 +507,8 @@ export class WriteCoordinator {
     );
   }
 
-  private recordDelivery(node: NodeId, { unackedCount, replication: { round, shardId } }: Delivery): void {
-    if (unackedCount === 0) round.recordAck(this.deps.preferenceList.isReplica(shardId, node));
+  private recordDelivery(node: NodeId, { unackedCount, replication: { round } }: Delivery): void {
+    if (unackedCount === 0) round.recordAck(node, this.deps.peers.fenceEpochOf(node));
   }
 
   /**

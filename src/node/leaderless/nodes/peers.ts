@@ -22,6 +22,7 @@ import { fragmentMessage, leaderlessSubject, PartCollector, peerReserveBytes } f
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import type { LeaderlessLayout } from '../replicas/shard-layout.js';
 import { InFlight } from './in-flight.js';
+import type { PlacementFence } from './placement-fence.js';
 
 export const PeerRequest = {
   /** Store update batches. The response is empty once they are on disk, or is `notStoredCode`. */
@@ -103,6 +104,8 @@ const checksumBytes = 4;
 const partSuffix = 'p';
 /** Appended to the reply subject to refuse a request of another layout. */
 const outdatedSuffix = 'o';
+/** Appended to the reply subject, with the epoch of the responder's `PlacementFence` unless that is 0. */
+const fenceSuffix = 'f';
 const timeoutSweepIntervalMs = 5;
 /** The default timeout is twice the peer's average round trip, within these bounds. */
 const [minTimeoutMs, maxTimeoutMs] = [30, 150];
@@ -124,6 +127,7 @@ export type LeaderlessPeersDeps = Pick<BusRuntime, 'bus' | 'clock'> & {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly sendsParts: () => boolean;
+  readonly fence: Pick<PlacementFence, 'epoch'>;
   readonly layout: Pick<LeaderlessLayout, 'shardCount' | 'foundingCount' | 'digestAt'>;
 };
 
@@ -131,6 +135,7 @@ type Peer = {
   meanRoundTripMs: number;
   isUnreachable: boolean;
   lastContactMs: number;
+  fenceEpoch: number;
   readonly requestPartCollector: PartCollector;
   readonly responsePartCollector: PartCollector;
 };
@@ -184,6 +189,7 @@ export class LeaderlessPeers {
         meanRoundTripMs: initialRoundTripMs,
         isUnreachable: false,
         lastContactMs: Number.NEGATIVE_INFINITY,
+        fenceEpoch: 0,
         ...collectors,
       };
       this.peers.set(node, peer);
@@ -193,6 +199,11 @@ export class LeaderlessPeers {
 
   isUnreachable(node: NodeId): boolean {
     return this.peers.get(node)?.isUnreachable === true;
+  }
+
+  /** The epoch of the node's `PlacementFence`. That of a peer is the one in its latest response. */
+  fenceEpochOf(node: NodeId): number {
+    return node === this.deps.nodeId ? this.deps.fence.epoch : this.peer(node).fenceEpoch;
   }
 
   /** The default timeout of a request to the node. */
@@ -311,7 +322,7 @@ export class LeaderlessPeers {
 
   private onResponsePart(message: BusMessage): void {
     const subject = message.subject.slice(0, -partSuffix.length);
-    const outstanding = this.outstanding.get(Number(subject.slice(this.inbox.length + 1)));
+    const outstanding = this.outstanding.get(Number.parseInt(subject.slice(this.inbox.length + 1), 10));
     const payload = outstanding && this.peer(outstanding.node).responsePartCollector.add(message.payload);
     if (payload !== undefined) this.onResponse({ ...message, subject, payload });
   }
@@ -331,6 +342,8 @@ export class LeaderlessPeers {
       const peer = this.peer(outstanding.node);
       peer.meanRoundTripMs +=
         roundTripSmoothing * (this.deps.clock.nowMs() - outstanding.sentMs - peer.meanRoundTripMs);
+      const fenceIndex = subject.indexOf(fenceSuffix, this.inbox.length);
+      peer.fenceEpoch = fenceIndex < 0 ? 0 : Number(subject.slice(fenceIndex + 1));
       this.recordContact(outstanding.node);
     }
     const hasSplit = outstanding?.shardCount !== undefined && outstanding.shardCount !== this.deps.layout.shardCount;
@@ -348,7 +361,7 @@ export class LeaderlessPeers {
   }
 
   private onRequest(message: BusMessage): void {
-    const { bus, layout } = this.deps;
+    const { bus, layout, fence } = this.deps;
     const { payload, replyTo } = message;
     const reader = verifyChecksum(payload);
     if (reader === undefined || replyTo === undefined) return;
@@ -387,8 +400,9 @@ export class LeaderlessPeers {
         return;
       }
       this.counters.copyBytesSent += response.length;
-      if (!isOversized) bus.publish('raft', replyTo, response);
-      else for (const part of this.split(response)) bus.publish('raft', replyTo + partSuffix, part);
+      const subject = fence.epoch === 0 ? replyTo : replyTo + fenceSuffix + fence.epoch;
+      if (!isOversized) bus.publish('raft', subject, response);
+      else for (const part of this.split(response)) bus.publish('raft', subject + partSuffix, part);
     };
     if (hasConflictingLayout || isOutdated()) refuse();
     else this.handlers.get(request)?.(from, reader, respond, { shardCount, refuse });

@@ -13,9 +13,10 @@ import {
   supports,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { ClusterMap, MapBucket, MapShard } from '../../../protocol/wire/index.js';
+import { type ClusterMap, LeaderlessPlacement, type MapBucket, type MapShard } from '../../../protocol/wire/index.js';
 import { noSharedBuckets, type SharedBuckets, type Sharing } from '../replicas/shared-buckets.js';
 import { maxUpdateAgeMs } from './hybrid-clock.js';
+import type { PlacementFence } from './placement-fence.js';
 
 /** This long after a second site began to write a bucket, every write from before has arrived or will be rejected. */
 const sharingTransitionMs = 2 * maxUpdateAgeMs;
@@ -24,6 +25,7 @@ const sharingTransitionMs = 2 * maxUpdateAgeMs;
 export type LayoutMaps = {
   readonly current: ClusterMap;
   readonly shardCount: number;
+  readonly movedEpoch: number;
   shard(id: ShardId): MapShard | undefined;
   shardAt(ringPosition: number): ShardId;
   bucket(id: MapBucket['id']): MapBucket | undefined;
@@ -33,7 +35,7 @@ export class PreferenceList {
   private map: ClusterMap | undefined;
   /** The nodes in ring order, by the hashes of their ids. */
   private ring: readonly { readonly id: NodeId; readonly position: number }[] = [];
-  private readonly replicas = new Map<ShardId, readonly NodeId[]>();
+  private readonly placements = new Map<ShardId, LeaderlessPlacement>();
   private readonly formerHolders = new Map<ShardId, readonly NodeId[]>();
   private sharedBuckets = noSharedBuckets;
   /** When this node learned that each bucket is shared. */
@@ -47,13 +49,14 @@ export class PreferenceList {
     private readonly maps: LayoutMaps,
     readonly nodeId: NodeId,
     private readonly clock: Pick<Clock, 'nowMs'>,
+    private readonly fence: Pick<PlacementFence, 'isFormerReplica'>,
   ) {}
 
   private refreshIfMapChanged(): void {
     const { current } = this.maps;
     if (current === this.map) return;
     this.map = current;
-    this.replicas.clear();
+    this.placements.clear();
     this.formerHolders.clear();
     this.computeSharedBuckets(current.buckets);
     this.ring = current.nodes
@@ -88,6 +91,11 @@ export class PreferenceList {
     return this.maps.shardCount;
   }
 
+  /** The epoch of the last move in the current placements. A node whose fence is higher counts for no quorum. */
+  get movedEpoch(): number {
+    return this.maps.movedEpoch;
+  }
+
   supports(feature: Feature): boolean {
     return supports(this.maps.current.level ?? firstFeatureLevel, feature);
   }
@@ -101,14 +109,33 @@ export class PreferenceList {
     return Math.max(this.replicasOf(shardId).length, recovery === undefined ? 0 : replication);
   }
 
-  replicasOf(shardId: ShardId): readonly NodeId[] {
+  /** The N in W + R > N. */
+  replicaCountOf(shardId: ShardId): number {
+    return Math.max(this.maxQuorumOf(shardId), this.placementOf(shardId).size);
+  }
+
+  placementOf(shardId: ShardId): LeaderlessPlacement {
     this.refreshIfMapChanged();
-    let nodes = this.replicas.get(shardId);
-    if (nodes === undefined) {
-      nodes = this.maps.shard(shardId)?.replicas.map(({ nodeId }) => nodeId) ?? [];
-      this.replicas.set(shardId, nodes);
+    let placement = this.placements.get(shardId);
+    if (placement === undefined) {
+      placement = new LeaderlessPlacement(this.maps.shard(shardId) ?? { replicas: [] }, this.maps.current.nodes);
+      this.placements.set(shardId, placement);
     }
-    return nodes;
+    return placement;
+  }
+
+  replicasOf(shardId: ShardId): readonly NodeId[] {
+    return this.placementOf(shardId).replicas;
+  }
+
+  /** Whether this node is a replica of the shard, or a former replica that still counts towards its quorums. */
+  isHolder(shardId: ShardId): boolean {
+    return this.placementOf(shardId).holders.includes(this.nodeId) || this.fence.isFormerReplica(shardId);
+  }
+
+  /** Whether the cluster map has the node as down or leaving, or not at all. */
+  isBeingReplaced(node: NodeId): boolean {
+    return this.maps.current.nodes.find(({ id }) => id === node)?.condition !== 'up';
   }
 
   shardOf({ key }: { readonly key: Buffer }): ShardId {
@@ -147,14 +174,15 @@ export class PreferenceList {
     return isLateSplit ? shard : undefined;
   }
 
-  /** The other nodes that may hold data of the shard from before feature level 15, and are not its replicas. */
+  /** The other nodes that are not replicas of the shard, and may hold its data from before a move or before feature level 15. */
   formerHoldersOf(shardId: ShardId): readonly NodeId[] {
     this.refreshIfMapChanged();
     let nodes = this.formerHolders.get(shardId);
     if (nodes === undefined) {
       const { replicas = [], leaving = [] } = this.lateSplitAncestorOf(shardId) ?? {};
-      const holders = [...replicas.map(({ nodeId }) => nodeId), ...leaving];
-      nodes = holders.filter((node) => node !== this.nodeId && !this.isReplica(shardId, node));
+      const { formerReplicas } = this.placementOf(shardId);
+      const holders = new Set([...formerReplicas, ...replicas.map(({ nodeId }) => nodeId), ...leaving]);
+      nodes = [...holders].filter((node) => node !== this.nodeId && !this.isReplica(shardId, node));
       this.formerHolders.set(shardId, nodes);
     }
     return nodes;

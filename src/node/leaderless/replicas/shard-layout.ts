@@ -14,6 +14,7 @@ import { arcIndexAt, ringSize } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,
   foundingShards,
+  lastMovedEpochOf,
   leaderlessShards,
   type MapBucket,
   type MapShard,
@@ -43,6 +44,9 @@ export function decodeChildShards(bytes: Buffer): ChildShards {
   return childShards;
 }
 
+const placementKeyOf = ({ replicas, formerReplicas, movedEpoch }: MapShard): string =>
+  JSON.stringify([replicas.map(({ nodeId }) => nodeId).sort(), formerReplicas, movedEpoch]);
+
 /** One layout, with the replicas of one map. It is immutable. */
 export class LayoutArcs {
   /** The cluster map with these shards in place of its own. */
@@ -50,6 +54,11 @@ export class LayoutArcs {
   /** In ring order. */
   readonly shards: readonly ShardId[];
   readonly foundingCount: number;
+  /**
+   * The last move that a coordinator with this layout knows of. It is 0 if the layout lacks a half that has moved apart
+   * from the other one, since the coordinator would ask the wrong nodes for its keys.
+   */
+  readonly movedEpoch: number;
   private readonly arcStarts: readonly number[];
   private readonly indexByShard: ReadonlyMap<ShardId, number>;
   private readonly digests = new Map<number, number>();
@@ -74,6 +83,10 @@ export class LayoutArcs {
     this.foundingCount = foundingArcs.length;
     this.arcStarts = allArcs.map(({ arcStart }) => arcStart);
     this.indexByShard = new Map(allArcs.map(({ id }, index) => [id, index]));
+    const isPlacedAsInSource = (shard: MapShard): boolean =>
+      placementKeyOf(shard) === placementKeyOf(shards[arcIndexAt(this.arcStarts, shard.arcStart)] as MapShard);
+    const lacksMovedHalf = shards.length < sourceShards.length && !sourceShards.every(isPlacedAsInSource);
+    this.movedEpoch = lacksMovedHalf ? 0 : lastMovedEpochOf(source);
   }
 
   shard(id: ShardId): MapShard | undefined {
@@ -122,6 +135,10 @@ export class LeaderlessLayout {
 
   get shardCount(): number {
     return this.currentArcs.shards.length;
+  }
+
+  get movedEpoch(): number {
+    return this.arcs.movedEpoch;
   }
 
   get foundingCount(): number {

@@ -48,6 +48,13 @@ export type MapShard = {
    */
   readonly adding?: number;
   /**
+   * The replicas from before a move, until they have handed off the shard's leaderless data. Leaderless quorums must
+   * hold among them too. From feature level 17.
+   */
+  readonly formerReplicas?: readonly NodeId[];
+  /** The epoch of the map in which the nodes of the shard's leaderless quorums last changed. From feature level 17. */
+  readonly movedEpoch?: number;
+  /**
    * If the preferred leader was chosen by load, the node that would lead if leaders were balanced by count only. From
    * feature level 13.
    */

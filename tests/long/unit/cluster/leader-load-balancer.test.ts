@@ -53,6 +53,7 @@ class Fixture {
       bus: { maxPayloadBytes: 2 ** 20 },
       onFatal,
       requestStatus: () => {},
+      findHandedOff: async () => [],
       raftView: { silenceMsOf: () => 0, hasLostMostLeaderships: () => false, hasUnfitDisk: () => false },
     };
     this.manager = await clock.until(Manager.start(deps, keeping, async () => founding));

@@ -23,7 +23,7 @@ export const numberedKeys = (count: number, prefix = 'key'): string[] =>
 export const isInUpperShard = (key: string): boolean => ringHash(Buffer.from(key)) >= 2 ** 31;
 
 export class LeaderlessSplitScenario {
-  constructor(private readonly s: ClusterScenario) {}
+  constructor(protected readonly s: ClusterScenario) {}
 
   get bucket(): MapBucket {
     return this.s.map.buckets.find(({ name }) => name === 'carts') as MapBucket;

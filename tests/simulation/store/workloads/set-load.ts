@@ -1,5 +1,6 @@
 /**
- * Workload and checker for a leaderless bucket of sets. A member whose addition met its quorum stays, no member appears
+ * Workload and checker for a leaderless bucket of sets. A member whose addition met its quorum stays, and is seen by
+ * every later read that meets its quorum, also while shards move. No member appears
  * that no client added, and the members of one edit appear atomically. Scans list the same keys as reads find, also
  * for a client that ignores splits, and every replica's clock has the dots of its objects.
  */
@@ -15,6 +16,9 @@ import { scanIgnoringSplits } from '../../workloads/scan-ignoring-splits.js';
 import { CheckedCall, collectListing } from '../checkers/reads.js';
 import type { ClientProgram } from '../program.js';
 import { type StoreRun, setBucket } from '../run.js';
+
+/** With these, W + R may not exceed N, replicas may move below feature level 17, or a majority may lose its data. */
+const breaksOverlap = ['replication', 'upgrade', 'rollback', 'recovery'] as const;
 
 export class SetLoad {
   readonly counts = { writes: 0, reads: 0 };
@@ -44,6 +48,20 @@ export class SetLoad {
     if (quorum === 'met') for (const member of members) this.acknowledgedAdds.push({ call, key, member });
     this.counts.writes++;
     this.run.effects.recordClusterWide('leaderless');
+    if (!breaksOverlap.some((feature) => this.run.has(feature))) await this.checkOverlap(program, key);
+  }
+
+  private async checkOverlap(program: ClientProgram, key: string): Promise<void> {
+    const read = new CheckedCall(program.site, setBucket, program.name);
+    const earlierAdds = this.acknowledgedAdds.filter((add) => add.key === key);
+    const { members, quorum } = await program.keyClient.members(setBucket, key);
+    this.counts.reads++;
+    if (quorum !== 'met' || read.era === undefined) return;
+    const listedMembers = new Set(members.map(String));
+    for (const { call, member } of earlierAdds)
+      call.check('leaderless', () =>
+        listedMembers.has(member) ? undefined : `a quorum read of ${key} lacks ${member}`,
+      );
   }
 
   async checkFinalState(program: ClientProgram): Promise<void> {

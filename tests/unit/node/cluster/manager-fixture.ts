@@ -52,6 +52,7 @@ export class Fixture {
       raftView: this.raftSight,
       bus: { maxPayloadBytes: 2 ** 20 },
       requestStatus: (node: NodeId, id: ShardId) => this.onStatusRequest(node, id),
+      findHandedOff: async () => [],
       onFatal: (error: unknown) => void this.fatal.push(error),
     };
     const onChange = (change: MapChange): void => void this.changes.push(change);

@@ -8,7 +8,7 @@ import { HandoffBacklog } from '../../../../src/node/leaderless/anti-entropy/han
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 /** This node is a regular replica of the shards below 100. */
-const preferenceList = { isReplica: (id: ShardId) => id < 100 };
+const preferenceList = { isHolder: (id: ShardId) => id < 100 };
 
 test('the time runs while the backlog stays or grows, and resets when it shrinks', async (t) => {
   const clock = new VirtualClock();

@@ -21,6 +21,7 @@ function setUp({ sendsParts = true } = {}) {
       cluster: 'test',
       nodeId: nodeId as NodeId,
       sendsParts: () => sendsParts,
+      fence: { epoch: 0 },
       layout: { shardCount: 1, foundingCount: 1, digestAt: () => 0 },
     });
     peers.start();

@@ -1,0 +1,71 @@
+/**
+ * The nodes that count towards the quorums of a shard's leaderless keys (docs/internals/leaderless.md, "Moves"). From
+ * the start of a move until the new replicas have the data, a quorum is joint: it must hold among the replicas and among
+ * the former replicas, as in Raft's joint consensus (thesis §4.3). Pure.
+ */
+import { highest, type NodeId } from '../../../base/index.js';
+import type { ClusterMap, MapShard } from './cluster-map.js';
+
+type NodeTest = (node: NodeId) => boolean;
+
+/** The epoch of the last move of leaderless replicas in this map, or 0. Coordinators are fenced by it. */
+export const lastMovedEpochOf = ({ shards }: Pick<ClusterMap, 'shards'>): number =>
+  highest(
+    shards.map(({ movedEpoch = 0 }) => movedEpoch),
+    0,
+  );
+
+function countWhere(nodes: readonly NodeId[], test: NodeTest): number {
+  let count = 0;
+  for (const node of nodes) if (test(node)) count++;
+  return count;
+}
+
+export class LeaderlessPlacement {
+  readonly replicas: readonly NodeId[];
+  /** The former replicas that are still in the cluster. Empty unless the quorums are joint. */
+  readonly formerReplicas: readonly NodeId[];
+  /** The replicas and the former replicas. */
+  readonly holders: readonly NodeId[];
+  /** The size of the larger of the two sets: the N in W + R > N. */
+  readonly size: number;
+  /** A majority of the former replicas, or all that are left if nodes were removed. */
+  readonly formerMajority: number;
+  private readonly formerReplicasNotDown: readonly NodeId[];
+
+  constructor(
+    { replicas, formerReplicas = [] }: Pick<MapShard, 'replicas' | 'formerReplicas'>,
+    nodes: ClusterMap['nodes'],
+  ) {
+    const conditionOf = (node: NodeId) => nodes.find(({ id }) => id === node)?.condition;
+    this.replicas = replicas.map(({ nodeId }) => nodeId);
+    this.formerReplicas = formerReplicas.filter((node) => conditionOf(node) !== undefined);
+    this.formerReplicasNotDown = this.formerReplicas.filter((node) => conditionOf(node) !== 'down');
+    this.holders = [...new Set([...this.replicas, ...this.formerReplicas])];
+    this.size = Math.max(replicas.length, formerReplicas.length);
+    this.formerMajority = Math.min(Math.floor(formerReplicas.length / 2) + 1, this.formerReplicas.length);
+  }
+
+  get isJoint(): boolean {
+    return this.formerReplicas.length > 0;
+  }
+
+  /**
+   * The largest quorum that the nodes which pass `counts` make. The former replicas make any quorum if a majority of
+   * them counts, and all that are not down: otherwise a quorum of all replicas would wait for a node that is being replaced.
+   */
+  quorumOf(counts: NodeTest, countsAsFormer = counts): number {
+    const replicaCount = countWhere(this.replicas, counts);
+    const formerCount = countWhere(this.formerReplicas, countsAsFormer);
+    const areAllCounted = formerCount >= this.formerMajority && this.formerReplicasNotDown.every(countsAsFormer);
+    return areAllCounted ? replicaCount : Math.min(replicaCount, formerCount);
+  }
+
+  /**
+   * The largest read quorum that these responses make. While the quorums are joint, the former replicas have every
+   * write of this placement. The replicas then need not be complete: they only add the writes of a later placement.
+   */
+  readQuorumOf(hasResponded: NodeTest, isComplete: NodeTest): number {
+    return this.quorumOf(this.isJoint ? hasResponded : isComplete, isComplete);
+  }
+}

@@ -48,8 +48,9 @@ import type { ChangeDraft } from './map/map-keeper.js';
 import { validateMapSize } from './map/map-size.js';
 import type { NodeWatch } from './node-watch.js';
 import type { FindHandedOff } from './placement/handoffs.js';
+import { isReachable } from './placement/move-targets.js';
 import { placementView } from './placement/placement-view.js';
-import { holdsNoReplicas } from './placement/planning.js';
+import { holdsNoReplicas, isFormerReplica } from './placement/planning.js';
 import { checkNoMirror, splitShard } from './placement/splits.js';
 import { StatusRequests } from './status-requests.js';
 import { clusterView } from './views.js';
@@ -461,14 +462,18 @@ export class ManagerServer {
   }
 
   private async decommission(manager: Manager, request: RequestOf<'decommission'>): Promise<ManagerAnswer> {
+    const isLost = request.force === true && !isReachable(this.deps.nodeWatch, request.node as NodeId);
     const response = await this.changeMap(manager, (map) =>
-      map.nodes.some(({ id }) => id === request.node) ? adminCommands.decommission(map, request.node) : undefined,
+      map.nodes.some(({ id }) => id === request.node)
+        ? adminCommands.decommission(map, request.node, isLost)
+        : undefined,
     );
     const remainingNode = manager.map.nodes.find(({ id }) => id === request.node);
     if (remainingNode === undefined) return response;
-    const replicaStatus = holdsNoReplicas(manager.map, remainingNode.id)
-      ? 'has no replicas left'
-      : 'still has replicas';
+    const replicaStatus =
+      holdsNoReplicas(manager.map, remainingNode.id) && !isFormerReplica(manager.map, remainingNode.id)
+        ? 'has no replicas left'
+        : 'still has replicas';
     throw new RingraftError(
       'BUSY',
       `${request.node} is being drained and ${replicaStatus}. Repeat the command when it is drained`,

@@ -31,7 +31,13 @@ import { draftFinishedHandoffs, type FindHandedOff, shardsAwaitingHandoff } from
 import { MoveQueue } from './placement/move-queue.js';
 import { MoveTargets } from './placement/move-targets.js';
 import { MoveWatch, type MoveWatchDeps } from './placement/move-watch.js';
-import { hasLeaderlessBuckets, holdsNoReplicas, replicaNodesOf, withMoveFinished } from './placement/planning.js';
+import {
+  hasLeaderlessBuckets,
+  holdsNoReplicas,
+  isFormerReplica,
+  replicaNodesOf,
+  withMoveFinished,
+} from './placement/planning.js';
 import { AutoSplitter, draftFinishedSplits, draftGrowthSplits } from './placement/splits.js';
 import { ShardLoads } from './shard-loads.js';
 
@@ -260,7 +266,11 @@ export class Manager {
 
   private draftDrainedNodes(map: ClusterMap): ChangeDraft | undefined {
     const emptyNodes = map.nodes.filter(
-      ({ id, condition }) => condition === 'draining' && holdsNoReplicas(map, id) && !this.holdsLeaderlessData(id),
+      ({ id, condition }) =>
+        condition === 'draining' &&
+        holdsNoReplicas(map, id) &&
+        !isFormerReplica(map, id) &&
+        !this.holdsLeaderlessData(id),
     );
     if (emptyNodes.length === 0) return undefined;
     return {

@@ -109,7 +109,9 @@ function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions
   const { clock, bus, localMap } = deps;
   const layout = new LeaderlessLayout(localMap);
   const fence = new PlacementFence(deps, options.nodeId);
-  const preferenceList = new PreferenceList(layout, options.nodeId, clock, fence);
+  const preferenceList: PreferenceList = new PreferenceList(layout, options.nodeId, clock, fence, (node) =>
+    peers.isUnreachable(node),
+  );
   const journal = new Journal(deps);
   const localReplicas = new ReplicaSet({
     ...deps,
@@ -120,7 +122,7 @@ function buildCommonDeps(deps: LeaderlessDeps, options: LeaderlessServiceOptions
     shared: () => preferenceList.shared,
     supportsHeads: () => preferenceList.supports('objectHeads'),
   });
-  const peers = new LeaderlessPeers({
+  const peers: LeaderlessPeers = new LeaderlessPeers({
     bus,
     clock,
     layout,

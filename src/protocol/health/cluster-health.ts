@@ -100,11 +100,11 @@ export class ClusterHealth {
     const requiredReplicas = maxQuorumOf(this.map.buckets.filter(({ merging }) => merging?.isStrict === true));
     const { refillingNodes } = this;
     const quorumMargins = (requiredReplicas === 0 ? [] : this.map.shards).map((shard) => {
-      const placement = new LeaderlessPlacement(shard, this.map.nodes);
-      if (placement.quorumOf((node) => this.isUp(node)) < requiredReplicas) return -1;
+      const placement = new LeaderlessPlacement(shard, this.map.nodes, (node) => !this.isUp(node));
+      if (placement.quorumMadeBy((node) => this.isUp(node)) < requiredReplicas) return -1;
       return Math.max(
         0,
-        placement.quorumOf((node) => this.isUp(node) && !refillingNodes.includes(node)) - requiredReplicas,
+        placement.quorumMadeBy((node) => this.isUp(node) && !refillingNodes.includes(node)) - requiredReplicas,
       );
     });
     return Math.max(-1, lowest([...this.allShards.map(({ margin }) => margin), ...quorumMargins]));
@@ -229,23 +229,17 @@ export class ClusterHealth {
     const quorum = maxQuorumOf(this.map.buckets);
     if (quorum === 0) return undefined;
     for (const shard of leaderlessShards(this.map)) {
-      const placement = new LeaderlessPlacement(shard, this.map.nodes);
+      const placement = new LeaderlessPlacement(shard, this.map.nodes, (node) => !this.isUp(node));
       if (!placement.holders.some((node) => node === id)) continue;
       const others = placement.holders.flatMap((node) => {
         const reason = node === id ? undefined : this.leaderlessReasonOf(node);
         return reason === undefined ? [] : [{ node, reason }];
       });
-      const remainingQuorum = placement.quorumOf(
+      const remainingQuorum = placement.quorumMadeBy(
         (holder) => holder !== id && !others.some(({ node }) => node === holder),
       );
-      if (
-        remainingQuorum <
-        Math.min(
-          quorum,
-          placement.quorumOf((node) => node !== id),
-        )
-      )
-        return { type: 'copies', shard: shard.id, others };
+      const otherReplicas = placement.replicas.filter((node) => node !== id);
+      if (remainingQuorum < Math.min(quorum, otherReplicas.length)) return { type: 'copies', shard: shard.id, others };
     }
     return undefined;
   }

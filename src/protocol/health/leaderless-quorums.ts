@@ -24,6 +24,9 @@ export function shardsWithoutQuorum(
   if (upNodes.length === 0) return shards;
   const requiredReplicas = bucket.merging.isStrict ? maxQuorumOf([bucket]) : 0;
   return shards.filter(
-    (shard) => new LeaderlessPlacement(shard, nodes).quorumOf((node) => upNodes.includes(node)) < requiredReplicas,
+    (shard) =>
+      new LeaderlessPlacement(shard, nodes, (node) => !upNodes.includes(node)).quorumMadeBy((node) =>
+        upNodes.includes(node),
+      ) < requiredReplicas,
   );
 }

@@ -32,7 +32,7 @@ import {
   splittingShards,
 } from '../../../protocol/wire/index.js';
 import type { ChangeDraft } from '../map/map-keeper.js';
-import { holdsNoReplicas, replicaNodesOf, upNodesOf, withTargetNodes } from '../placement/planning.js';
+import { holdsNoReplicas, isFormerReplica, replicaNodesOf, upNodesOf, withTargetNodes } from '../placement/planning.js';
 import { maxMembers } from '../swim/index.js';
 import { levelTooLowError } from './level-refusal.js';
 
@@ -169,10 +169,13 @@ export function recommission(map: ClusterMap, id: string): ChangeDraft | undefin
   return { kind: 'nodeChanged', summary: `${id} was recommissioned`, nodes: [{ ...node, condition: 'up' }] };
 }
 
-/** Removes the node if it holds nothing. Otherwise starts draining it, and the caller responds with BUSY. */
-export function decommission(map: ClusterMap, id: string): ChangeDraft | undefined {
+/**
+ * Removes the node if it holds nothing. Otherwise starts draining it, and the caller responds with BUSY. If the operator
+ * has declared that the node `isLost`, its leaderless data is not waited for.
+ */
+export function decommission(map: ClusterMap, id: string, isLost = false): ChangeDraft | undefined {
   const node = nodeOf(map, id);
-  if (!holdsNoReplicas(map, node.id)) return drainNode(map, id);
+  if (!holdsNoReplicas(map, node.id) || (!isLost && isFormerReplica(map, node.id))) return drainNode(map, id);
   if (upNodesOf(map).every((otherNode) => otherNode.id === node.id))
     throw badRequest(`cannot decommission ${id}: no other node is up. Add or start a node first`);
   return { kind: 'nodeRemoved', summary: `${id} was decommissioned`, removedNodes: [node.id] };

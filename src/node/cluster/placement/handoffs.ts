@@ -19,8 +19,8 @@ export const shardsAwaitingHandoff = ({ shards }: ClusterMap): readonly MapShard
   shards.filter((shard) => shard.formerReplicas !== undefined && !isMoving(shard));
 
 /**
- * Ends the joint quorums of those of `handedOffShards` that have not moved again. That fences off joint reads too, which
- * would count a replica that loses its disk later.
+ * Ends the joint quorums of those of `handedOffShards` that have not moved again. It raises `movedEpoch` to fence off
+ * joint reads, because they count incomplete replicas: one that loses its disk later would hide a write from them.
  */
 export function draftFinishedHandoffs(map: ClusterMap, handedOffShards: readonly MapShard[]): ChangeDraft | undefined {
   const movedEpochs = new Map(handedOffShards.map(({ id, movedEpoch }) => [id, movedEpoch]));

@@ -39,7 +39,7 @@ function unplacedShardProblems({ map, moveQueue, moveTargets, moveWatch }: Manag
   ];
 }
 
-/** A leaderless replica is handed off outside of any move, once all the replicas of its shard have its data. */
+/** A leaderless replica is handed off after the move of its Raft group, once all the replicas of its shard have its data. */
 function waitingHandoffProblems({ map }: Manager, nodeWatch: NodeWatch): readonly string[] {
   return map.nodes.flatMap(({ id, condition }) => {
     const leaderlessReplicas = nodeWatch.livenessOf(id).metadata?.leaderlessCopies ?? 0;
@@ -54,7 +54,7 @@ function waitingHandoffProblems({ map }: Manager, nodeWatch: NodeWatch): readonl
   });
 }
 
-/** Only the operator can declare the writes lost that a majority of a shard's former replicas may have had alone. */
+/** If most former replicas of a shard are lost, acknowledged writes may exist only there. Only the operator may give them up. */
 function lostFormerReplicaProblems({ map, moveQueue }: Manager): readonly string[] {
   const lostNodes = moveQueue.lostNodes(map, 0);
   const awaitedNodesByShard = shardsAwaitingHandoff(map).flatMap((shard) => {
@@ -65,7 +65,7 @@ function lostFormerReplicaProblems({ map, moveQueue }: Manager): readonly string
   if (awaitedNodesByShard.length === 0) return [];
   const nodes = [...new Set(awaitedNodesByShard.flat())].sort().join(', ');
   return [
-    `the leaderless quorums of ${formatShardCount(awaitedNodesByShard.length)} wait for data on ${nodes}. Start these nodes, or decommission those that are lost for good`,
+    `the leaderless quorums of ${formatShardCount(awaitedNodesByShard.length)} wait for data on ${nodes}. Start these nodes, or decommission those that are lost for good with --force`,
   ];
 }
 

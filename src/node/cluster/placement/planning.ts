@@ -255,6 +255,10 @@ export function shardsWithNewLeaders(map: ClusterMap): readonly MapShard[] {
   });
 }
 
+/** Whether the node may have leaderless writes that the replicas of a moved shard still lack. */
+export const isFormerReplica = ({ shards }: ClusterMap, node: NodeId): boolean =>
+  shards.some(({ formerReplicas }) => formerReplicas?.includes(node));
+
 /** Whether the map neither places a replica on the node nor waits for one to be removed from it. */
 export const holdsNoReplicas = (map: ClusterMap, node: NodeId): boolean =>
   allShards(map).every((shard) => !replicaNodesOf(shard).includes(node) && !shard.leaving.includes(node));

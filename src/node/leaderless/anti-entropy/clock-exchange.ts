@@ -135,11 +135,10 @@ export class ClockExchange {
    * needs a majority of the others, because it may have shared a write only with the lost ones.
    */
   private dispensableFormerReplicas(shardId: ShardId): readonly NodeId[] {
-    const { preferenceList, peers } = this.deps;
-    const { formerReplicas, formerMajority } = preferenceList.placementOf(shardId);
-    const lostNodes = formerReplicas.filter(
-      (node) => preferenceList.isBeingReplaced(node) && peers.isUnreachable(node),
-    );
+    const { preferenceList } = this.deps;
+    const placement = preferenceList.placementOf(shardId);
+    const { formerReplicas, formerMajority } = placement;
+    const lostNodes = formerReplicas.filter((node) => placement.isLost(node));
     const hasMajorityOfOthers = formerReplicas.length - lostNodes.length - 1 >= formerMajority;
     return hasMajorityOfOthers || !formerReplicas.includes(preferenceList.nodeId) ? lostNodes : [];
   }

@@ -6,7 +6,7 @@
  * 1. The clock of a former replica is final only if it was requested after that node and all replicas had reported a
  *    fence at the move's epoch. Every later write that meets its quorum then also meets it among the replicas, and no
  *    replica takes itself for a fallback replica and discards that write.
- * 2. The handoff is done only when every replica is complete, and has the final clocks of all former replicas, or of a
+ * 2. The handoff is done only when every replica is complete, and has the final clocks of all former replicas in the map, or of a
  *    majority of complete ones if the others are lost.
  */
 import type { NodeId } from '../../../base/index.js';

@@ -24,9 +24,10 @@ export type PendingQuorumWrite = {
 export class QuorumRound {
   /** The number of nodes that have the writes on disk, fallback replicas included. */
   private totalAcks = 0;
-  /** Those of them that have not fenced the coordinator off, and the quorum that they make. */
+  /** Those of them that have not fenced the coordinator off. */
   private readonly countedNodes: NodeId[] = [];
-  private replicaAcks = 0;
+  /** The quorum that `countedNodes` make. */
+  private reachedQuorum = 0;
   /** The number of acknowledgements that are still awaited. */
   outstandingAcks = 0;
 
@@ -48,7 +49,7 @@ export class QuorumRound {
   recordAck(node: NodeId, fenceEpoch: number): void {
     this.totalAcks++;
     if (fenceEpoch <= this.movedEpoch) this.countedNodes.push(node);
-    this.replicaAcks = this.placement.quorumOf((holder) => this.countedNodes.includes(holder));
+    this.reachedQuorum = this.placement.quorumMadeBy((holder) => this.countedNodes.includes(holder));
     this.respondIfDecided(false);
   }
 
@@ -59,11 +60,11 @@ export class QuorumRound {
 
   private respondIfDecided(isFinal: boolean): void {
     // Fallback replicas count only when no acknowledgement is awaited any more.
-    const countedAcks = this.outstandingAcks > 0 ? this.replicaAcks : this.totalAcks;
+    const countedAcks = this.outstandingAcks > 0 ? this.reachedQuorum : this.totalAcks;
     for (const write of this.writes) {
       if (write.hasResponded) continue;
       const { clientRequest, quorum } = write;
-      const hasQuorum = (clientRequest.isStrict ? this.replicaAcks : countedAcks) >= quorum;
+      const hasQuorum = (clientRequest.isStrict ? this.reachedQuorum : countedAcks) >= quorum;
       if (!hasQuorum && !(isFinal && this.totalAcks > 0)) continue;
       write.hasResponded = true;
       clientRequest.respond(
@@ -85,7 +86,7 @@ export class QuorumRound {
       context,
       values: [],
       copies: this.totalAcks,
-      isQuorumMissed: isPartial || this.replicaAcks < quorum,
+      isQuorumMissed: isPartial || this.reachedQuorum < quorum,
       isOverlapping: false,
     });
     result.found = kind === OperationKind.Put || existed;
@@ -94,7 +95,7 @@ export class QuorumRound {
   }
 
   private quorumMissedResult({ clientRequest, quorum }: PendingQuorumWrite): OperationResult {
-    const message = `write quorum missed in bucket ${clientRequest.bucket.name}: ${this.replicaAcks} of ${quorum} required replicas confirmed the write, which may still reach the others`;
+    const message = `write quorum missed in bucket ${clientRequest.bucket.name}: ${this.reachedQuorum} of ${quorum} required replicas confirmed the write, which may still reach the others`;
     return refusalResult(clientRequest.operation.requestId, 'NO_QUORUM', message, true);
   }
 }

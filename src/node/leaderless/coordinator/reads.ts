@@ -138,7 +138,7 @@ export class ReadCoordinator {
 
   /**
    * Reads the key from `quorum` replicas and merges the result into the local replica. `done` receives the responses of
-   * the complete replicas, and the quorum that the read has reached.
+   * the complete replicas that count, and the quorum that the read has reached.
    */
   readAndMerge(
     key: ObjectKey,
@@ -155,7 +155,7 @@ export class ReadCoordinator {
         pendingRead.shardCount,
         () =>
           done(
-            pendingRead.views.filter(({ isComplete }) => isComplete),
+            pendingRead.views.filter(({ node, isComplete }) => isComplete && pendingRead.countedNodes.includes(node)),
             reachedQuorumOf(pendingRead),
           ),
       );
@@ -413,9 +413,9 @@ export class ReadCoordinator {
     const { operation, bucket, mergeRequest, isStrict } = clientRequest;
     const { requestId, kind, value } = operation;
     const { views } = pendingRead;
-    const completeCount = reachedQuorumOf(pendingRead);
-    if (isStrict && completeCount < pendingRead.quorum) {
-      const message = `read quorum missed in bucket ${bucket.name}: ${completeCount} of ${pendingRead.quorum} required replicas responded; check that the nodes are up`;
+    const reachedQuorum = reachedQuorumOf(pendingRead);
+    if (isStrict && reachedQuorum < pendingRead.quorum) {
+      const message = `read quorum missed in bucket ${bucket.name}: ${reachedQuorum} of ${pendingRead.quorum} required replicas responded; check that the nodes are up`;
       return refusalResult(requestId, 'NO_QUORUM', message, false);
     }
     if (views.length === 0) return unreachableResult(requestId);
@@ -426,16 +426,13 @@ export class ReadCoordinator {
     const { merging } = bucket;
     const isContained = kind === OperationKind.Contains && contains(object, field, value, nowMs);
     const view = readViewOf(object, merging.kind, field, nowMs, kind !== OperationKind.Get);
-    const replicaCount = Math.max(
-      pendingRead.placement.size,
-      this.deps.preferenceList.maxQuorumOf(pendingRead.shardId),
-    );
-    const isOverlapping = merging.isStrict && completeCount + merging.writeQuorum > replicaCount;
+    const replicaCount = this.deps.preferenceList.replicaCountOf(pendingRead.shardId, pendingRead.placement);
+    const isOverlapping = merging.isStrict && reachedQuorum + merging.writeQuorum > replicaCount;
     const result = okResult(requestId, {
       context: encodeCausalContext(responseContextOf(object, seenDots, operation, field), clientRequest.key),
       values: kind === OperationKind.Get ? view.values : [],
       copies: views.length,
-      isQuorumMissed: completeCount < pendingRead.quorum,
+      isQuorumMissed: reachedQuorum < pendingRead.quorum,
       isOverlapping,
     });
     // A flag that is off has the value `false`, but does not exist.
@@ -519,7 +516,7 @@ export class ReadCoordinator {
 
 function reachedQuorumOf({ placement, countedNodes, views }: PendingRead): number {
   const hasResponded = (node: NodeId): boolean => countedNodes.includes(node);
-  return placement.readQuorumOf(
+  return placement.readQuorumMadeBy(
     hasResponded,
     (node) => hasResponded(node) && views.some((view) => view.node === node && view.isComplete),
   );

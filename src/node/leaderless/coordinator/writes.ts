@@ -249,7 +249,7 @@ export class WriteCoordinator {
     if (!isStrict) return undefined;
     const reachableCount = preferenceList
       .placementOf(shardId)
-      .quorumOf((node) => node === preferenceList.nodeId || !peers.isUnreachable(node));
+      .quorumMadeBy((node) => node === preferenceList.nodeId || !peers.isUnreachable(node));
     if (reachableCount >= quorum) return undefined;
     const message = `nothing was written: ${reachableCount} of ${quorum} required replicas of bucket ${bucket.name} can be reached; check that the nodes are up`;
     return refusalResult(requestId, 'NO_QUORUM', message, false);
@@ -377,7 +377,7 @@ export class WriteCoordinator {
   ): void {
     const isUpToDate = (node: NodeId): boolean =>
       views.some((view) => view.node === node && view.isDurable && hasSameEntries(view.object, object));
-    if (this.deps.preferenceList.placementOf(replica.shardId).quorumOf(isUpToDate) >= this.quorumOf(clientRequest))
+    if (this.deps.preferenceList.placementOf(replica.shardId).quorumMadeBy(isUpToDate) >= this.quorumOf(clientRequest))
       return;
     for (const { key, dots } of replica.state.reissueWithNewDots([clientRequest.key]))
       replica.queueOutgoing(key, object, dots);
@@ -407,7 +407,7 @@ export class WriteCoordinator {
       const placement = preferenceList.placementOf(shardId);
       const round = new QuorumRound(writes, placement, movedEpoch);
       const isLocalQuorum =
-        writes.every(({ quorum }) => quorum === 1) && placement.quorumOf((node) => node === nodeId) > 0;
+        writes.every(({ quorum }) => quorum === 1) && placement.quorumMadeBy((node) => node === nodeId) > 0;
       const triedNodes = new Set([nodeId]);
       const replication: ShardReplication = {
         shardId,

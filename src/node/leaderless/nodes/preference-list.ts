@@ -50,6 +50,7 @@ export class PreferenceList {
     readonly nodeId: NodeId,
     private readonly clock: Pick<Clock, 'nowMs'>,
     private readonly fence: Pick<PlacementFence, 'isFormerReplica'>,
+    private readonly isUnreachable: (node: NodeId) => boolean,
   ) {}
 
   private refreshIfMapChanged(): void {
@@ -110,15 +111,19 @@ export class PreferenceList {
   }
 
   /** The N in W + R > N. */
-  replicaCountOf(shardId: ShardId): number {
-    return Math.max(this.maxQuorumOf(shardId), this.placementOf(shardId).size);
+  replicaCountOf(shardId: ShardId, placement = this.placementOf(shardId)): number {
+    return Math.max(this.maxQuorumOf(shardId), placement.size);
   }
 
   placementOf(shardId: ShardId): LeaderlessPlacement {
     this.refreshIfMapChanged();
     let placement = this.placements.get(shardId);
     if (placement === undefined) {
-      placement = new LeaderlessPlacement(this.maps.shard(shardId) ?? { replicas: [] }, this.maps.current.nodes);
+      placement = new LeaderlessPlacement(
+        this.maps.shard(shardId) ?? { replicas: [] },
+        this.maps.current.nodes,
+        this.isUnreachable,
+      );
       this.placements.set(shardId, placement);
     }
     return placement;
@@ -131,11 +136,6 @@ export class PreferenceList {
   /** Whether this node is a replica of the shard, or a former replica that still counts towards its quorums. */
   isHolder(shardId: ShardId): boolean {
     return this.placementOf(shardId).holders.includes(this.nodeId) || this.fence.isFormerReplica(shardId);
-  }
-
-  /** Whether the cluster map has the node as down or leaving, or not at all. */
-  isBeingReplaced(node: NodeId): boolean {
-    return this.maps.current.nodes.find(({ id }) => id === node)?.condition !== 'up';
   }
 
   shardOf({ key }: { readonly key: Buffer }): ShardId {

@@ -31,16 +31,14 @@ export class LeaderlessPlacement {
   readonly size: number;
   /** A majority of the former replicas, or all that are left if nodes were removed. */
   readonly formerMajority: number;
-  private readonly formerReplicasNotDown: readonly NodeId[];
 
   constructor(
     { replicas, formerReplicas = [] }: Pick<MapShard, 'replicas' | 'formerReplicas'>,
-    nodes: ClusterMap['nodes'],
+    private readonly nodes: ClusterMap['nodes'],
+    private readonly isUnreachable: NodeTest = () => false,
   ) {
-    const conditionOf = (node: NodeId) => nodes.find(({ id }) => id === node)?.condition;
     this.replicas = replicas.map(({ nodeId }) => nodeId);
-    this.formerReplicas = formerReplicas.filter((node) => conditionOf(node) !== undefined);
-    this.formerReplicasNotDown = this.formerReplicas.filter((node) => conditionOf(node) !== 'down');
+    this.formerReplicas = formerReplicas.filter((node) => nodes.some(({ id }) => id === node));
     this.holders = [...new Set([...this.replicas, ...this.formerReplicas])];
     this.size = Math.max(replicas.length, formerReplicas.length);
     this.formerMajority = Math.min(Math.floor(formerReplicas.length / 2) + 1, this.formerReplicas.length);
@@ -50,14 +48,22 @@ export class LeaderlessPlacement {
     return this.formerReplicas.length > 0;
   }
 
+  /** Whether the node is down, or is being drained and does not respond. */
+  isLost(node: NodeId): boolean {
+    const condition = this.nodes.find(({ id }) => id === node)?.condition;
+    return condition === 'down' || (condition !== 'up' && this.isUnreachable(node));
+  }
+
   /**
    * The largest quorum that the nodes which pass `counts` make. The former replicas make any quorum if a majority of
-   * them counts, and all that are not down: otherwise a quorum of all replicas would wait for a node that is being replaced.
+   * them counts, and all that are not lost: otherwise a quorum of all replicas would wait for a node that is being replaced.
    */
-  quorumOf(counts: NodeTest, countsAsFormer = counts): number {
+  quorumMadeBy(counts: NodeTest, countsAsFormer = counts): number {
     const replicaCount = countWhere(this.replicas, counts);
     const formerCount = countWhere(this.formerReplicas, countsAsFormer);
-    const areAllCounted = formerCount >= this.formerMajority && this.formerReplicasNotDown.every(countsAsFormer);
+    const areAllCounted =
+      formerCount >= this.formerMajority &&
+      this.formerReplicas.every((node) => countsAsFormer(node) || this.isLost(node));
     return areAllCounted ? replicaCount : Math.min(replicaCount, formerCount);
   }
 
@@ -65,7 +71,7 @@ export class LeaderlessPlacement {
    * The largest read quorum that these responses make. While the quorums are joint, the former replicas have every
    * write of this placement. The replicas then need not be complete: they only add the writes of a later placement.
    */
-  readQuorumOf(hasResponded: NodeTest, isComplete: NodeTest): number {
-    return this.quorumOf(this.isJoint ? hasResponded : isComplete, isComplete);
+  readQuorumMadeBy(hasResponded: NodeTest, isComplete: NodeTest): number {
+    return this.quorumMadeBy(this.isJoint ? hasResponded : isComplete, isComplete);
   }
 }

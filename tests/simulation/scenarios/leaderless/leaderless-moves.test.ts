@@ -4,6 +4,7 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
+import { holdsNoReplicas } from '../../../../src/node/cluster/placement/planning.js';
 import { PeerRequest } from '../../../../src/node/leaderless/nodes/peers.js';
 import { decodeMergeMetadata, errorCodeOf, type MapShard, OperationKind } from '../../../../src/protocol/wire/index.js';
 import { leaderlessReplicasOf } from '../../workloads/leaderless-buckets.js';
@@ -159,10 +160,40 @@ test(
     await s.runFor(20_000);
     t.is(await scenario.outcomeAt('n3', Get, 'old'), 'NO_QUORUM');
     t.deepEqual(s.cluster.manager.host?.status.placement?.problems, [
-      'the leaderless quorums of 1 shard wait for data on n1, n2. Start these nodes, or decommission those that are lost for good',
+      'the leaderless quorums of 1 shard wait for data on n1, n2. Start these nodes, or decommission those that are lost for good with --force',
     ]);
-    for (const node of ['n1', 'n2']) await s.manage({ op: 'decommission', node });
+    await t.throwsAsync(s.manage({ op: 'decommission', node: 'n1' }), { code: 'BUSY' });
+    for (const node of ['n1', 'n2']) await s.manage({ op: 'decommission', node, force: true });
     await scenario.untilSettled();
     t.deepEqual(await scenario.outcomeAt('n4', Get, 'old'), present);
+  }),
+);
+
+test(
+  'a running node is not removed before it has handed off its data, even by force',
+  clusterScenario(options, async (t, s) => {
+    const scenario = await MoveScenario.start(s);
+    scenario.isSyncStopped = true;
+    const decommission = () => s.manage({ op: 'decommission', node: 'n1', force: true });
+    await t.throwsAsync(decommission(), { code: 'BUSY' });
+    await s.until(() => holdsNoReplicas(s.map, s.node('n1').id), 20_000, 'the Raft groups have left');
+    await t.throwsAsync(decommission(), { code: 'BUSY' });
+    scenario.isSyncStopped = false;
+    await scenario.untilSettled();
+    await t.notThrowsAsync(decommission());
+  }),
+);
+
+test(
+  'a write to all replicas does not wait for a dead one that is being drained',
+  clusterScenario(options, async (t, s) => {
+    const scenario = await MoveScenario.start(s);
+    await s.manage({ op: 'configureBucket', name: 'carts', writeQuorum: 3 });
+    scenario.isSyncStopped = true;
+    s.cluster.kill(s.node('n3'), true);
+    await s.manage({ op: 'drain', node: 'n3' });
+    await s.until(() => holdsNoReplicas(s.map, s.node('n3').id), 30_000, 'the Raft groups have left');
+    t.truthy(scenario.shard.formerReplicas);
+    t.is(await scenario.outcomeAt('n1', Put, 'new'), 'ok');
   }),
 );

@@ -128,6 +128,20 @@ test('a leaderless replica that is being refilled gives a strict quorum no margi
   t.is(summary(new ClusterHealth(map, withStatus(well, '3', { counters: { leaderlessIncomplete: 1 } }))), withoutThird);
 });
 
+test('a node may not stop while the quorums of the former replicas need it', (t) => {
+  const merging = { kind: 'set', writeQuorum: 2, readQuorum: 2, isStrict: true } as const;
+  const mayStop = (formerReplicas: string) => {
+    const { map, nodes } = judge([{ voters: votersOf('123') }, {}, {}], '123', {
+      formerReplicas: idsOf(formerReplicas),
+    });
+    const health = new ClusterHealth({ ...map, buckets: [aBucket({ mode: 'leaderless', merging })] }, nodes);
+    return idsOf('123').filter((id) => health.stopBlockerOf(id) === undefined);
+  };
+  t.deepEqual(mayStop('123'), idsOf('123'));
+  // Node n4 has been removed.
+  t.deepEqual(mayStop('124'), idsOf('3'));
+});
+
 test('an overdue follower holds up writes only if it also lacks entries of the log', (t) => {
   const stateWith = (lagBytes: number) =>
     judge([{ voters: votersOf('123', { lagBytes }) }, 'down', { overdueEntries: 9 }]).shards[0]?.state;

@@ -137,7 +137,7 @@ class MoveRun {
     const store = (node: ModelNode): void => {
       node.clock.add(1, write);
       if (!this.isFencedOff(map, node)) countedNodes.push(node.id);
-      const hasQuorum = placement.quorumOf((id) => countedNodes.includes(id)) >= quorum;
+      const hasQuorum = placement.quorumMadeBy((id) => countedNodes.includes(id)) >= quorum;
       if (hasQuorum && !this.acknowledged.includes(write)) this.acknowledged.push(write);
     };
     store(coordinator);
@@ -152,7 +152,7 @@ class MoveRun {
       placement = placementOf({ replicas: map.formerReplicas ?? map.replicas });
     const [seen, isCompleteByNode] = [new NodeClock(), new Map<NodeId, boolean>()];
     const reachedQuorum = (): number =>
-      placement.readQuorumOf(
+      placement.readQuorumMadeBy(
         (id) => isCompleteByNode.has(id),
         (id) => isCompleteByNode.get(id) === true,
       );

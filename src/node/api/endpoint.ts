@@ -2,7 +2,7 @@
 import type { Clock, RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import type { PublicRequestName } from '../../protocol/wire/index.js';
+import type { MapBucket, PublicRequestName } from '../../protocol/wire/index.js';
 import type { ResponseSink, Watches } from '../watch/index.js';
 import type { RangeReadAdmission } from './admission/range-read-admission.js';
 import type { Cancellations } from './cancellations.js';
@@ -59,6 +59,9 @@ export type PreparedRequest = {
   | { readonly wait: (context: RequestContext, request: LongPollHandle) => void }
 );
 
+/** Returns the request's bucket as the node's map has it, without waiting. */
+export type BucketLookup = () => MapBucket | undefined;
+
 export type ApiEndpoint = {
   readonly name: string;
   /** A read without a reply subject is not executed. */
@@ -95,5 +98,6 @@ export type ApiEndpoint = {
     form: WireForm,
     prefix: Buffer,
     headers: BusMessage['headers'],
+    findBucket: BucketLookup,
   ) => PreparedRequest;
 };

@@ -96,9 +96,9 @@ export const endpoints: readonly ApiEndpoint[] = [
     raw: undefined,
     requestType: 'KvBatchRequest',
     allowsEmptyBody: false,
-    prepare: (fields, bucket, form, _prefix, headers) => {
-      if (headers?.[streamedHeader] === undefined) return prepareBatch(fields, bucket, form, headers);
-      return prepareStreamedBatch(fields, bucket, form, headers);
+    prepare: (fields, bucket, form, _prefix, headers, findBucket) => {
+      if (headers?.[streamedHeader] === undefined) return prepareBatch(fields, bucket, form, headers, findBucket);
+      return prepareStreamedBatch(fields, bucket, form, headers, findBucket);
     },
   },
   {

@@ -30,6 +30,7 @@ import {
   atMostOnceHeader,
   type ClusterMap,
   featureLevelOf,
+  findLiveBucket,
   keyBatchHeader,
   nodeHeader,
   type PassOffer,
@@ -134,6 +135,7 @@ class KvService implements Service {
   private readonly keepalives: Keepalives;
   private readonly cancellations = new Cancellations();
   private readonly leaderlessSubjects: LeaderlessSubjects;
+  private readonly currentMap: ServiceOptions['map'];
   private readonly atMostOnce: AtMostOnceRequests;
   private readonly keepsCallOrder: () => boolean;
   private readonly fastPath: FastPathRequests;
@@ -178,6 +180,7 @@ class KvService implements Service {
     );
     const { responder, cancellations, onSettled } = this;
     this.longPollDeps = { bus, nodeId, responder, cancellations, onSettled, longPolls: this.watchAdmission.longPolls };
+    this.currentMap = options.map;
     this.leaderlessSubjects = new LeaderlessSubjects(options.map);
     this.keepsCallOrder = () => options.map !== undefined && supports(featureLevelOf(options.map()), 'callOrder');
     this.watches = options.watches;
@@ -337,7 +340,9 @@ class KvService implements Service {
     try {
       const cancelKey = cancelKeyOf(message, binding.subjectRoot);
       const context = this.contextFor(received, cancelKey);
-      const prepared = prepareRequest(endpoint, target, form, message, waitedMs);
+      const prepared = prepareRequest(endpoint, target, form, message, waitedMs, () =>
+        findLiveBucket(this.currentMap?.().buckets ?? [], target.bucket),
+      );
       ticket.raiseWeight(prepared.weight);
       if ('wait' in prepared) {
         const request = new LongPollRequestState(this.longPollDeps, received, ticket, cancelKey);

@@ -178,6 +178,9 @@ async function badRequestMessageOf(call: () => unknown): Promise<string | undefi
 /** The calls that warn about an unknown option instead of refusing it. */
 const lenientCalls = ['store.bucket', 'new Kvm', 'kvm.open', 'kvm.create', 'kv.get', 'kv.history', 'kv.watch'];
 
+/** Beside a body, a read ignores an unknown header, as in every release. */
+const callsIgnoringUnknownOptions = ['kv.watch with headers beside JSON'];
+
 /** No option accepts NaN, except that in a header it is text. */
 const freeTextHeaders = ['Kv-Filter', 'Kv-Since', 'Kv-Beat'];
 
@@ -189,6 +192,10 @@ export async function problemsOutsideModel(doorCluster: DoorCluster): Promise<Re
     const knownOptions = optionsOutsideModel[title as keyof UnmodelledCalls].split(' ').filter(Boolean);
     const refusal = (options: object): Promise<string | undefined> => badRequestMessageOf(() => call(options as never));
     const problems: string[] = [];
+    problemsByCall.set(title, problems);
+    for (const name of knownOptions.filter((option) => !freeTextHeaders.includes(option)))
+      if ((await refusal({ [name]: Number.NaN })) === undefined) problems.push(`${name}: NaN is not refused`);
+    if (callsIgnoringUnknownOptions.includes(title)) continue;
     const isLenient = lenientCalls.includes(title);
     const unknownName = isLenient ? `${unknownOption}${problemsByCall.size}` : unknownOption;
     const refusalMessage = await refusal({ [unknownName]: 1 });
@@ -201,10 +208,7 @@ export async function problemsOutsideModel(doorCluster: DoorCluster): Promise<Re
       if (!listedOptions.includes(name)) problems.push(`${name} is not among its options`);
       if (!(await refusal({ [misspell(name)]: 1 }))?.includes(misspell(name)))
         problems.push(`${misspell(name)} is not refused by name`);
-      if (freeTextHeaders.includes(name)) continue;
-      if ((await refusal({ [name]: Number.NaN })) === undefined) problems.push(`${name}: NaN is not refused`);
     }
-    problemsByCall.set(title, problems);
   }
   await close();
   return problemsByCall;

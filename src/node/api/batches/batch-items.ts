@@ -17,7 +17,7 @@ import {
   parseCallOrder,
   requestHeaders,
 } from '../../../protocol/wire/index.js';
-import type { RequestContext } from '../endpoint.js';
+import type { BucketLookup, RequestContext } from '../endpoint.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { bodyFieldsWithHeaders, optionHeadersOf } from '../requests/header-fields.js';
@@ -43,6 +43,7 @@ const isOperationHeader = (name: string): boolean => !isBatchHeader(name) && nam
 type SharedOptions = {
   readonly timeoutMs: number | undefined;
   readonly headers: BusMessage['headers'];
+  readonly findBucket: BucketLookup;
   /** For each key, the number of writes so far that have their request id from a header. */
   writeCounts?: Map<string, number>;
 };
@@ -60,7 +61,7 @@ function distinguishRequestId(item: BatchItem, shared: SharedOptions): void {
 }
 
 function parseItem(openFields: () => RequestFieldReader, shared: SharedOptions): BatchItem | RingraftError {
-  const { timeoutMs, headers } = shared;
+  const { timeoutMs, findBucket } = shared;
   try {
     const body = openFields();
     const name = body.string('op');
@@ -68,10 +69,14 @@ function parseItem(openFields: () => RequestFieldReader, shared: SharedOptions):
     const operation = keyOperations.get(name as OperationName);
     if (operation === undefined)
       throw badRequest(`unknown op ${quoted(name)}; it must be one of ${operationNames.join(', ')}`);
-    const fields = headers === undefined ? body : bodyFieldsWithHeaders(body, headers, operation);
+    const hasOwnId = shared.headers !== undefined && !operation.isRead && body.string('requestId') !== undefined;
+    const headers = hasOwnId
+      ? optionHeadersOf(shared.headers, (header) => header !== requestHeaders.requestId)
+      : shared.headers;
+    const fields = headers === undefined ? body : bodyFieldsWithHeaders({ operation, body, headers, findBucket });
     const item = { operation, request: operation.parse(fields) };
     fields.finish();
-    if (fields !== body && body.string('requestId') === undefined) distinguishRequestId(item, shared);
+    if (fields !== body && !hasOwnId) distinguishRequestId(item, shared);
     if (timeoutMs !== undefined) optionsOf(item).timeoutMs ??= timeoutMs;
     return item;
   } catch (error) {
@@ -92,7 +97,11 @@ export function applyCallOrderHeader(items: BatchItems, headers: BusMessage['hea
 }
 
 /** Throws if the batch as a whole is invalid. */
-export function parseItems(fields: RequestFieldReader, headers: BusMessage['headers']): BatchItems {
+export function parseItems(
+  fields: RequestFieldReader,
+  headers: BusMessage['headers'],
+  findBucket: BucketLookup,
+): BatchItems {
   const timeoutMs = timeoutOf(fields);
   const openers = fields.list('ops');
   fields.finish();
@@ -103,7 +112,7 @@ export function parseItems(fields: RequestFieldReader, headers: BusMessage['head
       `a batch can have at most ${maxPublicBatchOperations} operations, not ${openers.length}`,
     );
   }
-  const shared = { timeoutMs, headers: optionHeadersOf(headers, isOperationHeader) };
+  const shared = { timeoutMs, headers: optionHeadersOf(headers, isOperationHeader), findBucket };
   const items = openers.map((openFields) => parseItem(openFields, shared));
   applyCallOrderHeader(items, headers);
   return items;

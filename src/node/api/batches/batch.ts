@@ -14,7 +14,7 @@ import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { type BatchOperation, type BatchResult, isBucketGone, type Settled } from '../../../client/core/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicResponse } from '../../../protocol/wire/index.js';
-import type { PreparedRequest, RequestContext } from '../endpoint.js';
+import type { BucketLookup, PreparedRequest, RequestContext } from '../endpoint.js';
 import type { RequestFieldReader } from '../requests/fields.js';
 import {
   type EncodedResponse,
@@ -82,8 +82,9 @@ export function prepareBatch(
   bucket: string,
   form: WireForm,
   headers: BusMessage['headers'],
+  findBucket: BucketLookup,
 ): PreparedRequest {
-  const items = parseItems(fields, headers);
+  const items = parseItems(fields, headers, findBucket);
   return { weight: batchWeight(items.length), run: (context) => new BatchRun(context, bucket, form, items).run() };
 }
 

@@ -15,7 +15,7 @@ import type { OperationName } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { isAllowedInTransaction, keyBatchHeader } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
-import type { PreparedRequest, RequestContext } from '../endpoint.js';
+import type { BucketLookup, PreparedRequest, RequestContext } from '../endpoint.js';
 import { keyOperations } from '../operations.js';
 import { badRequest } from '../requests/fields.js';
 import { ProtobufBody } from '../requests/protobuf-body.js';
@@ -35,6 +35,7 @@ export function prepareKeyBatch(
   target: { readonly bucket: string; readonly key: string | undefined },
   { subject, payload, headers }: BusMessage,
   waitedMs: number,
+  findBucket: BucketLookup,
 ): PreparedRequest {
   if (headers?.[keyBatchHeader] !== 'true') throw badRequest(`header ${keyBatchHeader} must be true, or absent`);
   const hasKey = target.key !== undefined;
@@ -48,7 +49,8 @@ export function prepareKeyBatch(
   );
   if (conflictingHeader !== undefined)
     throw badRequest(`header ${keyBatchHeader} cannot be combined with header ${conflictingHeader}`);
-  const items = parseItems(deductQueueTime(ProtobufBody.parse('KvKeyBatchRequest', payload), waitedMs), headers);
+  const fields = deductQueueTime(ProtobufBody.parse('KvKeyBatchRequest', payload), waitedMs);
+  const items = parseItems(fields, headers, findBucket);
   const validItems = items.filter(isValidItem);
   const key = target.key === undefined ? (validItems[0]?.request.key as Buffer) : keyInSubject(target.key, subject);
   for (const item of validItems) {

@@ -20,7 +20,7 @@ import {
   rawBatchHeader,
 } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
-import type { PreparedRequest, RequestContext } from '../endpoint.js';
+import type { BucketLookup, PreparedRequest, RequestContext } from '../endpoint.js';
 import { parseMarkerOptions, writeValueOrMarker } from '../marked-keys.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
@@ -94,6 +94,7 @@ export function prepareRawBatch(
   key: string | undefined,
   message: BusMessage,
   waitedMs: number,
+  findBucket: BucketLookup,
 ): PreparedRequest {
   const { headers = {} } = message;
   if (headers[rawBatchHeader] !== 'true' || key === undefined || !['put', 'del', 'txn'].includes(endpoint))
@@ -108,7 +109,8 @@ export function prepareRawBatch(
   const writeStarters = decodeRawBatch(message.payload).map((write): StartWrite => {
     const shape = { subject: 'key', body: write.op === 'put' ? 'value' : undefined } as const;
     const body = new RawRequest(shape, key, { ...message, headers: write.headers, payload: write.payload });
-    const fields = rawFieldsWithHeaders(body, write.headers, false);
+    const operation = { name: write.op, isRead: false };
+    const fields = rawFieldsWithHeaders({ operation, body, headers: write.headers, findBucket });
     try {
       return prepareWrite(endpoint, write, deductQueueTime(fields, waitedMs));
     } catch (error) {

@@ -3,11 +3,11 @@
  *
  * Invariant: a header that asks for something is read, refused, or cannot change the result.
  */
-import { shortenRequestId } from '../../../client/core/index.js';
+import { parseMessageTtl } from '../../../base/index.js';
 import { headersByField, type RequestOption, requestOptions } from '../../../protocol/operations/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
-import { atMostOnceHeader, nodeHeader, requestHeaders } from '../../../protocol/wire/index.js';
-import type { ApiEndpoint } from '../endpoint.js';
+import { atMostOnceHeader, maxTtlMs, nodeHeader, requestHeaders } from '../../../protocol/wire/index.js';
+import type { ApiEndpoint, BucketLookup } from '../endpoint.js';
 import { badRequest, checkedInteger, fromBase64, integerIn, quoted, type RequestFieldReader } from './fields.js';
 
 /**
@@ -17,9 +17,12 @@ import { badRequest, checkedInteger, fromBase64, integerIn, quoted, type Request
 const replacementCharacter = '\ufffd';
 
 const ownHeaderPattern = /^kv-/i;
-/** The headers that nats-server acts on when a stream stores a message (server/stream.go). `KV-Operation` has our prefix. */
-const jetStreamHeaderPattern = /^nats-(expected-|batch-|schedule($|-(?!next$))|(ttl|rollup|incr|msg-id)$)/i;
-const messageIdPattern = /^nats-msg-id$/i;
+/**
+ * The headers that nats-server acts on when a stream stores a message (server/stream.go). `KV-Operation` has our prefix.
+ * `Nats-Msg-Id` is left out: a bridge may forward one id on several different writes, and none of them may be lost.
+ */
+const jetStreamHeaderPattern = /^nats-(expected-|batch-|schedule($|-(?!next$))|(ttl|rollup|incr)$)/i;
+const rollupPattern = /^nats-rollup$/i;
 const ttlPattern = /^nats-ttl$/i;
 /** A stream adds this header to a message that it republishes, and leaves the publisher's headers on it. */
 const republishedHeader = 'Nats-Stream';
@@ -41,16 +44,71 @@ const headersOfOptions = (isIncluded: (option: RequestOption) => boolean): Reado
 const readOptionHeaders = headersOfOptions(({ operations }) => operations === 'reads');
 const headersIgnoredByReads = headersOfOptions(({ isIgnoredByReads }) => isIgnoredByReads === true);
 
+const knownHeaders = new Set([...headersByField.values()].flatMap((header) => [header, `${header}-B64`]));
+/** They leave nothing that could expire. */
+const deletes = ['del', 'getdel', 'revoke', 'remove', 'disable'];
+/** The writes to a leaderless bucket that clients repeat without a request id. */
+const repeatableWrites = ['put', 'del', 'add', 'remove', 'enable', 'disable'];
+
+/** A request, or an operation of a batch. */
+type RequestParts = {
+  readonly operation: Operation;
+  readonly body: RequestFieldReader;
+  readonly headers: BusHeaders | undefined;
+  readonly findBucket: BucketLookup;
+};
+
+const isNever = (text: string): boolean => text.toLowerCase() === 'never';
+
+/** Whether the operation gives what one of JetStream's headers asks for anyway. */
+function isJetStreamHeaderRedundant({ operation, findBucket }: RequestParts, header: string, text: string): boolean {
+  if (operation.isRead) return true;
+  const isTtl = ttlPattern.test(header);
+  if (isTtl && deletes.includes(operation.name)) return true;
+  const bucket = findBucket();
+  if (bucket === undefined) return false;
+  if (isTtl) return bucket.ttlMs === 0 && (isNever(text) || parseMessageTtl(text) === 0);
+  return rollupPattern.test(header) && text.toLowerCase() === 'sub' && (bucket.history ?? 1) === 1;
+}
+
+/** Whether a scan, count or find is linearizable, and cannot fall back to a replica. */
+function isLinearizable({ body, headers = {}, findBucket }: RequestParts): boolean {
+  const bucket = findBucket();
+  const levelHeader = headers[requestHeaders.consistency];
+  const statedLevel = levelHeader === 'linearizable' || levelHeader === 'one' ? levelHeader : undefined;
+  const availableHeader = headers[requestHeaders.available];
+  const isAvailable =
+    body.boolean('available') ??
+    (availableHeader === undefined ? bucket?.mode === 'available' : availableHeader === 'true');
+  const level = body.string('consistency') ?? statedLevel ?? bucket?.defaultLevel;
+  return level !== 'one' && !isAvailable && bucket?.merging === undefined;
+}
+
+function isReadOptionRedundant(request: RequestParts, header: string, text: string): boolean {
+  const { operation, body } = request;
+  if (operation.readsRange !== true) return !operation.isRead || operation.isLongPoll === true;
+  // Renewing or releasing a snapshot reads nothing.
+  if (operation.name === 'scan' && (body.boolean('renew') || body.boolean('release'))) return true;
+  if (header === requestHeaders.consistency) return text === 'lease' || text === 'quorum';
+  return header !== requestHeaders.available && isLinearizable(request);
+}
+
 /**
- * Whether the operation does not take the header, and gives what it asks for anyway. Releases up to 0.4 accept every
+ * Whether the operation does not take a `Kv-` header, and gives a right result without it. Releases up to 0.4 accept every
  * header beside a JSON or protobuf body, so a program may send these with all its requests.
  */
-function isRedundant({ name, isRead, isLongPoll, readsRange }: Operation, header: string, text: string): boolean {
+function isRedundantBesideBody(request: RequestParts, header: string, text: string): boolean {
+  const { name, isRead } = request.operation;
   if (header === nodeHeader || header === atMostOnceHeader) return true;
   if (header === requestHeaders.expectedRevision) return name === 'putIfAbsent' && text === '0';
-  if (!readOptionHeaders.has(header)) return isRead && headersIgnoredByReads.has(header);
-  if (readsRange === true) return header === requestHeaders.consistency && (text === 'lease' || text === 'quorum');
-  return !isRead || isLongPoll === true;
+  if (header === requestHeaders.ttlMs) return isRead || deletes.includes(name);
+  if (readOptionHeaders.has(header)) return isReadOptionRedundant(request, header, text);
+  if (isRead) return headersIgnoredByReads.has(header) || !knownHeaders.has(header);
+  return (
+    header === requestHeaders.requestId &&
+    repeatableWrites.includes(name) &&
+    request.findBucket()?.merging !== undefined
+  );
 }
 
 /** The option headers for which `isIncluded` holds. Undefined if there are none, and then nothing is allocated. */
@@ -69,31 +127,37 @@ export function optionHeadersOf(
   return optionHeaders;
 }
 
-/** The fields of a request with the key in the subject. JetStream's headers concern only writes. */
-export function rawFieldsWithHeaders(
-  body: RequestFieldReader,
-  headers: BusHeaders | undefined,
-  isRead: boolean,
-): RequestFieldReader {
-  return new HeaderFields(body, optionHeadersOf(headers, (name) => !isRead || ownHeaderPattern.test(name)) ?? {});
+/** The fields of a request with the key in the subject. */
+export function rawFieldsWithHeaders(request: RequestParts): RequestFieldReader {
+  const optionHeaders = optionHeadersOf(
+    request.headers,
+    (name, text) => ownHeaderPattern.test(name) || !isJetStreamHeaderRedundant(request, name, text),
+  );
+  return new HeaderFields(request.body, optionHeaders ?? {});
 }
 
 /** The fields of a request with a JSON or protobuf body, or of an operation in a batch. */
-export function bodyFieldsWithHeaders(
-  body: RequestFieldReader,
-  headers: BusHeaders | undefined,
-  operation: Operation,
-): RequestFieldReader {
-  const optionHeaders = optionHeadersOf(
-    headers,
-    (name, text) => (!operation.isRead || ownHeaderPattern.test(name)) && !isRedundant(operation, name, text),
-  );
-  return optionHeaders === undefined ? body : new HeaderFields(body, optionHeaders);
+export function bodyFieldsWithHeaders(request: RequestParts): RequestFieldReader {
+  const optionHeaders = optionHeadersOf(request.headers, (name, text) => {
+    const isRedundant = ownHeaderPattern.test(name) ? isRedundantBesideBody : isJetStreamHeaderRedundant;
+    return !isRedundant(request, name, text);
+  });
+  return optionHeaders === undefined ? request.body : new HeaderFields(request.body, optionHeaders);
+}
+
+/**
+ * A write without a TTL gets its bucket's, so only the longest TTL can stand for "never" there. 0 is refused there, because
+ * it could mean either.
+ */
+function ttlMsOf(header: string, text: string): number {
+  const ttlMs = isNever(text) ? maxTtlMs : parseMessageTtl(text);
+  if (!ttlMs)
+    throw badRequest(`header ${header} must be never, or a duration above 0 such as 90s, not ${quoted(text)}`);
+  return Math.min(Math.ceil(ttlMs), maxTtlMs);
 }
 
 class HeaderFields implements RequestFieldReader {
   private readonly consumedHeaders = new Set<string>();
-  private isRequestIdRead = false;
 
   constructor(
     private readonly body: RequestFieldReader,
@@ -103,7 +167,14 @@ class HeaderFields implements RequestFieldReader {
   nameOf(name: string, isBytes?: boolean): string {
     const header = headersByField.get(name);
     const isSent = header !== undefined && (header in this.headers || `${header}-B64` in this.headers);
-    return isSent ? `header ${header}` : this.body.nameOf(name, isBytes);
+    if (isSent) return `header ${header}`;
+    const ttlHeader = this.jetStreamHeaderOf(name);
+    return ttlHeader === undefined ? this.body.nameOf(name, isBytes) : `header ${ttlHeader}`;
+  }
+
+  /** The JetStream header of the request that stands for the field. Only the TTL has one. */
+  private jetStreamHeaderOf(name: string): string | undefined {
+    return name === 'ttlMs' ? Object.keys(this.headers).find((header) => ttlPattern.test(header)) : undefined;
   }
 
   private readHeader(header: string | undefined): string | undefined {
@@ -125,16 +196,7 @@ class HeaderFields implements RequestFieldReader {
   }
 
   string(name: string): string | undefined {
-    const text = this.agreed(name, this.readHeader(headersByField.get(name)), this.body.string(name));
-    if (name !== 'requestId') return text;
-    this.isRequestIdRead = true;
-    return text ?? this.messageId();
-  }
-
-  /** JetStream's counterpart of a request id. */
-  private messageId(): string | undefined {
-    const header = Object.keys(this.headers).find((name) => messageIdPattern.test(name));
-    return header === undefined ? undefined : shortenRequestId(this.readHeader(header) as string);
+    return this.agreed(name, this.readHeader(headersByField.get(name)), this.body.string(name));
   }
 
   boolean(name: string): boolean | undefined {
@@ -147,7 +209,12 @@ class HeaderFields implements RequestFieldReader {
   integer(name: string, min: number): number | undefined {
     const inBody = this.body.integer(name, min);
     const text = this.readHeader(headersByField.get(name));
-    if (text === undefined) return inBody;
+    const ttlHeader = this.jetStreamHeaderOf(name);
+    const ttlText = this.readHeader(ttlHeader);
+    if (text === undefined)
+      return inBody ?? (ttlText === undefined ? undefined : ttlMsOf(ttlHeader as string, ttlText));
+    // A program may send one timeout with all its requests, and another in the body of some.
+    if (name === 'timeoutMs' && inBody !== undefined) return inBody;
     // `ifAbsent` has no header of its own, so this is one condition said twice.
     if (name === 'expectedRevision' && text === '0' && this.body.boolean('ifAbsent') === true) return inBody;
     return this.agreed(name, checkedInteger(this, name, integerIn(text), min), inBody);
@@ -177,9 +244,7 @@ class HeaderFields implements RequestFieldReader {
   }
 
   private firstUnreadHeader(): string | undefined {
-    return Object.keys(this.headers).find(
-      (header) => !this.consumedHeaders.has(header) && !(this.isRequestIdRead && messageIdPattern.test(header)),
-    );
+    return Object.keys(this.headers).find((header) => !this.consumedHeaders.has(header));
   }
 
   hasUnreadFields(): boolean {

@@ -9,7 +9,7 @@ import { deductQueueTime } from '../admission/queue-time.js';
 import { isBatchHeader } from '../batches/batch-items.js';
 import { prepareKeyBatch } from '../batches/key-batch.js';
 import { prepareRawBatch } from '../batches/raw-batch.js';
-import type { ApiEndpoint, PreparedRequest } from '../endpoint.js';
+import type { ApiEndpoint, BucketLookup, PreparedRequest } from '../endpoint.js';
 import type { WireForm } from '../responses/response.js';
 import type { EndpointBinding } from '../watch/long-poll-request.js';
 import { badRequest, quoted, type RequestFieldReader } from './fields.js';
@@ -50,6 +50,9 @@ function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subje
   return bucket === scopeSeparator ? Buffer.from(key) : prefixInSubject(key, subject);
 }
 
+/** No field that admission reads depends on the bucket. */
+const findNoBucket: BucketLookup = () => undefined;
+
 /** Reads fields before admission. Returns undefined for an invalid request, which is refused once it is admitted. */
 export function peekFields<T>(
   { endpoint, subjectRoot }: EndpointBinding,
@@ -58,7 +61,7 @@ export function peekFields<T>(
 ): T | undefined {
   const target = parseSubjectTarget(message.subject, subjectRoot);
   try {
-    return read(fieldsOf(endpoint, target, wireFormOf(endpoint, target, message), message));
+    return read(fieldsOf(endpoint, target, wireFormOf(endpoint, target, message), message, findNoBucket));
   } catch (error) {
     if (!isRingraftError(error)) throw error;
     return undefined;
@@ -77,14 +80,15 @@ function fieldsOf(
   target: SubjectTarget,
   form: WireForm,
   message: BusMessage,
+  findBucket: BucketLookup,
 ): RequestFieldReader {
   if (message.hasBadHeaders === true)
     throw badRequest(`the headers are malformed, or have more than ${maxHeaderBytes} bytes`);
   const body = bodyOf(endpoint, target, form, message);
-  if (form === 'raw') return rawFieldsWithHeaders(body, message.headers, endpoint.isRead);
+  if (form === 'raw') return rawFieldsWithHeaders({ operation: endpoint, body, headers: message.headers, findBucket });
   // The other headers of a batch belong to its operations.
   const headers = endpoint.name === 'batch' ? optionHeadersOf(message.headers, isBatchHeader) : message.headers;
-  return bodyFieldsWithHeaders(body, headers, endpoint);
+  return bodyFieldsWithHeaders({ operation: endpoint, body, headers, findBucket });
 }
 
 function bodyOf(endpoint: ApiEndpoint, target: SubjectTarget, form: WireForm, message: BusMessage): RequestFieldReader {
@@ -122,10 +126,19 @@ export function prepareRequest(
   form: WireForm,
   message: BusMessage,
   waitedMs: number,
+  findBucket: BucketLookup,
 ): PreparedRequest {
-  if (message.headers?.[keyBatchHeader] !== undefined) return prepareKeyBatch(endpoint.name, target, message, waitedMs);
+  if (message.headers?.[keyBatchHeader] !== undefined)
+    return prepareKeyBatch(endpoint.name, target, message, waitedMs, findBucket);
   if (message.headers?.[rawBatchHeader] !== undefined)
-    return prepareRawBatch(endpoint.name, target.bucket, target.key, message, waitedMs);
-  const fields = deductQueueTime(fieldsOf(endpoint, target, form, message), waitedMs);
-  return endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
+    return prepareRawBatch(endpoint.name, target.bucket, target.key, message, waitedMs, findBucket);
+  const fields = deductQueueTime(fieldsOf(endpoint, target, form, message, findBucket), waitedMs);
+  return endpoint.prepare(
+    fields,
+    target.bucket,
+    form,
+    prefixOf(endpoint, target, message),
+    message.headers,
+    findBucket,
+  );
 }

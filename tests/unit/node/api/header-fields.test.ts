@@ -4,15 +4,18 @@
  * the field in the body does.
  */
 import test from '#ava';
-import { newestFeatureLevel } from '../../../../src/base/index.js';
+import { type BucketId, newestFeatureLevel } from '../../../../src/base/index.js';
 import type { WatchQuery } from '../../../../src/node/watch/index.js';
 import {
   callOrderHeader,
   decodePublicResponse,
   encodePublicRequest,
   encodeRawBatch,
+  maxTtlMs,
   rawBatchHeader,
 } from '../../../../src/protocol/wire/index.js';
+import { aBucket } from '../../../support/builders/maps.js';
+import { FakeLeaderless } from '../../../support/fakes/fake-leaderless.js';
 import { type ServiceResponse, startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
 type Headers = Record<string, string>;
@@ -26,7 +29,11 @@ const errorOf = ({ body, headers }: ServiceResponse) =>
 async function startAtNewestLevel() {
   const fixture = await startServiceFixture({ hasMap: true });
   const { cluster, client, clock } = fixture;
-  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: newestFeatureLevel };
+  const buckets = [
+    aBucket(),
+    aBucket({ id: 2 as BucketId, name: 'sessions', ttlMs: 1000, history: 5, defaultLevel: 'one' }),
+  ];
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: newestFeatureLevel, buckets };
   await clock.until(client.map());
   return fixture;
 }
@@ -96,15 +103,17 @@ test('a header that contradicts the body, is misspelt or does not apply is refus
     ['put', put, 'Kv-Expected-Revison', '0'],
     ['put', put, 'kv-ttl', '1000'],
     ['putIfAbsent', put, 'Kv-Expected-Revision', '4'],
-    ['del', { key: 'k' }, 'Kv-Ttl', '1000'],
+    ['renew', { key: 'k' }, 'Kv-Ttl', '1000'],
+    ['put', put, 'Nats-TTL', 'soon'],
     ['get', { key: 'k' }, 'Kv-Expected-Revision', '4'],
     ['scan', { limit: 1 }, 'Kv-Limit', '2'],
     ['scan', { consistency: 'one' }, 'Kv-Max-Staleness', '500'],
+    ['scan', { available: true }, 'Kv-Read-Quorum', '2'],
     ['watch', { since: 'a' }, 'Kv-Since', 'b'],
-    ['batch', { ops: [{ op: 'put', ...put }], timeoutMs: 1000 }, 'Kv-Timeout', '2000'],
     ['txn', { ...transaction, requestId: 'a' }, 'Kv-Request-Id', 'b'],
     ['txn', transaction, 'Kv-Expected-Revision', '4'],
     ['txn', transaction, 'Kv-Ttl', '1000'],
+    ['txn', transaction, 'Nats-TTL', '5s'],
   ] as const;
   for (const [op, body, header, text] of rows) {
     const error = errorOf(await request(`kv.${op}.default`, body, { [header]: text }));
@@ -126,9 +135,48 @@ test('beside a body, a header that cannot change the result is accepted, as in e
     ['put', put, { 'Kv-Consistency': 'one', 'Kv-Available': 'true', 'Kv-Node': 'n1' }],
     ['get', { key: put.key }, { 'Kv-Request-Id': 'a', 'Kv-Write-Quorum': '2' }],
     ['scan', {}, { 'Kv-Consistency': 'lease', 'Kv-Request-Id': 'a' }],
+    ['get', { key: put.key }, { 'Kv-Ttl': '1000', 'Kv-Tenant': 'a' }],
+    ['scan', {}, { 'Kv-Max-Staleness': '500', 'Kv-Read-Quorum': '2', 'Kv-Tenant': 'a' }],
+    ['count', { consistency: 'linearizable' }, { 'Kv-Max-Staleness': '500' }],
+    ['batch', { ops: [{ op: 'put', ...put }], timeoutMs: 1000 }, { 'Kv-Timeout': '2000' }],
+    ['del', { key: put.key, timeoutMs: 1000 }, { 'Kv-Ttl': '1000', 'Kv-Timeout': '2000' }],
   ] as const;
   for (const [op, body, headers] of rows)
     t.is(errorOf(await request(`kv.${op}.default`, body, headers)), undefined, op);
+});
+
+test('a limit on staleness is refused by a scan that its bucket serves at level one', async (t) => {
+  const { request } = await startAtNewestLevel();
+  const headers = { 'Kv-Max-Staleness': '500' };
+  t.like(errorOf(await request('kv.scan.sessions', {}, headers)), refused);
+  t.like(errorOf(await request('kv.scan.default', {}, { ...headers, 'Kv-Consistency': 'one' })), refused);
+  t.is(errorOf(await request('kv.scan.sessions', { consistency: 'linearizable' }, headers)), undefined);
+});
+
+test('renewing and releasing a snapshot ignore the read options beside a body', async (t) => {
+  const { request } = await startAtNewestLevel();
+  for (const notice of ['renew', 'release']) {
+    const body = { [notice]: true, snapshotId: 'unknown' };
+    t.deepEqual(
+      errorOf(await request('kv.scan.default', body, { 'Kv-Consistency': 'linearizable', 'Kv-Available': 'false' })),
+      errorOf(await request('kv.scan.default', body)),
+    );
+  }
+});
+
+test('beside a body, a leaderless bucket accepts a request id only for a write that may be repeated', async (t) => {
+  const { request, cluster } = await startServiceFixture({ hasMap: true });
+  new FakeLeaderless(cluster);
+  const headers = { 'Kv-Request-Id': 'a' };
+  t.is(errorOf(await request('kv.put.siblings', put, headers)), undefined);
+  t.is(errorOf(await request('kv.del.siblings', { key: put.key }, headers)), undefined);
+  t.like(errorOf(await request('kv.put.siblings.k', 'v', headers)), refused);
+  const ops = [
+    { op: 'incr', key: 'n' },
+    { op: 'del', key: 'm' },
+  ];
+  const { body } = await request('kv.batch.counter', { ops }, headers);
+  t.like(JSON.parse(body).results, [{ error: refused }, { error: undefined }]);
 });
 
 test('each operation of a batch takes the headers as it would alone', async (t) => {
@@ -137,32 +185,39 @@ test('each operation of a batch takes the headers as it would alone', async (t) 
     { op: 'put', key: 'a', value: 'v', timeoutMs: 900 },
     { op: 'put', key: 'b', value: 'v', ttlMs: 5 },
     { op: 'del', key: 'c' },
+    { op: 'exists', key: 'd' },
   ];
   const { body } = await request('kv.batch.default', { ops }, { 'Kv-Ttl': '60000', 'Kv-Timeout': '4000' });
-  t.like(JSON.parse(body).results, [{ revision: 1 }, { error: refused }, { error: refused }]);
+  t.like(JSON.parse(body).results, [{ error: undefined }, { error: refused }, { found: false }, { found: false }]);
   t.deepEqual(
-    cluster.batches.flatMap(({ batch }) => batch.operations.map(({ ttlMs }) => ttlMs)),
-    [60_000],
+    cluster.batches.flatMap(({ batch }) => batch.operations.map(({ ttlMs }) => ttlMs)).sort(),
+    [0, 0, 60_000],
   );
 });
 
 test('the request id of a batch tells its writes of one key apart, and is the same in a retry', async (t) => {
   const incr = { op: 'incr', key: 'n' };
-  for (const header of ['Kv-Request-Id', 'Nats-Msg-Id']) {
-    const idsOf = async (id: string) =>
-      (await operationsFor('kv.batch.default', { ops: [incr, incr, incr] }, { [header]: id })).map(({ clientId }) =>
-        clientId.toString('hex'),
-      );
-    const ids = await idsOf('a'.repeat(256));
-    t.deepEqual(await idsOf('a'.repeat(256)), ids);
-    t.is(new Set([...ids, ...(await idsOf('b'))]).size, 6);
-  }
+  const idsOf = async (id: string) =>
+    (await operationsFor('kv.batch.default', { ops: [incr, incr, incr] }, { 'Kv-Request-Id': id })).map(
+      ({ clientId }) => clientId.toString('hex'),
+    );
+  const ids = await idsOf('a'.repeat(256));
+  t.deepEqual(await idsOf('a'.repeat(256)), ids);
+  t.is(new Set([...ids, ...(await idsOf('b'))]).size, 6);
+});
+
+test("an operation's own request id wins over that of its batch", async (t) => {
+  const batch = { ops: [{ op: 'incr', key: 'n', requestId: 'own' }] };
+  t.deepEqual(
+    await operationsFor('kv.batch.default', batch, { 'Kv-Request-Id': 'shared' }),
+    await operationsFor('kv.batch.default', batch),
+  );
 });
 
 test('a batch of transactions takes a timeout from a header, and no request id', async (t) => {
   const { request } = await startServiceFixture();
   const batch = [{ else: [{ op: 'get', key: Buffer.from('k') }] }];
-  for (const header of ['Kv-Request-Id', 'Nats-Msg-Id', 'Kv-Timeout']) {
+  for (const header of ['Kv-Request-Id', 'Kv-Timeout']) {
     const headers = { ...protobuf, [callOrderHeader]: '7 1', [header]: '700' };
     const { message } = await request(
       'kv.txn.default',
@@ -180,7 +235,7 @@ test('a write refuses the headers with which JetStream would store it differentl
     ...['Stream', 'Last-Sequence', 'Last-Subject-Sequence', 'Last-Subject-Sequence-Subject', 'Last-Msg-Id'].map(
       (name) => `Nats-Expected-${name}`,
     ),
-    ...['TTL', 'Ttl', 'Rollup', 'Incr', 'Batch-Id', 'Schedule', 'Schedule-Target'].map((name) => `Nats-${name}`),
+    ...['Rollup', 'Incr', 'Batch-Id', 'Schedule', 'Schedule-Target'].map((name) => `Nats-${name}`),
     'KV-Operation',
   ];
   const write = { op: 'put', headers: { [callOrderHeader]: '7 1' }, payload: Buffer.from('v') } as const;
@@ -205,18 +260,37 @@ test('headers of NATS that ask nothing of the store are ignored', async (t) => {
   const plainPut = await operationsFor('kv.put.default.k', 'v');
   // A stream has acted on the headers of a message that it republishes.
   const republished = { 'Nats-Stream': 'S', 'Nats-Expected-Stream': 'S', 'Nats-Rollup': 'sub', 'Nats-Msg-Id': '1' };
-  for (const headers of [republished, { 'Nats-Request-Info': '{}', 'Nats-TTL': '', 'Nats-Msg-Id': '' }])
+  for (const headers of [republished, { 'Nats-Request-Info': '{}', 'Nats-TTL': '' }, { 'Nats-Msg-Id': '1' }])
     t.deepEqual(await operationsFor('kv.put.default.k', 'v', headers), plainPut);
-  t.deepEqual(await operationsFor('kv.put.default.k', 'v', { ...republished, 'Nats-TTL': '5s' }), []);
+  t.deepEqual(await operationsFor('kv.put.default', { key: 'k', value: 'v' }, { 'Nats-Msg-Id': '1' }), plainPut);
   t.is((await operationsFor('kv.get.default.k', '', { 'Nats-TTL': '5s', 'Nats-Msg-Id': '1' })).length, 1);
 });
 
-test('Nats-Msg-Id is the request id of a write that has no other', async (t) => {
-  const expected = await operationsFor('kv.incr.default', { key: 'n', requestId: 'a' });
-  t.deepEqual(await operationsFor('kv.incr.default.n', '', { 'Nats-Msg-Id': 'a' }), expected);
-  t.deepEqual(await operationsFor('kv.incr.default', { key: 'n' }, { 'Nats-Msg-Id': 'a' }), expected);
-  t.deepEqual(await operationsFor('kv.incr.default', { key: 'n', requestId: 'a' }, { 'Nats-Msg-Id': 'b' }), expected);
-  t.is((await operationsFor('kv.incr.default.n', '', { 'Nats-Msg-Id': 'a'.repeat(300) })).length, 1);
+test('Nats-TTL is the TTL of a write that has no other', async (t) => {
+  const ttlsOf = async (subject: string, body: string | object, headers: Headers) =>
+    (await operationsFor(subject, body, headers)).map(({ ttlMs }) => ttlMs);
+  const rows = [
+    ['kv.put.default.k', 'v', { 'Nats-Stream': 'S', 'Nats-TTL': '1m30s' }, 90_000],
+    ['kv.put.default', put, { 'Nats-Ttl': '5' }, 5000],
+    ['kv.batch.default', { ops: [{ op: 'put', ...put }] }, { 'Nats-TTL': '5s' }, 5000],
+    ['kv.put.default.k', 'v', { 'Nats-TTL': '5s', 'Kv-Ttl': '700' }, 700],
+    ['kv.put.default', { ...put, ttlMs: 700 }, { 'Nats-TTL': '5s' }, 700],
+    ['kv.del.default.k', '', { 'Nats-TTL': '5s' }, 0],
+    ['kv.put.default.k', 'v', { 'Nats-TTL': 'never' }, 0],
+    ['kv.put.default.k', 'v', { 'Nats-TTL': '0' }, 0],
+    ['kv.put.sessions.k', 'v', { 'Nats-TTL': 'never' }, maxTtlMs],
+  ] as const;
+  for (const [subject, body, headers, ttlMs] of rows)
+    t.deepEqual(await ttlsOf(subject, body, headers), [ttlMs], `${subject} ${JSON.stringify(headers)}`);
+  const { request } = await startAtNewestLevel();
+  t.like(errorOf(await request('kv.put.sessions.k', 'v', { 'Nats-TTL': '0' })), refused);
+});
+
+test('a rollup of the key is accepted only if the bucket keeps no history', async (t) => {
+  const { request } = await startAtNewestLevel();
+  t.is(errorOf(await request('kv.put.default.k', 'v', { 'Nats-Rollup': 'sub' })), undefined);
+  t.like(errorOf(await request('kv.put.default.k', 'v', { 'Nats-Rollup': 'all' })), refused);
+  t.like(errorOf(await request('kv.put.sessions.k', 'v', { 'Nats-Rollup': 'sub' })), refused);
 });
 
 test('null in JSON means that the field is absent', async (t) => {

@@ -60,9 +60,12 @@ const ownInbox = (user: UserName): string => `${inboxPrefixOf(user)}.>`;
 const jetStreamApiSubjects = (roots: SubjectRoots, suffixes: readonly string[]): readonly string[] =>
   suffixes.flatMap((suffix) => jetStreamSubjects(roots, suffix));
 
-/** Acknowledgements go to the reply subjects of a consumer's messages, which are the same in every domain. */
+/**
+ * Acknowledgements go to the reply subjects of a consumer's messages, which name no domain. So they would also reach the
+ * streams of a JetStream beside the cluster, and only `jetstreamDefault` says that there is none.
+ */
 const acknowledgementSubjects = (roots: SubjectRoots, suffix: string): readonly string[] =>
-  jetStreamSubjects(roots, '>').length === 0 ? [] : [`$JS.ACK.${suffix}`];
+  roots.jetstreamDefault === true ? [`$JS.ACK.${suffix}`] : [];
 
 export const nodePermissions = (roots: SubjectRoots): Permissions => ({
   publish: [
@@ -169,7 +172,7 @@ export const applicationPermissions = ({ name, grants }: Application, roots: Sub
     ...transactionScopes(grants).map((scope) => multiBucketTxnSubject(scope, roots.subjectPrefix)),
     ...discoverySubjects,
     ...new Set(grants.flatMap((grant) => jetStreamApiSubjects(roots, jetStreamGrantSubjects(grant)))),
-    // Only for whole buckets: the subject names no key, and JetStream beside the cluster answers `+NXT` on it with a message.
+    // Only for whole buckets: the subject names no key, so the login could acknowledge another user's messages.
     ...new Set(
       grants.flatMap(({ bucket, keyTokens }) =>
         keyTokens === undefined ? acknowledgementSubjects(roots, `KV_${bucket}.>`) : [],

@@ -101,6 +101,20 @@ test('each user may subscribe only to its own subjects', (t) => {
   for (const [subject, allowed] of Object.entries(expected)) t.is(whoMay('subscribe', subject), allowed, subject);
 });
 
+test('no user reaches the acknowledgements of a JetStream that runs beside the cluster', (t) => {
+  const usersOfAcknowledgements = (jetStream: object): string[] => {
+    const allRoots = { ...roots, ...jetStream };
+    return Object.entries({
+      node: nodePermissions(allRoots).subscribe,
+      admin: adminPermissions(allRoots).publish,
+      shop: applicationPermissions(shop, allRoots).publish,
+      web: applicationPermissions(web, allRoots).publish,
+    }).flatMap(([user, patterns]) => (may(patterns, '$JS.ACK.KV_carts.reader.1.1.1.1.0') ? [user] : []));
+  };
+  t.deepEqual(usersOfAcknowledgements({ jetstreamDomain: 'store' }), []);
+  t.deepEqual(usersOfAcknowledgements({ jetstreamDefault: true }), ['node', 'admin', 'shop']);
+});
+
 test('the inbox of every user is its own, whatever the applications are called', (t) => {
   const names = ['node', 'admin', 'app', 'a', 'a-b'];
   const prefixes = ['node' as const, 'admin' as const, ...names.map(applicationUser)].map(inboxPrefixOf);

@@ -16,7 +16,7 @@ export async function withBucket<T>(
     return await action(bucket);
   } catch (error) {
     if (!isRingraftError(error, 'NOT_FOUND') || error.happened !== 'no' || bucket.ordered !== true) throw error;
-    await client.latestMap?.();
+    await (client.latestMap?.() ?? client.map());
     const successor = await client.bucketNamed(name);
     if (successor.id === bucket.id) throw error;
     return action(successor);

@@ -30,6 +30,8 @@ type RequestManyConnection = {
   requestMany(subject: string, payload: string, options: { maxWait: number }): Promise<AsyncIterable<NatsMessage>>;
 };
 
+type MapResponse = { readonly map: ClusterMap };
+
 /** How long a query waits for the manager before it takes a node's copy of the map. */
 const maxManagerWaitMs = 1000;
 
@@ -113,26 +115,27 @@ export class KvClusterClient {
   }
 
   /** The manager's map, which has every confirmed change. While no manager responds, it is a node's copy. */
-  private async fetchMap(kvctlCommand = 'kvctl bucket ls'): Promise<ClusterMap> {
-    type Response = { readonly map: ClusterMap };
+  private async fetchMap(
+    kvctlCommand = 'kvctl bucket ls',
+  ): Promise<MapResponse & { readonly isManagerSilent?: boolean }> {
     const cluster = await this.resolveClusterName();
     const waitMs = Math.min(maxManagerWaitMs, this.timeoutMs ?? defaultTimeoutMs);
-    const { map } = await this.requestJson<Response>(
-      managerSubject(cluster),
-      { op: 'map' },
-      kvctlCommand,
-      waitMs,
-    ).catch(() => this.requestJson<Response>(mapSubject(cluster), undefined, kvctlCommand));
-    return map;
+    try {
+      return await this.requestJson<MapResponse>(managerSubject(cluster), { op: 'map' }, kvctlCommand, waitMs);
+    } catch (error) {
+      const { map } = await this.requestJson<MapResponse>(mapSubject(cluster), undefined, kvctlCommand);
+      // A login that may not ask the manager has to believe the node.
+      return { map, isManagerSilent: !isStoreError(error, 'BAD_REQUEST') };
+    }
   }
 
   async fetchReplicationFactor(kvctlCommand: string): Promise<number> {
-    return (await this.fetchMap(kvctlCommand)).replication;
+    return (await this.fetchMap(kvctlCommand)).map.replication;
   }
 
   /** The statuses of all buckets except leaderless ones. */
   async statuses(): Promise<FullStatus[]> {
-    const map = await this.fetchMap();
+    const { map } = await this.fetchMap();
     const buckets = map.buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);
     const statuses: FullStatus[] = [];
     // One at a time: a node admits only a few counts at once, and answers BUSY to the rest.
@@ -157,9 +160,15 @@ export class KvClusterClient {
   async describe(name: string): Promise<DescribedBucket> {
     let { bucket, replication } = await this.describeAsWatcher(name);
     if (replication === undefined) {
-      const map = await this.fetchMap();
+      const { map, isManagerSilent } = await this.fetchMap();
       bucket = map.buckets.find((candidate) => candidate.name === name && !candidate.isRemoved);
       replication = map.replication;
+      if (bucket === undefined && isManagerSilent) {
+        throw errorOf({
+          code: 'NO_LEADER',
+          message: `cannot tell whether bucket ${name} exists: a node knows of none, and no manager responds to confirm that. Check the name; \`kvctl status\` shows which nodes are missing`,
+        });
+      }
     }
     if (bucket === undefined) throw errorOf({ code: 'NOT_FOUND', message: `bucket ${name} not found` });
     return { bucket, replication };

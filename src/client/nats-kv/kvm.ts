@@ -88,8 +88,8 @@ export class Kvm {
     try {
       const { isOrdered } = await this.requester.fetchBucketKind(name, 'a', timeoutMsOf(options));
       // A key is read by the nodes' own maps, which may still have a bucket that was just removed.
-      const { bucket, replication } = await this.cluster.withTimeout(timeoutMsOf(options)).describeAsWatcher(name);
-      if (bucket === undefined && replication !== undefined) return false;
+      const { bucket, isMissing } = await this.cluster.withTimeout(timeoutMsOf(options)).describeAsWatcher(name);
+      if (isMissing) return false;
       if (options.ordered && !(bucket === undefined ? isOrdered : bucket.ordered))
         throw badRequestError(
           `bucket ${name} already exists and is not ordered; omit the option ordered, or use another name`,

@@ -6,13 +6,15 @@
  * 1. A caller never shares a request that was sent before its call: the response may lack a change that it has seen.
  * 2. At most one request is in flight. All callers that arrive meanwhile share the next one.
  */
-import { type Clock, isRingraftError } from '../../../base/index.js';
+import { type Clock, isRingraftError, pause } from '../../../base/index.js';
 import type { Inbox } from '../../../protocol/transport/index.js';
 import { type ClusterMap, clusterIdOf, isSupersededByRecovery, managerSubject } from '../../../protocol/wire/index.js';
 import { parseResponse } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 
 const timeoutMs = 1000;
+/** The pause before a queued request. Any login can cause requests, by naming a missing bucket. */
+const minGapMs = 20;
 const request = Buffer.from(JSON.stringify({ op: 'map' }));
 
 export class ManagerMap {
@@ -45,10 +47,12 @@ export class ManagerMap {
   private shareNextRequest(): Promise<boolean> {
     if (this.queued !== undefined) return this.queued;
     if (this.inFlight === undefined) return this.send();
-    this.queued = this.inFlight.then(() => {
+    const sendAfterGap = async (): Promise<boolean> => {
+      await pause(this.clock, minGapMs);
       this.queued = undefined;
       return this.send();
-    });
+    };
+    this.queued = this.inFlight.then(sendAfterGap, sendAfterGap);
     return this.queued;
   }
 

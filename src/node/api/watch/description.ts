@@ -2,6 +2,7 @@
  * The `describe` option of a watch: returns the settings of a bucket and the source that it mirrors, if any. Mirrors
  * and `store.ensureBucket` need these, and have only the permissions of a watcher.
  */
+import type { Clock } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import {
   areLocksSuspended,
@@ -23,6 +24,9 @@ import {
 import type { PreparedRequest } from '../endpoint.js';
 import { headersOf, type WireForm } from '../responses/response.js';
 
+/** The TypeScript client waits 4 s for a description. It must get the node's error, which says more than its own TIMEOUT. */
+const maxTimeoutMs = 3000;
+
 type Client = Pick<RingraftClient, 'map' | 'latestMap' | 'get'>;
 
 /**
@@ -39,9 +43,16 @@ function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRule
 }
 
 /** A missing bucket is not an error, because a mirror must still learn which cluster it has reached. */
-async function describeBucket(client: Client, name: string, nowMs: number): Promise<SourceDescription> {
+async function describeBucket(
+  client: Client,
+  clock: Clock,
+  name: string,
+  timeoutMs: number,
+): Promise<SourceDescription> {
+  const nowMs = clock.wallMs();
+  const deadlineMs = clock.nowMs() + timeoutMs;
   const hasBucket = ({ buckets }: ClusterMap): boolean => findLiveBucket(buckets, name) !== undefined;
-  const map = (await client.latestMap?.(hasBucket)) ?? (await client.map()).map;
+  const map = (await client.latestMap?.(hasBucket, timeoutMs)) ?? (await client.map(timeoutMs)).map;
   const baseDescription = {
     ...(map.lineage && { cluster: map.lineage.cluster }),
     nowMs,
@@ -49,14 +60,15 @@ async function describeBucket(client: Client, name: string, nowMs: number): Prom
     ...(areLocksSuspended(map, nowMs) && { areLocksHeld: true as const }),
   };
   const mapBucket = findLiveBucket(map.buckets, name);
-  if (mapBucket === undefined) return baseDescription;
+  if (mapBucket === undefined) return { ...baseDescription, isMissing: true };
   const bucket = normalizeBucket(mapBucket);
   const { mirror: _, ...bucketWithoutMirror } = bucket;
   if (bucket.mirror === undefined)
     return { ...baseDescription, bucket: bucketWithoutMirror, rules: rulesOfBucket(bucket) };
   const hasMirrorsBucket = findLiveBucket(map.buckets, mirrorsBucket) !== undefined;
+  const readOptions = { timeoutMs: Math.max(1, Math.ceil(deadlineMs - clock.nowMs())) };
   const readRecord = async (key: string) =>
-    parseJsonRecord(hasMirrorsBucket ? await client.get(mirrorsBucket, key) : undefined);
+    parseJsonRecord(hasMirrorsBucket ? await client.get(mirrorsBucket, key, readOptions) : undefined);
   const [linkRecord, rulesRecord] = await Promise.all([readRecord(linkKeyOf(bucket)), readRecord(rulesKeyOf(bucket))]);
   const link = decodeSourceLink(linkRecord);
   const follows = { from: bucket.mirror.from, ...(link && { link }) };
@@ -68,10 +80,10 @@ async function describeBucket(client: Client, name: string, nowMs: number): Prom
   };
 }
 
-export const prepareDescribe = (bucket: string, form: WireForm): PreparedRequest => ({
+export const prepareDescribe = (bucket: string, form: WireForm, timeoutMs = maxTimeoutMs): PreparedRequest => ({
   weight: 1,
   async run({ client, clock }) {
-    const description = await describeBucket(client, bucket, clock.wallMs());
+    const description = await describeBucket(client, clock, bucket, Math.min(timeoutMs, maxTimeoutMs));
     const payload =
       form === 'protobuf'
         ? encodePublicResponse('KvWatchAnswer', { description: JSON.stringify(description) })

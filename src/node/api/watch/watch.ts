@@ -104,11 +104,11 @@ export function prepareWatch(
   headers: BusMessage['headers'],
 ): PreparedRequest {
   if (fields.boolean('describe') === true) {
-    // `describe` responds at once, so the timeout and the keepalive subject (`heartbeatSubject`) are accepted but unused.
-    timeoutOf(fields);
+    const timeoutMs = timeoutOf(fields);
+    // `describe` waits only briefly, so the keepalive subject (`heartbeatSubject`) is accepted but unused.
     parseHeartbeatSubject(fields);
     fields.finish();
-    return prepareDescribe(bucketName, form);
+    return prepareDescribe(bucketName, form, timeoutMs);
   }
   const patterns = fields.string('filter');
   const filter = patterns === undefined ? undefined : WildcardFilter.parse(patterns);

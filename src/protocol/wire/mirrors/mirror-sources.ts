@@ -46,6 +46,8 @@ export type SourceDescription = {
   readonly replication?: number;
   /** Present while the cluster grants no locks after a forced recovery. */
   readonly areLocksHeld?: true;
+  /** @internal The manager has confirmed that there is no such bucket. Up to release 0.4, a node that lags omits the bucket too. */
+  readonly isMissing?: true;
   /** Absent: there is no such bucket. */
   readonly rules?: BucketRules;
   /** The bucket's own settings and indexes, without `mirror`. */

@@ -222,6 +222,17 @@ test(
     t.like(await jetstream('STREAM.INFO.KV_missing'), { error: { err_code: 10008 } });
     t.like(await json('kv.get.missing', { key: 'key' }), { error: { code: 'NO_LEADER', happened: 'no' } });
     t.is(await s.wait(client.get('missing', 'key', { timeoutMs: 600 }).catch(codeOf)), 'NO_LEADER');
+
+    // The TypeScript client states no timeout for a description, and waits 4 s.
+    const { clock } = s.client.process;
+    for (const [timeout, maxMs] of [
+      [{}, 3100],
+      [{ timeoutMs: 600 }, 700],
+    ] as const) {
+      const startedMs = clock.nowMs();
+      t.like(await json('kv.watch.missing', { describe: true, ...timeout }), { error: { code: 'NO_LEADER' } });
+      t.true(clock.nowMs() - startedMs < maxMs);
+    }
   }),
 );
 

@@ -69,14 +69,16 @@ function parseItem(openFields: () => RequestFieldReader, shared: SharedOptions):
     const operation = keyOperations.get(name as OperationName);
     if (operation === undefined)
       throw badRequest(`unknown op ${quoted(name)}; it must be one of ${operationNames.join(', ')}`);
-    const hasOwnId = shared.headers !== undefined && !operation.isRead && body.string('requestId') !== undefined;
+    // The parser may skip a field that has been read, so another reader looks for this one.
+    const hasOwnId =
+      shared.headers?.[requestHeaders.requestId] !== undefined && openFields().string('requestId') !== undefined;
     const headers = hasOwnId
       ? optionHeadersOf(shared.headers, (header) => header !== requestHeaders.requestId)
       : shared.headers;
     const fields = headers === undefined ? body : bodyFieldsWithHeaders({ operation, body, headers, findBucket });
     const item = { operation, request: operation.parse(fields) };
     fields.finish();
-    if (fields !== body && !hasOwnId) distinguishRequestId(item, shared);
+    if (headers?.[requestHeaders.requestId] !== undefined) distinguishRequestId(item, shared);
     if (timeoutMs !== undefined) optionsOf(item).timeoutMs ??= timeoutMs;
     return item;
   } catch (error) {

@@ -207,11 +207,12 @@ test('the request id of a batch tells its writes of one key apart, and is the sa
 });
 
 test("an operation's own request id wins over that of its batch", async (t) => {
-  const batch = { ops: [{ op: 'incr', key: 'n', requestId: 'own' }] };
-  t.deepEqual(
-    await operationsFor('kv.batch.default', batch, { 'Kv-Request-Id': 'shared' }),
-    await operationsFor('kv.batch.default', batch),
-  );
+  const incr = { op: 'incr', key: 'n', requestId: 'own' };
+  const headers = { 'Kv-Request-Id': 'shared' };
+  const expected = await operationsFor('kv.batch.default', { ops: [incr] });
+  t.deepEqual(await operationsFor('kv.batch.default', { ops: [incr] }, headers), expected);
+  const encoded = encodePublicRequest('KvBatchRequest', { ops: [{ ...incr, key: Buffer.from(incr.key) }] });
+  t.deepEqual(await operationsFor('kv.batch.default', encoded, { ...protobuf, ...headers }), expected);
 });
 
 test('a batch of transactions takes a timeout from a header, and no request id', async (t) => {

@@ -19,6 +19,7 @@ import {
   whereNames,
   whereOf,
 } from './door.js';
+import { dataBuckets } from './generator.js';
 import { multiKeyOutcomeOf } from './model.js';
 import { decodeMessage, encodeMessage } from './protobuf.js';
 import {
@@ -325,10 +326,12 @@ type BodyRequest = readonly [fields: ModelFields, headerFields: ModelFields];
 type BodyExchange = (nats: NatsConnection, subject: string, op: string, request: BodyRequest) => Promise<ModelFields>;
 
 /** A body refuses these values, while in a header they are redundant. */
-const isRedundantAsHeader = ({ op, options }: ModelCall, option: OptionName): boolean =>
-  option === 'ifRevision'
-    ? options.ifAbsent === true
-    : option === 'consistency' && queries.includes(op) && ['lease', 'quorum'].includes(String(options.consistency));
+function isRedundantAsHeader({ op, bucket, options }: ModelCall, option: OptionName): boolean {
+  if (option === 'ifRevision') return options.ifAbsent === true;
+  if (option === 'requestId')
+    return ['put', 'del'].includes(singleOps[op] ?? op) && dataBuckets[bucket]?.mode === 'leaderless';
+  return option === 'consistency' && queries.includes(op) && ['lease', 'quorum'].includes(String(options.consistency));
+}
 
 /** Moves or copies some options of a call without an injected mistake from its `fields` to headers. */
 function withHeaders(call: ModelCall, fields: ModelFields, flipCoin: () => boolean): BodyRequest {

@@ -37,7 +37,7 @@ async function callServer(
     const wasNeverSent = code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'EACCES';
     throw new RingraftError(
       'UNREACHABLE',
-      `cannot reach the fault server at ${socketPath}: ${messageOf(cause)}. Restart the local cluster with \`kvctl down\` and \`kvctl up --topology clustered\``,
+      `cannot reach the fault server at ${socketPath}: ${messageOf(cause)}. In the cluster's directory, run \`kvctl down\` and \`kvctl up --topology clustered\``,
       {
         happened: wasNeverSent ? 'no' : 'unknown',
         cause,

@@ -1,7 +1,7 @@
 /** Implements the interface for fault injection (`FaultTarget`) on the local cluster. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pause, RingraftError } from '../../base/index.js';
+import { pause } from '../../base/index.js';
 import { readActiveFaultsReport, writeNodeFaults } from '../../protocol/node-faults/index.js';
 import {
   brokerOf,
@@ -16,7 +16,7 @@ import { memberNodeIds, startNode } from './nodes.js';
 import { faultFileOf, logPathOf } from './paths.js';
 import { isPaused } from './process-info.js';
 import type { LocalSystem } from './processes.js';
-import { type LocalBroker, type LocalNode, type LocalState, readState } from './state.js';
+import { type LocalBroker, type LocalNode, type LocalState, readState, stoppedMeanwhileError } from './state.js';
 
 const ledgerOf = (stateDirectory: string): Ledger => new Ledger(join(stateDirectory, 'faults', 'in-force'));
 
@@ -32,8 +32,7 @@ class LocalFaultProcesses implements FaultProcesses {
 
   private currentState(): LocalState {
     const state = readState(this.stateDirectory);
-    if (state === undefined)
-      throw new RingraftError('UNREACHABLE', 'another command has stopped the local cluster. Start it with `kvctl up`');
+    if (state === undefined) throw stoppedMeanwhileError(this.stateDirectory);
     return state;
   }
 

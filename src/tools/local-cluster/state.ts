@@ -6,6 +6,7 @@ import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { RingraftError } from '../../base/index.js';
 import type { NetnsPlan } from '../faults/index.js';
+import { commandLineFor } from './advice.js';
 import type { LocalProcess } from './process-info.js';
 import { withStateLock } from './state-lock.js';
 
@@ -103,12 +104,17 @@ export function createState(directory: string, state: LocalState): void {
   });
 }
 
+export const stoppedMeanwhileError = (directory: string): RingraftError =>
+  new RingraftError(
+    'UNREACHABLE',
+    `another command has stopped the local cluster. Start it with \`${commandLineFor(directory, 'up')}\``,
+  );
+
 /** Reads, changes and writes the file under the lock, so that concurrent commands keep each other's changes. */
 export function changeState(directory: string, change: (state: LocalState) => LocalState): LocalState {
   return withStateLock(directory, () => {
     const state = readState(directory);
-    if (state === undefined)
-      throw new RingraftError('UNREACHABLE', 'another command has stopped the local cluster. Start it with `kvctl up`');
+    if (state === undefined) throw stoppedMeanwhileError(directory);
     const newState = change(state);
     writeState(directory, newState);
     return newState;

@@ -16,7 +16,8 @@ export function withMajorityAdvice(error: unknown, advice: string): unknown {
   return new RingraftError(code, `${message}; ${advice}`, { happened, fields, cause: error });
 }
 
-const startNodesAdvice = 'run `kvctl status` and start the nodes that are down (in a local cluster: `kvctl up`)';
+const startNodesAdvice =
+  'run `kvctl status` and start the nodes that are down (for a local cluster, run `kvctl up` in its directory)';
 
 const lostMajorityAdvice = (advice: string): string =>
   `${startNodesAdvice}. Until then, ${advice}. If the nodes are permanently lost, see \`kvctl cluster recover\``;

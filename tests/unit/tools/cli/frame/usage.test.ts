@@ -145,7 +145,8 @@ test('with -o json errors are JSON on standard error', async (t) => {
   t.deepEqual(JSON.parse(err), {
     error: {
       code: 'TIMEOUT',
-      message: 'no answer; run `kvctl status` and start the nodes that are down (in a local cluster: `kvctl up`)',
+      message:
+        'no answer; run `kvctl status` and start the nodes that are down (for a local cluster, run `kvctl up` in its directory)',
       happened: 'unknown',
     },
   });

@@ -2,7 +2,9 @@
  * Goal: under each `leafnodes` setting the leaf link works or names the setting, and an open port is detected.
  * Method: a real server for each configuration. `NATS_SERVER` selects its version; settings that it lacks are left out.
  */
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createConnection, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
@@ -139,23 +141,57 @@ async function startStandby(t: Ending, setup: Setup, subjects: readonly string[]
 const limitedTo = (permissions: object): string =>
   `accounts { STORE { users: [${JSON.stringify({ ...node, permissions })}] } }`;
 
-test("the link does not lose its connection again and again for a message above its account's limit", async (t) => {
-  const logins = `accounts { STORE { users: [${JSON.stringify(node)}], limits { max_payload: 50000 } } }`;
-  const { nats, servers, bus } = await start(t, { logins });
-  const sizes: number[] = [];
-  bus.subscribe('client', 'sizes', ({ payload }) => sizes.push(payload.length));
-  const link = new LeafLink({ ...nats, servers }, bus, () => {});
-  t.teardown(() => link.close());
-  /** Returns false if the link refuses the message, and undefined if the server closes the connection. */
-  const publish = async (bytes: number): Promise<boolean | undefined> => {
+/** A proxy that closes a leaf connection for a message above `maxBytes`, as only newer servers do. Returns its URL. */
+async function startStrictProxy(t: Ending, leafAddress: string, maxBytes: number): Promise<string> {
+  const { hostname, port } = new URL(`nats://${leafAddress}`);
+  const proxy = createServer((client) => {
+    const server = createConnection(Number(port), hostname);
+    for (const socket of [client, server]) socket.on('error', () => {});
+    client.on('close', () => server.destroy());
+    server.pipe(client);
+    let sent = '';
+    client.on('data', (bytes: Buffer) => {
+      if (client.writableEnded) return;
+      sent += bytes.toString('latin1');
+      const sizes = [...sent.matchAll(/^[LH]MSG .* (\d+)\r\n/gm)].map(([, size]) => Number(size));
+      if (sizes.some((size) => size > maxBytes)) {
+        server.unpipe(client);
+        client.end("-ERR 'Maximum Payload Violation'\r\n");
+      } else server.write(bytes);
+    });
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void proxy.close());
+  return `nats://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+}
+
+for (const [owner, accountLimit, refusedSizes] of [
+  ['the account', 50_000, [90_000, 80_000, 50_001]],
+  ["the link's own login", 100_000, [90_000]],
+] as const) {
+  test(`the link loses its connection only once for messages above the limit of ${owner}`, async (t) => {
+    const logins = `accounts { STORE { users: [${JSON.stringify(node)}], limits { max_payload: ${accountLimit} } } }`;
+    const { nats, server, bus } = await start(t, { logins });
+    await until('the client connection knows its limit', () => bus.maxPayloadBytes === accountLimit);
+    const sizes: number[] = [];
+    bus.subscribe('client', 'sizes', ({ payload }) => sizes.push(payload.length));
+    const servers = [await startStrictProxy(t, server.leafAddress, 50_000)];
+    let connections = 0;
+    const link = new LeafLink({ ...nats, servers }, bus, (problem) => {
+      if (problem === undefined) connections++;
+    });
+    t.teardown(() => link.close());
+    const publish = (bytes: number): boolean => link.publish('sizes', Buffer.alloc(bytes), {});
+
     await until('the link is usable', () => link.hasSubscriber('sizes'));
-    return link.publish('sizes', Buffer.alloc(bytes), {}) && ((await link.flush()) === true || undefined);
-  };
-  // Older servers do not apply the limit to a leaf connection, and deliver the message.
-  await until('the message is refused or delivered', async () => (await publish(60_000)) !== undefined);
-  t.true(await publish(50_000));
-  await until('a message within the limit arrives', () => sizes.includes(50_000));
-});
+    t.true(publish(90_000));
+    await until('the link is usable again', () => connections === 2 && link.hasSubscriber('sizes'));
+    t.deepEqual(refusedSizes.filter(publish), []);
+    t.true(publish(50_000));
+    await until('a message within the limit arrives', () => sizes.includes(50_000));
+    t.is(connections, 2);
+  });
+}
 
 test('a standby survives a restart, hides internal reply subjects, and reports denied subjects', async (t) => {
   const logins = limitedTo({ subscribe: ['_INBOX.>', 'kv.>', '$KV.>', '$JS.>'] });

@@ -8,8 +8,9 @@
  * 1. A message is sent only to a subject that this login may publish to, because some servers do not check that. The
  *    server announces subscribers only for such subjects.
  * 2. The link is usable only after a test message has arrived under another subject on the current connection.
- * 3. A message is refused if the last connection was closed for one of its size. Newer servers close a leaf connection
- *    for a message above the `max_payload` of its account or user, but announce that limit only to clients.
+ * 3. After a connection was closed for a message's size, the next one refuses that size and all that the client
+ *    connection refuses. Newer servers close a leaf connection for a message above the `max_payload` of its account or
+ *    user, but announce that limit only to clients.
  */
 import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription, PublishOptions } from '../bus.js';
@@ -104,7 +105,9 @@ export class LeafLink implements LeafPort {
     connection.refusedMessageBytes = this.refusedMessageBytes;
     void connection.closed.then(() => {
       const isTooLarge = /^Maximum Payload Violation/i.test(connection.lastError ?? '');
-      this.refusedMessageBytes = isTooLarge ? connection.largestMessageBytes : Number.POSITIVE_INFINITY;
+      // The link may have its own login, with a lower limit than that of the client connection.
+      const refusedBytes = Math.min(this.bus.maxPayloadBytes + 1, connection.largestMessageBytes);
+      this.refusedMessageBytes = isTooLarge ? refusedBytes : Number.POSITIVE_INFINITY;
     });
     void this.runSelfTest(connection);
   }

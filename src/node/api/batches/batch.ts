@@ -9,6 +9,7 @@
  * 3. A value that a write removed is never lost for lack of space either. Such writes share half of the space, reserved
  *    at the start, and one whose value exceeds its share does nothing.
  * 4. The operations on one key take effect in the order of the request.
+ * 5. Text that was read becomes base64 only in place of an error, and only in space that no other result needs.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { type BatchOperation, type BatchResult, isBucketGone, type Settled } from '../../../client/core/index.js';
@@ -97,6 +98,9 @@ export class BatchRun {
   private freeBytes: number;
   /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
   private readonly overflowedOps = new Set<BatchOperation['op']>();
+  /** By position, the reads that did not fit as text, encoded with base64. Together they are smaller than a message. */
+  private readonly base64Reads = new Map<number, Buffer>();
+  private base64ReadBytes = 0;
   /** The space reserved for each write that returns an old value. */
   private readonly bytesPerOldValue: number;
 
@@ -248,7 +252,7 @@ export class BatchRun {
       this.encodedOutcomes[position] = fullForm;
     } else {
       if (valueBytes > 0 && !isRingraftError(item)) this.overflowedOps.add(item.request.op);
-      const chunk = this.encodeShortened(item, outcome);
+      const chunk = this.encodeShortened(position, outcome);
       this.freeBytes -= Math.max(0, chunk.length - maxShortOutcomeBytes);
       this.encodedOutcomes[position] = chunk;
     }
@@ -258,19 +262,33 @@ export class BatchRun {
    * Encodes an outcome without its key or error message. If even that is too large, encodes an error that says whether
    * the operation happened.
    */
-  private encodeShortened(item: BatchItem | RingraftError, outcome: BatchItemOutcome): Buffer {
+  private encodeShortened(position: number, outcome: BatchItemOutcome): Buffer {
+    const item = this.items[position] as BatchItem | RingraftError;
     const isRead = isRingraftError(item) || item.operation.isRead;
     const isValueRead =
       isRead &&
       !isRingraftError(outcome) &&
       (outcome.value !== undefined || valueBytesOf(outcome) > this.freeBytes + maxShortOutcomeBytes);
-    const shortForm = isValueRead ? undefined : this.encode(outcome, true);
+    const maxTextBytes = isRead ? Number.POSITIVE_INFINITY : this.freeBytes + maxShortOutcomeBytes;
+    const shortForm = isValueRead ? undefined : this.encode(outcome, true, maxTextBytes);
     if (shortForm !== undefined && shortForm.length - maxShortOutcomeBytes <= this.freeBytes) return shortForm;
-    if (!isRingraftError(outcome)) return this.encode(isRead ? resultTooLargeError : writeResultTooLargeError);
-    return this.encode(new RingraftError(outcome.code, '', { happened: outcome.happened }));
+    if (isRingraftError(outcome))
+      return this.encode(new RingraftError(outcome.code, '', { happened: outcome.happened }));
+    if (isRead && this.form !== 'protobuf') this.keepAsBase64(position, outcome);
+    return this.encode(isRead ? resultTooLargeError : writeResultTooLargeError);
   }
 
-  private encode(outcome: BatchItemOutcome, isShort = false): Buffer {
+  private keepAsBase64(position: number, outcome: ResponseFields): void {
+    const maxBytes = Math.min(this.freeBytes, this.context.maxPayloadBytes - this.base64ReadBytes);
+    if (valueBytesOf(outcome) > maxBytes) return;
+    const chunk = this.encode(outcome, false, 0);
+    if (chunk.length > maxBytes) return;
+    this.base64Reads.set(position, chunk);
+    this.base64ReadBytes += chunk.length;
+  }
+
+  /** JSON above `maxTextBytes` uses base64 where that is shorter. */
+  private encode(outcome: BatchItemOutcome, isShort = false, maxTextBytes = Number.POSITIVE_INFINITY): Buffer {
     let fields: object;
     if (isRingraftError(outcome)) {
       const error = errorFields(outcome);
@@ -282,12 +300,17 @@ export class BatchRun {
     }
     // Concatenated protobuf messages decode as one message with all their results.
     if (this.form === 'protobuf') return encodePublicResponse('KvBatchAnswer', { results: [fields] });
-    return encodeJson(fields, this.freeBytes + maxShortOutcomeBytes, ',');
+    return encodeJson(fields, maxTextBytes, ',');
   }
 
   private buildResponse(): EncodedResponse {
     const headers = headersOf(this.form);
     if (this.form === 'protobuf') return { payload: Buffer.concat(this.encodedOutcomes), headers };
+    for (const [position, chunk] of this.base64Reads) {
+      if (chunk.length > this.freeBytes) continue;
+      this.freeBytes -= chunk.length;
+      this.encodedOutcomes[position] = chunk;
+    }
     const results = Buffer.concat(this.encodedOutcomes);
     const list = results.subarray(0, Math.max(0, results.length - 1));
     return { payload: Buffer.concat([Buffer.from('{"results":['), list, Buffer.from(']}')]), headers };

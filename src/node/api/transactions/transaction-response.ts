@@ -51,20 +51,32 @@ const toResponseFields = ({
 }: TransactionOutcome): ResponseFields =>
   omitUndefined<ResponseFields>({ key, value, number, bytes, found, revision, expiresAtMs });
 
-const encode = (form: WireForm, succeeded: boolean, results: readonly ResponseFields[], maxBytes: number): Buffer =>
+const asJson = (succeeded: boolean, results: readonly object[]): Buffer =>
+  Buffer.from(JSON.stringify({ succeeded, results }));
+
+const encode = (form: WireForm, succeeded: boolean, results: readonly ResponseFields[]): Buffer =>
   form === 'protobuf'
     ? encodePublicResponse('KvTransactionAnswer', { succeeded, results })
-    : encodeJson({ succeeded, results: results.map(jsonFields) }, maxBytes);
+    : asJson(succeeded, results.map(jsonFields));
 
-/** Includes the values that fit, in order. Each of the rest is replaced by its length and `valueOmitted`. */
+/**
+ * Includes the values that fit in their usual form, in order, and then those that fit as base64. Each of the rest is
+ * replaced by its length and `valueOmitted`.
+ */
 function withValuesThatFit(results: readonly ResponseFields[], maxPayloadBytes: number): readonly object[] {
   let freeBytes = spaceForValues(results.length, maxPayloadBytes);
-  return results.map(({ value, ...metadata }) => {
-    if (value === undefined) return jsonFields(metadata);
-    const bytes = Buffer.byteLength(JSON.stringify(jsonFields({ value })));
-    if (bytes > freeBytes) return { ...jsonFields({ ...metadata, bytes: value.length }), valueOmitted: true };
+  const takeIfFits = (valueField: object): object | undefined => {
+    const bytes = Buffer.byteLength(JSON.stringify(valueField));
+    if (bytes > freeBytes) return undefined;
     freeBytes -= bytes;
-    return jsonFields({ value, ...metadata });
+    return valueField;
+  };
+  const usualFields = results.map(({ value }) => value && takeIfFits(jsonFields({ value })));
+  return results.map(({ value, ...metadata }, index) => {
+    if (value === undefined) return jsonFields(metadata);
+    const valueField = usualFields[index] ?? takeIfFits({ valueB64: value.toString('base64') });
+    if (valueField !== undefined) return { ...valueField, ...jsonFields(metadata) };
+    return { ...jsonFields({ ...metadata, bytes: value.length }), valueOmitted: true };
   });
 }
 
@@ -81,18 +93,20 @@ export function transactionResponse(
     return { payload: encodePublicResponse('KvTransactionAnswer', { succeeded, receipt, receiptRevision }), headers };
   const maxBytes = maxPayloadBytes - headerBytes(headers);
   const fields = results.map(toResponseFields);
-  const fullPayload = encode(form, succeeded, fields, maxBytes);
+  const fullPayload = encode(form, succeeded, fields);
   if (fullPayload.length <= maxBytes) return { payload: fullPayload, headers };
   if (!results.some(isWrite)) {
+    const payload =
+      form === 'protobuf' ? fullPayload : encodeJson({ succeeded, results: fields.map(jsonFields) }, maxBytes);
+    if (payload.length <= maxBytes) return { payload, headers };
     const message = `the values that the transaction reads exceed the message limit of ${maxPayloadBytes} bytes, so nothing was changed; read fewer keys`;
     throw new RingraftError('TOO_LARGE', message);
   }
   // The keys can be dropped, because the order of the results identifies them.
   const fieldsWithoutKeys = fields.map(({ key: _key, ...rest }) => rest);
-  const shortPayload = encode(form, succeeded, fieldsWithoutKeys, maxBytes);
+  const shortPayload = encode(form, succeeded, fieldsWithoutKeys);
   if (shortPayload.length <= maxBytes || form === 'protobuf') return { payload: shortPayload, headers };
-  const fittingResults = withValuesThatFit(fieldsWithoutKeys, maxPayloadBytes);
-  return { payload: encodeJson({ succeeded, results: fittingResults }, maxBytes), headers };
+  return { payload: asJson(succeeded, withValuesThatFit(fieldsWithoutKeys, maxPayloadBytes)), headers };
 }
 
 /** The maximum size of the tag and length before an item of a repeated protobuf field. */

@@ -223,3 +223,15 @@ test('the batch’s timeout applies to operations without their own', async (t) 
   );
   t.true(clock.nowMs() - startedMs < 400);
 });
+
+test('base64 takes only the space that the other results leave', async (t) => {
+  const { request } = await startServiceFixture({ maxPayloadBytes: 20_000 });
+  const values = { large: '\0'.repeat(9000), small: '\0'.repeat(3100), text: 'x'.repeat(10_000) };
+  for (const [key, value] of Object.entries(values)) await request(`kv.put.default.${key}`, value);
+  const { body } = await request('kv.batch.default', { ops: Object.keys(values).map((key) => ({ op: 'get', key })) });
+  t.like(JSON.parse(body).results, [
+    { error: { code: 'TOO_LARGE' } },
+    { valueB64: Buffer.from(values.small).toString('base64') },
+    { value: values.text },
+  ]);
+});

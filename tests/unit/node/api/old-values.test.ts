@@ -41,3 +41,20 @@ test('a batch removes only the values that fit its response, whatever else it re
     t.is(await exists(key), key === 'k3', key);
   }
 });
+
+test('a batch drops the key of a removed value before it uses base64', async (t) => {
+  const { sendRequest, put } = await start();
+  const [key, value] = ['k'.repeat(900), '\u0001'.repeat(1500)];
+  await put(key, value);
+  await put('text', 'x'.repeat(9200));
+  const getdel = { op: 'getdel', key };
+  const { results } = JSON.parse(
+    (await sendRequest('kv.batch.default', { ops: [{ op: 'get', key: 'text' }, getdel] })).body,
+  );
+  t.like(results[1], { key: undefined, value });
+
+  await put(key, value.repeat(4));
+  t.like(JSON.parse((await sendRequest('kv.batch.default', { ops: [getdel] })).body).results, [
+    { valueB64: Buffer.from(value.repeat(4)).toString('base64') },
+  ]);
+});

@@ -7,6 +7,7 @@ export { type BackupCluster, clustersIn, selectorOf } from './clusters.js';
 export { type BackupProgress, createBackup } from './create/create.js';
 export { createLevelOneBackup, hasConsistentBackups } from './create/level-one.js';
 export { refuseAccidentalPlaintext } from './create/plaintext-guard.js';
+export { payloadNeededToRestore } from './create/restore-payload.js';
 export { findBackup, keyCountOf, type Manifest, type MissingRange, totalBytesOf } from './manifest.js';
 export { type PruneResult, pruneBackups, type RetentionPolicy, removeCluster } from './prune.js';
 export { type ClusterCandidate, chooseCluster, type RestoreClusterChoice } from './restore/choose-cluster.js';

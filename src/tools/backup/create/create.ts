@@ -41,6 +41,8 @@ export type CreateDeps = ManifestCutDeps &
     readonly isFull?: boolean;
     /** The rate limit, in uncompressed bytes. */
     readonly maxBytesPerSecond?: number | undefined;
+    /** Called with each chunk of lines that is copied. */
+    readonly onLines?: (lines: Buffer) => void;
     /** Called with the backup's cut before copying starts. */
     readonly onCut?: (cut: BackupCut) => void;
   };
@@ -187,7 +189,8 @@ async function copyAndCommitBackup(
     signal,
     store,
     rateLimiter,
-    onRecords(records) {
+    onRecords(records, lines) {
+      deps.onLines?.(lines);
       progress.records += records;
       onProgress({ ...progress });
     },

@@ -35,7 +35,7 @@ export type CopyingDeps = {
   readonly clock: Clock;
   readonly store: Storage;
   readonly signal: AbortSignal;
-  readonly onRecords: (records: number, bytes: number) => void;
+  readonly onRecords: (records: number, lines: Buffer) => void;
   /** How long a node may be unresponsive. The default is a minute. */
   readonly retryTimeoutMs?: number;
   /** The rate limit, in uncompressed bytes. If absent, there is none. */
@@ -144,7 +144,7 @@ export class StreamCopier {
       const { lines, records, next } = await stream.read(cursor);
       cursor = next ?? null;
       cursors.set(stream.name, cursor);
-      this.deps.onRecords(records, lines.length);
+      this.deps.onRecords(records, lines);
       await this.deps.rateLimiter?.acquire(lines.length);
       const file = await writer.add(lines, records, stream.shardId);
       if (file === undefined) continue;

@@ -5,7 +5,14 @@
 
 import { RingraftError, systemRandom } from '../../../../base/index.js';
 import { formatBytes, formatCount, formatExactSize, parseByteRate, pluralize } from '../../../../base/text/index.js';
-import { type BackupProgress, createBackup, keyCountOf, totalBytesOf } from '../../../backup/index.js';
+import { needsPayloadMessage } from '../../../../protocol/wire/index.js';
+import {
+  type BackupProgress,
+  createBackup,
+  keyCountOf,
+  payloadNeededToRestore,
+  totalBytesOf,
+} from '../../../backup/index.js';
 import { exitCodes, type Gauge, json, startProgressGauge, write } from '../../../terminal/index.js';
 import { backupAdvice, isNoMajorityError, withMajorityAdvice } from '../../connection/without-majority.js';
 import { type CliCommand, flagArg, optionalStringArg, stringArg } from '../../frame/command.js';
@@ -41,6 +48,9 @@ export function showBackupProgress(gauge: Gauge, { shards, shardsDone, records, 
   gauge.show(shardsDone, shards, isResumed ? 'resumed' : '', count);
 }
 
+const restoreWarning = (neededBytes: number, maxPayloadBytes: number): string =>
+  `a key with its history exceeds this cluster's max_payload of ${maxPayloadBytes}. The backup is complete, but restoring it ${needsPayloadMessage(neededBytes)}`;
+
 export const create: CliCommand = {
   command: 'create <directory>',
   describe: 'Back up all buckets; the backup is incremental if the directory already has one',
@@ -71,6 +81,8 @@ export const create: CliCommand = {
     const { cluster } = context;
     const gauge = startProgressGauge(io, 'backup', 'shards');
     const progressStartMs = clock.nowMs() + progressDelayMs;
+    const { maxPayloadBytes = Number.POSITIVE_INFINITY } = client as { readonly maxPayloadBytes?: number };
+    let neededPayloadBytes = 0;
     try {
       const store = openBackupStorage({ io }, args);
       const manifest = await createBackup({
@@ -84,6 +96,9 @@ export const create: CliCommand = {
         allowsPlaintext: allowsPlaintext(args),
         warnOfPlaintext: (message) => context.warn(message),
         maxBytesPerSecond,
+        onLines: (lines) => {
+          neededPayloadBytes = Math.max(neededPayloadBytes, payloadNeededToRestore(lines, maxPayloadBytes));
+        },
         onProgress: (progress) => {
           if (clock.nowMs() >= progressStartMs) showBackupProgress(gauge, progress);
         },
@@ -101,6 +116,7 @@ export const create: CliCommand = {
       if (silentNodes.length > 0) {
         io.err.write(`kvctl: ${silentNodesWarning(silentNodes)}\n`);
       }
+      if (neededPayloadBytes > 0) context.warn(restoreWarning(neededPayloadBytes, maxPayloadBytes));
       return exitCodes.ok;
     } catch (error) {
       gauge.stop();

@@ -7,13 +7,14 @@ import { join } from 'node:path';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
 import t from '#tap';
-import { levelFor, maxLevelVariable } from '../../../src/base/index.js';
+import { levelFor, maxLevelVariable, orderedPrefixBytes } from '../../../src/base/index.js';
 import { connectRequests } from '../../../src/client/api/index.js';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { connectNats } from '../../../src/protocol/transport/index.js';
 import { mapSubject } from '../../../src/protocol/wire/index.js';
 import { paddingBuckets } from '../../simulation/world/faults/large-map.js';
 import { allShardsLed, readyCluster, TestCluster } from '../../support/cluster.js';
+import { collect } from '../../support/collect.js';
 import { digestOf, largeBuckets, largeValue } from '../../support/real-cluster/large-values.js';
 import { until } from '../../support/until.js';
 
@@ -46,12 +47,6 @@ t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
   await client.put('other', 'largest', largest);
   t.ok((await client.get('other', 'largest'))?.value.equals(largest));
   await t.rejects(client.put('other', 'larger', Buffer.alloc(maxPayload)), { code: 'TOO_LARGE' });
-  for (const length of [40_000, maxPayload - 40_128]) await client.append('other', 'grown', Buffer.alloc(length, 'z'));
-  await t.rejects(client.append('other', 'grown', 'z'), { code: 'TOO_LARGE', happened: 'no', message: /max_payload/ });
-  t.equal((await client.get('other', 'grown'))?.value.length, maxPayload - 128);
-  const names: string[] = [];
-  for await (const { key } of client.scan('other', { keysOnly: true })) names.push(key.toString());
-  t.same(names, ['grown', 'largest']);
 
   // All data is sent again, as snapshots.
   await cluster.signal('n3', 'SIGTERM');
@@ -100,6 +95,31 @@ t.test("what an account's max_payload lets in can be read", async (t) => {
     t.has(await request('get.sharded', { key: 'fits' }), { value: '\0'.repeat(10_000) });
   });
 
+  await t.test('appends reach the size of a put, and a get and a scan return that value', async (t) => {
+    const key = 'grown.'.padEnd(200, 'k');
+    const refusal = { code: 'TOO_LARGE', happened: 'no', message: /max_payload/ };
+    for (const [name, prefixBytes] of Object.entries({ sharded: 0, ordered: orderedPrefixBytes })) {
+      const limit = maxPayload - 128 - prefixBytes - key.length;
+      await t.rejects(client.put(name, key, Buffer.alloc(limit + 1)), refusal, `${name}: put`);
+      await client.put(name, 'grown.later', Buffer.alloc(1000));
+      for (const length of [40_000, limit - 40_000]) await client.append(name, key, Buffer.alloc(length, 'z'));
+      await t.rejects(client.append(name, key, 'z'), refusal, `${name}: append`);
+      const append = { op: 'append', key, value: 'z' } as const;
+      await t.rejects(client.transact(name, { do: [append] }), { code: 'TOO_LARGE' }, `${name}: transaction`);
+      const raw = await nats.request(`kv.get.${name}.${key}`, undefined, { timeout: 60_000 });
+      t.equal(raw.data.length, limit, `${name}: raw get`);
+      for (const reader of [client, api]) {
+        const items = await collect(reader.scan(name, { prefix: Buffer.from('grown.') }));
+        t.same(
+          items.map(({ value }) => value.length),
+          [limit, 1000],
+          `${name}: scan`,
+        );
+      }
+      await client.delete(name, key, { purge: true });
+    }
+  });
+
   const largest = largeValue(maxPayload - 200);
   await t.test('a value beyond a page of a snapshot is read by its key, unless that has changed', async (t) => {
     const values = { 'page.a': largest, 'page.b': Buffer.from('small'), 'page.c': largest };
@@ -118,9 +138,22 @@ t.test("what an account's max_payload lets in can be read", async (t) => {
     const versions = [largeValue(30_000), largeValue(30_000), largeValue(30_000)];
     for (const version of versions) await client.put('ordered', 'versions', version);
     const backups = join(cluster.directory, 'backups');
-    await cluster.output('backup', 'create', backups);
+    const { code, stderr } = await cluster.kvctl(['backup', 'create', backups]);
+    t.equal(code, 0);
     await cluster.output('backup', 'restore', backups, 'sharded', '--as', 'restored');
     t.equal(digestOf((await client.get('restored', 'page.a'))?.value), digestOf(largest));
+
+    const restoreOrdered = ['backup', 'restore', backups, 'ordered', '--as', 'history'];
+    const neededPayload = /needs a max_payload of (\d+)/.exec(stderr)?.[1];
+    t.ok(neededPayload, 'the backup warns that this cluster cannot restore it');
+    t.match((await cluster.kvctl(restoreOrdered)).stderr, new RegExp(`TOO_LARGE.*max_payload of ${neededPayload} `));
+    const natsConfig = `max_payload: ${neededPayload}`;
+    const target = await readyCluster(t, { nodes: 1, shards: 1, inProcess: true, natsConfig });
+    await target.output(...restoreOrdered);
+    const targetClient = await target.client();
+    t.equal(digestOf((await targetClient.get('history', 'versions'))?.value), digestOf(versions[2]));
+    const again = await target.kvctl(['backup', 'create', join(target.directory, 'backups')]);
+    t.notMatch(again.stderr, /max_payload/, 'a cluster that can restore the key does not warn');
   });
 });
 

@@ -32,7 +32,7 @@ function operationOf({ method, argument, access }: CatalogueEntry, key: string, 
   return asked as unknown as BatchOperation;
 }
 
-/** Runs every operation variant on keys with this prefix, and returns the outcomes. */
+/** Runs every operation variant on keys with this prefix, and returns the outcomes. The append limit depends on its length. */
 async function askAll(client: RingraftClient, name: string): Promise<readonly string[]> {
   const outcomes: string[] = [];
   let keys = 0;
@@ -68,8 +68,13 @@ test(
     t.true((counters.results ?? 0) - (results ?? 0) > 300);
     t.true((counters.batches ?? 0) - (batches ?? 0) > 300, 'batches count whichever way they came');
     t.is(counters.resultMessages, resultMessages, 'what is told in the process is no message');
-    t.deepEqual(told, await s.wait(askAll(s.client.raw, 'far')));
+    t.deepEqual(told, await s.wait(askAll(s.client.raw, 'away')));
     t.regex(told.at(-2) ?? '', /TOO_LARGE/);
+
+    s.network.maxPayloadBytes = 50_000;
+    const oversized = await s.wait(outcomeOf(near.raw.get(bucket, 'near-grown')));
+    t.like(JSON.parse(oversized), { code: 'TOO_LARGE', happened: 'no' });
+    t.is(await s.wait(outcomeOf(s.client.raw.get(bucket, 'near-grown'))), oversized);
   }),
 );
 

@@ -395,6 +395,9 @@ function areReplicasUnchanged(confirmedReplicas: ConfirmedReplicas): boolean {
 function encodeWithinPayload(page: ShardScanPage, maxPayloadBytes: number): Buffer {
   const payload = encodeScanPage(page);
   if (payload.length <= maxPayloadBytes) return payload;
+  // A client resumes after the last pair if the page has no position, so a long key need not be sent twice.
+  if (page.pairs.at(-1)?.key.equals(page.resumeAfter) === true && page.resumeAfter.length > 0)
+    return encodeWithinPayload({ ...page, resumeAfter: emptyBytes }, maxPayloadBytes);
   const [pair] = page.pairs;
   const key = pair?.key.subarray(0, maxKeyBytesInError).toString() ?? '';
   const message = `the value of ${key} has ${pair?.value.length} bytes, but a NATS message can have at most ${maxPayloadBytes}: it ${responseTooLargeAdvice(payload.length)}; or scan keys only`;

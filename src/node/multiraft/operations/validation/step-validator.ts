@@ -276,7 +276,8 @@ export class TransactionStepValidator {
   private addBucketSettings(operation: TransactionOperation, bucket: MapBucket, usesBucketTtl: boolean): void {
     const mutableOperation = operation as MutableView<TransactionOperation>;
     if (usesBucketTtl) mutableOperation.ttlMs = bucket.ttlMs;
-    if (operation.kind === OperationKind.Append) mutableOperation.maxValueBytes = appendLimitOf(this.deps, bucket);
+    if (operation.kind === OperationKind.Append)
+      mutableOperation.maxValueBytes = appendLimitOf(this.deps, bucket, operation.key);
     // A copied version brings its source's setting, which the mirror may not have adopted yet.
     mutableOperation.maxVersions = Math.max(
       bucket.history ?? 0,

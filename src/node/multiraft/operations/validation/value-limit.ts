@@ -34,15 +34,15 @@ function valueLimitOf(deps: ValueLimitDeps): number {
   return configuredBytes === undefined ? defaultMaxValueBytes : maxOrdinaryValueBytes;
 }
 
-/** What the result of a get takes of a message besides its value. */
-const getResultOverheadBytes = 128;
+/** What a put takes of a message besides its key and value. */
+const putOverheadBytes = 128;
 
-/** The size to which appends may grow a value. Unlike a put, that value has never had to fit into a message. */
-export const appendLimitOf = (deps: ValueLimitDeps, bucket: MapBucket | undefined): number =>
+/** The size to which appends may grow a value: that of the largest put of the key. */
+export const appendLimitOf = (deps: ValueLimitDeps, bucket: MapBucket | undefined, storedKey: Buffer): number =>
   Math.min(
     bucket?.maxValueBytes || maxLargeValueBytes,
     valueLimitOf(deps),
-    deps.bus.maxPayloadBytes - getResultOverheadBytes,
+    Math.max(1, deps.bus.maxPayloadBytes - putOverheadBytes - storedKey.length),
   );
 
 /** What the cluster lacks for a large value. */
@@ -63,8 +63,8 @@ export function validateValueSize(deps: ValueLimitDeps, bytes: number, bucket: M
 }
 
 /** The end of the error message for an append beyond the limit. It is empty unless NATS or an upgrade could raise that. */
-export function appendAdviceOf(deps: ValueLimitDeps, bucket: MapBucket | undefined): string {
-  const limitBytes = appendLimitOf(deps, bucket);
+export function appendAdviceOf(deps: ValueLimitDeps, bucket: MapBucket | undefined, storedKey: Buffer): string {
+  const limitBytes = appendLimitOf(deps, bucket, storedKey);
   const maxPossibleBytes = Math.min(
     bucket?.maxValueBytes || maxLargeValueBytes,
     deps.options.limits.maxValueBytes ?? maxLargeValueBytes,

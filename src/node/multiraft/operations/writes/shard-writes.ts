@@ -192,7 +192,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     bucket: MapBucket | undefined,
   ): number {
     const { deps } = this;
-    if (operation.kind === OperationKind.Append) return appendLimitOf(deps, bucket);
+    if (operation.kind === OperationKind.Append) return appendLimitOf(deps, bucket, operation.key);
     return operation.kind === OperationKind.LoggedGet ? maxLoggedReadBytes(deps.store.sessionValueBytes(shardId)) : 0;
   }
 
@@ -342,7 +342,7 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
     result.code = outcome.code;
     result.message = outcome === reusedIdOutcome ? reusedIdMessage : messageOfOutcome(outcome.code, operation);
     if (kind === OperationKind.Append && errorCodeOf(outcome.code) === 'TOO_LARGE')
-      result.message += appendAdviceOf(this.deps, this.deps.localMap.bucket(operation.bucketId));
+      result.message += appendAdviceOf(this.deps, this.deps.localMap.bucket(operation.bucketId), operation.key);
     return result;
   }
 

@@ -9,6 +9,7 @@ import { encodeRestoredKey, KeyChange, type MapBucket } from '../../../../../src
 
 const mebibyte = 2 ** 20;
 const bucket = { maxValueBytes: 0 } as MapBucket;
+const key = Buffer.alloc(200);
 
 const node = (featureLevel: number, maxPayloadBytes: number, maxValueBytes?: number) => ({
   localMap: { featureLevel },
@@ -28,7 +29,7 @@ test('the limit follows the setting, the feature level and max_payload', (t) => 
   ] as const) {
     t.is(validateValueSize(deps, limit, bucket), undefined);
     t.regex(validateValueSize(deps, limit + 1, bucket) ?? '', new RegExp(`^a value can have at most ${limit} bytes`));
-    t.is(appendLimitOf(deps, bucket), limit);
+    t.is(appendLimitOf(deps, bucket, key), limit);
   }
 });
 
@@ -44,9 +45,10 @@ test('a refusal names only what would help', (t) => {
   t.regex(validateValueSize(node(15, mebibyte), 1_000_000, leaderless) ?? '', /max_payload of 4001152 /);
 });
 
-test("appends stop at the lower of the bucket's limit and the node's", (t) => {
-  t.is(appendLimitOf(node(15, mebibyte), { ...bucket, maxValueBytes: mebibyte }), 524_288);
-  t.is(appendLimitOf(node(15, mebibyte), { ...bucket, maxValueBytes: 10 }), 10);
+test("appends stop at the bucket's limit, the node's, or what a put of the key may have", (t) => {
+  t.is(appendLimitOf(node(15, mebibyte), { ...bucket, maxValueBytes: mebibyte }, key), 524_288);
+  t.is(appendLimitOf(node(15, mebibyte), { ...bucket, maxValueBytes: 10 }, key), 10);
+  t.is(appendLimitOf(node(15, 65_536), bucket, key), 65_208);
 });
 
 test('a restore brings a large value only into a cluster that can hold it, whatever the setting', (t) => {

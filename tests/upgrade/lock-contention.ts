@@ -4,18 +4,24 @@
  * what the last one wrote.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Test } from 'tap';
 import { messageOf } from '../../src/base/index.js';
 import { json } from '../../src/index.js';
+import type { TestCluster } from '../support/cluster.js';
+import { until } from '../support/until.js';
 import { loadBucket } from './doors.js';
-import type { BuildPrograms } from './features/feature.js';
+import { type BuildPrograms, connectPrograms } from './features/feature.js';
 import { lockOptions } from './features/locks.js';
+import type { Build } from './releases.js';
 
 const counterKeys = ['guarded/a', 'guarded/b', 'guarded/c'];
 const holdMs = 300;
 /** Per client. It bounds the load however long the upgrade takes. */
 const maxTurns = 2000;
+/** Per client. With two turns, each client has taken the lock over from the other. */
+const minTurns = 2;
 
-export class LockContention {
+class LockContention {
   readonly violations: string[] = [];
   /** How often the client of each build held the lock. */
   readonly turns: Record<string, number> = {};
@@ -65,4 +71,24 @@ export class LockContention {
       await heldLock.release();
     }
   }
+}
+
+/** Starts the contention, and returns the function that ends and checks it. */
+export async function contendForLock(
+  t: Test,
+  cluster: TestCluster,
+  builds: readonly Build[],
+): Promise<() => Promise<void>> {
+  const contention = new LockContention(await Promise.all(builds.map((build) => connectPrograms(t, cluster, build))));
+  t.teardown(() => contention.stop());
+  const { turns, violations } = contention;
+  return async () => {
+    await until(
+      'every client has had its turns at the lock',
+      () => violations.length > 0 || builds.every(({ name }) => (turns[name] ?? 0) >= minTurns),
+    );
+    await contention.stop();
+    t.comment(`turns at the lock: ${JSON.stringify(turns)}`);
+    t.strictSame(violations, [], 'the old and the new client excluded each other');
+  };
 }

@@ -8,28 +8,14 @@
  */
 import type { Test } from 'tap';
 import { supports } from '../../../src/base/index.js';
-import type { TestCluster } from '../../support/cluster.js';
 import { clientDoor, connectTo, kvctlDoor, requestDoor } from '../doors.js';
 import { untilLevel } from '../feature-level.js';
-import { connectPrograms } from '../features/feature.js';
 import { startReleasedCluster, storeFeatures } from '../features/index.js';
 import { UpgradeLoad } from '../load.js';
-import { LockContention } from '../lock-contention.js';
+import { contendForLock } from '../lock-contention.js';
 import { type Build, presentBuild, type Release, releasedBuild, spreadLeaders } from '../releases.js';
 import { copyReplica, passLeadership, replaceNode, untilOneReceiver, untilTrimmed } from '../replacement.js';
 import { storeData, storedDataDifferences } from '../stored-data.js';
-
-/** Starts the contention, and returns the function that ends and checks it. */
-async function contendForLock(t: Test, cluster: TestCluster, builds: readonly Build[]): Promise<() => Promise<void>> {
-  const contention = new LockContention(await Promise.all(builds.map((build) => connectPrograms(t, cluster, build))));
-  t.teardown(() => contention.stop());
-  return async () => {
-    await contention.stop();
-    t.comment(`turns at the lock: ${JSON.stringify(contention.turns)}`);
-    t.strictSame(contention.violations, [], 'the old and the new client excluded each other');
-    t.equal(Object.keys(contention.turns).length, builds.length, 'and both held the lock');
-  };
-}
 
 export async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
   const [released, present] = [await releasedBuild(release), await presentBuild()];

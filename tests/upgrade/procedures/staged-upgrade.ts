@@ -12,6 +12,7 @@ import type { Test } from 'tap';
 import { supports } from '../../../src/base/index.js';
 import { featureLevelOf } from '../../../src/protocol/wire/index.js';
 import { checkReleaseIsRefused } from '../feature-level.js';
+import { contendForLock } from '../lock-contention.js';
 import { orderedBucketChecks } from '../ordered-refusals.js';
 import { recordResponses } from '../recorded-responses.js';
 import type { Recording } from '../recording.js';
@@ -158,15 +159,23 @@ export async function upgradeInStages(t: Test, release: Release): Promise<void> 
   await checkReleaseIsRefused(t, cluster, upgrade, site.client);
 }
 
-/** Checks only the first goal, and replaces all nodes at once. */
+/** Replaces all nodes at once, and checks everything that needs neither a mixed cluster nor a rollback. */
 export async function upgradeAtOnce(t: Test, release: Release): Promise<void> {
   const [released, present] = [await releasedBuild(release), await presentBuild()];
   const site = await UpgradeSite.start(t, released);
-  await site.cluster.untilSettled();
-  const before = await recordResponses(site.cluster, released);
-  await site.replaceNodes(site.cluster.nodeIds, present);
+  const { cluster } = site;
+  await cluster.untilSettled();
+  const ordered = release.version === '0.2' ? await orderedBucketChecks(t, cluster, released, present) : undefined;
+  await ordered?.withReleasedManager();
+  const before = await recordResponses(cluster, released);
+  await site.replaceNodes(cluster.nodeIds, present);
   await site.untilLevel(present.level);
   await writeAtNewestLevel(t, site, released);
   await checkPrograms(t, site, released, before);
+  await ordered?.afterUpgrade();
+  // Release 0.1 has no locks.
+  const checkLock = release.version === '0.1' ? undefined : await contendForLock(t, cluster, [released, present]);
+  await checkLock?.();
   await checkSavedData(t, site, released);
+  await checkReleaseIsRefused(t, cluster, { released, present }, site.client);
 }

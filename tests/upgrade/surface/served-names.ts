@@ -3,7 +3,7 @@
  * its JSON responses.
  */
 import { supports } from '../../../src/base/index.js';
-import { featureLevelOf } from '../../../src/protocol/wire/index.js';
+import { featureLevelOf, writeReceiverSubject } from '../../../src/protocol/wire/index.js';
 import { allShardsLed, TestCluster } from '../../support/cluster.js';
 import { freePort } from '../../support/free-port.js';
 import { until } from '../../support/until.js';
@@ -24,14 +24,14 @@ const scopeBetweenNodes = /(?<=^_kv\.test\.(?!node\.|scan\.|admin\.)[^@]+)@[0-9a
 /** The id of the cluster, and that of a node's reception, differ in every run. */
 const randomId = /(?<=@|\.reception\.n1\.)[0-9a-f]+/;
 
-/** Reply inboxes have random names, and are left out. */
+/** Reply inboxes have random names, and a receiver's tap lasts only for its takeover. Both are left out. */
 async function subscriptionsAt(monitorPort: number): Promise<SurfaceNames> {
   const response = await fetch(`http://127.0.0.1:${monitorPort}/connz?subs=detail`);
   const { connections } = (await response.json()) as Connections;
   return connections
     .filter(({ name }) => name?.startsWith('ringraft '))
     .flatMap(({ subscriptions_list_detail: subscriptions = [] }) => subscriptions)
-    .filter(({ subject }) => !/inbox/i.test(subject))
+    .filter(({ subject, qgroup }) => !/inbox/i.test(subject) && qgroup?.startsWith('tap-') !== true)
     .map(({ subject, qgroup }) => (qgroup === undefined ? subject : `${subject} in queue ${qgroup}`))
     .map((name) => name.replace(scopeBetweenNodes, '').replace(randomId, 'ID'));
 }
@@ -60,6 +60,11 @@ export async function servedNames(build: Build, configOverrides = {}): Promise<R
       // A node reads its record of the last backup a moment after the feature level has risen.
       if (supports(build.level, 'lastBackup')) {
         await until('the node knows its last backup', async () => 'lastBackup' in (await client.nodeStatus('n1')));
+      }
+      // A node subscribes to some subjects only once it has become the receiver of JetStream writes.
+      if (supports(build.level, 'writeStamps')) {
+        const isPoll = (name: string): boolean => name.startsWith(writeReceiverSubject('test'));
+        await until('the node is the receiver', async () => (await subscriptionsAt(monitorPort)).some(isPoll));
       }
       const responses = { ...(await client.map()), status: await client.nodeStatus('n1') };
       const metrics = await client.metrics('n1');

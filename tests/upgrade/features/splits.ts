@@ -41,6 +41,7 @@ export const splits: FeatureScenario = async (t, { released }) => {
     await splitShard(released, grandchildShard);
     t.strictSame(await readKeys(released), keys, "today's nodes split such a shard again");
     t.strictSame(await collect(bucketOf(present).keys()), keys, 'and a scan has each key once');
-    t.equal(await released.kvctl('shard', 'check'), 'the replicas of every shard hold the same\n');
+    const verdict = ['0.2', '0.3'].includes(released.build.name) ? 'hold the same' : 'match';
+    t.equal(await released.kvctl('shard', 'check'), `the replicas of every shard ${verdict}\n`);
   };
 };

@@ -70,6 +70,8 @@ export async function upgradeUnderLoad(t: Test, release: Release): Promise<void>
     });
   }
   await load.stop();
+  // The stored settings are compared below.
+  if (supports(release.level, 'packedLeaders')) await cluster.output('cluster', 'set', 'leaders=spread');
   t.comment(`${load.operations} operations; the slowest, in ms: ${JSON.stringify(Object.fromEntries(load.slowestMs))}`);
   t.comment(`plain requests sent again: ${JSON.stringify(requests.requester.retryCounts)}`);
   t.strictSame(load.failures, [], 'no operation failed');

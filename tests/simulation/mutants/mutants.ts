@@ -366,6 +366,7 @@ const scriptedMutants = [
   'clock-counts-outside-its-arc',
   'former-holders-forgotten',
   'half-gets-dots-only',
+  'quorums-not-joint',
   'fenced-write-counted',
 ] as const satisfies readonly MutantName[];
 

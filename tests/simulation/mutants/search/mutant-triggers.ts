@@ -89,7 +89,6 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'split-while-moving': { ...splitsTrigger('join,move,drain', 'nobody'), acceptsCheck: () => true },
   'lock-not-copied': splitsTrigger('reorder', 'transactions'),
 
-  'quorums-not-joint': denseTrigger('join,drain,move,partition', '--cluster --leaderless'),
   'own-clock-trusted': denseTrigger('link', '--leaderless'),
   'expiry-by-one-clock': denseTrigger('link', '--leaderless'),
   'counter-never-expires': denseTrigger('link', '--leaderless'),

@@ -25,7 +25,7 @@ import type { PreparedRequest } from '../endpoint.js';
 import { headersOf, type WireForm } from '../responses/response.js';
 
 /** The TypeScript client waits 4 s for a description. It must get the node's error, which says more than its own TIMEOUT. */
-const maxTimeoutMs = 3000;
+const defaultTimeoutMs = 3000;
 
 type Client = Pick<RingraftClient, 'map' | 'latestMap' | 'get'>;
 
@@ -80,10 +80,10 @@ async function describeBucket(
   };
 }
 
-export const prepareDescribe = (bucket: string, form: WireForm, timeoutMs = maxTimeoutMs): PreparedRequest => ({
+export const prepareDescribe = (bucket: string, form: WireForm, timeoutMs = defaultTimeoutMs): PreparedRequest => ({
   weight: 1,
   async run({ client, clock }) {
-    const description = await describeBucket(client, clock, bucket, Math.min(timeoutMs, maxTimeoutMs));
+    const description = await describeBucket(client, clock, bucket, timeoutMs);
     const payload =
       form === 'protobuf'
         ? encodePublicResponse('KvWatchAnswer', { description: JSON.stringify(description) })

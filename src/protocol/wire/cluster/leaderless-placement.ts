@@ -50,28 +50,36 @@ export class LeaderlessPlacement {
 
   /** Whether the node is down, or is being drained and does not respond. */
   isLost(node: NodeId): boolean {
-    const condition = this.nodes.find(({ id }) => id === node)?.condition;
+    const condition = this.conditionOf(node);
     return condition === 'down' || (condition !== 'up' && this.isUnreachable(node));
+  }
+
+  private conditionOf(node: NodeId) {
+    return this.nodes.find(({ id }) => id === node)?.condition;
   }
 
   /**
    * The largest quorum that the nodes which pass `counts` make. The former replicas make any quorum if a majority of
    * them counts, and all that are not lost: otherwise a quorum of all replicas would wait for a node that is being replaced.
    */
-  quorumMadeBy(counts: NodeTest, countsAsFormer = counts): number {
+  quorumMadeBy(counts: NodeTest, countsAsFormer = counts, isLost: NodeTest = (node) => this.isLost(node)): number {
     const replicaCount = countWhere(this.replicas, counts);
     const formerCount = countWhere(this.formerReplicas, countsAsFormer);
     const areAllCounted =
-      formerCount >= this.formerMajority &&
-      this.formerReplicas.every((node) => countsAsFormer(node) || this.isLost(node));
+      formerCount >= this.formerMajority && this.formerReplicas.every((node) => countsAsFormer(node) || isLost(node));
     return areAllCounted ? replicaCount : Math.min(replicaCount, formerCount);
   }
 
   /**
    * The largest read quorum that these responses make. While the quorums are joint, the former replicas have every
    * write of this placement. The replicas then need not be complete: they only add the writes of a later placement.
+   * A read does without a former replica only if that is down, because one that is merely slow may have a write alone.
    */
   readQuorumMadeBy(hasResponded: NodeTest, isComplete: NodeTest): number {
-    return this.quorumMadeBy(this.isJoint ? hasResponded : isComplete, isComplete);
+    return this.quorumMadeBy(
+      this.isJoint ? hasResponded : isComplete,
+      isComplete,
+      (node) => this.conditionOf(node) === 'down',
+    );
   }
 }

@@ -60,7 +60,7 @@ export type PreparedRequest = {
 );
 
 /** Returns the request's bucket as the node's map has it, without waiting. */
-export type BucketLookup = () => MapBucket | undefined;
+export type FindBucket = () => MapBucket | undefined;
 
 export type ApiEndpoint = {
   readonly name: string;
@@ -98,6 +98,6 @@ export type ApiEndpoint = {
     form: WireForm,
     prefix: Buffer,
     headers: BusMessage['headers'],
-    findBucket: BucketLookup,
+    findBucket: FindBucket,
   ) => PreparedRequest;
 };

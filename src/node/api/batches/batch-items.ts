@@ -17,7 +17,7 @@ import {
   parseCallOrder,
   requestHeaders,
 } from '../../../protocol/wire/index.js';
-import type { BucketLookup, RequestContext } from '../endpoint.js';
+import type { FindBucket, RequestContext } from '../endpoint.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { bodyFieldsWithHeaders, optionHeadersOf } from '../requests/header-fields.js';
@@ -43,7 +43,7 @@ const isOperationHeader = (name: string): boolean => !isBatchHeader(name) && nam
 type SharedOptions = {
   readonly timeoutMs: number | undefined;
   readonly headers: BusMessage['headers'];
-  readonly findBucket: BucketLookup;
+  readonly findBucket: FindBucket;
   /** For each key, the number of writes so far that have their request id from a header. */
   writeCounts?: Map<string, number>;
 };
@@ -102,7 +102,7 @@ export function applyCallOrderHeader(items: BatchItems, headers: BusMessage['hea
 export function parseItems(
   fields: RequestFieldReader,
   headers: BusMessage['headers'],
-  findBucket: BucketLookup,
+  findBucket: FindBucket,
 ): BatchItems {
   const timeoutMs = timeoutOf(fields);
   const openers = fields.list('ops');

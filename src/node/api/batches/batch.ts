@@ -15,7 +15,7 @@ import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { type BatchOperation, type BatchResult, isBucketGone, type Settled } from '../../../client/core/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicResponse } from '../../../protocol/wire/index.js';
-import type { BucketLookup, PreparedRequest, RequestContext } from '../endpoint.js';
+import type { FindBucket, PreparedRequest, RequestContext } from '../endpoint.js';
 import type { RequestFieldReader } from '../requests/fields.js';
 import {
   type EncodedResponse,
@@ -83,7 +83,7 @@ export function prepareBatch(
   bucket: string,
   form: WireForm,
   headers: BusMessage['headers'],
-  findBucket: BucketLookup,
+  findBucket: FindBucket,
 ): PreparedRequest {
   const items = parseItems(fields, headers, findBucket);
   return { weight: batchWeight(items.length), run: (context) => new BatchRun(context, bucket, form, items).run() };

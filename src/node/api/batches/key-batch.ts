@@ -15,7 +15,7 @@ import type { OperationName } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { isAllowedInTransaction, keyBatchHeader } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
-import type { BucketLookup, PreparedRequest, RequestContext } from '../endpoint.js';
+import type { FindBucket, PreparedRequest, RequestContext } from '../endpoint.js';
 import { keyOperations } from '../operations.js';
 import { badRequest } from '../requests/fields.js';
 import { ProtobufBody } from '../requests/protobuf-body.js';
@@ -35,7 +35,7 @@ export function prepareKeyBatch(
   target: { readonly bucket: string; readonly key: string | undefined },
   { subject, payload, headers }: BusMessage,
   waitedMs: number,
-  findBucket: BucketLookup,
+  findBucket: FindBucket,
 ): PreparedRequest {
   if (headers?.[keyBatchHeader] !== 'true') throw badRequest(`header ${keyBatchHeader} must be true, or absent`);
   const hasKey = target.key !== undefined;

@@ -20,7 +20,7 @@ import {
   rawBatchHeader,
 } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
-import type { BucketLookup, PreparedRequest, RequestContext } from '../endpoint.js';
+import type { FindBucket, PreparedRequest, RequestContext } from '../endpoint.js';
 import { parseMarkerOptions, writeValueOrMarker } from '../marked-keys.js';
 import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
@@ -94,7 +94,7 @@ export function prepareRawBatch(
   key: string | undefined,
   message: BusMessage,
   waitedMs: number,
-  findBucket: BucketLookup,
+  findBucket: FindBucket,
 ): PreparedRequest {
   const { headers = {} } = message;
   if (headers[rawBatchHeader] !== 'true' || key === undefined || !['put', 'del', 'txn'].includes(endpoint))

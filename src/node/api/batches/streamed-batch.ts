@@ -12,7 +12,7 @@ import { isRingraftError, RingraftError, type Timer } from '../../../base/index.
 import type { BatchResult } from '../../../client/core/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import { encodePublicResponse, streamedHeader } from '../../../protocol/wire/index.js';
-import type { BucketLookup, PreparedRequest, RequestContext, SendEarly } from '../endpoint.js';
+import type { FindBucket, PreparedRequest, RequestContext, SendEarly } from '../endpoint.js';
 import { badRequest, type RequestFieldReader } from '../requests/fields.js';
 import {
   type EncodedResponse,
@@ -45,7 +45,7 @@ export function prepareStreamedBatch(
   bucket: string,
   form: WireForm,
   headers: BusHeaders,
-  findBucket: BucketLookup,
+  findBucket: FindBucket,
 ): PreparedRequest {
   if (headers[streamedHeader] !== 'true') throw badRequest(`header ${streamedHeader} must be true, or absent`);
   if (form !== 'protobuf') throw badRequest(`header ${streamedHeader} requires a protobuf body`);

@@ -7,7 +7,7 @@ import { parseMessageTtl } from '../../../base/index.js';
 import { headersByField, type RequestOption, requestOptions } from '../../../protocol/operations/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import { atMostOnceHeader, maxTtlMs, nodeHeader, requestHeaders } from '../../../protocol/wire/index.js';
-import type { ApiEndpoint, BucketLookup } from '../endpoint.js';
+import type { ApiEndpoint, FindBucket } from '../endpoint.js';
 import { badRequest, checkedInteger, fromBase64, integerIn, quoted, type RequestFieldReader } from './fields.js';
 
 /**
@@ -55,7 +55,7 @@ type RequestParts = {
   readonly operation: Operation;
   readonly body: RequestFieldReader;
   readonly headers: BusHeaders | undefined;
-  readonly findBucket: BucketLookup;
+  readonly findBucket: FindBucket;
 };
 
 const isNever = (text: string): boolean => text.toLowerCase() === 'never';

@@ -9,7 +9,7 @@ import { deductQueueTime } from '../admission/queue-time.js';
 import { isBatchHeader } from '../batches/batch-items.js';
 import { prepareKeyBatch } from '../batches/key-batch.js';
 import { prepareRawBatch } from '../batches/raw-batch.js';
-import type { ApiEndpoint, BucketLookup, PreparedRequest } from '../endpoint.js';
+import type { ApiEndpoint, FindBucket, PreparedRequest } from '../endpoint.js';
 import type { WireForm } from '../responses/response.js';
 import type { EndpointBinding } from '../watch/long-poll-request.js';
 import { badRequest, quoted, type RequestFieldReader } from './fields.js';
@@ -51,7 +51,7 @@ function prefixOf(endpoint: ApiEndpoint, { bucket, key }: SubjectTarget, { subje
 }
 
 /** No field that admission reads depends on the bucket. */
-const findNoBucket: BucketLookup = () => undefined;
+const findNoBucket: FindBucket = () => undefined;
 
 /** Reads fields before admission. Returns undefined for an invalid request, which is refused once it is admitted. */
 export function peekFields<T>(
@@ -80,7 +80,7 @@ function fieldsOf(
   target: SubjectTarget,
   form: WireForm,
   message: BusMessage,
-  findBucket: BucketLookup,
+  findBucket: FindBucket,
 ): RequestFieldReader {
   if (message.hasBadHeaders === true)
     throw badRequest(`the headers are malformed, or have more than ${maxHeaderBytes} bytes`);
@@ -126,7 +126,7 @@ export function prepareRequest(
   form: WireForm,
   message: BusMessage,
   waitedMs: number,
-  findBucket: BucketLookup,
+  findBucket: FindBucket,
 ): PreparedRequest {
   if (message.headers?.[keyBatchHeader] !== undefined)
     return prepareKeyBatch(endpoint.name, target, message, waitedMs, findBucket);

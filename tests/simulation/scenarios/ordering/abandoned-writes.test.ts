@@ -49,7 +49,10 @@ for (const [login, grants] of Object.entries(logins)) {
       t.is(await s.wait(happened(bucket.put('web.other', 'v', { requestId: name, timeout: 300 }))), 'no');
       bus.setConnected(true);
       deliver();
+      // The first call arrives before the fence that the client sends once it has reconnected.
+      bus.requestGate = (_, forward) => void s.world.schedule(20, forward);
       await s.runFor(500);
+      bus.requestGate = openGate;
       t.is((await s.wait(bucket.get(key)))?.value, 'late', name);
     }
     await s.wait(store.close());

@@ -248,14 +248,16 @@ test(
     const inbox = new Inbox(s.cluster.network.connect('plain', s.client.process), s.client.process.clock);
     const incr = { op: 'incr', key: 'k' };
     const body = JSON.stringify({ ops: [incr, incr, { op: 'get', key: 'other', timeoutMs: 100 }] });
+    s.network.intercept = ({ message }) => !message.payload.includes('{"op":"map"}');
     const response = inbox.request('kv.batch.late', Buffer.from(body), 10_000);
-    // The get gives up looking for the bucket before it exists, and the increments find it.
+    // The get gives up while the manager does not respond. The increments find the bucket once it exists.
     await s.runFor(150);
+    s.network.intercept = () => true;
     await s.manage({ op: 'createBucket', name: 'late' });
     const { results = [] } = JSON.parse((await s.wait(response)).payload.toString());
     t.deepEqual(
       results.map(({ error }: { error?: RingraftError }) => error?.code ?? 'ok'),
-      ['ok', 'ok', 'NOT_FOUND'],
+      ['ok', 'ok', 'NO_LEADER'],
     );
     t.is((await s.wait(s.client.raw.get('late', 'k')))?.value.toString(), '2');
   }),

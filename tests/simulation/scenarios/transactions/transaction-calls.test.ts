@@ -10,6 +10,7 @@ import type { KeyClient, TransactionRequest } from '../../../../src/client/core/
 import type { Transacting, TransactionCallOptions } from '../../../../src/client/sdk/index.js';
 import { defaultSplitPosition, type MapShard } from '../../../../src/protocol/wire/index.js';
 import { clusterScenario } from '../cluster-scenario.js';
+import { startNodeServices } from '../scenario-service.js';
 import {
   bucketName,
   connectApplication,
@@ -287,6 +288,7 @@ test(
       results.push(await s.wait(calls));
       leader?.start();
       await s.untilSettled('the cluster is at rest');
+      if (id % 3 > 0 && leader !== undefined) await startNodeServices(s, leader);
     }
     t.is(s.map.shards.length, 4);
     t.deepEqual(

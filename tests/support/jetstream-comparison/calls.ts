@@ -69,6 +69,7 @@ export class CallSource {
   private readonly writtenKeys: string[] = [];
   private readonly watchIds: number[] = [];
   private drawCount = 0;
+  private hugeValueCount = 0;
 
   constructor(
     private readonly random: Random,
@@ -93,7 +94,7 @@ export class CallSource {
     const condition = () => (this.oneIn(2) ? { revision: this.revisionOf(key) } : {});
     const weightedDraws: readonly (readonly [number, () => DrawnKvCall])[] = [
       [20, () => ({ type: 'put', key, value: this.value() })],
-      [3, () => ({ type: 'put', key, value: { ...this.value(), bytes: this.pick([401, 250_000]) } })],
+      [3, () => ({ type: 'put', key, value: { ...this.value(), bytes: this.largeValueBytes() } })],
       [4, () => ({ type: 'put', key, value: this.value(), revision: this.oneIn(2) ? 0 : this.revisionOf(key) })],
       [7, () => ({ type: 'create', key, value: this.value() })],
       [9, () => ({ type: 'update', key, value: this.value(), revision: this.revisionOf(key) })],
@@ -145,6 +146,13 @@ export class CallSource {
     const text = `v${this.drawCount}`;
     if (this.oneIn(12)) return { text, bytes: 0 };
     return { text, bytes: this.between(5, 40) };
+  }
+
+  /** A bucket without limits gets only one huge value, because Ringraft limits the size of a key's history. */
+  private largeValueBytes(): number {
+    if (this.oneIn(2)) return 401;
+    const isUnlimited = this.settings.maxValueSize < 0 && this.settings.max_bytes < 0;
+    return isUnlimited && this.hugeValueCount++ > 0 ? 10_000 : 250_000;
   }
 
   private filter(): KvKeyFilter {

@@ -42,18 +42,21 @@ function doorOf(connection: NatsConnection) {
     last: async (bucket: string, key: string) =>
       (await send(`$JS.API.DIRECT.GET.KV_${bucket}.$KV.${bucket}.${key}`, '', {})).headers,
     /** The sequence or the status of each response to a direct get, and after a slash the number of pending messages. */
-    async get(rest: string, query: object): Promise<string> {
-      const reply = createInbox();
-      const subscription = connection.subscribe(reply, { timeout });
-      connection.publish(`$JS.API.DIRECT.GET.KV_${rest}`, JSON.stringify(query), { reply });
-      const seen: string[] = [];
-      for await (const { headers } of subscription) {
-        const pending = headers?.get('Nats-Num-Pending');
-        seen.push(`${headers?.code ? `(${headers.code})` : headers?.get('Nats-Sequence')}${pending && `/${pending}`}`);
-        if (headers?.code || !pending) break;
-      }
-      return seen.join(' ');
-    },
+    get: (rest: string, query: object): Promise<string> =>
+      until('the get is served within its deadline', async () => {
+        const reply = createInbox();
+        const subscription = connection.subscribe(reply, { timeout });
+        connection.publish(`$JS.API.DIRECT.GET.KV_${rest}`, JSON.stringify(query), { reply });
+        const seen: string[] = [];
+        for await (const { headers } of subscription) {
+          // A JetStream request cannot name a timeout, and a busy machine can exceed the node's own.
+          if (/^(TIMEOUT|NO_LEADER|BUSY):/.test(headers?.description ?? '')) throw new Error(headers?.description);
+          const pending = headers?.get('Nats-Num-Pending');
+          seen.push(`${headers?.code ? `(${headers.code})` : headers?.get('Nats-Sequence')}${pending && `/${pending}`}`);
+          if (headers?.code || !pending) break;
+        }
+        return seen.join(' ');
+      }),
   };
 }
 

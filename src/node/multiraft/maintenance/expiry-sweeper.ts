@@ -9,14 +9,14 @@
  * 3. Expiry hints are local to a node, and a snapshot brings only those of current values. A follower can therefore
  *    have a stale hint that its leader lacks. It removes such a hint itself once the hint is overdue.
  */
-import type { Clock, ShardId, Timer } from '../../../base/index.js';
+import type { Clock, NodeId, ShardId, Timer } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { CommandKind, internalCommand, type LogCommand, type MapBucket } from '../../../protocol/wire/index.js';
 import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeInternal } from '../groups/internal-proposals.js';
-import type { LocalMap } from '../map/local-map.js';
+import { isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { encodeMarkerTtl, versionRetentionOf } from '../map/version-retention.js';
 
 const sweepIntervalMs = 1000;
@@ -40,6 +40,7 @@ const sourceMarkerWaitMs = 10_000;
 
 export type ExpirySweeperDeps = {
   readonly clock: Clock;
+  readonly options: { readonly nodeId: NodeId };
   readonly store: StateMachine;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
@@ -100,14 +101,14 @@ export class ExpirySweeper {
   }
 
   private reclaim(keys: readonly ExpiredKey[]): void {
-    const { localMap, groups, store, clock, splitReplicas } = this.deps;
+    const { localMap, groups, store, clock } = this.deps;
     const commandsByGroup = new Map<RaftGroup, LogCommand[]>();
     const orphanedHints: ExpiredKey[] = [];
     const overdueHints: ExpiredKey[] = [];
     for (const expiredKey of keys) {
       const shardId = localMap.shardAt(ringHash(expiredKey.key));
       const group = groups.get(shardId);
-      if (group === undefined && !splitReplicas.isPendingFromSplit(shardId)) orphanedHints.push(expiredKey);
+      if (group === undefined && !this.mayKeepKeysOf(shardId)) orphanedHints.push(expiredKey);
       if (group === undefined || group.isInstallingSnapshot) continue;
       if (!group.raft.isLeader) {
         if (expiredKey.expiresAtMs < clock.wallMs() - hintOverdueMs) overdueHints.push(expiredKey);
@@ -127,6 +128,13 @@ export class ExpirySweeper {
       for (const entryCommands of store.oldValueBudget.splitIntoEntries(group.shardId, groupCommands))
         this.propose(group, entryCommands);
     }
+  }
+
+  /** A split, or a forced recovery, can make a replica from keys that have none now. Those keys need their hints. */
+  private mayKeepKeysOf(shardId: ShardId): boolean {
+    const { localMap, options, splitReplicas } = this.deps;
+    const shard = localMap.shard(shardId);
+    return (shard !== undefined && isPlacedOn(shard, options.nodeId)) || splitReplicas.isPendingFromSplit(shardId);
   }
 
   private async dropStaleHints(hints: readonly ExpiredKey[]): Promise<void> {

@@ -89,6 +89,25 @@ test(
   }),
 );
 
+test(
+  'a key that expires while its replica awaits a rebuild is reclaimed after a recovery from that state',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.start();
+    await s.wait(s.client.raw.put('default', 'brief', 'value', { ttlMs: 2000 }));
+    await s.runFor(300);
+    const survivor = s.node('n1');
+    await s.wait(new Promise((resolve) => survivor.store?.syncMarker(resolve)));
+    const lost = nodeIds('n2', 'n3');
+    loseNodes(s, lost);
+    rebuild(s, survivor, shard1);
+    await s.runFor(5000);
+    await recover(s, lost);
+    await s.runFor(5000);
+    t.is(survivor.host?.status.counters.expiredReclaimed, 1);
+    await rejoinEmpty(s, lost);
+  }),
+);
+
 for (const [when, isCopied] of [
   ['before it has led', false],
   ['after it has served', true],

@@ -18,6 +18,7 @@ export * from './json-bytes.js';
 export * from './latency-histogram.js';
 export * from './lists.js';
 export * from './logger.js';
+export * from './majority.js';
 export { closestName, unknownNameMessage } from './name-suggestions.js';
 export * from './nats/nats-address.js';
 export * from './nats/server-config.js';

@@ -1,10 +1,8 @@
 /** Quorum arithmetic, as pure functions. A joint configuration needs a majority of both halves (thesis §4.3). */
-import type { ReplicaId } from '../base/index.js';
+import { majorityOf, type ReplicaId } from '../base/index.js';
 import type { Configuration } from './types.js';
 
 export type VoteResult = 'won' | 'lost' | 'pending';
-
-const majoritySize = (count: number): number => Math.floor(count / 2) + 1;
 
 /**
  * Returns the highest value that a majority of `voters` has reached. An empty half imposes no limit and gives Infinity.
@@ -12,7 +10,7 @@ const majoritySize = (count: number): number => Math.floor(count / 2) + 1;
 function highestReachedByMajority(voters: readonly ReplicaId[], progressOf: (id: ReplicaId) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
   // Voters are few and this runs for every acknowledgement: counting beats sorting, and allocates nothing.
-  const majorityCount = majoritySize(voters.length);
+  const majorityCount = majorityOf(voters.length);
   let highestReached = Number.NEGATIVE_INFINITY;
   for (const id of voters) {
     const value = progressOf(id);
@@ -40,8 +38,8 @@ function majorityVoteResult(voters: readonly ReplicaId[], votes: ReadonlyMap<Rep
     if (vote === undefined) missingVotes++;
     else if (vote) grantedVotes++;
   }
-  if (grantedVotes >= majoritySize(voters.length)) return 'won';
-  return grantedVotes + missingVotes >= majoritySize(voters.length) ? 'pending' : 'lost';
+  if (grantedVotes >= majorityOf(voters.length)) return 'won';
+  return grantedVotes + missingVotes >= majorityOf(voters.length) ? 'pending' : 'lost';
 }
 
 export function quorumVoteResult(configuration: Configuration, votes: ReadonlyMap<ReplicaId, boolean>): VoteResult {

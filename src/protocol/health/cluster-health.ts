@@ -8,7 +8,7 @@
  * 2. A node's readiness does not depend on the lag of another node.
  * 3. If the cluster is ready, any one node may be stopped.
  */
-import { lowest, type NodeId, type ShardId } from '../../base/index.js';
+import { lowest, majorityOf, type NodeId, type ShardId } from '../../base/index.js';
 import { type ClusterMap, isMoving, LeaderlessPlacement, leaderlessShards, type MapShard } from '../wire/index.js';
 import { maxQuorumOf } from './leaderless-quorums.js';
 import {
@@ -19,7 +19,7 @@ import {
   selfReportedLagReason,
 } from './replica-health.js';
 import type { ReplicaReport, SurveyedNode } from './reports.js';
-import { isServing, majorityOf, type ShardHealth, shardHealth, type VoterSet } from './shard-health.js';
+import { isServing, type ShardHealth, shardHealth, type VoterSet } from './shard-health.js';
 
 export type NotReadyReason = ReplicaReason | { readonly type: 'notInMap' };
 

@@ -1,5 +1,5 @@
 /** The state and the margin of one shard, from the reports of its replicas. Pure. */
-import { lowest, type NodeId, type ReplicaId } from '../../base/index.js';
+import { lowest, majorityOf, type NodeId, type ReplicaId } from '../../base/index.js';
 import { isMoving, type MapShard } from '../wire/index.js';
 import {
   type ExcludedReplica,
@@ -48,8 +48,6 @@ export type ShardHealthInput = {
 
 type VoterMember = { readonly node: NodeId; readonly replicaId?: ReplicaId };
 type Membership = { readonly size: number; readonly members: readonly VoterMember[] };
-
-export const majorityOf = (size: number): number => Math.floor(size / 2) + 1;
 
 export const isServing = ({ leader }: ShardHealth): boolean => leader !== null;
 

@@ -8,7 +8,7 @@
  * 2. A leader learned from a response is replaced only because of another response, or because it is unreachable.
  * 3. A route belongs to one map. Code that keeps a route for longer than one request must refresh it with `present`.
  */
-import { emptyBytes, isNodeId, type NodeId, RingraftError, type ShardId } from '../../../base/index.js';
+import { emptyBytes, isNodeId, majorityOf, type NodeId, RingraftError, type ShardId } from '../../../base/index.js';
 import { arcIndexAt, regionsOf } from '../../../protocol/ring/index.js';
 import {
   type ClusterMap,
@@ -159,7 +159,7 @@ export class RoutingTable {
       const leader = knownLeaders.has(shard.id) ? knownLeaders.get(shard.id) : parentRouteOf(shard)?.leader;
       const keepsLeader = leader !== undefined && replicas.includes(leader);
       const { id, arcStart, arcEnd } = shard;
-      const majority = Math.floor((replicas.length - (shard.adding ?? 0)) / 2) + 1;
+      const majority = majorityOf(replicas.length - (shard.adding ?? 0));
       const sessionShard = (shard.isSplitting && shard.split?.from) ?? id;
       return {
         id,

@@ -1,4 +1,5 @@
 /** Derives a bucket's settings from an admin command or a configuration, and refuses invalid combinations. Pure. */
+import { majorityOf } from '../../../base/index.js';
 import {
   bucketSettingList,
   type MapBucket,
@@ -105,7 +106,7 @@ function leaderlessSettingsOf(
   replication: number,
   existing: Merging | undefined,
 ): Merging {
-  const majority = Math.floor(replication / 2) + 1;
+  const majority = majorityOf(replication);
   const resolveQuorum = (name: 'writeQuorum' | 'readQuorum'): number => {
     const quorumSize = requested[name] ?? existing?.[name] ?? majority;
     if (quorumSize <= replication) return quorumSize;

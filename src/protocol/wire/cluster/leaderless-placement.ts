@@ -3,7 +3,7 @@
  * the start of a move until the new replicas have the data, a quorum is joint: it must hold among the replicas and among
  * the former replicas, as in Raft's joint consensus (thesis §4.3). Pure.
  */
-import { highest, type NodeId } from '../../../base/index.js';
+import { highest, majorityOf, type NodeId } from '../../../base/index.js';
 import type { ClusterMap, MapShard } from './cluster-map.js';
 
 type NodeTest = (node: NodeId) => boolean;
@@ -41,7 +41,7 @@ export class LeaderlessPlacement {
     this.formerReplicas = formerReplicas.filter((node) => nodes.some(({ id }) => id === node));
     this.holders = [...new Set([...this.replicas, ...this.formerReplicas])];
     this.size = Math.max(replicas.length, formerReplicas.length);
-    this.formerMajority = Math.min(Math.floor(formerReplicas.length / 2) + 1, this.formerReplicas.length);
+    this.formerMajority = Math.min(majorityOf(formerReplicas.length), this.formerReplicas.length);
   }
 
   get isJoint(): boolean {

@@ -1,10 +1,11 @@
-/** Mutants of the JetStream API and of an application's batching; see `../mutants/mutants.ts`. */
+/** Mutants of the JetStream API, of bucket lookups and of an application's batching; see `../mutants/mutants.ts`. */
 
 import { RingraftError } from '../../../src/base/index.js';
 import { AttemptTracker } from '../../../src/client/api/exchange/attempt-tracker.js';
 import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import type { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
 import { AutoBatcher } from '../../../src/client/api/keys/auto-batcher.js';
+import { ManagerMap } from '../../../src/client/routing/cluster-map/manager-map.js';
 import { ConsumerRegistry } from '../../../src/node/jetstream-api/consumers/consumer-registry.js';
 import { OrderedBucketSource } from '../../../src/node/jetstream-api/consumers/ordered-bucket-source.js';
 import { ShardedBucketSource } from '../../../src/node/jetstream-api/consumers/sharded-bucket-source.js';
@@ -107,7 +108,13 @@ function burstReordered(): void {
   };
 }
 
+/** A bucket is reported as missing because one node's map lacks it. */
+function missingWithoutManager(): void {
+  ManagerMap.prototype.sync = async () => true;
+}
+
 export const apiMutants = {
+  'missing-without-manager': missingWithoutManager,
   'nobody-subscribes': nobodySubscribes,
   'former-receiver-writes': formerReceiverWrites,
   'burst-reordered': burstReordered,

@@ -52,7 +52,9 @@ function doorOf(connection: NatsConnection) {
           // A JetStream request cannot name a timeout, and a busy machine can exceed the node's own.
           if (/^(TIMEOUT|NO_LEADER|BUSY):/.test(headers?.description ?? '')) throw new Error(headers?.description);
           const pending = headers?.get('Nats-Num-Pending');
-          seen.push(`${headers?.code ? `(${headers.code})` : headers?.get('Nats-Sequence')}${pending && `/${pending}`}`);
+          seen.push(
+            `${headers?.code ? `(${headers.code})` : headers?.get('Nats-Sequence')}${pending && `/${pending}`}`,
+          );
           if (headers?.code || !pending) break;
         }
         return seen.join(' ');

@@ -165,6 +165,7 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'consumer-resumes-late': storeTrigger('jetstream,ordered,history', ['consumer']),
   'consumer-omits-removals': storeTrigger('jetstream', ['consumer']),
   'batch-results-in-call-order': storeTrigger('batching', ['read', 'write']),
+  'missing-without-manager': storeTrigger('recreate', ['bucket'], 'partition,loss'),
   'nobody-subscribes': storeTrigger('batching', ['reception'], 'kill,leader-crash'),
   'silent-batch-sent-again': storeTrigger('batching', ['write'], 'delay,slow-disk'),
 

@@ -1,5 +1,5 @@
 /** Reads of every kind in the shared buckets, each checked against the oracle. */
-import type { BucketId } from '../../../../src/base/index.js';
+import { type BucketId, isRingraftError } from '../../../../src/base/index.js';
 import { wallStartMs } from '../../world/sim-process.js';
 import { validatePair } from '../checkers/pairs.js';
 import { CheckedCall, collectListing, mayHaveExpired, validateListing, validateValue } from '../checkers/reads.js';
@@ -48,12 +48,19 @@ export class ReadLoad {
     const { program } = this;
     const key = hotKey(program);
     const consistency = program.pick(['linearizable', 'lease', 'quorum'] as const);
-    const { item, maybeStale } = await program.keyClient.lookUp(call.bucket, key, { consistency });
-    if (maybeStale) return;
-    call.check('read', (callWindow) => validateValue(callWindow, key, item?.value.toString()));
-    const overdueMs = wallStartMs + call.fromMs - (item?.expiresAtMs ?? Number.POSITIVE_INFINITY);
-    if (overdueMs > 1 && !call.site.hasClockJumped)
-      call.check('expiry', () => `${key} is shown ${overdueMs} ms after its TTL`);
+    try {
+      const { item, maybeStale } = await program.keyClient.lookUp(call.bucket, key, { consistency });
+      if (maybeStale) return;
+      call.check('read', (callWindow) => validateValue(callWindow, key, item?.value.toString()));
+      const overdueMs = wallStartMs + call.fromMs - (item?.expiresAtMs ?? Number.POSITIVE_INFINITY);
+      if (overdueMs > 1 && !call.site.hasClockJumped)
+        call.check('expiry', () => `${key} is shown ${overdueMs} ms after its TTL`);
+    } catch (error) {
+      // A client that still knows a lost history is told that its bucket is gone.
+      if (isRingraftError(error, 'NOT_FOUND') && call.site.timelines.length === 1)
+        call.check('bucket', () => `the bucket existed throughout the call, which failed with: ${error.message}`);
+      throw error;
+    }
   }
 
   async scan(call: CheckedCall, prefix = this.program.pick(['k', 'hot', 'member', '{'])): Promise<void> {

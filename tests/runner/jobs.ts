@@ -133,9 +133,10 @@ function suiteOf(path: string): string {
 /** These suites take long for their number of files: one computes, and the other waits for real servers. */
 const firstSuites = ['simulation', 'conformance'];
 
-/** This suite runs in virtual time, so beside real clusters it can make do with the CPU time that they leave idle. */
+/** This suite runs in virtual time, so it can give way to real clusters, and use the CPU time that they leave idle. */
 const backgroundSuite = 'simulation';
-const backgroundNiceness = 10;
+/** At a lower priority, most of the suite would be left for the end of the run, where it can use only one core. */
+const backgroundNiceness = 3;
 
 /** The longest suites come first, so that the run does not end with an idle core. */
 export function jobsFor(paths: readonly string[]): {

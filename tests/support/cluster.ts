@@ -67,6 +67,8 @@ export type TestClusterOptions = {
   readonly shards?: number;
   /** Added to the cluster's configuration. */
   readonly settings?: Settings | ((nats: NatsServer) => Settings);
+  /** Further arguments of single nodes, by id, at each of their starts. */
+  readonly nodeArgs?: Readonly<Record<string, readonly string[]>>;
   /** All nodes, or those with these ids, run in this process. They can be stopped, killed and restarted. */
   readonly inProcess?: true | readonly string[];
   /** Environment variables for the kvd processes, in addition to those of this process. */
@@ -155,7 +157,8 @@ export class TestCluster {
 
   /** `output` is a file descriptor that receives the node's log instead of `logOf`. */
   startNode(id: string, extraArgs: readonly string[] = [], output?: number): NodeProcess {
-    return this.startProcess(id, ['--node', id, ...this.originArgsOf(id), ...extraArgs], output);
+    const ownArgs = this.options.nodeArgs?.[id] ?? [];
+    return this.startProcess(id, ['--node', id, ...this.originArgsOf(id), ...ownArgs, ...extraArgs], output);
   }
 
   /** Starts a node that has no configuration file and is listed in none. */

@@ -56,10 +56,11 @@ const features: readonly (readonly [string, GatedFeature, FeatureScenario])[] = 
 ];
 
 /** Starts a cluster of the release that can store every kind of data, and that stops with the test. */
-export async function startReleasedCluster(t: Test, { kvd, level }: Build, { engine = 'rocksdb', settings = {} } = {}) {
+export async function startReleasedCluster(t: Test, { kvd, level }: Build, { nodeArgs = {}, settings = {} } = {}) {
   const hasConsumers = supports(level, 'orderedBuckets');
   const cluster = await TestCluster.start({
     kvd,
+    nodeArgs,
     shards: 3,
     // This applies to the nodes that start after `cluster.kvd` is unset.
     inProcess: true,
@@ -67,7 +68,7 @@ export async function startReleasedCluster(t: Test, { kvd, level }: Build, { eng
     settings: (nats) => ({
       ...settings,
       buckets: bootstrapBuckets,
-      engine: { type: engine },
+      engine: { type: 'rocksdb' },
       // With the minimum size, logs are trimmed and replicas can be made from snapshots alone.
       wal: { segmentBytes: 65_536 },
       ...(hasConsumers && {

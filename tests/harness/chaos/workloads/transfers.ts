@@ -103,7 +103,7 @@ export class TransferWorkload implements ChaosWorkload {
 
   private async createAccounts(caller: Caller): Promise<void> {
     const { ledger, context, bucket } = this;
-    const options = { requestId: `${context.runName}-founding`, timeoutMs: context.timeoutMs };
+    const options = { requestId: `${context.runName}-founding`, timeoutMs: context.limits.attemptMs };
     const call: MultiKeyCall = { op: 'transact', what: 'founding' };
     await this.callMultiKey(caller, ledger.textKey, call, async () => {
       await caller.client.transact(bucket, ledger.setupTransaction, options);

@@ -143,7 +143,7 @@ function selectClusterContext(baseContext: Context, args: Arguments): Context {
   const { stateDirectory, ownStateDirectory, upCommand, io } = baseContext;
   if (stateDirectory === ownStateDirectory) return baseContext;
   io.err.write(
-    `note: this starts a separate cluster in ${ownStateDirectory}. To start the one in ${stateDirectory}, run \`${upCommand}\`\n`,
+    `note: this starts a separate cluster in ${ownStateDirectory}. If you meant the one in ${stateDirectory}, run \`${upCommand}\`\n`,
   );
   return baseContext.withoutParentSearch();
 }

@@ -7,7 +7,6 @@ import { loadConfig } from '../../../src/protocol/config/index.js';
 import { kvctlPath, runProgram } from '../cluster.js';
 import { freePort } from '../free-port.js';
 import { kvctl, type RunResult } from '../kvctl.js';
-import { until } from '../until.js';
 
 /** `kvctl init` puts the leafnode port 3200 above the client port. */
 export async function freePortWithLeaf(): Promise<number> {
@@ -51,20 +50,23 @@ export class SecureCluster {
   }
 
   /** A plain NATS connection with the user's login. */
-  async connectAs(user: string): Promise<NatsConnection> {
+  async connectAs(user: string, attemptsLeft = 10): Promise<NatsConnection> {
     const { nats } = loadConfig(this.configOf(user));
-    // On a busy machine, signing in JavaScript can take longer than nats-server allows for a login.
-    const connection = await until(`${user} is connected`, () =>
-      connect({
+    try {
+      const connection = await connect({
         servers: [...nats.servers],
         tls: { caFile: nats.tls?.caFile ?? '' },
         authenticator: nkeyAuthenticator(Buffer.from(readFileSync(nats.nkeySeedFile ?? '', 'utf8').trim())),
         inboxPrefix: nats.inboxPrefix ?? '',
         reconnect: false,
-      }),
-    );
-    this.connections.push(connection);
-    return connection;
+      });
+      this.connections.push(connection);
+      return connection;
+    } catch (error) {
+      // nats-server closes a connection whose login takes too long, as it can on a busy machine.
+      if (attemptsLeft === 1 || !/EPIPE|ECONNRESET|timeout/i.test(String(error))) throw error;
+      return this.connectAs(user, attemptsLeft - 1);
+    }
   }
 
   /**

@@ -22,6 +22,22 @@ function doorOf(connection: NatsConnection) {
     connection.request(subject, body, optionsOf(headers));
   const sendRequest = async (subject: string, body: object = {}, headers: Headers = {}): Promise<Json> =>
     (await send(`$JS.API.${subject}`, JSON.stringify(body), headers)).json();
+  /** The sequence or the status of each response to a direct get, and after a slash the number of pending messages. */
+  async function get(rest: string, query: object, attemptsLeft = 20): Promise<string> {
+    const reply = createInbox();
+    const subscription = connection.subscribe(reply, { timeout });
+    connection.publish(`$JS.API.DIRECT.GET.KV_${rest}`, JSON.stringify(query), { reply });
+    const seen: string[] = [];
+    for await (const { headers } of subscription) {
+      // A JetStream request cannot name a timeout, and a busy machine can exceed that of the search or of one page.
+      if (/^(TIMEOUT|NO_LEADER):/.test(headers?.description ?? '') && attemptsLeft > 1)
+        return get(rest, query, attemptsLeft - 1);
+      const pending = headers?.get('Nats-Num-Pending');
+      seen.push(`${headers?.code ? `(${headers.code})` : headers?.get('Nats-Sequence')}${pending && `/${pending}`}`);
+      if (headers?.code || !pending) break;
+    }
+    return seen.join(' ');
+  }
   return {
     connection,
     sendRequest,
@@ -41,24 +57,7 @@ function doorOf(connection: NatsConnection) {
       sendRequest(`CONSUMER.CREATE.KV_${bucket}.${name}`, { stream_name: `KV_${bucket}`, config }),
     last: async (bucket: string, key: string) =>
       (await send(`$JS.API.DIRECT.GET.KV_${bucket}.$KV.${bucket}.${key}`, '', {})).headers,
-    /** The sequence or the status of each response to a direct get, and after a slash the number of pending messages. */
-    get: (rest: string, query: object): Promise<string> =>
-      until('the get is served within its deadline', async () => {
-        const reply = createInbox();
-        const subscription = connection.subscribe(reply, { timeout });
-        connection.publish(`$JS.API.DIRECT.GET.KV_${rest}`, JSON.stringify(query), { reply });
-        const seen: string[] = [];
-        for await (const { headers } of subscription) {
-          // A JetStream request cannot name a timeout, and a busy machine can exceed the node's own.
-          if (/^(TIMEOUT|NO_LEADER|BUSY):/.test(headers?.description ?? '')) throw new Error(headers?.description);
-          const pending = headers?.get('Nats-Num-Pending');
-          seen.push(
-            `${headers?.code ? `(${headers.code})` : headers?.get('Nats-Sequence')}${pending && `/${pending}`}`,
-          );
-          if (headers?.code || !pending) break;
-        }
-        return seen.join(' ');
-      }),
+    get,
   };
 }
 

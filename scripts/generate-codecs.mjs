@@ -42,7 +42,7 @@ const roots = {
  */
 const options = {
   OperationBatch: { latin1: ['clientId'], omissible: ['notAfterMs', 'mapBranches'] },
-  Operation: { sparse: ['lease', 'trace', 'stamp', 'callSequence', 'writer', 'predecessor'] },
+  Operation: { sparse: ['lease', 'trace', 'stamp', 'callSequence', 'writer', 'predecessor', 'ackedBelow'] },
   OperationResult: { sparse: ['reason'] },
   ResultBatch: { omissible: ['wallMs'] },
   CommandBatch: {

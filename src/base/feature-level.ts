@@ -164,6 +164,8 @@ export const featureLevels = {
   declaredBuckets: 16,
   /** The map lists the former replicas of a moved shard, and leaderless quorums must hold among them too. */
   jointQuorums: 17,
+  /** A request of the NATS API can name its client's session. */
+  applicationSessions: 17,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -36,7 +36,7 @@ export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
 
 /** The internal option with which a node passes on the order that an application's client has given a call. */
 export const callOrder = Symbol('callOrder');
-export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'>>;
+export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'> & Partial<Pick<Call, 'session'>>>;
 
 /** Takes a client's calls. */
 export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'failWaitingCalls'> &
@@ -303,6 +303,7 @@ export abstract class CoreClient extends ManyMethods {
       call.writer = order.writer;
       call.sequence = order.sequence;
       call.needsFence = order.needsFence;
+      call.session = order.session;
     }
     call.signal = options[abortSignal];
     call.traceparent = this.settings.traceparent?.();

@@ -5,7 +5,7 @@ export { toBatchResult, wireValueOf } from './batch.js';
 export { BulkOutcomes } from './bulk-outcomes.js';
 export { CallDeadline, checkTimeout } from './call-deadline.js';
 export { abortedError } from './calls/aborts.js';
-export { Call, type CallTurn, type Cancellable, type KeyAccess } from './calls/call.js';
+export { Call, type CallTurn, type Cancellable, type KeyAccess, type SessionPlace } from './calls/call.js';
 export { Fifo } from './calls/fifo.js';
 export { LinkWindowEstimator, minWindowBytes } from './calls/link-estimate.js';
 export type { CurrentGet, GetOverlapState } from './calls/overlapping-gets.js';

@@ -6,6 +6,8 @@
  * 1. A round begins when the one before has ended. Only a delayed leaderless call lets the rest go ahead.
  * 2. A write that was given up is fenced before a later write is sent on its own.
  * 3. A call is taken out of a chain, and built again, only if no copy of its operation can have taken effect.
+ * 4. No call follows a read of an application's session whose result the shard has not remembered. Another copy of the
+ *    request would read after that call.
  */
 import {
   type Clock,
@@ -20,7 +22,6 @@ import {
   digestOfValue,
   type MapBucket,
   maxSessionReadBytes,
-  type Operation,
   OperationKind,
   type OperationResult,
   OrderRefusal,
@@ -28,11 +29,10 @@ import {
 import { isBucketGone, type KeyCall } from '../core/index.js';
 import type { CallOrdering } from './call-order.js';
 import type { MapWaits } from './cluster-map/map-waits.js';
-import { type KeyRouter, replicaOptionsOf } from './key-router.js';
+import { type KeyRouter, turnIntoLoggedRead } from './key-router.js';
 import { OperationChain } from './pipeline/operation-chain.js';
 import type { OperationPipeline } from './pipeline/operation-pipeline.js';
 import type { PendingOperation } from './pipeline/pending-operation.js';
-import { checkReplicaOptions } from './reads/read-router.js';
 import { RoutedCall } from './routed-call.js';
 import type { Submitter } from './submitter.js';
 import { isUniqueCheckMissing } from './unique/writes.js';
@@ -46,6 +46,11 @@ const maxExpectedValueBytes = 1024 * 1024;
  * timeout has passed, the remaining writes go first and the reads after them, so that a burst does not time out.
  */
 const exactOrderTimeoutFraction = 1 / 20;
+
+const stoppedError = new RingraftError(
+  'BUSY',
+  'the batch stopped at an earlier read of this key; send the operation again',
+);
 
 export type KeyBatchDeps = {
   readonly clock: Clock;
@@ -80,8 +85,9 @@ class KeyBatchCall extends RoutedCall {
     super(router, call);
   }
 
-  override succeed(_pending: PendingOperation, result: OperationResult): void {
-    if (result.code === OrderRefusal.ReadTooLarge) this.batch.onReadTooLarge(this);
+  override succeed(pending: PendingOperation, result: OperationResult): void {
+    if (this.call.session !== undefined) super.succeed(pending, result);
+    else if (result.code === OrderRefusal.ReadTooLarge) this.batch.onReadTooLarge(this);
     else if (this.expectedValue === undefined || this.state !== 'chained' || !result.found) this.resolve(result);
     else this.resolve({ ...result, value: Buffer.from(this.expectedValue.value) });
   }
@@ -102,11 +108,12 @@ class KeyBatchCall extends RoutedCall {
   }
 
   override reject(error: Error): void {
+    const { isWrite, session, options } = this.call;
+    // Another node may have a copy of a call with a request id or a session, and a transient refusal is not recorded.
+    const mayHaveCopy = session !== undefined || (isWrite && options.requestId !== undefined);
     const isOutcomeUnknown =
-      isRingraftError(error) &&
-      (error.happened === 'unknown' ||
-        (this.call.isWrite && this.call.options.requestId !== undefined && error.mayRetry));
-    // Another node may have a copy of a write with a request id, and a transient refusal is not recorded.
+      isRingraftError(error) && (error.happened === 'unknown' || (mayHaveCopy && error.mayRetry));
+    if (!isWrite && session !== undefined && isRingraftError(error)) this.batch.stopAfter(this, error);
     this.end(isOutcomeUnknown ? 'unknown' : 'no');
     super.reject(error);
   }
@@ -140,12 +147,6 @@ const additiveKinds: ReadonlySet<OperationKind> = new Set([
 /** Whether a leaderless write's coordinator may read other replicas before it writes, while later writes do not wait. */
 const mayReadFirst = ({ method, options }: KeyCall, { merging }: MapBucket): boolean =>
   options.context != null || ((options.strict ?? merging?.isStrict) === true && !additiveKinds.has(method.kind));
-
-function turnIntoLoggedRead(operation: Operation, call: KeyCall, bucket: MapBucket): void {
-  const replicaOptions = replicaOptionsOf(call, bucket);
-  if (replicaOptions !== undefined) checkReplicaOptions(operation, replicaOptions);
-  operation.kind = operation.kind === OperationKind.Get ? OperationKind.LoggedGet : OperationKind.LoggedExists;
-}
 
 export class DirectKeyBatch {
   /** The calls that had not ended when the round began. */
@@ -213,6 +214,16 @@ export class DirectKeyBatch {
     if (isUniqueCheckMissing(refusal) && member.pending?.chain?.isLinked) this.withdrawLaterMembers(member);
     this.setState(member, 'waiting');
     if (this.timer === undefined || isUniqueCheckMissing(refusal)) this.scheduleDeadlineCheck();
+  }
+
+  /** Keeps invariant 4. A read that is invalid, or whose bucket is gone, has no result in any copy. */
+  stopAfter(read: KeyBatchCall, { code, message, mayRetry }: RingraftError): void {
+    if (code !== 'TOO_LARGE' && !mayRetry) return;
+    for (const member of this.batchCalls.slice(this.batchCalls.indexOf(read) + 1).reverse()) {
+      if (member.state === 'ended') continue;
+      const happened = member.cancel();
+      member.call.fail(mayRetry ? new RingraftError(code, message, { happened }) : stoppedError);
+    }
   }
 
   giveUpOrder(): void {
@@ -311,7 +322,7 @@ export class DirectKeyBatch {
       if (member.call.isWrite) {
         write = member.call;
         expectedValue = undefined;
-      } else if (member.call.method.kind === OperationKind.Get) {
+      } else if (member.call.method.kind === OperationKind.Get && member.call.session === undefined) {
         expectedValue ??= write && expectedValueAfter(write, this.sendsReadsThroughLog);
         member.expectedValue = expectedValue;
         expectedBytes += expectedValue?.value.length ?? 0;

@@ -4,8 +4,10 @@ import { ringHash } from '../../protocol/ring/index.js';
 import type { BusRuntime } from '../../protocol/transport/index.js';
 import {
   encodeTrace,
+  leaderlessSessionError,
   type MapBucket,
   type Operation,
+  OperationKind,
   type OperationResult,
   parseTraceParent,
 } from '../../protocol/wire/index.js';
@@ -61,10 +63,16 @@ const mayFitOtherBucketKind = (call: KeyCall, bucket: MapBucket): boolean =>
   bucket.merging !== undefined || call.options.readQuorum != null || validateBucketKind(call, bucket) !== undefined;
 
 /** The options of a read that is not simply sent to a leader, with its bucket's defaults. */
-export function replicaOptionsOf({ method, options }: KeyCall, bucket: MapBucket): ReadOptions | undefined {
+function replicaOptionsOf({ method, options }: KeyCall, bucket: MapBucket): ReadOptions | undefined {
   if (!method.isRead || bucket.merging !== undefined) return undefined;
   const effectiveOptions = effectiveReadOptions(bucket, method, options);
   return isLeaderOnlyRead(effectiveOptions) ? undefined : effectiveOptions;
+}
+
+export function turnIntoLoggedRead(operation: Operation, call: KeyCall, bucket: MapBucket): void {
+  const replicaOptions = replicaOptionsOf(call, bucket);
+  if (replicaOptions !== undefined) checkReplicaOptions(operation, replicaOptions);
+  operation.kind = operation.kind === OperationKind.Get ? OperationKind.LoggedGet : OperationKind.LoggedExists;
 }
 
 export class KeyRouter implements CallRouter {
@@ -91,12 +99,13 @@ export class KeyRouter implements CallRouter {
   private startInBucket(routedCall: RoutedCall, bucket: MapBucket): void {
     const { callOrdering, submitter, mapWaits } = this.deps;
     const { call } = routedCall;
-    const isOrdered =
-      call.isWrite && bucket.merging === undefined && !(call instanceof OperationCall && routedCall.isBulk);
+    const isLogged = call.isWrite || call.session !== undefined;
+    const isOrdered = isLogged && bucket.merging === undefined && !(call instanceof OperationCall && routedCall.isBulk);
     routedCall.bucket = bucket;
     try {
       const operation = this.operationOf(call, bucket);
-      const replicaOptions = replicaOptionsOf(call, bucket);
+      if (isLogged && !call.isWrite) turnIntoLoggedRead(operation, call, bucket);
+      const replicaOptions = isLogged ? undefined : replicaOptionsOf(call, bucket);
       if (replicaOptions !== undefined) {
         this.readReplicas(routedCall, operation, replicaOptions);
         return;
@@ -146,6 +155,12 @@ export class KeyRouter implements CallRouter {
     const operation = this.buildOperation(call, bucket);
     const traceParent = call.traceparent === undefined ? undefined : parseTraceParent(call.traceparent);
     if (traceParent !== undefined) operation.trace = encodeTrace(traceParent);
+    const { session } = call;
+    if (session === undefined) return operation;
+    if (bucket.merging !== undefined) throw leaderlessSessionError(bucket.name);
+    operation.clientId = session.clientId;
+    operation.sequence = session.sequence;
+    operation.ackedBelow = session.ackedBelow;
     return operation;
   }
 

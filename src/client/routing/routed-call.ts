@@ -1,6 +1,6 @@
 /** The routing layer's state of one single-key call. It is on the hot path, so its fields are mutable. */
-import type { Happened, RingraftError } from '../../base/index.js';
-import type { MapBucket, OperationResult } from '../../protocol/wire/index.js';
+import { type Happened, RingraftError } from '../../base/index.js';
+import { type MapBucket, type OperationResult, OrderRefusal } from '../../protocol/wire/index.js';
 import type { Cancellable, KeyCall } from '../core/index.js';
 import { CallScope } from './call-scope.js';
 import type { OutcomeSink, PendingOperation } from './pipeline/pending-operation.js';
@@ -9,6 +9,12 @@ export type CallRouter = {
   onFailure(routedCall: RoutedCall, error: Error): void;
   cancel(pending: PendingOperation): Happened;
 };
+
+/** The field `option` says that the shard has recorded the refusal, so that every copy of the request stops at this read. */
+const unrememberedReadError = ({ appliedIndex }: OperationResult): RingraftError =>
+  new RingraftError('TOO_LARGE', 'the session cannot remember this value; read it without a sequence', {
+    fields: appliedIndex > 0 ? { option: 'session' } : {},
+  });
 
 export class RoutedCall implements OutcomeSink, Cancellable {
   /** The bucket that had the call's bucket name when its operation was built. */
@@ -41,7 +47,8 @@ export class RoutedCall implements OutcomeSink, Cancellable {
   }
 
   succeed(_pending: PendingOperation, result: OperationResult): void {
-    this.resolve(result);
+    if (result.code === OrderRefusal.ReadTooLarge) this.reject(unrememberedReadError(result));
+    else this.resolve(result);
   }
 
   fail(_pending: PendingOperation, error: RingraftError): void {

@@ -32,6 +32,7 @@ export type RequestContext = {
   readonly rangeReads: RangeReadAdmission;
   /** Whether the cluster's feature level has the order of calls. */
   readonly keepsCallOrder: () => boolean;
+  readonly sessionRefusal: (bucket: string) => RingraftError | undefined;
   readonly cancellations: Cancellations;
   /** Undefined if the client cannot cancel the request. */
   readonly cancelKey: string | undefined;
@@ -48,6 +49,8 @@ export type SendEarly = (response: EncodedResponse, weight: number) => void;
 export type PreparedRequest = {
   /** The request's weight in admission control, counted in single-key requests. */
   readonly weight: number;
+  /** Whether it must be refused unless its bucket supports sessions. */
+  readonly hasSession?: boolean;
 } & (
   | { readonly run: (context: RequestContext) => Promise<EncodedResponse> }
   /** Like `run`, and may send small responses before the last one. */

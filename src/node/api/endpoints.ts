@@ -4,9 +4,9 @@
  */
 
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { keepsOrderHeader, orderedHeader, streamedHeader } from '../../protocol/wire/index.js';
+import { keepsOrderHeader, orderedHeader, sessionsHeader, streamedHeader } from '../../protocol/wire/index.js';
 import { prepareBatch } from './batches/batch.js';
-import { applyCallOrderHeader } from './batches/batch-items.js';
+import { applyCallOrderHeader, applySession } from './batches/batch-items.js';
 import { prepareStreamedBatch } from './batches/streamed-batch.js';
 import type { ApiEndpoint, PreparedRequest, RequestContext } from './endpoint.js';
 import { parseMarkerOptions, runMarkerAwareRequest } from './marked-keys.js';
@@ -14,6 +14,7 @@ import { type KeyOperationHandler, keyOperations } from './operations.js';
 import { prepareFind } from './ranges/find.js';
 import { prepareCount, prepareScan } from './ranges/scan.js';
 import type { RequestFieldReader } from './requests/fields.js';
+import { BucketSession } from './requests/session.js';
 import {
   type EncodedResponse,
   keyResponse,
@@ -44,12 +45,22 @@ function prepareKeyRequest(
   form: WireForm,
   headers: BusMessage['headers'],
 ): PreparedRequest {
+  const session = BucketSession.read(fields, bucket);
   const parsed = operation.parse(fields);
   fields.finish();
-  applyCallOrderHeader([{ operation, request: parsed }], headers);
+  const item = { operation, request: parsed };
+  applyCallOrderHeader([item], headers);
+  const hasSession = session !== undefined && !operation.isRead;
+  if (hasSession) applySession(item, session);
   const { name } = operation;
   const { options = {} } = parsed;
-  const run = async ({ client, clock, maxPayloadBytes, keepsCallOrder }: RequestContext): Promise<EncodedResponse> => {
+  const run = async ({
+    client,
+    clock,
+    maxPayloadBytes,
+    keepsCallOrder,
+    sessionRefusal,
+  }: RequestContext): Promise<EncodedResponse> => {
     const key = parsed.key as Buffer;
     const freeBytes = maxPayloadBytes - responseOverheadBytes - maxJsonBytesPerByte * key.length;
     const result = await client.run(
@@ -64,14 +75,19 @@ function prepareKeyRequest(
     const traitHeaders = {
       ...(ordered && { [orderedHeader]: 'true' }),
       ...(keepsOrder && { [keepsOrderHeader]: 'true' }),
+      ...(keepsOrder && !sessionRefusal(bucket) && { [sessionsHeader]: 'true' }),
     };
     return { ...response, headers: { ...response.headers, ...traitHeaders } };
   };
   const marking = parseMarkerOptions(headers, name, options, fields, form);
-  if (marking === undefined) return { weight: 1, run };
+  if (marking === undefined) return { weight: 1, hasSession, run };
   const value = parsed.op === 'put' ? (parsed.value as Buffer) : undefined;
   const request = { name, key: parsed.key as Buffer, value, options, ...marking };
-  return { weight: 1, run: (context) => runMarkerAwareRequest(context, bucket, request, () => run(context)) };
+  return {
+    weight: 1,
+    hasSession,
+    run: (context) => runMarkerAwareRequest(context, bucket, request, () => run(context)),
+  };
 }
 
 const rangeEndpointDefaults = {

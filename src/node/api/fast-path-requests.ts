@@ -1,6 +1,6 @@
 /**
- * The fast path of the NATS API: `get`, `put` and `del` with the key in the subject and no header but that of
- * their order. Such a request has no options to parse, and its usual response has a fixed set of headers.
+ * The fast path of the NATS API: `get`, `put` and `del` with the key in the subject and no headers but those of
+ * their order and session. Such a request has no options to parse, and its usual response has a fixed set of headers.
  *
  * Invariant: a caller cannot tell this path from the general one. Anything unusual in a request is left to the general
  * path before any work is done, and any unusual outcome is rendered by the general path's code.
@@ -21,11 +21,15 @@ import {
   callOrderHeader,
   missingKeyMessage,
   parseCallOrder,
+  parseSession,
+  requestHeaders,
   responseHeaders,
   validateSubjectSuffix,
 } from '../../protocol/wire/index.js';
 import type { AdmissionTicket } from './admission/admission.js';
+import { withSession } from './batches/batch-items.js';
 import { type KeyOperationHandler, keyOperations } from './operations.js';
+import { BucketSession } from './requests/session.js';
 import type { Responder } from './responder.js';
 import { type EncodedResponse, errorResponse, keyResponse } from './responses/response.js';
 import type { EndpointBinding, ReceivedApiRequest } from './watch/long-poll-request.js';
@@ -34,6 +38,7 @@ export type FastPathDeps = {
   readonly client: RingraftClient;
   readonly clock: Clock;
   readonly responder: Responder;
+  readonly sessionRefusal: (bucket: string) => RingraftError | undefined;
   /** Sends the response or the error as the general path does, and ends the request. */
   readonly sendOutcome: (
     request: ReceivedApiRequest,
@@ -58,11 +63,14 @@ const notFoundResponse = errorResponse(
   }),
 );
 
-/** Undefined if there is another header, or the order is invalid. */
-function parseOrderOptions(headers: BusHeaders): WriteOptions | undefined {
-  for (const name in headers) if (name !== callOrderHeader) return undefined;
+/** Undefined if there is another header, or the order or the session is invalid. */
+function parseOrderOptions(headers: BusHeaders, bucket: string): WriteOptions | undefined {
+  for (const name in headers) if (name !== callOrderHeader && name !== requestHeaders.session) return undefined;
+  const { [callOrderHeader]: orderText, [requestHeaders.session]: sessionText } = headers;
   try {
-    return { [callOrder]: parseCallOrder(headers[callOrderHeader] ?? '', 1)[0] } as WriteOptions;
+    const order = orderText === undefined ? undefined : parseCallOrder(orderText, 1)[0];
+    const session = sessionText === undefined ? undefined : new BucketSession(parseSession(sessionText, 1), bucket);
+    return { [callOrder]: withSession(order, session?.placeOf(0)) } as WriteOptions;
   } catch {
     return undefined;
   }
@@ -86,10 +94,11 @@ export class FastPathRequests {
     if (dotIndex < 0) return false;
     const key = subject.slice(dotIndex + 1);
     if (validateSubjectSuffix(key) !== undefined) return false;
-    const options = headers === undefined ? noOptions : parseOrderOptions(headers);
+    const bucket = subject.slice(bucketStart, dotIndex);
+    if (headers?.[requestHeaders.session] !== undefined && this.deps.sessionRefusal(bucket)) return false;
+    const options = headers === undefined ? noOptions : parseOrderOptions(headers, bucket);
     if (options === undefined) return false;
     const { client, sendOutcome } = this.deps;
-    const bucket = subject.slice(bucketStart, dotIndex);
     const request: ReceivedApiRequest = { binding, replyTo, form: 'raw', startedMs, subject };
     const fail = (error: unknown): Promise<void> => sendOutcome(request, ticket, Promise.reject(error));
     if (name === 'get') void client.lookUp(bucket, key).then((lookup) => this.onGet(request, ticket, lookup), fail);

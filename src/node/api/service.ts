@@ -66,6 +66,7 @@ import {
   statedTimeoutOf,
   wireFormOf,
 } from './requests/request.js';
+import { sessionRefusal } from './requests/session.js';
 import { Responder } from './responder.js';
 import { type EncodedResponse, errorResponse, errorText } from './responses/response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
@@ -138,6 +139,7 @@ class KvService implements Service {
   private readonly currentMap: ServiceOptions['map'];
   private readonly atMostOnce: AtMostOnceRequests;
   private readonly keepsCallOrder: () => boolean;
+  private readonly sessionRefusal = (bucket: string) => sessionRefusal(this.currentMap?.(), bucket);
   private readonly fastPath: FastPathRequests;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly newWriterId = writerIdGenerator(() => this.bus.newInbox());
@@ -166,6 +168,7 @@ class KvService implements Service {
       clock: this.clock,
       responder: this.responder,
       sendOutcome: this.onSettled,
+      sessionRefusal: this.sessionRefusal,
       finish: (received, error) => this.recordRequestEnd(received, error),
     });
     this.rangeReadAdmission = new RangeReadAdmission(
@@ -285,6 +288,7 @@ class KvService implements Service {
       keepalives: this.keepalives,
       rangeReads: this.rangeReadAdmission,
       keepsCallOrder: this.keepsCallOrder,
+      sessionRefusal: this.sessionRefusal,
       cancellations: this.cancellations,
       cancelKey,
       countOperation: this.countOperation,
@@ -343,6 +347,8 @@ class KvService implements Service {
       const prepared = prepareRequest(endpoint, target, form, message, waitedMs, () =>
         findLiveBucket(this.currentMap?.().buckets ?? [], target.bucket),
       );
+      const refusal = prepared.hasSession ? this.sessionRefusal(target.bucket) : undefined;
+      if (refusal !== undefined) throw refusal;
       ticket.raiseWeight(prepared.weight);
       if ('wait' in prepared) {
         const request = new LongPollRequestState(this.longPollDeps, received, ticket, cancelKey);

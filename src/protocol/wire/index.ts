@@ -47,6 +47,7 @@ export * from './nats-api/public-api.js';
 export * from './nats-api/raw-batch.js';
 export * from './nats-api/request-weights.js';
 export * from './nats-api/response-streams.js';
+export * from './nats-api/session-header.js';
 export * from './nats-api/traces.js';
 export * from './nats-api/transaction-scope.js';
 export * from './nats-api/watched-versions.js';

@@ -214,7 +214,12 @@ export type Operation = WriteFlags & {
   writer?: number;
   /** The `callSequence` of the operation directly before this one in its key's batch. Absent or 0: it is the first. */
   predecessor?: number;
+  /** As in `OperationBatch`, if `clientId` is that of an application's session. Absent or 0: it is that of a request id. */
+  ackedBelow?: number;
 };
+
+/** Whether the shard keeps the operation's outcome in a request record, and not in a session. */
+export const hasRequestRecord = ({ clientId, ackedBelow }: Operation): boolean => clientId.length > 0 && !ackedBelow;
 
 export type OperationBatch = {
   clientId: string;

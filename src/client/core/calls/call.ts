@@ -37,6 +37,9 @@ export type CallOwner = {
 /** The calls of one `getMany`, `putMany`, `deleteMany` or `batch`. */
 export type BulkGroup = { submittedMs?: number | undefined };
 
+/** The place of an operation in an application's session, as the shards know it. */
+export type SessionPlace = { readonly clientId: Buffer; readonly sequence: number; readonly ackedBelow: number };
+
 export abstract class Call {
   state: CallState = CallState.Queued;
   /** A random id of the client, below 2^48. It is 0 for a call without an order. */
@@ -48,6 +51,8 @@ export abstract class Call {
    * transport must set a fence: the log then refuses the writer's lower sequences on those keys.
    */
   needsFence = false;
+  /** Set on a node for an application's call. A read that has it goes through the log, and is remembered like a write. */
+  session: SessionPlace | undefined = undefined;
   /** Set by the transport if a copy of the write could take effect again after the call has succeeded. */
   mayApplyAgain = false;
   /** Infinity while a call of a bulk group has not been dispatched. */

@@ -87,6 +87,9 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
       },
     );
   }
+  // Another node has forwarded the first copy.
+  if (code === 'SESSION_EXPIRED' && pending.operation.ackedBelow && pending.isWrite)
+    return new RingraftError(code, result.message, { happened: 'unknown' });
   if (code === undefined) {
     const message = `the node responded with the unknown code ${result.code}; upgrade the client`;
     return new RingraftError('BAD_REQUEST', message, { happened: pending.isWrite ? 'unknown' : 'no' });

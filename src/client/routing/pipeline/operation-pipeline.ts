@@ -448,7 +448,7 @@ export class OperationPipeline {
 
   private fail(pending: PendingOperation, error: RingraftError): void {
     if (pending.state === OperationState.Settled) return;
-    // Another node may have a copy of a write with a request id, and a transient refusal is not recorded.
+    // Another node may have a copy of a write with its own client id, and a transient refusal is not recorded.
     this.settle(pending, error.mayRetry && pending.operation.clientId.length > 0 ? 'unknown' : error.happened);
     pending.sink.fail(pending, error);
   }

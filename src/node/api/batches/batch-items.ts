@@ -5,6 +5,7 @@ import {
   type BatchResult,
   type CallOrder,
   callOrder,
+  type SessionPlace,
   shortenRequestId,
 } from '../../../client/core/index.js';
 import { inOrder } from '../../../client/routing/index.js';
@@ -22,6 +23,7 @@ import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { bodyFieldsWithHeaders, optionHeadersOf } from '../requests/header-fields.js';
 import { timeoutOf } from '../requests/options.js';
+import { BucketSession } from '../requests/session.js';
 
 export type BatchItem = { readonly operation: KeyOperationHandler; readonly request: BatchOperation };
 /** An invalid operation is an error in its position. */
@@ -32,10 +34,12 @@ export const isValidItem = (item: BatchItem | RingraftError): item is BatchItem 
 /** Parsing gives each operation options of its own, which may therefore be changed. */
 export const optionsOf = ({
   request,
-}: BatchItem): { timeoutMs?: number; requestId?: string; [callOrder]?: CallOrder } => request.options as object;
+}: BatchItem): { timeoutMs?: number; requestId?: string | undefined; revision?: number; [callOrder]?: CallOrder } =>
+  request.options as object;
 
 /** Whether the header is an option of the batch itself. Each operation takes the others as if it were sent alone. */
-export const isBatchHeader = (name: string): boolean => name === requestHeaders.timeoutMs;
+export const isBatchHeader = (name: string): boolean =>
+  name === requestHeaders.timeoutMs || name === requestHeaders.session;
 
 const isOperationHeader = (name: string): boolean => !isBatchHeader(name) && name !== keyBatchHeader;
 
@@ -98,14 +102,42 @@ export function applyCallOrderHeader(items: BatchItems, headers: BusMessage['hea
   });
 }
 
+/** Without an order, the writer and the sequence are 0. */
+export const withSession = (order: CallOrder | undefined, session: SessionPlace | undefined): CallOrder => ({
+  writer: order?.writer ?? 0,
+  sequence: order?.sequence ?? 0,
+  needsFence: order?.needsFence ?? false,
+  session,
+});
+
+/**
+ * Call it after `applyCallOrderHeader`. A request id takes precedence, and renewals and revocations of leases are
+ * repeated without deduplication. So are reads, unless `remembersReads`.
+ */
+export function applySession(item: BatchItem, session: BucketSession, index = 0, remembersReads = false): void {
+  const { name, isRead, returnsOldValue } = item.operation;
+  const options = optionsOf(item);
+  const isRemembered = isRead
+    ? remembersReads && (name === 'get' || name === 'exists') && options.revision === undefined && callOrder in options
+    : options.requestId === undefined && name !== 'renew' && name !== 'revoke';
+  if (!isRemembered) return;
+  if (returnsOldValue) options.requestId = session.requestIdOf(index);
+  else options[callOrder] = withSession(options[callOrder], session.placeOf(index));
+}
+
+const skippedError = new RingraftError('BUSY', 'an earlier operation of the batch has timed out; send this one again');
+
 /** Throws if the batch as a whole is invalid. */
 export function parseItems(
   fields: RequestFieldReader,
+  bucket: string,
   headers: BusMessage['headers'],
   findBucket: FindBucket,
-): BatchItems {
+  remembersReads: boolean,
+): { readonly items: BatchItems; readonly hasSession: boolean } {
   const timeoutMs = timeoutOf(fields);
   const openers = fields.list('ops');
+  const session = BucketSession.read(fields, bucket, openers?.length);
   fields.finish();
   if (openers === undefined) throw badRequest(`${fields.nameOf('ops')} is missing`);
   if (openers.length > maxPublicBatchOperations) {
@@ -117,7 +149,15 @@ export function parseItems(
   const shared = { timeoutMs, headers: optionHeadersOf(headers, isOperationHeader), findBucket };
   const items = openers.map((openFields) => parseItem(openFields, shared));
   applyCallOrderHeader(items, headers);
-  return items;
+  if (session === undefined) return { items, hasSession: false };
+  // Another node may have a copy of an operation that has expired in the queue, and no later one may overtake it.
+  let hasExpiredItem = false;
+  items.forEach((item, index) => {
+    if (!isValidItem(item)) hasExpiredItem ||= item.code === 'TIMEOUT';
+    else if (hasExpiredItem) items[index] = skippedError;
+    else applySession(item, session, index, remembersReads);
+  });
+  return { items, hasSession: true };
 }
 
 /** The operations of a batch on one key, of which at least one writes. */
@@ -135,9 +175,9 @@ export class SameKeyOperationChain {
     const start = (index: number): Promise<BatchResult> => {
       const item = this.items[index] as BatchItem;
       const options = optionsOf(item);
-      if (options[callOrder] === undefined) {
+      if (!options[callOrder]?.writer) {
         this.writer ??= newWriterId();
-        options[callOrder] = { writer: this.writer, sequence: index + 1, needsFence: false };
+        options[callOrder] = { ...options[callOrder], writer: this.writer, sequence: index + 1, needsFence: false };
       }
       if (this.needsFence && !item.operation.isRead) options[callOrder] = { ...options[callOrder], needsFence: true };
       return client.run(bucket, item.request).catch(this.recordUnknownAndRethrow);

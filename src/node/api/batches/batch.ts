@@ -85,8 +85,12 @@ export function prepareBatch(
   headers: BusMessage['headers'],
   findBucket: FindBucket,
 ): PreparedRequest {
-  const items = parseItems(fields, headers, findBucket);
-  return { weight: batchWeight(items.length), run: (context) => new BatchRun(context, bucket, form, items).run() };
+  const { items, hasSession } = parseItems(fields, bucket, headers, findBucket, false);
+  return {
+    weight: batchWeight(items.length),
+    hasSession,
+    run: (context) => new BatchRun(context, bucket, form, items).run(),
+  };
 }
 
 type OnSettled = (position: number, settled: Settled<BatchResult>) => void;

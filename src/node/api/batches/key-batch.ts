@@ -50,7 +50,9 @@ export function prepareKeyBatch(
   if (conflictingHeader !== undefined)
     throw badRequest(`header ${keyBatchHeader} cannot be combined with header ${conflictingHeader}`);
   const fields = deductQueueTime(ProtobufBody.parse('KvKeyBatchRequest', payload), waitedMs);
-  const items = parseItems(fields, headers, findBucket);
+  // A remembered read is written to the log, so the right to read must not suffice for one.
+  const remembersReads = subjectOperation === 'batch' || subjectOperation === 'txn';
+  const { items, hasSession } = parseItems(fields, target.bucket, headers, findBucket, remembersReads);
   const validItems = items.filter(isValidItem);
   const key = target.key === undefined ? (validItems[0]?.request.key as Buffer) : keyInSubject(target.key, subject);
   for (const item of validItems) {
@@ -69,6 +71,7 @@ export function prepareKeyBatch(
   }
   return {
     weight: batchWeight(items.length),
+    hasSession,
     run: (context) => runKeyBatch(context, subjectOperation, target.bucket, items),
   };
 }

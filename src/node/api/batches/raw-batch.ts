@@ -18,6 +18,7 @@ import {
   type RawWrite,
   type RawWriteResult,
   rawBatchHeader,
+  requestHeaders,
 } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
 import type { FindBucket, PreparedRequest, RequestContext } from '../endpoint.js';
@@ -26,14 +27,23 @@ import { type KeyOperationHandler, keyOperations } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { isOptionHeader, rawFieldsWithHeaders } from '../requests/header-fields.js';
 import { RawRequest } from '../requests/raw-request.js';
+import { BucketSession } from '../requests/session.js';
 import { type EncodedResponse, errorFields } from '../responses/response.js';
 import { operationsPerWeightUnit } from './batch.js';
+import { withSession } from './batch-items.js';
 
 /** Submits the write before it returns. */
 type StartWrite = (client: RingraftClient, bucket: MapBucket) => Promise<RawWriteResult>;
 
-/** Throws BAD_REQUEST. */
-function prepareWrite(endpoint: string, { op, headers, payload }: RawWrite, fields: RequestFieldReader): StartWrite {
+/** Throws BAD_REQUEST. `followsExpiredWrite`: an earlier write of the batch has timed out in the queue. */
+function prepareWrite(
+  endpoint: string,
+  bucketName: string,
+  { op, headers, payload }: RawWrite,
+  fields: RequestFieldReader,
+  followsExpiredWrite: boolean,
+): StartWrite {
+  const session = BucketSession.read(fields, bucketName)?.placeOf(0);
   const parsed = (keyOperations.get(op) as KeyOperationHandler).parse(fields);
   fields.finish();
   const { options: parsedOptions = {} } = parsed;
@@ -41,7 +51,13 @@ function prepareWrite(endpoint: string, { op, headers, payload }: RawWrite, fiel
   const isPermitted = endpoint === 'txn' ? isAllowedInTransaction(op, parsedOptions) : endpoint === op;
   if (!isPermitted || markerOptions?.dropBelow !== undefined)
     throw badRequest(`a batch sent to a ${endpoint} subject cannot contain this ${op}; send it separately`);
-  const options = { ...parsedOptions, [callOrder]: parseCallOrder(headers[callOrderHeader] ?? '', 1)[0] };
+  const order = withSession(
+    parseCallOrder(headers[callOrderHeader] ?? '', 1)[0],
+    'requestId' in parsedOptions ? undefined : session,
+  );
+  // A batch with a session is resent, so another node may have a copy of the expired write.
+  const needsFence = order.needsFence || (followsExpiredWrite && session !== undefined);
+  const options = { ...parsedOptions, [callOrder]: { ...order, needsFence } };
   return async (client, bucket) => {
     if (markerOptions === undefined || bucket.ordered !== true)
       return { revision: ((await client.run(bucket.name, { ...parsed, options })).result as PutResult).revision };
@@ -106,19 +122,23 @@ export function prepareRawBatch(
     throw badRequest(
       `header ${quoted(conflictingHeader)} cannot be combined with ${rawBatchHeader}; set it on each write of the batch`,
     );
-  const writeStarters = decodeRawBatch(message.payload).map((write): StartWrite => {
+  const writes = decodeRawBatch(message.payload);
+  let hasExpiredWrite = false;
+  const writeStarters = writes.map((write): StartWrite => {
     const shape = { subject: 'key', body: write.op === 'put' ? 'value' : undefined } as const;
     const body = new RawRequest(shape, key, { ...message, headers: write.headers, payload: write.payload });
     const operation = { name: write.op, isRead: false };
     const fields = rawFieldsWithHeaders({ operation, body, headers: write.headers, findBucket });
     try {
-      return prepareWrite(endpoint, write, deductQueueTime(fields, waitedMs));
+      return prepareWrite(endpoint, bucket, write, deductQueueTime(fields, waitedMs), hasExpiredWrite);
     } catch (error) {
+      hasExpiredWrite ||= isRingraftError(error, 'TIMEOUT');
       return () => Promise.reject(error);
     }
   });
   return {
     weight: Math.ceil(writeStarters.length / operationsPerWeightUnit),
+    hasSession: writes.some((write) => requestHeaders.session in write.headers),
     run: (context) => runRawBatch(context, bucket, writeStarters),
   };
 }

@@ -49,10 +49,11 @@ export function prepareStreamedBatch(
 ): PreparedRequest {
   if (headers[streamedHeader] !== 'true') throw badRequest(`header ${streamedHeader} must be true, or absent`);
   if (form !== 'protobuf') throw badRequest(`header ${streamedHeader} requires a protobuf body`);
-  const items = parseItems(fields, headers, findBucket).map(rejectOldValueWrite);
+  const { items, hasSession } = parseItems(fields, bucket, headers, findBucket, true);
   return {
     weight: weightOf(items.length),
-    stream: (context, sendEarly) => new StreamedBatch(context, bucket, sendEarly).run(items),
+    stream: (context, sendEarly) => new StreamedBatch(context, bucket, sendEarly).run(items.map(rejectOldValueWrite)),
+    hasSession,
   };
 }
 

@@ -101,6 +101,7 @@ function isRedundantBesideBody(request: RequestParts, header: string, text: stri
   const { name, isRead } = request.operation;
   if (header === nodeHeader || header === atMostOnceHeader) return true;
   if (header === requestHeaders.expectedRevision) return name === 'putIfAbsent' && text === '0';
+  if (header === requestHeaders.session) return isRead;
   if (header === requestHeaders.ttlMs) return isRead || deletes.includes(name);
   if (readOptionHeaders.has(header)) return isReadOptionRedundant(request, header, text);
   if (isRead) return headersIgnoredByReads.has(header) || !knownHeaders.has(header);

@@ -253,7 +253,8 @@ export function errorFields({ code, message, happened, fields }: RingraftError):
   if (code === 'NOT_FOUND' && typeof missing === 'string' && served?.consistency === undefined)
     return { ...baseFields, missing };
   if (code === 'DENIED' && typeof scope === 'string') return { ...baseFields, scope };
-  if (code === 'BAD_REQUEST' && typeof option === 'string') return { ...baseFields, option: truncateMessage(option) };
+  if (option === 'session' || (code === 'BAD_REQUEST' && typeof option === 'string'))
+    return { ...baseFields, option: truncateMessage(option) };
   if ((code === 'NOT_UNIQUE' || code === 'TOO_LARGE') && typeof index === 'string') return { ...baseFields, index };
   if (code !== 'CONFLICT') return baseFields;
   if (typeof context === 'string') return { ...baseFields, context };

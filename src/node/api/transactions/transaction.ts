@@ -36,6 +36,7 @@ import {
 import type { PreparedRequest, RequestContext } from '../endpoint.js';
 import { badRequest, quoted, type RequestFieldReader, requiredBytes } from '../requests/fields.js';
 import { omitUndefined, parseOptions, timeoutOf } from '../requests/options.js';
+import { BucketSession } from '../requests/session.js';
 import type { EncodedResponse, WireForm } from '../responses/response.js';
 import { maxJsonBytesOf, transactionBatchResponse, transactionResponse } from './transaction-response.js';
 
@@ -222,8 +223,9 @@ function parseTransaction(
     else: parseList(fields, 'else', allowedPrefixes, parseOperation),
     ...omitUndefined({ receipt: parseReceipt(fields, allowedPrefixes) }),
   };
+  const session = BucketSession.read(fields, bucket);
   const parsedOptions = omitUndefined<TransactionOptions>({
-    requestId: fields.string('requestId'),
+    requestId: fields.string('requestId') ?? session?.requestIdOf(0),
     timeoutMs: timeoutOf(fields) ?? context.timeoutMs,
   });
   const options = { ...parsedOptions, [callOrder]: order, [forwardedOption]: { isResent } };

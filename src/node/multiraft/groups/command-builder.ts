@@ -13,6 +13,7 @@ import {
   CommandKind,
   copyWriteFlags,
   encodeCommandBatch,
+  hasRequestRecord,
   type LogCommand,
   OperationKind,
   type SessionReference,
@@ -148,7 +149,7 @@ export class CommandBuilder {
     assert(kind !== undefined, 'only writes become commands');
     const hasOwnClientId = operation.clientId.length > 0;
     const clientId = hasOwnClientId ? bytesToMapKey(operation.clientId) : session.clientId;
-    const ackedBelow = hasOwnClientId ? 0 : session.ackedBelow;
+    const ackedBelow = hasOwnClientId ? (operation.ackedBelow ?? 0) : session.ackedBelow;
     const { key, value, expectedValue, lease, stamp, callSequence } = operation;
     const optionalBytes = (lease?.length ?? 0) + (stamp?.length ?? 0) + (callSequence ? callOrderBytes : 0);
     const bytes = key.length + value.length + expectedValue.length + optionalBytes + commandOverheadBytes;
@@ -172,7 +173,7 @@ export class CommandBuilder {
     if (stamp !== undefined) command.stamp = stamp;
     copyWriteFlags(operation, command);
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
-    if (kind === CommandKind.Get && !hasOwnClientId) command.maxValueBytes = maxValueBytes;
+    if (kind === CommandKind.Get && !hasRequestRecord(operation)) command.maxValueBytes = maxValueBytes;
     if (callSequence) addCallOrder(command, pendingOp, callSequence);
     const draft = this.reserveEntrySpace(command, bytes, nowMs);
     if (draft === undefined) return false;

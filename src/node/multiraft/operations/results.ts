@@ -127,6 +127,8 @@ export const stateReplacedResult = (requestId: number): OperationResult =>
 
 export const reusedIdMessage =
   'nothing was written: the request id was used for another kind of write on this key; give each write an id of its own';
+export const reusedSequenceMessage =
+  'nothing was written: the session has used this sequence for another key or operation; give each write a sequence of its own';
 
 const readsTooLargeMessage =
   'the values that the transaction reads do not fit into one message, so nothing was changed; read fewer keys';
@@ -138,6 +140,8 @@ export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, 
     return 'too many clients have recently abandoned timed-out writes in this bucket; retry later';
   if (kind === OperationKind.Transaction) return errorCodeOf(code) === 'TOO_LARGE' ? readsTooLargeMessage : '';
   switch (errorCodeOf(code)) {
+    case 'SESSION_EXPIRED':
+      return 'the session no longer has the outcome of this sequence; read the key before you write it again';
     case 'LEASE_OVER':
       return 'nothing was written: the lease has ended or was never granted';
     case 'BUCKET_FULL':

@@ -14,6 +14,7 @@ export const requestHeaders = {
   expectedRevision: 'Kv-Expected-Revision',
   ttlMs: 'Kv-Ttl',
   requestId: 'Kv-Request-Id',
+  session: 'Kv-Session',
   by: 'Kv-By',
   consistency: 'Kv-Consistency',
   available: 'Kv-Available',

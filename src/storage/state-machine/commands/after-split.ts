@@ -3,6 +3,7 @@ import { emptyBytes } from '../../../base/index.js';
 import {
   Branch,
   encodeTransactionResponse,
+  isApplicationSession,
   keysOfStep,
   type LogCommand,
   okCode,
@@ -57,5 +58,7 @@ export const spansShardsOutcome: Outcome = {
  */
 export function withoutAcknowledgements(shard: ShardState, callers: readonly SessionTouch[]): readonly SessionTouch[] {
   if (shard.storedArc === undefined || shard.sessionTimeMs >= shard.storedArc.keepsOutcomesUntilMs) return callers;
-  return callers.map(({ clientId, ackedBelow }) => ({ clientId, ackedBelow: Math.min(ackedBelow, 1) }));
+  return callers.map((caller) =>
+    isApplicationSession(caller) ? caller : { clientId: caller.clientId, ackedBelow: Math.min(caller.ackedBelow, 1) },
+  );
 }

@@ -5,8 +5,10 @@
  * Invariant: at the first feature level both kinds are sessions, and the shard forgets sessions beyond its limit. From
  * the second level on, outcomes are forgotten only by age (`request-records.ts`).
  */
+
+import { createHash } from 'node:crypto';
 import { bytesToMapKey, supports } from '../../../base/index.js';
-import { type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
+import { isApplicationSession, type LogCommand, StepKind, type TransactionStep } from '../../../protocol/wire/index.js';
 import { parkedSessionKey, requestRecordKey } from '../records/deduplication-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
@@ -27,6 +29,14 @@ import type { ShardState } from '../shards/shard-state.js';
 
 /** Prefetched request records and parked sessions (`request-records.ts`), by engine key as a string. */
 export type PrefetchedRecords = ReadonlyMap<string, Buffer>;
+
+/** A longer key is replaced by its SHA-512 in hex, which is longer than this and so equals no key. */
+const maxOriginKeyBytes = 127;
+
+/** Logins for different keys of a bucket can name the same session, so its outcomes record whose they are. */
+const originOf = ({ kind, key }: LogCommand): string =>
+  String.fromCharCode(kind) +
+  (key.length > maxOriginKeyBytes ? createHash('sha512').update(key).digest('hex') : bytesToMapKey(key));
 
 export class EntryDeduplicator {
   private readonly hasDurableOutcomes: boolean;
@@ -117,7 +127,8 @@ export class EntryDeduplicator {
     if (caller !== this.lastCaller) this.selectCaller(caller);
     if (caller === undefined) return undefined;
     if (this.hasDurableOutcomes && isRequestIdCaller(caller)) return this.recallRequest(command, caller.clientId);
-    return this.session?.recall(command.sequence);
+    const outcome = this.session?.recall(command.sequence);
+    return outcome?.origin === undefined || outcome.origin === originOf(command) ? outcome : reusedIdOutcome;
   }
 
   private selectCaller(caller: SessionTouch | undefined): void {
@@ -179,8 +190,12 @@ export class EntryDeduplicator {
       this.rememberByRequestId(command, lastCaller.clientId, command.sequence, outcome);
       return;
     }
-    if (session !== undefined) shard.sessions.remember(session, command.sequence, outcome);
-    shard.outcomeRecord.add(this.clientIndexInRecord, command.sequence, outcome);
+    const { code, revision, found, number, oldValue } = outcome;
+    const stored = isApplicationSession(lastCaller)
+      ? { code, revision, found, number, oldValue, origin: originOf(command) }
+      : outcome;
+    if (session !== undefined) shard.sessions.remember(session, command.sequence, stored);
+    shard.outcomeRecord.add(this.clientIndexInRecord, command.sequence, stored);
   }
 
   /** Called once the entry at this index is applied. */

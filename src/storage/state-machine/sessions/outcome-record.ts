@@ -10,7 +10,7 @@
 import { emptyBytes } from '../../../base/index.js';
 import { clientIdBytes } from '../records/deduplication-keys.js';
 import { writeU48 } from '../records/numbers.js';
-import { maxOutcomeBytes, type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
+import { maxOutcomeBytes, type Outcome, outcomeBytesOf, readSessionOutcome, writeOutcome } from './outcome.js';
 import type { SessionTable } from './sessions.js';
 
 const entryHeaderBytes = 8;
@@ -59,9 +59,9 @@ export class OutcomeRecord {
 
   /** Adds the outcome of a write. `sessionIndex` is the index of its session among those passed to `beginEntry`. */
   add(sessionIndex: number, sequence: number, outcome: Outcome): void {
-    // `beginEntry` reserved space only for outcomes without an old value.
-    const { oldValue } = outcome;
-    if (oldValue !== undefined) this.reserve(clientIdBytes + outcomeBytesOf(outcome) + this.reservedBytes);
+    // `beginEntry` reserved space only for outcomes without an old value or an origin.
+    if (outcome.oldValue !== undefined || outcome.origin !== undefined)
+      this.reserve(clientIdBytes + outcomeBytesOf(outcome) + this.reservedBytes);
     const { bytes } = this;
     const sourceOffset = this.touchesOffset + sessionIndex * sessionTouchBytes;
     for (let i = 0; i < clientIdBytes; i++) bytes[this.endOffset + i] = bytes[sourceOffset + i] as number;
@@ -98,28 +98,32 @@ export class OutcomeRecord {
   }
 }
 
-/** Replays the entries of an `OutcomeRecord` on the session table, in order. */
-export function replayOutcomes(table: SessionTable, record: Buffer): void {
-  for (let offset = 0; offset < record.length; ) offset = replayEntry(table, record, offset);
+/**
+ * Replays the entries of an `OutcomeRecord` on the session table, in order. It evicts sessions when `EntryDeduplicator`
+ * does: after each entry if outcomes are durable, and otherwise after each session.
+ */
+export function replayOutcomes(table: SessionTable, record: Buffer, hasDurableOutcomes: boolean): void {
+  for (let offset = 0; offset < record.length; ) offset = replayEntry(table, record, offset, hasDurableOutcomes);
 }
 
-function replayEntry(table: SessionTable, bytes: Buffer, start: number): number {
+function replayEntry(table: SessionTable, bytes: Buffer, start: number, hasDurableOutcomes: boolean): number {
   const timeMs = bytes.readUIntBE(start, 6);
   const touchCount = bytes.readUInt16BE(start + 6);
   let offset = start + 8;
   for (let i = 0; i < touchCount; i++, offset += clientIdBytes + 6) {
     const clientId = bytes.toString('latin1', offset, offset + clientIdBytes);
     table.touch(clientId, bytes.readUIntBE(offset + clientIdBytes, 6), timeMs);
-    table.evictSessions(timeMs);
+    if (!hasDurableOutcomes) table.evictSessions(timeMs);
   }
   const outcomeCount = bytes.readUInt32BE(offset);
   offset += 4;
   for (let i = 0; i < outcomeCount; i++) {
     const session = table.find(bytes.toString('latin1', offset, offset + clientIdBytes));
     const sourceOffset = offset + clientIdBytes;
-    const outcome = readOutcome(bytes, sourceOffset);
+    const outcome = readSessionOutcome(bytes, sourceOffset);
     if (session !== undefined) table.remember(session, bytes.readUIntBE(sourceOffset, 6), outcome);
     offset = sourceOffset + outcomeBytesOf(outcome);
   }
+  table.evictSessions(timeMs);
   return offset;
 }

@@ -14,9 +14,11 @@ export type Outcome = {
   /** For a delete or a touch, whether the key existed. Otherwise true if the mutation took effect. */
   readonly found: boolean;
   /** The result of an increment, the length after an append, the expiry time that a read found, or a write's time. */
-  readonly number?: number;
+  readonly number?: number | undefined;
   /** The key's old value, if the command returns it and took effect. */
-  readonly oldValue?: Buffer;
+  readonly oldValue?: Buffer | undefined;
+  /** In an application's session: the kind and the key of the command, as a latin1 string of at most 255 bytes. */
+  readonly origin?: string;
 };
 
 /**
@@ -29,8 +31,8 @@ export const lockedOutcome: Outcome = { code: codeNumber('LOCKED'), revision: 0,
 export const wrongShardOutcome: Outcome = { code: codeNumber('WRONG_SHARD'), revision: 0, found: false };
 
 /**
- * The request id was already used for another kind of write on this key. Nothing was done, and the earlier outcome
- * stays.
+ * The request id or the application's sequence was already used for another write. Nothing was done, and the earlier
+ * outcome stays.
  */
 export const reusedIdOutcome: Outcome = { code: codeNumber('BAD_REQUEST'), revision: 0, found: false };
 
@@ -43,31 +45,46 @@ const numberFlag = 2;
 /** The flag 4 and the upper four bits are used by `request-records.ts`. */
 const oldValueFlag = 8;
 const oldValueLengthBytes = 4;
+/** Only in sessions. */
+const originFlag = 16;
 
-export const outcomeBytesOf = ({ number, oldValue }: Outcome): number =>
+export const outcomeBytesOf = ({ number, oldValue, origin }: Outcome): number =>
   outcomeBytes +
+  (origin === undefined ? 0 : 1 + origin.length) +
   (number === undefined ? 0 : numberBytes) +
   (oldValue === undefined ? 0 : oldValueLengthBytes + oldValue.length);
 
 /**
  * Encodes an outcome, and returns the offset after it.
  *
- *   sequence:u48 code:u8 flags:u8 revision:u48 [number:f64] [length:u32 old value]
- *   flags: 1 found, 2 a number follows, 8 an old value follows
+ *   sequence:u48 code:u8 flags:u8 revision:u48 [number:f64] [length:u32 old value] [length:u8 origin]
+ *   flags: 1 found, 2 a number follows, 8 an old value follows, 16 an origin follows
  */
 export function writeOutcome(bytes: Buffer, offset: number, sequence: number, outcome: Outcome): number {
-  const { code, found, revision, number, oldValue } = outcome;
+  const { code, found, revision, number, oldValue, origin } = outcome;
   writeU48(bytes, sequence, offset);
   bytes[offset + 6] = code;
-  const flags = (found ? foundFlag : 0) | (number === undefined ? 0 : numberFlag);
+  const flags =
+    (found ? foundFlag : 0) | (number === undefined ? 0 : numberFlag) | (origin === undefined ? 0 : originFlag);
   bytes[offset + 7] = oldValue === undefined ? flags : flags | oldValueFlag;
   const revisionEnd = writeU48(bytes, revision, offset + 8);
-  const end = number === undefined ? revisionEnd : bytes.writeDoubleBE(number, revisionEnd);
-  if (oldValue === undefined) return end;
-  bytes.writeUInt32BE(oldValue.length, end);
-  return end + oldValueLengthBytes + oldValue.copy(bytes, end + oldValueLengthBytes);
+  let end = number === undefined ? revisionEnd : bytes.writeDoubleBE(number, revisionEnd);
+  if (oldValue !== undefined)
+    end += oldValueLengthBytes + oldValue.copy(bytes, bytes.writeUInt32BE(oldValue.length, end));
+  if (origin === undefined) return end;
+  bytes[end++] = origin.length;
+  for (let index = 0; index < origin.length; index++) bytes[end++] = origin.charCodeAt(index);
+  return end;
 }
 
+export function readSessionOutcome(bytes: Buffer, offset: number): Outcome {
+  const outcome = readOutcome(bytes, offset);
+  if (((bytes[offset + 7] as number) & originFlag) === 0) return outcome;
+  const start = offset + outcomeBytesOf(outcome) + 1;
+  return { ...outcome, origin: bytes.toString('latin1', start, start + (bytes[start - 1] as number)) };
+}
+
+/** Reads all but the origin. */
 export function readOutcome(bytes: Buffer, offset: number): Outcome {
   const flags = bytes[offset + 7] as number;
   const outcome = {

@@ -11,12 +11,13 @@
  *    `ackedBelow` past it, so a retry is refused and never applied again.
  * 4. A session that is evicted for capacity is passed to a callback that parks it on disk (`request-records.ts`). At
  *    the first feature level it is forgotten.
+ * 5. Applications' sessions have limits of their own, so they never evict those of nodes and direct clients.
  */
 import { lowerBound, pushOrCreate, withoutFirst } from '../../../base/index.js';
-import { codeNumber } from '../../../protocol/wire/index.js';
+import { codeNumber, isApplicationSession } from '../../../protocol/wire/index.js';
 import { clientIdBytes } from '../records/deduplication-keys.js';
 import { writeU48 } from '../records/numbers.js';
-import { type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
+import { type Outcome, outcomeBytesOf, readSessionOutcome, writeOutcome } from './outcome.js';
 
 export type SessionLimits = { readonly maxSessions: number; readonly maxOutcomes: number; readonly idleMs: number };
 
@@ -123,24 +124,95 @@ export class Session {
   }
 }
 
-export class SessionTable {
+/** Applications' sessions together keep as many outcomes in memory as this many full sessions. */
+const maxFullApplicationSessions = 16;
+
+/** The sessions of one kind of client, which are evicted in the order of their last use. */
+class SessionList {
   /** Least recently used first. */
-  private sessions = new Map<string, Session>();
+  readonly sessions = new Map<string, Session>();
   /** The most recently used session. Most entries are from the same client as the previous one. */
   private mostRecentSession: Session | undefined;
   /** No session can time out before session time passes this value. */
   private earliestTimeoutMs = 0;
-  /** The sum of its sessions' `valueBytes`. */
+  /** The sums over its sessions. */
   valueBytes = 0;
+  private outcomeCount = 0;
 
-  constructor(private readonly limits: SessionLimits = defaultSessionLimits) {}
-
-  get size(): number {
-    return this.sessions.size;
-  }
+  constructor(
+    private readonly limits: SessionLimits,
+    private readonly maxTotalOutcomes: number,
+  ) {}
 
   find(clientId: string): Session | undefined {
     return this.mostRecentSession?.clientId === clientId ? this.mostRecentSession : this.sessions.get(clientId);
+  }
+
+  /** Adds the session if it is new. */
+  moveToEnd(session: Session): void {
+    if (session === this.mostRecentSession) return;
+    if (!this.sessions.delete(session.clientId)) this.count(session, 1);
+    this.sessions.set(session.clientId, session);
+    this.mostRecentSession = session;
+  }
+
+  /** Called with -1 before a session of the list changes, and with 1 afterwards. */
+  count(session: Session, sign: 1 | -1): void {
+    this.valueBytes += sign * session.valueBytes;
+    this.outcomeCount += sign * session.rememberedCount;
+  }
+
+  remove(session: Session): void {
+    this.sessions.delete(session.clientId);
+    this.count(session, -1);
+    if (session === this.mostRecentSession) this.mostRecentSession = undefined;
+  }
+
+  private get isWithinLimits(): boolean {
+    return this.sessions.size <= this.limits.maxSessions && this.outcomeCount <= this.maxTotalOutcomes;
+  }
+
+  evict(nowMs: number, park: ((session: Session) => void) | undefined): void {
+    if (this.sessions.size === 0 || (nowMs <= this.earliestTimeoutMs && this.isWithinLimits)) return;
+    for (const session of this.sessions.values()) {
+      this.earliestTimeoutMs = session.lastUsedMs + this.limits.idleMs;
+      if (nowMs <= this.earliestTimeoutMs && this.isWithinLimits) return;
+      if (nowMs <= this.earliestTimeoutMs) park?.(session);
+      this.remove(session);
+    }
+  }
+
+  clear(): void {
+    for (const session of this.sessions.values()) this.remove(session);
+    this.earliestTimeoutMs = 0;
+  }
+}
+
+export class SessionTable {
+  /** The sessions of nodes and direct clients. */
+  private readonly direct: SessionList;
+  private readonly applications: SessionList;
+
+  constructor(private readonly limits: SessionLimits = defaultSessionLimits) {
+    this.direct = new SessionList(limits, Number.POSITIVE_INFINITY);
+    this.applications = new SessionList(limits, maxFullApplicationSessions * limits.maxOutcomes);
+  }
+
+  get size(): number {
+    return this.direct.sessions.size + this.applications.sessions.size;
+  }
+
+  /** The sum of its sessions' `valueBytes`. */
+  get valueBytes(): number {
+    return this.direct.valueBytes + this.applications.valueBytes;
+  }
+
+  find(clientId: string): Session | undefined {
+    return this.direct.find(clientId) ?? this.applications.find(clientId);
+  }
+
+  private listOf(session: Session): SessionList {
+    return isApplicationSession(session) ? this.applications : this.direct;
   }
 
   /**
@@ -148,62 +220,55 @@ export class SessionTable {
    * client's parked session, if any. The caller must call `evictSessions` afterwards.
    */
   touch(clientId: string, ackedBelow: number, nowMs: number, parkedSession?: Session): void {
-    const existingSession = this.find(clientId);
-    const session = existingSession ?? parkedSession ?? new Session(clientId, nowMs);
-    this.valueBytes -= existingSession?.valueBytes ?? 0;
-    if (session !== this.mostRecentSession) {
-      this.sessions.delete(clientId);
-      this.sessions.set(clientId, session);
-      this.mostRecentSession = session;
-    }
+    const session = this.find(clientId) ?? parkedSession ?? new Session(clientId, nowMs);
+    const list = this.listOf(session);
+    list.moveToEnd(session);
+    list.count(session, -1);
     session.lastUsedMs = nowMs;
     session.acknowledge(ackedBelow);
-    this.valueBytes += session.valueBytes;
-  }
-
-  /** Drops sessions that have timed out, and evicts those beyond the limit. `park` is called for the evicted ones. */
-  evictSessions(nowMs: number, park?: (session: Session) => void): void {
-    const { maxSessions, idleMs } = this.limits;
-    if (nowMs <= this.earliestTimeoutMs && this.sessions.size <= maxSessions) return;
-    for (const session of this.sessions.values()) {
-      this.earliestTimeoutMs = session.lastUsedMs + idleMs;
-      if (nowMs <= this.earliestTimeoutMs && this.sessions.size <= maxSessions) return;
-      if (nowMs <= this.earliestTimeoutMs) park?.(session);
-      this.sessions.delete(session.clientId);
-      this.valueBytes -= session.valueBytes;
-      if (session === this.mostRecentSession) this.mostRecentSession = undefined;
-    }
+    this.onChanged(session, list);
   }
 
   /** The session must be in the table. */
   remember(session: Session, sequence: number, outcome: Outcome): void {
-    this.valueBytes -= session.valueBytes;
+    const list = this.listOf(session);
+    list.count(session, -1);
     session.remember(sequence, outcome, this.limits.maxOutcomes);
-    this.valueBytes += session.valueBytes;
+    this.onChanged(session, list);
   }
 
-  /** The format is the count, then the sessions in order of use. */
+  /** A new session shows its kind with its first acknowledgement. */
+  private onChanged(session: Session, list: SessionList): void {
+    list.count(session, 1);
+    if (list === this.listOf(session)) return;
+    list.remove(session);
+    this.listOf(session).moveToEnd(session);
+  }
+
+  /** Drops sessions that have timed out, and evicts those beyond the limits. `park` is called for the evicted ones. */
+  evictSessions(nowMs: number, park?: (session: Session) => void): void {
+    this.direct.evict(nowMs, park);
+    this.applications.evict(nowMs, park);
+  }
+
+  /** The format is the count, then the sessions of each kind in order of use. */
   encode(): Buffer {
-    let bytes = 4;
-    for (const session of this.sessions.values()) bytes += session.encodedBytes;
-    const encoded = Buffer.allocUnsafe(bytes);
-    let offset = encoded.writeUInt32BE(this.sessions.size, 0);
-    for (const session of this.sessions.values()) offset = session.encodeTo(encoded, offset);
+    const sessions = [...this.direct.sessions.values(), ...this.applications.sessions.values()];
+    const encoded = Buffer.allocUnsafe(sessions.reduce((bytes, session) => bytes + session.encodedBytes, 4));
+    let offset = encoded.writeUInt32BE(sessions.length, 0);
+    for (const session of sessions) offset = session.encodeTo(encoded, offset);
     return encoded;
   }
 
   /** Replaces the table by an encoded one. */
   decode(encoded: Buffer): void {
-    this.sessions = new Map();
-    this.mostRecentSession = undefined;
-    this.earliestTimeoutMs = 0;
-    this.valueBytes = 0;
+    this.direct.clear();
+    this.applications.clear();
     const count = encoded.readUInt32BE(0);
     let offset = 4;
     for (let i = 0; i < count; i++) {
       const { session, end } = decodeSession(encoded, offset);
-      this.sessions.set(session.clientId, session);
-      this.valueBytes += session.valueBytes;
+      this.listOf(session).moveToEnd(session);
       offset = end;
     }
   }
@@ -217,7 +282,7 @@ export function decodeSession(encoded: Buffer, start: number): { readonly sessio
   const outcomeCount = encoded.readUInt32BE(start + 20);
   let offset = start + sessionHeadBytes;
   for (let i = 0; i < outcomeCount; i++) {
-    const outcome = readOutcome(encoded, offset);
+    const outcome = readSessionOutcome(encoded, offset);
     session.remember(encoded.readUIntBE(offset, 6), outcome, outcomeCount);
     offset += outcomeBytesOf(outcome);
   }

@@ -75,7 +75,8 @@ export async function loadShard(
   else shard.leases = leases;
   for (const [key, record] of await readRange(engine, systemRange(shardId, SystemKind.Outcomes))) {
     const index = key.readUIntBE(4, 6);
-    if (index > shard.sessionTableIndex) replayOutcomes(shard.sessions, record);
+    if (index > shard.sessionTableIndex)
+      replayOutcomes(shard.sessions, record, supports(shard.featureLevel, 'durableOutcomes'));
     shard.trackOutcomeRecord(index, record.length);
   }
   if (supports(shard.featureLevel, 'callOrder'))

@@ -18,6 +18,7 @@ import { operations, writeFlagOptions } from '../../../../protocol/operations/in
 import {
   ConditionKind,
   ConsistencyLevel,
+  hasRequestRecord,
   hasWriteFlags,
   isExistingLeaseOperation,
   isLoggedRead,
@@ -106,8 +107,9 @@ function validateStructure(operation: Operation): string | undefined {
   if (!conditionKinds.has(condition) || !Number.isSafeInteger(operation.expectedRevision)) {
     return `unknown condition ${condition}, or a revision beyond 2^53`;
   }
-  if (!fitsIn48Bits(operation.sequence)) return 'a sequence number must be below 2^48';
-  if (operation.maxOldValueBytes > 0 && clientId.length === 0 && kind !== OperationKind.Transaction) {
+  if (!fitsIn48Bits(operation.sequence) || !fitsIn48Bits(operation.ackedBelow ?? 0))
+    return 'a sequence number must be below 2^48';
+  if (operation.maxOldValueBytes > 0 && !hasRequestRecord(operation) && kind !== OperationKind.Transaction) {
     return 'a write that returns the old value requires its own client id, under which its response is recorded';
   }
   if (!(operation.ttlMs <= maxTtlMs)) return 'a TTL must be at most ten years';
@@ -288,6 +290,9 @@ export class OperationValidator {
     }
     if (operation.callSequence && bucket?.merging === undefined && !supports(localMap.featureLevel, 'callOrder')) {
       return featureLevelMessage('keeping the order of calls', levelFor('callOrder'));
+    }
+    if (operation.ackedBelow && !supports(localMap.featureLevel, 'applicationSessions')) {
+      return featureLevelMessage('a session', levelFor('applicationSessions'));
     }
     if (responder.inflightCount >= maxInflightOperations)
       return `this node is overloaded: ${responder.inflightCount} operations are in flight; retry later`;

@@ -3,7 +3,13 @@
  * shard decides: it repeats the first outcome if it has one, and otherwise records the refusal.
  */
 import { emptyBytes, supports } from '../../../../base/index.js';
-import { ConditionKind, type MapBucket, type Operation, OperationKind } from '../../../../protocol/wire/index.js';
+import {
+  ConditionKind,
+  hasRequestRecord,
+  type MapBucket,
+  type Operation,
+  OperationKind,
+} from '../../../../protocol/wire/index.js';
 import { commandKindOf } from '../../groups/command-builder.js';
 
 export const bucketLimitMessage = ({ name, maxValueBytes }: MapBucket): string =>
@@ -17,7 +23,7 @@ const takesValue = (kind: OperationKind): boolean =>
 
 export const needsLoggedRefusal = (write: Operation, bucket: MapBucket, level: number): boolean =>
   exceedsBucketLimit(write, bucket) &&
-  write.clientId.length > 0 &&
+  hasRequestRecord(write) &&
   takesValue(write.kind) &&
   bucket.merging === undefined &&
   supports(level, 'recordedRefusals');

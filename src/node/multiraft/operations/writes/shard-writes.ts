@@ -51,6 +51,7 @@ import {
   okResult,
   orderRefusalResult,
   reusedIdMessage,
+  reusedSequenceMessage,
 } from '../results.js';
 import { LeaseMemory } from '../validation/lease-memory.js';
 import { LeaseRules } from '../validation/lease-rules.js';
@@ -340,7 +341,8 @@ export class ShardWrites implements Proposer, AppliedListener, RoleListener, Tur
       );
     if (outcome.code === okCode) return result;
     result.code = outcome.code;
-    result.message = outcome === reusedIdOutcome ? reusedIdMessage : messageOfOutcome(outcome.code, operation);
+    if (outcome === reusedIdOutcome) result.message = operation.ackedBelow ? reusedSequenceMessage : reusedIdMessage;
+    else result.message = messageOfOutcome(outcome.code, operation);
     if (kind === OperationKind.Append && errorCodeOf(outcome.code) === 'TOO_LARGE')
       result.message += appendAdviceOf(this.deps, this.deps.localMap.bucket(operation.bucketId), operation.key);
     return result;

@@ -10,6 +10,7 @@
  */
 import {
   errorCodeOf,
+  hasRequestRecord,
   isLoggedRead,
   isOrderRefusal,
   type OperationResult,
@@ -78,7 +79,7 @@ export class WriteRefusals {
       store.isKnownToHaveSucceeded(shardId, operation, sequenceOwnerOf(pendingOp))
     ) {
       this.send(refusal, true);
-    } else if (operation.clientId.length === 0 || isRedirect(result.code)) {
+    } else if (!hasRequestRecord(operation) || isRedirect(result.code)) {
       this.send(refusal, false);
     } else if (this.inflightLookups >= maxInflightLookups) {
       this.send(refusal, true);

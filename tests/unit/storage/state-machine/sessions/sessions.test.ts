@@ -83,7 +83,7 @@ test('a table that is decoded, or replayed from records of any size, behaves exa
       let timeMs = 0;
       const replay = (): void => {
         const taken = record.take();
-        if (taken !== undefined) replayOutcomes(copy, taken.bytes);
+        if (taken !== undefined) replayOutcomes(copy, taken.bytes, false);
         t.is(record.take(), undefined);
         t.deepEqual(copy.encode(), first.encode());
       };

@@ -147,8 +147,10 @@ const schedulerOnly = {
       resolveDir.endsWith('nats-kv') ? { path: 'core', namespace } : undefined,
     );
     onLoad({ filter: /^core$/, namespace }, () => ({
-      contents: "export { Call } from './call.js'; export { CallScheduler } from './scheduler.js';",
-      resolveDir: join(root, 'dist/src/client/core/calls'),
+      contents: ['calls/call', 'calls/scheduler', 'resending/client-sessions', 'resending/resender', 'retry-policy']
+        .map((name) => `export * from './${name}.js';`)
+        .join('\n'),
+      resolveDir: join(root, 'dist/src/client/core'),
     }));
   },
 };

@@ -117,7 +117,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
   private async shutDown(): Promise<void> {
     const { bus, ownsBus } = this.deps;
     this.beginClose();
-    const writes = this.calls.waitForUnsentWrites(this.transport.isGatheringBulk);
+    const writes = this.calls.waitForUnsentWrites(this.transport.hasUnsentWrites);
     if (writes !== undefined) await writes;
     this.snapshots.releaseAll();
     this.calls.close();

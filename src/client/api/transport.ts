@@ -1,5 +1,5 @@
 /** The `Transport` over the NATS API. Any node can serve a request, and knows the buckets and their defaults. */
-import { type BucketId, RingraftError } from '../../base/index.js';
+import { type BucketId, type Random, RingraftError } from '../../base/index.js';
 import type { OperationResult } from '../../protocol/wire/index.js';
 import {
   checkQuorumAndStaleness,
@@ -11,6 +11,7 @@ import {
   writeOperation,
 } from '../core/index.js';
 import { checkBucketName } from './bucket-name.js';
+import { BucketSessions } from './exchange/bucket-sessions.js';
 import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
 import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
 import { DownlinkMeasurements, ReadWindow } from './exchange/request-windows.js';
@@ -59,10 +60,30 @@ const sizeRecordingCallbacks = (call: KeyCall, window: ReadWindow): OutcomeCallb
   fail: (error) => call.fail(error),
 });
 
+const usesSessions = ({ isLeaderless, sessions }: ApiBucketTarget, { admittedMs }: KeyCall): boolean =>
+  !isLeaderless && sessions.isWorthTrying(admittedMs);
+
+/** Gives a sequence to the calls of a key's batch that could not be resent without one: writes, and the reads before them. */
+function joinSession(requests: readonly PendingKeyRequest[]): void {
+  const {
+    apiCall: { target },
+    call,
+  } = requests[0] as PendingKeyRequest;
+  if (!usesSessions(target, call)) return;
+  const session = target.sessions.withCapacityFor(requests.length);
+  const readsEndIndex =
+    call.admittedMs < target.hasLargeValuesUntilMs ? 0 : requests.findLastIndex(({ apiCall }) => apiCall.isWrite);
+  requests.forEach((pending, index) => {
+    const { isRepeatable, isCurrentRead } = pending.apiCall;
+    if (!isRepeatable || (isCurrentRead && index < readsEndIndex)) pending.joinSession(session);
+  });
+}
+
 export class ApiTransport implements Transport {
   readonly exchange: Exchange;
   private readonly deps: AutoBatcherDeps;
   private readonly prefix: string;
+  private readonly random: Random;
   private readonly forms = new RequestForms();
   private readonly batchers = new Map<string, AutoBatcher>();
   private readonly downlink = new DownlinkMeasurements();
@@ -72,6 +93,7 @@ export class ApiTransport implements Transport {
     this.exchange = new Exchange({ ...deps, onConnected: () => this.onConnected() });
     this.deps = { bus: deps.bus, clock: deps.clock, exchange: this.exchange };
     this.prefix = deps.prefix;
+    this.random = deps.random;
   }
 
   send(call: KeyCall): void {
@@ -79,15 +101,19 @@ export class ApiTransport implements Transport {
       call,
       call.bulkGroup && !call.isWrite ? this.readWindowOf(call.bulkGroup) : undefined,
     );
-    if (pending !== undefined) this.exchange.send(pending);
+    if (pending === undefined) return;
+    const { isRepeatable, target } = pending.apiCall;
+    if (!isRepeatable && usesSessions(target, call)) pending.joinSession(target.sessions.withCapacityFor(1));
+    this.exchange.send(pending);
   }
 
   sendInOrder(calls: readonly KeyCall[]): void {
     const requests = calls.map((call) => this.openRequest(call, undefined)).filter((pending) => pending !== undefined);
     if (requests[0] === undefined) return;
-    const batch = new SameKeyBatch(this.deps, requests[0].apiCall.target, requests);
+    const batch = new SameKeyBatch(this.deps, this.batcherOf(requests[0].call.bucket), requests);
+    joinSession(requests);
     for (const pending of requests) {
-      pending.batcher = batch;
+      pending.sendThrough(batch);
       this.exchange.send(pending);
     }
   }
@@ -103,9 +129,11 @@ export class ApiTransport implements Transport {
     await this.deps.bus.flush('client');
   }
 
-  /** Whether a bulk call waits for the end of the turn, to leave in batches. */
-  get isGatheringBulk(): boolean {
-    return [...this.batchers.values()].some((batcher) => batcher.isGatheringBulk);
+  /** Whether a write may need the connection again: a bulk call leaves at the end of the turn, and a session may be refused. */
+  get hasUnsentWrites(): boolean {
+    return (
+      this.exchange.hasUnconfirmedSession || [...this.batchers.values()].some((batcher) => batcher.isGatheringBulk)
+    );
   }
 
   isConnected(): boolean {
@@ -127,8 +155,7 @@ export class ApiTransport implements Transport {
         call,
         window === undefined ? call : sizeRecordingCallbacks(call, window),
       );
-      pending.batcher = batcher;
-      pending.window = window;
+      pending.sendThrough(batcher, window);
       return pending as PendingKeyRequest;
     } catch (error) {
       call.fail(error as Error);
@@ -146,6 +173,8 @@ export class ApiTransport implements Transport {
       prefix,
       bucket,
       requestForms,
+      sessions: new BucketSessions(this.random),
+      hasLargeValuesUntilMs: Number.NEGATIVE_INFINITY,
       isLeaderless: false,
       keyBatchesRefusedUntilMs: Number.NEGATIVE_INFINITY,
     };

@@ -62,6 +62,9 @@ export { type CaptureMode, captureBytes, copyIfBytes } from './options/capture.j
 export { filterOptionKinds } from './options/option-descriptions.js';
 export { type OptionKindsOf, sdkOptionKinds, sdkWriteFlagKinds } from './options/request-option-kinds.js';
 export type { ResultOf } from './released-types.js';
+export { type ClientSession, ClientSessions } from './resending/client-sessions.js';
+export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences.js';
+export { OperationState, type Resendable, Resender } from './resending/resender.js';
 export { isBucketGone, levelOf, mergeInfoOf, toLeaderlessMetadata, toPutResult, toScanItem } from './results.js';
 export {
   attemptsPerBackoffStep,

@@ -2,7 +2,7 @@
 import { isMissingKey, isStoreError } from './errors.js';
 import type { BucketKind, Requester } from './requester.js';
 
-/** A cluster that keeps no order is checked again at this interval, because it may have been upgraded. */
+/** A cluster without call order or sessions is checked again at this interval, because it may have been upgraded. */
 const recheckIntervalMs = 10_000;
 
 export class BucketBinding {
@@ -17,7 +17,7 @@ export class BucketBinding {
 
   get needsKindRefresh(): boolean {
     if (this.kind === undefined) return true;
-    return !this.kind.keepsCallOrder && this.requester.clock.nowMs() >= this.lastCheckMs + recheckIntervalMs;
+    return !this.kind.hasSessions && this.requester.clock.nowMs() >= this.lastCheckMs + recheckIntervalMs;
   }
 
   /**

@@ -80,9 +80,9 @@ export class KvClusterClient {
   ): Promise<Result> {
     const isQuery = request === undefined || request.op === 'map';
     const payload = request === undefined ? '' : JSON.stringify(request);
-    const { connection, resender } = this.requester;
+    const { connection, carrier } = this.requester;
     const send = (timeout: number) => connection.request(subject, payload, { timeout });
-    const responsePromise = resender.send(send, timeoutMs, isQuery);
+    const responsePromise = carrier.send(send, timeoutMs, isQuery);
     const { data } = await responsePromise.catch((error: unknown) => {
       throw isDenied(error)
         ? badRequestError(`this call requires an administrator's login; an administrator can run: ${kvctlCommand}`)

@@ -3,6 +3,7 @@
  */
 import { type ErrorCode, errorCodes, type Happened, isRingraftError, RingraftError } from '../../base/index.js';
 import {
+  isSessionRefusal,
   type JetStreamError,
   jetStreamErrorOf,
   missingKeyMessage,
@@ -45,6 +46,7 @@ type ErrorBody = {
   readonly happened?: unknown;
   readonly revision?: unknown;
   readonly missing?: unknown;
+  readonly option?: unknown;
   /** Present if a read has missed its key. */
   readonly consistency?: unknown;
 };
@@ -62,7 +64,15 @@ export function isMissingKey(error: unknown): boolean {
 }
 
 /** Converts the `error` field of a response. */
-export function errorOf({ code, message, happened, revision, missing, consistency }: ErrorBody): JetStreamApiError {
+export function errorOf({
+  code,
+  message,
+  happened,
+  revision,
+  missing,
+  option,
+  consistency,
+}: ErrorBody): JetStreamApiError {
   const errorCode = errorCodes.includes(code as ErrorCode) ? (code as ErrorCode) : 'BAD_REQUEST';
   return new JetStreamApiError(
     new RingraftError(errorCode, String(message), {
@@ -70,7 +80,7 @@ export function errorOf({ code, message, happened, revision, missing, consistenc
       fields:
         errorCode === 'NOT_FOUND'
           ? { missing: consistency ? 'key' : (missing ?? parseMissingKind(String(message))) }
-          : { revision },
+          : { revision, ...(option === 'session' && { option }) },
     }),
   );
 }
@@ -94,3 +104,19 @@ export function isPublishDenied(error: unknown): boolean {
   const { permissionContext, cause } = error as { readonly permissionContext?: Violation; readonly cause?: Violation };
   return isDenied(error) && (permissionContext ?? cause ?? (error as Violation)).operation === 'publish';
 }
+
+/** Whether NATS had no subscriber for the request. The two NATS client packages report it differently. */
+export function isNoResponders(error: unknown): boolean {
+  const { code, cause } = error as { readonly code?: unknown; readonly cause?: { readonly name?: unknown } };
+  return code === '503' || cause?.name === 'NoResponders';
+}
+
+/** Whether the write has not happened, and may be sent again without its session. */
+export function lacksSessions(error: unknown): boolean {
+  const cause = error instanceof JetStreamApiError ? error.cause : undefined;
+  return isRingraftError(cause) && cause.happened === 'no' && isSessionRefusal(cause);
+}
+
+/** If a write was sent several times, another copy may have taken effect. Only a CONFLICT is certain to be what the shard recorded. */
+export const errorOfWrite = (error: ErrorBody, isResent = false): JetStreamApiError =>
+  errorOf(isResent && error.code !== 'CONFLICT' ? { ...error, happened: 'unknown' } : error);

@@ -7,7 +7,7 @@
  * Invariants:
  * 1. Each call is settled by its deadline, and is not sent after it.
  * 2. The writes that follow one with an unknown outcome ask for a fence.
- * 3. A batch is never resent: a late copy could apply a write that had failed, after its successors.
+ * 3. A batch is resent only with a session. Otherwise a late copy could apply a write that had failed, after its successors.
  */
 import { emptyBytes, highest, lowest, RingraftError, type Timer, takeWhile } from '../../base/index.js';
 import {
@@ -22,9 +22,11 @@ import {
   responseHeaders,
   writeTimesHeader,
 } from '../../protocol/wire/index.js';
+import type { ClientSession, ClientSessions } from '../core/index.js';
 import type { BucketBinding } from './bucket-binding.js';
-import { errorOf, isMissingKey, isPublishDenied, isStoreError } from './errors.js';
+import { errorOf, errorOfWrite, isMissingKey, isPublishDenied, isStoreError, lacksSessions } from './errors.js';
 import { copyOf, type KvCall } from './kv-call.js';
+import type { BlockingWrite } from './request-carrier.js';
 import {
   type BucketKind,
   defaultTimeoutMs,
@@ -34,7 +36,6 @@ import {
   textOf,
   timeoutFactor,
 } from './requester.js';
-import type { BlockingWrite } from './resender.js';
 import type { NatsHeaders } from './types.js';
 
 /** Up to this many calls are sent one after the other where a batch is impossible or might be lost. */
@@ -64,9 +65,14 @@ export class KeyCallRunner {
   /** Whether puts and deletes may share a batch, which takes the subject of transactions. */
   private canMixOperations = true;
   private timer: Timer | undefined;
+  /** The sequences of the writes in flight. */
+  private readonly openSequences: (readonly [ClientSession, number])[] = [];
 
   /** `calls` shrinks to those that are not settled. */
-  constructor(private calls: readonly KvCall[]) {
+  constructor(
+    private calls: readonly KvCall[],
+    private readonly sessions: ClientSessions,
+  ) {
     const { bucket, request } = calls[0] as KvCall;
     this.bucket = bucket;
     this.requester = bucket.requester;
@@ -79,10 +85,14 @@ export class KeyCallRunner {
     // A single call needs no timer, because each of its requests ends at its deadline.
     if (this.calls.length > 1) this.scheduleDeadlineCheck();
     try {
-      this.bucketKind = bucket.needsKindRefresh
-        ? await bucket.fetchBucketKind(key, this.nodeTimeoutMs(this.calls))
-        : bucket.kind;
-      while (this.expireCalls()) await this.sendNext();
+      const refresh = bucket.needsKindRefresh ? bucket.fetchBucketKind(key, this.nodeTimeoutMs(this.calls)) : undefined;
+      // The calls need not wait to learn whether the cluster has sessions by now.
+      refresh?.catch(() => {});
+      this.bucketKind = refresh === undefined || bucket.kind?.keepsCallOrder ? bucket.kind : await refresh;
+      while (this.expireCalls()) {
+        await this.sendNext();
+        for (const [session, sequence] of this.openSequences.splice(0)) session.openSequences.settle(sequence);
+      }
     } catch (error) {
       for (const call of this.calls) call.failWith(error);
     }
@@ -133,7 +143,9 @@ export class KeyCallRunner {
       return this.sendConcurrently(takeWhile(calls, ({ isWrite }) => !isWrite));
     }
     const mayBatch =
-      firstCall.isWrite && this.bucketKind?.keepsCallOrder && !(isShortQueue && this.requester.resender.expectsLoss);
+      firstCall.isWrite &&
+      this.bucketKind?.keepsCallOrder &&
+      (this.hasSessions || !(isShortQueue && this.requester.carrier.expectsLoss));
     const batch = mayBatch ? this.nextBatch() : [];
     return batch.length > 1 ? this.sendBatch(batch) : this.sendOne(firstCall);
   }
@@ -169,6 +181,26 @@ export class KeyCallRunner {
     });
   }
 
+  private get hasSessions(): boolean {
+    return this.bucketKind?.hasSessions === true;
+  }
+
+  private newSessionHeader(): string {
+    const session = this.sessions.withCapacityFor(1);
+    const sequence = session.takeSequence();
+    this.openSequences.push([session, sequence]);
+    return session.format([sequence]);
+  }
+
+  /** A node may lag behind the one that has described the bucket. Returns whether the writes are to be sent again. */
+  private retriesWithoutSession(writes: readonly KvCall[], error: unknown): boolean {
+    if (!this.bucketKind?.hasSessions || !lacksSessions(error)) return false;
+    this.bucketKind = { ...this.bucketKind, hasSessions: false };
+    this.bucket.kind = undefined;
+    for (const call of writes) call.happened = 'no';
+    return true;
+  }
+
   /** Marks the call as sent, and returns its headers. */
   private markSentAndBuildHeaders(call: KvCall): KvCall['request']['options'] {
     const { options, markers, timeoutMs } = call.request;
@@ -182,6 +214,7 @@ export class KeyCallRunner {
       [markerHeaders.markers]: this.bucketKind?.isOrdered ? markers : undefined,
       [markerHeaders.ownTtlMs]: this.bucketKind?.isOrdered ? options[markerHeaders.ownTtlMs] : undefined,
       [callOrderHeader]: call.isWrite && this.bucketKind?.keepsCallOrder ? formatCallOrder([call]) : undefined,
+      [requestHeaders.session]: call.isWrite && this.hasSessions ? this.newSessionHeader() : undefined,
       [requestHeaders.timeoutMs]:
         timeoutMs === undefined && remainingMs > defaultTimeoutMs - negligibleWaitMs ? undefined : remainingMs,
     };
@@ -220,11 +253,20 @@ export class KeyCallRunner {
       const headers = requester.newHeaders() ?? (await this.fetchEmptyHeaders([call]));
       if (!this.isLiveOrTimeOut(call)) return;
       const [options, write] = [this.markSentAndBuildHeaders(call), this.blockingWrite(call)];
-      const request = { operation, bucket: this.bucket.name, key, payload, headers, options, write };
+      const request = {
+        operation,
+        bucket: this.bucket.name,
+        key,
+        payload,
+        headers,
+        options,
+        write,
+        hasSession: this.hasSessions,
+      };
       this.succeed(call, await requester.request(request, this.nodeTimeoutMs([call])));
     } catch (error) {
       if (!call.isWrite && isMissingKey(error)) this.succeed(call, null);
-      else this.fail(call, error);
+      else if (!this.retriesWithoutSession([call], error)) this.fail(call, error);
     }
   }
 
@@ -246,12 +288,13 @@ export class KeyCallRunner {
     const write = this.blockingWrite(writes[0] as KvCall, calls.at(-1));
     const request = { operation, bucket: this.bucket.name, key, headers, options: { [rawBatchHeader]: true }, write };
     try {
-      const { data } = await requester.request(
-        { ...request, payload: encodeRawBatch(rawWrites) },
+      const { data, isResent } = await requester.request(
+        { ...request, payload: encodeRawBatch(rawWrites), hasSession: this.hasSessions },
         this.nodeTimeoutMs(writes),
       );
-      this.settleBatch(calls, writes, JSON.parse(textOf(data)) as readonly RawWriteResult[]);
+      this.settleBatch(calls, writes, JSON.parse(textOf(data)) as readonly RawWriteResult[], isResent);
     } catch (error) {
+      if (this.retriesWithoutSession(writes, error)) return;
       if (operation === 'txn' && isPublishDenied(error)) {
         this.canMixOperations = false;
         for (const call of writes) call.happened = 'no';
@@ -265,7 +308,12 @@ export class KeyCallRunner {
     }
   }
 
-  private settleBatch(calls: readonly KvCall[], writes: readonly KvCall[], results: readonly RawWriteResult[]): void {
+  private settleBatch(
+    calls: readonly KvCall[],
+    writes: readonly KvCall[],
+    results: readonly RawWriteResult[],
+    isResent?: boolean,
+  ): void {
     if (results.length !== writes.length)
       throw errorOf({ message: 'invalid response to a batch', happened: 'unknown' });
     let index = 0;
@@ -273,7 +321,7 @@ export class KeyCallRunner {
       if (!call.isWrite) call.succeed(copyOf(this.knownGetResult ?? null));
       if (call !== writes[index]) continue;
       const result = results[index++] as RawWriteResult;
-      if ('error' in result) this.fail(call, errorOf(result.error));
+      if ('error' in result) this.fail(call, errorOfWrite(result.error, isResent));
       else {
         const headers = new Map<string, string>([[responseHeaders.revision, `${result.revision}`]]);
         if (call.request.markers !== undefined) headers.set(markerHeaders.writtenAtMs, `${result.writtenAtMs ?? 0}`);

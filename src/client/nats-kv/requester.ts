@@ -12,10 +12,11 @@ import {
   orderedHeader,
   rawBatchHeader,
   requestHeaders,
+  sessionsHeader,
 } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
-import { badRequestError, errorOf } from './errors.js';
-import { type BlockingWrite, Resender } from './resender.js';
+import { badRequestError, errorOfWrite } from './errors.js';
+import { type BlockingWrite, RequestCarrier } from './request-carrier.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
 /** A node's default timeout. */
@@ -47,9 +48,15 @@ export type ApiRequest = {
   /** An empty object for the headers. With it, the request is sent without a wait. */
   readonly headers?: NatsHeaders;
   readonly write?: BlockingWrite | undefined;
+  /** Whether each of its writes has the header `Kv-Session`. */
+  readonly hasSession?: boolean;
 };
 
-export type BucketKind = { readonly isOrdered: boolean; readonly keepsCallOrder: boolean };
+export type BucketKind = {
+  readonly isOrdered: boolean;
+  readonly keepsCallOrder: boolean;
+  readonly hasSessions: boolean;
+};
 
 /** The connections of `nats` 2 and 3 have these members too, but a program may pass a wrapper that lacks them. */
 type ExtendedConnection = NatsConnection & {
@@ -75,7 +82,11 @@ export type ServiceInfo = {
 const isLongPoll = ({ operation, key, options }: ApiRequest): boolean =>
   operation.startsWith('watch') && (key === undefined || options?.[requestHeaders.since] !== undefined);
 
-export type KvResponse = { readonly data: Uint8Array; readonly headers: ReadonlyMap<string, string> };
+export type KvResponse = {
+  readonly data: Uint8Array;
+  readonly headers: ReadonlyMap<string, string>;
+  readonly isResent?: boolean;
+};
 
 /** Sends a request for one fixed bucket. */
 export type SendRequest = (request: Omit<ApiRequest, 'bucket'>) => Promise<KvResponse>;
@@ -86,7 +97,7 @@ export type SendRequest = (request: Omit<ApiRequest, 'bucket'>) => Promise<KvRes
  * clears and reuses those of responses, which the program never sees. No object is used by two requests at once.
  */
 export class Requester {
-  readonly resender: Resender;
+  readonly carrier: RequestCarrier;
   private readonly spareHeaders: NatsHeaders[] = [];
   private headersClass: (new () => NatsHeaders) | undefined;
 
@@ -96,7 +107,7 @@ export class Requester {
     readonly clock: Clock = systemClock,
     readonly random: Random = systemRandom,
   ) {
-    this.resender = new Resender(clock, random, async () => connection.flush?.());
+    this.carrier = new RequestCarrier(clock, random, async () => connection.flush?.());
   }
 
   /**
@@ -108,13 +119,23 @@ export class Requester {
     waitMs = request.timeoutMs,
     onResponseHeaders = this.recycleHeaders,
   ): Promise<KvResponse> {
-    const { operation, bucket, key, payload = '', options = {}, timeoutMs, graceMs = 0, node } = request;
+    const {
+      operation,
+      bucket,
+      key,
+      payload = '',
+      options = {},
+      timeoutMs,
+      graceMs = 0,
+      node,
+      hasSession = false,
+    } = request;
     // The request id and the timeout are headers only if the key is in the subject. In a body they are fields.
     const isWrite = writeOperations.includes(operation);
     // Dropping versions takes no request id, and a second copy would find none to count.
     const needsRequestId =
       isWrite && key !== undefined && options[markerHeaders.dropBelow] === undefined && !options[rawBatchHeader];
-    const requestId = needsRequestId ? this.resender.newRequestIdIfLossExpected() : undefined;
+    const requestId = needsRequestId && !hasSession ? this.carrier.newRequestIdIfLossExpected() : undefined;
     const headerValues =
       key === undefined
         ? {}
@@ -127,21 +148,19 @@ export class Requester {
     for (const [name, value] of headerPairs) headers?.set(name, value);
     const subject = [this.prefix, operation, bucket, ...(key === undefined ? [] : [key])].join('.');
     const timeout = (waitMs ?? defaultTimeoutMs) * timeoutFactor + graceMs;
-    let sendCount = 0;
-    const send = (remainingMs: number) => {
-      sendCount++;
+    let isResent = false;
+    const send = (remainingMs: number, isCopy = false) => {
+      isResent = isCopy;
       return this.connection.request(subject, payload, { timeout: remainingMs, ...(headers && { headers }) });
     };
-    const isRepeatable = !isWrite || requestId !== undefined;
+    const isRepeatable = !isWrite || hasSession || requestId !== undefined;
     const message = await (isLongPoll(request)
       ? send(timeout)
-      : this.resender.send(send, timeout, isRepeatable, timeoutFactors[operation], request.write));
-    const response = { data: message.data, headers: this.copyHeaders(message.headers, onResponseHeaders) };
+      : this.carrier.send(send, timeout, isRepeatable, timeoutFactors[operation], request.write));
+    const response = { data: message.data, headers: this.copyHeaders(message.headers, onResponseHeaders), isResent };
     if (!response.headers.has(errorHeaders.errorCode)) return response;
     const { error } = JSON.parse(textOf(response.data)) as { readonly error: { readonly code?: unknown } };
-    // If a write was sent several times, another copy may have taken effect. Only a CONFLICT is certain to be the
-    // outcome that the shard recorded.
-    throw errorOf(isWrite && sendCount > 1 && error.code !== 'CONFLICT' ? { ...error, happened: 'unknown' } : error);
+    throw errorOfWrite(error, isWrite && isResent);
   }
 
   /**
@@ -162,7 +181,11 @@ export class Requester {
   async fetchBucketKind(bucket: string, key: string, timeoutMs: number | undefined): Promise<BucketKind> {
     const { headers } = await this.request({ operation: 'exists', bucket, key }, timeoutMs);
     if (!headers.has(leaderlessHeaders.context))
-      return { isOrdered: headers.has(orderedHeader), keepsCallOrder: headers.has(keepsOrderHeader) };
+      return {
+        isOrdered: headers.has(orderedHeader),
+        keepsCallOrder: headers.has(keepsOrderHeader),
+        hasSessions: headers.has(sessionsHeader),
+      };
     throw badRequestError(
       `ringraft/kv cannot open bucket ${bucket}, which is leaderless and has no revisions; use connect from ringraft instead`,
     );

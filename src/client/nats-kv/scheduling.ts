@@ -1,5 +1,5 @@
 /** One scheduler for each NATS connection, so that all its buckets and `Kvm` objects agree on the order of calls. */
-import { CallScheduler, type CallTurn } from '../core/index.js';
+import { CallScheduler, type CallTurn, ClientSessions } from '../core/index.js';
 import { KeyCallRunner } from './key-call-runner.js';
 import type { KvCall } from './kv-call.js';
 import type { Requester } from './requester.js';
@@ -10,8 +10,11 @@ const maxInFlight = 1024;
 
 const schedulers = new WeakMap<NatsConnection, CallScheduler>();
 
-const dispatch = (turn: CallTurn): void =>
-  void new KeyCallRunner((Array.isArray(turn) ? turn : [turn]) as KvCall[]).run();
+/** Programs open a bucket for each use, so the sessions belong to the connection. Nodes keep those of different buckets apart. */
+function dispatcherFor({ random }: Requester): (turn: CallTurn) => void {
+  const sessions = new ClientSessions(random);
+  return (turn) => void new KeyCallRunner((Array.isArray(turn) ? turn : [turn]) as KvCall[], sessions).run();
+}
 
 /**
  * Makes `drain` and `close` wait for the writes that the scheduler holds. A NATS client refuses requests from the moment
@@ -29,13 +32,14 @@ function finishWritesFirst(connection: NatsConnection, scheduler: CallScheduler)
   }
 }
 
-function newScheduler({ connection, clock, random }: Requester): CallScheduler {
+function newScheduler(requester: Requester): CallScheduler {
+  const { connection, clock, random } = requester;
   const scheduler = new CallScheduler({
     clock,
     random,
     maxInFlight,
     maxBulkInFlight: maxInFlight,
-    dispatch,
+    dispatch: dispatcherFor(requester),
     flush: async () => connection.flush?.(),
     // The NATS clients report a lost connection only as an event.
     isConnected: () => true,
@@ -54,6 +58,6 @@ export function submit(call: KvCall): void {
   if (connection.isClosed?.() === true) {
     // The request fails at once, with the NATS client's own error.
     call.deadlineMs = clock.nowMs() + call.timeoutMs;
-    dispatch(call);
+    dispatcherFor(requester)(call);
   } else (schedulers.get(connection) ?? newScheduler(requester)).submit(call);
 }

@@ -218,11 +218,11 @@ export class DirectKeyBatch {
 
   /** Keeps invariant 4. A read that is invalid, or whose bucket is gone, has no result in any copy. */
   stopAfter(read: KeyBatchCall, { code, message, mayRetry }: RingraftError): void {
-    if (code !== 'TOO_LARGE' && !mayRetry) return;
+    if (code !== 'TOO_LARGE' && code !== 'SESSION_EXPIRED' && !mayRetry) return;
     for (const member of this.batchCalls.slice(this.batchCalls.indexOf(read) + 1).reverse()) {
       if (member.state === 'ended') continue;
       const happened = member.cancel();
-      member.call.fail(mayRetry ? new RingraftError(code, message, { happened }) : stoppedError);
+      member.call.fail(code === 'TOO_LARGE' ? stoppedError : new RingraftError(code, message, { happened }));
     }
   }
 

@@ -29,7 +29,7 @@ export class ClientBus extends SimEndpoint {
   requestGate = openGate;
   responseGate = openGate;
   publishedBytes = 0;
-  onPublish: (subject: string, payload: Buffer) => void = () => {};
+  onPublish: (subject: string, payload: Buffer, options?: PublishOptions) => void = () => {};
   /** The subject of each open subscription. */
   readonly subscriptions = new Map<BusSubscription, string>();
   private readonly meter = new TrafficMeter(() => this.flush());
@@ -67,7 +67,7 @@ export class ClientBus extends SimEndpoint {
     const { world, connectionEpoch } = this;
     if (payload.length > this.maxPayloadBytes) super.publish(lane, subject, payload, options);
     if (!this.connected || this.isClosed) return;
-    this.onPublish(subject, payload);
+    this.onPublish(subject, payload, options);
     this.publishedBytes += payload.length;
     const startMs = Math.max(this.backlogEndMs, world.nowMs);
     this.backlogEndMs = startMs + (payload.length + controlLineBytes) / this.bytesPerMs;

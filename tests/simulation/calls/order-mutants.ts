@@ -9,6 +9,7 @@ import { UncertainRequestTracker } from '../../../src/client/core/calls/repeated
 import { CallScheduler } from '../../../src/client/core/calls/scheduler.js';
 import { CoreClient } from '../../../src/client/core/core-client.js';
 import { KeyCall } from '../../../src/client/core/key-call.js';
+import { ClientSession } from '../../../src/client/core/resending/client-sessions.js';
 import { GetTogetherCall } from '../../../src/client/core/transactions/get-together-call.js';
 import { TransactionCall } from '../../../src/client/core/transactions/transaction-call.js';
 import { KeyCallRunner } from '../../../src/client/nats-kv/key-call-runner.js';
@@ -22,6 +23,7 @@ import { TransactionBatch } from '../../../src/client/routing/transactions/trans
 import { TransactionCalls } from '../../../src/client/routing/transactions/transaction-calls.js';
 import { text } from '../../../src/client/sdk/codecs.js';
 import { SameKeyOperationChain } from '../../../src/node/api/batches/batch-items.js';
+import { BucketSession } from '../../../src/node/api/requests/session.js';
 import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { WriteRefusals } from '../../../src/node/multiraft/operations/writes/write-refusals.js';
 import { CommandKind } from '../../../src/protocol/wire/index.js';
@@ -127,6 +129,30 @@ export const orderMutants = {
     DirectKeyBatch.prototype['leaderlessRound'] = (writes) => writes;
   },
 
+  /** The client resends its writes, but tells the nodes no sequences. */
+  'resend-without-session'() {
+    const { format } = ClientSession.prototype;
+    ClientSession.prototype.format = function (sequences) {
+      return format.call(
+        this,
+        sequences.map(() => 0),
+      );
+    };
+  },
+
+  /** A node derives the client id from the session's id alone. */
+  'session-of-another-bucket'() {
+    const clientIdIn = BucketSession.prototype['clientIdIn'];
+    BucketSession.prototype['clientIdIn'] = function () {
+      return clientIdIn.call(this, '');
+    };
+  },
+
+  /** A batch goes on after a read whose result the session has not remembered. */
+  'write-follows-unremembered-read'() {
+    DirectKeyBatch.prototype.stopAfter = () => {};
+  },
+
   'overtaken-call-resent'() {
     ApiKeyBatch.prototype['failOvertaken'] = () => {};
   },
@@ -165,8 +191,8 @@ export const orderMutants = {
   'stale-refusal-trusted'() {
     const { onRefusal } = Exchange.prototype;
     Exchange.prototype.onRefusal = function (pending, attempt, error) {
-      pending.awaitedAttemptId = attempt.id;
-      pending.isUncertain = false;
+      pending.endAllAttempts();
+      pending['awaitedAttemptId'] = attempt.id;
       onRefusal.call(this, pending, attempt, error);
     };
   },

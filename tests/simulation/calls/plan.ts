@@ -19,6 +19,9 @@ export const clientKindOf = (seed: number): ClientKind => clientKinds[seed % cli
 export const scenarioKindOf = (seed: number): ScenarioKind =>
   scenarioKinds[seed % scenarioKinds.length] as ScenarioKind;
 
+/** Every fifth run has a cluster of release 0.4, in which only the direct client has a session. */
+export const hasSessions = (seed: number): boolean => seed % 5 !== 0;
+
 /** Whether the nodes admit so few requests that those for a shard that is down fill their windows. */
 export const hasSmallWindows = (seed: number): boolean => scenarioKindOf(seed) === 'shard-down' && seed % 16 >= 8;
 export const smallWindowRequests = 32;

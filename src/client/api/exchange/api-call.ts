@@ -1,5 +1,6 @@
 /** The interface between `Exchange` and a kind of request: how to encode an attempt and parse its response. */
 import type { BusHeaders, BusMessage } from '../../../protocol/transport/index.js';
+import type { BucketSessions } from './bucket-sessions.js';
 
 export type OutgoingMessage = { readonly subject: string; readonly payload: Buffer; readonly headers: BusHeaders };
 
@@ -9,12 +10,14 @@ export type ApiCall<T> = {
   readonly isRepeatable: boolean;
   /** How many requests a range read counts as in a node's admission control. A request without a weight never queues. */
   readonly weight?: number;
+  /** The sessions of its bucket, for a single-key request. */
+  readonly sessions?: BucketSessions;
   /** The attempt timeout, as a multiple of that of a single-key request. */
   readonly timeoutFactor: number;
   /**
    * Builds the next attempt, for which the node gets `timeoutMs`. Throws if no permitted form can express the request.
    */
-  buildMessage(timeoutMs: number): OutgoingMessage;
+  buildMessage(timeoutMs: number, session?: string): OutgoingMessage;
   /** Parses the response, and throws if it is an error. `isUncertain`: an earlier attempt may have been executed. */
   parseResponse(response: BusMessage, isUncertain: boolean): T;
   /** Called before `parseResponse`. Returns true if the response has made the call change its request, which is then sent. */

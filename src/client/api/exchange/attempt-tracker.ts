@@ -182,7 +182,7 @@ export class AttemptTracker {
     const stream = message.headers === undefined ? ackedStreamName(message.payload) : undefined;
     if (stream !== undefined) {
       // A JetStream stream captured the request and acknowledged it. Keep waiting for the node's response.
-      for (const pending of attempt.requests) pending.stream = stream;
+      for (const pending of attempt.requests) pending.markCaptured(stream);
       return;
     }
     this.reachability.onResponse(this.deps.clock.nowMs());

@@ -31,6 +31,7 @@ export class RequestAttempt {
   /** When the last copy was published, and its position in the connection's `LaneTraffic`. */
   lastSentMs: number;
   sentBytesOffset = 0;
+  readonly hasSession: boolean;
 
   constructor(
     readonly subject: string,
@@ -40,11 +41,12 @@ export class RequestAttempt {
     readonly sentMs: number,
   ) {
     this.lastSentMs = sentMs;
+    this.hasSession = requests.some(({ session }) => session !== undefined);
   }
 
   /** The unsettled requests whose last attempt this is, and for which it has brought no response. */
   get awaitingRequests(): PendingRequest[] {
-    return this.requests.filter((pending) => pending.awaitedAttemptId === this.id && !pending.isSettled);
+    return this.requests.filter((pending) => pending.attemptId === this.id && !pending.isSettled);
   }
 
   get mayYetBeDenied(): boolean {

@@ -1,23 +1,22 @@
 /**
- * Retries and deadlines of the requests of the NATS API client.
+ * Sends the requests of the NATS API client, and acts on their responses.
  *
  * Invariants:
  * 1. A request is settled exactly once, and nothing is sent for it afterwards.
  * 2. A request that may have been executed is retried only if it is idempotent, such as a read or a write with a
- *    request id.
+ *    session or a request id.
  */
 import { isRingraftError, QueueDelayEstimator, RingraftError } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
-import { callOrderHeader, formatCallOrder } from '../../../protocol/wire/index.js';
+import { callOrderHeader, formatCallOrder, isSessionRefusal } from '../../../protocol/wire/index.js';
 import {
   abortedError,
   addAbortListener,
   attemptsPerBackoffStep,
-  attemptTimeoutBackoff,
   type Call,
   checkTimeout,
-  InFlightRequestList,
-  refusalBackoff,
+  OperationState,
+  Resender,
   removeAbortListener,
   type TraceSource,
   waitingSweepIntervalMs,
@@ -27,7 +26,7 @@ import { isTransient, nodeTimeoutMs, responseMarginMs } from '../timeouts.js';
 import type { ApiCall, OutgoingMessage } from './api-call.js';
 import { type AttemptHandler, RequestAttempt } from './attempt.js';
 import { AttemptTracker } from './attempt-tracker.js';
-import { type OutcomeCallbacks, PendingRequest, RequestState } from './pending-request.js';
+import { isRecordedOutcome, type OutcomeCallbacks, PendingRequest } from './pending-request.js';
 import { WeightedWindow } from './request-windows.js';
 
 export type ExchangeDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
@@ -45,24 +44,30 @@ const maxFailoverWaitMs = 2000;
 
 export class Exchange {
   private readonly attempts: AttemptTracker;
-  private readonly liveRequests: InFlightRequestList<PendingRequest>;
+  private readonly liveRequests: Resender<PendingRequest>;
   private readonly rangeReadWindow: WeightedWindow;
   private readonly queueDelay = new QueueDelayEstimator();
   private readonly heldWriteWaiters: (() => void)[] = [];
 
   constructor(private readonly deps: ExchangeDeps) {
     const { bus, clock, prefix, maxInFlight } = deps;
-    this.liveRequests = new InFlightRequestList(
-      clock,
-      (nowMs) => this.sweep(nowMs),
-      () => this.attempts.needsSweep,
-    );
+    this.liveRequests = new Resender(deps, {
+      send: (pending) => this.send(pending),
+      isSilent: (pending, nowMs) => this.isSilent(pending, nowMs),
+      onDeadline: (pending, nowMs) => {
+        pending.window?.extendDeadline?.(pending);
+        if (nowMs >= pending.deadlineMs) pending.fail(pending.timeoutError(bus.isConnected('client')));
+      },
+      beforeSweep: (nowMs) => this.attempts.sweep(nowMs),
+      afterSweep: () => this.wakeHeldWriteWaiters(),
+      needsSweep: () => this.attempts.needsSweep,
+    });
     this.rangeReadWindow = new WeightedWindow(clock, (pending) => this.send(pending), maxInFlight);
     this.attempts = new AttemptTracker({
       bus,
       clock,
       prefix,
-      onRollCall: () => this.resendMatching(({ state }) => state === RequestState.Waiting),
+      onRollCall: () => this.sendHeldRequests(),
       onInboxDenied: (error) => this.failAll(error),
     });
     bus.onConnectionChange((lane, isConnected) => {
@@ -75,6 +80,13 @@ export class Exchange {
   /** The number of unsettled requests. */
   get size(): number {
     return this.liveRequests.size;
+  }
+
+  /** Whether a node may yet refuse the session of a write, which must then be sent again. */
+  get hasUnconfirmedSession(): boolean {
+    return this.liveRequests.all.some(
+      ({ session, apiCall }) => session !== undefined && !apiCall.sessions?.isConfirmed,
+    );
   }
 
   /** Resolves when no write waits for a connection, a roll call or the attribution of a denial. */
@@ -92,8 +104,8 @@ export class Exchange {
     let abort = (): void => {};
     try {
       return await new Promise<T>((succeed, fail) => {
-        const pending = this.add(new PendingRequest(this, apiCall, { succeed, fail }, limits, undefined));
-        if (apiCall.weight) pending.window = this.rangeReadWindow;
+        const pending = this.add(new PendingRequest(this.liveRequests, apiCall, { succeed, fail }, limits, undefined));
+        if (apiCall.weight) pending.sendThrough(undefined, this.rangeReadWindow);
         abort = () => fail(abortedError(signal as AbortSignal, pending.cancel()));
         addAbortListener(signal, abort);
         this.send(pending);
@@ -109,7 +121,7 @@ export class Exchange {
       const pending = this.open(apiCall, call, { succeed, fail });
       call.transportHandle = {
         cancel: () => {
-          this.fail(pending, new RingraftError('CLOSED', 'the call was cancelled'));
+          pending.fail(new RingraftError('CLOSED', 'the call was cancelled'));
           return pending.happened;
         },
       };
@@ -119,7 +131,7 @@ export class Exchange {
 
   /** Creates the request of a call, to be passed to `send`. Throws if the client cannot send. */
   open<T>(apiCall: ApiCall<T>, call: Call, outcome: OutcomeCallbacks<T>): PendingRequest {
-    const pending = this.add(new PendingRequest(this, apiCall, outcome, call, call));
+    const pending = this.add(new PendingRequest(this.liveRequests, apiCall, outcome, call, call));
     call.transportHandle = pending;
     return pending;
   }
@@ -130,43 +142,41 @@ export class Exchange {
     const { refusal } = this.attempts.subscription;
     if (refusal !== undefined) throw refusal;
     this.liveRequests.add(pending);
-    this.liveRequests.scheduleSweep();
     return pending;
   }
 
   /** Makes the request's next attempt as soon as it may be made. */
   send(pending: PendingRequest): void {
-    if (pending.isSettled) return;
     const { bus, clock } = this.deps;
+    if (pending.isTooOldToResend(clock)) pending.abandon('the write is now too old to be retried safely');
+    if (pending.isSettled) return;
     const nowMs = clock.nowMs();
     if (
       !bus.isConnected('client') ||
       pending.window?.admits(pending, nowMs) === false ||
       this.attempts.reachability.mustWait(pending, nowMs)
     ) {
-      pending.state = RequestState.Waiting;
-      pending.nextAttemptDueMs = nowMs + waitingSweepIntervalMs;
+      pending.holdUntil(nowMs + waitingSweepIntervalMs);
       return;
     }
-    pending.state = RequestState.Gathered;
-    pending.nextAttemptDueMs = Number.POSITIVE_INFINITY;
+    pending.markOutgoing();
     if (pending.batcher === undefined) this.sendAlone(pending, nowMs);
     else pending.batcher.enqueue(pending, nowMs);
   }
 
   sendAlone(pending: PendingRequest, nowMs: number): void {
     if (pending.isSettled) return;
-    const { apiCall, deadlineMs } = pending;
+    const { apiCall, deadlineMs, session, sequence } = pending;
     try {
       this.publish(
-        apiCall.buildMessage(nodeTimeoutMs(deadlineMs - nowMs)),
+        apiCall.buildMessage(nodeTimeoutMs(deadlineMs - nowMs), session?.format([sequence])),
         [pending],
         this.singleRequestHandler,
         apiCall.timeoutFactor,
         nowMs,
       );
     } catch (error) {
-      this.fail(pending, error as Error);
+      pending.fail(error as Error);
     }
   }
 
@@ -181,35 +191,24 @@ export class Exchange {
     const { attempts } = this;
     const { subject } = message;
     if (!this.deps.bus.isConnected('client') || attempts.denials.isBlocked(subject)) {
-      for (const pending of requests) {
-        pending.state = RequestState.Waiting;
-        pending.nextAttemptDueMs = nowMs;
-      }
+      for (const pending of requests) pending.holdUntil(nowMs);
       return;
     }
     const attempt = new RequestAttempt(subject, requests, handler, timeoutFactor, nowMs);
     attempts.publish(attempt, withOrderAndTraceHeaders(message, requests));
-    for (const pending of requests) {
-      const { unansweredAttempts } = pending;
-      const backoffSteps = attempts.reachability.isPassUnavailable
-        ? Math.floor(unansweredAttempts / attemptsPerBackoffStep)
-        : unansweredAttempts;
-      pending.isUncertain ||= pending.awaitedAttemptId !== 0;
-      pending.awaitedAttemptId = attempt.id;
-      pending.subject = subject;
-      pending.state = RequestState.Sent;
-      pending.nextAttemptDueMs = nowMs + timeoutFactor * attemptTimeoutBackoff.delayMs(backoffSteps);
-    }
+    const timeoutsPerStep = attempts.reachability.isPassUnavailable ? attemptsPerBackoffStep : 1;
+    const wallMs = attempt.hasSession ? this.deps.clock.wallMs() : 0;
+    for (const pending of requests) pending.markSent(attempt, wallMs, timeoutsPerStep);
   }
 
   private readonly singleRequestHandler: AttemptHandler = {
     onResponse: (attempt, response) => {
       const pending = attempt.requests[0] as PendingRequest;
       const { apiCall } = pending;
-      if (pending.isSettled || attempt.id < pending.firstValidAttemptId) return false;
+      if (!pending.accepts(attempt.id)) return false;
       if (apiCall.needsFollowUp?.(response)) {
-        pending.firstValidAttemptId = Math.max(attempt.id, pending.awaitedAttemptId) + 1;
-        this.resendNow(pending);
+        pending.markReplaced(attempt.id);
+        this.send(pending);
       } else if (this.onResult(pending, attempt, () => apiCall.parseResponse(response, pending.isUncertain))) {
         this.recordLatency(attempt);
       }
@@ -217,7 +216,7 @@ export class Exchange {
     },
     onUndelivered: (attempt, error) => {
       for (const pending of attempt.awaitingRequests) {
-        if (error.code === 'DENIED' && pending.apiCall.tryOtherForm()) this.resendNow(pending, error);
+        if (error.code === 'DENIED' && pending.apiCall.tryOtherForm()) this.resendNow(pending, attempt, error);
         else this.onRefusal(pending, attempt, error);
       }
     },
@@ -243,95 +242,82 @@ export class Exchange {
       return false;
     }
     const { apiCall, call } = pending;
-    pending.isExecutedByNode = true;
+    if (pending.session !== undefined && apiCall.isWrite && apiCall.sessions) apiCall.sessions.isConfirmed = true;
     // A revocation is not deduplicated, so another attempt could still end the next lease of that name.
     if (pending.isUncertain && call && apiCall instanceof KeyApiCall)
       call.mayApplyAgain = apiCall.request.name === 'revoke';
-    this.markSettled(pending);
-    pending.outcome.succeed(result);
+    pending.succeed(result);
     return true;
   }
 
   onRefusal(pending: PendingRequest, attempt: RequestAttempt, error: RingraftError): void {
-    const { clock, random } = this.deps;
-    const { apiCall, deadlineMs, timeoutMs } = pending;
-    const isConflict = error.code === 'CONFLICT' && error.happened === 'no';
+    const { deadlineMs, timeoutMs } = pending;
+    const wasAwaited = pending.endAttempt(attempt.id, error.happened);
     // The refusal of an earlier attempt says nothing about the last one, unless it is the recorded outcome.
-    if (pending.isSettled || (pending.awaitedAttemptId !== attempt.id && !isConflict)) return;
-    pending.awaitedAttemptId = 0;
-    pending.isExecutedByNode = isConflict;
-    pending.isUncertain ||= error.happened === 'unknown';
-    pending.refusal = error;
-    const canRetry = isTransient(error) && (error.happened === 'no' || apiCall.isRepeatable);
-    const dueMs = clock.nowMs() + refusalBackoff.equalJitterMs(random, pending.backoffCount++);
-    if (!canRetry || dueMs >= deadlineMs - responseMarginMs(timeoutMs)) {
-      this.fail(pending, error);
+    if (!wasAwaited && (pending.isSettled || !isRecordedOutcome(error))) return;
+    if (attempt.hasSession && isSessionRefusal(error)) {
+      this.onSessionRefused(pending);
       return;
     }
-    pending.state = RequestState.BackingOff;
-    pending.nextAttemptDueMs = dueMs;
+    pending.markRefused(error);
+    const canRetry = isTransient(error) && (pending.happened === 'no' || pending.isRepeatable);
+    if (canRetry) this.liveRequests.backOff(pending);
+    if (!canRetry || pending.dueMs >= deadlineMs - responseMarginMs(timeoutMs)) pending.fail(error);
   }
 
-  /** Sends the request again at once, because the form of its last attempt was unsuitable. */
-  resendNow(pending: PendingRequest, refusal?: RingraftError): void {
-    if (pending.isSettled) return;
-    pending.awaitedAttemptId = 0;
-    pending.isUncertain ||= refusal?.happened === 'unknown';
-    if (refusal?.happened === 'unknown' && !pending.apiCall.isRepeatable) this.fail(pending, refusal);
-    else this.send(pending);
+  /** The request goes on without its session, but only once every attempt that had it is refused. */
+  private onSessionRefused(pending: PendingRequest): void {
+    const { sessions } = pending.apiCall;
+    const nowMs = this.deps.clock.nowMs();
+    if (sessions?.onRefusal(nowMs)) {
+      for (const other of this.liveRequests.all)
+        if (other.apiCall.sessions === sessions && !other.wasSent) other.leaveSession();
+    }
+    pending.leaveSession();
+    if (!pending.hasOpenAttempt || pending.isRepeatable) this.send(pending);
+    else if (!pending.awaitLostAttempt(nowMs)) pending.abandon('the call cannot be retried without a session');
   }
 
-  /** Retries after a reconnect, because responses may have been lost with the old connection. */
+  /** Sends the request again at once if it was waiting for this attempt, whose form was unsuitable. */
+  resendNow(pending: PendingRequest, attempt: RequestAttempt, refusal?: RingraftError): void {
+    if (!pending.endAttempt(attempt.id, refusal?.happened ?? 'no')) return;
+    if (pending.happened === 'no' || pending.isRepeatable) this.send(pending);
+    else if (refusal === undefined) pending.abandon('the call cannot be retried without a session');
+    else pending.fail(refusal);
+  }
+
   private onConnected(): void {
     this.deps.onConnected();
     this.attempts.reachability.reset();
-    this.resendMatching(
-      ({ state, isRepeatable }) => state === RequestState.Waiting || (isRepeatable && state !== RequestState.Gathered),
-    );
+    this.liveRequests.onConnected();
   }
 
-  private resendMatching(shouldResend: (pending: PendingRequest) => boolean): void {
-    for (const pending of this.liveRequests.all.filter(shouldResend)) if (shouldResend(pending)) this.send(pending);
+  private sendHeldRequests(): void {
+    for (const pending of [...this.liveRequests.all]) if (pending.state === OperationState.Waiting) this.send(pending);
   }
 
-  private sweep(nowMs: number): void {
-    this.attempts.sweep(nowMs);
-    this.liveRequests.forEach((pending) => {
-      if (nowMs >= pending.deadlineMs) pending.window?.extendDeadline?.(pending);
-      if (nowMs >= pending.deadlineMs) this.fail(pending, pending.timeoutError(this.deps.bus.isConnected('client')));
-      if (nowMs < pending.nextAttemptDueMs) return;
-      if (pending.state === RequestState.Sent) this.onOverdue(pending, nowMs);
-      else this.send(pending);
-    });
+  private wakeHeldWriteWaiters(): void {
     if (this.heldWriteWaiters.length === 0 || this.liveRequests.all.some(isHeldWrite)) return;
     for (const resolve of this.heldWriteWaiters.splice(0)) resolve();
   }
 
-  private onOverdue(pending: PendingRequest, nowMs: number): void {
+  private isSilent(pending: PendingRequest, nowMs: number): boolean {
     const { attempts, queueDelay } = this;
-    const { apiCall, call, batcher } = pending;
+    const { apiCall, call, batcher, isRepeatable } = pending;
     // An attempt that has ended without this request's result has lost one of its responses.
-    const attempt = attempts.get(pending.awaitedAttemptId);
+    const attempt = attempts.get(pending.attemptId);
     if (
       attempt &&
-      (!attempts.isSilent(attempt) ||
-        queueDelay.shouldPostponeResend(attempt.timeoutFactor, pending.nextAttemptDueMs, nowMs))
+      (!attempts.isSilent(attempt) || queueDelay.shouldPostponeResend(attempt.timeoutFactor, pending.dueMs, nowMs))
     )
-      return;
-    pending.window?.release(pending);
-    pending.window = undefined;
+      return false;
+    const isFirstSilence = pending.markSilent(nowMs);
     if (apiCall instanceof KeyApiCall && apiCall.target.isLeaderless) call?.release();
-    const isBlocking = !pending.isRepeatable && (call?.hasSuccessor === true || batcher?.isBlocked === true);
-    if (isBlocking && (attempt === undefined || this.isLost(attempt, pending.timeoutMs, nowMs))) {
-      const { subject } = pending;
-      const message = `no response on ${subject}: a node or connection was lost, and later calls on the key are waiting`;
-      this.fail(pending, new RingraftError('TIMEOUT', message, { fields: { subject } }));
-      return;
-    }
-    if (pending.unansweredAttempts++ === 0 || pending.isRepeatable || isBlocking)
-      attempts.reachability.startRollCall(nowMs);
-    if (pending.isRepeatable) this.send(pending);
-    else pending.nextAttemptDueMs = nowMs + attemptTimeoutBackoff.delayMs(0);
+    const isBlocking = !isRepeatable && (call?.hasSuccessor === true || batcher?.isBlocked === true);
+    if (isBlocking && (attempt === undefined || this.isLost(attempt, pending.timeoutMs, nowMs)))
+      pending.abandon('a node or connection was lost, and later calls on the key are waiting');
+    else if (isFirstSilence || isRepeatable || isBlocking) attempts.reachability.startRollCall(nowMs);
+    return true;
   }
 
   private isLost(
@@ -345,22 +331,8 @@ export class Exchange {
     return this.attempts.reachability.hasMissedRollCall(isReceivedByNode ? nodePass : undefined, sentMs, nowMs);
   }
 
-  /** Does nothing if the request is settled. */
-  fail(pending: PendingRequest, error: Error): void {
-    if (pending.isSettled) return;
-    this.markSettled(pending);
-    pending.outcome.fail(isRingraftError(error) ? pending.toFinalError(error) : error);
-  }
-
-  markSettled(pending: PendingRequest): void {
-    pending.state = RequestState.Settled;
-    this.liveRequests.remove(pending);
-    pending.window?.release(pending);
-    pending.batcher?.onSettled?.(pending);
-  }
-
   private failAll(error: RingraftError): void {
-    for (const pending of [...this.liveRequests.all]) this.fail(pending, error);
+    for (const pending of [...this.liveRequests.all]) pending.fail(error);
   }
 
   /** Fails everything with CLOSED. */
@@ -371,7 +343,8 @@ export class Exchange {
   }
 }
 
-const isHeldWrite = ({ apiCall, state }: PendingRequest): boolean => state === RequestState.Waiting && apiCall.isWrite;
+const isHeldWrite = ({ apiCall, state }: PendingRequest): boolean =>
+  state === OperationState.Waiting && apiCall.isWrite;
 
 const isOrderedWrite = ({ apiCall, call }: PendingRequest): boolean => apiCall.isWrite && Boolean(call?.writer);
 

@@ -6,7 +6,7 @@
  * did.
  *
  * A roll call follows a request that timed out. With clustered NATS servers, one also precedes the first write after a
- * pause, because a lost write cannot be repeated. A client that gets responses steadily makes no roll calls.
+ * pause, unless it has a session: a lost write could not be repeated. A client that gets responses steadily makes no roll calls.
  */
 import { isRingraftError } from '../../../base/index.js';
 import type { BusRuntime } from '../../../protocol/transport/index.js';
@@ -65,8 +65,9 @@ export class ReachabilityProbe {
   constructor(private readonly deps: ReachabilityProbeDeps) {}
 
   /** Whether a request has to wait for the first response to a roll call. Starts a roll call if one is due. */
-  mustWait({ apiCall, deadlineMs, timeoutMs }: PendingRequest, nowMs: number): boolean {
-    const needsVerifiedRoute = !apiCall.isRepeatable && this.deps.bus.hasSingleServer === false;
+  mustWait({ apiCall, session, deadlineMs, timeoutMs }: PendingRequest, nowMs: number): boolean {
+    const isRepeatable = apiCall.isRepeatable || (session !== undefined && apiCall.sessions?.isConfirmed === true);
+    const needsVerifiedRoute = !isRepeatable && this.deps.bus.hasSingleServer === false;
     const isAfterPause = this.isAfterIdlePeriod || nowMs - this.lastResponseMs >= reachableForMs;
     const isPassOld = this.pass !== undefined && nowMs - this.rollCallStartedMs >= reachableForMs;
     if (isPassOld || (needsVerifiedRoute && (isAfterPause || this.rollCallAwaitedSinceMs !== undefined)))

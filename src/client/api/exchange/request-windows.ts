@@ -141,6 +141,6 @@ export class ReadWindow extends WeightedWindow {
 
   /** The timeout of a request does not run while it waits for earlier ones that make progress. */
   extendDeadline(pending: PendingRequest): void {
-    pending.deadlineMs = Math.max(pending.deadlineMs, this.lastProgressMs + pending.timeoutMs);
+    pending.extendDeadline(this.lastProgressMs + pending.timeoutMs);
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Lets calls on different keys of one bucket share a `batch` request, if they are due in one turn of the event loop: the
- * calls of a bulk call always, and single calls while many are in flight. A message costs NATS, TLS and the node several
- * times more than an operation in it.
+ * calls of a bulk call always, and single calls and the batches of hot keys while many are in flight. A message costs
+ * NATS, TLS and the node several times more than an operation in it.
  *
  * Invariants:
  * 1. Each call keeps its own deadline, retries and outcome.
@@ -11,13 +11,14 @@
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { BusMessage, BusRuntime } from '../../../protocol/transport/index.js';
-import { encodePublicRequest, streamedHeader } from '../../../protocol/wire/index.js';
+import { encodePublicRequest, isSessionRefusal, streamedHeader } from '../../../protocol/wire/index.js';
+import { OperationState } from '../../core/index.js';
 import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
-import { type PendingKeyRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
+import type { PendingKeyRequest, RequestBatcher } from '../exchange/pending-request.js';
 import { invalidResponseError } from '../responses.js';
-import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
+import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
 import type { ApiBucketTarget } from './key-call.js';
 
 /** With fewer calls in flight, each is sent at once in a message of its own. */
@@ -27,7 +28,7 @@ const callsBeforeStreamingProbe = 16;
 /** An empty batch without both responses is repeated after this time, since a node of release 0.2 may have answered. */
 const probeIntervalMs = 60_000;
 /** After a value did not fit into a batch, the bucket's reads are not streamed for this long. */
-const largeValueCooldownMs = 10_000;
+export const largeValueCooldownMs = 10_000;
 /** The limits for single calls. A larger request gains nothing from sharing a message. */
 const maxCallsPerBatch = 128;
 const maxBatchBytes = 32 * 1024;
@@ -47,6 +48,8 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
   private noStreamedReadsUntilMs = Number.NEGATIVE_INFINITY;
   /** The batches to send at the end of this turn, by their bulk call. */
   private pendingBatches = new Map<object | undefined, BatchContents[]>();
+  private dueKeyBatches: (() => void)[] = [];
+  private isFlushScheduled = false;
 
   constructor(
     private readonly deps: AutoBatcherDeps,
@@ -60,16 +63,40 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     else this.deps.exchange.sendAlone(pending, nowMs);
   }
 
+  /** Runs the action at the end of this turn, in time for `tryShare`. */
+  beforeFlush(action: () => void): void {
+    this.dueKeyBatches.push(action);
+    this.scheduleFlush();
+  }
+
+  /**
+   * Puts consecutive calls on one key into the shared message. A node does not stop a streamed batch when its values grow
+   * too large for the response, so a read before a write must be one that the session remembers, which is small.
+   */
+  tryShare(requests: readonly PendingKeyRequest[], nowMs: number): boolean {
+    if (!this.target.sessions.isConfirmed) return false;
+    const lastWriteIndex = requests.findLastIndex(({ apiCall }) => apiCall.isWrite);
+    const mayShare = (pending: PendingKeyRequest, index: number): boolean =>
+      (index > lastWriteIndex || pending.session !== undefined) &&
+      pending.call.bulkGroup === undefined &&
+      this.mayBatch(pending, nowMs);
+    if (requests.length > maxCallsPerBatch || !requests.every(mayShare)) return false;
+    const batches = this.batchesOf(undefined);
+    if (batches.at(-1)?.addAll(requests)) return true;
+    const batch = new BatchContents(this.deps.bus.maxPayloadBytes, maxCallsPerBatch, maxBatchBytes);
+    return batch.addAll(requests) && batches.push(batch) > 0;
+  }
+
   get isGatheringBulk(): boolean {
     return [...this.pendingBatches.keys()].some((bulk) => bulk !== undefined);
   }
 
   private mayBatch(pending: PendingKeyRequest, nowMs: number): boolean {
-    const { apiCall, call, subject, traceparent, resultOverflowCount } = pending;
+    const { apiCall, call, wasSent, traceparent, resultOverflowCount } = pending;
     const { requestForms, bucket } = this.target;
     const isBulk = call.bulkGroup !== undefined;
     if (!isBulk) {
-      if (this.deps.exchange.size < minInFlightToBatch || subject !== '' || traceparent !== undefined) return false;
+      if (this.deps.exchange.size < minInFlightToBatch || wasSent || traceparent !== undefined) return false;
       // A read without an order could meet a write of its key, and the node would chain them against their sequences.
       if (Array.isArray(call.access)) return false;
       if (!apiCall.hasSmallResult || apiCall.bytes > maxBatchedCallBytes) return false;
@@ -92,14 +119,24 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     );
   }
 
-  private addToBatch(pending: PendingKeyRequest): void {
-    const { bus, clock } = this.deps;
-    const { bulkGroup, timeoutMs } = pending.call;
+  private scheduleFlush(): void {
+    if (!this.isFlushScheduled) this.deps.clock.defer(this.flush);
+    this.isFlushScheduled = true;
+  }
+
+  private batchesOf(bulkGroup: object | undefined): BatchContents[] {
     let batches = this.pendingBatches.get(bulkGroup);
-    if (batches === undefined) {
-      batches = [];
-      if (this.pendingBatches.set(bulkGroup, batches).size === 1) clock.defer(this.flush);
-    }
+    if (batches !== undefined) return batches;
+    batches = [];
+    this.pendingBatches.set(bulkGroup, batches);
+    this.scheduleFlush();
+    return batches;
+  }
+
+  private addToBatch(pending: PendingKeyRequest): void {
+    const { bus } = this.deps;
+    const { bulkGroup, timeoutMs } = pending.call;
+    const batches = this.batchesOf(bulkGroup);
     // In a batch with one response, a call must not wait for another with a longer timeout.
     const lastBatch = bulkGroup
       ? batches.findLast(({ requests }) => requests[0]?.timeoutMs === timeoutMs)
@@ -114,23 +151,30 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
 
   private readonly flush = (): void => {
     const { clock, exchange } = this.deps;
-    const { pendingBatches } = this;
+    const { pendingBatches, dueKeyBatches } = this;
+    this.dueKeyBatches = [];
+    for (const sendKeyBatch of dueKeyBatches) sendKeyBatch();
+    this.isFlushScheduled = false;
+    if (this.dueKeyBatches.length > 0) this.scheduleFlush();
     this.pendingBatches = new Map();
     const nowMs = clock.nowMs();
     for (const [bulk, batches] of pendingBatches) {
       for (const batch of batches) {
         // A call that has ended meanwhile was reported as not having happened.
-        const requests = batch.requests.filter(({ state }) => state === RequestState.Gathered);
+        const requests = batch.requests.filter(({ state }) => state === OperationState.Outgoing);
         const isStreamed = requests.every((pending) => this.mayStream(pending, nowMs));
         if (requests.length > 1 && (isStreamed || bulk) && this.publish(requests, isStreamed, nowMs)) continue;
-        for (const pending of requests) exchange.sendAlone(pending, nowMs);
+        for (const pending of requests) {
+          if (pending.batcher === this) exchange.sendAlone(pending, nowMs);
+          else exchange.send(pending);
+        }
       }
     }
   };
 
   /** Returns false if the bus refused the message. */
   private publish(requests: readonly PendingKeyRequest[], isStreamed: boolean, nowMs: number): boolean {
-    const payload = encodePublicRequest('KvBatchRequest', { ops: operationsOf(requests, nowMs) });
+    const payload = encodePublicRequest('KvBatchRequest', batchFieldsOf(requests, nowMs));
     const message = { subject: this.subject, payload, headers: isStreamed ? streamedHeaders : protobufHeaders };
     try {
       this.deps.exchange.publish(message, requests, this, requests[0]?.call.bulkGroup ? bulkTimeoutFactor : 1, nowMs);
@@ -161,7 +205,8 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     }
     if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
     results.forEach((result, index) => {
-      if (result.error?.code === 'TOO_LARGE') this.noStreamedReadsUntilMs = clock.nowMs() + largeValueCooldownMs;
+      if (result.error?.code === 'TOO_LARGE' && result.error.option !== 'session')
+        this.noStreamedReadsUntilMs = clock.nowMs() + largeValueCooldownMs;
       deliverResult(exchange, attempt, positions?.[index] ?? index, result);
     });
     return more === true;
@@ -177,14 +222,15 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     // Most likely the login is limited to some keys, and each call of a bulk call would be denied in the body form too.
     if (attempt.requests[0]?.call?.bulkGroup) requestForms.recordBucketDenial(bucket, this.subject);
     else requestForms.recordDeniedSubject(this.subject);
-    for (const pending of attempt.awaitingRequests) this.deps.exchange.resendNow(pending, error);
+    for (const pending of attempt.requests) this.deps.exchange.resendNow(pending, attempt, error);
   }
 
   /** A single call is sent again alone, which may succeed where the batch has failed. */
   private failBatch(attempt: RequestAttempt, error: RingraftError): false {
     const { exchange } = this.deps;
-    for (const pending of attempt.awaitingRequests) {
-      if (pending.call?.bulkGroup === undefined) exchange.resendNow(pending, error);
+    for (const pending of attempt.requests) {
+      if (pending.call?.bulkGroup === undefined && !isSessionRefusal(error))
+        exchange.resendNow(pending, attempt, error);
       else exchange.onRefusal(pending, attempt, error);
     }
     return false;

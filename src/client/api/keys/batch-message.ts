@@ -1,11 +1,8 @@
 /** What all messages with several single-key operations share: their size limits, and the reading of their results. */
 import { RingraftError } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import {
-  maxPublicBatchOperations,
-  type PublicSingleKeyRequest,
-  type PublicSingleKeyResponse,
-} from '../../../protocol/wire/index.js';
+import { maxPublicBatchOperations, type PublicSingleKeyResponse } from '../../../protocol/wire/index.js';
+import type { ClientSession } from '../../core/index.js';
 import { isProtobuf } from '../dual-form-call.js';
 import type { RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
@@ -27,6 +24,8 @@ export class BatchContents {
   private resultBytes = 0;
   private orderHeaderLength = 0;
   private lastSequence = 0;
+  private session: ClientSession | undefined;
+  private isFull = false;
   private readonly capacityBytes: number;
 
   constructor(
@@ -40,24 +39,42 @@ export class BatchContents {
   /** Returns false if the message is full, which it then remains. The first request always fits. */
   add(pending: PendingKeyRequest): boolean {
     const { requests } = this;
-    const { apiCall, call, window } = pending;
+    const { apiCall, call, window, session } = pending;
+    this.session ??= session;
     this.bytes += apiCall.bytes;
     this.resultBytes += Math.max(resultReserveBytes, window instanceof ReadWindow ? window.estimatedResultBytes : 0);
     this.orderHeaderLength += String(call.sequence - this.lastSequence).length + 2;
     this.lastSequence = call.sequence;
     const fits =
+      !this.isFull &&
+      (session === undefined || session === this.session) &&
       requests.length < this.maxRequests &&
       this.bytes <= Math.min(this.maxBytes, this.capacityBytes) &&
       this.resultBytes <= this.capacityBytes &&
       this.orderHeaderLength <= maxOrderHeaderLength;
+    this.isFull = !fits;
     if (!fits && requests.length > 0) return false;
     requests.push(pending);
     return true;
   }
+
+  /** Adds all of the requests, or none. */
+  addAll(requests: readonly PendingKeyRequest[]): boolean {
+    const { length } = this.requests;
+    if (requests.every((pending) => this.add(pending))) return true;
+    this.requests.length = length;
+    return false;
+  }
 }
 
-export const operationsOf = (requests: readonly PendingKeyRequest[], nowMs: number): PublicSingleKeyRequest[] =>
-  requests.map(({ apiCall, deadlineMs }) => apiCall.toBatchOperation(nodeTimeoutMs(deadlineMs - nowMs)));
+/** The body of a batch. */
+export function batchFieldsOf(requests: readonly PendingKeyRequest[], nowMs: number) {
+  const session = requests.find((pending) => pending.session !== undefined)?.session;
+  return {
+    ops: requests.map(({ apiCall, deadlineMs }) => apiCall.toBatchOperation(nodeTimeoutMs(deadlineMs - nowMs))),
+    session: session?.format(requests.map(({ sequence }) => sequence)) ?? null,
+  };
+}
 
 export type BatchResponse = ReturnType<typeof decodeResponse<'KvBatchAnswer'>>;
 
@@ -85,13 +102,16 @@ export function deliverResult(
   result: PublicSingleKeyResponse,
 ): void {
   const pending = attempt.requests[index] as PendingKeyRequest | undefined;
+  if (pending?.isSettled && result.error?.happened === 'no') pending.endAttempt(attempt.id, 'no');
   if (pending === undefined || pending.isSettled) return;
   const { apiCall, window } = pending;
   if (result.error?.code !== 'TOO_LARGE' || !apiCall.returnsValue) {
     exchange.onResult(pending, attempt, () => apiCall.parseResult(result));
-  } else if (pending.awaitedAttemptId === attempt.id) {
-    pending.resultOverflowCount++;
+  } else if (pending.attemptId === attempt.id) {
+    if (!apiCall.isWrite && pending.session !== undefined)
+      pending.batcher?.onReadTooLarge?.(pending, result.error.option === 'session');
+    else pending.markOverflowed();
     if (window instanceof ReadWindow) window.onOverflow(pending);
-    exchange.resendNow(pending, toRingraftError(result.error, apiCall.target.bucket));
+    exchange.resendNow(pending, attempt, toRingraftError(result.error, apiCall.target.bucket));
   }
 }

@@ -12,6 +12,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import { DualFormCall, isProtobuf, protobufHeaders } from '../dual-form-call.js';
 import type { ApiCall, OutgoingMessage } from '../exchange/api-call.js';
+import type { BucketSessions } from '../exchange/bucket-sessions.js';
 import type { RequestForms } from '../request-forms.js';
 import { decodeResponse, invalidResponseError, parseKeyFormResponse, resultOf } from '../responses.js';
 import {
@@ -29,6 +30,9 @@ export type ApiBucketTarget = {
   readonly prefix: string;
   readonly bucket: string;
   readonly requestForms: RequestForms;
+  readonly sessions: BucketSessions;
+  /** Before this time, values are expected to be too large for a session to remember the results of reads. */
+  hasLargeValuesUntilMs: number;
   isLeaderless: boolean;
   /** Before this time, nodes are expected to refuse a key's batch. */
   keyBatchesRefusedUntilMs: number;
@@ -37,7 +41,10 @@ export type ApiBucketTarget = {
 /** The frequent operations whose results are usually small. */
 const smallResultOperations: ReadonlySet<OperationName> = new Set(['get', 'exists', 'put', 'del', 'incr']);
 
-export class KeyApiCall extends DualFormCall implements ApiCall<OperationResult> {
+export class KeyApiCall
+  extends DualFormCall<[timeoutMs: number, session?: string]>
+  implements ApiCall<OperationResult>
+{
   readonly isWrite: boolean;
   readonly isRepeatable: boolean;
   readonly hasSmallResult: boolean;
@@ -60,6 +67,16 @@ export class KeyApiCall extends DualFormCall implements ApiCall<OperationResult>
     return `${this.target.prefix}.${this.request.name}.${this.bucket}`;
   }
 
+  get sessions(): BucketSessions {
+    return this.target.sessions;
+  }
+
+  /** Whether it is a read whose result a session can remember. */
+  get isCurrentRead(): boolean {
+    const { name, options } = this.request;
+    return (name === 'get' || name === 'exists') && options.revision === undefined;
+  }
+
   get returnsValue(): boolean {
     return !this.isWrite || this.request.name === 'getdel';
   }
@@ -71,18 +88,20 @@ export class KeyApiCall extends DualFormCall implements ApiCall<OperationResult>
     return operation;
   }
 
-  protected buildBodyForm(timeoutMs: number): OutgoingMessage {
-    const payload = encodePublicRequest('KvRequest', toPublicRequest(this.request, !this.isWrite, timeoutMs));
+  protected buildBodyForm(timeoutMs: number, session?: string): OutgoingMessage {
+    const request = toPublicRequest(this.request, !this.isWrite, timeoutMs);
+    if (session !== undefined) request.session = session;
+    const payload = encodePublicRequest('KvRequest', request);
     return { subject: this.subject, payload, headers: protobufHeaders };
   }
 
-  protected buildKeyForm(timeoutMs: number): OutgoingMessage | string {
+  protected buildKeyForm(timeoutMs: number, session?: string): OutgoingMessage | string {
     const { subject, request } = this;
     return (
       validateKeyForm(request, subject) ?? {
         subject: `${subject}.${request.operation.key.toString()}`,
         payload: bodyOf(request),
-        headers: headersOf(request, !this.isWrite, timeoutMs),
+        headers: headersOf(request, !this.isWrite, timeoutMs, session),
       }
     );
   }

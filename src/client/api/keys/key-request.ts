@@ -130,8 +130,10 @@ export function headersOf(
   { name, operation, options }: SingleKeyRequest,
   isRead: boolean,
   timeoutMs: number,
+  session?: string,
 ): BusHeaders {
   const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
+  if (session !== undefined) headers[requestHeaders.session] = session;
   for (const optionName in options) {
     const optionSpec = forwardedOptions[name].get(optionName);
     if (optionSpec === undefined || !isOptionSet(optionSpec, options[optionSpec.name])) continue;

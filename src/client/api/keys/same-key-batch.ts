@@ -6,21 +6,23 @@
  * 1. A call is sent only if each earlier one is settled or precedes it in the same message.
  * 2. A call is not sent again if it could then take effect after a later one.
  * 3. Once a write is given up with an unknown outcome, the writes that are sent later ask for a fence.
+ * 4. A read with a sequence of the session is sent only in a form in which the shard remembers its result.
  */
 import { isRingraftError, RingraftError, takeWhile } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import { encodePublicRequest, isAllowedInTransaction, keyBatchHeader } from '../../../protocol/wire/index.js';
+import {
+  encodePublicRequest,
+  isAllowedInTransaction,
+  isSessionRefusal,
+  keyBatchHeader,
+} from '../../../protocol/wire/index.js';
+import { OperationState } from '../../core/index.js';
 import { protobufHeaders } from '../dual-form-call.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
-import {
-  type PendingKeyRequest,
-  type PendingRequest,
-  type RequestBatcher,
-  RequestState,
-} from '../exchange/pending-request.js';
+import type { PendingKeyRequest, PendingRequest, RequestBatcher } from '../exchange/pending-request.js';
 import { invalidResponseError } from '../responses.js';
-import type { AutoBatcherDeps } from './auto-batcher.js';
-import { BatchContents, deliverResult, operationsOf, parseBatchResponse } from './batch-message.js';
+import { type AutoBatcher, type AutoBatcherDeps, largeValueCooldownMs } from './auto-batcher.js';
+import { BatchContents, batchFieldsOf, deliverResult, parseBatchResponse } from './batch-message.js';
 import type { ApiBucketTarget } from './key-call.js';
 import { validateKeyForm } from './key-request.js';
 
@@ -36,17 +38,23 @@ type KeyRequests = readonly PendingKeyRequest[];
 type OrderedBatchMessage = { readonly subject: string; readonly requests: KeyRequests };
 
 const isWrite = ({ apiCall }: PendingKeyRequest): boolean => apiCall.isWrite;
+const isPlainRead = ({ apiCall, session }: PendingKeyRequest): boolean => !apiCall.isWrite && session === undefined;
+const isRememberedRead = (pending: PendingKeyRequest): boolean => !isWrite(pending) && !isPlainRead(pending);
+
 export const isAbandoned = ({ isExecutedByNode, happened, call }: PendingRequest): boolean =>
   isExecutedByNode ? call?.mayApplyAgain === true : happened === 'unknown';
 
 /**
- * A read cannot be repeated if it shares a message with a later write. If it costs few round trips, the message ends
+ * A plain read cannot be repeated if it shares a message with a later write. If it costs few round trips, the message ends
  * before that write.
  */
 function limitToRepeatable(dueRequests: KeyRequests): KeyRequests {
-  const splitIndexes = dueRequests.flatMap((pending, index) =>
-    isWrite(pending) && dueRequests[index - 1]?.apiCall.isWrite === false ? [index] : [],
-  );
+  const splitIndexes: number[] = [];
+  let followsPlainRead = false;
+  dueRequests.forEach((pending, index) => {
+    if (isWrite(pending) && followsPlainRead) splitIndexes.push(index);
+    if (!isRememberedRead(pending)) followsPlainRead = !isWrite(pending);
+  });
   return splitIndexes.length > maxExtraRoundTrips ? dueRequests : dueRequests.slice(0, splitIndexes[0]);
 }
 
@@ -58,28 +66,43 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   private bestEffortRoundTrips = 0;
   /** The subjects that NATS has denied, or on which no node listens. */
   private readonly unusableSubjects = new Set<string>();
-  /** The number of each request's attempts that a node may execute. It can still fall after the call has ended. */
-  private readonly executableAttempts = new Map<PendingRequest, number>();
+  private mayShareMessage = true;
+  private readonly target: ApiBucketTarget;
 
   constructor(
     private readonly deps: AutoBatcherDeps,
-    private readonly target: ApiBucketTarget,
+    private readonly sharedBatcher: AutoBatcher,
     private readonly requests: KeyRequests,
-  ) {}
+  ) {
+    this.target = sharedBatcher.target;
+  }
 
   get isBlocked(): boolean {
-    return this.requests.some(({ state }) => state === RequestState.Gathered);
+    return this.requests.some(({ state }) => state === OperationState.Outgoing);
   }
 
   enqueue(): void {
     if (this.isSendScheduled) return;
     this.isSendScheduled = true;
-    this.deps.clock.defer(this.sendDueRequests);
+    this.sharedBatcher.beforeFlush(this.sendDueRequests);
   }
 
   onSettled(pending: PendingKeyRequest): void {
     this.needsFence ||= isAbandoned(pending);
     this.enqueue();
+  }
+
+  onReadTooLarge(read: PendingKeyRequest, isRecorded: boolean): void {
+    const { clock, exchange } = this.deps;
+    this.target.hasLargeValuesUntilMs = clock.nowMs() + largeValueCooldownMs;
+    const laterRequests = isRecorded ? this.requests.slice(this.requests.indexOf(read) + 1) : [];
+    read.leaveSession();
+    // Every copy of their messages has stopped at the read.
+    for (const pending of laterRequests) {
+      pending.endAllAttempts();
+      if (!isWrite(pending)) pending.leaveSession();
+      exchange.send(pending);
+    }
   }
 
   private readonly sendDueRequests = (): void => {
@@ -90,38 +113,39 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     if (dueRequests.length === 0) return;
     const nowMs = clock.nowMs();
     const areKeyBatchesSupported = nowMs >= this.target.keyBatchesRefusedUntilMs;
-    for (const pending of dueRequests) {
-      pending.isRepeatable = pending.apiCall.isRepeatable;
-      pending.call.needsFence ||= this.needsFence && isWrite(pending);
-    }
+    for (const pending of dueRequests) pending.call.needsFence ||= this.needsFence && isWrite(pending);
+    const isShared = this.mayShareMessage && this.sharedBatcher.tryShare(dueRequests, nowMs);
+    this.mayShareMessage = false;
+    if (isShared) return;
     const step = areKeyBatchesSupported
       ? this.largestPermittedMessage(limitToRepeatable(dueRequests))
       : this.plainBatchMessage(dueRequests);
-    const reads = takeWhile(dueRequests, (pending) => !isWrite(pending));
-    let unbatchedRequests = reads.length > 0 ? reads : dueRequests.slice(0, 1);
+    const head = dueRequests[0] as PendingKeyRequest;
+    let unbatchedRequests = isWrite(head) ? [head] : takeWhile(dueRequests, isPlainRead);
     if (
       (!areKeyBatchesSupported || this.target.isLeaderless) &&
       ++this.bestEffortRoundTrips > maxBestEffortRoundTrips
     ) {
       unbatchedRequests = dueRequests;
       for (const pending of dueRequests)
-        pending.batcher = { enqueue: (_, atMs) => exchange.sendAlone(pending, atMs), onSettled: () => this.enqueue() };
+        pending.sendThrough({
+          enqueue: (_, atMs) => exchange.sendAlone(pending, atMs),
+          onSettled: () => this.enqueue(),
+        });
     } else if (
       step !== undefined &&
       step.requests.length > unbatchedRequests.length &&
       this.publish(step, areKeyBatchesSupported, nowMs)
     )
       return;
-    this.adjustExecutableAttempts(unbatchedRequests, 1);
     for (const pending of unbatchedRequests) exchange.sendAlone(pending, nowMs);
+    if (unbatchedRequests.length > 0) return;
+    // The login or the node permits no form that keeps invariant 4.
+    for (const pending of dueRequests) if (!isWrite(pending)) pending.leaveSession();
+    this.enqueue();
   };
 
-  private adjustExecutableAttempts(requests: readonly PendingRequest[], delta: 1 | -1): void {
-    for (const pending of requests)
-      this.executableAttempts.set(pending, (this.executableAttempts.get(pending) ?? 0) + delta);
-  }
-
-  /** Keeps invariant 2. A write with a request id that may have been executed is deduplicated, so it cannot move. */
+  /** Keeps invariant 2. A call with a session or a request id that may have been executed is deduplicated, so it cannot move. */
   private failOvertaken(): void {
     let isLaterDecided = false;
     let isLaterWritten = false;
@@ -129,17 +153,16 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
       if (pending.batcher !== this) continue;
       const isOvertaken = isWrite(pending)
         ? isLaterDecided || (isLaterWritten && pending.happened === 'no')
-        : isLaterWritten;
+        : isLaterWritten && isPlainRead(pending);
       // A write that is still in flight after a later call has ended was resent, and refused in its earlier attempt.
-      const mayGetResponse = pending.state === RequestState.Sent && !(isWrite(pending) && isLaterDecided);
+      const mayGetResponse = pending.state === OperationState.Sent && !(isWrite(pending) && isLaterDecided);
       if (isOvertaken && !pending.isSettled && !mayGetResponse) {
         const message =
           'the call got no result, and was not retried because a later call on its key has overtaken it; repeat it only if it should come after that call';
-        this.deps.exchange.fail(pending, pending.refusal ?? new RingraftError('BUSY', message));
+        pending.fail(pending.refusal ?? new RingraftError('BUSY', message));
       }
       isLaterDecided ||= pending.isExecutedByNode;
-      const mayTakeEffect = pending.happened === 'unknown' && this.executableAttempts.get(pending) !== 0;
-      isLaterWritten ||= isWrite(pending) && (pending.isExecutedByNode || mayTakeEffect);
+      isLaterWritten ||= isWrite(pending) && (pending.isExecutedByNode || pending.hasOpenAttempt);
     }
   }
 
@@ -147,7 +170,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
   private dueRequests(): KeyRequests {
     while (this.requests[this.firstUnsettled]?.isSettled) this.firstUnsettled++;
     const head = this.requests[this.firstUnsettled];
-    if (head?.state !== RequestState.Gathered) return [];
+    if (head?.state !== OperationState.Outgoing) return [];
     if (head.resultOverflowCount > 0) return [head];
     const contents = new BatchContents(this.deps.bus.maxPayloadBytes);
     let hasOpenRead = false;
@@ -156,9 +179,9 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
       if (pending.isSettled && isAbandoned(pending)) break;
       if (pending.isSettled) continue;
       // An earlier attempt of a read may still be executed and answered, so no write may pass it.
-      if (pending.state === RequestState.Sent || (hasOpenRead && isWrite(pending))) break;
-      if (pending.state === RequestState.Waiting || !contents.add(pending)) break;
-      hasOpenRead ||= !isWrite(pending) && (pending.awaitedAttemptId !== 0 || pending.isUncertain);
+      if (pending.state === OperationState.Sent || (hasOpenRead && isWrite(pending))) break;
+      if (pending.state === OperationState.Waiting || !contents.add(pending)) break;
+      hasOpenRead ||= isPlainRead(pending) && pending.hasOpenAttempt;
     }
     return contents.requests;
   }
@@ -168,7 +191,10 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const { prefix, bucket, requestForms } = this.target;
     const { name, operation } = (dueRequests[0] as PendingKeyRequest).apiCall.request;
     const isKeyRestricted = requestForms.isKeyRestricted(bucket);
-    const sameOperation = takeWhile(dueRequests, ({ apiCall }) => apiCall.request.name === name);
+    const sameOperation = takeWhile(
+      dueRequests,
+      (pending) => pending.apiCall.request.name === name && !isRememberedRead(pending),
+    );
     const bodyFormStep = (operationName: string, requests: KeyRequests): OrderedBatchMessage => ({
       subject: `${prefix}.${operationName}.${bucket}`,
       requests,
@@ -210,8 +236,10 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
 
   /** Returns false if the bus refused the message. */
   private publish({ subject, requests }: OrderedBatchMessage, isKeyBatch: boolean, nowMs: number): boolean {
-    const ops = operationsOf(requests, nowMs);
-    const payload = encodePublicRequest(isKeyBatch ? 'KvKeyBatchRequest' : 'KvBatchRequest', { ops });
+    const payload = encodePublicRequest(
+      isKeyBatch ? 'KvKeyBatchRequest' : 'KvBatchRequest',
+      batchFieldsOf(requests, nowMs),
+    );
     const headers = isKeyBatch ? keyBatchHeaders : protobufHeaders;
     try {
       this.deps.exchange.publish({ subject, payload, headers }, requests, this, 1, nowMs);
@@ -219,8 +247,8 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
       if (!isRingraftError(error)) throw error;
       return false;
     }
-    this.adjustExecutableAttempts(requests, 1);
-    for (const pending of requests.slice(0, requests.findLastIndex(isWrite))) pending.isRepeatable &&= isWrite(pending);
+    for (const pending of requests.slice(0, Math.max(0, requests.findLastIndex(isWrite))))
+      pending.markSentBeforeWrite();
     return true;
   }
 
@@ -233,18 +261,17 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
       if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
       results.forEach((result, index) => void deliverResult(exchange, attempt, index, result));
       // The node has not executed the operations whose results might not have fitted.
-      this.adjustExecutableAttempts(requests.slice(results.length), -1);
-      for (const pending of attempt.awaitingRequests) exchange.resendNow(pending);
+      for (const pending of requests.slice(results.length)) exchange.resendNow(pending, attempt);
       this.failOvertaken();
       return false;
     }
     const reason = `${results.length} results for ${requests.length} operations`;
     const error = response instanceof RingraftError ? response : invalidResponseError(subject, reason, true);
-    const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
-    if (error.happened === 'no') this.adjustExecutableAttempts(requests, -1);
+    const isUnsupported =
+      error.code === 'BAD_REQUEST' && error.happened === 'no' && !(attempt.hasSession && isSessionRefusal(error));
     if (isUnsupported) this.target.keyBatchesRefusedUntilMs = clock.nowMs() + keyBatchRefusalCooldownMs;
-    for (const pending of attempt.awaitingRequests) {
-      if (isUnsupported) exchange.resendNow(pending);
+    for (const pending of requests) {
+      if (isUnsupported) exchange.resendNow(pending, attempt);
       else exchange.onRefusal(pending, attempt, error);
     }
     return false;
@@ -258,7 +285,6 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const operationSubject = `${prefix}.${name}.${bucket}`;
     const keySubject = `${operationSubject}.${operation.key.toString()}`;
     const isOperationSubject = subject === operationSubject || subject === keySubject;
-    if (error.happened === 'no') this.adjustExecutableAttempts(requests, -1);
     if (error.code !== 'DENIED') {
       // Nodes of release 0.1 do not listen on `txn`, and another NATS account may import only some subjects.
       if (!isOperationSubject) this.unusableSubjects.add(subject);
@@ -268,9 +294,9 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const isFinal =
       error.code !== 'DENIED' ||
       (isOperationSubject && !this.mayUseSubject(operationSubject) && !this.mayUseSubject(keySubject));
-    for (const pending of attempt.awaitingRequests) {
+    for (const pending of requests) {
       if (isFinal) exchange.onRefusal(pending, attempt, error);
-      else exchange.resendNow(pending, error);
+      else exchange.resendNow(pending, attempt, error);
     }
   }
 }

@@ -9,10 +9,10 @@
 import { asBuffer, isRingraftError, type RingraftError } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest } from '../../../protocol/wire/index.js';
-import { maxPipelinedTransactions, type TransactionCall } from '../../core/index.js';
+import { maxPipelinedTransactions, OperationState, type TransactionCall } from '../../core/index.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
-import { type PendingRequest, type RequestBatcher, RequestState } from '../exchange/pending-request.js';
+import type { PendingRequest, RequestBatcher } from '../exchange/pending-request.js';
 import type { AutoBatcherDeps } from '../keys/auto-batcher.js';
 import type { ApiBucketTarget } from '../keys/key-call.js';
 import { isAbandoned, keyBatchRefusalCooldownMs, maxBestEffortRoundTrips } from '../keys/same-key-batch.js';
@@ -54,12 +54,12 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     this.isSendScheduled = false;
     let head = this.requests[this.firstUnsettled];
     for (; head?.isSettled; head = this.requests[++this.firstUnsettled]) this.needsFence ||= isAbandoned(head);
-    if (head?.state !== RequestState.Gathered) return;
+    if (head?.state !== OperationState.Outgoing) return;
     const nowMs = clock.nowMs();
     const areBatchesSupported = nowMs >= head.apiCall.target.keyBatchesRefusedUntilMs;
     if (!areBatchesSupported && ++this.unbatchedRoundTrips > maxBestEffortRoundTrips) {
       for (const pending of this.requests.slice(this.firstUnsettled)) {
-        pending.batcher = undefined;
+        pending.sendThrough(undefined);
         exchange.send(pending);
       }
       return;
@@ -114,7 +114,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
       if (isUnsupported) target.keyBatchesRefusedUntilMs = clock.nowMs() + keyBatchRefusalCooldownMs;
       for (const pending of attempt.awaitingRequests) {
-        if (isUnsupported) exchange.resendNow(pending);
+        if (isUnsupported) exchange.resendNow(pending, attempt);
         else exchange.onRefusal(pending, attempt, error);
       }
     }
@@ -129,12 +129,12 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       if (pending.isSettled || result === undefined) continue;
       exchange.onResult(pending, attempt, () => pending.apiCall.parseResponse(result));
       // Only the first one backs off. The others wait for it, or were merely not reached.
-      if (index > 0 && pending.state === RequestState.BackingOff) exchange.send(pending);
+      if (index > 0 && pending.state === OperationState.BackingOff) exchange.send(pending);
     }
     for (const pending of attempt.awaitingRequests) {
       // Its result did not fit into the response.
-      pending.isUncertain = true;
-      exchange.resendNow(pending);
+      pending.endAttempt(attempt.id, 'unknown');
+      exchange.send(pending);
     }
     const completedCount = requests.filter(({ isSettled }) => isSettled).length;
     this.maxBatchSize = Math.min(maxPipelinedTransactions, Math.max(1, 2 * completedCount));
@@ -143,7 +143,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
     const { exchange } = this.deps;
     for (const pending of attempt.awaitingRequests) {
-      if (error.code === 'DENIED' && pending.apiCall.tryOtherForm()) exchange.resendNow(pending, error);
+      if (error.code === 'DENIED' && pending.apiCall.tryOtherForm()) exchange.resendNow(pending, attempt, error);
       else exchange.onRefusal(pending, attempt, error);
     }
   }
@@ -165,7 +165,7 @@ export function sendTransactions(
   }
   const batcher = requests.length > 1 ? new TransactionBatcher(deps, requests) : undefined;
   for (const pending of requests) {
-    pending.batcher = batcher;
+    pending.sendThrough(batcher);
     exchange.send(pending);
   }
 }

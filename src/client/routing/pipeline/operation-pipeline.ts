@@ -1,12 +1,11 @@
 /**
- * The request pipeline of the routing layer: sequences, batching per node, responses, retries and deadlines.
+ * The request pipeline of the routing layer: sequences, batching per node, responses and redirects.
  *
  * Invariants:
  * 1. An operation is settled exactly once. A write keeps its sequence over all attempts; a read has none.
  * 2. Only a write whose shard's sequence window is full waits, and only for writes to that shard.
- * 3. There is no timer per operation. One sweep runs while any operation is live or waiting.
- * 4. An attempt is not lost while it, or its response, may still be queued on the link to the NATS server.
- * 5. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
+ * 3. An attempt is not lost while it, or its response, may still be queued on the link to the NATS server.
+ * 4. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
  *    submitted before.
  */
 import { type Happened, pushOrCreate, RingraftError } from '../../../base/index.js';
@@ -23,11 +22,10 @@ import {
 import {
   attemptTimeoutBackoff,
   avoidDownNodeMs,
-  InFlightRequestList,
   maxImmediateRetries,
   maxResendSpanMs,
   probeAfterSilenceMs,
-  refusalBackoff,
+  Resender,
 } from '../../core/index.js';
 import { avoidSilentNodeMs, type NodeLink } from '../links/node-link.js';
 import type { SeenIndexes } from '../reads/seen-indexes.js';
@@ -60,11 +58,8 @@ export type PipelineDeps = LeaderlessRoutingDeps &
     readonly onMapOutdated: () => void;
   };
 
-/** With more operations, each pauses longer, so that retries for a shard that is down do not use up the processor. */
-const operationsPerBackoffScale = 4096;
-
 export class OperationPipeline {
-  private readonly liveOperations: InFlightRequestList<PendingOperation>;
+  private readonly liveOperations: Resender<PendingOperation>;
   private readonly attempts = new OperationAttempts();
   private readonly sequenceWindow = new SequenceWindow();
   private readonly windowQueues = new WindowQueues();
@@ -82,7 +77,16 @@ export class OperationPipeline {
   private readonly beginAttempt = (pending: PendingOperation): void => this.attempts.begin(pending);
 
   constructor(private readonly deps: PipelineDeps) {
-    this.liveOperations = new InFlightRequestList(deps.clock, (nowMs) => this.sweep(nowMs));
+    this.liveOperations = new Resender(deps, {
+      send: (pending) => {
+        if (pending.state === OperationState.Sent) this.attempts.markLost(pending);
+        this.sendSoon(pending);
+      },
+      isSilent: (pending, nowMs) => this.isSilent(pending, nowMs),
+      onDeadline: (pending, nowMs) => this.mayExceedDeadline(pending, nowMs) || this.expire(pending),
+      beforeSweep: (nowMs) => this.beforeSweep(nowMs),
+      afterSweep: (nowMs) => this.afterSweep(nowMs),
+    });
     deps.routes.onNewArcs = (childShards, changedShards) => {
       this.sequenceWindow.onArcsChanged(changedShards);
       for (const pending of this.windowQueues.takeAll()) this.submit(pending);
@@ -134,7 +138,6 @@ export class OperationPipeline {
       pending.operation.sequence = this.sequenceWindow.allocate(pending.shard);
     }
     this.liveOperations.add(pending);
-    this.liveOperations.scheduleSweep();
     this.sendSoon(pending);
     return true;
   };
@@ -173,7 +176,7 @@ export class OperationPipeline {
       else if (pending.chain?.awaitsFence(pending, this.resume)) waitForChain(pending);
       else {
         const link = isConnected ? this.strategyOf(pending).choose(pending, nowMs) : undefined;
-        if (link === undefined) this.backOff(pending);
+        if (link === undefined) this.liveOperations.backOff(pending);
         else if (pending.chain === undefined) this.assignToLink(pending, link, nowMs, wallMs);
         else this.assignChainToLink(pending, link, nowMs, wallMs);
       }
@@ -302,19 +305,11 @@ export class OperationPipeline {
   /** Retries at once if `mayRetryAtOnce` and the hop limit allow it, and otherwise after a backoff. */
   private retryOrBackOff(pending: PendingOperation, mayRetryAtOnce: boolean): void {
     if (!mayRetryAtOnce || pending.hops >= maxImmediateRetries) {
-      this.backOff(pending);
+      this.liveOperations.backOff(pending);
       return;
     }
     pending.hops++;
     this.sendSoon(pending);
-  }
-
-  private backOff(pending: PendingOperation): void {
-    const { random, clock } = this.deps;
-    pending.hops = 0;
-    pending.state = OperationState.BackingOff;
-    const backoffScale = Math.max(1, this.liveOperations.size / operationsPerBackoffScale);
-    pending.dueMs = clock.nowMs() + backoffScale * refusalBackoff.equalJitterMs(random, pending.backOffs++);
   }
 
   get waitsForLeader(): boolean {
@@ -343,23 +338,21 @@ export class OperationPipeline {
     }
   }
 
-  private sweep(nowMs: number): void {
-    const { bus, backlog } = this.deps;
-    const isConnected = bus.isConnected('client');
-    const expire = (pending: PendingOperation): void =>
-      this.fail(pending, this.strategyOf(pending).deadlineError(pending, isConnected));
-    backlog.sampleUplinkDelay(nowMs);
-    this.liveOperations.forEach((pending) => {
-      if (nowMs >= pending.deadlineMs && !this.mayExceedDeadline(pending, nowMs)) {
-        expire(pending);
-        return;
-      }
+  private expire(pending: PendingOperation): void {
+    this.fail(pending, this.strategyOf(pending).deadlineError(pending, this.deps.bus.isConnected('client')));
+  }
+
+  private beforeSweep(nowMs: number): void {
+    this.deps.backlog.sampleUplinkDelay(nowMs);
+    for (const pending of this.liveOperations.all)
       if (pending.backlog !== undefined) this.restartTimeout(pending, pending.backlog.position, nowMs);
-      if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
-      this.strategyOf(pending).onSweep(pending, nowMs);
-    });
-    if (isConnected && backlog.hasLeftUplink()) this.probeSilentNodes(nowMs);
-    for (const pending of this.windowQueues.takeExpired(nowMs)) expire(pending);
+  }
+
+  private afterSweep(nowMs: number): void {
+    const { bus, backlog } = this.deps;
+    this.liveOperations.forEach((pending) => void this.strategyOf(pending).onSweep(pending, nowMs));
+    if (bus.isConnected('client') && backlog.hasLeftUplink()) this.probeSilentNodes(nowMs);
+    for (const pending of this.windowQueues.takeExpired(nowMs)) this.expire(pending);
     this.admitWaiting();
   }
 
@@ -388,21 +381,13 @@ export class OperationPipeline {
     }
   }
 
-  private onDue(pending: PendingOperation, nowMs: number): void {
-    if (pending.state === OperationState.BackingOff) {
-      this.sendSoon(pending);
-    } else if (pending.state === OperationState.Sent) {
-      this.onAttemptOverdue(pending, nowMs);
-    }
-  }
-
-  private onAttemptOverdue(pending: PendingOperation, nowMs: number): void {
+  private isSilent(pending: PendingOperation, nowMs: number): boolean {
     const link = pending.link as NodeLink;
-    if (!this.deps.backlog.isDownlinkDrained(pending.dueMs)) return;
+    if (!this.deps.backlog.isDownlinkDrained(pending.dueMs)) return false;
     if (!pending.isRepeatable) {
       pending.dueMs = Number.POSITIVE_INFINITY;
       if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + avoidSilentNodeMs;
-      return;
+      return true;
     }
     const ageMs = nowMs - pending.sentMs;
     const strategy = this.strategyOf(pending);
@@ -412,20 +397,15 @@ export class OperationPipeline {
       timeoutMs > attemptTimeoutBackoff.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
     const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
     // A node that answers other requests is busy rather than down, so it gets twice the time.
-    if (ageMs < (hasResponded ? 2 : 1) * timeoutMs) return;
+    if (ageMs < (hasResponded ? 2 : 1) * timeoutMs) return false;
     strategy.onAttemptTimeout(pending, !hasResponded, nowMs);
     if (!hasResponded) this.deps.onMapMaybeStale();
-    this.attempts.markLost(pending);
     pending.refusal = 'none';
-    this.sendSoon(pending);
+    return true;
   }
 
-  /** Retries after a reconnect, because responses may have been lost with the old connection. */
   onConnected(): void {
-    for (const pending of this.liveOperations.all) {
-      if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.markLost(pending);
-      if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
-    }
+    this.liveOperations.onConnected();
   }
 
   /**

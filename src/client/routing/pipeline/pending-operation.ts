@@ -11,21 +11,11 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../../protocol/wire/index.js';
+import { OperationState } from '../../core/index.js';
 import type { CallScope } from '../call-scope.js';
 import type { NodeLink } from '../links/node-link.js';
 
-export const OperationState = {
-  /** Queued in the client and not yet admitted. */
-  Waiting: 0,
-  /** Will be sent with the next batch. */
-  Outgoing: 1,
-  /** An attempt is outstanding; `dueMs` is when it counts as lost. */
-  Sent: 2,
-  /** The last attempt was refused or lost; the operation is resent at `dueMs`, or when its chain permits. */
-  BackingOff: 3,
-  Settled: 4,
-} as const;
-export type OperationState = (typeof OperationState)[keyof typeof OperationState];
+export { OperationState };
 
 /** Receives the outcome. It is called once per operation, unless that is cancelled. */
 export type OutcomeSink = {
@@ -99,6 +89,14 @@ export class PendingOperation {
     /** Whether the bucket is leaderless. */
     readonly isMerging: boolean,
   ) {}
+
+  /** @internal */
+  backOffUntil(dueMs: number): void {
+    this.state = OperationState.BackingOff;
+    this.dueMs = dueMs;
+    this.hops = 0;
+    this.backOffs++;
+  }
 
   /** Whether it changes data. */
   get isWrite(): boolean {

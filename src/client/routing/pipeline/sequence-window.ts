@@ -12,11 +12,8 @@
  * 4. A split may move a write to another shard than the one it was numbered for, and the new shard inherits the
  *    sessions of its parent. So `ackedBelow` of the shards involved waits for their writes that were unsettled then.
  */
-import { assert, pushOrCreate, type Random, randomId, type ShardId } from '../../../base/index.js';
-
-/** Must be less than the number of responses that a node keeps per session. */
-export const maxSequenceWindowSize = 4000;
-const compactionThreshold = 1024;
+import { type Random, randomId, type ShardId } from '../../../base/index.js';
+import { maxSequenceWindowSize, OpenSequences } from '../../core/index.js';
 
 /**
  * A client id is 8 random bytes as a latin1 string. It identifies the session in which a client numbers its writes.
@@ -24,51 +21,11 @@ const compactionThreshold = 1024;
  */
 export const newClientId = (random: Random): string => randomId(random).toString('latin1');
 
-class ShardWindow {
-  /** The sequences in ascending order. The one at `head` is the lowest unsettled one. */
-  private sequences: number[] = [];
-  private head = 0;
-  private readonly settled = new Set<number>();
-
-  get lowest(): number | undefined {
-    return this.sequences[this.head];
-  }
-
-  get span(): number {
-    return this.sequences.length - this.head;
-  }
-
-  get unsettled(): readonly number[] {
-    return this.sequences.slice(this.head).filter((sequence) => !this.settled.has(sequence));
-  }
-
-  add(sequence: number): void {
-    this.sequences = pushOrCreate(this.sequences, sequence);
-  }
-
-  settle(sequence: number): void {
-    assert(this.lowest !== undefined && sequence >= this.lowest, 'a sequence number must be settled only once');
-    if (sequence !== this.lowest) {
-      this.settled.add(sequence);
-      return;
-    }
-    do this.head++;
-    while (this.settled.size > 0 && this.settled.delete(this.sequences[this.head] as number));
-    if (this.head === this.sequences.length) {
-      this.sequences = [];
-      this.head = 0;
-    } else if (this.head >= compactionThreshold && this.head * 2 >= this.sequences.length) {
-      this.sequences = this.sequences.slice(this.head);
-      this.head = 0;
-    }
-  }
-}
-
 export class SequenceWindow {
   private next = 1;
-  private readonly shards = new Map<ShardId, ShardWindow>();
+  private readonly shards = new Map<ShardId, OpenSequences>();
   /** The unsettled sequences of `preSplitShards` from the time when they had other ring ranges. */
-  private preSplitWindow = new ShardWindow();
+  private preSplitWindow = new OpenSequences();
   /** Undefined means all shards. */
   private preSplitShards: ReadonlySet<ShardId> | undefined;
   /** An upper bound of the number of responses that a node keeps in one session for the sequences of that time. */
@@ -87,7 +44,7 @@ export class SequenceWindow {
   allocate(shard: ShardId): number {
     let window = this.shards.get(shard);
     if (window === undefined) {
-      window = new ShardWindow();
+      window = new OpenSequences();
       this.shards.set(shard, window);
     }
     const sequence = this.next++;
@@ -121,7 +78,7 @@ export class SequenceWindow {
     const windows = shards.flatMap((shard) => this.shards.get(shard) ?? []);
     const span = windows.reduce((max, window) => Math.max(max, window.span), 0);
     this.preSplitSpan = span + (preSplitWindow.span > 0 ? preSplitSpan : 0);
-    this.preSplitWindow = new ShardWindow();
+    this.preSplitWindow = new OpenSequences();
     const unsettled = [preSplitWindow, ...windows].flatMap((window) => window.unsettled);
     for (const sequence of unsettled.sort((left, right) => left - right)) this.preSplitWindow.add(sequence);
     for (const shard of shards) this.shards.delete(shard);

@@ -48,3 +48,8 @@ export const leaderlessSessionError = (bucket: string): RingraftError =>
     `bucket ${bucket} is leaderless and does not support sessions; omit the session, or use a sharded or ordered bucket`,
     { fields: { option: 'session' } },
   );
+
+/** Whether a node has refused a request only for its session. Nodes up to release 0.4 know neither the field nor the header. */
+export const isSessionRefusal = ({ code, message, fields }: RingraftError): boolean =>
+  (code === 'BAD_REQUEST' || code === 'CONFIG') &&
+  (fields.option === 'session' || /field (of|with) an unknown number|^unknown header "Kv-Session"/.test(message));

@@ -2,7 +2,14 @@
  * The simulation mode, features and faults that expose each mutant soonest. They only select among the runs that
  * ordinary seeds draw, so a mutant that is found here is within the reach of `npm run sim`.
  */
-import { type ClientKind, clientKindOf, hasSmallWindows, type ScenarioKind, scenarioKindOf } from '../../calls/plan.js';
+import {
+  type ClientKind,
+  clientKindOf,
+  hasSessions,
+  hasSmallWindows,
+  type ScenarioKind,
+  scenarioKindOf,
+} from '../../calls/plan.js';
 import { type SplitWorkloadKind, splitWorkloadOf } from '../../workloads/split-load.js';
 import { snapshotDelayMsOf } from '../../world/retention.js';
 import type { SeededMutantName } from '../mutants.js';
@@ -42,6 +49,11 @@ const callsTrigger = (
   flags: faults === undefined ? '--calls' : `--calls --faults ${faults}`,
   acceptsCheck: (check) => checks.includes(check),
   triesSeed: (seed) => clientKindOf(seed) === client && scenarioKindOf(seed) === scenario,
+});
+
+const withoutSessions = (trigger: MutantTrigger): MutantTrigger => ({
+  ...trigger,
+  triesSeed: (seed) => !hasSessions(seed) && trigger.triesSeed?.(seed) === true,
 });
 
 const smallWindowsTrigger: MutantTrigger = {
@@ -205,14 +217,17 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'direct-batch-not-fenced': callsTrigger('direct', 'episodes', ['order']),
   'api-batch-not-fenced': callsTrigger('application', 'episodes', ['order']),
   'kv-batch-not-fenced': callsTrigger('kv', 'episodes', ['order']),
+  'resend-without-session': callsTrigger('application', 'episodes', ['once', 'order', 'result']),
+  'session-of-another-bucket': callsTrigger('limited', 'episodes', ['result']),
+  'write-follows-unremembered-read': callsTrigger('application', 'episodes', ['order', 'result']),
   'overtaken-call-resent': callsTrigger('application', 'episodes', ['order']),
   'duplicate-refused-as-not-done': callsTrigger('direct', 'episodes', ['happened']),
   'stale-refusal-trusted': callsTrigger('application', 'episodes', ['happened']),
   'unseen-snapshot-kept': callsTrigger('application', 'episodes', ['leftover']),
   'aborted-scan-awaits-page': callsTrigger('direct', 'episodes', ['leftover']),
   'strict-removal-overtaken': callsTrigger('direct', 'healthy', ['order']),
-  'lost-kv-write-blocks-key': callsTrigger('kv', 'episodes', ['starvation']),
-  'lost-write-blocks-key': callsTrigger('application', 'episodes', ['starvation']),
+  'lost-kv-write-blocks-key': withoutSessions(callsTrigger('kv', 'episodes', ['starvation'])),
+  'lost-write-blocks-key': withoutSessions(callsTrigger('application', 'episodes', ['starvation'])),
   'batch-shares-timeout': callsTrigger('kv', 'episodes', ['result']),
   'renewals-not-urgent': callsTrigger('application', 'episodes', ['starvation']),
   'operation-resent-into-backlog': callsTrigger('direct', 'episodes', ['resending']),

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { errorCodes, RingraftError } from '../../../../src/base/index.js';
-import { maxSequenceWindowSize } from '../../../../src/client/routing/pipeline/sequence-window.js';
+import { maxSequenceWindowSize } from '../../../../src/client/core/resending/open-sequences.js';
 import { defaultLimits } from '../../../../src/node/api/admission/admission.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { maxScanLimit } from '../../../../src/node/api/ranges/scan.js';

@@ -2,8 +2,9 @@
 import test from '#ava';
 import { shardId } from '../../../../../src/base/index.js';
 import { abortSignal } from '../../../../../src/client/core/index.js';
+import { maxSequenceWindowSize } from '../../../../../src/client/core/resending/open-sequences.js';
 import { retryReasonOf } from '../../../../../src/client/routing/pipeline/operation-errors.js';
-import { maxSequenceWindowSize, SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
+import { SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
 import { ringHash } from '../../../../../src/protocol/ring/index.js';
 import {
   blankResult,

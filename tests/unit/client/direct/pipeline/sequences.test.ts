@@ -4,7 +4,8 @@
  */
 import test from '#ava';
 import { isRingraftError, type ShardId, shardId } from '../../../../../src/base/index.js';
-import { maxSequenceWindowSize, SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
+import { maxSequenceWindowSize } from '../../../../../src/client/core/resending/open-sequences.js';
+import { SequenceWindow } from '../../../../../src/client/routing/pipeline/sequence-window.js';
 import { startFixture } from '../../../../support/fakes/client-fixture.js';
 import { refusal, type ScriptVerdict } from '../../../../support/fakes/fake-cluster.js';
 import { fc } from '../../../../support/fast-check.js';

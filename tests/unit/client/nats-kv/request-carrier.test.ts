@@ -1,8 +1,8 @@
 /** Goal: `ringraft/kv` repeats lost reads, and repeats a write only under one request id. Method: a connection that loses requests. */
 import test from '#ava';
 import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { RequestCarrier } from '../../../../src/client/nats-kv/request-carrier.js';
 import { Requester } from '../../../../src/client/nats-kv/requester.js';
-import { Resender } from '../../../../src/client/nats-kv/resender.js';
 import type { NatsConnection, NatsHeaders } from '../../../../src/client/nats-kv/types.js';
 import { errorHeaders, requestHeaders } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -65,33 +65,33 @@ test('requests with headers succeed when many responses arrive together', async 
 
 test('requests that wait behind a burst of their own connection are not repeated', async (t) => {
   const clock = new VirtualClock();
-  const resender = new Resender(clock, seededRandom(1));
+  const carrier = new RequestCarrier(clock, seededRandom(1));
   let sent = 0;
   // The node answers 500 requests every 300 ms.
   const send = () => new Promise<void>((resolve) => clock.after(300 * Math.ceil(++sent / 500), resolve));
-  await clock.until(Promise.all(Array.from({ length: 1500 }, () => resender.send(send, 60_000, true))));
+  await clock.until(Promise.all(Array.from({ length: 1500 }, () => carrier.send(send, 60_000, true))));
   t.is(sent, 1500);
 });
 
 test('a request is not repeated while those ahead of it are being answered, and a lost one is afterwards', async (t) => {
   const clock = new VirtualClock();
-  const resender = new Resender(clock, seededRandom(1));
+  const carrier = new RequestCarrier(clock, seededRandom(1));
   let sent = 0;
   const send = () =>
     new Promise<void>((resolve) => {
       if (++sent !== 50) clock.after(sent > 50 ? 1 : 60 * sent, resolve);
     });
-  await clock.until(Promise.all(Array.from({ length: 50 }, () => resender.send(send, 5000, true))));
+  await clock.until(Promise.all(Array.from({ length: 50 }, () => carrier.send(send, 5000, true))));
   t.is(sent, 51);
 });
 
 test('a request is not repeated while it or its response is crossing a slow link', async (t) => {
   const clock = new VirtualClock();
   const at = (ms: number) => new Promise<void>((resolve) => clock.after(Math.max(1, ms - clock.nowMs()), resolve));
-  const resender = new Resender(clock, seededRandom(1), () => at(4000));
+  const carrier = new RequestCarrier(clock, seededRandom(1), () => at(4000));
   let sent = 0;
-  await clock.until(resender.send(() => at(4020 * ++sent), 5000, true));
-  t.deepEqual([sent, resender.expectsLoss, clock.pendingTimers], [1, false, 0]);
-  await clock.until(resender.send(() => at(++sent === 2 ? 50_000 : 0), 5000, true));
+  await clock.until(carrier.send(() => at(4020 * ++sent), 5000, true));
+  t.deepEqual([sent, carrier.expectsLoss, clock.pendingTimers], [1, false, 0]);
+  await clock.until(carrier.send(() => at(++sent === 2 ? 50_000 : 0), 5000, true));
   t.is(sent, 3, 'a lost one is repeated once the link is idle');
 });

@@ -1,0 +1,216 @@
+/**
+ * Carries requests over the program's own connection, which offers only request-reply. A nats-server keeps sending
+ * requests to the nodes behind a silent route until it drops that route, so in a partition only some copies arrive.
+ *
+ * Invariant: a write is sent more than once only with a session or a request id. An id costs the shard a record, so in a
+ * cluster without sessions, writes get one only after a request has gone unanswered.
+ */
+import { type Clock, QueueDelayEstimator, type Random, randomId } from '../../base/index.js';
+import {
+  attemptTimeoutBackoff,
+  maxResendSpanMs,
+  OperationState,
+  type Resendable,
+  Resender,
+  reachableForMs,
+} from '../core/index.js';
+import { errorOf, isNoResponders } from './errors.js';
+
+/** A request without a response for this long may be lost. */
+const resendAfterMs = attemptTimeoutBackoff.delayMs(0);
+/** The time between the later copies. It is short, because NATS chooses the node of each at random. */
+const resendIntervalMs = 200;
+/** After this many copies the interval grows, so that they do not overload a slow node. */
+const maxQuickSends = 20;
+/**
+ * For this long after a request went unanswered, writes get a request id. nats-server drops a silent route after six
+ * minutes by default.
+ */
+const expectLossPeriodMs = 400_000;
+/** Beyond this many unanswered requests, silence is more likely a node's queue than a loss, and copies would lengthen it. */
+const maxUnqueuedRequests = 256;
+/** The time allowed for each further request ahead. */
+const queuedRequestMs = 2;
+
+/** A write that cannot be resent gets at least this long, or a third of its timeout if that is less. */
+const minWriteWaitMs = 2000;
+
+/** A write that later calls on its key may wait for. */
+export type BlockingWrite = {
+  isBlocking(): boolean;
+  /** Resolves once a later write, which changes nothing, has passed through the log of the key's shard. */
+  probe(): Promise<unknown>;
+};
+
+const lostWriteError = (): Error =>
+  errorOf({
+    code: 'TIMEOUT',
+    message:
+      'no response to a write, although its shard accepts writes, and later calls on the key are waiting; read the key before you write it again',
+    happened: 'unknown',
+  });
+
+type RequestPlan = {
+  /** Sends one copy, and gets the remaining time. */
+  readonly send: (timeoutMs: number, isResent: boolean) => Promise<unknown>;
+  readonly resolve: (response: unknown) => void;
+  readonly reject: (error: unknown) => void;
+  readonly timeoutMs: number;
+  readonly timeoutFactor: number;
+  readonly write: BlockingWrite | undefined;
+  readonly startedMs: number;
+  readonly startedWallMs: number;
+};
+
+class CarriedRequest implements Resendable {
+  slot = -1;
+  state: OperationState = OperationState.Outgoing;
+  dueMs = 0;
+  /** The NATS client ends each copy at its timeout. This is earlier only for a write that is known to be lost. */
+  deadlineMs = Number.POSITIVE_INFINITY;
+  backOffs = 0;
+  /** The copies that a node may have received. */
+  sendCount = 0;
+  /** Whether a round trip to the NATS server has shown that the last copy is not in a backlog. */
+  isLinkChecked = false;
+
+  constructor(
+    readonly plan: RequestPlan,
+    readonly isRepeatable: boolean,
+  ) {}
+
+  backOffUntil(dueMs: number): void {
+    this.state = OperationState.BackingOff;
+    this.dueMs = dueMs;
+    this.backOffs++;
+  }
+}
+
+export class RequestCarrier {
+  private readonly requests: Resender<CarriedRequest>;
+  private expectLossUntilMs = Number.NEGATIVE_INFINITY;
+  private lastResponseMs = Number.NEGATIVE_INFINITY;
+  private readonly queueDelay = new QueueDelayEstimator();
+
+  /** `flush` makes a round trip to the NATS server, behind all that is on the link in either direction. */
+  constructor(
+    private readonly clock: Clock,
+    private readonly random: Random,
+    private readonly flush: () => Promise<unknown> = async () => {},
+  ) {
+    this.requests = new Resender(
+      { clock, random },
+      {
+        send: (request) => void this.sendCopy(request),
+        isSilent: (request, nowMs) => this.isSilent(request, nowMs),
+        onDeadline: (request) => this.settle(request).reject(lostWriteError()),
+      },
+    );
+  }
+
+  /** Whether a request went unanswered recently. */
+  get expectsLoss(): boolean {
+    return this.clock.nowMs() < this.expectLossUntilMs;
+  }
+
+  /** A new request id, or undefined if no request was lost recently. */
+  newRequestIdIfLossExpected(): string | undefined {
+    if (!this.expectsLoss) return undefined;
+    return Buffer.concat([randomId(this.random), randomId(this.random)]).toString('hex');
+  }
+
+  /**
+   * Resolves with the first response to any copy, and rejects if the first copy does. `timeoutFactor` is how many times
+   * longer than a single-key request this one may take. If `write` cannot be resent, it is given up early when it blocks
+   * later calls and a later write to its shard has got a response.
+   */
+  send<T>(
+    send: (timeoutMs: number, isResent: boolean) => Promise<T>,
+    timeoutMs: number,
+    isRepeatable: boolean,
+    timeoutFactor = 1,
+    write?: BlockingWrite,
+  ): Promise<T> {
+    return new Promise<unknown>((resolve, reject) => {
+      const [startedMs, startedWallMs] = [this.clock.nowMs(), this.clock.wallMs()];
+      const plan = { send, resolve, reject, timeoutMs, timeoutFactor, write, startedMs, startedWallMs };
+      const request = new CarriedRequest(plan, isRepeatable);
+      this.requests.add(request);
+      void this.sendCopy(request, startedMs);
+    }) as Promise<T>;
+  }
+
+  private async sendCopy(request: CarriedRequest, sentMs = this.clock.nowMs()): Promise<void> {
+    const { send, startedMs, timeoutMs, timeoutFactor } = request.plan;
+    const isFirst = request.sendCount++ === 0;
+    request.state = OperationState.Sent;
+    request.isLinkChecked = false;
+    request.dueMs = sentMs + timeoutFactor * this.attemptTimeoutMs(request.sendCount);
+    try {
+      const response = await send(Math.max(1, timeoutMs - (sentMs - startedMs)), !isFirst);
+      this.lastResponseMs = this.clock.nowMs();
+      if (isFirst) this.queueDelay.recordResponse(timeoutFactor, this.lastResponseMs - sentMs, this.lastResponseMs);
+      this.settle(request).resolve(response);
+    } catch (error) {
+      if (isFirst) this.onError(request, error);
+    }
+  }
+
+  private attemptTimeoutMs(sendCount: number): number {
+    if (sendCount === 1) return resendAfterMs + queuedRequestMs * Math.max(0, this.requests.size - maxUnqueuedRequests);
+    return sendCount < maxQuickSends ? resendIntervalMs : attemptTimeoutBackoff.delayMs(sendCount - maxQuickSends);
+  }
+
+  /** Nodes that have just responded and are no longer subscribed have probably lost their nats-server, and are reconnecting. */
+  private onError(request: CarriedRequest, error: unknown): void {
+    const { startedMs, timeoutMs } = request.plan;
+    const retryUntilMs = Math.min(this.lastResponseMs + reachableForMs, startedMs + timeoutMs / 2);
+    if (isNoResponders(error) && request.sendCount === 1 && this.clock.nowMs() < retryUntilMs) {
+      request.sendCount = 0;
+      this.requests.backOff(request);
+    } else this.settle(request).reject(error);
+  }
+
+  private isSilent(request: CarriedRequest, nowMs: number): boolean {
+    const { startedMs, startedWallMs, timeoutMs, timeoutFactor, write } = request.plan;
+    if (this.queueDelay.shouldPostponeResend(timeoutFactor, startedMs + timeoutFactor * resendAfterMs, nowMs))
+      return false;
+    request.dueMs = Number.POSITIVE_INFINITY;
+    if (!request.isLinkChecked) {
+      void this.checkLink(request, nowMs);
+      return false;
+    }
+    if (timeoutFactor === 1) this.expectLossUntilMs = nowMs + expectLossPeriodMs;
+    if (!request.isRepeatable && write !== undefined) void this.giveUpIfLost(request, write, nowMs);
+    return nowMs + 1 <= startedMs + timeoutMs && this.clock.wallMs() - startedWallMs <= maxResendSpanMs;
+  }
+
+  /** A copy would only queue behind a backlog. Once that has passed, the node still needs time to respond. */
+  private async checkLink(request: CarriedRequest, startedMs: number): Promise<void> {
+    await this.flush().catch(() => {});
+    const nowMs = this.clock.nowMs();
+    request.isLinkChecked = true;
+    request.dueMs = nowMs - startedMs < resendIntervalMs ? nowMs : nowMs + request.plan.timeoutFactor * resendAfterMs;
+  }
+
+  private async giveUpIfLost(request: CarriedRequest, write: BlockingWrite, probedMs: number): Promise<void> {
+    const { startedMs, timeoutMs } = request.plan;
+    const mayGiveUp = probedMs - startedMs >= Math.min(minWriteWaitMs, timeoutMs / 3) && write.isBlocking();
+    const isLost =
+      mayGiveUp &&
+      (await write.probe().then(
+        () => true,
+        () => false,
+      ));
+    const nowMs = this.clock.nowMs();
+    // A node that has waited for the same election or backlog as the probe needs time to finish the write.
+    if (isLost) request.deadlineMs = nowMs + resendAfterMs + (nowMs - probedMs);
+    else request.dueMs = nowMs + resendIntervalMs;
+  }
+
+  private settle(request: CarriedRequest): RequestPlan {
+    if (this.requests.has(request)) this.requests.remove(request);
+    request.state = OperationState.Settled;
+    return request.plan;
+  }
+}

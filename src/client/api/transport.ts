@@ -60,16 +60,13 @@ const sizeRecordingCallbacks = (call: KeyCall, window: ReadWindow): OutcomeCallb
   fail: (error) => call.fail(error),
 });
 
-const usesSessions = ({ isLeaderless, sessions }: ApiBucketTarget, { admittedMs }: KeyCall): boolean =>
-  !isLeaderless && sessions.isWorthTrying(admittedMs);
-
 /** Gives a sequence to the calls of a key's batch that could not be resent without one: writes, and the reads before them. */
 function joinSession(requests: readonly PendingKeyRequest[]): void {
   const {
     apiCall: { target },
     call,
   } = requests[0] as PendingKeyRequest;
-  if (!usesSessions(target, call)) return;
+  if (target.isLeaderless || target.sessions.isRefused) return;
   const session = target.sessions.withCapacityFor(requests.length);
   const readsEndIndex =
     call.admittedMs < target.hasLargeValuesUntilMs ? 0 : requests.findLastIndex(({ apiCall }) => apiCall.isWrite);
@@ -102,8 +99,9 @@ export class ApiTransport implements Transport {
       call.bulkGroup && !call.isWrite ? this.readWindowOf(call.bulkGroup) : undefined,
     );
     if (pending === undefined) return;
-    const { isRepeatable, target } = pending.apiCall;
-    if (!isRepeatable && usesSessions(target, call)) pending.joinSession(target.sessions.withCapacityFor(1));
+    const { isRepeatable, target, sessions, bytes } = pending.apiCall;
+    if (!isRepeatable && !target.isLeaderless && (!sessions.isRefused || sessions.startsTrial(bytes, call.admittedMs)))
+      pending.joinSession(sessions.withCapacityFor(1));
     this.exchange.send(pending);
   }
 

@@ -210,6 +210,8 @@ export class RequestCarrier {
 
   private settle(request: CarriedRequest): RequestPlan {
     if (this.requests.has(request)) this.requests.remove(request);
+    // Nothing closes a carrier.
+    if (this.requests.size === 0) this.requests.cancelSweep();
     request.state = OperationState.Settled;
     return request.plan;
   }

@@ -178,7 +178,7 @@ const headlineLabels: Readonly<Record<string, string>> = {
 };
 
 /** The README's columns. Plain requests lead, because they are what a service in any language gets. */
-const headlineSystems: readonly PeerName[] = ['plain', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream'];
+const headlineSystems: readonly PeerName[] = ['plain', 'application', 'etcd', 'jetstream-sync', 'jetstream'];
 
 /** The columns of docs/performance.md. */
 const summarySystems: readonly PeerName[] = ['plain', 'application', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream'];

@@ -6,23 +6,39 @@ import { Backoff } from '../../../base/index.js';
 import { ClientSessions } from '../../core/index.js';
 
 /** A new cluster reaches its feature level within moments, whereas an upgrade may take months. */
-const refusalPause = new Backoff(250, 30_000);
+const maxTrialPauseMs = 30_000;
+const trialPause = new Backoff(250, maxTrialPauseMs);
+/** A refused write is sent twice, so a larger one is tried only if no smaller one comes. */
+const maxCheapTrialBytes = 4096;
 
 export class BucketSessions extends ClientSessions {
-  /** Whether a node has executed a write in a session since the last refusal. */
-  isConfirmed = false;
-  private refusedUntilMs = Number.NEGATIVE_INFINITY;
-  private refusalCount = 0;
+  private support: 'assumed' | 'confirmed' | 'refused' = 'assumed';
+  private trialDueMs = 0;
+  private trialCount = 0;
 
-  isWorthTrying(nowMs: number): boolean {
-    return this.isConfirmed || nowMs >= this.refusedUntilMs;
+  get isConfirmed(): boolean {
+    return this.support === 'confirmed';
   }
 
-  /** Returns false if an earlier refusal still applies. */
-  onRefusal(nowMs: number): boolean {
-    if (!this.isWorthTrying(nowMs)) return false;
-    this.isConfirmed = false;
-    this.refusedUntilMs = nowMs + refusalPause.delayMs(this.refusalCount++);
+  get isRefused(): boolean {
+    return this.support === 'refused';
+  }
+
+  /** After a refusal, a single write tries again now and then. Returns whether this one does. */
+  startsTrial(bytes: number, nowMs: number): boolean {
+    if (nowMs < this.trialDueMs + (bytes > maxCheapTrialBytes ? maxTrialPauseMs : 0)) return false;
+    this.trialDueMs = nowMs + trialPause.delayMs(++this.trialCount);
     return true;
+  }
+
+  /** Called when a node has executed a write in a session. */
+  onAccepted(): void {
+    this.support = 'confirmed';
+  }
+
+  onRefused(nowMs: number): void {
+    this.support = 'refused';
+    this.trialCount = 0;
+    this.trialDueMs = nowMs + trialPause.delayMs(0);
   }
 }

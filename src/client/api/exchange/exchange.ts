@@ -242,7 +242,7 @@ export class Exchange {
       return false;
     }
     const { apiCall, call } = pending;
-    if (pending.session !== undefined && apiCall.isWrite && apiCall.sessions) apiCall.sessions.isConfirmed = true;
+    if (pending.session !== undefined && apiCall.isWrite) apiCall.sessions?.onAccepted();
     // A revocation is not deduplicated, so another attempt could still end the next lease of that name.
     if (pending.isUncertain && call && apiCall instanceof KeyApiCall)
       call.mayApplyAgain = apiCall.request.name === 'revoke';
@@ -269,7 +269,8 @@ export class Exchange {
   private onSessionRefused(pending: PendingRequest): void {
     const { sessions } = pending.apiCall;
     const nowMs = this.deps.clock.nowMs();
-    if (sessions?.onRefusal(nowMs)) {
+    if (sessions?.isRefused === false) {
+      sessions.onRefused(nowMs);
       for (const other of this.liveRequests.all)
         if (other.apiCall.sessions === sessions && !other.wasSent) other.leaveSession();
     }

@@ -101,6 +101,8 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
       if (Array.isArray(call.access)) return false;
       if (!apiCall.hasSmallResult || apiCall.bytes > maxBatchedCallBytes) return false;
     }
+    // The trial of a session would have its whole batch refused.
+    if (pending.session !== undefined && apiCall.sessions.isRefused) return false;
     if (call.isUrgent || requestForms.isKeyRestricted(bucket) || requestForms.isDenied(this.subject)) return false;
     if (
       !this.isStreamingVerified &&

@@ -26,9 +26,14 @@ export class InFlightRequestList<Request extends InFlightListItem> extends InFli
       this.timer = this.clock.after(afterMs, this.onTimer);
   }
 
+  cancelSweep(): void {
+    this.timer?.cancel();
+    this.timer = undefined;
+  }
+
   close(): void {
     this.isClosed = true;
-    this.timer?.cancel();
+    this.cancelSweep();
   }
 
   private readonly onTimer = (): void => {

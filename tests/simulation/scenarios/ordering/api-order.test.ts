@@ -3,7 +3,7 @@
  * Method: a simulated cluster, and a client whose messages the test denies, holds back or leaves unanswered.
  */
 import test from '#ava';
-import { RingraftError } from '../../../../src/base/index.js';
+import { levelFor, RingraftError } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import { abortSignal, type WriteOptions } from '../../../../src/client/core/index.js';
 import { type Bus, Inbox } from '../../../../src/protocol/transport/index.js';
@@ -21,7 +21,8 @@ const outcome = (call: Promise<unknown>) =>
     ({ code, happened }: RingraftError) => `${code} ${happened}`,
   );
 
-async function begin(s: ClusterScenario) {
+async function begin(s: ClusterScenario, hasSessions = true) {
+  if (!hasSessions) for (const node of s.cluster.nodes) node.highestLevel = levelFor('callOrder');
   await s.start();
   await s.manage({ op: 'createBucket', name: bucket });
   for (const node of s.cluster.founders) await s.wait(Promise.resolve(node.services?.start()));
@@ -83,8 +84,8 @@ test(
   clusterScenario(small, async (t, s) => {
     await begin(s);
     const cases = [
-      [/./, true, 'put batch batch'],
-      [/\.k$/, true, 'put txn txn'],
+      [/./, true, 'put batch'],
+      [/\.k$/, true, 'put txn'],
       [/(put|get|append)\.orders\.k$/, true, 'put append get put append get'],
       [/./, false, 'put batch get batch get'],
       [/\.k$/, false, 'put append append get put append get'],
@@ -116,9 +117,9 @@ test(
 );
 
 test(
-  'a write that timed out, was aborted or was lost with its connection does not land after a later one',
+  'without sessions, a write that timed out, was aborted or was lost with its connection does not land after a later one',
   clusterScenario(small, async (t, s) => {
-    await begin(s);
+    await begin(s, false);
     const { link, get, put, all, deliverHeld } = connect(s);
     const control = new AbortController();
     const endings = [
@@ -127,6 +128,8 @@ test(
       [{}, () => link.reconnect(), 'TIMEOUT unknown'],
     ] as const;
     for (const [options, end, expected] of endings) {
+      // This one is the trial of a session.
+      await all([put('new')]);
       link.fate = () => 'held';
       const calls = [put('pending', options as WriteOptions), put('paid', { timeoutMs: 3000 })];
       await s.runFor(100);
@@ -140,9 +143,9 @@ test(
 );
 
 test(
-  'of a lost batch, only the calls that cannot change places are sent again',
+  'without sessions, only the calls of a lost batch that cannot change places are sent again',
   clusterScenario(small, async (t, s) => {
-    await begin(s);
+    await begin(s, false);
     for (const [fate, last] of [
       ['held', 'abd'],
       ['unanswered', 'abcd'],
@@ -171,9 +174,9 @@ test(
 );
 
 test(
-  'a few reads among writes with request ids survive a lost message',
+  'without sessions, a few reads among writes with request ids survive a lost message',
   clusterScenario(small, async (t, s) => {
-    await begin(s);
+    await begin(s, false);
     for (const outcome of ['held', 'unanswered'] as const) {
       let batches = 0;
       const { get, put, append, all, deliverHeld } = connect(s, (_, isKeyBatch) =>
@@ -260,5 +263,28 @@ test(
       ['ok', 'ok', 'NO_LEADER'],
     );
     t.is((await s.wait(s.client.raw.get('late', 'k')))?.value.toString(), '2');
+  }),
+);
+
+test(
+  'with a session, all calls of a lost batch succeed in order, also if its values are too large to remember',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    for (const [padding, fate] of [
+      ['', 'held'],
+      ['', 'unanswered'],
+      ['x'.repeat(5000), 'held'],
+      ['x'.repeat(5000), 'unanswered'],
+    ] as const) {
+      let batches = 0;
+      const { get, put, append, all, deliverHeld } = connect(s, (_, isKeyBatch) =>
+        isKeyBatch && batches++ === 0 ? fate : 'delivered',
+      );
+      const digits = '123456';
+      const results = await all([put(padding), ...[...digits].flatMap((digit) => [get(), append(digit)])]);
+      t.deepEqual(results, ['ok', ...[...digits].flatMap((_, index) => [padding + digits.slice(0, index), 'ok'])]);
+      await deliverHeld();
+      t.is(await s.wait(get()), padding + digits);
+    }
   }),
 );

@@ -29,6 +29,8 @@ async function warmedUp(prepare: (fixture: Awaited<ReturnType<typeof startServic
   prepare(fixture);
   const client = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(3) });
   const all = <T>(call: (key: string) => Promise<T>): Promise<T[]> => clock.until(Promise.all(keys.map(call)));
+  // These nodes have no sessions, which the client learns from its first write.
+  await clock.until(client.delete('default', 'k0'));
   await all((key) => client.put('default', key, '0'));
   bus.published.length = 0;
   const sentTo = (subject: string): number => bus.published.filter((one) => one.subject === subject).length;
@@ -93,6 +95,7 @@ test('when NATS begins to deny batches, the calls are sent alone', async (t) => 
   };
   t.deepEqual(await values(), new Set(['0']));
   await clock.advance(120_000);
+  await clock.until(client.delete('default', 'tries-a-session'));
   await all((key) => client.incr('default', key));
   t.deepEqual(await values(), new Set(['1']));
   t.deepEqual([sentTo('kv.incr.default'), sentTo(batchSubject)], [keys.length, 1]);

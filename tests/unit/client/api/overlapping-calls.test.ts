@@ -232,6 +232,7 @@ test('the reason for an error comes from its fields, and from its message only i
 
 test('a lost read is sent again although a write without a request id follows it', async (t) => {
   const { bus, client, incr, all } = await begin();
+  await all([incr('tries-a-session')]);
   let count = 0;
   bus.filter = ({ subject }) => !subject.startsWith('kv.') || ++count !== 2;
   t.deepEqual(await all([incr('a'), outcomeOf(client.get('default', 'a')), incr('a')]), ['done', 'done', 'done']);

@@ -60,8 +60,10 @@ test('an unanswered read is retried', async (t) => {
   t.is(asked().length - before, 3);
 });
 
-test('a write without a request id is sent once, and may have happened if no response comes', async (t) => {
+test('a write without a session or request id is sent once, and may have happened if no response comes', async (t) => {
   const { client, clock, bus, asked } = await withService();
+  await clock.until(client.delete('default', 'tries-a-session'));
+  bus.published.length = 0;
   loseFirst(bus, 1, isAnswer);
   t.like(await rejectionOf(clock, client.incr('default', 'n', 1, { timeoutMs: 3000 })), {
     code: 'TIMEOUT',
@@ -69,6 +71,16 @@ test('a write without a request id is sent once, and may have happened if no res
   });
   t.is(asked().length, 1);
   t.is((await clock.until(client.get('default', 'n')))?.value.toString(), '1');
+});
+
+test('a write goes on without its session only when every attempt that had it is refused', async (t) => {
+  const { client, clock, bus, asked } = await withService();
+  bus.delayMs = (message) => (message === asked()[0] ? 2000 : 1);
+  const increment = client.incr('default', 'n');
+  await clock.advance(1900);
+  t.is(asked().length, 2);
+  t.is((await clock.until(increment)).value, 1);
+  t.is(asked().length, 3);
 });
 
 test('a write with a request id is retried, and takes effect once', async (t) => {

@@ -3,7 +3,7 @@
  * that almost nothing fits in memory.
  */
 import test from '#ava';
-import { CommandKind, codeNumber } from '../../../../../src/protocol/wire/index.js';
+import { applicationSequenceBase, CommandKind, codeNumber } from '../../../../../src/protocol/wire/index.js';
 import { fc } from '../../../../support/fast-check.js';
 import {
   type CommandSpec,
@@ -179,4 +179,19 @@ test('a retry within one slot gets the first result, across restarts and snapsho
     if (booked > 0) t.is(await fixture.readText('sum', nowMs), String(booked));
   });
   await fc.assert(property, { numRuns: 60 });
+});
+
+test('an application’s outcome keeps its key through a restart, in memory or parked', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const sequence = applicationSequenceBase + 1;
+  const send = async (client: number, key: string) =>
+    (await fixture.apply({ ...request(nameOf(client), [add(key, sequence)]), ackedBelow: sequence }))[0];
+  for (const client of [1, 2, 3]) await send(client, 'balance');
+  await fixture.sync();
+  await fixture.restart();
+  for (const client of [3, 1]) {
+    t.is((await send(client, 'balance'))?.number, 100 * client);
+    t.like(await send(client, 'other'), { code: codeNumber('BAD_REQUEST'), number: undefined });
+  }
+  t.is(await fixture.readText('balance'), '300');
 });

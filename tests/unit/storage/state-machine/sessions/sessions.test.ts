@@ -1,4 +1,5 @@
 import test from '#ava';
+import { applicationSequenceBase } from '../../../../../src/protocol/wire/index.js';
 import type { Outcome } from '../../../../../src/storage/state-machine/sessions/outcome.js';
 import { OutcomeRecord, replayOutcomes } from '../../../../../src/storage/state-machine/sessions/outcome-record.js';
 import { SessionTable, sessionExpiredOutcome } from '../../../../../src/storage/state-machine/sessions/sessions.js';
@@ -174,4 +175,39 @@ test('the size of the values follows outcomes that are replaced, acknowledged, p
   t.is(table.valueBytes, 1000);
   table.evictSessions(200);
   t.is(table.valueBytes, 0);
+});
+
+test('applications’ sessions are evicted by their number and their outcomes, and never evict another kind', (t) => {
+  for (const [maxSessions, keptCount] of [
+    [3, 3],
+    [100, 16],
+  ] as const) {
+    const table = new SessionTable({ ...limits, maxSessions });
+    touch(table, 'the-node', 1, 0);
+    const parked: string[] = [];
+    const clients = Array.from({ length: 20 }, (_, index) => `app-${1000 + index}`);
+    for (const client of clients) {
+      table.touch(client, applicationSequenceBase + 1, 0);
+      for (const sequence of [1, 2, 3, 4]) remember(table, client, applicationSequenceBase + sequence, outcome(1));
+      table.decode(table.encode());
+      table.evictSessions(0, ({ clientId }) => parked.push(clientId));
+    }
+    t.deepEqual(parked, clients.slice(0, -keptCount));
+    t.truthy(table.find('the-node'));
+  }
+});
+
+test('a replayed entry does not evict a session that it uses later', (t) => {
+  const table = new SessionTable(limits);
+  for (const client of ['client-1', 'client-2', 'client-3']) touch(table, client, 1, 0);
+  remember(table, 'client-1', 1, outcome(1));
+  const record = new OutcomeRecord();
+  record.beginEntry(
+    0,
+    ['client-4', 'client-1'].map((clientId) => ({ clientId, ackedBelow: 1 })),
+    0,
+  );
+  record.finishEntry(1);
+  replayOutcomes(table, record.take()?.bytes as Buffer, true);
+  t.deepEqual([recall(table, 'client-1', 1), table.size], [outcome(1), 3]);
 });

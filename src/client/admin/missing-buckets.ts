@@ -13,7 +13,7 @@ import {
   usesSetting,
   visibleMetadata,
 } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../core/index.js';
+import type { CallDeadline, RingraftClient } from '../core/index.js';
 import { fetchBuckets, runBucketCommand, toBucketDescription } from './buckets.js';
 
 /** Each further attempt needs another client to create the bucket and remove it again in between. */
@@ -55,16 +55,16 @@ export async function createBucketIfMissing(
   client: RingraftClient,
   name: string,
   settings: RequestedBucketSettings,
-  timeoutMs: number,
+  deadline: CallDeadline,
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number; readonly isCreated: boolean }> {
   for (let attempt = 1; ; attempt++) {
     try {
-      const created = await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs);
+      const created = await runBucketCommand(client, { op: 'createBucket', name, ...settings }, deadline.nextStepMs());
       return { ...created, isCreated: true };
     } catch (error) {
-      if (!isRingraftError(error, 'CONFLICT') || attempt === maxAttempts) throw error;
+      if (!isRingraftError(error, 'CONFLICT') || attempt === maxAttempts) deadline.rethrowWithCallTimeout(error);
     }
-    const { buckets, epoch } = await fetchBuckets(client, timeoutMs);
+    const { buckets, epoch } = await fetchBuckets(client, deadline.nextStepMs());
     const bucket = findLiveBucket(buckets, name);
     if (bucket === undefined) continue;
     checkSameSettings(bucket, settings);

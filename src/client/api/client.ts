@@ -81,7 +81,7 @@ export class RequestsClient extends CoreClient implements KeyClient {
   }
 
   scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
-    return scanPages({ ...this.rangeReadDeps(bucket), client: this }, options);
+    return scanPages({ ...this.rangeReadDeps(bucket), clock: this.deps.clock, client: this }, options);
   }
 
   private rangeReadDeps(bucket: string): FindQueryDeps {

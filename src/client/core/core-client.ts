@@ -227,13 +227,18 @@ export abstract class CoreClient extends ManyMethods {
       const checked: Options = checkedBulkOptions(keys, options, getTogetherOptions);
       const capturedKeys = keys.map((key) => captureBytes(key, 'key'));
       const callOptions = { [abortSignal]: checked[abortSignal], [unorderedOption]: true };
-      const readerFor = (timeoutMs: number): TogetherReader => ({
+      const readerFor = (stepMs: () => number): TogetherReader => ({
         getMany: (keySubset) =>
-          this.getMany(bucket, keySubset, { ...callOptions, timeoutMs, consistency: 'linearizable', available: false }),
-        transact: (request) => this.transact(bucket, request, { ...callOptions, timeoutMs }),
+          this.getMany(bucket, keySubset, {
+            ...callOptions,
+            timeoutMs: stepMs(),
+            consistency: 'linearizable',
+            available: false,
+          }),
+        transact: (request) => this.transact(bucket, request, { ...callOptions, timeoutMs: stepMs() }),
       });
-      const read = (timeoutMs: number, checkDeadline: () => void) =>
-        getTogether(readerFor(timeoutMs), capturedKeys, checkDeadline);
+      const read = (stepMs: () => number, checkDeadline: () => void) =>
+        getTogether(readerFor(stepMs), capturedKeys, checkDeadline);
       this.submit(
         new GetTogetherCall(bucket, capturedKeys, this.timeoutOf(checked), read, resolve, reject),
         callOptions,

@@ -1,7 +1,7 @@
 /** The direct client: the routing layer behind the core's key queues and admission. */
 import type { Bus } from '../../protocol/transport/index.js';
 import { type CallScheduler, type CaptureMode, type ConnectOptions, createOrderedScheduler } from '../core/index.js';
-import { connectRouting, RoutingClient, type RoutingDeps } from '../routing/index.js';
+import { type ConnectStepRunner, connectRouting, RoutingClient, type RoutingDeps } from '../routing/index.js';
 
 const defaultMaxInFlight = 8192;
 
@@ -40,5 +40,5 @@ export function connectClient(bus: Bus, options: ConnectOptions): Promise<Client
 }
 
 /** Like `connectClient`, for a store, whose calls copy all their arguments. */
-export const connectCopyingClient = (bus: Bus, options: ConnectOptions): Promise<Client> =>
-  connectRouting(bus, options, (deps) => new Client(deps, options, 'all'));
+export const connectCopyingClient = (bus: Bus, options: ConnectOptions, runStep: ConnectStepRunner): Promise<Client> =>
+  connectRouting(bus, options, (deps) => new Client(deps, options, 'all'), runStep);

@@ -1,18 +1,23 @@
 /** Distributed locks, semaphores and leader elections. Each is held through a lease and a place in a queue (`LockQueue`). */
-import { checkArgument, isRingraftError, optionKind, RingraftError, refuseExtraOptions } from '../../base/index.js';
+import {
+  checkArgument,
+  isRingraftError,
+  optionKind,
+  RingraftError,
+  refuseExtraOptions,
+  withDeadline,
+} from '../../base/index.js';
 import { copyIfBytes, type Key } from '../core/index.js';
 import type { LockDeps } from './deps.js';
 import { KeptLease } from './kept-lease.js';
 import { type LockKind, type LockQueue, LockWaiter, lockQueueOf, newWaiterId } from './lock-queue.js';
-import { LockWait } from './lock-wait.js';
+import { LockWait, type LockWaitLimits } from './lock-wait.js';
 
-export type HoldOptions = {
+const maxWithdrawalWaitMs = 1000;
+
+export type HoldOptions = LockWaitLimits & {
   /** A holder that does not renew for this long loses the lock. */
   readonly ttlMs: number;
-  /** How long to wait for other clients. 0 makes a try-lock; undefined waits indefinitely. */
-  readonly waitMs?: number | undefined;
-  /** Aborts the wait. */
-  readonly signal?: AbortSignal | undefined;
 };
 
 export class Held {
@@ -123,9 +128,13 @@ async function tryAcquire(
       wait.onBlocked(error);
       return undefined;
     }
+    const failure = wait.signal.aborted ? wait.signal.reason : error;
     // If this fails, the lease expires.
-    await lease.release().catch(() => {});
-    throw wait.signal.aborted ? wait.signal.reason : error;
+    const withdrawal = lease.release().catch(() => {});
+    // Only a store stays open for background work. The ticket of a refused try-lock could refuse the caller's next one.
+    if (deps.lifetime === undefined || wait.isRefusedTryLock)
+      await withDeadline(deps.clock, maxWithdrawalWaitMs, withdrawal, undefined);
+    throw failure;
   }
 }
 
@@ -138,7 +147,7 @@ async function acquire(
   finishAcquisition?: AcquisitionFinisher,
 ): Promise<Acquisition> {
   const queue = lockQueueOf(taggedName(name), kind, limit);
-  const wait = new LockWait(deps.clock, name, options.waitMs, options.signal);
+  const wait = new LockWait(deps.clock, name, options);
   deps.lifetime?.addCloseListener(wait.abort);
   try {
     for (;;) {

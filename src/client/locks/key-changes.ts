@@ -2,7 +2,7 @@
  * Watches that tell a lock's client when to read again. They decide nothing, because a watch may report an older state
  * first.
  */
-import { isRingraftError, pauseUnlessAborted } from '../../base/index.js';
+import { isRingraftError, pauseUnlessAborted, resultUnlessAborted } from '../../base/index.js';
 import type { ChangePage } from '../api/index.js';
 import type { LockDeps } from './deps.js';
 import { isTransient } from './lock-wait.js';
@@ -74,7 +74,9 @@ export async function waitForChange(
   };
   signal.addEventListener('abort', abortWatches);
   try {
-    await Promise.race(watches.map(({ keys, abortController }) => watch(deps, keys, abortController.signal)));
+    const changes = watches.map(({ keys, abortController }) => watch(deps, keys, abortController.signal));
+    // A watch that is still starting may notice the abort late.
+    await resultUnlessAborted(Promise.race(changes), signal);
   } finally {
     signal.removeEventListener('abort', abortWatches);
     abortWatches();

@@ -1,8 +1,10 @@
 /**
  * One caller's wait for a lock: its deadline, its abort signal, and the retries that carry it through an outage.
  *
- * Invariant: the deadline takes effect only after the caller has met an obstacle, which is another client or a failed request. A free lock is
- * therefore acquired however short the wait is.
+ * Invariants:
+ * 1. The deadline takes effect only after the caller has met an obstacle: another client, a failed request, or a request without a response.
+ *    A free lock is therefore acquired however short the wait is, within the client's timeout.
+ * 2. A try-lock has no time of its own, so it waits for a response as long as any other call does.
  */
 import {
   Backoff,
@@ -16,6 +18,17 @@ import {
 import { addAbortListener, removeAbortListener } from '../core/index.js';
 
 const backoff = new Backoff(100, 1000);
+/** A request that has had no response for this long is an obstacle. */
+const maxSilenceMs = 1000;
+
+export type LockWaitLimits = {
+  /** How long to wait for other clients. 0 makes a try-lock; undefined waits indefinitely. */
+  readonly waitMs?: number | undefined;
+  /** The time for acquiring a free lock, if `waitMs` is shorter. */
+  readonly timeoutMs?: number | undefined;
+  /** Aborts the wait. */
+  readonly signal?: AbortSignal | undefined;
+};
 
 export const isTransient = (error: unknown): boolean =>
   isRingraftError(error) && error.code !== 'CLOSED' && (error.mayRetry || error.happened === 'unknown');
@@ -35,6 +48,11 @@ function unlessAborted<T>(signal: AbortSignal, start: () => Promise<T>): Promise
 export class LockWait {
   private readonly abortController = new AbortController();
   private readonly deadlineMs: number;
+  private readonly freeLockDeadlineMs: number;
+  private readonly waitMs: number | undefined;
+  private readonly callerSignal: AbortSignal | undefined;
+  private isBlocked = false;
+  private hasEnded = false;
   private timer: Timer | undefined;
   /** The error of the failed request that last delayed the caller; undefined if another client last delayed it. */
   private lastFailure: unknown;
@@ -42,9 +60,11 @@ export class LockWait {
   constructor(
     private readonly clock: Clock,
     private readonly name: string,
-    private readonly waitMs: number | undefined,
-    private readonly callerSignal: AbortSignal | undefined,
+    { waitMs, timeoutMs = Number.POSITIVE_INFINITY, signal: callerSignal }: LockWaitLimits,
   ) {
+    this.waitMs = waitMs;
+    this.callerSignal = callerSignal;
+    this.freeLockDeadlineMs = clock.nowMs() + Math.max(timeoutMs, maxSilenceMs);
     this.deadlineMs = clock.nowMs() + (waitMs ?? Number.POSITIVE_INFINITY);
     if (callerSignal?.aborted === true) this.onCallerAbort();
     addAbortListener(callerSignal, this.onCallerAbort);
@@ -63,6 +83,11 @@ export class LockWait {
     return this.abortController.signal;
   }
 
+  /** Whether this is a try-lock that has met another client. */
+  get isRefusedTryLock(): boolean {
+    return this.waitMs === 0 && this.isBlocked && this.lastFailure === undefined;
+  }
+
   get isPastDeadline(): boolean {
     return this.clock.nowMs() >= this.deadlineMs;
   }
@@ -73,14 +98,26 @@ export class LockWait {
    */
   onBlocked(lastFailure?: unknown): void {
     this.lastFailure = lastFailure;
+    this.isBlocked = true;
     if (this.isPastDeadline) this.abortWithTimeout();
     this.signal.throwIfAborted();
-    if (this.waitMs === undefined) return;
-    this.timer ??= this.clock.after(Math.max(0, this.deadlineMs - this.clock.nowMs()), () => this.abortWithTimeout());
+    this.timeOutAt(this.deadlineMs);
+  }
+
+  private onRequest(): void {
+    if (this.isBlocked) return;
+    const silentAtMs = this.waitMs === 0 ? Number.POSITIVE_INFINITY : this.clock.nowMs() + maxSilenceMs;
+    this.timeOutAt(Math.max(this.deadlineMs, Math.min(silentAtMs, this.freeLockDeadlineMs)));
+  }
+
+  private timeOutAt(dueMs: number): void {
+    this.timer?.cancel();
+    if (dueMs === Number.POSITIVE_INFINITY || this.hasEnded) return;
+    this.timer = this.clock.after(Math.max(0, dueMs - this.clock.nowMs()), () => this.abortWithTimeout());
   }
 
   private abortWithTimeout(): void {
-    const cause = this.lastFailure;
+    const cause = this.isBlocked ? this.lastFailure : new RingraftError('TIMEOUT', 'the nodes did not respond in time');
     const error =
       cause === undefined
         ? new RingraftError(
@@ -96,6 +133,7 @@ export class LockWait {
   /** Retries an idempotent call until it succeeds or fails permanently. `signal` must include this wait's own. */
   async retry<T>(call: () => Promise<T>, signal = this.signal): Promise<T> {
     for (let retries = 0; ; retries++) {
+      this.onRequest();
       try {
         return await unlessAborted(signal, call);
       } catch (error) {
@@ -108,6 +146,7 @@ export class LockWait {
   }
 
   end(): void {
+    this.hasEnded = true;
     this.timer?.cancel();
     removeAbortListener(this.callerSignal, this.onCallerAbort);
   }

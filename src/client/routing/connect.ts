@@ -14,11 +14,15 @@ import type { RoutingDeps } from './wiring.js';
 
 const maxScopedMapAgeMs = 1000;
 
+/** Runs a step of connecting, and decides the number and the timeouts of its attempts. */
+export type ConnectStepRunner = <T>(attempt: (timeoutMs: number) => Promise<T>) => Promise<T>;
+
 /** Returns the client that `create` builds. On failure it closes the bus if the client owns it. */
 export async function connectRouting<Client>(
   bus: Bus,
   options: ConnectOptions,
   create: (deps: RoutingDeps) => Client,
+  runStep: ConnectStepRunner = (attempt) => attempt(options.timeoutMs ?? defaultTimeoutMs),
 ): Promise<Client> {
   const validationError = validateConnectOptions(options);
   if (validationError !== undefined) {
@@ -54,7 +58,7 @@ export async function connectRouting<Client>(
     return { [clusterIdHeader]: id };
   };
   try {
-    const response = await Promise.race([maps.fetch(options.timeoutMs ?? defaultTimeoutMs), closedRejection]);
+    const response = await runStep((timeoutMs) => Promise.race([maps.fetch(timeoutMs), closedRejection]));
     const routes = new RoutingTable(
       response,
       (token) => inbox.subjectOf(token),

@@ -23,7 +23,7 @@ import {
   type ShownBucket,
   toBucketDescription,
 } from '../admin/index.js';
-import { abortableScanOptions, type RingraftClient } from '../core/index.js';
+import { abortableScanOptions, CallDeadline, type RingraftClient } from '../core/index.js';
 import { unlessAborted } from './aborting.js';
 import { duration, millisecondsOf } from './options.js';
 
@@ -186,7 +186,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
       this.client,
       name,
       toRequestedSettings(name, settings),
-      this.timeoutMs,
+      new CallDeadline(this.clock, this.timeoutMs),
     );
     return toBucketInfo(toBucketDescription(bucket));
   }

@@ -1,5 +1,6 @@
 /** The SDK's `Bucket`: all key operations, with keys and values in the program's own types. */
 import {
+  bytesToMapKey,
   checkedOptions,
   type KnownOptions,
   refuseExtraOptions,
@@ -64,6 +65,7 @@ import {
 import { Replica, type ReplicaOptions } from './replica.js';
 import { type Coding, Transaction } from './transaction.js';
 import { type UpdateDeps, update } from './update.js';
+import { UpdateTurn } from './update-turns.js';
 import { Watch, watchTargetOf } from './watch.js';
 
 export type SdkBucketDeps<Read, Write, Key> = {
@@ -187,7 +189,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   /**
    * Read-modify-write with optimistic concurrency: reads the value, calls `change`, and writes the result if the key is
    * unchanged. On a conflict it retries until the timeout, so `change` may run several times. As with `put`, the
-   * earlier TTL is kept only with `keepTtl`.
+   * earlier TTL is kept only with `keepTtl`. A store's updates of one key take turns.
    *
    * In a leaderless bucket, the write replaces the values that were read, and concurrent writes become siblings instead
    * of conflicts. `siblings` is all values that were read; in any other bucket there is exactly one.
@@ -208,8 +210,13 @@ export class Bucket<Read, Write = Read, Key = string> {
         this.write(writeOptions, acceptedOptions.put, (clientOptions) =>
           keyClient.put(this.name, keyBytes, valueCodec.encode(value), clientOptions),
         ),
-      createIdempotentUpdate: (requestId) =>
-        new IdempotentUpdate(keyClient, { ...this.coding, keyBytes: () => keyBytes }, key, requestId),
+      createIdempotentUpdate: (requestId, deadline) =>
+        new IdempotentUpdate(keyClient, { ...this.coding, keyBytes: () => keyBytes }, key, requestId, deadline),
+      takeTurn: (field) =>
+        new UpdateTurn(
+          keyClient,
+          `${this.name} ${Buffer.from(field ?? '').toString('hex')} ${bytesToMapKey(keyBytes)}`,
+        ),
     };
     return update(deps, key, change, options);
   }
@@ -495,12 +502,12 @@ export class Bucket<Read, Write = Read, Key = string> {
 
   /** Acquires a distributed lock. One client holds it at a time, and waiters get it in order of arrival. */
   async lock(name: string, options: LockOptions = {}): Promise<Held> {
-    return lock(this.lockDeps, name, holdOptionsOf(options));
+    return lock(this.lockDeps, name, holdOptionsOf(options, this.deps.timeoutMs));
   }
 
   /** Acquires one of `limit` permits, in order of arrival. All clients must give the same limit. */
   async semaphore(name: string, limit: number, options: LockOptions = {}): Promise<Held> {
-    return semaphore(this.lockDeps, name, limit, holdOptionsOf(options));
+    return semaphore(this.lockDeps, name, limit, holdOptionsOf(options, this.deps.timeoutMs));
   }
 
   /**
@@ -508,7 +515,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    */
   async elect(name: string, value: Write, options: LockOptions = {}): Promise<Elected<Write>> {
     const { encode } = this.deps.valueCodec;
-    return elect(this.lockDeps, name, value, encode, holdOptionsOf(options));
+    return elect(this.lockDeps, name, value, encode, holdOptionsOf(options, this.deps.timeoutMs));
   }
 
   /** The value of the election's current leader; undefined if there is no leader. */

@@ -3,6 +3,7 @@
  * sends to the leader of each key. An application, which NATS limits to the public subjects, gets the NATS API client.
  */
 import {
+  type Clock,
   callbackOption,
   checkedOptions,
   isRingraftError,
@@ -10,10 +11,12 @@ import {
   type OptionKind,
   type OptionsOf,
   optionKinds,
+  pause,
   RingraftError,
   systemClock,
   systemRandom,
   withAdviceIfDenied,
+  withDeadline,
 } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import {
@@ -28,6 +31,7 @@ import {
 } from '../../protocol/transport/index.js';
 import { connectRequests, findCluster, type RequestsOptions, WatchClient } from '../api/index.js';
 import {
+  CallDeadline,
   type CoreClient,
   defaultTimeoutMs,
   type KeyClient,
@@ -40,6 +44,12 @@ import { Store } from './store.js';
 import { serversOfUrls, splitUrls } from './urls.js';
 
 const { text, positiveCount, path } = optionKinds;
+
+const retryDelayMs = 100;
+/** A timeout that suits a store's calls may be too short for all steps of connecting, which may always take this long. */
+const minConnectMs = 2000;
+/** After this wait, the connection of a failed `connect` closes in the background. */
+const maxCloseWaitMs = 250;
 
 const addresses: OptionKind<string | readonly string[]> = {
   is: 'an address, or a list of them',
@@ -104,11 +114,12 @@ export async function connect(urlOrOptions: unknown = {}, maybeOptions?: StoreOp
   const { connection, ...options } = parseConnectArguments(urlOrOptions, maybeOptions);
   if (connection !== undefined) return connectOverExisting(connection, options);
   const target = await resolveTarget(options);
+  const startedMs = systemClock.nowMs();
   const bus = await connectNats(target.nats, ['client']);
   try {
-    return await connectStoreAt(bus, target);
+    return await connectStoreAt(bus, { ...target, startedMs });
   } catch (error) {
-    await bus.close();
+    await withDeadline(systemClock, maxCloseWaitMs, bus.close(), undefined);
     throw target.nats.inboxPrefix === undefined ? withInboxHint(error) : error;
   }
 }
@@ -122,18 +133,19 @@ async function connectOverExisting(connection: NatsClient, options: StoreOptions
   }
   const timeoutMs = millisecondsOf(timeout);
   const clientOptions = { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) };
+  const startedMs = systemClock.nowMs();
   const bus = await borrowConnection(connection, timeoutMs, inboxPrefix);
   const closedRejection = rejectWhenClosed(bus);
   const lifetime = new StoreLifetime(systemClock);
   try {
     const store = await Promise.race([
-      connectStoreAt(bus, { cluster, timeoutMs, clientOptions }, lifetime),
+      connectStoreAt(bus, { cluster, timeoutMs, clientOptions, startedMs }, lifetime),
       closedRejection,
     ]);
     void closedRejection.catch(() => store.close());
     return store;
   } catch (error) {
-    await lifetime.end(() => bus.close());
+    await lifetime.end(() => withDeadline(systemClock, maxCloseWaitMs, bus.close(), undefined));
     throw inboxPrefix === undefined ? withInboxHint(error) : error;
   }
 }
@@ -207,32 +219,57 @@ async function readConfig(file: string): Promise<ClusterConfig> {
   return loadConfig(file);
 }
 
+/** Repeats each step until the deadline of `connect` while no node responds, because the nodes may be starting. */
+function connectStepRunner(clock: Clock, timeoutMs: number, startedMs: number | undefined) {
+  const deadline = new CallDeadline(clock, timeoutMs, startedMs);
+  const firstAttemptDeadline = new CallDeadline(clock, Math.max(timeoutMs, minConnectMs), startedMs);
+  return async <T>(attempt: (timeoutMs: number) => Promise<T>): Promise<T> => {
+    if (!firstAttemptDeadline.hasTimeFor(0))
+      throw new RingraftError('UNREACHABLE', `cannot connect within ${timeoutMs} ms; retry, or raise the timeout`);
+    for (
+      let attemptMs = Math.min(timeoutMs, firstAttemptDeadline.remainingMs());
+      ;
+      attemptMs = deadline.remainingMs()
+    ) {
+      try {
+        return await attempt(attemptMs);
+      } catch (error) {
+        const isUnreachable = isRingraftError(error, 'UNREACHABLE');
+        // A very short attempt would time out, and hide this error.
+        if (!isUnreachable || !deadline.hasTimeFor(2 * retryDelayMs)) deadline.rethrowWithCallTimeout(error);
+      }
+      await pause(clock, retryDelayMs);
+    }
+  };
+}
+
 export async function connectStoreAt(
   bus: Bus,
-  target: Omit<ConnectTarget, 'nats' | 'prefix'>,
+  target: Omit<ConnectTarget, 'nats' | 'prefix'> & { readonly startedMs?: number },
   lifetime = new StoreLifetime(systemClock),
 ): Promise<Store> {
   const { timeoutMs } = target;
   const clientOptions = { ...target.clientOptions, clock: lifetime };
-  const discover = () => findCluster(bus, lifetime, timeoutMs, target.cluster, () => lifetime.isClosed);
-  const discovered = target.cluster === undefined ? await discover() : undefined;
+  const runStep = connectStepRunner(lifetime, timeoutMs, target.startedMs);
+  const discover = (attemptMs = timeoutMs) =>
+    findCluster(bus, lifetime, attemptMs, target.cluster, () => lifetime.isClosed);
+  const discovered = target.cluster === undefined ? await runStep(discover) : undefined;
   const cluster = target.cluster ?? (discovered?.cluster as string);
   const findPrefix = async (): Promise<string> => (discovered ?? (await discover())).prefix;
-  const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...clientOptions });
+  const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...clientOptions }, runStep);
   if (client !== undefined)
     return createStore(bus, { cluster, keyClient: client, client, timeoutMs, lifetime }, findPrefix);
-  const prefix = await findPrefix();
+  const { prefix } = discovered ?? (await runStep(discover));
   const keyClient = await connectRequests(bus, { prefix, timeoutMs, ...clientOptions });
   return createStore(bus, { cluster, keyClient, client: undefined, timeoutMs, lifetime }, async () => prefix);
 }
 
 /** Returns undefined if NATS does not let this user reach nodes directly. */
 async function directClientIfPermitted(
-  bus: Bus,
-  options: Parameters<typeof connectCopyingClient>[1],
+  ...args: Parameters<typeof connectCopyingClient>
 ): Promise<(RingraftClient & CoreClient) | undefined> {
   try {
-    return await connectCopyingClient(bus, options);
+    return await connectCopyingClient(...args);
   } catch (error) {
     if (isRingraftError(error, 'DENIED')) return undefined;
     throw error;

@@ -21,10 +21,11 @@ import {
   checkSameSettings,
   createBucketIfMissing,
   type RequestedBucketSettings,
+  runBucketCommand,
   toBucketDescription,
 } from '../admin/index.js';
 import type { WatchClient } from '../api/index.js';
-import type { RingraftClient } from '../core/index.js';
+import { CallDeadline, type RingraftClient } from '../core/index.js';
 import {
   acceptedSettings,
   type BucketInfo,
@@ -87,7 +88,8 @@ async function createMissing(
   { timeoutMs, clock }: EnsureDeps,
   { name, settings, indexes }: BucketDeclaration,
 ) {
-  const ensure = () => createBucketIfMissing(client, name, settings, timeoutMs);
+  let deadline = new CallDeadline(clock, timeoutMs);
+  const ensure = () => createBucketIfMissing(client, name, settings, deadline);
   const { bucket, isCreated } = await ensure();
   const info = toBucketInfo(toBucketDescription(bucket));
   const missing = missingIndexes(info, indexes);
@@ -96,7 +98,12 @@ async function createMissing(
   const createdItems = isCreated ? [`bucket ${name}`] : [];
   try {
     for (const { name: index, on, unique } of missing) {
-      await admin.createIndex(name, index, on, { unique });
+      const stepMs = deadline.nextStepMs();
+      if (unique) {
+        // Comparing the values takes as long as the bucket's size requires, so the timeout starts again after it.
+        await admin.createIndex(name, index, on, { unique });
+        deadline = new CallDeadline(clock, timeoutMs);
+      } else await runBucketCommand(client, { op: 'createIndex', name, index, on }, stepMs);
       createdItems.push(`index ${index}`);
     }
     return toBucketInfo(toBucketDescription((await ensure()).bucket));

@@ -4,15 +4,9 @@
  */
 
 import { createHash } from 'node:crypto';
+import { ConflictError, RingraftError, retryableWithRequestId, withUnknownOutcome } from '../../base/index.js';
 import {
-  ConflictError,
-  RingraftError,
-  retryableWithRequestId,
-  systemClock,
-  withUnknownOutcome,
-} from '../../base/index.js';
-import {
-  CallDeadline,
+  type CallDeadline,
   CoreClient,
   type KeyClient,
   receiptProbe,
@@ -22,7 +16,7 @@ import {
 import { unlessAborted } from './aborting.js';
 import type { Changed } from './entries.js';
 import { commitOptimistically } from './optimistic-commits.js';
-import { type CallOptions, millisecondsOf, type PutOptions, timeoutAndSignalOf } from './options.js';
+import { millisecondsOf, type PutOptions, timeoutAndSignalOf } from './options.js';
 import type { Coding } from './transaction.js';
 import { writeFlagFieldsOf } from './transaction-options.js';
 
@@ -46,6 +40,7 @@ export class IdempotentUpdate<Read, Write, Key> {
     private readonly coding: Coding<Read, Write, Key>,
     private readonly key: Key,
     private readonly requestId: string,
+    private readonly deadline: CallDeadline,
   ) {
     this.keyBytes = coding.keyBytes(key);
   }
@@ -70,37 +65,36 @@ export class IdempotentUpdate<Read, Write, Key> {
       do: [{ op: 'put', key, value: bytes, ttlMs, ...writeFlagFieldsOf(options) }],
       receipt: { key, value: ownReceipt },
     } as const;
-    const result = await this.send(request, options);
+    const result = await this.send(request);
     const { receipt, receiptRevision: revision } = result;
-    if (receipt === undefined) throw await this.conflictError(options);
+    if (receipt === undefined) throw await this.conflictError();
     if (revision !== undefined && receipt.equals(ownReceipt)) return { key: this.key, value, revision };
-    return this.resultFromReceipt(receipt, revision, options);
+    return this.resultFromReceipt(receipt, revision);
   }
 
   /** The result of an earlier call with this id, if one has committed. Nothing is written. */
-  async earlierResult(options: CallOptions): Promise<Changed<Write, Key> | undefined> {
+  async earlierResult(): Promise<Changed<Write, Key> | undefined> {
     const request = receiptProbe({ key: this.keyBytes });
-    const { receipt, receiptRevision } = await unlessAborted(options.signal, 'no', () => this.send(request, options));
-    return receipt === undefined ? undefined : this.resultFromReceipt(receipt, receiptRevision, options);
+    const { receipt, receiptRevision } = await unlessAborted(this.deadline.signal, 'no', () => this.send(request));
+    return receipt === undefined ? undefined : this.resultFromReceipt(receipt, receiptRevision);
   }
 
-  private send(request: TransactionRequest, options: CallOptions): Promise<TransactionResult> {
-    const { timeout, signal } = options;
-    const deadline = timeout === undefined ? undefined : new CallDeadline(systemClock, millisecondsOf(timeout));
-    const currentOptions = () => ({
-      requestId: this.requestId,
-      ...timeoutAndSignalOf({ timeout: deadline?.remainingMs(), signal }),
-    });
+  private send(request: TransactionRequest): Promise<TransactionResult> {
+    const currentOptions = () => ({ requestId: this.requestId, ...timeoutAndSignalOf(this.deadline.nextStep()) });
     return commitOptimistically(this.client, this.coding.name, request, currentOptions);
   }
 
   /** A failed comparison does not report the key's revision, which a `ConflictError` must have. */
-  private async conflictError(options: CallOptions): Promise<ConflictError> {
-    const entry = await this.client.exists(this.coding.name, this.keyBytes, timeoutAndSignalOf(options));
+  private async conflictError(): Promise<ConflictError> {
+    const entry = await this.client.exists(
+      this.coding.name,
+      this.keyBytes,
+      timeoutAndSignalOf(this.deadline.nextStep()),
+    );
     return new ConflictError('the key was changed after it was read; nothing was changed', entry?.revision ?? 0);
   }
 
-  private async resultFromReceipt(receipt: Buffer, revision: number | undefined, options: CallOptions) {
+  private async resultFromReceipt(receipt: Buffer, revision: number | undefined) {
     const [tag] = receipt;
     if (revision === undefined || (tag !== valueTag && tag !== hashTag)) {
       const fields = { option: 'requestId' };
@@ -109,7 +103,7 @@ export class IdempotentUpdate<Read, Write, Key> {
       });
     }
     try {
-      const bytes = tag === valueTag ? receipt.subarray(1) : await this.valueAt(revision, options);
+      const bytes = tag === valueTag ? receipt.subarray(1) : await this.valueAt(revision);
       // The value that the earlier call wrote is known only as the codec reads it.
       return { key: this.key, value: this.coding.value(this.key, bytes) as unknown as Write, revision };
     } catch (error) {
@@ -120,12 +114,12 @@ export class IdempotentUpdate<Read, Write, Key> {
   }
 
   /** Rejects with NOT_FOUND if the key was written again and the bucket does not retain this version. */
-  private async valueAt(revision: number, options: CallOptions): Promise<Buffer> {
+  private async valueAt(revision: number): Promise<Buffer> {
     const readOptions = {
       revision,
       consistency: 'linearizable',
       available: false,
-      ...timeoutAndSignalOf(options),
+      ...timeoutAndSignalOf(this.deadline.nextStep()),
     } as const;
     const entry = await this.client.get(this.coding.name, this.keyBytes, readOptions);
     if (entry === undefined) throw new RingraftError('NOT_FOUND', 'its value is no longer stored');

@@ -12,9 +12,10 @@ export function leaseTtlMsOf(options: LeaseOptions, kinds = acceptedOptions.leas
   return options.ttl === undefined ? defaultTtlMs : millisecondsOf(options.ttl);
 }
 
-export const holdOptionsOf = (options: LockOptions): HoldOptions => ({
+export const holdOptionsOf = (options: LockOptions, timeoutMs: number): HoldOptions => ({
   ttlMs: leaseTtlMsOf(options, acceptedOptions.lock),
   waitMs: options.wait === undefined ? undefined : millisecondsOf(options.wait),
+  timeoutMs,
   signal: options.signal,
 });
 

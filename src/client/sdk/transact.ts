@@ -2,7 +2,7 @@
  * `store.transact`: runs a function, and commits its writes if nothing that it read has changed. Otherwise the function runs again.
  *
  * Invariants:
- * 1. No commit is sent once the signal is aborted or the time is over.
+ * 1. No request is sent once the signal is aborted or the time is over.
  * 2. Every commit under a request id has a receipt at the function's first key, so at most one of them succeeds, whatever other keys they name.
  *    The receipt holds the function's result, which every later call returns instead of its own.
  * 3. A run that is not committed leaves the request id unused.
@@ -42,6 +42,9 @@ export type TransactDeps = Pick<Runtime, 'clock' | 'random'> & {
 type TransactFunction<T> = (transaction: Transacting) => Promise<T>;
 type RunOutcome<T> = { readonly result: T } | { readonly error: unknown };
 
+/** A read of the function fails at about the deadline, and its error says more than that the function has not returned. */
+const readErrorGraceMs = 200;
+
 export async function transact<T>(
   deps: TransactDeps,
   userFunction: TransactFunction<T>,
@@ -67,20 +70,20 @@ class TransactCall<T> {
     private readonly userFunction: TransactFunction<T>,
     private readonly options: TransactionCallOptions,
   ) {
-    const { timeout = deps.timeoutMs } = options;
-    this.deadline = new CallDeadline(deps.clock, millisecondsOf(timeout));
+    const { timeout = deps.timeoutMs, signal } = options;
+    this.deadline = CallDeadline.withSignal(deps.clock, millisecondsOf(timeout), signal);
   }
 
   async runUntilSettled(): Promise<RunOutcome<T>> {
     const { clock, random, keyClient } = this.deps;
     for (let retries = 0; ; retries++) {
-      const readWriteSet = new ReadWriteSet(keyClient, this.deadline, this.options.signal);
+      const readWriteSet = new ReadWriteSet(keyClient, this.deadline);
       const outcome = await this.runUserFunction(readWriteSet);
       this.firstKey ??= readWriteSet.firstKey;
       if (this.firstKey === undefined) return outcome;
       const finalOutcome = await this.commitOrValidate(outcome, readWriteSet, this.firstKey);
       if (finalOutcome !== undefined) return finalOutcome;
-      if (clock.nowMs() + contentionBackoff.delayMs(retries) >= this.deadline.deadlineMs) throw contentionError();
+      if (!this.deadline.hasTimeFor(contentionBackoff.delayMs(retries))) throw contentionError();
       await unlessAborted(this.options.signal, 'no', () =>
         pause(clock, contentionBackoff.fullJitterMs(random, retries)),
       );
@@ -89,9 +92,9 @@ class TransactCall<T> {
 
   private async runUserFunction(readWriteSet: ReadWriteSet): Promise<RunOutcome<T>> {
     try {
-      const result = await unlessAborted(this.options.signal, 'no', async () =>
-        this.userFunction(new Transacting(readWriteSet)),
-      );
+      this.deadline.check();
+      const run = this.userFunction(new Transacting(readWriteSet));
+      const result = await this.deadline.waitFor(run, 'before its function returned', readErrorGraceMs);
       return readWriteSet.conflict === undefined ? { result } : { error: readWriteSet.conflict };
     } catch (error) {
       // The signal was aborted, or the cluster did not serve a read. Throw at once: the requests that settle a failed
@@ -146,17 +149,11 @@ class TransactCall<T> {
   /** Requires that the request has at least one key, and a bucket for each key. */
   private send(request: TransactionRequest): Promise<TransactionResult> {
     const { bucket } = (request.if?.[0] ?? request.do?.[0] ?? request.receipt) as BucketAndKey;
-    const { clock, keyClient } = this.deps;
+    const { keyClient } = this.deps;
     const { signal, requestId } = this.options;
     const isWrite = (request.do?.length ?? 0) > 0;
     const currentOptions = () => {
-      if (isWrite && clock.nowMs() >= this.deadline.deadlineMs) {
-        throw new RingraftError(
-          'TIMEOUT',
-          'the transaction timed out before its function returned; nothing was changed. Raise its timeout, or shorten the function',
-        );
-      }
-      const limits = timeoutAndSignalOf({ timeout: this.deadline.remainingMs(), signal });
+      const limits = timeoutAndSignalOf(this.deadline.nextStep());
       return { ...limits, ...(request.receipt !== undefined && { requestId }) };
     };
     // Only the client knows whether an aborted write had been sent.

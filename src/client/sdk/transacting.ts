@@ -48,7 +48,6 @@ export class ReadWriteSet {
   constructor(
     private readonly client: Pick<KeyClient, 'get'>,
     private readonly deadline: CallDeadline,
-    private readonly signal: AbortSignal | undefined,
   ) {}
 
   get writes(): readonly TransactionWork[] {
@@ -67,7 +66,7 @@ export class ReadWriteSet {
   }
 
   private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
-    const limits = timeoutAndSignalOf({ timeout: this.deadline.remainingMs(), signal: this.signal });
+    const limits = timeoutAndSignalOf(this.deadline.nextStep());
     const options = { ...limits, consistency: 'linearizable', available: false } as const;
     const entry = await this.client.get(bucket, key, options).catch((error: unknown) => {
       this.reads.delete(name);

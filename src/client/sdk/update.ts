@@ -11,10 +11,12 @@ import {
   systemRandom,
 } from '../../base/index.js';
 import { CallDeadline, type GetResult, type LookUpResult, type PutResult } from '../core/index.js';
+import { unlessAborted } from './aborting.js';
 import type { Changed, Entry } from './entries.js';
 import type { IdempotentUpdate } from './idempotent-update.js';
 import { acceptedOptions, type GetOptions, millisecondsOf, type PutOptions, type UpdateOptions } from './options.js';
 import { mayBeRefusedBeforeShard } from './transact.js';
+import type { UpdateTurn } from './update-turns.js';
 
 /** The bucket's operations on the key that is updated. */
 export type UpdateDeps<Read, Write, Key> = {
@@ -23,83 +25,123 @@ export type UpdateDeps<Read, Write, Key> = {
   readonly lookUp: (options: GetOptions) => Promise<LookUpResult>;
   readonly decode: (item: GetResult) => Entry<Read, Key>;
   readonly put: (value: Write, options: PutOptions<Write>) => Promise<PutResult>;
-  readonly createIdempotentUpdate: (requestId: string) => IdempotentUpdate<Read, Write, Key>;
+  readonly createIdempotentUpdate: (requestId: string, deadline: CallDeadline) => IdempotentUpdate<Read, Write, Key>;
+  readonly takeTurn: (field: GetOptions['field']) => UpdateTurn;
 };
+
+type ChangeFunction<Read, Write> = (value: Read, siblings: readonly Read[]) => Write | Promise<Write>;
 
 const conflictBackoff = new Backoff(5, 200);
 
 export async function update<Read, Write, Key>(
   deps: UpdateDeps<Read, Write, Key>,
   key: Key,
-  change: (value: Read, siblings: readonly Read[]) => Write | Promise<Write>,
+  change: ChangeFunction<Read, Write>,
   options: UpdateOptions<Read>,
 ): Promise<Changed<Write, Key>> {
   checkArgument('the second argument of update', change, optionKinds.action);
-  const { initial, timeout, requestId, ...otherOptions } = checkedOptions(options, acceptedOptions.update);
-  const deadline = new CallDeadline(deps.clock, millisecondsOf(timeout ?? deps.timeoutMs));
-  const { remainingMs } = deadline;
-  const idempotentUpdate = requestId === undefined ? undefined : deps.createIdempotentUpdate(requestId);
-  /** For the update's own requests. What `change` throws is passed on as it is. */
-  const withUpdateErrors = <T>(request: Promise<T>): Promise<T> =>
-    request
-      .catch(deadline.rethrowWithCallTimeout)
-      .catch((error: unknown) => Promise.reject(idempotentUpdate?.errorOf(error) ?? error));
-  const { signal, field, strict } = options;
+  return new UpdateCall(deps, key, change, { ...checkedOptions(options, acceptedOptions.update) }).run();
+}
 
-  const attempt = async (
-    { item, context }: LookUpResult,
-    write: UpdateWriter<Write, Key>,
-  ): Promise<Changed<Write, Key>> => {
-    const currentEntry = item === undefined ? undefined : deps.decode(item);
-    const currentValue = currentEntry === undefined ? requireInitial(key, initial) : currentEntry.value;
-    const value = await change(currentValue, currentEntry?.siblings ?? [currentValue]);
-    const condition = currentEntry === undefined ? { ifAbsent: true } : { ifRevision: currentEntry.revision };
-    return withUpdateErrors(
-      write(value, { ...otherOptions, timeout: remainingMs(), ...(context === undefined ? condition : { context }) }),
-    );
-  };
+class UpdateCall<Read, Write, Key> {
+  private readonly deadline: CallDeadline;
+  private readonly idempotentUpdate: IdempotentUpdate<Read, Write, Key> | undefined;
+  private readonly turn: UpdateTurn;
 
-  for (let retries = 0; ; retries++) {
-    const lookup = await withUpdateErrors(
-      lookUpLatest(deps, { timeout: remainingMs(), signal, field, strict, available: false }),
-    );
-    if (idempotentUpdate !== undefined && lookup.context !== undefined) throw leaderlessRequestIdError();
-    // Only a conflict of the write is retried, not one that `change` throws.
-    let isWriting = false;
+  constructor(
+    private readonly deps: UpdateDeps<Read, Write, Key>,
+    private readonly key: Key,
+    private readonly change: ChangeFunction<Read, Write>,
+    private readonly options: UpdateOptions<Read>,
+  ) {
+    const { timeout, signal, requestId, field } = options;
+    this.deadline = CallDeadline.withSignal(deps.clock, millisecondsOf(timeout ?? deps.timeoutMs), signal);
+    this.idempotentUpdate = requestId === undefined ? undefined : deps.createIdempotentUpdate(requestId, this.deadline);
+    this.turn = deps.takeTurn(field);
+  }
+
+  async run(): Promise<Changed<Write, Key>> {
+    const { deadline, turn } = this;
     try {
-      return await attempt(lookup, async (value, write) => {
-        isWriting = true;
-        return idempotentUpdate === undefined
-          ? { key, value, ...(await deps.put(value, write)) }
-          : idempotentUpdate.write(value, write);
-      });
+      if (turn.ready !== undefined)
+        await this.withUpdateErrors(deadline.waitFor(turn.ready, 'behind earlier updates of its key'));
+      const result = await this.retryConflicts();
+      turn.end(true);
+      return result;
     } catch (error) {
-      // The attempt may have failed only because an earlier call with this id has already changed the key.
-      const mayBeRepeated = !isWriting || isRingraftError(error, 'CONFLICT') || mayBeRefusedBeforeShard(error);
-      const earlierResult =
-        mayBeRepeated && idempotentUpdate !== undefined
-          ? await withUpdateErrors(idempotentUpdate.earlierResult({ timeout: remainingMs(), signal }))
-          : undefined;
-      if (earlierResult !== undefined) return earlierResult;
-      const isRefused = isWriting && isRingraftError(error, 'CONFLICT') && error.happened === 'no';
-      if (!isRefused || deps.clock.nowMs() + conflictBackoff.delayMs(retries) >= deadline.deadlineMs) throw error;
+      turn.end(false);
+      throw error;
     }
-    await pause(deps.clock, conflictBackoff.fullJitterMs(systemRandom, retries));
+  }
+
+  private async retryConflicts(): Promise<Changed<Write, Key>> {
+    const { deadline, idempotentUpdate } = this;
+    for (let retries = 0; ; retries++) {
+      const lookup = await this.withUpdateErrors(this.lookUpLatest());
+      if (idempotentUpdate !== undefined && lookup.context !== undefined) throw leaderlessRequestIdError();
+      // Only a conflict of the write is retried, not one that `change` throws.
+      let isWriting = false;
+      try {
+        const value = await this.changedValue(lookup);
+        isWriting = true;
+        return await this.withUpdateErrors(this.write(value, lookup));
+      } catch (error) {
+        // The attempt may have failed only because an earlier call with this id has already changed the key.
+        const mayBeRepeated = !isWriting || isRingraftError(error, 'CONFLICT') || mayBeRefusedBeforeShard(error);
+        const earlierResult =
+          mayBeRepeated && idempotentUpdate !== undefined
+            ? await this.withUpdateErrors(idempotentUpdate.earlierResult())
+            : undefined;
+        if (earlierResult !== undefined) return earlierResult;
+        const isRefused = isWriting && isRingraftError(error, 'CONFLICT') && error.happened === 'no';
+        if (!isRefused || !deadline.hasTimeFor(conflictBackoff.delayMs(retries))) throw error;
+      }
+      const backOff = () => pause(this.deps.clock, conflictBackoff.fullJitterMs(systemRandom, retries));
+      await this.withUpdateErrors(unlessAborted(deadline.signal, 'no', backOff));
+    }
+  }
+
+  /**
+   * Repeats a possibly stale read as linearizable. A leaderless bucket has no such level, and only the causal context in
+   * its response identifies it.
+   */
+  private async lookUpLatest(): Promise<LookUpResult> {
+    const { field, strict } = this.options;
+    const readOptions = () => ({ ...this.deadline.nextStep(), field, strict, available: false });
+    const lookup = await this.deps.lookUp(readOptions());
+    return lookup.context === undefined && lookup.maybeStale
+      ? this.deps.lookUp({ ...readOptions(), consistency: 'linearizable' })
+      : lookup;
+  }
+
+  private changedValue({ item }: LookUpResult): Write | Promise<Write> {
+    const { deps } = this;
+    const change = this.change;
+    const entry = item === undefined ? undefined : deps.decode(item);
+    const value = entry === undefined ? requireInitial(this.key, this.options.initial) : entry.value;
+    const result = change(value, entry?.siblings ?? [value]);
+    if (!isThenable(result)) return result;
+    return this.turn.endIfSlow(deps.clock, this.deadline.waitFor(result, 'before its function returned'));
+  }
+
+  private async write(value: Write, { item, context }: LookUpResult): Promise<Changed<Write, Key>> {
+    const { initial: _initial, requestId: _requestId, ...otherOptions } = this.options;
+    const condition = item === undefined ? { ifAbsent: true } : { ifRevision: item.revision };
+    const options = { ...otherOptions, ...(context === undefined ? condition : { context }) };
+    if (this.idempotentUpdate !== undefined) return this.idempotentUpdate.write(value, options);
+    return { key: this.key, value, ...(await this.deps.put(value, { ...options, ...this.deadline.nextStep() })) };
+  }
+
+  /** For the update's own steps. What `change` throws is passed on as it is. */
+  private withUpdateErrors<T>(step: Promise<T>): Promise<T> {
+    return step
+      .catch(this.deadline.rethrowWithCallTimeout)
+      .catch((error: unknown) => Promise.reject(this.idempotentUpdate?.errorOf(error) ?? error));
   }
 }
 
-type UpdateWriter<Write, Key> = (value: Write, options: PutOptions<Write>) => Promise<Changed<Write, Key>>;
-
-/**
- * Repeats a possibly stale read as linearizable. A leaderless bucket has no such level, and only the causal context in
- * its response identifies it.
- */
-async function lookUpLatest({ lookUp }: Pick<UpdateDeps<never, never, never>, 'lookUp'>, readOptions: GetOptions) {
-  const lookup = await lookUp(readOptions);
-  return lookup.context === undefined && lookup.maybeStale
-    ? lookUp({ ...readOptions, consistency: 'linearizable' })
-    : lookup;
-}
+const isThenable = <T>(value: T | Promise<T>): value is Promise<T> =>
+  typeof (value as Partial<Promise<T>> | undefined)?.then === 'function';
 
 const leaderlessRequestIdError = (): RingraftError =>
   new RingraftError('BAD_REQUEST', 'requestId is not supported in a leaderless bucket', {

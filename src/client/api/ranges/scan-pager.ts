@@ -1,11 +1,12 @@
 /** A paged scan over the NATS API. The next page is prefetched while the current one is consumed. */
-import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import {
   abortSignalOf,
   addAbortListener,
   addExpiries,
   boundsAfter,
+  CallDeadline,
   checkSnapshotLevel,
   copyCheckedRangeOptions,
   inheritAbortSignal,
@@ -44,6 +45,7 @@ const maxPageKeys = 5000;
 
 export type ScanPagerDeps = {
   readonly bus: Bus;
+  readonly clock: Clock;
   readonly exchange: Exchange;
   readonly snapshots: OpenSnapshots;
   /** The default timeout of a scan. */
@@ -108,6 +110,7 @@ class ScanPager {
   private consistency: ScanPageParameters['consistency'];
   private level: ScanResponsePage['level'] | undefined;
   private remainingItems: number;
+  private readonly firstPageDeadline: CallDeadline;
   private hasStarted = false;
   /** Undefined until the first page, and if that page was the last: the node has then released the snapshot. */
   private snapshotId: string | undefined;
@@ -120,6 +123,7 @@ class ScanPager {
     private readonly options: ScanOptions,
   ) {
     this.target = deps.getBucketTarget();
+    this.firstPageDeadline = new CallDeadline(deps.clock, options.timeoutMs ?? deps.timeoutMs);
     this.bounds = scanBounds(options);
     this.remainingItems = scanLimit(options);
     this.prefix = this.bounds === undefined ? Buffer.alloc(0) : commonPrefix(options, this.bounds);
@@ -168,20 +172,31 @@ class ScanPager {
       return this.fetchLargeItem(bounds);
     });
     const { pairs, resumeAfter, level } = page;
-    this.hasStarted = true;
     this.remainingItems -= pairs.length;
     this.bounds = resumeAfter === undefined ? undefined : boundsAfter(bounds, resumeAfter, reverse);
     // This page fell back to level `one`, so later pages do not wait for a leader either.
     if (level === 'one') this.consistency = 'one';
     if (options.withExpiry === true && options.snapshot !== true && !options[withLifetimes] && pairs.length > 0) {
-      await addExpiries((operations) => this.deps.client.batch(this.target.bucket, operations), pairs, options);
+      await addExpiries(
+        (operations) => this.deps.client.batch(this.target.bucket, operations),
+        pairs,
+        options,
+        this.nextRequestMs(),
+      );
     }
+    this.hasStarted = true;
     return page;
   }
 
+  /** The requests for the first page share one deadline. After that page, every response counts as progress. */
+  private nextRequestMs(): number {
+    const { timeoutMs, nextStepMs } = this.firstPageDeadline;
+    return this.hasStarted ? (this.options.stallTimeoutMs ?? timeoutMs) : nextStepMs();
+  }
+
   private async requestPage(bounds: ScanBounds, limit: number, keysOnly: boolean): Promise<ScanResponsePage> {
-    const { deps, reverse, consistency, options } = this;
-    const { available, timeoutMs = deps.timeoutMs } = options;
+    const { reverse, consistency, options } = this;
+    const { available } = options;
     const request: ScanPageParameters = {
       bounds,
       prefix: this.prefix,
@@ -194,8 +209,7 @@ class ScanPager {
       lifetimes: options[withLifetimes] === true,
       snapshot: options.snapshot === true ? (this.snapshotId ?? true) : undefined,
     };
-    const requestTimeoutMs = this.hasStarted ? (options.stallTimeoutMs ?? timeoutMs) : timeoutMs;
-    const page = await this.send(request, requestTimeoutMs ?? deps.timeoutMs).catch((error: unknown) => {
+    const page = await this.send(request, this.nextRequestMs()).catch((error: unknown) => {
       throw withPrefixAdvice(error);
     });
     this.snapshotId ??= page.snapshotId;
@@ -222,6 +236,7 @@ class ScanPager {
       const { key } = listedPair;
       const current = await deps.client.get(target.bucket, key, {
         consistency: this.consistency ?? 'linearizable',
+        timeoutMs: this.nextRequestMs(),
         ...inheritAbortSignal(this.options),
       });
       if (this.options.snapshot === true && current?.revision !== listedPair.revision) {

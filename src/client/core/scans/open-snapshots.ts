@@ -53,6 +53,10 @@ export class OpenSnapshots {
         lastRenewedMs = nowMs;
         void notify('renew').catch(ignoreFailure);
       }
+    } catch (error) {
+      // The nodes may be silent, so the error does not wait for the release.
+      void release();
+      throw error;
     } finally {
       removeAbortListener(signal, onAbort);
       await release();

@@ -10,8 +10,9 @@ export async function addExpiries(
   runBatch: (operations: readonly BatchOperation[]) => Promise<readonly Settled<BatchResult>[]>,
   pairs: readonly ScanPair[],
   scanOptions: object,
+  timeoutMs: number,
 ): Promise<void> {
-  const options = inheritAbortSignal(scanOptions);
+  const options = { timeoutMs, ...inheritAbortSignal(scanOptions) };
   const outcomes = await runBatch(pairs.map(({ key }) => ({ op: 'exists', key, options })));
   for (const [index, pair] of pairs.entries()) {
     const outcome = outcomes[index] as Settled<BatchResult & { readonly op: 'exists' }>;

@@ -1,7 +1,9 @@
 /** The place of a `getTogether` in the order of its keys. Its own reads have no order, and run while it holds that place. */
 import { bytesToMapKey, type Clock, RingraftError } from '../../../base/index.js';
+import { CallDeadline } from '../call-deadline.js';
 import { Call, type KeyAccess } from '../calls/call.js';
 import type { GetResult } from '../types.js';
+import { maxItemsPerTransactionList } from './fields.js';
 
 type Entries = readonly (GetResult | undefined)[];
 
@@ -13,7 +15,7 @@ export class GetTogetherCall extends Call {
     bucket: string,
     keys: readonly Buffer[],
     timeoutMs: number,
-    private readonly read: (timeoutMs: number, checkDeadline: () => void) => Promise<Entries>,
+    private readonly read: (stepMs: () => number, checkDeadline: () => void) => Promise<Entries>,
     private readonly resolve: (entries: Entries) => void,
     protected readonly reject: (error: Error) => void,
   ) {
@@ -40,8 +42,12 @@ export class GetTogetherCall extends Call {
         `getTogether timed out because its keys kept changing for ${Math.round(this.timeoutMs)} ms; retry, or use a snapshot scan`,
       );
     };
-    // As in `getMany`, each read has the whole timeout, less the time that this call has waited for its keys.
-    const timeoutMs = Math.min(this.timeoutMs, Math.ceil(this.deadlineMs - this.admittedMs));
-    this.read(timeoutMs, checkDeadline).then(succeed, (error: Error) => this.fail(error));
+    const deadline = new CallDeadline(clock, this.timeoutMs, this.deadlineMs - this.timeoutMs);
+    // A long list is a bulk call. As in `getMany`, each read has the whole timeout, less the wait for the keys.
+    const bulkTimeoutMs = Math.min(this.timeoutMs, Math.ceil(this.deadlineMs - this.admittedMs));
+    const stepMs = this.access.length > maxItemsPerTransactionList ? () => bulkTimeoutMs : deadline.nextStepMs;
+    this.read(stepMs, checkDeadline)
+      .catch(deadline.rethrowWithCallTimeout)
+      .then(succeed, (error: Error) => this.fail(error));
   }
 }

@@ -40,7 +40,7 @@ import {
   type ScanSnapshotRequest,
   type ShardStatus,
 } from '../../../protocol/wire/index.js';
-import { CoreClient, checkedTimeoutMs } from '../../core/index.js';
+import { CallDeadline, CoreClient, checkedTimeoutMs } from '../../core/index.js';
 import { type MapSource, parseResponse } from '../cluster-map/map-source.js';
 import { ManagerCall } from './manager-call.js';
 
@@ -172,6 +172,7 @@ export class Administration {
    */
   async rebuildReplica(shard: number, node: string, timeoutMs: number): Promise<void> {
     const nodeId = asNodeId(node);
+    const deadline = new CallDeadline(this.clock, timeoutMs);
     const { map } = await this.mapSource.fetch(timeoutMs);
     const mapShard = map.shards.find(({ id }) => id === shard);
     if (mapShard === undefined) throw notInClusterError(this.cluster, 'shard', shard);
@@ -179,8 +180,10 @@ export class Administration {
     if (!replicas.some((replica) => replica.nodeId === nodeId)) {
       throw new RingraftError('WRONG_SHARD', `node ${nodeId} holds no replica of shard ${shard}`);
     }
+    // A silent node must leave time for the command.
+    const surveyMs = deadline.nextStepMs() / 2;
     const nodes = await Promise.all(
-      replicas.map((replica) => this.fetchNodeStateAndStatus(replica.nodeId, shard, timeoutMs)),
+      replicas.map((replica) => this.fetchNodeStateAndStatus(replica.nodeId, shard, surveyMs)),
     );
     const { excluded = [] } = new ClusterHealth({ ...map, shards: [mapShard] }, nodes).shards[0] ?? {};
     // A voter counts during an election too: the rebuild then waits for the new leader.
@@ -195,7 +198,7 @@ export class Administration {
       const message = `cannot rebuild the replica of shard ${shard} on node ${nodeId}: the caught-up voters on other nodes (${voterCount} of ${replicas.length} replicas) are not a majority${advice}`;
       throw new RingraftError('NO_QUORUM', message);
     }
-    await this.requestAdmin(nodeId, { op: 'rebuildReplica', shardId: shard }, timeoutMs);
+    await this.requestAdmin(nodeId, { op: 'rebuildReplica', shardId: shard }, deadline.nextStepMs());
   }
 
   private async fetchNodeStateAndStatus(id: NodeId, shard: number, timeoutMs: number): Promise<SurveyedNode> {
@@ -214,13 +217,13 @@ export class Administration {
    */
   async transferLeader(shard: number, toNode: string, timeoutMs: number): Promise<void> {
     const target = asNodeId(toNode);
-    const deadlineMs = this.clock.nowMs() + timeoutMs;
+    const deadline = new CallDeadline(this.clock, timeoutMs);
     let hasStarted = false;
     let isUncertain = false;
     let nextRequestMs = 0;
     let refusal: RingraftError | undefined;
     for (;;) {
-      const remainingMs = deadlineMs - this.clock.nowMs();
+      const remainingMs = deadline.deadlineMs - this.clock.nowMs();
       if (remainingMs <= 0)
         throw hasStarted || isUncertain
           ? transferTimeoutError(target, shard, timeoutMs)
@@ -229,9 +232,11 @@ export class Administration {
         const replica = await this.fetchReplicaStatus(target, shard, remainingMs);
         if (replica?.role === 'leader') return;
         if (!hasStarted || this.clock.nowMs() >= nextRequestMs) {
-          refusal = await this.beginTransfer(shard, target, replica, remainingMs);
-          isUncertain ||= refusal?.happened === 'unknown';
-          hasStarted ||= refusal === undefined;
+          const outcome = await this.beginTransfer(shard, target, replica, deadline);
+          isUncertain ||= outcome?.happened === 'unknown';
+          hasStarted ||= outcome === undefined;
+          // An attempt that the deadline cut short says less than the refusal before it.
+          if (refusal === undefined || deadline.hasTimeFor(pollIntervalMs)) refusal = outcome;
           // Request it again later: the transfer may be aborted, or the target may have handed leadership back between
           // two polls.
           nextRequestMs = this.clock.nowMs() + transferAttemptMs;
@@ -255,16 +260,17 @@ export class Administration {
     shard: number,
     target: NodeId,
     replica: ShardStatus | undefined,
-    timeoutMs: number,
+    deadline: CallDeadline,
   ): Promise<RingraftError | undefined> {
     try {
-      const leader = shard === systemShardId ? replica?.leaderNode : await this.fetchLeader(shard, timeoutMs);
+      const leader =
+        shard === systemShardId ? replica?.leaderNode : await this.fetchLeader(shard, deadline.nextStepMs());
       if (shard === systemShardId && replica === undefined) {
         throw new RingraftError('BAD_REQUEST', `node ${target} holds no replica of the system shard`);
       }
       if (leader === null || leader === undefined) return new RingraftError('NO_LEADER', 'no leader is known');
       const request = { op: 'transferLeader', shardId: shard, to: target } as const;
-      await this.requestAdmin(leader, request, Math.min(timeoutMs, transferAttemptMs));
+      await this.requestAdmin(leader, request, Math.min(deadline.nextStepMs(), transferAttemptMs));
       return undefined;
     } catch (error) {
       if (hasCode(error, noResponseCodes, 'NOT_LEADER', 'NO_LEADER', 'BUSY')) return error;

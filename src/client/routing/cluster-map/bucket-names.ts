@@ -1,6 +1,8 @@
 /**
  * Resolves bucket names. The cached map can be stale: a bucket may have been created since, or removed and its name
  * reused. A node that serves the map may lag too, so only the manager's map shows that something is missing.
+ *
+ * A method's `stepMs` returns the time that the caller has for the next request, and throws if the call has ended.
  */
 
 import {
@@ -13,7 +15,7 @@ import {
 } from '../../../base/index.js';
 import type { ClusterMap, MapBucket } from '../../../protocol/wire/index.js';
 import type { Method, ReadOptions } from '../../core/index.js';
-import { isBucketGone } from '../../core/index.js';
+import { CallDeadline, isBucketGone } from '../../core/index.js';
 import { lostHistoryError } from '../pipeline/operation-errors.js';
 import type { ManagerMap } from './manager-map.js';
 import type { MapSource } from './map-source.js';
@@ -44,6 +46,10 @@ export class BucketNames {
 
   constructor(private readonly deps: BucketNamesParts) {}
 
+  private defaultStepMs(): () => number {
+    return new CallDeadline(this.deps.clock, this.deps.timeoutMs).remainingMs;
+  }
+
   /** Looks the bucket up in the cached map only. */
   known(bucket: string): MapBucket | undefined {
     return this.deps.routes.bucket(bucket);
@@ -68,21 +74,24 @@ export class BucketNames {
 
   /** @internal See the function `latestMap`. */
   async latestMap(suffices: (nodeMap: ClusterMap) => boolean, timeoutMs = this.deps.timeoutMs): Promise<ClusterMap> {
+    return this.fetchLatestMap(suffices, new CallDeadline(this.deps.clock, timeoutMs).remainingMs);
+  }
+
+  private async fetchLatestMap(suffices: (nodeMap: ClusterMap) => boolean, stepMs: () => number): Promise<ClusterMap> {
     const { maps, managerMap, routes, clock, checkOpen } = this.deps;
-    const deadlineMs = clock.nowMs() + timeoutMs;
-    const remainingMs = (): number => Math.max(1, deadlineMs - clock.nowMs());
+    const deadline = new CallDeadline(clock, stepMs());
     for (let retries = 0; ; retries++) {
       checkOpen();
       // Half of the time is kept for asking a node.
-      if (await managerMap.sync(remainingMs() / 2)) return routes.map;
+      if (await managerMap.sync(stepMs() / 2)) return routes.map;
       checkOpen();
-      await maps.fetch(remainingMs()).catch((error: unknown) => {
+      await maps.fetch(stepMs()).catch((error: unknown) => {
         if (retries === 0 || !isRingraftError(error)) throw error;
       });
       // A login that may not ask the manager can only give the nodes time to catch up.
       if (suffices(routes.map) || (managerMap.isDenied && retries === lookupPausesMs.length)) return routes.map;
       const pauseMs = lookupPausesMs[Math.min(retries, lookupPausesMs.length - 1)] as number;
-      if (pauseMs >= remainingMs()) {
+      if (!deadline.hasTimeFor(pauseMs)) {
         if (managerMap.isDenied) return routes.map;
         throw this.noManager();
       }
@@ -94,24 +103,32 @@ export class BucketNames {
    * Looks the bucket up, in newer maps if it is missing or fails `isExpected`. A bucket that fails `isExpected` in the
    * manager's map too is returned anyway.
    */
-  async find(bucket: string, isExpected: (candidate: MapBucket) => boolean = () => true): Promise<MapBucket> {
-    const candidate = await this.lookUp(bucket, isExpected);
+  async find(
+    bucket: string,
+    isExpected: (candidate: MapBucket) => boolean = () => true,
+    stepMs: () => number = this.defaultStepMs(),
+  ): Promise<MapBucket> {
+    const candidate = await this.lookUp(bucket, isExpected, stepMs);
     if (candidate === undefined) throw this.notFound(bucket);
     return candidate;
   }
 
   /** The manager is asked last, so a bucket that a node knows is found as fast without one. */
-  private async lookUp(name: string, isExpected: (candidate: MapBucket) => boolean): Promise<MapBucket | undefined> {
-    const { maps, routes, timeoutMs, checkOpen } = this.deps;
+  private async lookUp(
+    name: string,
+    isExpected: (candidate: MapBucket) => boolean,
+    stepMs: () => number,
+  ): Promise<MapBucket | undefined> {
+    const { maps, routes, checkOpen } = this.deps;
     const isFound = (): boolean => {
       const candidate = routes.bucket(name);
       return candidate !== undefined && isExpected(candidate);
     };
     if (!isFound() && maps.ageMs() >= minMapRefetchAgeMs) {
       checkOpen();
-      await maps.fetch(timeoutMs);
+      await maps.fetch(stepMs());
     }
-    if (!isFound()) await this.latestMap(isFound);
+    if (!isFound()) await this.fetchLatestMap(isFound, stepMs);
     return routes.bucket(name);
   }
 
@@ -131,16 +148,15 @@ export class BucketNames {
    * Refreshes the map before the client returns a result without asking a node, which would have detected a stale map.
    * Keeps the cached map if no node responds soon.
    */
-  async renew(): Promise<void> {
-    const { maps, timeoutMs } = this.deps;
-    await maps.fetch(Math.min(timeoutMs, refreshTimeoutMs)).catch((error: unknown) => {
+  async renew(stepMs: () => number = this.defaultStepMs()): Promise<void> {
+    await this.deps.maps.fetch(Math.min(stepMs(), refreshTimeoutMs)).catch((error: unknown) => {
       if (!isRingraftError(error)) throw error;
     });
   }
 
   /** @internal Like `renew`, before a refusal. It asks the manager, because a node's map may have what was just replaced. */
-  async confirm(): Promise<void> {
-    if (!(await this.deps.managerMap.sync(this.deps.timeoutMs / 2))) await this.renew();
+  async confirm(stepMs: () => number = this.defaultStepMs()): Promise<void> {
+    if (!(await this.deps.managerMap.sync(stepMs() / 2))) await this.renew(stepMs);
   }
 
   /** Refreshes the map and returns the different bucket that now has this bucket's name, if any. */
@@ -151,9 +167,9 @@ export class BucketNames {
   }
 
   /** The bucket that has the name now that `removedBucket` is removed, if any. */
-  async after(removedBucket: MapBucket): Promise<MapBucket | undefined> {
+  async after(removedBucket: MapBucket, stepMs: () => number = this.defaultStepMs()): Promise<MapBucket | undefined> {
     const isSuccessor = (candidate: MapBucket | undefined): boolean => !this.isSame(removedBucket, candidate);
-    const candidate = await this.lookUp(removedBucket.name, isSuccessor);
+    const candidate = await this.lookUp(removedBucket.name, isSuccessor, stepMs);
     return isSuccessor(candidate) ? candidate : undefined;
   }
 

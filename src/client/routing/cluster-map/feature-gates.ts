@@ -13,7 +13,7 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../../protocol/wire/index.js';
-import type { Method, ReadOptions, WriteOptions } from '../../core/index.js';
+import { CallDeadline, type Method, type ReadOptions, type WriteOptions } from '../../core/index.js';
 import type { MapSource } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
 
@@ -99,8 +99,9 @@ export class LevelWait {
   async until(feature: Feature, timeoutMs: number): Promise<void> {
     const { clock, maps, routes } = this.deps;
     const deadlineMs = clock.nowMs() + (this.hasTimedOut ? 0 : Math.min(timeoutMs / 2, maxFeatureWaitMs));
+    const { remainingMs } = new CallDeadline(clock, timeoutMs);
     while (!supports(featureLevelOf(routes.map), feature)) {
-      await maps.fetch(timeoutMs);
+      await maps.fetch(remainingMs());
       if (supports(featureLevelOf(routes.map), feature)) return;
       if (clock.nowMs() >= deadlineMs) {
         this.hasTimedOut = true;

@@ -35,6 +35,7 @@ export class MapSource {
    * nodes.
    */
   private isAwaited = false;
+  private inFlightDeadlineMs = 0;
   private fetchedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -57,7 +58,8 @@ export class MapSource {
   /** Rejects with UNREACHABLE if no node responds, with TIMEOUT, or with the error that a node returned. */
   fetch(timeoutMs: number, isInBackground = false): Promise<ClusterMapAnswer> {
     this.isAwaited ||= !isInBackground;
-    if (this.inFlight !== undefined) return this.join(this.inFlight, timeoutMs);
+    if (this.inFlight !== undefined) return this.join(this.inFlight, timeoutMs, isInBackground);
+    this.inFlightDeadlineMs = this.clock.nowMs() + timeoutMs;
     this.inFlight = this.requestMap(timeoutMs).finally(() => {
       this.inFlight = undefined;
       this.isAwaited = false;
@@ -65,13 +67,28 @@ export class MapSource {
     return this.inFlight;
   }
 
-  /** Waits for another caller's request, but no longer than this caller's timeout. */
-  private join(inFlight: Promise<ClusterMapAnswer>, timeoutMs: number): Promise<ClusterMapAnswer> {
+  /** Waits for another caller's request within this caller's timeout, and takes over if that request runs out of time. */
+  private join(
+    inFlight: Promise<ClusterMapAnswer>,
+    timeoutMs: number,
+    isInBackground: boolean,
+  ): Promise<ClusterMapAnswer> {
+    const { clock } = this;
+    const inFlightDeadlineMs = this.inFlightDeadlineMs;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    const takeOver = (error: unknown): Promise<ClusterMapAnswer> => {
+      const retryAtMs = clock.nowMs() + retryDelayMs;
+      if (isInBackground || retryAtMs < inFlightDeadlineMs || retryAtMs >= deadlineMs) throw error;
+      return this.fetch(deadlineMs - clock.nowMs());
+    };
     return new Promise((resolve, reject) => {
       const timer = this.clock.after(timeoutMs, () => {
         reject(new RingraftError('TIMEOUT', `no node sent the cluster map within ${Math.round(timeoutMs)} ms`));
       });
-      inFlight.then(resolve, reject).finally(() => timer.cancel());
+      inFlight
+        .finally(() => timer.cancel())
+        .catch(takeOver)
+        .then(resolve, reject);
     });
   }
 

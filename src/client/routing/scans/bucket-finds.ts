@@ -11,7 +11,7 @@ import {
   userKeyOfIndexKey,
 } from '../../../protocol/indexes/index.js';
 import type { BucketIndex, IndexQuery, MapBucket, ScanPair } from '../../../protocol/wire/index.js';
-import type { FindOptions, FoundItem, Key, ReadOptions, RingraftClient } from '../../core/index.js';
+import type { CallDeadline, FindOptions, FoundItem, Key, ReadOptions, RingraftClient } from '../../core/index.js';
 import {
   copyCheckedRangeOptions,
   copyIfBytes,
@@ -24,7 +24,7 @@ import {
   toScanItem,
 } from '../../core/index.js';
 import type { BucketNames } from '../cluster-map/bucket-names.js';
-import type { BucketScans } from './bucket-scans.js';
+import { type BucketScans, withFirstPageBy } from './bucket-scans.js';
 
 export type BucketFindsDeps = {
   readonly buckets: BucketNames;
@@ -40,6 +40,8 @@ type IndexQueryPlan = {
   readonly indexRange: IndexKeyRange | undefined;
   /** The query is for one indexed value, so the results are in key order. */
   readonly isOneValue: boolean;
+  /** The deadline of the first page. */
+  readonly deadline: CallDeadline;
 };
 
 const toFoundItem = (pair: ScanPair): FoundItem => ({
@@ -57,7 +59,8 @@ export class BucketFinds {
     this.deps.checkOpen();
     const limit = scanLimit(options);
     if (limit === 0) return;
-    let queryPlan = await this.resolveIndex(name, selection);
+    const deadline = this.deps.scans.startDeadline(options);
+    let queryPlan = await this.resolveIndex(name, selection, deadline);
     let yieldedCount = 0;
     let lastPosition = emptyBytes;
     for (;;) {
@@ -73,7 +76,7 @@ export class BucketFinds {
         return;
       } catch (error) {
         if (yieldedCount > 0 || !isBucketGone(error)) throw error;
-        queryPlan = await this.resolveIndex(name, selection, queryPlan);
+        queryPlan = await this.resolveIndex(name, selection, deadline, queryPlan);
       }
     }
   }
@@ -83,10 +86,11 @@ export class BucketFinds {
     this.deps.checkOpen();
     const selection = parseWhere(where);
     const limit = scanLimit(options);
-    const queryPlan = await this.resolveIndex(name, selection);
+    const deadline = this.deps.scans.startDeadline(options);
+    const queryPlan = await this.resolveIndex(name, selection, deadline);
     const count = await this.countMatches(queryPlan, options).catch(async (error: unknown) => {
       if (!isBucketGone(error)) throw error;
-      return this.countMatches(await this.resolveIndex(name, selection, queryPlan), options);
+      return this.countMatches(await this.resolveIndex(name, selection, deadline, queryPlan), options);
     });
     return Math.min(count, limit);
   };
@@ -97,15 +101,16 @@ export class BucketFinds {
     const options = copyCheckedRangeOptions(callOptions, findOptions);
     this.deps.checkOpen();
     const selection = parseWhere(where);
-    const queryPlan = await this.resolveIndex(name, selection);
+    const deadline = this.deps.scans.startDeadline(options);
+    const queryPlan = await this.resolveIndex(name, selection, deadline);
     const rank = await this.computeRank(queryPlan, key, options).catch((error: unknown) => {
       if (!isBucketGone(error)) throw error;
       return 'gone' as const;
     });
     if (typeof rank === 'number') return rank;
     // A missing key is detected without querying the index, so check that the index has not been dropped.
-    if (rank === undefined) await this.deps.buckets.renew();
-    const current = await this.resolveIndex(name, selection, rank === undefined ? undefined : queryPlan);
+    if (rank === undefined) await this.deps.buckets.renew(deadline.nextStepMs);
+    const current = await this.resolveIndex(name, selection, deadline, rank === undefined ? undefined : queryPlan);
     return this.isSameIndex(queryPlan, current.index) ? undefined : this.computeRank(current, key, options);
   };
 
@@ -115,7 +120,8 @@ export class BucketFinds {
     const bytes = toBytes(key, 'key');
     const prefix = asBuffer(options.prefix ?? emptyBytes);
     if (indexRange === undefined || !bytes.subarray(0, prefix.length).equals(prefix)) return undefined;
-    const { timeoutMs, consistency, available } = options;
+    const { consistency, available } = options;
+    const timeoutMs = queryPlan.deadline.nextStepMs();
     const readOptions = { timeoutMs, consistency, available, ...inheritAbortSignal(options) } as ReadOptions;
     const storedEntry = await this.deps.get(queryPlan.bucket.name, bytes, readOptions);
     if (storedEntry === undefined) return undefined;
@@ -148,7 +154,7 @@ export class BucketFinds {
 
   /** `subrange` restricts the scan to a subrange of the query. The default is the whole range, continuing from `after`. */
   private async *read<T>(
-    { bucket, index, indexRange, isOneValue }: IndexQueryPlan,
+    { bucket, index, indexRange, isOneValue, deadline }: IndexQueryPlan,
     options: FindOptions,
     limit: number,
     convert: (pair: ScanPair) => T,
@@ -165,7 +171,7 @@ export class BucketFinds {
       everyPlace,
     };
     const bounds = subrange ?? remainingRange(withKeyPrefix(indexRange, { bucket, isOneValue }, options), options);
-    yield* this.deps.scans.read(bucket, bounds, limit, scanOptions, convert, query);
+    yield* this.deps.scans.read(bucket, bounds, limit, withFirstPageBy(deadline, scanOptions), convert, query);
   }
 
   /**
@@ -180,32 +186,44 @@ export class BucketFinds {
   private async resolveIndex(
     name: string,
     selection: IndexSelection,
+    deadline: CallDeadline,
     droppedIndex?: IndexQueryPlan,
   ): Promise<IndexQueryPlan> {
     // A query that is invalid or can match nothing reaches no node, so no node would report a stale map. Refresh it
     // here.
-    const queryPlan = await this.resolveIndexFromMap(name, selection, droppedIndex).catch((error: unknown) => {
-      if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
-    });
+    const queryPlan = await this.resolveIndexFromMap(name, selection, deadline, droppedIndex).catch(
+      (error: unknown) => {
+        if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
+      },
+    );
     if (queryPlan?.indexRange !== undefined) return queryPlan;
-    await (queryPlan === undefined ? this.deps.buckets.confirm() : this.deps.buckets.renew());
-    return this.resolveIndexFromMap(name, selection, droppedIndex);
+    await (queryPlan === undefined
+      ? this.deps.buckets.confirm(deadline.nextStepMs)
+      : this.deps.buckets.renew(deadline.nextStepMs));
+    return this.resolveIndexFromMap(name, selection, deadline, droppedIndex);
   }
 
   private async resolveIndexFromMap(
     name: string,
     { index: indexName, conditions }: IndexSelection,
+    deadline: CallDeadline,
     droppedIndex?: IndexQueryPlan,
   ): Promise<IndexQueryPlan> {
     const findIndex = ({ indexes = [] }: MapBucket): BucketIndex | undefined =>
       indexes.find((index) => index.name === indexName && !this.isSameIndex(droppedIndex, index));
     const isExpectedBucket = (candidate: MapBucket): boolean =>
       candidate.merging !== undefined || findIndex(candidate) !== undefined;
-    const bucket = await this.deps.buckets.find(name, isExpectedBucket);
+    const bucket = await this.deps.buckets.find(name, isExpectedBucket, deadline.nextStepMs);
     const index = findIndex(bucket);
     const isOneValue = conditions.eq !== undefined;
     if (index !== undefined)
-      return { bucket, index, indexRange: rangeForSource(parseIndexSource(index.on), conditions), isOneValue };
+      return {
+        bucket,
+        index,
+        indexRange: rangeForSource(parseIndexSource(index.on), conditions),
+        isOneValue,
+        deadline,
+      };
     if (bucket.merging !== undefined) {
       throw new RingraftError(
         'BAD_REQUEST',

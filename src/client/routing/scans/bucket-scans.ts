@@ -24,6 +24,7 @@ import type { CaptureMode, RingRange, RingraftClient, ScanItem, ScanOptions } fr
 import {
   abortSignalOf,
   addExpiries,
+  CallDeadline,
   checkSnapshotLevel,
   commonRingKey,
   copyCheckedRangeOptions,
@@ -84,6 +85,13 @@ const startsInRanges = ({ arcStart }: RingRange, ranges: readonly RingRange[]): 
 const isLevelUnsupported = ({ merging }: MapBucket, { consistency }: ScanOptions): boolean =>
   merging !== undefined && consistency != null && consistency !== 'one';
 
+/** The options of a scan whose first page gets the time that the steps before it have left. */
+export const withFirstPageBy = <Options extends ScanOptions>(deadline: CallDeadline, options: Options): Options => ({
+  ...options,
+  timeoutMs: deadline.nextStepMs(),
+  stallTimeoutMs: options.stallTimeoutMs ?? deadline.timeoutMs,
+});
+
 export class BucketScans {
   constructor(private readonly deps: BucketScansDeps) {}
 
@@ -91,9 +99,15 @@ export class BucketScans {
     return startEagerly(() => this.scanItems(bucket, copyCheckedRangeOptions(options, scanOptions, this.deps.capture)));
   }
 
+  /** The deadline of the first page, and of all look-ups before it. */
+  startDeadline(options: Pick<ScanOptions, 'timeoutMs'>): CallDeadline {
+    return CallDeadline.withSignal(this.deps.clock, options.timeoutMs ?? this.deps.timeoutMs, abortSignalOf(options));
+  }
+
   private async *scanItems(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
     const { buckets, checkOpen } = this.deps;
     checkOpen();
+    const deadline = this.startDeadline(options);
     const bounds = scanBounds(options);
     const limit = scanLimit(options);
     const isEmpty = bounds === undefined || limit === 0;
@@ -107,9 +121,9 @@ export class BucketScans {
       cachedBucket !== undefined &&
       (isLevelUnsupported(cachedBucket, options) || isSnapshotUnsupported(cachedBucket))
     )
-      await buckets.confirm();
-    else if (cachedBucket !== undefined && isEmpty) await buckets.renew();
-    const mapBucket = await buckets.find(bucket);
+      await buckets.confirm(deadline.nextStepMs);
+    else if (cachedBucket !== undefined && isEmpty) await buckets.renew(deadline.nextStepMs);
+    const mapBucket = await buckets.find(bucket, undefined, deadline.nextStepMs);
     if (isSnapshotUnsupported(mapBucket)) throw snapshotUnsupportedError(mapBucket);
     if (isEmpty) return;
     let hasYielded = false;
@@ -117,14 +131,19 @@ export class BucketScans {
       hasYielded = true;
       return toScanItem(pair);
     };
-    const read = (source: MapBucket, effectiveOptions = options): AsyncGenerator<ScanItem> =>
+    const read = (
+      source: MapBucket,
+      effectiveOptions = withFirstPageBy(deadline, options),
+    ): AsyncGenerator<ScanItem> =>
       effectiveOptions.snapshot === true && effectiveOptions[inSnapshot] === undefined
         ? this.scanInNewSnapshot(source, effectiveOptions, (snapshotOptions) => read(source, snapshotOptions))
         : this.read(source, bounds, limit, effectiveOptions, convert);
     try {
       yield* read(mapBucket);
     } catch (error) {
-      const successor = hasYielded || !isBucketGone(error) ? undefined : await buckets.after(mapBucket);
+      if (hasYielded) throw error;
+      if (!isBucketGone(error)) deadline.rethrowWithCallTimeout(error);
+      const successor = await buckets.after(mapBucket, deadline.nextStepMs);
       if (successor === undefined) throw error;
       yield* read(successor);
     }
@@ -165,11 +184,12 @@ export class BucketScans {
   private async *itemsOfReplicas(bucket: string, nodeId: string, ranges: readonly RingRange[], options: ScanOptions) {
     if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `invalid node id ${JSON.stringify(nodeId)}`);
     this.deps.checkOpen();
+    const deadline = this.startDeadline(options);
     const bounds = scanBounds(options);
     if (options.filter !== undefined) await this.requireFilterSupport(options);
-    const mapBucket = await this.deps.buckets.find(bucket);
+    const mapBucket = await this.deps.buckets.find(bucket, undefined, deadline.nextStepMs);
     if (bounds === undefined) return;
-    const levelOneOptions = { ...options, consistency: 'one' } as const;
+    const levelOneOptions = { ...withFirstPageBy(deadline, options), consistency: 'one' } as const;
     yield* this.read(mapBucket, bounds, scanLimit(options), levelOneOptions, toScanItem, undefined, { nodeId, ranges });
   }
 
@@ -258,7 +278,7 @@ export class BucketScans {
         checkHistory: () => this.deps.buckets.checkHistory(bucket),
         addExpiries:
           options.withExpiry === true
-            ? (pairs) => addExpiries((requestedBounds) => batch(name, requestedBounds), pairs, options)
+            ? (pairs) => addExpiries((requestedBounds) => batch(name, requestedBounds), pairs, options, stallTimeoutMs)
             : undefined,
         level: isLevelOne ? ConsistencyLevel.One : ConsistencyLevel.Default,
         onFallback: isAvailable ? () => onLevel('one') : undefined,

@@ -353,7 +353,7 @@ class PageAttempt {
     try {
       // During the wait, the scan may have ended, or another node may have become the leader.
       const hasMoved = leader === link && this.routes[0]?.leader !== link;
-      return hasMoved || this.context.progress.remainingMs <= 0 ? undefined : await this.send(link);
+      return hasMoved || this.deadline.isExpired ? undefined : await this.send(link);
     } finally {
       pageSlots.release();
     }

@@ -1,5 +1,6 @@
 /** kvctl bucket create: creates a bucket, which is a separate key space. */
 import { createBucketIfMissing, runBucketCommand, toBucketDescription } from '../../../../client/admin/index.js';
+import { CallDeadline } from '../../../../client/core/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type CliCommand, flagArg, stringArg } from '../../frame/command.js';
 import {
@@ -39,7 +40,7 @@ export const create: CliCommand = {
     const { io, timeoutMs } = context;
     const client = await context.connect();
     const ensureResult = flagArg(args, 'ifMissing')
-      ? await createBucketIfMissing(client, name, settings, timeoutMs)
+      ? await createBucketIfMissing(client, name, settings, new CallDeadline(context.clock, timeoutMs))
       : undefined;
     const { bucket, epoch } =
       ensureResult ?? (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));

@@ -11,6 +11,7 @@ import { findReaderLeak } from './leftovers.js';
 import { hasSessions } from './plan.js';
 import { recordCall } from './recording.js';
 import { borrowedSession, survivedFaults } from './session-episodes.js';
+import { slowSteps } from './slow-steps.js';
 import { type CallsStage, isKeyInShard, maxRecoveryMs, maxReleaseMs, silenceShard, untilNoLeader } from './stage.js';
 import { numberedKeys, type StoreProgram } from './store-program.js';
 
@@ -427,6 +428,7 @@ export async function runEpisodes(stage: CallsStage): Promise<void> {
   await duplicatesAtOneNode(stage);
   await unseenGrant(stage, sdk);
   await lostPoll(stage, sdk);
-  // This comes last, because the episode before it needs a client that has never had a heartbeat.
+  // This follows `lostPoll`, which needs a client that has never had a heartbeat.
   await lostPage(stage, sdk);
+  await slowSteps(stage, sdk);
 }

@@ -5,6 +5,7 @@ import { Exchange } from '../../../src/client/api/exchange/exchange.js';
 import { PendingRequest } from '../../../src/client/api/exchange/pending-request.js';
 import { LongPolls } from '../../../src/client/api/watch/long-polls.js';
 import { WatchPosition } from '../../../src/client/api/watch/watch-position.js';
+import { CallDeadline } from '../../../src/client/core/call-deadline.js';
 import { CallAdmission } from '../../../src/client/core/calls/admission.js';
 import { LinkWindow } from '../../../src/client/core/calls/link-window.js';
 import { ClosableClock } from '../../../src/client/core/closable-clock.js';
@@ -28,6 +29,13 @@ export const lifetimeMutants = {
 
   'aborted-request-sent'() {
     PendingRequest.prototype.cancel = () => 'unknown';
+  },
+
+  /** Each step of a call has the whole timeout. */
+  'step-after-deadline'() {
+    CallDeadline.prototype.nextStep = function () {
+      return { timeout: this.timeoutMs, signal: this.signal };
+    };
   },
 
   'ended-watch-kept'() {

@@ -240,6 +240,7 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'repeat-refused-as-not-done': callsTrigger('application', 'episodes', ['happened']),
   'transaction-copy-not-awaited': callsTrigger('application', 'episodes', ['happened']),
   'calls-start-during-close': callsTrigger('application', 'healthy', ['sent late']),
+  'step-after-deadline': callsTrigger('application', 'episodes', ['deadline']),
   'timed-out-grant-kept': callsTrigger('application', 'episodes', ['leftover']),
   'overdue-poll-trusted': callsTrigger('application', 'episodes', ['isCurrent']),
 };

@@ -186,7 +186,7 @@ test('a prefix with a complete hash tag is scanned on its shard alone, whatever 
   // This range extends over keys with other tags.
   const error = await rejectionOf(
     clock,
-    keysOf(fixture, { gte: Buffer.from('line/{a}/2'), lt: Buffer.from('line/{b}/2') }),
+    collect(client.scan('default', { gte: Buffer.from('line/{a}/2'), lt: Buffer.from('line/{b}/2') })),
   );
   t.true(isRingraftError(error, 'NO_LEADER'));
 });

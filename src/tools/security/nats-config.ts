@@ -38,10 +38,13 @@ const subjectListText = (subjects: readonly string[]): string =>
   ['[', ...subjects.map((subject) => `          ${quoted(subject)}`), '        ]'].join('\n');
 
 /** Only nodes may connect as leaf nodes, because some nats-servers do not check what a leaf node publishes. */
-const clientsOnlySetting = '\n      allowed_connection_types: ["STANDARD"]';
+const clientsOnlySetting = '\n      allowed_connection_types: ["STANDARD", "WEBSOCKET"]';
+/** What releases up to 0.4 wrote. */
+const tcpClientsOnlySetting = '\n      allowed_connection_types: ["STANDARD"]';
 
 /** Whether an existing configuration lets no user but `node` connect as a leaf node. */
-export const restrictsLeafLogins = (configText: string): boolean => configText.includes(clientsOnlySetting);
+export const restrictsLeafLogins = (configText: string): boolean =>
+  configText.includes(clientsOnlySetting) || configText.includes(tcpClientsOnlySetting);
 
 const userText = ({ name, publicKey, permissions }: ServerUser, hasLeafPort: boolean): string => `    # ${name}
     {

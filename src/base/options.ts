@@ -20,6 +20,8 @@ export type OptionKind<Value = unknown> = {
   readonly isUnused?: boolean;
   /** Why an unused option is ignored, if the caller should be warned. */
   readonly warning?: string;
+  /** @internal See `warningIfUndefined`. */
+  readonly meaningOfUndefined?: string;
   /** Never set. It carries the type of the value for `OptionsOf`. */
   readonly type?: Value;
 };
@@ -141,6 +143,30 @@ export const orNull = <Value>(kind: OptionKind<Value>): OptionKind<Value> => ({
 });
 
 /**
+ * For an option that restricts a call, so that an accidental `undefined` makes the call do more. It still counts as
+ * absent, but causes a warning unless another option with the same `meaningOfUndefined` is set.
+ */
+export const warningIfUndefined = <Value>(
+  kind: OptionKind<Value>,
+  meaningOfUndefined: 'no condition' | 'all keys',
+): OptionKind<Value> => ({ ...kind, meaningOfUndefined });
+
+function warnOfUndefined(
+  name: string,
+  meaning: string,
+  options: Readonly<Record<string, unknown>>,
+  { kinds, noun }: KnownOptions,
+): void {
+  for (const otherName in options) {
+    const value = options[otherName];
+    const kind = kinds.get(otherName);
+    const isSet = kind?.is === optionKinds.flag.is ? value === true : value !== undefined;
+    if (isSet && kind?.meaningOfUndefined === meaning) return;
+  }
+  warnOnce(`the ${noun} ${name} is undefined, which means "${meaning}". Omit it if that is intended`);
+}
+
+/**
  * Returns an error for the first mistake in `options`, or undefined if there is none. An undefined value counts as
  * absent. This runs for every operation that has options, so it allocates nothing when they are valid.
  */
@@ -151,8 +177,11 @@ export function validateOptions(options: unknown, spec: KnownOptions): RingraftE
   const { kinds } = spec;
   for (const name in options) {
     const value = options[name];
-    if (value === undefined) continue;
     const kind = kinds.get(name);
+    if (value === undefined) {
+      if (kind?.meaningOfUndefined !== undefined) warnOfUndefined(name, kind.meaningOfUndefined, options, spec);
+      continue;
+    }
     if (kind?.accepts(value)) {
       if (kind.warning !== undefined) warnOnce(`the ${spec.noun} ${name} ${kind.warning}`);
       continue;

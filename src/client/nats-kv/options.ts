@@ -18,6 +18,7 @@ import {
   orNull,
   parseMessageTtl,
   refusedOption,
+  warningIfUndefined,
 } from '../../base/index.js';
 import { isCodecs, type KvCodecs } from './codecs.js';
 import { JetStreamApiError } from './errors.js';
@@ -124,7 +125,7 @@ const legacyBucketOptions = { maxBucketSize: byteLimit, placementCluster: text, 
 
 const putOptions = {
   /** The key must have this revision. 0: it must not exist. */
-  previousSeq: revision,
+  previousSeq: warningIfUndefined(revision, 'no condition'),
   /** The timeout in milliseconds. */
   timeout,
 };
@@ -136,7 +137,7 @@ const getOptions = {
 
 const deleteOptions = {
   /** The key must have this revision. 0 is no condition, as in `@nats-io/kv`. */
-  previousSeq: orNull(revision),
+  previousSeq: warningIfUndefined(orNull(revision), 'no condition'),
 };
 
 const purgeOptions = {
@@ -147,12 +148,12 @@ const purgeOptions = {
 
 const purgeBucketOptions = {
   /** The subject of the keys to purge, such as `$KV.orders.eu.>`. */
-  filter: optionKinds.text,
+  filter: warningIfUndefined(optionKinds.text, 'all keys'),
 };
 
 const historyOptions = {
   /** The keys to include. `*` matches one token and `>` all remaining tokens. */
-  key: filter,
+  key: warningIfUndefined(filter, 'all keys'),
   /** Omits the values. */
   headers_only: flag,
 };

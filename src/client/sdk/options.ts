@@ -16,6 +16,7 @@ import {
   optionKinds,
   RingraftError,
   tryParseDuration,
+  warningIfUndefined,
 } from '../../base/index.js';
 import type { OperationName } from '../../protocol/operations/index.js';
 import {
@@ -97,7 +98,11 @@ const stalenessOptionKinds = {
 const getOptionKinds = optionKindsFor('exists', stalenessOptionKinds);
 const versionOptionKinds = optionKindsFor('get', stalenessOptionKinds);
 
-export const conditionOptionKinds = { ifAbsent: flag, ifRevision: number, ifValue: bucketValue };
+export const conditionOptionKinds = {
+  ifAbsent: warningIfUndefined(flag, 'no condition'),
+  ifRevision: warningIfUndefined(number, 'no condition'),
+  ifValue: warningIfUndefined(bucketValue, 'no condition'),
+};
 
 export const ttlOptionKinds = {
   /** The key's TTL, counted from now. Default: the bucket's TTL, if it has one. */
@@ -205,12 +210,15 @@ const changeOptionKinds = optionKindsFor('remove', {});
 
 const onDecodeError = callbackOption<(error: RingraftError) => unknown>();
 
+const watchedKey = warningIfUndefined(bucketKey, 'all keys');
+const watchFilterKinds: typeof filterOptionKinds = { filter: warningIfUndefined(filterOptionKinds.filter, 'all keys') };
+
 const watchOptionKinds = {
   /** Watches the keys with this prefix. Default: the whole bucket. */
-  prefix: bucketKey,
-  ...filterOptionKinds,
+  prefix: watchedKey,
+  ...watchFilterKinds,
   /** Watches only this key. */
-  key: bucketKey,
+  key: watchedKey,
   /** Resume at the `since` of an earlier watch of the same keys. Without it the existing entries come first. */
   since: text,
   /** Ordered buckets: begin with the change that follows this revision, instead of the existing entries. */
@@ -226,8 +234,8 @@ const watchOptionKinds = {
 
 const replicaOptionKinds = <Change>() => ({
   /** Copies the keys with this prefix. Default: the whole bucket. */
-  prefix: bucketKey,
-  ...filterOptionKinds,
+  prefix: watchedKey,
+  ...watchFilterKinds,
   /** Called for each change once the copy has it, and first for the existing entries. */
   onChange: callbackOption<(change: Change) => void>(),
   /** Called instead of `onChange` for a key or value that its codec cannot decode. Iterating the copy then skips that entry. */

@@ -3,7 +3,7 @@
 // and their shared chunks, dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
 //
 // Each bundle is a few files instead of about 300, mostly from libraries. Resolving and linking that many takes half
-// the time of a kvctl command, and a third of a second at every node start. Our own code loses only its white space,
+// the time of a kvctl command, and a third of a second at every node start. Our own code loses at most its white space,
 // so stack traces keep our names. There are no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -17,6 +17,8 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
 /** Lines stay short, because Node prints the whole line of an uncaught error. */
 const compact = { minifyWhitespace: true, lineLimit: 160 };
+/** The library keeps one statement on each line, because programs leave its errors uncaught. */
+const readable = { minifyWhitespace: false, lineLimit: 0 };
 
 /**
  * Marks our modules as free of side effects, so that a bundle includes only the names that it imports from an index.js.
@@ -215,6 +217,28 @@ async function compactChunk(bundled, chunk) {
   writeFileSync(path, code);
 }
 
+/**
+ * Adds the library as CommonJS without dynamic imports, for loaders that cannot require an ES module, such as Jest's.
+ * The entry points share one file, so that they have the same error classes.
+ */
+async function addCommonJs(directory, entries) {
+  const contents = entries.map((name) => `exports.${name} = () => require('./${name}.js');`).join('\n');
+  await build({
+    ...defaults,
+    ...oneCommonJsFile,
+    ...readable,
+    plugins: [],
+    stdin: { contents, resolveDir: directory },
+    outfile: join(directory, 'parts', 'library.cjs'),
+    // Only `createRequire` uses it, which also takes a path.
+    define: { 'import.meta.url': '__filename' },
+    supported: { 'dynamic-import': false },
+    banner: { js: "'use strict';" },
+  });
+  for (const name of entries)
+    writeFileSync(join(directory, `${name}.cjs`), `module.exports = require('./parts/library.cjs').${name}();\n`);
+}
+
 /** esbuild leaves other characters in regular expressions. V8 would then keep the whole source in two bytes a character. */
 function escapeToAscii(path) {
   const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
@@ -278,15 +302,18 @@ for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o7
 for (const chunk of ['opentelemetry', 'certificates', 'level-rocksdb', 'classic-level'])
   await compactChunk(programs, chunk);
 // The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.
+const libraryEntries = {
+  index: 'dist/src/index.js',
+  kv: 'dist/src/client/nats-kv/index.js',
+  testing: 'dist/src/tools/testing/index.js',
+};
 const library = await bundle('lib', {
-  entryPoints: {
-    index: 'dist/src/index.js',
-    kv: 'dist/src/client/nats-kv/index.js',
-    testing: 'dist/src/tools/testing/index.js',
-  },
+  entryPoints: libraryEntries,
+  inject: ['dist/src/base/real-timers.js'],
+  ...readable,
 });
-await compactChunk(library, 'config');
 for (const bundled of [programs, library]) await compactChunk(bundled, 'nats-package');
+await addCommonJs(library, Object.keys(libraryEntries));
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
 // imports bowser. The bundle has none of our names, so it is minified.
 await bundle('s3', {

@@ -67,6 +67,7 @@ function layOutWhole() {
 /** Stages the client package: the full package's library files, under another name. */
 function layOutClient() {
   const { version, license, type, engines, dependencies } = whole;
+  const targetsOf = (entry) => JSON.parse(JSON.stringify(whole.exports[entry]).replaceAll('/dist/lib', ''));
   const description = {
     name: 'ringraft-client',
     version,
@@ -76,8 +77,8 @@ function layOutClient() {
     engines,
     types: './index.d.ts',
     exports: {
-      '.': { types: './index.d.ts', default: './index.js' },
-      './kv': { types: './kv.d.ts', default: './kv.js' },
+      '.': targetsOf('.'),
+      './kv': targetsOf('./kv'),
       './package.json': './package.json',
     },
     dependencies: { nats: dependencies.nats },
@@ -85,7 +86,7 @@ function layOutClient() {
   const parts = { '.': 'dist/lib', 'sbom.cdx.json': 'dist/client-sbom.cdx.json' };
   const directory = layOut(description, 'scripts/client-readme.md', parts);
   // A test cluster needs kvd, which only the full package has.
-  for (const name of ['testing.js', 'testing.d.ts']) rmSync(join(directory, name));
+  for (const name of ['testing.js', 'testing.cjs', 'testing.d.ts']) rmSync(join(directory, name));
   return directory;
 }
 

@@ -1,6 +1,8 @@
 /**
  * Time as a port, so that a simulation can own it. The real one is `systemClock`.
  */
+import { clearTimeout, monotonicMs, setImmediate, setTimeout } from './real-timers.js';
+
 export type Timer = { cancel(): void };
 
 export type Clock = {
@@ -20,24 +22,27 @@ export type Clock = {
 /** The longest delay of `setTimeout`, about 24.8 days. Node.js treats a longer delay as 1 ms. */
 export const maxTimerMs = 2 ** 31 - 1;
 
-/** Chains timers for a delay above `maxTimerMs`. A delay of Infinity never fires. */
-function afterLongDelay(delayMs: number, action: () => void): Timer {
-  const dueMs = performance.now() + delayMs;
-  let timeoutHandle: NodeJS.Timeout;
+/**
+ * Chains timers for a delay above `maxTimerMs`. A delay of Infinity never fires.
+ * @visibleForTesting
+ */
+export function afterLongDelay(clock: Pick<Clock, 'nowMs' | 'after'>, delayMs: number, action: () => void): Timer {
+  const dueMs = clock.nowMs() + delayMs;
+  let timer: Timer;
   const scheduleNext = (): void => {
-    const remainingMs = dueMs - performance.now();
-    timeoutHandle =
-      remainingMs > maxTimerMs ? setTimeout(scheduleNext, maxTimerMs) : setTimeout(action, Math.max(0, remainingMs));
+    const remainingMs = dueMs - clock.nowMs();
+    timer =
+      remainingMs > maxTimerMs ? clock.after(maxTimerMs, scheduleNext) : clock.after(Math.max(0, remainingMs), action);
   };
   scheduleNext();
-  return { cancel: () => clearTimeout(timeoutHandle) };
+  return { cancel: () => timer.cancel() };
 }
 
 export const systemClock: Clock = {
-  nowMs: () => performance.now(),
+  nowMs: monotonicMs,
   wallMs: () => Date.now(),
   after(delayMs, action) {
-    if (delayMs > maxTimerMs) return afterLongDelay(delayMs, action);
+    if (delayMs > maxTimerMs) return afterLongDelay(systemClock, delayMs, action);
     const timeoutHandle = setTimeout(action, delayMs);
     return { cancel: () => clearTimeout(timeoutHandle) };
   },

@@ -4,6 +4,8 @@
  *
  * Each code has a row in docs/guarantees.md; a test compares the two.
  */
+import { isNativeError } from 'node:util/types';
+
 export const errorCodes = [
   'NOT_FOUND',
   'CONFLICT',
@@ -146,8 +148,11 @@ export const notInClusterError = (
     { fields: { missing, [missing]: name } },
   );
 
+/** Unlike `instanceof`, it also recognizes Node's own errors when the library runs in a `vm` context, as under Jest. */
+export const isError = (value: unknown): value is Error => value instanceof Error || isNativeError(value);
+
 /** The message of anything thrown. */
-export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+export const messageOf = (error: unknown): string => (isError(error) ? error.message : String(error));
 
 /**
  * Converts the error of a call whose earlier step has taken effect: `happened: 'no'` becomes `unknown`. Any other error

@@ -34,5 +34,6 @@ export { retryUntilAvailable } from './pacing/retry.js';
 export { TokenBucket } from './pacing/token-bucket.js';
 export * from './pacing/work-queue.js';
 export * from './random.js';
+export { nextTick, queueMicrotask } from './real-timers.js';
 export * from './runtime.js';
 export * from './warnings.js';

@@ -8,7 +8,7 @@
  *    an application could otherwise make one node send data of its choice to another, with the node's permissions.
  */
 import { randomBytes } from 'node:crypto';
-import { lowest, RingraftError, validateNatsAddress, warnOnce } from '../../base/index.js';
+import { lowest, RingraftError, systemClock, validateNatsAddress, warnOnce } from '../../base/index.js';
 import type {
   Bus,
   BusMessage,
@@ -124,7 +124,7 @@ export class NatsBus implements Bus {
   private refreshMaxPayload(): void {
     const bytes = this.lowestMaxPayload();
     if (bytes < this.maxPayloadBytes) {
-      this.previousMaxPayload = { bytes: this.maxPayloadBytes, untilMs: performance.now() + previousLimitGraceMs };
+      this.previousMaxPayload = { bytes: this.maxPayloadBytes, untilMs: systemClock.nowMs() + previousLimitGraceMs };
     }
     this.maxPayloadBytes = bytes;
   }
@@ -174,7 +174,7 @@ export class NatsBus implements Bus {
   }
 
   private refuseTooLarge(bytes: number, qualifier: string): void {
-    if (bytes <= this.previousMaxPayload.bytes && performance.now() < this.previousMaxPayload.untilMs) return;
+    if (bytes <= this.previousMaxPayload.bytes && systemClock.nowMs() < this.previousMaxPayload.untilMs) return;
     const message = `a message of ${bytes} bytes${qualifier} exceeds the NATS max_payload of ${this.maxPayloadBytes}`;
     throw new RingraftError('TOO_LARGE', message);
   }

@@ -6,6 +6,8 @@
  * 1. Every promise that a connection returns settles when it ends, at the latest.
  * 2. Once it has ended, no handler is called and nothing is sent.
  */
+
+import { queueMicrotask } from '../../../base/index.js';
 import type { BusMessage, PublishOptions } from '../bus.js';
 
 export type SubjectPermission = { readonly allow?: readonly string[]; readonly deny?: readonly string[] };

@@ -3,7 +3,7 @@ import { lookup } from 'node:dns/promises';
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
-import { messageOf, RingraftError, resultUnlessAborted, systemClock } from '../../../base/index.js';
+import { isError, messageOf, RingraftError, resultUnlessAborted, systemClock } from '../../../base/index.js';
 import { expiryMessage } from '../../wire/index.js';
 import type { Lane } from '../bus.js';
 import { CredentialExpiryCheck } from '../credentials/credential-check.js';
@@ -189,7 +189,7 @@ export async function dialAddresses<C extends Connection>(
     }
   } catch (cause) {
     // The name is unknown, or the port is out of range.
-    if (!(cause instanceof Error && 'code' in cause)) throw cause;
+    if (!(isError(cause) && 'code' in cause)) throw cause;
     const isLookupError = 'syscall' in cause && cause.syscall === 'getaddrinfo';
     connectFailure = unreachableRefusal(
       isLookupError ? `${noServerMessage}: the name does not resolve (${cause.code})` : noServerMessage,

@@ -1,5 +1,6 @@
 /** The unanswered pings of a connection, and the detection of a silent server. */
-import { setTimeout as sleep } from 'node:timers/promises';
+
+import { pauseUnlessAborted, systemClock } from '../../../base/index.js';
 import type { Connection } from './connection.js';
 
 const pingIntervalMs = 1000;
@@ -48,7 +49,7 @@ export async function closeWhenSilent(connection: Connection): Promise<void> {
   while (!connection.isClosed) {
     const { reads } = connection;
     void connection.flush();
-    await sleep(pingIntervalMs, undefined, { signal: abortController.signal }).catch(() => {});
+    await pauseUnlessAborted(systemClock, pingIntervalMs, abortController.signal);
     silentPings = connection.reads === reads ? silentPings + 1 : 0;
     // Without a meter, any number of messages may precede the ping.
     const bytes = Math.min(connection.bytesBeforePing, connection.info?.max_payload ?? 0);

@@ -1,6 +1,5 @@
 /** The subscriptions of a lane. They outlive its connections, and are retried while the server denies them. */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { RingraftError } from '../../../base/index.js';
+import { pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
 import type { BusMessage, BusSubscription } from '../bus.js';
 import type { Connection, PermissionViolation, Subscription } from '../connections/connection.js';
 
@@ -81,7 +80,7 @@ export class LaneSubscriptions {
     if (this.isResubscribing) return;
     this.isResubscribing = true;
     for (;;) {
-      await sleep(resubscribeIntervalMs, undefined, { signal: this.closeSignal }).catch(() => {});
+      await pauseUnlessAborted(systemClock, resubscribeIntervalMs, this.closeSignal);
       const connection = this.currentConnection();
       const deniedListeners = [...this.listeners].filter(({ refusal }) => refusal !== undefined);
       if (deniedListeners.length === 0 || this.closeSignal.aborted) break;

@@ -11,8 +11,7 @@
  * 4. A spare connection has no subscriptions until it takes over.
  */
 import { setMaxListeners } from 'node:events';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { isError, isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
 import type { Lane, TlsServer } from '../bus.js';
 import { type Connection, isLoginRefusal } from '../connections/connection.js';
 import type { DialRefusal } from '../connections/dial-refusal.js';
@@ -104,13 +103,13 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
 
   /** Makes the first connection. Retries until the timeout, since servers and clients may start together. */
   async open(): Promise<void> {
-    const deadlineMs = performance.now() + (this.options.connectTimeoutMs ?? defaultConnectTimeoutMs);
+    const deadlineMs = systemClock.nowMs() + (this.options.connectTimeoutMs ?? defaultConnectTimeoutMs);
     for (;;) {
       const refusals = await this.dialUntilOneAccepts();
       if (refusals === undefined) return;
       if (this.isClosed) throw new RingraftError('CLOSED', 'the connection to NATS was closed');
       const error = mergeRefusals(refusals);
-      if (error.code === 'DENIED' || performance.now() >= deadlineMs) throw error;
+      if (error.code === 'DENIED' || systemClock.nowMs() >= deadlineMs) throw error;
       await this.pause(retryMs);
     }
   }
@@ -284,7 +283,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
     const spareDialledConnection = this.spareConnection && this.spareDialledConnection;
     this.connection = undefined;
     this.events.onConnectionChange(this.name, false);
-    if (error instanceof Error && !('syscall' in error)) {
+    if (isError(error) && !('syscall' in error)) {
       const code = isLoginRefusal(error.message) ? 'DENIED' : 'UNREACHABLE';
       this.reportError(code, `NATS closed the connection: ${error.message}`);
     }
@@ -330,7 +329,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   }
 
   private async pause(delayMs: number): Promise<void> {
-    await sleep(delayMs, undefined, { signal: this.closeController.signal }).catch(() => {});
+    await pauseUnlessAborted(systemClock, delayMs, this.closeController.signal);
   }
 
   private get isClosed(): boolean {

@@ -3,6 +3,7 @@
  * it removes its own subscriptions when it ends, and reports only the denials of its own operations.
  */
 import type { Socket } from 'node:net';
+import { nextTick } from '../../../base/index.js';
 import type { PublishOptions } from '../bus.js';
 import {
   type Connection,
@@ -117,7 +118,7 @@ export class LibraryConnection implements Connection {
     this.subjectsByPendingPing.push(this.subjectsSinceLastPing);
     this.subjectsSinceLastPing = [];
     // Denials that preceded the pong are still passing through promises, which all run before the next tick.
-    const settle = (isAnswered: boolean) => () => process.nextTick(() => this.onPingSettled(isAnswered));
+    const settle = (isAnswered: boolean) => () => nextTick(() => this.onPingSettled(isAnswered));
     this.client.flush().then(settle(true), settle(false));
     return this.pings.add();
   }

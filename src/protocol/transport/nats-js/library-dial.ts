@@ -7,7 +7,7 @@
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { createConnection, type Socket } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { nextTick, systemClock } from '../../../base/index.js';
 import {
   type Connection,
   NotNatsError,
@@ -93,14 +93,14 @@ class LibraryDialAttempt implements DialProgress {
 
   private async connect(): Promise<NatsConnection> {
     // The package creates its socket before this turn ends, and no other code runs in it.
-    await nextTurn();
+    await new Promise<void>((resolve) => systemClock.defer(resolve));
     this.target.abortSignal.throwIfAborted();
     const onSocket = (message: unknown): void => {
       if (this.socket === undefined) this.observeSocket((message as { readonly socket: Socket }).socket);
     };
     subscribe(socketDiagnosticsChannel, onSocket);
     const stopObserving = (): boolean => unsubscribe(socketDiagnosticsChannel, onSocket);
-    process.nextTick(stopObserving);
+    nextTick(stopObserving);
     try {
       return await this.nats.connect(this.connectOptions());
     } finally {
@@ -125,7 +125,7 @@ class LibraryDialAttempt implements DialProgress {
     socket.once('connect', () => {
       this.hasConnected = true;
       // The package removes all listeners now, and again after the greeting.
-      process.nextTick(() => socket.on('data', (bytes: Buffer) => this.onGreeting(bytes)));
+      nextTick(() => socket.on('data', (bytes: Buffer) => this.onGreeting(bytes)));
     });
   }
 

@@ -1,5 +1,5 @@
 /** The part of a `NatsConnection` that `nats` 2 and `@nats-io/nats-core` 3 share, and their events in one form. */
-import { optionKind } from '../../../base/index.js';
+import { isError, optionKind } from '../../../base/index.js';
 import { type PermissionViolation, unescapeSubject } from '../connections/connection.js';
 
 /** A `NatsConnection` of `nats` 2 or of the `@nats-io` packages 3, over any transport. */
@@ -55,7 +55,7 @@ async function forwardClientEvents(client: NatsClient, listeners: ReadonlySet<Cl
   const emit = (event: ClientEvent): void => {
     for (const listener of listeners) listener(event);
   };
-  void client.closed().then((cause) => emit({ type: 'closed', cause: cause instanceof Error ? cause : undefined }));
+  void client.closed().then((cause) => emit({ type: 'closed', cause: isError(cause) ? cause : undefined }));
   for await (const status of client.status()) {
     const event = eventOf(status);
     if (event !== undefined) emit(event);

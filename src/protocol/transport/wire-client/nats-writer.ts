@@ -5,6 +5,7 @@
  * Invariant: the part of the buffer that the socket has not yet handed to the kernel is never overwritten.
  */
 import type { Writable } from 'node:stream';
+import { nextTick } from '../../../base/index.js';
 
 export type SocketOutput = Pick<Writable, 'write' | 'cork' | 'uncork' | 'writableLength'>;
 
@@ -32,7 +33,7 @@ function flushPendingWriters(): void {
 }
 
 /** A tick that is requested from a promise callback runs once no promise callback is left. */
-const flushAfterPromises = (): void => process.nextTick(flushPendingWriters);
+const flushAfterPromises = (): void => nextTick(flushPendingWriters);
 
 export class NatsWriter {
   private buffer = Buffer.allocUnsafeSlow(bufferBytes);

@@ -4,6 +4,7 @@
  */
 import { createConnection, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import { systemClock } from '../../../base/index.js';
 import type { BusMessage, PublishOptions } from '../bus.js';
 import {
   type Connection,
@@ -89,7 +90,7 @@ export class WireConnection implements Connection, ServerEvents {
     if (this.messagesSinceYield < maxMessagesPerTurn) return;
     this.messagesSinceYield = 0;
     const socket = this.socket.pause();
-    setImmediate(() => socket.resume());
+    systemClock.defer(() => socket.resume());
   }
 
   private attachSocket(socket: Socket): NatsWriter {

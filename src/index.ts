@@ -51,6 +51,8 @@ export type {
   ScanOptions,
   Served,
   Settled,
+  StoreEventMap,
+  StoreState,
   TouchResult,
   TraceSource,
   TransactionComparison,

@@ -199,3 +199,14 @@ export function withAdviceIfDenied(error: unknown, advice: string): unknown {
   const { message, happened, fields } = error;
   return new RingraftError('DENIED', `${message}; ${advice}`, { happened, fields, cause: error });
 }
+
+/** Returns a changed copy of the same class, with a new stack. Calls can share an error, so none may modify it. */
+export function copyOfError(
+  error: RingraftError,
+  changes: Partial<Pick<RingraftError, 'code' | 'message' | 'fields' | 'cause'>>,
+): RingraftError {
+  const { message = error.message, cause = error.cause, ...properties } = changes;
+  const copy = Object.assign(new RingraftError(error.code, message, { cause }), error, properties);
+  Object.setPrototypeOf(copy, Object.getPrototypeOf(error));
+  return idempotentWriteErrors.has(error) ? markIdempotent(copy) : copy;
+}

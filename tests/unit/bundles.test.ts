@@ -1,7 +1,7 @@
 /**
  * Goal: kvctl and kvd are a few files each, run from any directory, and need only the packages that cannot be bundled.
  */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { builtinModules } from 'node:module';
 import { tmpdir } from 'node:os';
@@ -117,4 +117,10 @@ test('both programs run through a symlink in another directory', (t) => {
     symlinkSync(join(directory, `${name}.js`), link);
     t.is(execFileSync(link, ['--version'], { cwd: elsewhere, encoding: 'utf8' }).trim(), version);
   }
+});
+
+test('require and import share one copy of the library, and an uncaught error prints one statement of it', (t) => {
+  const program = `import('ringraft').then(({ text }) => text === require('ringraft').text && text.encode(1))`;
+  const { stderr } = spawnSync(process.execPath, ['-e', program], { cwd: packageRoot(), encoding: 'utf8' });
+  t.regex(stderr, /^ +throw new RingraftError\("BAD_REQUEST", .*\);$/m);
 });

@@ -26,6 +26,13 @@ export {
   createImmediateSink,
   createOrderedScheduler,
 } from './core-client.js';
+export {
+  addErrorContext,
+  type ErrorContext,
+  reportInBackground,
+  withErrorContext,
+  withRefusal,
+} from './error-context.js';
 export { KeyCall, unorderedOption } from './key-call.js';
 export { leaderlessOperation, requiresLeaderlessError, unsupportedConsistencyError } from './leaderless-operations.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
@@ -110,6 +117,7 @@ export {
   withLifetimes,
   withSizes,
 } from './scans/scan-hooks.js';
+export type { StoreEventMap, StoreEvents, StoreState } from './store-events.js';
 export { StoreLifetime } from './store-lifetime.js';
 export { attachTrace, type TraceSource } from './trace-source.js';
 export * from './transactions/fields.js';

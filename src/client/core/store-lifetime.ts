@@ -4,6 +4,7 @@
  */
 import { pauseUnlessAborted, RingraftError } from '../../base/index.js';
 import { ClosableClock } from './closable-clock.js';
+import { StoreEvents } from './store-events.js';
 
 /** After this wait, what has not been released is left to expire. */
 const maxCleanUpMs = 500;
@@ -12,6 +13,7 @@ const closedError = (): RingraftError => new RingraftError('CLOSED', 'the client
 
 export class StoreLifetime extends ClosableClock {
   isClosed = false;
+  readonly events = new StoreEvents(this);
   private readonly listeners = new Set<(error: RingraftError) => void>();
   private readonly cleanUps = new Set<Promise<unknown>>();
 
@@ -35,6 +37,7 @@ export class StoreLifetime extends ClosableClock {
   /** Resolves when the store is disconnected and has no timer left. */
   async end(disconnect: () => Promise<void>): Promise<void> {
     this.isClosed = true;
+    this.events.setState('closed');
     for (const listener of this.listeners) listener(closedError());
     if (this.cleanUps.size > 0) {
       const done = new AbortController();

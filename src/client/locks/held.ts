@@ -7,7 +7,7 @@ import {
   refuseExtraOptions,
   withDeadline,
 } from '../../base/index.js';
-import { copyIfBytes, type Key } from '../core/index.js';
+import { copyIfBytes, type Key, withErrorContext } from '../core/index.js';
 import type { LockDeps } from './deps.js';
 import { KeptLease } from './kept-lease.js';
 import { type LockKind, type LockQueue, LockWaiter, lockQueueOf, newWaiterId } from './lock-queue.js';
@@ -70,7 +70,11 @@ export class Elected<Value = Key> extends Held {
     // belong to the next leader by now.
     this.signal.throwIfAborted();
     const { name: lease, revision: leaseRevision } = this.lease;
-    await keyClient.put(bucket, leaderKey(this.name), this.encode(value), { lease, leaseRevision });
+    await keyClient
+      .put(bucket, leaderKey(this.name), this.encode(value), { lease, leaseRevision })
+      .catch((error: unknown) => {
+        throw withErrorContext(error, { events: this.deps.lifetime?.events, bucket });
+      });
   }
 }
 

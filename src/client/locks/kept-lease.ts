@@ -15,7 +15,15 @@ import {
   randomId,
   type Timer,
 } from '../../base/index.js';
-import { type Abortable, abortSignal, type PutResult, unorderedOption } from '../core/index.js';
+import {
+  type Abortable,
+  abortSignal,
+  addErrorContext,
+  type ErrorContext,
+  type PutResult,
+  reportInBackground,
+  unorderedOption,
+} from '../core/index.js';
 import { type LeaseDeps, linearizable } from './deps.js';
 import type { LockWait } from './lock-wait.js';
 
@@ -62,6 +70,7 @@ export class KeptLease {
   private expiresAtMs = 0;
   private renewalTimer: Timer | undefined;
   private expiryTimer: Timer | undefined;
+  private lastRenewalError: unknown;
   private isReleased = false;
   /** Aborted when the background work ends. */
   private readonly backgroundAbortController = new AbortController();
@@ -183,6 +192,7 @@ export class KeptLease {
   private restartTimers(sentMs: number): void {
     const { clock } = this.deps;
     const nowMs = clock.nowMs();
+    this.lastRenewalError = undefined;
     this.expiresAtMs = sentMs + this.ttlMs;
     this.expiryTimer?.cancel();
     this.expiryTimer = clock.after(Math.max(0, this.expiresAtMs - nowMs), () => void this.isHeld);
@@ -204,6 +214,7 @@ export class KeptLease {
       await Promise.all([renewal, this.checkRequiredKeys(options)]);
       if (this.isRunning) this.restartTimers(sentMs);
     } catch (error) {
+      this.lastRenewalError = error;
       this.markLostIfFinal(error);
       if (this.isRunning) this.scheduleRenewal(this.ttlMs * retryTtlFraction);
     }
@@ -223,9 +234,20 @@ export class KeptLease {
   private markLost(cause?: unknown): void {
     this.stop();
     const reason = cause === undefined ? 'it could not be renewed in time' : messageOf(cause);
-    this.abortController.abort(
-      new RingraftError('LEASE_OVER', `lease ${this.name} may have ended: ${reason}`, { cause }),
-    );
+    const { lifetime } = this.deps;
+    const error = new RingraftError('LEASE_OVER', `lease ${this.name} may have ended: ${reason}`, {
+      cause: cause ?? lifetime?.events.refusal ?? this.lastRenewalError,
+    });
+    if (lifetime?.isClosed === false) reportInBackground(error, this.errorContext);
+    this.abortController.abort(error);
+  }
+
+  private get errorContext(): ErrorContext {
+    return { events: this.deps.lifetime?.events, bucket: this.deps.bucket };
+  }
+
+  static {
+    addErrorContext(KeptLease.prototype, ['release'], ({ errorContext }) => errorContext);
   }
 
   /** Stops the background work permanently. A renewal in flight does not restart the timers. */

@@ -1,5 +1,5 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
-import { describeValue, emptyBytes, warnOnce } from '../../base/index.js';
+import { describeValue, emptyBytes, guardCallback, warnOnce } from '../../base/index.js';
 import {
   hasWildcards,
   type KeyFilter,
@@ -358,7 +358,8 @@ export class KvBucket implements BucketMethods {
 
   async watch(rawOptions: OptionsOfCall['watch'] = {}): Promise<QueuedIterator<KvWatchEntry>> {
     const options = validateOptions(rawOptions, knownKvOptions.watch);
-    const { include, ignoreDeletes, initializedFn = () => {} } = options;
+    const { include, ignoreDeletes } = options;
+    const initializedFn = guardCallback('initializedFn', options.initializedFn ?? (() => {}));
     const startRevision = nonZeroOrUndefined(options.resumeFromRevision);
     const filter = this.toKeyFilter(options.key);
     const isOrdered = await (startRevision === undefined ? this.isStillOrdered(filter) : this.fetchIsOrdered(filter));

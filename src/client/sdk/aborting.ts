@@ -1,6 +1,12 @@
 /** Cancels calls with an `AbortSignal`. */
 import type { Happened } from '../../base/index.js';
-import { abortedError, addAbortListener, removeAbortListener } from '../core/index.js';
+import {
+  abortedError,
+  addAbortListener,
+  type ErrorContext,
+  removeAbortListener,
+  withErrorContext,
+} from '../core/index.js';
 
 /** `happened` is what the error reports if the call has started and is not yet answered. */
 export function unlessAborted<T>(
@@ -22,6 +28,7 @@ export function unlessAborted<T>(
 export async function* listUnlessAborted<T, Item>(
   list: AsyncIterable<T>,
   signal: AbortSignal | undefined,
+  errorContext: ErrorContext,
   convert: (item: T) => Item,
 ): AsyncGenerator<Item> {
   const iterator = list[Symbol.asyncIterator]();
@@ -46,6 +53,8 @@ export async function* listUnlessAborted<T, Item>(
       if (next.done === true) return;
       yield convert(next.value);
     }
+  } catch (error) {
+    throw withErrorContext(error, errorContext);
   } finally {
     removeAbortListener(signal, abort);
     closeIterator();

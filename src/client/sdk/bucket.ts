@@ -24,7 +24,17 @@ import type {
   TouchResult,
   WriteOptions,
 } from '../core/index.js';
-import { checkedPair, checkList, copyIfBytes, type StoreLifetime, startEagerly, toBytes } from '../core/index.js';
+import {
+  addErrorContext,
+  checkedPair,
+  checkList,
+  copyIfBytes,
+  type ErrorContext,
+  type StoreLifetime,
+  startEagerly,
+  toBytes,
+  withErrorContext,
+} from '../core/index.js';
 import { type Elected, elect, type Held, KeptLease, leaderKey, lock, semaphore } from '../locks/index.js';
 import { listUnlessAborted, unlessAborted } from './aborting.js';
 import { type Codec, Codecs, encodedChanges } from './codecs.js';
@@ -77,7 +87,48 @@ export type SdkBucketDeps<Read, Write, Key> = {
   readonly keyCodec: Codec<Key>;
 };
 
+/** The methods whose errors name the key in their first argument, and those whose errors name only the bucket. */
+const keyMethods = [
+  'history',
+  'exists',
+  'create',
+  'delete',
+  'getdel',
+  'incr',
+  'append',
+  'touch',
+  'add',
+  'remove',
+  'contains',
+  'members',
+  'edit',
+  'enable',
+  'disable',
+] as const;
+const bucketMethods = [
+  'getMany',
+  'putMany',
+  'deleteMany',
+  'getTogether',
+  'count',
+  'findOne',
+  'findCount',
+  'findRank',
+  'lease',
+  'lock',
+  'semaphore',
+  'elect',
+  'leaderOf',
+] as const;
+
 export class Bucket<Read, Write = Read, Key = string> {
+  // `get` and `put` complete their errors themselves, which is cheaper.
+  static {
+    addErrorContext(Bucket.prototype, keyMethods, (bucket, key) => bucket.errorContext(key));
+    addErrorContext(Bucket.prototype, ['update'], (bucket, key) => bucket.errorContext(key), 1);
+    addErrorContext(Bucket.prototype, bucketMethods, (bucket) => bucket.errorContext());
+  }
+
   private readonly codecs: Codecs<Read, Key>;
 
   /** @internal */
@@ -109,12 +160,17 @@ export class Bucket<Read, Write = Read, Key = string> {
    * Reads a key; undefined if it does not exist. Rejects with NOT_FOUND if the requested `revision` is not retained.
    */
   async get(key: Key, options?: VersionOptions): Promise<Entry<Read, Key> | undefined> {
-    const result = await this.deps.keyClient.get(
-      this.name,
-      this.keyBytes(key),
-      readOptionsOf(options, acceptedOptions.versions),
-    );
-    return result === undefined ? undefined : this.entryOf(key, result);
+    const keyCopy = copyIfBytes(key);
+    try {
+      const result = await this.deps.keyClient.get(
+        this.name,
+        this.keyBytes(key),
+        readOptionsOf(options, acceptedOptions.versions),
+      );
+      return result === undefined ? undefined : this.entryOf(key, result);
+    } catch (error) {
+      throw withErrorContext(error, this.errorContext(keyCopy));
+    }
   }
 
   /**
@@ -155,7 +211,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     const keys = keysCopy.map((key) => this.keyBytes(key));
     const outcomes = await this.deps.keyClient.getMany(this.name, keys, readOptionsOf(options));
     return outcomes.map((outcome, index) => {
-      if (!outcome.ok) throw outcome.error;
+      if (!outcome.ok) throw withErrorContext(outcome.error, this.errorContext(keysCopy[index]));
       const { result } = outcome;
       return result === undefined ? undefined : this.entryOf(keysCopy[index] as Key, result);
     });
@@ -168,7 +224,13 @@ export class Bucket<Read, Write = Read, Key = string> {
 
   /** Writes a value. It does not keep the key's earlier TTL, unless `keepTtl` is set. */
   put(key: Key, value: Write, options?: PutOptions<Write>): Promise<PutResult> {
-    return this.write(options, acceptedOptions.put, (clientOptions) => this.storeValue(key, value, clientOptions));
+    const keyCopy = copyIfBytes(key);
+    const result = this.write(options, acceptedOptions.put, (clientOptions) =>
+      this.storeValue(key, value, clientOptions),
+    );
+    return result.catch((error: unknown) => {
+      throw withErrorContext(error, this.errorContext(keyCopy));
+    });
   }
 
   /**
@@ -339,7 +401,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       });
       return keyClient.putMany(this.name, encodedItems, clientOptions);
     });
-    return unwrapOutcomes(outcomes, requestId, signal);
+    return unwrapOutcomes(outcomes, requestId, signal, this.errorContext());
   }
 
   /**
@@ -352,7 +414,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       const encodedItems = encodeAll(requestedKeys, 'keys', (key) => copyIfBytes(this.keyBytes(key)));
       return this.deps.keyClient.deleteMany(this.name, encodedItems, clientOptions);
     });
-    return unwrapOutcomes(outcomes, requestId, signal);
+    return unwrapOutcomes(outcomes, requestId, signal, this.errorContext());
   }
 
   /**
@@ -360,7 +422,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    */
   transaction(...extraArgs: []): Transaction<Read, Write, Key> {
     refuseExtraOptions('transaction, whose options go to run,', extraArgs);
-    return new Transaction(this.coding, this.deps.keyClient);
+    return new Transaction(this.coding, this.deps.keyClient, this.errorContext());
   }
 
   /**
@@ -399,10 +461,15 @@ export class Bucket<Read, Write = Read, Key = string> {
     return startEagerly(() => {
       const clientOptions = listOptionsOf(options, acceptedOptions.scan, this.deps.keyCodec.encode);
       const items = this.deps.keyClient.scan(this.name, clientOptions);
-      return listUnlessAborted(items, options.signal, ({ siblings, lease: _, memberExpiries: _expiries, ...item }) => ({
-        ...item,
-        ...this.codecs.entry(siblings === undefined ? item : { ...item, siblings }),
-      }));
+      return listUnlessAborted(
+        items,
+        options.signal,
+        this.errorContext(),
+        ({ siblings, lease: _, memberExpiries: _expiries, ...item }) => ({
+          ...item,
+          ...this.codecs.entry(siblings === undefined ? item : { ...item, siblings }),
+        }),
+      );
     });
   }
 
@@ -414,7 +481,7 @@ export class Bucket<Read, Write = Read, Key = string> {
         keysOnly: true,
       };
       const items = this.deps.keyClient.scan(this.name, clientOptions);
-      return listUnlessAborted(items, options.signal, ({ key }) => this.codecs.key(key));
+      return listUnlessAborted(items, options.signal, this.errorContext(), ({ key }) => this.codecs.key(key));
     });
   }
 
@@ -432,10 +499,15 @@ export class Bucket<Read, Write = Read, Key = string> {
     return startEagerly(() => {
       const clientOptions = scanOptionsOf(options, acceptedOptions.find, this.deps.keyCodec.encode);
       const items = this.deps.keyClient.find(this.name, where, clientOptions);
-      return listUnlessAborted(items, options.signal, ({ place: _, siblings: _siblings, ...item }) => ({
-        ...item,
-        ...this.codecs.entry(item),
-      }));
+      return listUnlessAborted(
+        items,
+        options.signal,
+        this.errorContext(),
+        ({ place: _, siblings: _siblings, ...item }) => ({
+          ...item,
+          ...this.codecs.entry(item),
+        }),
+      );
     });
   }
 
@@ -478,6 +550,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       this.codecs.withWrappedErrors,
       (since) => this.deps.watcher.openReader(watchTarget, since),
       options,
+      this.errorContext(options.key),
     );
   }
 
@@ -485,7 +558,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   replica(options: ReplicaOptions<Read, Key> = {}): Replica<Read, Key> {
     checkedOptions(options, acceptedOptions.replica);
     const reader = this.deps.watcher.openReplicaReader(watchTargetOf(this.name, options, this.codecs));
-    return new Replica(this.codecs, reader, this.deps.timeoutMs, options);
+    return new Replica(this.codecs, reader, this.deps.timeoutMs, options, this.errorContext());
   }
 
   private get lockDeps(): ReturnType<typeof lockDepsOf> {
@@ -523,6 +596,10 @@ export class Bucket<Read, Write = Read, Key = string> {
     const key = leaderKey(name);
     const result = await this.deps.keyClient.get(this.name, key, readOptionsOf(options));
     return result === undefined ? undefined : this.deps.valueCodec.decode(result.value);
+  }
+
+  private errorContext(key?: unknown): ErrorContext {
+    return { events: this.deps.lifetime?.events, bucket: this.name, key: this.codecs.keyBytesForError(key) };
   }
 
   private keyBytes(key: Key): string | Uint8Array {

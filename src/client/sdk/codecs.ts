@@ -87,6 +87,16 @@ export class Codecs<Value, Key> {
     return captureBytes(this.keyCodec.encode(key), 'key');
   }
 
+  /** The stored key of a call that has failed. Undefined for an invalid key, and for an object, which may have changed since. */
+  keyBytesForError(key: unknown): Buffer | undefined {
+    if (key === undefined || (typeof key === 'object' && !ArrayBuffer.isView(key))) return undefined;
+    try {
+      return this.keyBytes(key as Key);
+    } catch {
+      return undefined;
+    }
+  }
+
   key(bytes: Buffer): Key {
     try {
       return this.keyCodec.decode(bytes);

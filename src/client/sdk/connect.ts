@@ -6,6 +6,7 @@ import {
   type Clock,
   callbackOption,
   checkedOptions,
+  guardCallback,
   isRingraftError,
   knownOptions,
   type OptionKind,
@@ -36,6 +37,7 @@ import {
   defaultTimeoutMs,
   type KeyClient,
   type RingraftClient,
+  reportInBackground,
   StoreLifetime,
 } from '../core/index.js';
 import { connectCopyingClient } from '../direct/index.js';
@@ -249,7 +251,9 @@ export async function connectStoreAt(
   lifetime = new StoreLifetime(systemClock),
 ): Promise<Store> {
   const { timeoutMs } = target;
-  const clientOptions = { ...target.clientOptions, clock: lifetime };
+  const traceSource = target.clientOptions.traceparent;
+  const traceparent = traceSource && guardCallback('traceparent', traceSource, lifetime.events.report);
+  const clientOptions = { ...target.clientOptions, traceparent, clock: lifetime };
   const runStep = connectStepRunner(lifetime, timeoutMs, target.startedMs);
   const discover = (attemptMs = timeoutMs) =>
     findCluster(bus, lifetime, attemptMs, target.cluster, () => lifetime.isClosed);
@@ -288,7 +292,14 @@ type StoreConnection = {
 function createStore(bus: Bus, storeConnection: StoreConnection, prefix: () => Promise<string>): Store {
   let closePromise: Promise<void> | undefined;
   const { keyClient, lifetime } = storeConnection;
-  const watcher = new WatchClient({ bus, clock: lifetime, random: systemRandom, prefix, keyClient });
+  const { events } = lifetime;
+  events.follow(bus, storeConnection.cluster);
+  const onFailing = (error: RingraftError, bucket?: string): void =>
+    reportInBackground(new RingraftError(error.code, `a watch keeps retrying: ${error.message}`, error), {
+      events,
+      bucket,
+    });
+  const watcher = new WatchClient({ bus, clock: lifetime, random: systemRandom, prefix, keyClient, onFailing });
   lifetime.addCloseListener(() => {
     watcher.close();
     keyClient.beginClose();

@@ -6,7 +6,7 @@ import {
   RingraftError,
   retryableWithRequestId,
 } from '../../base/index.js';
-import { abortedError, type Settled } from '../core/index.js';
+import { abortedError, type ErrorContext, type Settled, withRefusal } from '../core/index.js';
 
 /**
  * Some writes of a call failed. `outcomes` has one entry per key, in request order. `code` is that of the first
@@ -54,6 +54,7 @@ export function unwrapOutcomes<Result>(
   outcomes: readonly Settled<Result>[],
   requestId?: string,
   signal?: AbortSignal,
+  { events }: ErrorContext = {},
 ): Result[] {
   const results: Result[] = [];
   const errors: Error[] = [];
@@ -65,9 +66,9 @@ export function unwrapOutcomes<Result>(
   if (firstError === undefined) return results;
   if (signal?.aborted) throw retryableWithRequestId(abortedError(signal, happenedOf(outcomes)), requestId);
   if (!(firstError instanceof RingraftError)) throw firstError;
-  if (requestId === undefined) throw new PartlyFailedError(firstError, errors.length, outcomes);
   const markedOutcomes = outcomes.map((outcome) =>
-    outcome.ok ? outcome : { ...outcome, error: retryableWithRequestId(outcome.error, requestId) },
+    outcome.ok ? outcome : { ...outcome, error: retryableWithRequestId(withRefusal(outcome.error, events), requestId) },
   );
-  throw markIdempotent(new PartlyFailedError(firstError, errors.length, markedOutcomes));
+  const error = new PartlyFailedError(firstError, errors.length, markedOutcomes);
+  throw requestId === undefined ? error : markIdempotent(error);
 }

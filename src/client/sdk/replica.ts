@@ -6,9 +6,25 @@
  * 2. The copy is never temporarily empty. After a reset, a new copy is built next to it and replaces it when it is
  *    complete.
  */
-import { bytesToMapKey, checkedOptions, RingraftError, systemClock } from '../../base/index.js';
+import {
+  bytesToMapKey,
+  checkedOptions,
+  guardCallback,
+  isRingraftError,
+  messageOf,
+  RingraftError,
+  systemClock,
+} from '../../base/index.js';
 import type { ChangeReader, ReadPage, WatchedChange } from '../api/index.js';
-import { abortedError, addAbortListener, removeAbortListener } from '../core/index.js';
+import {
+  abortedError,
+  addAbortListener,
+  addErrorContext,
+  type ErrorContext,
+  removeAbortListener,
+  reportInBackground,
+  withErrorContext,
+} from '../core/index.js';
 import type { Codecs } from './codecs.js';
 import { acceptedOptions, type CallOptions, millisecondsOf, type ReplicatingOptions } from './options.js';
 import { eventOf, type GoneEvent, type PutEvent } from './watch.js';
@@ -77,14 +93,31 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     private readonly reader: ChangeReader,
     private readonly timeoutMs: number,
     { onChange, onDecodeError }: ReplicaOptions<Value, Key>,
+    private readonly errorContext: ErrorContext,
   ) {
     this.onChange = onChange;
     this.onDecodeError = onDecodeError;
     this.ready = new Promise((resolve, reject) => {
-      this.runWatchLoop(resolve).catch((error: unknown) => reject(this.stopWithError(error)));
+      this.runWatchLoop(resolve).catch((error: unknown) => reject(this.onWatchEnded(error)));
     });
     // Avoid an unhandled rejection. Reads throw the same error.
     this.ready.catch(() => {});
+  }
+
+  static {
+    addErrorContext(Replica.prototype, ['fresh'], ({ errorContext }) => errorContext);
+  }
+
+  /** A program that only uses `onChange` would not notice the end, so it is reported unless the program caused it. */
+  private onWatchEnded(cause: unknown): unknown {
+    if (this.failure === undefined && !isRingraftError(cause, 'CLOSED')) {
+      const code = isRingraftError(cause) ? cause.code : 'CLOSED';
+      reportInBackground(
+        new RingraftError(code, `a local replica has stopped: ${messageOf(cause)}`, { cause }),
+        this.errorContext,
+      );
+    }
+    return this.stopWithError(withErrorContext(cause, this.errorContext));
   }
 
   private async runWatchLoop(onReady: () => void): Promise<never> {
@@ -117,7 +150,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     this.hasExpiringKeys ||= change.expiresAtMs > 0;
     if (op === 'put') entries.set(name, new LazyReplicaEntry(change));
     else if (!entries.delete(name)) return;
-    if (this.pendingEntries === undefined) this.emit(() => eventOf(this.codecs.withWrappedErrors, change));
+    if (this.pendingEntries === undefined) this.emit(name, () => eventOf(this.codecs.withWrappedErrors, change));
   }
 
   /** Without a listener a value is decoded only when it is read. */
@@ -125,16 +158,23 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     return this.onChange !== undefined || this.onDecodeError !== undefined;
   }
 
-  private emit(read: () => PutEvent<Value, Key> | GoneEvent<Key>): void {
+  private emit(name: string, read: () => PutEvent<Value, Key> | GoneEvent<Key>): void {
     if (!this.hasListener) return;
+    const report = (error: RingraftError): void =>
+      reportInBackground(error, { ...this.errorContext, key: Buffer.from(name, 'latin1') });
     let event: ReturnType<typeof read>;
     try {
       event = read();
     } catch (error) {
-      this.reportUndecodable(error as RingraftError);
+      if (this.onDecodeError === undefined) this.reportUndecodable(error as RingraftError);
+      else guardCallback(`onDecodeError of ${this.description}`, this.onDecodeError, report)(error as RingraftError);
       return;
     }
-    this.onChange?.(event);
+    if (this.onChange !== undefined) guardCallback(`onChange of ${this.description}`, this.onChange, report)(event);
+  }
+
+  private get description(): string {
+    return `a local replica of bucket ${this.errorContext.bucket}`;
   }
 
   /**
@@ -142,19 +182,16 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
    * so it gets at least a warning.
    */
   private reportUndecodable(error: RingraftError): void {
-    if (this.onDecodeError !== undefined) {
-      this.onDecodeError(error);
-    } else if (!this.hasWarnedOfUndecodable) {
-      this.hasWarnedOfUndecodable = true;
-      const advice = 'onChange is not called for such changes; the option onDecodeError reports each of them';
-      process.emitWarning(`${error.message}. ${advice}`, 'RingraftWarning');
-    }
+    if (this.hasWarnedOfUndecodable) return;
+    this.hasWarnedOfUndecodable = true;
+    const advice = 'onChange is not called for such changes; the option onDecodeError reports each of them';
+    reportInBackground(new RingraftError(error.code, `${error.message}. ${advice}`, error), this.errorContext);
   }
 
   private emitDifference(oldEntries: ReplicaEntries<Value, Key>, newEntries: ReplicaEntries<Value, Key>): void {
     for (const [name, { revision }] of oldEntries) {
       if (newEntries.has(name)) continue;
-      this.emit(() => ({
+      this.emit(name, () => ({
         type: 'delete',
         key: this.codecs.withWrappedErrors.key(Buffer.from(name, 'latin1')),
         revision,
@@ -164,7 +201,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
       // Leaderless buckets have no revisions, so any of their values may have changed.
       if (lazyEntry.revision > 0 && !this.revisionsDiverged && oldEntries.get(name)?.revision === lazyEntry.revision)
         continue;
-      this.emit(() => ({ type: 'put', ...lazyEntry.read(this.codecs.withWrappedErrors) }));
+      this.emit(name, () => ({ type: 'put', ...lazyEntry.read(this.codecs.withWrappedErrors) }));
     }
   }
 

@@ -13,7 +13,13 @@ import {
 } from '../../base/index.js';
 import type { WatchClient } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../core/index.js';
-import { copyIfBytes, type StoreLifetime } from '../core/index.js';
+import {
+  addErrorContext,
+  copyIfBytes,
+  type StoreEventMap,
+  type StoreLifetime,
+  type StoreState,
+} from '../core/index.js';
 import { adminRequiredError, type BucketInfo, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
 import { bytes, type Codec, text } from './codecs.js';
@@ -58,7 +64,28 @@ export const bucketOptions = lenientOptions('store.bucket', {
   encode: refusedOption('is part of a codec: pass { codec }'),
 });
 
+const adminMethods = [
+  'buckets',
+  'createBucket',
+  'changeBucket',
+  'removeBucket',
+  'createIndex',
+  'dropIndex',
+  'map',
+  'nodeStatus',
+  'transferLeader',
+  'rebuildReplica',
+  'metrics',
+  'manage',
+] as const;
+
 export class Store {
+  static {
+    const contextOf = ({ deps }: Store) => ({ events: deps.lifetime?.events });
+    addErrorContext(Store.prototype, ['transact'], contextOf, 0);
+    addErrorContext(Store.prototype, ['ensureBucket'], contextOf);
+  }
+
   /** @internal */
   constructor(private readonly deps: StoreDeps) {}
 
@@ -68,6 +95,26 @@ export class Store {
 
   get cluster(): string {
     return this.deps.cluster;
+  }
+
+  /** The state of the connection to NATS. It says nothing about the nodes. */
+  get state(): StoreState {
+    return this.deps.lifetime?.events.state ?? 'connected';
+  }
+
+  /**
+   * Adds a listener. `state` reports each change of `store.state`. `error` reports the failures that no caller awaits:
+   * of the connection, watches, local replicas, leases and callbacks. Without a listener they are process warnings.
+   */
+  on<Name extends keyof StoreEventMap>(event: Name, listener: (value: StoreEventMap[Name]) => unknown): this {
+    this.deps.lifetime?.events.on(event, listener);
+    return this;
+  }
+
+  /** Removes a listener. */
+  off<Name extends keyof StoreEventMap>(event: Name, listener: (value: StoreEventMap[Name]) => unknown): this {
+    this.deps.lifetime?.events.off(event, listener);
+    return this;
   }
 
   /**
@@ -124,7 +171,9 @@ export class Store {
   get admin(): StoreAdministration {
     const { client, timeoutMs } = this.deps;
     if (client === undefined) throw adminRequiredError();
-    return new StoreAdministration(client, timeoutMs, this.clock);
+    const admin = new StoreAdministration(client, timeoutMs, this.clock);
+    addErrorContext(admin, adminMethods, () => ({ events: this.deps.lifetime?.events }));
+    return admin;
   }
 
   /**

@@ -10,6 +10,7 @@ import type {
   TransactionRequest,
   TransactionWork,
 } from '../core/index.js';
+import { withErrorContext } from '../core/index.js';
 import { timeoutAndSignalOf } from './options.js';
 import type { Coding } from './transaction.js';
 import {
@@ -126,7 +127,10 @@ export class Transacting {
   ): Promise<Read | undefined> {
     const { name, keyBytes, value } = this.codingOf(bucket, 'get');
     refuseExtraOptions('get in a transaction', extraArgs, optionsIgnoredByGet);
-    const bytes = await this.readWriteSet.read({ bucket: name, key: keyBytes(key) });
+    const target = { bucket: name, key: keyBytes(key) };
+    const bytes = await this.readWriteSet.read(target).catch((error: unknown) => {
+      throw withErrorContext(error, target);
+    });
     return bytes === undefined ? undefined : value(key, bytes);
   }
 

@@ -7,7 +7,7 @@ import {
   withUnknownOutcome,
 } from '../../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../core/index.js';
-import { copyIfBytes } from '../core/index.js';
+import { addErrorContext, copyIfBytes, type ErrorContext } from '../core/index.js';
 import { type Duration, millisecondsOf, timeoutAndSignalOf } from './options.js';
 import {
   acceptedTransactionOptions as known,
@@ -54,7 +54,12 @@ export class Transaction<Read, Write = Read, Key = string> {
   constructor(
     private readonly coding: Coding<Read, Write, Key>,
     private readonly keyClient: Pick<KeyClient, 'transact'>,
+    private readonly errorContext: ErrorContext = {},
   ) {}
+
+  static {
+    addErrorContext(Transaction.prototype, ['run'], (transaction) => transaction.errorContext);
+  }
 
   /** Adds a requirement. The operations before `otherwise()` run only if all requirements hold. */
   when(key: Key, requirement: Requirement<Write>, ...extraArgs: []): this {

@@ -8,7 +8,13 @@ import {
   type WatchedKeyRange,
   WatchPosition,
 } from '../api/index.js';
-import { addAbortListener, removeAbortListener, scanFilter } from '../core/index.js';
+import {
+  addAbortListener,
+  type ErrorContext,
+  removeAbortListener,
+  scanFilter,
+  withErrorContext,
+} from '../core/index.js';
 import type { Codecs } from './codecs.js';
 import type { WatchOptions } from './options.js';
 
@@ -91,6 +97,8 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   private readonly onDecodeError: WatchOptions['onDecodeError'];
   private isCaughtUp = false;
   private isClosed = false;
+  /** The error that has ended the watch. */
+  private failure: unknown;
   /** Serializes concurrent calls of `next`, so that they get the events in order. */
   private previousNext: Promise<unknown> = Promise.resolve();
 
@@ -99,6 +107,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
     private readonly codecs: Codecs<Value, Key>,
     openReader: (since: string | undefined) => ChangeReader,
     options: WatchOptions<Key>,
+    private readonly errorContext: ErrorContext,
   ) {
     const { signal, onDecodeError } = options;
     this.position = new WatchPosition(startTokenOf(options));
@@ -119,10 +128,14 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
     return this.position.since;
   }
 
-  next(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
+  async next(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
     const next = this.previousNext.then(() => this.nextEvent());
     this.previousNext = next.catch(() => {});
-    return next;
+    try {
+      return await next;
+    } catch (error) {
+      throw error === this.failure ? withErrorContext(error, this.errorContext) : error;
+    }
   }
 
   async return(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
@@ -171,6 +184,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
     } catch (error) {
       if (this.isClosed) return;
       this.close();
+      this.failure = error;
       throw error;
     }
   }

@@ -119,6 +119,8 @@ export type Bus = {
   publishPieces?(lane: Lane, subject: string, chunks: readonly Buffer[], replyTo: string): void;
   /** @internal Absent if messages never queue. Use `trafficOf`. */
   traffic?(lane: Lane): LaneTraffic;
+  /** @internal Set while NATS denies the subscription of an inbox, so that no response can arrive. */
+  inboxRefusal?(lane: Lane): RingraftError | undefined;
   isConnected(lane: Lane): boolean;
   /** An opaque name of the lane's nats-server, new at each start of it. Undefined while the lane is disconnected. */
   serverOf?(lane: Lane): string | undefined;

@@ -201,8 +201,16 @@ export class NatsBus implements Bus {
     this.errorListeners.push(listener);
   }
 
+  private get inboxRoot(): string {
+    return `${this.inboxPrefix || '_INBOX'}.`;
+  }
+
+  inboxRefusal(lane: Lane): RingraftError | undefined {
+    return this.lane(lane).subscriptions.refusalBelow(this.inboxRoot);
+  }
+
   newInbox(): string {
-    return `${this.inboxPrefix || '_INBOX'}.${randomBytes(inboxRandomBytes).toString('hex')}`;
+    return `${this.inboxRoot}${randomBytes(inboxRandomBytes).toString('hex')}`;
   }
 
   async flush(lane: Lane): Promise<void> {

@@ -63,7 +63,7 @@ export class ChangeReader {
     private readonly watchedKeys: WatchedKeyRange,
     public since: string | undefined,
   ) {
-    this.retry = new Retry(deps);
+    this.retry = new Retry(deps, watchedKeys.bucket);
     this.nodeSelector = new WatchNodeSelector(deps);
   }
 

@@ -10,14 +10,17 @@ const failuresBeforeReport = 5;
 export type RetryDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly longPolls: LongPolls;
   /** Called when a request has failed several times in a row. */
-  readonly onFailing?: (error: RingraftError) => void;
+  readonly onFailing?: (error: RingraftError, bucket?: string) => void;
 };
 
 export class Retry {
   /** The number of failures in a row. */
   consecutiveFailures = 0;
 
-  constructor(private readonly deps: RetryDeps) {}
+  constructor(
+    private readonly deps: RetryDeps,
+    private readonly bucket?: string,
+  ) {}
 
   /** Rejects on a final error, and once the signal is aborted or the client is closed. */
   async run<Result>(signal: AbortSignal, attempt: () => Promise<Result>): Promise<Result> {
@@ -29,7 +32,7 @@ export class Retry {
         return result;
       } catch (error) {
         if (signal.aborted || longPolls.isClosed || !isRingraftError(error) || !isTransient(error)) throw error;
-        if (++this.consecutiveFailures === failuresBeforeReport) onFailing?.(error);
+        if (++this.consecutiveFailures === failuresBeforeReport) onFailing?.(error, this.bucket);
       }
       await pauseUnlessAborted(clock, backoff.equalJitterMs(random, retries), signal);
     }

@@ -17,7 +17,7 @@ export type WatchClientDeps = Pick<BusRuntime, 'bus' | 'clock' | 'random'> & {
   /** Reads the values that are too large for a watch response. */
   readonly keyClient: Pick<KeyClient, 'get'>;
   /** Called when a request has failed several times in a row. Retries continue indefinitely. */
-  readonly onFailing?: (error: RingraftError) => void;
+  readonly onFailing?: (error: RingraftError, bucket?: string) => void;
 };
 
 const describeTimeoutMs = 4000;

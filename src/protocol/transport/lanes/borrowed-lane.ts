@@ -8,7 +8,7 @@ import { closeWhenSilent } from '../connections/pings.js';
 import { type BusLane, NatsBus } from '../nats-bus.js';
 import { LibraryConnection } from '../nats-js/library-connection.js';
 import type { CreateHeaders } from '../nats-js/library-messages.js';
-import { addClientEventListener, type NatsClient } from '../nats-js/nats-client.js';
+import { addClientEventListener, isLoginRefusalCode, type NatsClient } from '../nats-js/nats-client.js';
 import { validateInboxPrefix } from '../nats-options.js';
 import { LaneSubscriptions } from './lane-subscriptions.js';
 import { defaultPayloadBytes, type LaneEvents } from './nats-lane.js';
@@ -42,7 +42,10 @@ class BorrowedLane implements BusLane {
       // The program gets these errors itself, and may have caused them.
       onError: () => {},
     };
-    const stopWatching = addClientEventListener(client, ({ type }) => {
+    const stopWatching = addClientEventListener(client, (event) => {
+      const { type } = event;
+      if (type === 'error' && isLoginRefusalCode(event.code))
+        reportError(new RingraftError('DENIED', `NATS refused the log-in of the given connection: ${event.code}`));
       if (type === 'disconnect' || type === 'reconnect') this.setConnected(type === 'reconnect');
     });
     void this.borrowedConnection.closed.then((cause) => {

@@ -62,6 +62,12 @@ export class LaneSubscriptions {
     };
   }
 
+  /** The denial of a subscription whose subject has this prefix, if there is one. */
+  refusalBelow(prefix: string): RingraftError | undefined {
+    return [...this.listeners].find(({ subject, refusal }) => refusal !== undefined && subject.startsWith(prefix))
+      ?.refusal;
+  }
+
   onViolation({ operation, subject }: PermissionViolation): void {
     const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}`, {
       fields: { subject },

@@ -87,6 +87,8 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   /** The spare connection, which may have become unusable. */
   private spareDialledConnection: DialledConnection<C> | undefined;
   private usesTls = false;
+  /** The last reported error is a refused login. The next different failure is reported too, because it supersedes that. */
+  private isLoginRefused = false;
   private isDialling = false;
   private isReportingSubscriptionLimit = false;
 
@@ -227,6 +229,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
     this.connection = connection;
     this.usesTls = connection.isEncrypted;
     this.lastRefusals.clear();
+    this.isLoginRefused = false;
     this.pool.moveToEnd(server);
     this.applyServerInfo(connection, server);
     this.subscriptions.resubscribeOn(connection);
@@ -312,7 +315,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
       // The server may have been restarted with `handshake_first`.
       const isTlsOrderMismatch = this.usesTls && allRefusals.some((refusal) => refusal.isTlsOrderMismatch);
       if (
-        (isRefused || isTlsOrderMismatch || isWrongPort) &&
+        (isRefused || isTlsOrderMismatch || isWrongPort || this.isLoginRefused) &&
         error.message !== lastReportedMessage &&
         this.connection === undefined
       ) {
@@ -325,6 +328,7 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   }
 
   private reportError(code: RingraftError['code'], message: string): void {
+    this.isLoginRefused = code === 'DENIED';
     this.events.onError(this.name, new RingraftError(code, message));
   }
 

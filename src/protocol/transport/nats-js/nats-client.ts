@@ -48,6 +48,10 @@ function eventOf({ type, data, permissionContext, error }: LibraryStatus): Clien
   return { type: 'denial', denial: { operation, subject: unescapeSubject(subject), queue } };
 }
 
+/** Whether the code of an `error` event is for a refused or expired login, in either version's spelling. */
+export const isLoginRefusalCode = (code: string): boolean =>
+  /authorization|(authentication|account)_?expired/i.test(code);
+
 /** A waiting `status()` iterator cannot be cancelled, so all the stores that ever use a connection share one. */
 const listenersByClient = new WeakMap<NatsClient, Set<ClientEventListener>>();
 

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { type ErrorCode, RingraftError, systemClock, systemRandom } from '../../../../src/base/index.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
-import { text } from '../../../../src/client/sdk/index.js';
+import { bytes, text } from '../../../../src/client/sdk/index.js';
 import { PartlyFailedError } from '../../../../src/client/sdk/multi-key-writes.js';
 import { transact } from '../../../../src/client/sdk/transact.js';
 import { hangGuardMs } from '../../../support/hang-guard.js';
@@ -63,4 +63,16 @@ test('the request id of an update does not cover a write that its function makes
   Object.assign(keys, { transact: async () => ({ succeeded: false, results: [] }) });
   const updated = bucket.update('a', change, { initial: '', ...withId });
   t.like(await t.throwsAsync(updated), { code: 'TIMEOUT', mayRetry: false });
+});
+
+test('calls that share an error each name their own key, even from a reused buffer', async (t) => {
+  const deps = { keyClient: failingWith('TIMEOUT').keys, valueCodec: text, keyCodec: bytes };
+  const bucket = new Bucket<string, string, Buffer>('carts', deps as never);
+  const key = Buffer.from('a');
+  const calls = [bucket.put(key, 'x'), bucket.incr(key.fill('b')), bucket.delete(key.fill(0xff))];
+  const errors = await Promise.all(calls.map((call) => t.throwsAsync(call, { instanceOf: RingraftError })));
+  t.deepEqual(
+    errors.map(({ fields }) => fields.key),
+    ['a', 'b', { base64: '/w==' }],
+  );
 });

@@ -7,6 +7,7 @@ import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
 import type { Replica } from '../../../../src/client/sdk/index.js';
 import { watchedBucket } from '../../../support/fakes/watch-node.js';
+import { warningWith } from '../../../support/warnings.js';
 
 const contents = (replica: Replica<string>): Record<string, string> =>
   Object.fromEntries(Array.from(replica, ({ key, value }) => [key, value]));
@@ -158,4 +159,25 @@ test('without heartbeats a replica stays current, and notices a silent node with
     await clock.advance(3000);
     t.false(replica.isCurrent);
   }
+});
+
+test('a callback that throws or rejects ends nothing, and causes a warning', async (t) => {
+  const decode = (bytes: Buffer): string => String(JSON.parse(bytes.toString()));
+  const { clock, keys, bucket, start } = watchedBucket({ encode: String, decode });
+  start('n1');
+  keys.put('a', '1');
+  keys.put('b', 'no JSON');
+  const fail = (): never => {
+    throw new Error('thrown');
+  };
+  const replicas = [fail, () => Promise.reject(new Error('rejected'))].map((callback) =>
+    bucket.replica({ onChange: callback, onDecodeError: callback }),
+  );
+  await clock.until(Promise.all(replicas.map(({ ready }) => ready)));
+  keys.put('b', '2');
+  await clock.advance(100);
+  for (const replica of replicas) t.deepEqual(contents(replica), { a: '1', b: '2' });
+  for (const name of ['onChange', 'onDecodeError'])
+    for (const reason of ['thrown', 'rejected'])
+      t.truthy(await warningWith(`${name} of a local replica of bucket default failed: ${reason}`));
 });

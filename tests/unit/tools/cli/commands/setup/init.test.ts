@@ -314,6 +314,11 @@ test('withdrawing a login that may have leaf connections needs a restart, and la
   t.like(later, reload);
   t.regex(later.notes.join(), /leaf connections.*restart it instead/);
 
+  const connectionTypes = new Set(read('nats-server.conf').match(/(?<=allowed_connection_types: ).*/g));
+  t.deepEqual([...connectionTypes], ['["STANDARD", "WEBSOCKET"]']);
+  writeFileSync(path('nats-server.conf'), read('nats-server.conf').replaceAll(', "WEBSOCKET"', ''));
+  t.like(await init('--rotate-key', 'a'), reload, 'the file of release 0.4 also refuses leaf connections');
+
   // Without `allowed_connection_types`, every user may connect as a leaf node.
   const unrestricted = read('nats-server.conf').replaceAll(/\n.*allowed_connection_types:.*/g, '');
   for (const [option, value, needsRestart] of [

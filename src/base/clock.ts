@@ -3,6 +3,7 @@
  */
 import { clearTimeout, monotonicMs, setImmediate, setTimeout } from './real-timers.js';
 
+/** A scheduled action. */
 export type Timer = { cancel(): void };
 
 export type Clock = {

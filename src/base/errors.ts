@@ -6,6 +6,7 @@
  */
 import { isNativeError } from 'node:util/types';
 
+/** The stable codes of `RingraftError`. */
 export const errorCodes = [
   'NOT_FOUND',
   'CONFLICT',

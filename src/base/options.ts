@@ -20,7 +20,7 @@ export type OptionKind<Value = unknown> = {
   readonly isUnused?: boolean;
   /** Why an unused option is ignored, if the caller should be warned. */
   readonly warning?: string;
-  /** @internal See `warningIfUndefined`. */
+  /** What an explicit `undefined` means, if the caller should be warned of it. */
   readonly meaningOfUndefined?: string;
   /** Never set. It carries the type of the value for `OptionsOf`. */
   readonly type?: Value;

@@ -52,7 +52,9 @@ export function withErrorContext<Failure>(
   const fields = isNamed ? error.fields : { bucket, ...(key && { key: toJsonBytes(key) }), ...error.fields };
   // The message of a mistake names the argument. Its stack has the caller even if nothing awaits the call.
   const isMistake = error.code === 'BAD_REQUEST';
-  const message = isNamed || isMistake ? error.message : `${error.message} (${describeTarget(bucket, key)})`;
+  const target = isNamed || isMistake ? undefined : describeTarget(bucket, key);
+  const message =
+    target === undefined || error.message.includes(target) ? error.message : `${error.message} (${target})`;
   const copy = copyOfError(error, { message, fields });
   if (isMistake) copy.stack = [...new Set(`${error.stack}\n${copy.stack}`.split('\n'))].join('\n');
   return copy;

@@ -237,7 +237,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    * Writes a value only if the key does not exist. Otherwise it rejects with a `ConflictError` that has the current
    * revision.
    */
-  async create(key: Key, value: Write, options?: CreateOptions): Promise<PutResult> {
+  create(key: Key, value: Write, options?: CreateOptions): Promise<PutResult> {
     return this.write(options, acceptedOptions.create, (clientOptions) =>
       this.storeValue(key, value, { ...clientOptions, ifAbsent: true }),
     );
@@ -284,7 +284,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /** Deletes a key. `found` in the result is whether it existed. */
-  async delete(key: Key, options?: DeleteOptions<Write>): Promise<DeleteResult> {
+  delete(key: Key, options?: DeleteOptions<Write>): Promise<DeleteResult> {
     return this.write(options, acceptedOptions.delete, (clientOptions) =>
       this.deps.keyClient.delete(this.name, this.keyBytes(key), clientOptions),
     );
@@ -306,14 +306,14 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /** Adds to an integer stored as decimal text. A missing key counts as 0. */
-  async incr(key: Key, by = 1, options?: ModifyOptions<Write>): Promise<IncrementResult> {
+  incr(key: Key, by = 1, options?: ModifyOptions<Write>): Promise<IncrementResult> {
     return this.write(options, acceptedOptions.modify, (clientOptions) =>
       this.deps.keyClient.incr(this.name, this.keyBytes(key), by, clientOptions),
     );
   }
 
   /** Appends raw bytes to a value, bypassing the bucket's codec. */
-  async append(key: Key, suffix: string | Uint8Array, options?: ModifyOptions<Write>): Promise<AppendResult> {
+  append(key: Key, suffix: string | Uint8Array, options?: ModifyOptions<Write>): Promise<AppendResult> {
     return this.write(options, acceptedOptions.modify, (clientOptions) =>
       this.deps.keyClient.append(this.name, this.keyBytes(key), suffix, clientOptions),
     );
@@ -328,7 +328,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /** Adds a member to a set. Only leaderless buckets have sets and flags. */
-  async add(key: Key, member: Write, options?: MergeOptions): Promise<DoneResult> {
+  add(key: Key, member: Write, options?: MergeOptions): Promise<DoneResult> {
     const { keyClient, valueCodec } = this.deps;
     return this.write(options, acceptedOptions.merge, (clientOptions) =>
       keyClient.add(this.name, this.keyBytes(key), valueCodec.encode(member), clientOptions),
@@ -339,7 +339,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    * Removes a member from a set. With the `context` from `members`, it cancels the additions seen by that read, on
    * whichever node it runs.
    */
-  async remove(key: Key, member: Write, options?: ChangeOptions): Promise<DoneResult> {
+  remove(key: Key, member: Write, options?: ChangeOptions): Promise<DoneResult> {
     const { keyClient, valueCodec } = this.deps;
     return this.write(options, acceptedOptions.change, (clientOptions) =>
       keyClient.remove(this.name, this.keyBytes(key), valueCodec.encode(member), clientOptions),
@@ -365,7 +365,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /** Applies many changes to one set or map atomically, in one write. Needs feature level 15. */
-  async edit(key: Key, changes: readonly Change<Write>[], options?: MergeOptions): Promise<DoneResult> {
+  edit(key: Key, changes: readonly Change<Write>[], options?: MergeOptions): Promise<DoneResult> {
     const { keyClient, valueCodec } = this.deps;
     return this.write(options, acceptedOptions.merge, (clientOptions) =>
       keyClient.edit(this.name, this.keyBytes(key), encodedChanges(changes, valueCodec.encode), clientOptions),
@@ -373,13 +373,13 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /** Turns a flag on. It wins over a concurrent `disable`. */
-  async enable(key: Key, options?: MergeOptions): Promise<DoneResult> {
+  enable(key: Key, options?: MergeOptions): Promise<DoneResult> {
     return this.write(options, acceptedOptions.merge, (clientOptions) =>
       this.deps.keyClient.enable(this.name, this.keyBytes(key), clientOptions),
     );
   }
 
-  async disable(key: Key, options?: ChangeOptions): Promise<DoneResult> {
+  disable(key: Key, options?: ChangeOptions): Promise<DoneResult> {
     return this.write(options, acceptedOptions.change, (clientOptions) =>
       this.deps.keyClient.disable(this.name, this.keyBytes(key), clientOptions),
     );

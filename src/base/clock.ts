@@ -23,10 +23,7 @@ export type Clock = {
 /** The longest delay of `setTimeout`, about 24.8 days. Node.js treats a longer delay as 1 ms. */
 export const maxTimerMs = 2 ** 31 - 1;
 
-/**
- * Chains timers for a delay above `maxTimerMs`. A delay of Infinity never fires.
- * @visibleForTesting
- */
+/** Chains timers for a delay above `maxTimerMs`. A delay of Infinity never fires. */
 export function afterLongDelay(clock: Pick<Clock, 'nowMs' | 'after'>, delayMs: number, action: () => void): Timer {
   const dueMs = clock.nowMs() + delayMs;
   let timer: Timer;

@@ -44,7 +44,12 @@ function compareClasses({ direct, admin }: DoorCluster['doors']): SurfaceCompari
   const client = [...renamed(verbs(topLevelOps(direct)), { txn: 'transact' }), ...splitWords('lookUp run batch')];
   /** Folder, class, the members that the model covers, and the remaining members. */
   const rows: readonly (readonly [string, string, readonly string[], string])[] = [
-    ['client/sdk', 'Store', splitWords('bucket transact admin'), 'cluster ensureBucket close asyncDispose'],
+    [
+      'client/sdk',
+      'Store',
+      splitWords('bucket transact admin'),
+      'cluster state on off ensureBucket close asyncDispose',
+    ],
     ['client/sdk', 'Bucket', bucket, 'name coding findOne watch replica lease lock semaphore elect leaderOf'],
     ['client/sdk', 'StoreAdministration', adminOps, nodeAdminMembers],
     ['client/sdk', 'Transaction', [...verbs(partsOf('txn')), 'otherwise', 'run'], ''],

@@ -2,7 +2,8 @@
  * Goal: a secured cluster that the released `kvctl up --secure` runs is upgraded by this build's `kvctl cluster
  * rolling-restart`, with the released keys and configurations, while an application works on it.
  * Method: the application sends plain requests with request ids, and retries those without a response. Its acknowledged
- * writes are read back. The released library and today's use the released login before and after the upgrade.
+ * writes are read back. The released library and today's use the released login before and after the upgrade,
+ * and count without request ids during it.
  */
 import { spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -28,13 +29,24 @@ const pauseMs = 100;
 /** Bounds the load however long the upgrade takes. */
 const maxOrders = 10_000;
 
-/** Connects the build's library with the application's login. Returns a check of the calls that need rights of their own. */
-async function connectApplication(t: Test, build: Build, config: string): Promise<(stage: string) => Promise<void>> {
+/** Connects the build's library with the application's login. `check` makes the calls that need rights of their own. */
+async function connectApplication(t: Test, build: Build, config: string) {
   const library = await libraryOf(build);
   const store = await library.connect({ config, timeout: operationTimeoutMs });
   t.teardown(() => store.close());
   const bucket = store.bucket('orders', { codec: library.text });
-  return async (stage) => {
+  const counts: number[] = [];
+  const count = async (): Promise<void> => {
+    const results = await Promise.all([1, 2, 3].map(() => bucket.incr(`count/${build.name}`)));
+    counts.push(...results.map(({ value }) => value).sort((a, b) => a - b));
+  };
+  const check = async (stage: string): Promise<void> => {
+    await count();
+    t.strictSame(
+      counts,
+      counts.map((_, at) => at + 1),
+      `the ${build.name} library has counted each increment once`,
+    );
     const prefix = `${stage}/${build.name}/`;
     const [a, b, c] = [`${prefix}a`, `${prefix}b`, `${prefix}c`];
     const held = await bucket.lock('report', lockOptions);
@@ -45,6 +57,7 @@ async function connectApplication(t: Test, build: Build, config: string): Promis
     t.strictSame(await collect(bucket.keys({ prefix })), [b, c], title);
     t.match((await eventsUntilCaughtUp(bucket.watch({ key: c }))).events, [`put ${c} 3`], 'and watches');
   };
+  return { check, count };
 }
 
 /** Unless `isRolling` is set, the cluster has one node, and the application pauses for the upgrade. */
@@ -81,10 +94,10 @@ export async function upgradeSecured(t: Test, release: Release, { isRolling }: {
   t.teardown(() => connection.close());
   // Release 0.1 has no library, and its logins lack the rights for these calls.
   const builds = release.version === '0.1' ? [] : [released, present];
-  const checks = await Promise.all(
+  const libraries = await Promise.all(
     builds.map((build) => connectApplication(t, build, join(keys, 'app-shop.config.json'))),
   );
-  for (const check of checks) await check('before');
+  for (const { check } of libraries) await check('before');
   const shop = new Requester(connection, 'orders');
   const orders: string[] = [];
   const counts: number[] = [];
@@ -95,6 +108,7 @@ export async function upgradeSecured(t: Test, release: Release, { isRolling }: {
       await shop.request('put', id, `of ${id}`, randomUUID());
       orders.push(id);
       counts.push(Number(await shop.request('incr', 'count', '', id)));
+      await Promise.all(libraries.map(({ count }) => count()));
       await sleep(pauseMs);
     }
   })();
@@ -102,7 +116,7 @@ export async function upgradeSecured(t: Test, release: Release, { isRolling }: {
   isUpgrading = false;
   await application;
   if (!isRolling) for (const step of ['stop', 'start']) await run(present.kvctl, 'node', step, 'n1');
-  for (const check of checks) await check('after');
+  for (const { check } of libraries) await check('after');
 
   const nodes = readState(stateDirectory)?.nodes ?? [];
   t.equal(nodes.length, pids?.length);

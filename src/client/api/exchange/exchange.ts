@@ -347,7 +347,8 @@ export class Exchange {
 const isHeldWrite = ({ apiCall, state }: PendingRequest): boolean =>
   state === OperationState.Waiting && apiCall.isWrite;
 
-const isOrderedWrite = ({ apiCall, call }: PendingRequest): boolean => apiCall.isWrite && Boolean(call?.writer);
+const isLoggedCall = ({ apiCall, call, session }: PendingRequest): boolean =>
+  (apiCall.isWrite || session !== undefined) && Boolean(call?.writer);
 
 /** Programs pass on what their own callers sent, or null. As in the direct client, that must not fail a call. */
 const isSendableTrace = (value: unknown): value is string => typeof value === 'string' && /^[ -~]{1,512}$/.test(value);
@@ -355,7 +356,7 @@ const isSendableTrace = (value: unknown): value is string => typeof value === 's
 /** Adds the headers for the order of the calls and for their trace. */
 function withOrderAndTraceHeaders(message: OutgoingMessage, requests: readonly PendingRequest[]): OutgoingMessage {
   const traceparent = requests[0]?.traceparent;
-  const hasOrder = requests.some(isOrderedWrite);
+  const hasOrder = requests.some(isLoggedCall);
   if (!hasOrder && traceparent === undefined) return message;
   const headers = { ...message.headers };
   if (hasOrder) headers[callOrderHeader] ??= formatCallOrder(requests.map(({ call }) => call as Call));

@@ -284,8 +284,13 @@ export class PendingRequest implements Cancellable, Resendable {
     this.endAttempt(this.awaitedAttemptId, 'no');
   }
 
-  markOverflowed(): void {
+  /** The result did not fit. If the shard has refused a write for that, its sequence is used up. */
+  markOverflowed(happened: Happened): void {
+    const { session } = this;
     this.overflowCount++;
+    if (session === undefined || happened !== 'no') return;
+    session.openSequences.settle(this.joinedSequence);
+    this.joinedSequence = session.takeSequence();
   }
 
   markRefused(refusal: RingraftError): void {

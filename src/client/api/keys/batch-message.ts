@@ -108,10 +108,11 @@ export function deliverResult(
   if (result.error?.code !== 'TOO_LARGE' || !apiCall.returnsValue) {
     exchange.onResult(pending, attempt, () => apiCall.parseResult(result));
   } else if (pending.attemptId === attempt.id) {
+    const error = toRingraftError(result.error, apiCall.target.bucket);
     if (!apiCall.isWrite && pending.session !== undefined)
       pending.batcher?.onReadTooLarge?.(pending, result.error.option === 'session');
-    else pending.markOverflowed();
+    else pending.markOverflowed(error.happened);
     if (window instanceof ReadWindow) window.onOverflow(pending);
-    exchange.resendNow(pending, attempt, toRingraftError(result.error, apiCall.target.bucket));
+    exchange.resendNow(pending, attempt, error);
   }
 }

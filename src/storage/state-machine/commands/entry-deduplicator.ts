@@ -26,6 +26,7 @@ import {
 import type { Session } from '../sessions/sessions.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import type { ShardState } from '../shards/shard-state.js';
+import { droppedBucketOutcome } from './effect.js';
 
 /** Prefetched request records and parked sessions (`request-records.ts`), by engine key as a string. */
 export type PrefetchedRecords = ReadonlyMap<string, Buffer>;
@@ -190,6 +191,8 @@ export class EntryDeduplicator {
       this.rememberByRequestId(command, lastCaller.clientId, command.sequence, outcome);
       return;
     }
+    // The node sends the same sequence to the bucket that has the name now.
+    if (outcome === droppedBucketOutcome && isApplicationSession(lastCaller)) return;
     const { code, revision, found, number, oldValue } = outcome;
     const stored = isApplicationSession(lastCaller)
       ? { code, revision, found, number, oldValue, origin: originOf(command) }

@@ -14,7 +14,7 @@
  * 5. Applications' sessions have limits of their own, so they never evict those of nodes and direct clients.
  */
 import { lowerBound, pushOrCreate, withoutFirst } from '../../../base/index.js';
-import { codeNumber, isApplicationSession } from '../../../protocol/wire/index.js';
+import { codeNumber, isApplicationSession, maxSessionValueBytes } from '../../../protocol/wire/index.js';
 import { clientIdBytes } from '../records/deduplication-keys.js';
 import { writeU48 } from '../records/numbers.js';
 import { type Outcome, outcomeBytesOf, readSessionOutcome, writeOutcome } from './outcome.js';
@@ -141,7 +141,8 @@ class SessionList {
 
   constructor(
     private readonly limits: SessionLimits,
-    private readonly maxTotalOutcomes: number,
+    private readonly maxTotalOutcomes = Number.POSITIVE_INFINITY,
+    private readonly maxValueBytes = Number.POSITIVE_INFINITY,
   ) {}
 
   find(clientId: string): Session | undefined {
@@ -169,7 +170,9 @@ class SessionList {
   }
 
   private get isWithinLimits(): boolean {
-    return this.sessions.size <= this.limits.maxSessions && this.outcomeCount <= this.maxTotalOutcomes;
+    const { size } = this.sessions;
+    const fits = this.outcomeCount <= this.maxTotalOutcomes && this.valueBytes <= this.maxValueBytes;
+    return size <= this.limits.maxSessions && (fits || size === 1);
   }
 
   evict(nowMs: number, park: ((session: Session) => void) | undefined): void {
@@ -194,8 +197,12 @@ export class SessionTable {
   private readonly applications: SessionList;
 
   constructor(private readonly limits: SessionLimits = defaultSessionLimits) {
-    this.direct = new SessionList(limits, Number.POSITIVE_INFINITY);
-    this.applications = new SessionList(limits, maxFullApplicationSessions * limits.maxOutcomes);
+    this.direct = new SessionList(limits);
+    this.applications = new SessionList(
+      limits,
+      maxFullApplicationSessions * limits.maxOutcomes,
+      maxSessionValueBytes / 2,
+    );
   }
 
   get size(): number {

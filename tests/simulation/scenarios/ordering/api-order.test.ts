@@ -288,3 +288,40 @@ test(
     }
   }),
 );
+
+test(
+  'a read that is resent without the aborted write behind it does not see that write',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    let batches = 0;
+    const { get, put, all } = connect(s, (_, isKeyBatch) =>
+      isKeyBatch && batches++ === 0 ? 'unanswered' : 'delivered',
+    );
+    const controller = new AbortController();
+    const calls = [put('a'), get(), put('b', { [abortSignal]: controller.signal } as WriteOptions)];
+    await s.runFor(200);
+    controller.abort();
+    t.deepEqual(await all([...calls, get()]), ['ok', 'a', 'CLOSED unknown', 'b']);
+  }),
+);
+
+test(
+  'a getdel whose value is too large for its batch succeeds alone',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const { client, maxPayloadBytes, all } = connect(s);
+    const value = Buffer.alloc(maxPayloadBytes / 4);
+    const keys = [...'abcd'];
+    await all(keys.map((key) => client.put(bucket, key, value)));
+    const outcomes = await s.wait(
+      client.batch(
+        bucket,
+        keys.map((key) => ({ op: 'getdel', key })),
+      ),
+    );
+    t.deepEqual(
+      outcomes.map((settled) => settled.ok && settled.result.result !== undefined),
+      [true, true, true, true],
+    );
+  }),
+);

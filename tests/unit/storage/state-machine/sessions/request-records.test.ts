@@ -195,3 +195,13 @@ test('an application’s outcome keeps its key through a restart, in memory or p
   }
   t.is(await fixture.readText('balance'), '300');
 });
+
+test('an application’s write that has met a dropped bucket can follow its name to another', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const sequence = applicationSequenceBase + 1;
+  const send = async (bucketId: number) =>
+    (await fixture.apply({ ...request(nameOf(1), [{ ...add('n', sequence), bucketId }]), ackedBelow: sequence }))[0];
+  await fixture.apply({ featureLevel, commands: [{ drop: true, key: '', bucketId: 5 }] });
+  t.is((await send(5))?.code, codeNumber('NOT_FOUND'));
+  t.is((await send(6))?.number, 100);
+});

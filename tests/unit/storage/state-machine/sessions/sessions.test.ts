@@ -1,5 +1,5 @@
 import test from '#ava';
-import { applicationSequenceBase } from '../../../../../src/protocol/wire/index.js';
+import { applicationSequenceBase, maxSessionValueBytes } from '../../../../../src/protocol/wire/index.js';
 import type { Outcome } from '../../../../../src/storage/state-machine/sessions/outcome.js';
 import { OutcomeRecord, replayOutcomes } from '../../../../../src/storage/state-machine/sessions/outcome-record.js';
 import { SessionTable, sessionExpiredOutcome } from '../../../../../src/storage/state-machine/sessions/sessions.js';
@@ -210,4 +210,15 @@ test('a replayed entry does not evict a session that it uses later', (t) => {
   record.finishEntry(1);
   replayOutcomes(table, record.take()?.bytes as Buffer, true);
   t.deepEqual([recall(table, 'client-1', 1), table.size], [outcome(1), 3]);
+});
+
+test('applications that have left do not use up the space for the results of reads', (t) => {
+  const table = new SessionTable();
+  const read = { ...outcome(1), oldValue: Buffer.alloc(maxSessionValueBytes / 8) };
+  for (let index = 0; index < 10; index++) {
+    table.touch(`client-${index}`, applicationSequenceBase + 1, 0);
+    remember(table, `client-${index}`, applicationSequenceBase + 1, read);
+    table.evictSessions(0);
+  }
+  t.is(table.valueBytes, maxSessionValueBytes / 2);
 });

@@ -20,7 +20,7 @@ import { type ApiBucketTarget, KeyApiCall } from './keys/key-call.js';
 import type { SingleKeyRequest } from './keys/key-request.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
 import { RequestForms } from './request-forms.js';
-import { sendTransactions } from './transactions/transaction-batcher.js';
+import { sendTransactions, shardLabelOf } from './transactions/transaction-batcher.js';
 
 export type ApiTransportDeps = Omit<ExchangeDeps, 'onConnected'>;
 
@@ -118,6 +118,10 @@ export class ApiTransport implements Transport {
 
   transact(calls: readonly TransactionCall[]): void {
     sendTransactions(this.deps, (bucket) => this.targetOf(bucket), calls);
+  }
+
+  shardLabelOf(bucket: string, key: Buffer): string | undefined {
+    return shardLabelOf(this.batchers.get(bucket)?.target, key, this.deps.clock.nowMs());
   }
 
   async flush(): Promise<void> {

@@ -25,6 +25,7 @@ import type { TraceSource } from './trace-source.js';
 import { checkTransaction } from './transactions/fields.js';
 import { getTogether, type TogetherReader } from './transactions/get-together.js';
 import { GetTogetherCall } from './transactions/get-together-call.js';
+import { findUnfitCalls } from './transactions/stand-ins.js';
 import { TransactionCall } from './transactions/transaction-call.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import { dispatchTo, type Transport } from './transport.js';
@@ -50,16 +51,22 @@ export const createOrderedScheduler = (
   clock: Clock,
   random: Random,
   limits: CallLimits,
-): CallScheduler =>
-  new CallScheduler({
+): CallScheduler => {
+  const scheduler: CallScheduler = new CallScheduler({
     ...limits,
     clock,
     random,
     gathersCalls: true,
+    mixedBatches: {
+      shardLabelOf: (bucket, key) => transport.shardLabelOf(bucket, key),
+      findUnfitCalls: (calls, timeoutMs) => findUnfitCalls(calls, timeoutMs, (probe) => scheduler.submit(probe)),
+    },
     dispatch: (turn) => dispatchTo(transport, turn, clock),
     flush: () => transport.flush(),
     isConnected: () => transport.isConnected(),
   });
+  return scheduler;
+};
 
 /** For a node, whose calls are those of many clients and have passed its own admission control. */
 export const createImmediateSink = (transport: Transport, clock: Clock): CallSink => ({

@@ -8,6 +8,7 @@ export { abortedError } from './calls/aborts.js';
 export { Call, type CallTurn, type Cancellable, type KeyAccess, type SessionPlace } from './calls/call.js';
 export { Fifo } from './calls/fifo.js';
 export { LinkWindowEstimator, minWindowBytes } from './calls/link-estimate.js';
+export { hashTagLabelOf } from './calls/mixed-batches.js';
 export type { CurrentGet, GetOverlapState } from './calls/overlapping-gets.js';
 export { CallScheduler } from './calls/scheduler.js';
 export type { KeyClient, RingraftClient } from './client-interface.js';
@@ -72,7 +73,15 @@ export type { ResultOf } from './released-types.js';
 export { type ClientSession, ClientSessions } from './resending/client-sessions.js';
 export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences.js';
 export { OperationState, type Resendable, Resender } from './resending/resender.js';
-export { isBucketGone, levelOf, mergeInfoOf, toLeaderlessMetadata, toPutResult, toScanItem } from './results.js';
+export {
+  conflictError,
+  isBucketGone,
+  levelOf,
+  mergeInfoOf,
+  toLeaderlessMetadata,
+  toPutResult,
+  toScanItem,
+} from './results.js';
 export {
   attemptsPerBackoffStep,
   attemptTimeoutBackoff,

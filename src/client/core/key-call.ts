@@ -4,6 +4,9 @@ import { ConsistencyLevel, OperationKind, type OperationResult } from '../../pro
 import { Call, type KeyAccess } from './calls/call.js';
 import type { CurrentGet, GetOverlapState } from './calls/overlapping-gets.js';
 import type { Method } from './methods.js';
+import { conflictError } from './results.js';
+import { keyResultOf, keyTransactionOf, maxStandInBytes } from './transactions/key-transaction.js';
+import type { TransactionRequest, TransactionResult } from './transactions/types.js';
 import type { ReadOptions, WriteOptions } from './types.js';
 
 const callOverheadBytes = 64;
@@ -87,6 +90,20 @@ export class KeyCall extends Call {
     const { overlap } = this;
     if (overlap === undefined || this.isSettled || !isLinearizable(result)) this.deliver(result);
     else if (!overlap.gets.tryDeliverResult(this, result, result.found ? result.revision : 0)) this.owner?.resend(this);
+  }
+
+  override get canRunAsTransaction(): boolean {
+    return this.bytes <= maxStandInBytes && this.toTransaction() !== undefined;
+  }
+
+  toTransaction(): TransactionRequest | undefined {
+    return keyTransactionOf(this.method, this.key, this.value, this.options);
+  }
+
+  succeedAsTransaction(transactionResult: TransactionResult): void {
+    const result = keyResultOf(transactionResult);
+    if (transactionResult.succeeded) this.deliver(result);
+    else this.fail(conflictError(result.revision));
   }
 
   copyOf(result: OperationResult): OperationResult {

@@ -1,5 +1,5 @@
 /** Converts node responses into the results that callers see. */
-import { isRingraftError, RingraftError, userKeyOf } from '../../base/index.js';
+import { ConflictError, isRingraftError, RingraftError, userKeyOf } from '../../base/index.js';
 import {
   ConsistencyLevel,
   changeNames,
@@ -189,6 +189,12 @@ export const toLeaseResult = ({ found, revision, value }: OperationResult): Leas
 
 export const toLeaderlessWriteResult = (result: OperationResult): DoneResult =>
   toLeaderlessMetadata(mergeInfoOf(result));
+
+/** `revision` is the key's current revision, or 0 if the key does not exist. */
+export function conflictError(revision: number, message = ''): ConflictError {
+  const keyStateText = revision === 0 ? 'the key does not exist' : `the key has revision ${revision}`;
+  return new ConflictError(message || `the condition does not hold: ${keyStateText}`, revision);
+}
 
 /** Whether the error says that the bucket no longer exists. */
 export const isBucketGone = (error: unknown): error is RingraftError =>

@@ -11,25 +11,29 @@
  */
 import type { Clock } from '../../base/index.js';
 import type { CallTurn } from './calls/call.js';
+import type { ShardLabeler } from './calls/mixed-batches.js';
 import { KeyCall } from './key-call.js';
 import { GetTogetherCall } from './transactions/get-together-call.js';
+import { asTransaction } from './transactions/stand-ins.js';
 import type { TransactionCall } from './transactions/transaction-call.js';
 
 export type Transport = {
   send(call: KeyCall): void;
   /** Runs a batch: several calls on one key, of which at least one writes. */
   sendInOrder(calls: readonly KeyCall[]): void;
-  /** Runs one transaction, or a batch of transactions that all write one key. */
+  /** Runs one transaction, or a batch of transactions that all write one key, or a mixed batch. */
   transact(calls: readonly TransactionCall[]): void;
+  readonly shardLabelOf: ShardLabeler;
   /** Resolves when all that the transport was given, and is able to send, has reached the NATS server. */
   flush(): Promise<void>;
   isConnected(): boolean;
 };
 
 export function dispatchTo(transport: Transport, turn: CallTurn, clock: Clock): void {
-  if (turn instanceof KeyCall) transport.send(turn);
-  else if (turn instanceof GetTogetherCall) turn.start(clock);
-  else if (!Array.isArray(turn)) transport.transact([turn as TransactionCall]);
-  else if (turn[0] instanceof KeyCall) transport.sendInOrder(turn as KeyCall[]);
-  else transport.transact(turn as TransactionCall[]);
+  if (Array.isArray(turn)) {
+    if (turn[0] instanceof KeyCall && !turn[0].isInMixedBatch) transport.sendInOrder(turn as KeyCall[]);
+    else transport.transact(turn.map(asTransaction));
+  } else if (turn instanceof KeyCall) transport.send(turn);
+  else if (turn instanceof GetTogetherCall && !turn.isInMixedBatch) turn.start(clock);
+  else transport.transact([asTransaction(turn)]);
 }

@@ -24,6 +24,7 @@ import { SeenIndexes } from './reads/seen-indexes.js';
 import { BucketScans, type BucketScansDeps } from './scans/bucket-scans.js';
 import { Snapshots } from './scans/snapshots.js';
 import { Submitter } from './submitter.js';
+import { chainShardOf } from './transactions/steps.js';
 import type { TransactionCalls } from './transactions/transaction-calls.js';
 import type { UniqueWrites } from './unique/writes.js';
 import { BulkOperations, type BulkOperationsDeps } from './writes/bulk-operations.js';
@@ -152,7 +153,7 @@ export function buildScans(
 
 /** The routing layer as the core of the client sees it. */
 export const createTransport = (
-  { bus, clock }: RoutingDeps,
+  { bus, clock, routes }: RoutingDeps,
   { router, mapWaits, pipeline, submitter, callOrdering }: KeyCallComponents,
   transactionCalls: TransactionCalls,
 ): Transport => ({
@@ -160,6 +161,7 @@ export const createTransport = (
   sendInOrder: (calls) =>
     new DirectKeyBatch({ clock, router, mapWaits, pipeline, submitter, callOrdering }, calls).startRound(),
   transact: (calls) => transactionCalls.run(calls),
+  shardLabelOf: (bucket, key) => chainShardOf(routes, bucket, key),
   flush: () => pipeline.waitUntilSent().then(() => bus.flush('client')),
   isConnected: () => bus.isConnected('client'),
 });

@@ -23,6 +23,8 @@ export class CallsContext {
   isClosed = false;
   private keyGeneration = 0;
   private readonly keys: readonly string[];
+  /** An application knows only from a hash tag that its keys share a shard. */
+  private readonly hasHashTag: boolean;
   private readonly impatientShare: number;
   private readonly tasks = new Set<{ readonly name: string }>();
   private sharedSignal: AbortSignal | undefined;
@@ -34,11 +36,13 @@ export class CallsContext {
     this.ledger = new CallLedger(site);
     this.buckets = ['sharded', world.pick(['sharded', 'ordered', 'unique'] as const)];
     this.keys = ['a', 'count', 'b', 'c', 'd'].slice(0, world.between(2, 5));
+    this.hasHashTag = this.clientKind !== 'kv' && world.seed % 3 === 0;
     this.impatientShare = world.pick([0.15, 0.3, 0.5]);
   }
 
   pickTarget(bucket: string = this.world.pick(this.buckets)): CallTarget {
-    return { bucket, key: `${watchedPrefix}${this.keyGeneration}${this.world.pick(this.keys)}` };
+    const generation = this.hasHashTag ? `{${this.keyGeneration}}` : this.keyGeneration;
+    return { bucket, key: `${watchedPrefix}${generation}${this.world.pick(this.keys)}` };
   }
 
   /** Moves on to other hot keys. Behind a stuck call, most calls would time out without being sent. */

@@ -57,6 +57,14 @@ export const orderMutants = {
     };
   },
 
+  /** The calls of a mixed batch are sent in reverse order. */
+  'mixed-batch-reversed'() {
+    const onTurn = CallScheduler.prototype['onTurn'];
+    CallScheduler.prototype['onTurn'] = function (turn, ...otherArgs) {
+      onTurn.call(this, Array.isArray(turn) && turn[0]?.isInMixedBatch ? turn.toReversed() : turn, ...otherArgs);
+    };
+  },
+
   'transaction-batch-not-fenced'() {
     TransactionBatch.prototype['unfencedKeys'] = () => [];
   },

@@ -26,6 +26,8 @@ export const numberedKeys = (prefix: string, count: number): string[] =>
 export const releasedPrefix = '{web.brief';
 const pagedPrefix = 'web.paged.';
 const maxWatchers = 4;
+/** Calls that form batches of transactions, and mixed batches. A random mix seldom has enough of them in a row. */
+const batchedCalls = [['transaction'], ['transaction', 'getTogether of hot keys', 'get', 'put', 'modify']];
 
 export class StoreProgram {
   readonly calls: KeyCalls;
@@ -84,6 +86,7 @@ export class StoreProgram {
         2,
         (target) => calls.readMany('getTogether', target.bucket, [...keysAround(target, 3), ...missingKeys()]),
       ],
+      ['getTogether of hot keys', 2, (target) => calls.readMany('getTogether', target.bucket, keysAround(target, 2))],
       ['get', 16, (target) => calls.get(target)],
       ['put', 12, (target) => calls.put(target)],
       ['put from a buffer', 4, (target) => calls.putFromBuffer(target)],
@@ -114,8 +117,8 @@ export class StoreProgram {
 
   startCalls(targets: readonly CallTarget[]): void {
     const { world } = this.context;
-    // Only consecutive transactions form a batch, which a random mix seldom has.
-    const callMix = world.chance(0.2) ? this.weightedCalls().filter(([name]) => name === 'transaction') : this.callMix;
+    const names = world.chance(0.4) ? world.pick(batchedCalls) : undefined;
+    const callMix = names ? this.weightedCalls().filter(([name]) => names.includes(name)) : this.callMix;
     for (const target of targets) {
       const [name, , call] = world.pick(callMix);
       this.context.spawn(name, call(target));

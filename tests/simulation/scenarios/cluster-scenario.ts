@@ -30,6 +30,7 @@ export type ClusterScenarioOptions = Pick<SimClusterOptions, 'locationOf'> & {
   readonly replication?: number;
   readonly management?: Partial<ClusterSettings>;
   readonly limits?: Partial<SimNodeSettings['limits']>;
+  readonly raft?: Partial<SimNodeSettings['raft']>;
   readonly cpu?: SimNodeSettings['cpu'];
   readonly seeds?: readonly number[];
 };
@@ -56,6 +57,7 @@ export class ClusterScenario extends BaseScenario {
       replication = 3,
       management = {},
       limits = {},
+      raft = {},
       cpu,
       ...otherOptions
     }: ClusterScenarioOptions,
@@ -63,7 +65,7 @@ export class ClusterScenario extends BaseScenario {
     super(seed, { keys: 12, thinkMs: 30, timeoutMs: 5000 });
     const { world } = this;
     const settings = {
-      raft: defaultRaftSettings,
+      raft: { ...defaultRaftSettings, ...raft },
       limits: { ...defaultHostLimits, ...limits },
       segmentBytes: 256 * 1024,
       cacheBytes: 100_000,

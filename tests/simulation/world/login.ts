@@ -7,10 +7,16 @@ import { applicationPermissions } from '../../../src/tools/security/permissions.
 import { matches } from '../../support/fakes/local-bus.js';
 
 /** Makes the bus deny what the generated permissions for these grants deny, as nats-server does. */
-export function logIn(bus: Bus, clock: Clock, grants: readonly string[], onDenied?: (subject: string) => void): void {
+export function logIn(
+  bus: Bus,
+  clock: Clock,
+  grants: readonly string[],
+  onDenied?: (subject: string) => void,
+  keepsPermission = (_pattern: string) => true,
+): void {
   const roots = { cluster: 'sim', subjectPrefix: 'kv' };
   const permissions = applicationPermissions({ name: 'x', grants: grants.map(parseGrant) }, roots);
-  const allowedPatterns = permissions.publish.map((pattern) => pattern.split('.'));
+  const allowedPatterns = permissions.publish.filter(keepsPermission).map((pattern) => pattern.split('.'));
   const listeners: Parameters<Bus['onError']>[0][] = [];
   const publish = bus.publish.bind(bus);
   Object.assign(bus, {

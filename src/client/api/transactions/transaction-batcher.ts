@@ -1,6 +1,6 @@
 /**
  * Sends a batch of transactions so that they take effect in order: one request at a time, with as many transactions as
- * share its subject. The node may stop early (routing/transactions/forwarded-batch.ts), and the rest is sent again.
+ * a subject covers. The node may stop early (routing/transactions/forwarded-batch.ts), and the rest is sent again.
  *
  * Invariants:
  * 1. A transaction is sent only if each earlier one is settled or precedes it in the same request.
@@ -9,7 +9,7 @@
 import { asBuffer, isRingraftError, type RingraftError } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { encodePublicRequest } from '../../../protocol/wire/index.js';
-import { maxPipelinedTransactions, OperationState, type TransactionCall } from '../../core/index.js';
+import { hashTagLabelOf, maxPipelinedTransactions, OperationState, type TransactionCall } from '../../core/index.js';
 import type { AttemptHandler, RequestAttempt } from '../exchange/attempt.js';
 import type { Exchange } from '../exchange/exchange.js';
 import type { PendingRequest, RequestBatcher } from '../exchange/pending-request.js';
@@ -18,18 +18,30 @@ import type { ApiBucketTarget } from '../keys/key-call.js';
 import { isAbandoned, keyBatchRefusalCooldownMs, maxBestEffortRoundTrips } from '../keys/same-key-batch.js';
 import { decodeResponse, toRingraftError } from '../responses.js';
 import { nodeTimeoutMs } from '../timeouts.js';
-import { TransactionApiCall } from './transaction-call.js';
+import { commonSubjectOf, TransactionApiCall } from './transaction-call.js';
 
 export type PendingTransaction = PendingRequest & {
   readonly apiCall: TransactionApiCall;
   readonly call: TransactionCall;
 };
 
+/** Nodes of release 0.4 refuse a request with more transactions. */
+const maxTransactionsOfOlderNodes = 128;
+
+/** An application has no cluster map. It knows only that keys with one hash tag share a shard. */
+export const shardLabelOf = (target: ApiBucketTarget | undefined, key: Buffer, nowMs: number): string | undefined =>
+  target === undefined || target.isLeaderless || nowMs < target.keyBatchesRefusedUntilMs
+    ? undefined
+    : hashTagLabelOf(target.bucket, key);
+
 export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   /** The position of the first transaction that is not settled. */
   private firstUnsettled = 0;
   /** The limit for the next request: twice as many as the last one completed. */
   private maxBatchSize = maxPipelinedTransactions;
+  private maxAcceptedSize = maxPipelinedTransactions;
+  /** False once a subject that was widened to cover several key prefixes has not reached a node. */
+  private widensSubjects = true;
   private isSendScheduled = false;
   private needsFence = false;
   private unbatchedRoundTrips = 0;
@@ -57,14 +69,14 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     if (head?.state !== OperationState.Outgoing) return;
     const nowMs = clock.nowMs();
     const areBatchesSupported = nowMs >= head.apiCall.target.keyBatchesRefusedUntilMs;
-    if (!areBatchesSupported && ++this.unbatchedRoundTrips > maxBestEffortRoundTrips) {
+    if (!areBatchesSupported && !head.call.isInMixedBatch && ++this.unbatchedRoundTrips > maxBestEffortRoundTrips) {
       for (const pending of this.requests.slice(this.firstUnsettled)) {
         pending.sendThrough(undefined);
         exchange.send(pending);
       }
       return;
     }
-    const dueRequests = areBatchesSupported ? this.dueRequests(head.apiCall.nextSubject) : [head];
+    const dueRequests = areBatchesSupported ? this.dueRequests(head) : [head];
     for (const { call } of dueRequests) call.needsFence ||= this.needsFence;
     if (dueRequests.length > 1) this.publish(head.apiCall, dueRequests, nowMs);
     else {
@@ -73,11 +85,15 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     }
   };
 
-  private dueRequests(subject: string): PendingTransaction[] {
+  private dueRequests(head: PendingTransaction): PendingTransaction[] {
+    const subjectOf = ({ apiCall }: PendingTransaction): string =>
+      this.widensSubjects ? apiCall.subjectStem : apiCall.nextSubject;
+    const subject = subjectOf(head);
+    const size = Math.min(this.maxBatchSize, this.maxAcceptedSize);
     const dueRequests: PendingTransaction[] = [];
-    for (const pending of this.requests.slice(this.firstUnsettled, this.firstUnsettled + this.maxBatchSize)) {
+    for (const pending of this.requests.slice(this.firstUnsettled, this.firstUnsettled + size)) {
       // A node fences each key once in a request, so an abandoned transaction must precede all that it carries.
-      if (pending.isSettled ? isAbandoned(pending) : pending.apiCall.nextSubject !== subject) break;
+      if (pending.isSettled ? isAbandoned(pending) : subjectOf(pending) !== subject) break;
       if (!pending.isSettled) dueRequests.push(pending);
     }
     return dueRequests;
@@ -89,7 +105,8 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
         apiCall.requestFields(nodeTimeoutMs(deadlineMs - nowMs)),
       );
       const message = head.messageWithPayload(encodePublicRequest('KvTransactionRequest', { batch }));
-      this.deps.exchange.publish(message, dueRequests, this, head.timeoutFactor, nowMs);
+      const subject = commonSubjectOf(dueRequests.map(({ apiCall }) => apiCall));
+      this.deps.exchange.publish({ ...message, subject }, dueRequests, this, head.timeoutFactor, nowMs);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       // The request is too large, or one of its transactions is invalid.
@@ -113,8 +130,10 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       // Nodes up to release 0.3 refuse the unknown field. Later ones refuse only single transactions of a batch.
       const isUnsupported = error.code === 'BAD_REQUEST' && error.happened === 'no';
       if (isUnsupported) target.keyBatchesRefusedUntilMs = clock.nowMs() + keyBatchRefusalCooldownMs;
+      const isTooLong = error.code === 'TOO_LARGE' && attempt.requests.length > maxTransactionsOfOlderNodes;
+      if (isTooLong) this.maxAcceptedSize = maxTransactionsOfOlderNodes;
       for (const pending of attempt.awaitingRequests) {
-        if (isUnsupported) exchange.resendNow(pending, attempt);
+        if (isUnsupported || isTooLong) exchange.resendNow(pending, attempt);
         else exchange.onRefusal(pending, attempt, error);
       }
     }
@@ -142,8 +161,13 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
 
   onUndelivered(attempt: RequestAttempt, error: RingraftError): void {
     const { exchange } = this.deps;
+    const { subject } = attempt;
+    const requests = attempt.requests as readonly PendingTransaction[];
+    const wasWidened = subject.endsWith('>') && requests.some(({ apiCall }) => apiCall.nextSubject !== subject);
+    if (wasWidened) this.widensSubjects = false;
     for (const pending of attempt.awaitingRequests) {
-      if (error.code === 'DENIED' && pending.apiCall.tryOtherForm()) exchange.resendNow(pending, attempt, error);
+      if (error.code === 'DENIED' && (wasWidened || pending.apiCall.tryOtherForm()))
+        exchange.resendNow(pending, attempt, error);
       else exchange.onRefusal(pending, attempt, error);
     }
   }

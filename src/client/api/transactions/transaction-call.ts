@@ -73,6 +73,14 @@ function commonPrefix(keys: readonly Buffer[]): Buffer {
   return firstKey.subarray(0, end);
 }
 
+/** The narrowest subject that covers those of transactions with one `subjectStem`. */
+export function commonSubjectOf(apiCalls: readonly TransactionApiCall[]): string {
+  const subjects = [...new Set(apiCalls.map(({ nextSubject }) => nextSubject))];
+  if (subjects.length === 1) return subjects[0] as string;
+  const prefix = commonPrefix(subjects.map((subject) => Buffer.from(subject)));
+  return `${prefix.subarray(0, prefix.lastIndexOf('.') + 1)}>`;
+}
+
 /** Chooses the subject of a transaction in one bucket. The body is the same in both forms. */
 class SingleBucketForm extends DualFormCall<[]> {
   constructor(
@@ -130,6 +138,12 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
 
   get nextSubject(): string {
     return this.form instanceof TransactionSubjects ? this.form.subject : this.form.buildMessage().subject;
+  }
+
+  /** The subject without its key prefix. Transactions that agree in it can share a request. */
+  get subjectStem(): string {
+    const { nextSubject, subject, form } = this;
+    return form instanceof TransactionSubjects || nextSubject === subject ? nextSubject : `${subject}.`;
   }
 
   buildMessage(timeoutMs: number): OutgoingMessage {

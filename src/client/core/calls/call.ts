@@ -73,10 +73,12 @@ export abstract class Call {
   admittedMs = 0;
   /** The lane of `CallAdmission` in which it occupies a slot. */
   lane: unknown = undefined;
+  /** It has its turn in a batch whose calls all run as transactions (`MixedBatches`). */
+  isInMixedBatch = false;
 
   constructor(readonly timeoutMs: number) {}
 
-  /** Its one key, or its distinct keys. Calls of the two forms never share a batch. With an empty list it has no order. */
+  /** Its one key, or its distinct keys. Calls of the two forms share only mixed batches. With an empty list it has no order. */
   abstract get access(): KeyAccess | readonly KeyAccess[];
   /** The approximate size of its request. */
   abstract get bytes(): number;
@@ -85,6 +87,15 @@ export abstract class Call {
   /** For a write with a request id: a name that its repeats share. */
   get idempotencyKey(): string | undefined {
     return undefined;
+  }
+
+  get isTransaction(): boolean {
+    return false;
+  }
+
+  /** Whether it is a transaction, or one can stand in for it. */
+  get canRunAsTransaction(): boolean {
+    return this.isTransaction;
   }
 
   /** Whether it bypasses admission, as a lease renewal does. */
@@ -135,7 +146,7 @@ export abstract class Call {
   }
 }
 
-/** One call, or consecutive calls on one key that must take effect in this order. */
+/** One call, or calls that must take effect in this order. */
 export type CallTurn = Call | Call[];
 
 export const isMultiKey = (keyAccess: Call['access']): keyAccess is readonly KeyAccess[] => Array.isArray(keyAccess);

@@ -19,6 +19,10 @@ export class Fifo<Item> {
     return this.length === 0 ? undefined : this.items[this.head];
   }
 
+  at(index: number): Item | undefined {
+    return this.items[this.head + index];
+  }
+
   shift(): Item | undefined {
     if (this.length === 0) return undefined;
     const item = this.items[this.head];

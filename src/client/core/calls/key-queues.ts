@@ -5,65 +5,19 @@
  * 1. On each key, either any number of reads have their turn, or one call or batch that writes. While an abandoned
  *    write can still land between two reads, a multi-key call has the key to itself even if it only reads it.
  * 2. A call joins the queues of all its keys at once. So all queues agree on the order, and there is no deadlock.
- * 3. A key has a queue only while it has a call.
+ * 3. A key has a queue only while it has a call or is reserved (`MixedBatches`).
  */
+import type { Clock } from '../../../base/index.js';
 import type { AbandonedWrites } from './abandoned-writes.js';
 import { type Call, CallState, type CallTurn, isMultiKey, isReady, type KeyAccess } from './call.js';
 import { Fifo } from './fifo.js';
+import { KeyQueue, maxBatchBytes, maxBatchCalls, queuesOf, writesKeyOf } from './key-queue.js';
 import { KeyTable } from './key-table.js';
+import { MixedBatches, type MixedBatchSupport } from './mixed-batches.js';
 import { type CurrentGet, OverlappingGets } from './overlapping-gets.js';
-
-const maxBatchCalls = 1000;
-const maxBatchBytes = 256 * 1024;
-
-class KeyQueue {
-  next: KeyQueue | undefined = undefined;
-  /** The number of calls that have their turn. */
-  activeCount = 0;
-  /** The call or batch that has the key to itself, if `activeCount` is not 0. */
-  exclusiveTurn: CallTurn | undefined = undefined;
-  /** May include settled calls. */
-  waiting: Fifo<Call> | undefined = undefined;
-  /** The turns of bulk calls, which may wait long for admission. */
-  bulkTurns: CallTurn[] | undefined = undefined;
-  /** A call that is not part of a bulk group has had to wait. */
-  hasWaitingSingleCall = false;
-  /** The get that the next one to have its turn would overlap with. */
-  private lastGet: CurrentGet<unknown> | undefined = undefined;
-
-  constructor(
-    readonly bucket: string,
-    public key: Buffer,
-    readonly hash: number,
-  ) {}
-
-  get head(): Call | undefined {
-    const { waiting } = this;
-    while (waiting?.peek()?.isSettled) waiting.shift();
-    return waiting?.peek();
-  }
-
-  permits(isWrite: boolean): boolean {
-    return this.activeCount === 0 || (!isWrite && this.exclusiveTurn === undefined);
-  }
-
-  grantTurn(call: Call, isWrite: boolean, exclusiveTurn: CallTurn | undefined): void {
-    if (this.activeCount === 0 || isWrite) this.lastGet = undefined;
-    if (this.activeCount++ === 0 || exclusiveTurn !== undefined) this.exclusiveTurn = exclusiveTurn;
-    const currentGet = isWrite ? undefined : call.asCurrentGet;
-    if (currentGet === undefined) return;
-    if (this.lastGet !== undefined) OverlappingGets.link(this.lastGet, currentGet, exclusiveTurn !== undefined);
-    this.lastGet = currentGet;
-  }
-}
 
 /** Whether the queue was created for the call that is being added. */
 const isNew = ({ waiting }: KeyQueue): boolean => waiting === undefined;
-
-function queuesOf({ keyQueues }: Call): readonly KeyQueue[] {
-  if (keyQueues === undefined) return [];
-  return keyQueues instanceof KeyQueue ? [keyQueues] : (keyQueues as KeyQueue[]);
-}
 
 export class KeyQueues {
   private readonly queuesByKey: KeyTable<KeyQueue>;
@@ -72,6 +26,7 @@ export class KeyQueues {
   /** The position of the key that last held a multi-key call back. The next check starts there, to keep the work linear. */
   private readonly blockedKeyIndex = new WeakMap<Call, number>();
   private readonly unexecutedWrites = new WeakSet<Call>();
+  private mixedBatches: MixedBatches | undefined;
 
   /** `onTurn` is called a second time, with `hasWaitingSingleCall`, if a single call starts to wait for a bulk call's turn. */
   constructor(
@@ -80,6 +35,20 @@ export class KeyQueues {
     private readonly onTurn: (turn: CallTurn, hasWaitingSingleCall: boolean) => void,
   ) {
     this.queuesByKey = new KeyTable(seed);
+  }
+
+  /** `onChange` is called when a reservation has ended, which happens outside of the other methods. */
+  enableMixedBatches(support: MixedBatchSupport, clock: Clock, onChange: () => void): void {
+    this.mixedBatches = new MixedBatches({
+      ...support,
+      clock,
+      isExclusive: (access) => this.isExclusive(access),
+      onPrepared: (queues, batch) => {
+        for (const queue of queues) this.changedQueues.push(queue);
+        if (batch.length > 0) this.onTurn(batch, true);
+        onChange();
+      },
+    });
   }
 
   get needsAdvance(): boolean {
@@ -101,13 +70,16 @@ export class KeyQueues {
         this.onTurn(call, false);
         return;
       }
-      for (const queue of queues) this.enqueue(queue, call);
+      for (const queue of queues) {
+        queue.lastMultiKeySequence = call.sequence;
+        this.enqueue(queue, call);
+      }
       if (this.tryGrantTurnOnAllKeys(call, call)) this.onTurn(call, false);
       return;
     }
     const queue = this.queueOf(access);
     call.keyQueues = queue;
-    const awaitsAdvance = queue.activeCount === 0 && queue.waiting !== undefined;
+    const awaitsAdvance = queue.waiting !== undefined && (queue.activeCount === 0 || queue.isReserved);
     if (awaitsAdvance || queue.head !== undefined || !queue.permits(access.isWrite)) this.enqueue(queue, call);
     else this.startAlone(queue, call, access.isWrite);
   }
@@ -124,6 +96,7 @@ export class KeyQueues {
   onUnexecuted(call: Call): void {
     const batch = call.keyQueues instanceof KeyQueue ? call.keyQueues.exclusiveTurn : undefined;
     if (!Array.isArray(batch) || call.state === CallState.Queued || !(call.access as KeyAccess).isWrite) return;
+    if (call.isInMixedBatch) return;
     this.unexecutedWrites.add(call);
     const index = batch.indexOf(call);
     const [earlierGet] = this.pendingGets(batch, index, -1);
@@ -159,9 +132,17 @@ export class KeyQueues {
     while (this.changedQueues.length > 0) {
       const queue = this.changedQueues.pop() as KeyQueue;
       let { head } = queue;
+      if (head !== undefined && this.mayBeginMixedBatch(queue, head)) this.mixedBatches?.reserveAround(queue);
+      if (queue.isReserved) continue;
       while (head !== undefined && this.start(queue, head)) head = queue.head;
       if (head === undefined && queue.activeCount === 0) this.queuesByKey.remove(queue);
     }
+  }
+
+  /** Planning waits until the first call could start, so that a blocked queue is not planned again and again. */
+  private mayBeginMixedBatch(queue: KeyQueue, head: Call): boolean {
+    if (head.sequence > queue.lastMultiKeySequence || queue.activeCount > 0 || queue.isReserved) return false;
+    return !isMultiKey(head.access) || this.isNextOnAllKeys(head, head);
   }
 
   private queueOf({ bucket, key }: KeyAccess): KeyQueue {
@@ -190,6 +171,7 @@ export class KeyQueues {
 
   private leaveQueue(queue: KeyQueue, wasActive: boolean): void {
     if (wasActive && --queue.activeCount > 0) return;
+    if (wasActive) queue.onIdle?.();
     if (queue.waiting === undefined) this.queuesByKey.remove(queue);
     else this.changedQueues.push(queue);
   }
@@ -242,7 +224,7 @@ export class KeyQueues {
   /** Consecutive multi-key calls that write this key form a batch, as far as their other keys permit. */
   private startTransactions(queue: KeyQueue, head: Call): boolean {
     const writesKey = (call: Call | undefined): call is Call =>
-      call !== undefined && isMultiKey(call.access) && call.access[queuesOf(call).indexOf(queue)]?.isWrite === true;
+      call !== undefined && isMultiKey(call.access) && writesKeyOf(call, queue);
     const batch = [head];
     if (!this.tryGrantTurnOnAllKeys(head, batch)) return false;
     let { bytes } = head;
@@ -257,10 +239,17 @@ export class KeyQueues {
 
   /** Gives a multi-key call its turn, if it is next on all its keys. */
   private tryGrantTurnOnAllKeys(call: Call, turn: CallTurn): boolean {
+    if (!this.isNextOnAllKeys(call, turn)) return false;
+    this.grantTurnOnAllKeys(call, turn);
+    return true;
+  }
+
+  private isNextOnAllKeys(call: Call, turn: CallTurn): boolean {
     const queues = queuesOf(call);
     const access = call.access as readonly KeyAccess[];
     const isNext = (queue: KeyQueue, index: number): boolean =>
       queue.head === call &&
+      !queue.isReserved &&
       (queue.permits(this.isExclusive(access[index] as KeyAccess)) || queue.exclusiveTurn === turn);
     const startIndex = this.blockedKeyIndex.get(call) ?? 0;
     for (let checkedCount = 0; checkedCount < queues.length; checkedCount++) {
@@ -269,7 +258,6 @@ export class KeyQueues {
       if (index !== startIndex) this.blockedKeyIndex.set(call, index);
       return false;
     }
-    this.grantTurnOnAllKeys(call, turn);
     return true;
   }
 

@@ -23,6 +23,7 @@ import { abortedError, CallsByAbortSignal } from './aborts.js';
 import { type AdmissionDeps, type AdmissionLane, bytesOf, CallAdmission } from './admission.js';
 import { type Call, type CallOwner, CallState, type CallTurn } from './call.js';
 import { KeyQueues } from './key-queues.js';
+import type { MixedBatchSupport } from './mixed-batches.js';
 import { UncertainRequestTracker } from './repeated-writes.js';
 import { StuckReadBypass } from './stale-reads.js';
 import { UnsentWriteTracker } from './unsent-write-tracker.js';
@@ -39,6 +40,8 @@ export type SchedulerDeps = AdmissionDeps & {
   readonly writer?: number;
   /** Whether a call that could start may wait for the end of the event loop's turn. */
   readonly gathersCalls?: boolean;
+  /** Absent for a client without transactions. */
+  readonly mixedBatches?: MixedBatchSupport;
   /** Must not throw, and must settle each call by its deadline. */
   readonly dispatch: (turn: CallTurn) => void;
 };
@@ -73,6 +76,7 @@ export class CallScheduler implements CallOwner {
     this.keyQueues = new KeyQueues(this.writer % 2 ** 30, this.abandonedWrites, (turn, hasWaitingSingleCall) =>
       this.onTurn(turn, hasWaitingSingleCall),
     );
+    if (deps.mixedBatches) this.keyQueues.enableMixedBatches(deps.mixedBatches, deps.clock, () => this.run());
     this.admission = new CallAdmission(deps, () => this.run());
   }
 

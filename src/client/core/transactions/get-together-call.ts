@@ -1,19 +1,20 @@
 /** The place of a `getTogether` in the order of its keys. Its own reads have no order, and run while it holds that place. */
-import { bytesToMapKey, type Clock, RingraftError } from '../../../base/index.js';
+import { bytesToMapKey, type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import { CallDeadline } from '../call-deadline.js';
 import { Call, type KeyAccess } from '../calls/call.js';
 import type { GetResult } from '../types.js';
 import { maxItemsPerTransactionList } from './fields.js';
+import { toEntry } from './get-together.js';
+import type { TransactionRequest, TransactionResult } from './types.js';
 
 type Entries = readonly (GetResult | undefined)[];
 
 export class GetTogetherCall extends Call {
   readonly access: readonly KeyAccess[];
-  readonly bytes = 0;
 
   constructor(
-    bucket: string,
-    keys: readonly Buffer[],
+    readonly bucket: string,
+    private readonly keys: readonly Buffer[],
     timeoutMs: number,
     private readonly read: (stepMs: () => number, checkDeadline: () => void) => Promise<Entries>,
     private readonly resolve: (entries: Entries) => void,
@@ -26,15 +27,27 @@ export class GetTogetherCall extends Call {
 
   /** It must not occupy a slot that its own reads wait for. */
   override get isUrgent(): boolean {
-    return true;
+    return !this.isInMixedBatch;
+  }
+
+  /** Outside a batch, its own reads count. */
+  get bytes(): number {
+    return this.isInMixedBatch ? this.keys.reduce((sum, key) => sum + key.length, 0) : 0;
+  }
+
+  override get canRunAsTransaction(): boolean {
+    return this.keys.length <= maxItemsPerTransactionList;
+  }
+
+  toTransaction(): TransactionRequest {
+    return { do: this.keys.map((key) => ({ op: 'get', key })) };
+  }
+
+  succeedAsTransaction({ results }: TransactionResult): void {
+    this.succeed(results.map(toEntry));
   }
 
   start(clock: Clock): void {
-    const succeed = (entries: Entries): void => {
-      if (this.isSettled) return;
-      this.resolve(entries);
-      this.settle(undefined);
-    };
     const checkDeadline = (): void => {
       if (clock.nowMs() < this.deadlineMs) return;
       throw new RingraftError(
@@ -48,6 +61,22 @@ export class GetTogetherCall extends Call {
     const stepMs = this.access.length > maxItemsPerTransactionList ? () => bulkTimeoutMs : deadline.nextStepMs;
     this.read(stepMs, checkDeadline)
       .catch(deadline.rethrowWithCallTimeout)
-      .then(succeed, (error: Error) => this.fail(error));
+      .then(
+        (entries) => this.succeed(entries),
+        (error: Error) => this.fail(error),
+      );
+  }
+
+  /** A transaction that only reads has changed nothing, whatever became of it. */
+  override fail(error: Error): void {
+    if (!isRingraftError(error) || error.happened === 'no') super.fail(error);
+    else
+      super.fail(new RingraftError(error.code, error.message, { happened: 'no', fields: error.fields, cause: error }));
+  }
+
+  private succeed(entries: Entries): void {
+    if (this.isSettled) return;
+    this.resolve(entries);
+    this.settle(undefined);
   }
 }

@@ -69,7 +69,7 @@ async function readAtomically(reader: TogetherReader, keys: readonly Key[]): Pro
   return results.map(toEntry);
 }
 
-function toEntry({ value, revision = 0, expiresAtMs }: TransactionOutcome): OptionalEntry {
+export function toEntry({ value, revision = 0, expiresAtMs }: TransactionOutcome): OptionalEntry {
   if (value === undefined) return undefined;
   const entry = { value, revision, consistency: 'linearizable', maybeStale: false } as const;
   return expiresAtMs === undefined ? entry : { ...entry, expiresAtMs };

@@ -11,7 +11,7 @@ import type { TransactionOptions, TransactionRequest, TransactionResult } from '
 const partOverheadBytes = 32;
 
 /** The number of transactions of a batch that are in progress at once, and that one request to a node may carry. */
-export const maxPipelinedTransactions = 128;
+export const maxPipelinedTransactions = 512;
 
 /** The internal option with which a node marks the transactions of an application's request. */
 export const forwardedOption = Symbol('forwarded');
@@ -53,6 +53,10 @@ export class TransactionCall extends Call {
     this.access =
       unorderedOption in options ? [] : distinctItems(concatLists(compared, writesLast), hasSameKey, keyIdOfAccess);
     this.bytes = bytes;
+  }
+
+  override get isTransaction(): boolean {
+    return true;
   }
 
   override get idempotencyKey(): string | undefined {

@@ -1,12 +1,5 @@
 /** Converts a node's refusals, and timeouts, into the errors that callers see. */
-import {
-  ConflictError,
-  type ErrorCode,
-  type Happened,
-  isRingraftError,
-  RingraftError,
-  type ShardId,
-} from '../../../base/index.js';
+import { type ErrorCode, type Happened, isRingraftError, RingraftError, type ShardId } from '../../../base/index.js';
 import {
   errorCodeOf,
   heldLeaseMessage,
@@ -15,7 +8,7 @@ import {
   OrderRefusal,
   RefusalReason,
 } from '../../../protocol/wire/index.js';
-import { mergeInfoOf, toLeaderlessMetadata } from '../../core/index.js';
+import { conflictError, mergeInfoOf, toLeaderlessMetadata } from '../../core/index.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
 
 /** Whether a BUSY response will not change within a call's timeout. Nodes up to release 0.3 send only the text. */
@@ -51,12 +44,6 @@ export function retryReasonOf(result: OperationResult): Refusal | undefined {
 /** Whether the write may have taken effect in any of its attempts. */
 export const happenedSoFar = (pending: PendingOperation): Happened =>
   pending.isWrite && pending.isUncertain ? 'unknown' : 'no';
-
-/** `revision` is the key's current revision, or 0 if the key does not exist. */
-export function conflictError(revision: number, message = ''): ConflictError {
-  const keyStateText = revision === 0 ? 'the key does not exist' : `the key has revision ${revision}`;
-  return new ConflictError(message || `the condition does not hold: ${keyStateText}`, revision);
-}
 
 /** The error for a final response. Call it after `OperationAttempts.end` has removed the answered attempt. */
 export function errorOfResult(pending: PendingOperation, result: OperationResult): RingraftError {

@@ -1,11 +1,20 @@
 /** Encodes two-phase commit steps as operations, and splits a transaction by shard. */
-import { concatLists, distinctItems, emptyBytes, pushOrCreate, type ShardId } from '../../../base/index.js';
+import {
+  concatLists,
+  distinctItems,
+  emptyBytes,
+  pushOrCreate,
+  type ShardId,
+  supports,
+  toStoredKey,
+} from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   ComparedPart,
   ComparisonOperator,
   decodeTransactionResponse,
   encodeTransactionStep,
+  featureLevelOf,
   isSameKey,
   type KeyName,
   keyIdOf,
@@ -72,6 +81,14 @@ export const alwaysFalseComparison = ({ bucketId, key }: KeyName): StepCompariso
 export type ShardPart = Pick<ResolvedTransaction, 'comparisons' | 'thenDo' | 'elseDo'>;
 
 export const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => routes.routeAt(ringHash(key)).id;
+
+/** The shard of a caller's key, if the cached map shows that a chain of transactions can run there. */
+export function chainShardOf(routes: RoutingTable, bucketName: string, key: Buffer): ShardId | undefined {
+  const bucket = routes.bucket(bucketName);
+  if (bucket === undefined || bucket.merging !== undefined || !supports(featureLevelOf(routes.map), 'callOrder'))
+    return undefined;
+  return shardOf(routes, { bucketId: bucket.id, key: toStoredKey(bucket, key) });
+}
 
 /**
  * The distinct keys of a part. They are deduplicated because every replica receives them and keeps them for a while.

@@ -15,6 +15,9 @@ import { maxPipelinedTransactions, type TransactionCall } from '../../core/index
 import type { CallOrdering } from '../call-order.js';
 import { notStartedError, type TransactionExecution } from './execution.js';
 
+/** A member that locks keys starts only this near the front, because it holds its locks until it commits. */
+const maxLockingPosition = 128;
+
 /** What the next attempt of a member needs. */
 export type AttemptPlan = {
   readonly primary: ShardId;
@@ -128,7 +131,7 @@ export class TransactionBatch {
 
   onAttemptEnded(isDecided: boolean): void {
     this.pipelineWidth = isDecided
-      ? Math.min(maxPipelinedTransactions, this.pipelineWidth + 1)
+      ? Math.min(maxPipelinedTransactions, this.pipelineWidth + 2)
       : Math.ceil(this.pipelineWidth / 2);
     this.advanceSoon();
   }
@@ -160,9 +163,15 @@ export class TransactionBatch {
     const frontMembers = members
       .slice(this.frontIndex, this.frontIndex + maxPipelinedTransactions)
       .filter(({ phase, isAbandoned }) => phase !== 'ended' || isAbandoned);
+    const plannedMember = frontMembers.find(({ phase }) => phase === 'planned');
     const runningMembers = this.startAttempts(frontMembers);
     for (const member of frontMembers.slice(runningMembers.length)) {
       if (member.phase === 'queued' || member.phase === 'prepared') member.resume('planning');
+    }
+    // A member that locks nothing is prepared in the next turn. If it missed this chain, it would wait a round trip.
+    if (plannedMember?.phase === 'preparing') {
+      this.advanceSoon();
+      return;
     }
     let predecessor = 0;
     for (const member of runningMembers) {
@@ -198,6 +207,7 @@ export class TransactionBatch {
     if (firstPlan === undefined) return true;
     const plan = member.plan as AttemptPlan;
     if (runningMembers.length >= this.pipelineWidth || firstPlan.isContended || plan.isContended) return false;
+    if (plan.lockedKeys.length > 0 && runningMembers.length >= maxLockingPosition) return false;
     if (plan.primary !== firstPlan.primary || plan.lockedKeys.some((name) => lockedKeys.has(name))) return false;
     const unfencedNames = new Set(this.unfencedKeys(member).map(keyIdOf));
     return (

@@ -31,10 +31,9 @@ import {
   type TransactionStepResponse,
 } from '../../../protocol/wire/index.js';
 import type { ResolvedTransaction } from '../../core/index.js';
-import { contentionBackoff } from '../../core/index.js';
+import { conflictError, contentionBackoff } from '../../core/index.js';
 import type { CallScope } from '../call-scope.js';
 import type { MapSource } from '../cluster-map/map-source.js';
-import { conflictError } from '../pipeline/operation-errors.js';
 import type { OperationPipeline } from '../pipeline/operation-pipeline.js';
 import type { PendingOperation } from '../pipeline/pending-operation.js';
 import type { Coordinator } from '../transactions/coordinator.js';

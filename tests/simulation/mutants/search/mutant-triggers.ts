@@ -185,6 +185,7 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'kv-calls-not-queued': callsTrigger('kv', 'healthy', ['order']),
   'transactions-not-queued': callsTrigger('direct', 'healthy', ['order']),
   'get-together-overtaken': callsTrigger('direct', 'healthy', ['order']),
+  'mixed-batch-reversed': callsTrigger('direct', 'healthy', ['order', 'result']),
   'transaction-batch-not-fenced': callsTrigger('application', 'faults', ['order'], 'delay'),
   'abandoned-write-forgotten': callsTrigger('application', 'faults', ['order'], 'reorder'),
   'fence-ignored': callsTrigger('limited', 'faults', ['order'], 'reorder'),

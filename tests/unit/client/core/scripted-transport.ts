@@ -53,6 +53,7 @@ export class ScriptedClient extends CoreClient {
       send: (call: KeyCall) => record([call]),
       sendInOrder: record,
       transact: record,
+      shardLabelOf: () => undefined,
       flush: () => this.flush(),
       isConnected: () => true,
     };

@@ -1,0 +1,105 @@
+/**
+ * Stand-ins: the transactions as which single-key calls and `getTogether` run in a mixed batch (calls/mixed-batches.ts).
+ *
+ * Invariants:
+ * 1. A stand-in has the order, the deadline and the outcome of its call.
+ * 2. Once a stand-in is sent, later calls may take effect, so its call cannot be repeated in its usual form. Whatever
+ *    would refuse only the stand-in must show beforehand, in `findUnfitCalls`.
+ */
+import { bytesToMapKey, isRingraftError, isTransientCode, RingraftError } from '../../../base/index.js';
+import { accessesOf, type Call, CallState, type KeyAccess, writesAnyKey } from '../calls/call.js';
+import { type KeyCall, unorderedOption } from '../key-call.js';
+import { toBytes } from '../operation-builder.js';
+import { noOptions } from '../options/accepted-options.js';
+import { maxItemsPerTransactionList } from './fields.js';
+import type { GetTogetherCall } from './get-together-call.js';
+import { maxStandInBytes } from './key-transaction.js';
+import { withoutOperationLabel } from './results.js';
+import { TransactionCall } from './transaction-call.js';
+import type { TransactionRequest, TransactionResult } from './types.js';
+
+type BatchCall = KeyCall | GetTogetherCall | TransactionCall;
+
+/** Returns the call itself if it is a transaction, and otherwise its stand-in. */
+export function asTransaction(batchCall: Call): TransactionCall {
+  const call = batchCall as BatchCall;
+  if (call instanceof TransactionCall) return call;
+  const standIn = new TransactionCall(
+    call.bucket,
+    call.toTransaction() as TransactionRequest,
+    noOptions,
+    call.timeoutMs,
+    (result) => call.succeedAsTransaction(result),
+    (error) => call.fail(errorOfStandIn(call, error)),
+  );
+  const { writer, sequence, needsFence, deadlineMs, traceparent } = call;
+  Object.assign(standIn, { writer, sequence, needsFence, deadlineMs, traceparent, isInMixedBatch: true });
+  call.transportHandle = {
+    cancel() {
+      const happened = standIn.transportHandle?.cancel() ?? 'no';
+      standIn.state = CallState.Settled;
+      return writesAnyKey(call) ? happened : 'no';
+    },
+  };
+  return standIn;
+}
+
+function errorOfStandIn(call: Call, error: Error): Error {
+  if (!isRingraftError(error)) return error;
+  const { code, fields } = error;
+  const isWrite = writesAnyKey(call);
+  if (!isWrite && code === 'TOO_LARGE')
+    return new RingraftError('BUSY', 'the values grew too large for the batch that was to read them; retry');
+  const message = withoutOperationLabel(error.message);
+  return new RingraftError(code, message, { happened: isWrite ? error.happened : 'no', fields, cause: error });
+}
+
+const keyIdOf = ({ bucket, key }: Pick<KeyAccess, 'bucket' | 'key'>): string => `${bucket} ${bytesToMapKey(key)}`;
+
+/**
+ * Reads the keys of the stand-ins in transactions. That shows whether the login, the bucket and the cluster permit
+ * transactions on them, and how large their values are.
+ */
+export async function findUnfitCalls(
+  calls: readonly Call[],
+  timeoutMs: number,
+  submit: (probe: Call) => void,
+): Promise<readonly Call[]> {
+  const replacedCalls = calls.filter((call) => !call.isTransaction);
+  const keys = [...new Map(replacedCalls.flatMap(accessesOf).map((access) => [keyIdOf(access), access])).values()];
+  const options = { timeoutMs, [unorderedOption]: true };
+  const probes: Promise<TransactionResult>[] = [];
+  for (let start = 0; start < keys.length; start += maxItemsPerTransactionList) {
+    const gets = keys
+      .slice(start, start + maxItemsPerTransactionList)
+      .map(({ bucket, key }) => ({ op: 'get', bucket, key: Buffer.from(key) }) as const);
+    const { bucket } = keys[start] as KeyAccess;
+    probes.push(
+      new Promise((...settle) => submit(new TransactionCall(bucket, { do: gets }, options, timeoutMs, ...settle))),
+    );
+  }
+  try {
+    const outcomes = (await Promise.all(probes)).flatMap(({ results }) => results);
+    const valueBytes = new Map(outcomes.map((outcome) => [keyIdOf(outcome), outcome.value?.length ?? 0]));
+    return calls.filter(
+      (call) => estimateReadBytes(call as BatchCall, valueBytes) > maxStandInBytes && !call.isTransaction,
+    );
+  } catch (error) {
+    // The calls behind the first get another chance once the shard has recovered.
+    return isRingraftError(error) && isTransientCode(error.code) ? replacedCalls.slice(0, 1) : replacedCalls;
+  }
+}
+
+/** Returns the size of the values that the call may read, and raises `valueBytes` by what it may write. */
+function estimateReadBytes(call: BatchCall, valueBytes: Map<string, number>): number {
+  const request = call instanceof TransactionCall ? call.request : call.toTransaction();
+  let readBytes = 0;
+  for (const work of [...(request?.do ?? []), ...(request?.else ?? [])]) {
+    const keyId = keyIdOf({ bucket: work.bucket ?? call.bucket, key: toBytes(work.key, 'key') });
+    const bytes = valueBytes.get(keyId) ?? 0;
+    if (work.op === 'get') readBytes += bytes + keyId.length;
+    else if (work.op === 'put') valueBytes.set(keyId, Math.max(bytes, Buffer.byteLength(work.value)));
+    else if (work.op === 'append') valueBytes.set(keyId, bytes + Buffer.byteLength(work.value));
+  }
+  return readBytes;
+}

@@ -1,0 +1,250 @@
+/**
+ * Goal: a burst of calls of any kinds on keys of one shard takes few round trips, and gives the results of the same calls
+ * made one by one. Method: a simulated node at a fixed distance, so that elapsed time counts round trips.
+ */
+
+import test from '#ava';
+import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { connectRequests } from '../../../../src/client/api/index.js';
+import type { KeyClient } from '../../../../src/client/core/index.js';
+import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
+import { createBucket } from '../../workloads/quota-load.js';
+import { logIn } from '../../world/login.js';
+import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
+import { startNodeServices } from '../scenario-service.js';
+
+/** Log entries and values have the limits of a real node. */
+const oneNode = {
+  founders: 1,
+  replication: 1,
+  shards: 4,
+  seeds: [1],
+  raft: { maxAppendBytes: 256 * 1024 },
+  limits: { maxValueBytes: 512 * 1024 },
+};
+const bucket = 'shop';
+const roundTripMs = 100;
+const logins = { administrator: undefined, application: [bucket], 'limited application': [`${bucket}.web.>`] };
+
+type MakeCall = (client: KeyClient, key: string, otherKey: string, index: number) => Promise<unknown>;
+
+const kinds = {
+  get: (client, key) => client.get(bucket, key),
+  exists: (client, key) => client.exists(bucket, key),
+  put: (client, key, _, index) => client.put(bucket, key, index % 9 ? `${index}` : 'text'),
+  create: (client, key) => client.put(bucket, key, '1', { ifAbsent: true, ttlMs: 3_600_000 }),
+  outdated: (client, key) => client.delete(bucket, key, { ifRevision: 2 ** 40 }),
+  incr: (client, key) => client.incr(bucket, key, 2),
+  append: (client, key) => client.append(bucket, key, '0'),
+  touch: (client, key) => client.touch(bucket, key, 3_600_000),
+  delete: (client, key) => client.delete(bucket, key),
+  getdel: (client, key) => client.getdel(bucket, key),
+  getMany: (client, key) => client.getMany(bucket, [key]),
+  together: (client, key, otherKey) => client.getTogether(bucket, [key, otherKey, `${key}.missing`]),
+  order: (client, key, _, index) =>
+    client.transact(bucket, {
+      do: [
+        { op: 'incr', key, by: -1 },
+        { op: 'put', key: `${key}.order.${index}`, value: 'x' },
+      ],
+    }),
+  compare: (client, key, otherKey) =>
+    client.transact(bucket, {
+      if: [{ key: otherKey, is: '<', number: 50 }],
+      do: [{ op: 'incr', key }],
+      else: [{ op: 'get', key }],
+    }),
+} satisfies Record<string, MakeCall>;
+
+type Mix = { readonly keyCount: number; readonly calls: readonly MakeCall[] };
+
+const { get, incr, order, together, compare } = kinds;
+const mixes: Record<string, Mix> = {
+  'orders and gets': { keyCount: 1, calls: [order, get] },
+  'increments and getTogether': { keyCount: 3, calls: [incr, together] },
+  'transactions without a common key': { keyCount: 8, calls: [compare] },
+};
+
+async function start(s: ClusterScenario, settings: Parameters<typeof createBucket>[2] = {}): Promise<void> {
+  s.network.maxPayloadBytes = 1024 * 1024;
+  await s.start();
+  await createBucket(s, bucket, settings);
+  await startNodeServices(s, s.node('n1'));
+  await s.wait(s.client.raw.get(bucket, 'web.first'));
+}
+
+function connect(s: ClusterScenario, grants: readonly string[] | undefined, mayTransact = true): KeyClient {
+  if (grants === undefined) return s.client.raw;
+  const { process } = s.client;
+  const bus = s.network.connect(`application of ${grants}`, process);
+  logIn(bus, process.clock, grants, undefined, (pattern) => mayTransact || !pattern.includes('.txn'));
+  return connectRequests(bus, { prefix: 'kv', clock: process.clock, random: s.world.fork(), timeoutMs: 20_000 });
+}
+
+/**
+ * Makes the same calls for every `prefix`. An outcome is text without the prefix, in which revisions are numbered by
+ * their first appearance, because calls on different keys have no order.
+ */
+async function run(
+  s: ClusterScenario,
+  client: KeyClient,
+  { keyCount, calls }: Mix,
+  prefix: string,
+  count: number,
+  isBurst = true,
+) {
+  const random = seededRandom(7);
+  const drawKey = () => `${prefix}${random.nextU32() % keyCount}.n`;
+  const makeCalls = async () => {
+    const outcomes: Promise<unknown>[] = [];
+    for (let index = 0; index < count; index++) {
+      const call = (calls[random.nextU32() % calls.length] as MakeCall)(client, drawKey(), drawKey(), index);
+      outcomes.push(
+        call.catch(({ name, code, happened, message }: RingraftError) => ({ name, code, happened, message })),
+      );
+      if (!isBurst) await outcomes.at(-1);
+    }
+    return Promise.all(outcomes);
+  };
+  s.network.distanceMs = (from, to) => (isBurst && from !== to ? roundTripMs / 2 : 0);
+  const startMs = s.world.nowMs;
+  const outcomes = await s.wait(makeCalls());
+  const ranks = new Map<string, number>([['0', 0]]);
+  const rankOf = (revision: string) => `${ranks.get(revision) ?? ranks.set(revision, ranks.size).get(revision)}`;
+  const describe = (outcome: unknown) =>
+    JSON.stringify(outcome ?? null, (name, value) =>
+      value?.type === 'Buffer' ? Buffer.from(value).toString() : name === 'expiresAtMs' || value,
+    )
+      .replaceAll(prefix, '')
+      .replace(/(?<=revision\W+)\d+/g, rankOf);
+  return { outcomes: outcomes.map(describe), roundTrips: Math.round((s.world.nowMs - startMs) / roundTripMs) };
+}
+
+function testBurst(
+  title: string,
+  mix: Mix,
+  { count = 1000, maxRoundTrips = 10, hasTag = true, settings = {} } = {},
+): void {
+  test(
+    title,
+    clusterScenario(oneNode, async (t, s) => {
+      await start(s, settings);
+      const prefixOf = (index: number) => (hasTag ? `web.{${index}}.` : `web.${index}.`);
+      const expected = await run(s, s.client.raw, mix, prefixOf(9), count, false);
+      for (const [index, [login, grants]] of Object.entries(logins).entries()) {
+        const { outcomes, roundTrips } = await run(s, connect(s, grants), mix, prefixOf(index), count);
+        t.log(`${login}: ${roundTrips} round trips`);
+        const wrongIndex = outcomes.findIndex((outcome, at) => outcome !== expected.outcomes[at]);
+        t.is(outcomes[wrongIndex], expected.outcomes[wrongIndex], `${login}, call ${wrongIndex}`);
+        t.true(roundTrips <= maxRoundTrips, `${login}: ${roundTrips} round trips`);
+      }
+    }),
+  );
+}
+
+testBurst('1,000 calls of all kinds take at most ten round trips', { keyCount: 20, calls: Object.values(kinds) });
+
+for (const [name, mix] of Object.entries(mixes))
+  testBurst(`100 calls take at most five round trips: ${name}`, mix, { count: 100, maxRoundTrips: 5 });
+
+testBurst(
+  'calls on one key without a hash tag share round trips in an ordered bucket',
+  { keyCount: 1, calls: Object.values(kinds).filter((kind) => kind !== together) },
+  { count: 100, hasTag: false, settings: { ordered: true, history: 5 } },
+);
+
+const withId: MakeCall = (client, key, _, index) => client.incr(bucket, key, 1, { requestId: `${index % 20}` });
+const invalid: MakeCall = (client, key) => client.put(bucket, key, '', { ttlMs: 0 });
+testBurst(
+  'calls that cannot join a batch keep their place and their results',
+  { keyCount: 2, calls: [...Object.values(kinds), order, order, withId, invalid] },
+  { count: 80, maxRoundTrips: 40 },
+);
+
+test(
+  'a burst succeeds where transactions would fail: with large values, and without the right to them',
+  clusterScenario(oneNode, async (t, s) => {
+    await start(s);
+    const largeKeys = [...'abcde'].map((name) => `{large}${name}`);
+    for (const key of largeKeys) await s.wait(s.client.raw.put(bucket, key, Buffer.alloc(220_000)));
+    for (const [client, keys] of [
+      [s.client.raw, ['{large}count', ...largeKeys]],
+      [connect(s, logins.application, false), ['count']],
+    ] as const) {
+      const count = async () => {
+        const [, [entry]] = await Promise.all([client.incr(bucket, keys[0]), client.getTogether(bucket, keys)]);
+        return Number(entry?.value);
+      };
+      t.deepEqual(await s.wait(Promise.all([count(), count(), count()])), [1, 2, 3]);
+    }
+  }),
+);
+
+test(
+  'a transaction that waits for another shard holds up only the calls that depend on it',
+  clusterScenario(oneNode, async (t, s) => {
+    await start(s);
+    s.network.intercept = ({ message }) => !message.payload.includes('silent');
+    for (const grants of [logins.administrator, logins.application]) {
+      const client = connect(s, grants);
+      const burst = (otherKey: string) =>
+        [1, 2, 3].flatMap(() => [compare(client, '{t}a', otherKey), get(client, '{t}a')]);
+      const earlierCalls = burst('{t}b');
+      const keys = ['{t}b', 'silent1', 'silent2', 'silent3'];
+      const stuck = client
+        .transact(bucket, { do: keys.map((key) => ({ op: 'incr', key })) }, { timeoutMs: 2000 })
+        .catch(() => 'stuck');
+      const others = Promise.all([...earlierCalls, ...burst('{t}c')]).then(() => 'others');
+      t.is(await s.wait(Promise.race([stuck, others])), 'others');
+      await s.wait(stuck);
+    }
+  }),
+);
+
+test(
+  'a node that accepts only 128 transactions in a request gets shorter ones',
+  clusterScenario(oneNode, async (t, s) => {
+    await start(s);
+    const olderNode = s.network.connect('older node', s.client.process);
+    let refusedCount = 0;
+    s.network.intercept = ({ message: { subject, payload, replyTo, headers = {} } }) => {
+      if (!subject.startsWith('kv.txn') || payload.toString().split('.order.').length - 1 <= 128) return true;
+      const error = { code: 'TOO_LARGE', message: 'too many', happened: 'no' };
+      olderNode.publish('client', replyTo as string, encodePublicResponse('KvTransactionAnswer', { error }), {
+        headers,
+      });
+      refusedCount++;
+      return false;
+    };
+    const { outcomes } = await run(s, connect(s, logins.application), { keyCount: 1, calls: [order] }, '{t}', 140);
+    t.true(outcomes.every((outcome, index) => JSON.parse(outcome).results[0].number === -1 - index));
+    t.is(refusedCount, 1);
+  }),
+);
+
+test(
+  'a transaction that the login may not send fails alone',
+  clusterScenario(oneNode, async (t, s) => {
+    await start(s);
+    const client = connect(s, logins['limited application']);
+    const calls = ['web', 'web', 'web', 'other', 'web'].map((prefix) =>
+      compare(client, 'web.{t}', `${prefix}.{t}`).then(
+        () => 'ok',
+        ({ code, happened }) => `${code} ${happened}`,
+      ),
+    );
+    t.deepEqual(await s.wait(Promise.all(calls)), ['ok', 'ok', 'ok', 'DENIED no', 'ok']);
+  }),
+);
+
+test(
+  'getTogether has one deadline for all its reads',
+  clusterScenario(oneNode, async (t, s) => {
+    await start(s);
+    s.network.distanceMs = (from, to) => (from === to ? 0 : roundTripMs / 2);
+    for (const grants of [logins.administrator, logins.application]) {
+      const call = connect(s, grants).getTogether(bucket, ['{t}a', '{t}b'], { timeoutMs: 1.5 * roundTripMs });
+      t.like(await s.wait(call.catch((error) => error)), { code: 'TIMEOUT', happened: 'no' });
+    }
+  }),
+);

@@ -35,10 +35,6 @@ import type { BatchOperation, BatchResult, GetResult, Key, ReadOptions, Settled,
 export const abortSignal = Symbol('abortSignal');
 export type Abortable = { readonly [abortSignal]?: AbortSignal | undefined };
 
-/** The internal option with which a node passes on the order that an application's client has given a call. */
-export const callOrder = Symbol('callOrder');
-export type CallOrder = Readonly<Pick<Call, 'writer' | 'sequence' | 'needsFence'> & Partial<Pick<Call, 'session'>>>;
-
 /** Takes a client's calls. */
 export type CallSink = Pick<CallScheduler, 'submit' | 'close' | 'failWaitingCalls'> &
   Partial<Pick<CallScheduler, 'repeatedWrites'>>;
@@ -67,16 +63,6 @@ export const createOrderedScheduler = (
   });
   return scheduler;
 };
-
-/** For a node, whose calls are those of many clients and have passed its own admission control. */
-export const createImmediateSink = (transport: Transport, clock: Clock): CallSink => ({
-  submit(call) {
-    call.deadlineMs = clock.nowMs() + call.timeoutMs;
-    dispatchTo(transport, call, clock);
-  },
-  close() {},
-  failWaitingCalls() {},
-});
 
 export type CoreSettings = {
   readonly timeoutMs: number;
@@ -309,14 +295,7 @@ export abstract class CoreClient extends ManyMethods {
     call.fail(this.calls.repeatedWrites?.withUncertainOutcome(call.idempotencyKey, error) ?? error);
   }
 
-  private submit(call: Call, options: Abortable & { readonly [callOrder]?: CallOrder }, backlog?: BulkBacklog): void {
-    const order = options[callOrder];
-    if (order !== undefined) {
-      call.writer = order.writer;
-      call.sequence = order.sequence;
-      call.needsFence = order.needsFence;
-      call.session = order.session;
-    }
+  private submit(call: Call, options: Abortable, backlog?: BulkBacklog): void {
     call.signal = options[abortSignal];
     call.traceparent = this.settings.traceparent?.();
     if (this.isClosing && !isLeaseCall(call)) this.failUnsubmitted(call, closedError());

@@ -20,13 +20,11 @@ export { TimedSemaphore } from './collections/timed-semaphore.js';
 export {
   type Abortable,
   abortSignal,
-  type CallOrder,
   type CallSink,
   CoreClient,
-  callOrder,
-  createImmediateSink,
   createOrderedScheduler,
 } from './core-client.js';
+export { encodeChanges } from './edits.js';
 export {
   addErrorContext,
   type ErrorContext,
@@ -75,11 +73,13 @@ export { maxSequenceWindowSize, OpenSequences } from './resending/open-sequences
 export { OperationState, type Resendable, Resender } from './resending/resender.js';
 export {
   conflictError,
+  consistencyOf,
   isBucketGone,
   levelOf,
   mergeInfoOf,
   toLeaderlessMetadata,
   toPutResult,
+  toReadMetadata,
   toScanItem,
 } from './results.js';
 export {

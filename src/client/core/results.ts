@@ -50,7 +50,7 @@ export const levelOf = (consistency: Consistency | null | undefined): Consistenc
   }
 };
 
-const consistencyOf = (level: ConsistencyLevel): Consistency => {
+export const consistencyOf = (level: ConsistencyLevel): Consistency => {
   switch (level) {
     case ConsistencyLevel.Lease:
       return 'lease';

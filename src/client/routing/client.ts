@@ -51,7 +51,7 @@ import type { PagedWrites } from './writes/paged-writes.js';
 /** Minimum interval between refreshes of a map that still works although nodes have a newer one. */
 const outdatedMapRefreshMs = 1000;
 
-const isBadRequestOutcome = (outcome: Settled<unknown>): boolean =>
+export const isBadRequestOutcome = (outcome: Settled<unknown>): boolean =>
   hadNoEffect(outcome) && isRingraftError(outcome.error, 'BAD_REQUEST');
 
 export abstract class RoutingClient extends AdministeredClient implements RingraftClient {

@@ -1,7 +1,13 @@
 /** Routes operations to the nodes that hold their keys. Both the direct client and a node's APIs are built on it. */
 export { RoutingClient } from './client.js';
 export { type ConnectStepRunner, connectRouting } from './connect.js';
-export { connectNodeClient, inOrder, waitsForLeader } from './node-client.js';
+export {
+  connectNodeClient,
+  type ForwardedOperation,
+  type ForwardedTransaction,
+  type NodeClient,
+  type OperationSink,
+} from './node-client.js';
 export {
   type CopyStep,
   orderedCallsOf,

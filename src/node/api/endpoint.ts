@@ -1,11 +1,12 @@
 /** The definition of an API endpoint: the shape of its requests in each form, and how one is executed. */
 import type { Clock, RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
+import type { NodeClient } from '../../client/routing/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { MapBucket, PublicRequestName } from '../../protocol/wire/index.js';
 import type { ResponseSink, Watches } from '../watch/index.js';
 import type { RangeReadAdmission } from './admission/range-read-admission.js';
 import type { Cancellations } from './cancellations.js';
+import type { ParsedOperation } from './operations.js';
 import type { RequestFieldReader } from './requests/fields.js';
 import type { RawShape } from './requests/raw-request.js';
 import type { EncodedResponse, WireForm } from './responses/response.js';
@@ -22,7 +23,7 @@ export type LongPollHandle = ResponseSink<EncodedResponse> & {
 
 /** The dependencies for executing a request. */
 export type RequestContext = {
-  readonly client: RingraftClient;
+  readonly client: NodeClient;
   readonly clock: Clock;
   readonly maxPayloadBytes: number;
   /** Returns a writer that no other request has. */
@@ -51,7 +52,8 @@ export type PreparedRequest = {
   readonly weight: number;
   /** Whether it must be refused unless its bucket supports sessions. */
   readonly hasSession?: boolean;
-} & (
+} /** One operation, whose result is the response. */ & (
+  | { readonly parsed: ParsedOperation }
   | { readonly run: (context: RequestContext) => Promise<EncodedResponse> }
   /** Like `run`, and may send small responses before the last one. */
   | { readonly stream: (context: RequestContext, sendEarly: SendEarly) => Promise<EncodedResponse> }

@@ -4,8 +4,8 @@
  */
 
 import { emptyBytes, RingraftError } from '../../base/index.js';
-import { type ReadOptions, type RingraftClient, type WriteOptions, withBucket } from '../../client/core/index.js';
-import { orderedCallsOf } from '../../client/routing/index.js';
+import { withBucket } from '../../client/core/index.js';
+import { type ForwardedOperation, orderedCallsOf } from '../../client/routing/index.js';
 import { fieldOfOption } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
@@ -16,11 +16,13 @@ import {
   markerHeaders,
   markerNames,
   missingKeyMessage,
+  type OperationResult,
   responseHeaders,
   type Version,
   writeTimesHeader,
 } from '../../protocol/wire/index.js';
 import type { RequestContext } from './endpoint.js';
+import type { ParsedOperation } from './operations.js';
 import { badRequest, type RequestFieldReader } from './requests/fields.js';
 import type { EncodedResponse, WireForm } from './responses/response.js';
 
@@ -28,14 +30,6 @@ type MarkerOptions = {
   readonly isTransient: boolean;
   readonly ownTtlMs: number | undefined;
   readonly dropBelow: number | undefined;
-};
-
-type MarkerAwareRequest = MarkerOptions & {
-  readonly name: string;
-  readonly key: Buffer;
-  /** Undefined except for a put. */
-  readonly value: Buffer | undefined;
-  readonly options: ReadOptions & WriteOptions;
 };
 
 const { markers: markersHeader, dropBelow: dropHeader, ownTtlMs: ttlHeader } = markerHeaders;
@@ -51,8 +45,7 @@ const allowedOptions: Readonly<Record<string, readonly string[]>> = {
 /** Undefined for a request without the header. Throws BAD_REQUEST. */
 export function parseMarkerOptions(
   headers: BusMessage['headers'],
-  name: string,
-  options: MarkerAwareRequest['options'],
+  { operation: { name }, options }: ParsedOperation,
   fields: RequestFieldReader,
   form: WireForm,
 ): MarkerOptions | undefined {
@@ -85,7 +78,7 @@ export function parseMarkerOptions(
 async function visibleVersion(
   { client, clock }: RequestContext,
   bucket: MapBucket,
-  { key, options: { revision, timeoutMs } }: MarkerAwareRequest,
+  { key, options: { revision, timeoutMs } }: ParsedOperation,
 ): Promise<Version | undefined> {
   const orderedCalls = orderedCallsOf(client);
   const lastVersion = await orderedCalls.lastVersion(bucket, key, timeoutMs);
@@ -100,7 +93,7 @@ async function visibleVersion(
 async function readValueOrMarker(
   context: RequestContext,
   bucket: MapBucket,
-  request: MarkerAwareRequest,
+  request: ParsedOperation,
 ): Promise<EncodedResponse | undefined> {
   const version = await visibleVersion(context, bucket, request);
   if (version === undefined) return undefined;
@@ -123,7 +116,7 @@ async function readValueOrMarker(
 async function dropVersions(
   { client }: RequestContext,
   bucket: MapBucket,
-  { key, options: { timeoutMs } }: MarkerAwareRequest,
+  { key, options: { timeoutMs } }: ParsedOperation,
   below: number,
 ): Promise<number> {
   const orderedCalls = orderedCallsOf(client);
@@ -138,29 +131,33 @@ async function dropVersions(
   return orderedCalls.trimKey(bucket, { key, below: Math.min(below, revision + 1) }, timeoutMs);
 }
 
-/** Submits the write before it returns. */
-export function writeValueOrMarker(
-  client: RingraftClient,
+/** Turns a put or a delete into the write of a value or a marker. */
+export function toVersionWrite(
   bucket: MapBucket,
-  request: MarkerAwareRequest,
-): Promise<Pick<Version, 'revision' | 'writtenAtMs'>> {
-  const { purge, ...writeOptions } = request.options;
-  const options = request.ownTtlMs === undefined ? writeOptions : { ...writeOptions, ttlMs: request.ownTtlMs };
-  const mark = request.isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
-  return orderedCallsOf(client).writeVersion(bucket, request.key, request.value ?? mark, options);
+  request: ParsedOperation,
+  { isTransient, ownTtlMs }: MarkerOptions,
+): ForwardedOperation {
+  const { purge, ...options } = request.options;
+  if (ownTtlMs !== undefined) options.ttlMs = ownTtlMs;
+  const mark = isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
+  const valueOrMarker = request.operation.name === 'put' ? (request.argument as Buffer) : mark;
+  return { ...request, options, version: { bucket, valueOrMarker } };
 }
 
 async function writeOrDropVersions(
   context: RequestContext,
   bucket: MapBucket,
-  request: MarkerAwareRequest,
+  request: ParsedOperation,
+  marking: MarkerOptions,
 ): Promise<EncodedResponse> {
-  const { dropBelow } = request;
+  const { dropBelow } = marking;
   if (dropBelow !== undefined) {
     const count = await dropVersions(context, bucket, request, dropBelow);
     return { payload: Buffer.from(String(count)), headers: {} };
   }
-  const { revision } = await writeValueOrMarker(context.client, bucket, request);
+  const { revision } = await new Promise<OperationResult>((onResult, onError) =>
+    context.client.execute(bucket.name, toVersionWrite(bucket, request, marking), { onResult, onError }),
+  );
   return { payload: emptyBytes, headers: { [responseHeaders.revision]: String(revision) } };
 }
 
@@ -168,15 +165,16 @@ async function writeOrDropVersions(
 export async function runMarkerAwareRequest(
   context: RequestContext,
   bucketName: string,
-  request: MarkerAwareRequest,
-  runUnordered: () => Promise<EncodedResponse>,
+  request: ParsedOperation,
+  marking: MarkerOptions,
+  runUnordered: (context: RequestContext) => Promise<EncodedResponse>,
 ): Promise<EncodedResponse> {
   const response = await withBucket(context.client, bucketName, async (bucket) => {
     if (bucket.ordered === true)
-      return (request.name === 'get' ? readValueOrMarker : writeOrDropVersions)(context, bucket, request);
-    if (request.dropBelow !== undefined)
+      return (request.operation.isRead ? readValueOrMarker : writeOrDropVersions)(context, bucket, request, marking);
+    if (marking.dropBelow !== undefined)
       throw badRequest(`header ${dropHeader} requires an ordered bucket, and ${bucketName} is not ordered`);
-    return runUnordered();
+    return runUnordered(context);
   });
   if (response === undefined) throw new RingraftError('NOT_FOUND', missingKeyMessage, { fields: { missing: 'key' } });
   return response;

@@ -1,16 +1,17 @@
 /**
  * Single-key operations, alone or in a batch: how each is parsed from its fields, and which fields its response has.
  */
-import { RingraftError } from '../../base/index.js';
-import type {
-  BatchOperation,
-  BatchResult,
-  KeyFacts,
-  ReadOptions,
-  Results,
-  Served,
-  WriteOptions,
+import { type Clock, emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
+import {
+  consistencyOf,
+  mergeInfoOf,
+  methods,
+  type ReadOptions,
+  toLeaderlessMetadata,
+  toReadMetadata,
+  type WriteOptions,
 } from '../../client/core/index.js';
+import type { ForwardedOperation } from '../../client/routing/index.js';
 import {
   type CatalogueEntry,
   type OperationName,
@@ -19,15 +20,26 @@ import {
   type RequestOption,
   requestOptionsOf,
 } from '../../protocol/operations/index.js';
-import { missingKeyMessage, missingLeaseMessage } from '../../protocol/wire/index.js';
+import { missingKeyMessage, missingLeaseMessage, type OperationResult } from '../../protocol/wire/index.js';
 import { parseChanges } from './requests/edit-changes.js';
 import { badRequest, type RequestFieldReader, requiredBytes } from './requests/fields.js';
-import { isConditional, omitUndefined, parseOptions, timeoutOf } from './requests/options.js';
+import { isConditional, parseOptions, timeoutOf } from './requests/options.js';
 import type { RawShape } from './requests/raw-request.js';
 import type { ResponseFields } from './responses/response.js';
 
+type Mutable<T> = { -readonly [Name in keyof T]: T[Name] };
+
+/** Its request completes it with an order, a session and shared options, so these are mutable. */
+export type ParsedOperation = Mutable<Omit<ForwardedOperation, 'options'>> & {
+  readonly operation: KeyOperationHandler;
+  readonly options: Mutable<ReadOptions & WriteOptions>;
+};
+
+export type KeyOperationOutcome = ResponseFields | RingraftError;
+
 export type KeyOperationHandler = {
   readonly name: OperationName;
+  readonly method: ForwardedOperation['method'];
   readonly isRead: boolean;
   /** In the raw form: the field that is the body of the request, and (`answerBody`) that of the response. */
   readonly body: RawShape['body'];
@@ -38,12 +50,12 @@ export type KeyOperationHandler = {
    */
   readonly returnsOldValue: boolean;
   /** Reads all fields of the operation. Throws BAD_REQUEST. */
-  readonly parse: (fields: RequestFieldReader) => BatchOperation;
-  /** Throws NOT_FOUND if the operation reports a missing key as an error. */
-  readonly toResponseFields: (batchResult: BatchResult, wallMs: number) => ResponseFields;
+  readonly parse: (fields: RequestFieldReader) => ParsedOperation;
+  /** Returns NOT_FOUND if the operation reports a missing key as an error. */
+  readonly outcomeOf: (result: OperationResult, clock: Clock) => KeyOperationOutcome;
 };
 
-type OptionsParser = (fields: RequestFieldReader) => ReadOptions | WriteOptions;
+type OptionsParser = (fields: RequestFieldReader) => ReadOptions & WriteOptions;
 
 /** Few requests have such an option, so the parser looks for it only if unread fields remain. */
 const isRareOption = ({ operations: scope, isLeaderlessOnly }: RequestOption): boolean =>
@@ -75,134 +87,143 @@ function optionsParserOf(name: OperationName): OptionsParser {
   };
 }
 
-/** The result is a `BatchOperation`, whose fields the description determines. Hot path, so it is built without spreads. */
-function parse({ method: op, argument }: CatalogueEntry, optionsOf: OptionsParser, fields: RequestFieldReader): object {
-  const key = requiredBytes(fields, 'key');
-  if (argument === undefined) return { op, key, options: optionsOf(fields) };
-  switch (argument) {
-    case 'value':
-      return { op, key, value: requiredBytes(fields, argument), options: optionsOf(fields) };
-    case 'member':
-      return { op, key, member: requiredBytes(fields, argument), options: optionsOf(fields) };
-    case 'changes':
-      return { op, key, changes: parseChanges(fields), options: optionsOf(fields) };
-    case 'amount':
-      return { op, key, by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1, options: optionsOf(fields) };
-  }
-}
-
-/**
- * The fields of a response from a leaderless bucket. The client's `revision` is left out, because such a bucket has
- * none.
- */
-const leaderlessFieldsOf = ({ context, copies, quorum, overlap }: Partial<Served>): ResponseFields =>
-  omitUndefined<ResponseFields>({ context, copies, quorum, overlap });
-
-const consistencyFieldsOf = ({ consistency, maybeStale, stalenessMs }: Served): ResponseFields => ({
-  consistency,
-  stale: maybeStale,
-  ...(stalenessMs === undefined ? {} : { stalenessMs }),
+export const parsedOperation = (
+  operation: KeyOperationHandler,
+  key: Buffer,
+  argument: ParsedOperation['argument'],
+  options: ParsedOperation['options'],
+): ParsedOperation => ({
+  operation,
+  method: operation.method,
+  key,
+  argument,
+  options,
+  order: undefined,
+  session: undefined,
 });
 
-const servedFieldsOf = (served: Served): ResponseFields =>
-  served.context === undefined
-    ? consistencyFieldsOf(served)
-    : { ...consistencyFieldsOf(served), ...leaderlessFieldsOf(served) };
-
-function metadataFieldsOf(keyInfo: KeyFacts): ResponseFields {
-  const expiry = keyInfo.expiresAtMs === undefined ? {} : { expiresAtMs: keyInfo.expiresAtMs };
-  if (keyInfo.context === undefined) return { revision: keyInfo.revision, ...consistencyFieldsOf(keyInfo), ...expiry };
-  return { ...servedFieldsOf(keyInfo), ...expiry };
+function parseArgument({ argument }: CatalogueEntry, fields: RequestFieldReader): ParsedOperation['argument'] {
+  if (argument === undefined) return emptyBytes;
+  if (argument === 'amount') return Buffer.from(String(fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1));
+  return argument === 'changes' ? parseChanges(fields) : requiredBytes(fields, argument);
 }
 
-/** The response for a missing key. It includes the consistency level, because an absence can be as stale as a value. */
-function missingKeyResponse(
-  { allowsMissingKey, isLeaseOperation }: CatalogueEntry,
-  batchResult: BatchResult,
-): ResponseFields {
-  const served = 'served' in batchResult ? servedFieldsOf(batchResult.served) : {};
-  if (allowsMissingKey === true) return { found: false, ...served };
-  const message = isLeaseOperation === true ? missingLeaseMessage : missingKeyMessage;
-  throw new RingraftError('NOT_FOUND', message, {
-    fields: { served, missing: isLeaseOperation === true ? 'lease' : 'key' },
+const isLeaderless = ({ merged }: OperationResult): boolean => merged.length > 0;
+
+/** A leaderless bucket has these fields in place of a revision. */
+const leaderlessFieldsOf = (result: OperationResult): ResponseFields => toLeaderlessMetadata(mergeInfoOf(result));
+
+function servedFieldsOf(result: OperationResult): ResponseFields {
+  const { consistency, maybeStale, ...otherFields } = toReadMetadata(result);
+  return { consistency, stale: maybeStale, ...otherFields };
+}
+
+const metadataFieldsOf = (result: OperationResult): ResponseFields => ({
+  ...(!isLeaderless(result) && { revision: result.revision }),
+  ...servedFieldsOf(result),
+  ...(result.expiresAtMs > 0 && { expiresAtMs: result.expiresAtMs }),
+});
+
+const notFoundError = (missing: 'key' | 'lease', served: ResponseFields): RingraftError =>
+  new RingraftError('NOT_FOUND', missing === 'key' ? missingKeyMessage : missingLeaseMessage, {
+    fields: { served, missing },
   });
+
+/** Created once, because a miss is common and an Error with its stack trace costs more than the read. */
+export const usualMissError = notFoundError('key', { consistency: 'linearizable', stale: false });
+
+/** It includes the consistency level of a read, because an absence can be as stale as a value. */
+function missingKeyOutcome(
+  { access, allowsMissingKey, isLeaseOperation }: CatalogueEntry,
+  result: OperationResult,
+): KeyOperationOutcome {
+  const served = access === 'read' ? servedFieldsOf(result) : {};
+  if (allowsMissingKey === true) return { found: false, ...served };
+  return notFoundError(isLeaseOperation === true ? 'lease' : 'key', served);
 }
 
-const remainingTtlMs = ({ expiresAtMs }: KeyFacts, wallMs: number): number =>
-  expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - wallMs);
+function valueOutcomeOf(description: CatalogueEntry, result: OperationResult): KeyOperationOutcome {
+  const { found, value, revision, expiresAtMs } = result;
+  // Hot path: the usual results need no spreads.
+  if (!result.maybeStale && !isLeaderless(result)) {
+    const consistency = consistencyOf(result.servedLevel);
+    if (found && expiresAtMs === 0) return { value, revision, consistency, stale: false };
+    if (found) return { value, revision, consistency, stale: false, expiresAtMs };
+    if (consistency === 'linearizable' && result.message === '') return usualMissError;
+  }
+  const item = methods.get.convert(result);
+  if (item === undefined) return missingKeyOutcome(description, result);
+  return { value, ...metadataFieldsOf(result), ...(item.siblings && { siblings: item.siblings }) };
+}
 
-function toResponseFields(description: CatalogueEntry, batchResult: BatchResult, wallMs: number): ResponseFields {
-  const { result } = batchResult;
-  if (result === undefined) return missingKeyResponse(description, batchResult);
+/** Throws NOT_FOUND if the requested revision is not retained. */
+function outcomeOf(description: CatalogueEntry, result: OperationResult, clock: Clock): KeyOperationOutcome {
+  const { found, value, number, revision, expiresAtMs } = result;
   switch (description.result) {
-    case 'value': {
-      const found = result as NonNullable<Results['value']>;
-      const { value, revision, consistency, maybeStale: stale } = found;
-      // Hot path: the usual result needs no spreads.
-      if ((found.context ?? found.expiresAtMs ?? found.stalenessMs) === undefined)
-        return { value, revision, consistency, stale };
-      const responseFields = { value, ...metadataFieldsOf(found) };
-      return found.siblings === undefined ? responseFields : { ...responseFields, siblings: found.siblings };
-    }
+    case 'value':
+      return valueOutcomeOf(description, result);
+    case 'revision':
+      return isLeaderless(result) ? leaderlessFieldsOf(result) : { revision };
+    case 'found':
+      return isLeaderless(result) ? { found, ...leaderlessFieldsOf(result) } : { found, revision };
+    case 'number':
+      return isLeaderless(result) ? { number, ...leaderlessFieldsOf(result) } : { number, revision };
+    case 'length':
+      return { bytes: number, revision };
     case 'oldValue':
-      return result as NonNullable<Results['oldValue']>;
-    case 'facts': {
-      const found = result as NonNullable<Results['facts']>;
-      const isTtlQuery = description.responseBody === 'ttlMs';
-      return {
-        ...(isTtlQuery ? { ttlMs: remainingTtlMs(found, wallMs) } : { found: true }),
-        ...metadataFieldsOf(found),
-      };
-    }
-    case 'number': {
-      const found = result as Results['number'];
-      const { value, revision } = found;
-      return found.context === undefined
-        ? { number: value, revision }
-        : { number: value, ...leaderlessFieldsOf(found) };
-    }
-    case 'found': {
-      const found = result as Results['found'];
-      return found.context === undefined ? found : { found: found.found, ...leaderlessFieldsOf(found) };
-    }
-    case 'revision': {
-      const writeResult = result as Results['revision'];
-      return writeResult.context === undefined ? writeResult : leaderlessFieldsOf(writeResult);
-    }
-    case 'members': {
-      const found = result as Results['members'];
-      return { members: found.members, ...servedFieldsOf(found) };
-    }
+      return found ? { value, revision } : missingKeyOutcome(description, result);
+    case 'facts':
+      if (!found) return missingKeyOutcome(description, result);
+      if (description.responseBody !== 'ttlMs') return { found, ...metadataFieldsOf(result) };
+      return { ttlMs: expiresAtMs > 0 ? Math.max(0, expiresAtMs - clock.wallMs()) : -1, ...metadataFieldsOf(result) };
+    case 'members':
     case 'membership': {
-      const found = result as Results['membership'];
-      return { found: found.found, ...servedFieldsOf(found) };
+      const { maybeStale, ...fields } =
+        methods[description.result === 'members' ? 'members' : 'contains'].convert(result);
+      return { ...fields, stale: maybeStale };
     }
     case 'versions': {
-      const { versions, more, revision, ...served } = result as NonNullable<Results['versions']>;
-      return { versions, more, revision, ...servedFieldsOf(served) };
+      const history = methods.history.convert(result);
+      if (history === undefined) return missingKeyOutcome(description, result);
+      return { versions: history.versions, more: history.more, revision, ...servedFieldsOf(result) };
     }
     case 'done':
-      return leaderlessFieldsOf(result as Results['done']);
+      return leaderlessFieldsOf(result);
     case 'lease':
-      return result as NonNullable<Results['lease']>;
-    case 'length':
-      return result as Results['length'];
+      return methods.lease.convert(result) ?? missingKeyOutcome(description, result);
   }
 }
+
+/** Any other error is a bug, which must not become a response. */
+export function ringraftErrorOrRethrow(error: unknown): RingraftError {
+  if (isRingraftError(error)) return error;
+  throw error;
+}
+
+const unconverted = (result: OperationResult): OperationResult => result;
 
 const bodyFieldByArgument = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
 
 function keyOperationOf(name: OperationName, description: CatalogueEntry): KeyOperationHandler {
   const optionsOf = optionsParserOf(name);
-  return {
+  const operation: KeyOperationHandler = {
     name,
+    method: { ...methods[operations[name].method], convert: unconverted },
     isRead: description.access === 'read',
     body: description.argument === undefined ? undefined : bodyFieldByArgument[description.argument],
     answerBody: description.responseBody,
     returnsOldValue: description.result === 'oldValue',
-    parse: (fields) => parse(description, optionsOf, fields) as BatchOperation,
-    toResponseFields: (batchResult, wallMs) => toResponseFields(description, batchResult, wallMs),
+    parse: (fields) =>
+      parsedOperation(operation, requiredBytes(fields, 'key'), parseArgument(description, fields), optionsOf(fields)),
+    outcomeOf(result, clock) {
+      try {
+        return outcomeOf(description, result, clock);
+      } catch (error) {
+        return ringraftErrorOrRethrow(error);
+      }
+    },
   };
+  return operation;
 }
 
 export const keyOperations: ReadonlyMap<OperationName, KeyOperationHandler> = new Map(

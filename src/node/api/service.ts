@@ -1,6 +1,6 @@
 /**
  * The NATS API: request-reply for clients in any language (docs/api.md). Any node serves any request, through its own
- * direct client.
+ * router. `startRequest` shows the way of a request.
  *
  * Invariants:
  * 1. Every request with an allowed reply subject gets exactly one response, whatever its content. If it names a node
@@ -23,8 +23,7 @@ import {
   supports,
   systemClock,
 } from '../../base/index.js';
-import type { RingraftClient } from '../../client/core/index.js';
-import { waitsForLeader } from '../../client/routing/index.js';
+import type { NodeClient } from '../../client/routing/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import {
   atMostOnceHeader,
@@ -33,6 +32,7 @@ import {
   findLiveBucket,
   keyBatchHeader,
   nodeHeader,
+  type OperationResult,
   type PassOffer,
   parseTraceParent,
   queueGroup,
@@ -55,8 +55,9 @@ import { Cancellations, cancelKeyOf } from './cancellations.js';
 import { serveDiscovery } from './discovery.js';
 import type { ApiEndpoint, RequestContext, SendEarly } from './endpoint.js';
 import { endpoints } from './endpoints.js';
-import { FastPathRequests } from './fast-path-requests.js';
+import { encodeKeyResult, preparePlainRequest } from './key-requests.js';
 import { forbiddenReplyReason } from './lost-writes.js';
+import { type ParsedOperation, usualMissError } from './operations.js';
 import { isCountingFind } from './ranges/find.js';
 import {
   parseSubjectTarget,
@@ -68,7 +69,7 @@ import {
 } from './requests/request.js';
 import { sessionRefusal } from './requests/session.js';
 import { Responder } from './responder.js';
-import { type EncodedResponse, errorResponse, errorText } from './responses/response.js';
+import { type EncodedResponse, errorResponse, errorText, responseOverheadBytes } from './responses/response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
 import { Keepalives } from './watch/keepalives.js';
@@ -113,7 +114,7 @@ export type Service = {
 };
 
 /** Starts serving at once. The caller owns the bus and the client, and closes them after `stop`. */
-export function startService(bus: Bus, client: RingraftClient, options: ServiceOptions): Service {
+export function startService(bus: Bus, client: NodeClient, options: ServiceOptions): Service {
   return new KvService(bus, client, options);
 }
 
@@ -121,6 +122,7 @@ export function startService(bus: Bus, client: RingraftClient, options: ServiceO
 type Route = EndpointBinding & AdmittedRequestHandler;
 
 const smallestFormHint = 'a request with the key in the subject gets the smallest response';
+const rawMissResponse = errorResponse('raw', usualMissError);
 
 class KvService implements Service {
   private readonly clock: Clock;
@@ -139,8 +141,8 @@ class KvService implements Service {
   private readonly currentMap: ServiceOptions['map'];
   private readonly atMostOnce: AtMostOnceRequests;
   private readonly keepsCallOrder: () => boolean;
-  private readonly sessionRefusal = (bucket: string) => sessionRefusal(this.currentMap?.(), bucket);
-  private readonly fastPath: FastPathRequests;
+  private readonly sessionRefusal = (bucket: string) =>
+    sessionRefusal(this.currentMap?.(), bucket, this.leaderlessSubjects.buckets.has(bucket));
   private readonly subscriptions: BusSubscription[] = [];
   private readonly newWriterId = writerIdGenerator(() => this.bus.newInbox());
   /** Includes the requests that wait for admission. */
@@ -150,7 +152,7 @@ class KvService implements Service {
 
   constructor(
     private readonly bus: Bus,
-    private readonly client: RingraftClient,
+    private readonly client: NodeClient,
     options: ServiceOptions,
   ) {
     const { prefix, cluster, version, nodeId, reception = alwaysSubscribedReception(bus) } = options;
@@ -161,15 +163,7 @@ class KvService implements Service {
       ...options,
       clock: this.clock,
       limits: options.limits,
-      isShardDown: () => waitsForLeader(client),
-    });
-    this.fastPath = new FastPathRequests({
-      client,
-      clock: this.clock,
-      responder: this.responder,
-      sendOutcome: this.onSettled,
-      sessionRefusal: this.sessionRefusal,
-      finish: (received, error) => this.recordRequestEnd(received, error),
+      isShardDown: () => client.waitsForLeader,
     });
     this.rangeReadAdmission = new RangeReadAdmission(
       this.clock,
@@ -181,7 +175,8 @@ class KvService implements Service {
       options.longPollLimits ?? longPollLimits,
       this.responder.queueBudget,
     );
-    const { responder, cancellations, onSettled } = this;
+    const { responder, cancellations } = this;
+    const onSettled = this.sendOutcome.bind(this);
     this.longPollDeps = { bus, nodeId, responder, cancellations, onSettled, longPolls: this.watchAdmission.longPolls };
     this.currentMap = options.map;
     this.leaderlessSubjects = new LeaderlessSubjects(options.map);
@@ -329,39 +324,67 @@ class KvService implements Service {
     const { subject, replyTo } = message;
     const form = wireFormOf(binding.endpoint, target, message);
     const parent = this.tracer && parseTraceParent(message.headers?.traceparent);
-    return { binding, replyTo, form, startedMs, subject, ...(parent && { trace: { parent, bucket: target.bucket } }) };
+    return { binding, replyTo, form, startedMs, subject, trace: parent && { parent, bucket: target.bucket } };
   }
 
-  /** After this call only the parsed request is retained, not the message, because the response may take long. */
+  /**
+   * The way of an admitted request: it is parsed, handed to the router, and answered. After this call only the parsed
+   * request is retained, not the message, because the response may take long.
+   */
   private startRequest(binding: EndpointBinding, message: BusMessage, ticket: AdmissionTicket, waitedMs: number): void {
-    const startedMs = this.clock.nowMs() - waitedMs;
-    if (this.fastPath.tryStart(binding, message, ticket, startedMs)) return;
-    const { endpoint } = binding;
-    const target = parseSubjectTarget(message.subject, binding.subjectRoot);
-    const received = this.toReceivedRequest(binding, target, message, startedMs);
-    const { form } = received;
-    let responsePromise: Promise<EncodedResponse>;
+    const { endpoint, subjectRoot } = binding;
+    const target = parseSubjectTarget(message.subject, subjectRoot);
+    const { bucket } = target;
+    const received = this.toReceivedRequest(binding, target, message, this.clock.nowMs() - waitedMs);
+    const onError = (error: unknown): void => void this.sendOutcome(received, ticket, Promise.reject(error));
     try {
-      const cancelKey = cancelKeyOf(message, binding.subjectRoot);
-      const context = this.contextFor(received, cancelKey);
-      const prepared = prepareRequest(endpoint, target, form, message, waitedMs, () =>
-        findLiveBucket(this.currentMap?.().buckets ?? [], target.bucket),
-      );
-      const refusal = prepared.hasSession ? this.sessionRefusal(target.bucket) : undefined;
+      const cancelKey = cancelKeyOf(message, subjectRoot);
+      const prepared =
+        preparePlainRequest(endpoint, target, message) ??
+        prepareRequest(endpoint, target, received.form, message, waitedMs, () =>
+          findLiveBucket(this.currentMap?.().buckets ?? [], bucket),
+        );
+      const refusal = prepared.hasSession ? this.sessionRefusal(bucket) : undefined;
       if (refusal !== undefined) throw refusal;
+      if ('parsed' in prepared) {
+        // The router sends a put to its shard's leader, and resends it until the leader has committed and applied it.
+        const { parsed } = prepared;
+        const onResult = (result: OperationResult): void => this.sendResult(received, ticket, parsed, result);
+        this.client.execute(bucket, parsed, { onResult, onError });
+        return;
+      }
       ticket.raiseWeight(prepared.weight);
+      const context = this.contextFor(received, cancelKey);
       if ('wait' in prepared) {
         const request = new LongPollRequestState(this.longPollDeps, received, ticket, cancelKey);
         prepared.wait(context, request);
         if (cancelKey !== undefined) this.cancellations.add(cancelKey, request);
-        return;
-      }
-      if ('run' in prepared) responsePromise = prepared.run(context);
-      else responsePromise = prepared.stream(context, this.earlySender(received, ticket));
+      } else if ('run' in prepared) void this.sendOutcome(received, ticket, prepared.run(context));
+      else void this.sendOutcome(received, ticket, prepared.stream(context, this.earlySender(received, ticket)));
     } catch (error) {
-      responsePromise = Promise.reject(error);
+      onError(error);
     }
-    void this.onSettled(received, ticket, responsePromise);
+  }
+
+  /** Hot path: a small response is sent at once, without a promise. */
+  private sendResult(
+    received: ReceivedApiRequest,
+    ticket: AdmissionTicket,
+    parsed: ParsedOperation,
+    result: OperationResult,
+  ): void {
+    const { form, replyTo } = received;
+    const outcome = encodeKeyResult(parsed, result, form, this.clock, this.bus.maxPayloadBytes);
+    const isRawMiss = outcome === usualMissError && form === 'raw';
+    const response = isRawMiss ? rawMissResponse : outcome;
+    // Only the causal context of a leaderless result can make the headers long.
+    const maxHeaderBytes = responseOverheadBytes + 2 * result.merged.length;
+    if (response instanceof RingraftError) void this.sendOutcome(received, ticket, Promise.reject(response));
+    else if (isRawMiss || this.responder.canSendImmediately(response.payload.length + maxHeaderBytes)) {
+      if (replyTo !== undefined) this.responder.sendSmall(replyTo, response.payload, { headers: response.headers });
+      ticket.release();
+      this.recordRequestEnd(received, isRawMiss ? rawMissResponse.text : undefined);
+    } else void this.sendOutcome(received, ticket, Promise.resolve(response));
   }
 
   private earlySender({ replyTo }: ReceivedApiRequest, ticket: AdmissionTicket): SendEarly {
@@ -390,12 +413,6 @@ class KvService implements Service {
   }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
-  private readonly onSettled = (
-    received: ReceivedApiRequest,
-    ticket: AdmissionTicket,
-    responsePromise: Promise<EncodedResponse>,
-  ): Promise<void> => this.sendOutcome(received, ticket, responsePromise);
-
   private async sendOutcome(
     received: ReceivedApiRequest,
     ticket: AdmissionTicket,

@@ -168,8 +168,8 @@ export const orderMutants = {
   /** A node starts the operations of a key's batch independently. */
   'key-batch-unordered'() {
     const { run } = SameKeyOperationChain.prototype;
-    SameKeyOperationChain.prototype.run = function (context, bucket, positions) {
-      return (positions ?? this.positions).flatMap((position) => run.call(this, context, bucket, [position]));
+    SameKeyOperationChain.prototype.run = function (context, bucket, sink, positions) {
+      for (const position of positions ?? this.positions) run.call(this, context, bucket, sink, [position]);
     };
   },
 

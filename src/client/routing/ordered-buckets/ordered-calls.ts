@@ -27,8 +27,6 @@ import {
 } from '../../../protocol/wire/index.js';
 import {
   applyBucketPrefix,
-  type CallOrder,
-  callOrder,
   checkedRevision,
   errorOfOutcome,
   type Key,
@@ -48,9 +46,7 @@ export type OrderedCallsDeps = VersionPagesDeps & {
 };
 
 /** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. `ttlMs` may also be that of a transient marker. */
-export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'> & {
-  readonly [callOrder]?: CallOrder;
-};
+export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'>;
 
 /** Drops the versions of a key whose revisions are below `below`. More than `maxCount` of them are a CONFLICT. */
 export type VersionTrim = { readonly key: Key; readonly below: number; readonly maxCount?: number };
@@ -135,23 +131,8 @@ export class OrderedCalls {
     valueOrMarker: Buffer | Mark,
     options: OrderedWriteOptions,
   ): Promise<number> {
-    return (await this.writeVersion(bucket, key, valueOrMarker, options)).revision;
-  }
-
-  /** Like `write`. The time is 0 for a write without a call order, or with a uniqueness check. */
-  async writeVersion(
-    bucket: MapBucket,
-    key: Key,
-    valueOrMarker: Buffer | Mark,
-    options: OrderedWriteOptions,
-  ): Promise<Pick<Version, 'revision' | 'writtenAtMs'>> {
     const operation = orderedWriteOperation(bucket, key, valueOrMarker, options);
-    const { bulkOperations, submit } = this.deps;
-    const { timeoutMs = this.deps.timeoutMs, [callOrder]: order } = options;
-    const { revision, number } = await (order
-      ? bulkOperations.runOrdered(bucket, operation, order, timeoutMs)
-      : submit(operation, timeoutMs));
-    return { revision, writtenAtMs: number };
+    return (await this.deps.submit(operation, options.timeoutMs ?? this.deps.timeoutMs)).revision;
   }
 
   /** Returns the number of dropped versions for each key. */

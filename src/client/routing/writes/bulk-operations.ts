@@ -7,7 +7,6 @@ import {
   applyBucketPrefix,
   BulkOutcomes,
   type Call,
-  type CallOrder,
   isBucketGone,
   KeyCall,
   type Method,
@@ -44,7 +43,6 @@ export class OperationCall<Result = unknown> extends KeyCall {
   ) {
     const { onResult, onError } = outcomes;
     super(method, targetBucket.name, operation.key, operation.value, noOptions, timeoutMs, onResult, onError);
-    if (outcomes instanceof BulkOutcomes) this.bulkGroup = outcomes;
   }
 
   /** It joins no key's queue: a page has many keys, and replayed versions must be sent in the order given. */
@@ -53,18 +51,8 @@ export class OperationCall<Result = unknown> extends KeyCall {
   }
 }
 
-const unconvertedWrite: Method<OperationResult> = { ...methods.put, convert: (result) => result };
-
 export class BulkOperations {
   constructor(private readonly deps: BulkOperationsDeps) {}
-
-  /** Runs one placed write, in the order that an application's client has given it. */
-  runOrdered(bucket: MapBucket, operation: Operation, order: CallOrder, timeoutMs: number): Promise<OperationResult> {
-    return new Promise((onResult, onError) => {
-      const call = new OperationCall(unconvertedWrite, bucket, operation, timeoutMs, { onResult, onError });
-      this.deps.submit(Object.assign(call, order));
-    });
-  }
 
   /** Resolves with the outcomes in the order of the items. The failure of a single item never rejects the call. */
   async run<Item, Result>(
@@ -114,6 +102,7 @@ export class BulkOperations {
           outcomes,
         );
         call.index = index;
+        call.bulkGroup = outcomes;
         call.traceparent = traceparent;
         this.deps.submit(call);
       } catch (error) {

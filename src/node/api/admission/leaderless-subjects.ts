@@ -9,12 +9,18 @@ export class LeaderlessSubjects {
   constructor(private readonly currentMap: (() => ClusterMap) | undefined) {}
 
   isLeaderless(subject: string, subjectRoot: string): boolean {
+    const { buckets } = this;
+    return buckets.size > 0 && buckets.has(parseSubjectTarget(subject, subjectRoot).bucket);
+  }
+
+  /** The names of the leaderless buckets. */
+  get buckets(): ReadonlySet<string> {
     const latestMap = this.currentMap?.();
     if (latestMap !== this.cachedMap) {
       this.cachedMap = latestMap;
       const buckets = latestMap?.buckets.filter(({ merging, isRemoved }) => merging !== undefined && !isRemoved);
       this.bucketNames = new Set(buckets?.map(({ name }) => name));
     }
-    return this.bucketNames.size > 0 && this.bucketNames.has(parseSubjectTarget(subject, subjectRoot).bucket);
+    return this.bucketNames;
   }
 }

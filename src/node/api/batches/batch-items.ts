@@ -1,14 +1,7 @@
 /** The operations of every kind of batch: how they are parsed, and how those on one key are run in order. */
 import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
-import {
-  type BatchOperation,
-  type BatchResult,
-  type CallOrder,
-  callOrder,
-  type SessionPlace,
-  shortenRequestId,
-} from '../../../client/core/index.js';
-import { inOrder } from '../../../client/routing/index.js';
+import { shortenRequestId } from '../../../client/core/index.js';
+import type { OperationSink } from '../../../client/routing/index.js';
 import { type OperationName, operationNames } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
@@ -19,23 +12,17 @@ import {
   requestHeaders,
 } from '../../../protocol/wire/index.js';
 import type { FindBucket, RequestContext } from '../endpoint.js';
-import { type KeyOperationHandler, keyOperations } from '../operations.js';
+import { keyOperations, type ParsedOperation } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { bodyFieldsWithHeaders, optionHeadersOf } from '../requests/header-fields.js';
 import { timeoutOf } from '../requests/options.js';
 import { BucketSession } from '../requests/session.js';
 
-export type BatchItem = { readonly operation: KeyOperationHandler; readonly request: BatchOperation };
 /** An invalid operation is an error in its position. */
-export type BatchItems = readonly (BatchItem | RingraftError)[];
+export type BatchItems = readonly (ParsedOperation | RingraftError)[];
 
-export const isValidItem = (item: BatchItem | RingraftError): item is BatchItem => !(item instanceof RingraftError);
-
-/** Parsing gives each operation options of its own, which may therefore be changed. */
-export const optionsOf = ({
-  request,
-}: BatchItem): { timeoutMs?: number; requestId?: string | undefined; revision?: number; [callOrder]?: CallOrder } =>
-  request.options as object;
+export const isValidItem = (item: ParsedOperation | RingraftError): item is ParsedOperation =>
+  !(item instanceof RingraftError);
 
 /** Whether the header is an option of the batch itself. Each operation takes the others as if it were sent alone. */
 export const isBatchHeader = (name: string): boolean =>
@@ -53,10 +40,10 @@ type SharedOptions = {
 };
 
 /** A shard would take a key's second write with the same request id for a retry of the first, and skip it. */
-function distinguishRequestId(item: BatchItem, shared: SharedOptions): void {
-  const options = optionsOf(item);
+function distinguishRequestId(item: ParsedOperation, shared: SharedOptions): void {
+  const { options } = item;
   if (options.requestId === undefined) return;
-  const key = bytesToMapKey(item.request.key as Buffer);
+  const key = bytesToMapKey(item.key);
   shared.writeCounts ??= new Map();
   const count = shared.writeCounts.get(key) ?? 0;
   shared.writeCounts.set(key, count + 1);
@@ -64,7 +51,7 @@ function distinguishRequestId(item: BatchItem, shared: SharedOptions): void {
   if (count > 0) options.requestId = shortenRequestId(`${options.requestId}\n${count}`);
 }
 
-function parseItem(openFields: () => RequestFieldReader, shared: SharedOptions): BatchItem | RingraftError {
+function parseItem(openFields: () => RequestFieldReader, shared: SharedOptions): ParsedOperation | RingraftError {
   const { timeoutMs, findBucket } = shared;
   try {
     const body = openFields();
@@ -80,10 +67,10 @@ function parseItem(openFields: () => RequestFieldReader, shared: SharedOptions):
       ? optionHeadersOf(shared.headers, (header) => header !== requestHeaders.requestId)
       : shared.headers;
     const fields = headers === undefined ? body : bodyFieldsWithHeaders({ operation, body, headers, findBucket });
-    const item = { operation, request: operation.parse(fields) };
+    const item = operation.parse(fields);
     fields.finish();
     if (headers?.[requestHeaders.requestId] !== undefined) distinguishRequestId(item, shared);
-    if (timeoutMs !== undefined) optionsOf(item).timeoutMs ??= timeoutMs;
+    if (timeoutMs !== undefined) item.options.timeoutMs ??= timeoutMs;
     return item;
   } catch (error) {
     if (!isRingraftError(error)) throw error;
@@ -96,33 +83,30 @@ export function applyCallOrderHeader(items: BatchItems, headers: BusMessage['hea
   const orderText = headers?.[callOrderHeader];
   if (orderText === undefined) return;
   parseCallOrder(orderText, items.length).forEach((order, index) => {
-    const item = items[index] as BatchItem | RingraftError;
+    const item = items[index] as ParsedOperation | RingraftError;
     // A fence refuses writes, so the right to read must not suffice for one.
-    if (isValidItem(item)) optionsOf(item)[callOrder] = item.operation.isRead ? { ...order, needsFence: false } : order;
+    if (isValidItem(item))
+      item.order = order.needsFence && item.operation.isRead ? { ...order, needsFence: false } : order;
   });
 }
-
-/** Without an order, the writer and the sequence are 0. */
-export const withSession = (order: CallOrder | undefined, session: SessionPlace | undefined): CallOrder => ({
-  writer: order?.writer ?? 0,
-  sequence: order?.sequence ?? 0,
-  needsFence: order?.needsFence ?? false,
-  session,
-});
 
 /**
  * Call it after `applyCallOrderHeader`. A request id takes precedence, and renewals and revocations of leases are
  * repeated without deduplication. So are reads, unless `remembersReads`.
  */
-export function applySession(item: BatchItem, session: BucketSession, index = 0, remembersReads = false): void {
+export function applySession(item: ParsedOperation, session: BucketSession, index = 0, remembersReads = false): void {
   const { name, isRead, returnsOldValue } = item.operation;
-  const options = optionsOf(item);
+  const { options } = item;
   const isRemembered = isRead
-    ? remembersReads && (name === 'get' || name === 'exists') && options.revision === undefined && callOrder in options
+    ? remembersReads &&
+      (name === 'get' || name === 'exists') &&
+      options.revision === undefined &&
+      item.order !== undefined
     : options.requestId === undefined && name !== 'renew' && name !== 'revoke';
   if (!isRemembered) return;
-  if (returnsOldValue) options.requestId = session.requestIdOf(index);
-  else options[callOrder] = withSession(options[callOrder], session.placeOf(index));
+  const requestId = returnsOldValue ? session.requestIdOf(index) : undefined;
+  if (requestId !== undefined) options.requestId = requestId;
+  else item.session = session.placeOf(index);
 }
 
 const skippedError = new RingraftError('BUSY', 'an earlier operation of the batch has timed out; send this one again');
@@ -170,25 +154,25 @@ export class SameKeyOperationChain {
     readonly positions: readonly number[],
   ) {}
 
-  /** Runs some of the operations. The earlier ones must have ended. */
-  run({ client, newWriterId }: RequestContext, bucket: string, positions = this.positions): Promise<BatchResult>[] {
-    const start = (index: number): Promise<BatchResult> => {
-      const item = this.items[index] as BatchItem;
-      const options = optionsOf(item);
-      if (!options[callOrder]?.writer) {
+  /** Runs some of the operations, and gives the sink their positions. The earlier ones must have ended. */
+  run({ client, newWriterId }: RequestContext, bucket: string, sink: OperationSink, positions = this.positions): void {
+    const operations = positions.map((position) => {
+      const item = this.items[position] as ParsedOperation;
+      if (item.order === undefined) {
         this.writer ??= newWriterId();
-        options[callOrder] = { ...options[callOrder], writer: this.writer, sequence: index + 1, needsFence: false };
+        item.order = { writer: this.writer, sequence: position + 1, needsFence: false };
       }
-      if (this.needsFence && !item.operation.isRead) options[callOrder] = { ...options[callOrder], needsFence: true };
-      return client.run(bucket, item.request).catch(this.recordUnknownAndRethrow);
-    };
-    return inOrder(client, () => positions.map(start));
+      if (this.needsFence && !item.operation.isRead) item.order = { ...item.order, needsFence: true };
+      return item;
+    });
+    client.executeInOrder(bucket, operations, {
+      onResult: (result, index) => sink.onResult(result, positions[index] as number),
+      onError: (error, index) => {
+        this.needsFence ||= isRingraftError(error) && error.happened === 'unknown';
+        sink.onError(error, positions[index] as number);
+      },
+    });
   }
-
-  private readonly recordUnknownAndRethrow = (error: unknown): never => {
-    this.needsFence ||= isRingraftError(error) && error.happened === 'unknown';
-    throw error;
-  };
 }
 
 /** The chain of each position that is part of one. */
@@ -200,7 +184,7 @@ export function sameKeyChainsOf(items: BatchItems): ReadonlyMap<number, SameKeyO
   const byKey = new Map<string, number[]>();
   items.forEach((item, index) => {
     if (!isValidItem(item)) return;
-    const key = bytesToMapKey(item.request.key as Buffer);
+    const key = bytesToMapKey(item.key);
     if (byKey.get(key)?.push(index) === undefined) byKey.set(key, [index]);
   });
   for (const positions of byKey.values()) {

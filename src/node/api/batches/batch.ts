@@ -12,10 +12,12 @@
  * 5. Text that was read becomes base64 only in place of an error, and only in space that no other result needs.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import { type BatchOperation, type BatchResult, isBucketGone, type Settled } from '../../../client/core/index.js';
+import { isBucketGone, type Settled } from '../../../client/core/index.js';
+import type { OperationSink } from '../../../client/routing/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
-import { encodePublicResponse } from '../../../protocol/wire/index.js';
+import { encodePublicResponse, type OperationResult } from '../../../protocol/wire/index.js';
 import type { FindBucket, PreparedRequest, RequestContext } from '../endpoint.js';
+import { type KeyOperationOutcome, type ParsedOperation, ringraftErrorOrRethrow } from '../operations.js';
 import type { RequestFieldReader } from '../requests/fields.js';
 import {
   type EncodedResponse,
@@ -23,13 +25,12 @@ import {
   errorFields,
   headersOf,
   jsonFields,
-  limitOldValue,
+  maxOldValueBytesIn,
   type ResponseFields,
   responseOverheadBytes,
   type WireForm,
 } from '../responses/response.js';
 import {
-  type BatchItem,
   type BatchItems,
   isValidItem,
   parseItems,
@@ -45,12 +46,10 @@ export const maxShortOutcomeBytes = 256;
  */
 const firstRoundGets = 64;
 
-type BatchItemOutcome = ResponseFields | RingraftError;
-
-const returnsOldValue = (item: BatchItem | RingraftError): boolean =>
+const returnsOldValue = (item: ParsedOperation | RingraftError): boolean =>
   !isRingraftError(item) && item.operation.returnsOldValue;
 
-const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 'history';
+const readsValues = ({ method: { name } }: ParsedOperation): boolean => name === 'get' || name === 'history';
 
 /** The size of the values that were read, which is a lower bound on their encoded size. */
 const valueBytesOf = ({ value, versions = [] }: ResponseFields): number =>
@@ -93,15 +92,14 @@ export function prepareBatch(
   };
 }
 
-type OnSettled = (position: number, settled: Settled<BatchResult>) => void;
+type OnSettled = (position: number, settled: Settled<OperationResult>) => void;
 
 export class BatchRun {
-  private readonly items: BatchItems;
   private readonly chains: ReadonlyMap<number, SameKeyOperationChain>;
   private readonly encodedOutcomes: Buffer[] = [];
   private freeBytes: number;
   /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
-  private readonly overflowedOps = new Set<BatchOperation['op']>();
+  private readonly overflowedOps = new Set<string>();
   /** By position, the reads that did not fit as text, encoded with base64. Together they are smaller than a message. */
   private readonly base64Reads = new Map<number, Buffer>();
   private base64ReadBytes = 0;
@@ -112,7 +110,7 @@ export class BatchRun {
     private readonly context: RequestContext,
     private readonly bucket: string,
     private readonly form: WireForm,
-    items: BatchItems,
+    private readonly items: BatchItems,
   ) {
     this.freeBytes = context.maxPayloadBytes - responseOverheadBytes - items.length * maxShortOutcomeBytes;
     if (this.freeBytes < 0) {
@@ -122,26 +120,23 @@ export class BatchRun {
         `a response can hold the results of at most ${maxOperations} operations, not ${items.length}; split the batch`,
       );
     }
-    const oldValueWrites = items.filter(returnsOldValue).length;
-    this.bytesPerOldValue = oldValueWrites === 0 ? 0 : Math.floor(this.freeBytes / (2 * oldValueWrites));
-    this.freeBytes -= oldValueWrites * this.bytesPerOldValue;
-    this.items = items.map((item) =>
-      isValidItem(item) && returnsOldValue(item)
-        ? { ...item, request: limitOldValue(this.bytesPerOldValue, form, item.request) }
-        : item,
-    );
-    this.chains = sameKeyChainsOf(this.items);
+    const oldValueWrites = items.filter(isValidItem).filter(returnsOldValue);
+    this.bytesPerOldValue = oldValueWrites.length === 0 ? 0 : Math.floor(this.freeBytes / (2 * oldValueWrites.length));
+    this.freeBytes -= oldValueWrites.length * this.bytesPerOldValue;
+    for (const { options } of oldValueWrites)
+      options.maxOldValueBytes = maxOldValueBytesIn(this.bytesPerOldValue, form);
+    this.chains = sameKeyChainsOf(items);
   }
 
   async run(): Promise<EncodedResponse> {
     const [firstRound = [], ...laterRounds] = this.planRounds();
     const unchainedIndexes = firstRound.filter((position) => !this.chains.has(position));
-    const results: Settled<BatchResult>[] = [];
+    const results: Settled<OperationResult>[] = [];
     const storeResult: OnSettled = (position, settled) => {
       results[position] = settled;
     };
     const [unchainedResults] = await Promise.all([
-      this.runUnchained(unchainedIndexes.map((position) => (this.items[position] as BatchItem).request)),
+      this.runUnchained(unchainedIndexes.map((position) => this.items[position] as ParsedOperation)),
       this.runRound(
         firstRound.filter((position) => this.chains.has(position)),
         storeResult,
@@ -164,8 +159,8 @@ export class BatchRun {
   }
 
   /** A bucket that cannot be looked up fails the whole batch, unless the chains that run meanwhile may still find it. */
-  private runUnchained(operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
-    const results = this.context.client.batch(this.bucket, operations);
+  private runUnchained(operations: readonly ParsedOperation[]): Promise<Settled<OperationResult>[]> {
+    const results = this.context.client.executeInBulk(this.bucket, operations);
     if (this.chains.size === 0) return results;
     return results.catch((error: Error) => operations.map(() => ({ ok: false, error })));
   }
@@ -196,7 +191,7 @@ export class BatchRun {
         continue;
       }
       const chain = this.chains.get(position);
-      const isValueRead = readsValues(item.request);
+      const isValueRead = readsValues(item);
       if (isValueRead && freeGets-- === 0) freeGets += firstRoundGets * 2 ** (rounds.push([]) - 1);
       const round = (isValueRead ? rounds.at(-1) : (lastRounds.get(chain) ?? rounds[0])) as number[];
       round.push(position);
@@ -206,45 +201,41 @@ export class BatchRun {
   }
 
   /** An error becomes the outcome of its operation, so that the outcomes of writes are not lost. */
-  private async runRound(positions: readonly number[], onSettled: OnSettled): Promise<void> {
+  private runRound(positions: readonly number[], onSettled: OnSettled): Promise<void> {
     const { context, bucket } = this;
-    const groups = new Map<SameKeyOperationChain | undefined, number[]>();
-    for (const position of positions) {
-      const { operation, request } = this.items[position] as BatchItem;
-      const chain = this.chains.get(position);
-      if (operation.isRead && this.overflowedOps.has(request.op))
-        onSettled(position, { ok: false, error: resultTooLargeError });
-      else if (groups.get(chain)?.push(position) === undefined) groups.set(chain, [position]);
-    }
-    const completions = [...groups].flatMap(([chain, group]) => {
-      const results =
-        chain?.run(context, bucket, group) ??
-        group.map((position) => context.client.run(bucket, (this.items[position] as BatchItem).request));
-      // No callback may refer to `results`, or one slow operation would keep the values of all others in memory.
-      return results.map((pending, index) =>
-        pending.then(
-          (result) => onSettled(group[index] as number, { ok: true, result }),
-          (error: Error) => onSettled(group[index] as number, { ok: false, error }),
-        ),
-      );
+    return new Promise((resolve, reject) => {
+      let pendingCount = positions.length;
+      if (pendingCount === 0) resolve();
+      const settle: OnSettled = (position, settled) => {
+        onSettled(position, settled);
+        if (--pendingCount === 0) resolve();
+      };
+      const sink: OperationSink = {
+        onResult: (result, position) => settle(position, { ok: true, result }),
+        onError: (error, position) => (isRingraftError(error) ? settle(position, { ok: false, error }) : reject(error)),
+      };
+      const groups = new Map<SameKeyOperationChain, number[]>();
+      for (const position of positions) {
+        const item = this.items[position] as ParsedOperation;
+        const chain = this.chains.get(position);
+        if (item.operation.isRead && this.overflowedOps.has(item.method.name))
+          sink.onError(resultTooLargeError, position);
+        else if (chain === undefined) context.client.execute(bucket, item, sink, position);
+        else if (groups.get(chain)?.push(position) === undefined) groups.set(chain, [position]);
+      }
+      for (const [chain, group] of groups) chain.run(context, bucket, sink, group);
     });
-    await Promise.all(completions);
   }
 
-  private toOutcome(position: number, settled: Settled<BatchResult>, hasKey = true): BatchItemOutcome {
-    try {
-      if (!settled.ok) throw settled.error;
-      const { operation, request } = this.items[position] as BatchItem;
-      const responseFields = operation.toResponseFields(settled.result, this.context.clock.wallMs());
-      return hasKey ? { key: request.key as Buffer, ...responseFields } : responseFields;
-    } catch (error) {
-      if (!isRingraftError(error)) throw error;
-      return error;
-    }
+  private toOutcome(position: number, settled: Settled<OperationResult>, hasKey = true): KeyOperationOutcome {
+    if (!settled.ok) return ringraftErrorOrRethrow(settled.error);
+    const { operation, key } = this.items[position] as ParsedOperation;
+    const outcome = operation.outcomeOf(settled.result, this.context.clock);
+    return hasKey && !isRingraftError(outcome) ? { key, ...outcome } : outcome;
   }
 
-  private storeEncodedOutcome(position: number, outcome: BatchItemOutcome): void {
-    const item = this.items[position] as BatchItem | RingraftError;
+  private storeEncodedOutcome(position: number, outcome: KeyOperationOutcome): void {
+    const item = this.items[position] as ParsedOperation | RingraftError;
     if (isRingraftError(outcome) && (isRingraftError(item) || !item.operation.isRead))
       this.context.onLostWrite?.(outcome);
     if (returnsOldValue(item)) this.freeBytes += this.bytesPerOldValue;
@@ -255,7 +246,7 @@ export class BatchRun {
       this.freeBytes -= extraBytes;
       this.encodedOutcomes[position] = fullForm;
     } else {
-      if (valueBytes > 0 && !isRingraftError(item)) this.overflowedOps.add(item.request.op);
+      if (valueBytes > 0 && !isRingraftError(item)) this.overflowedOps.add(item.method.name);
       const chunk = this.encodeShortened(position, outcome);
       this.freeBytes -= Math.max(0, chunk.length - maxShortOutcomeBytes);
       this.encodedOutcomes[position] = chunk;
@@ -266,8 +257,8 @@ export class BatchRun {
    * Encodes an outcome without its key or error message. If even that is too large, encodes an error that says whether
    * the operation happened.
    */
-  private encodeShortened(position: number, outcome: BatchItemOutcome): Buffer {
-    const item = this.items[position] as BatchItem | RingraftError;
+  private encodeShortened(position: number, outcome: KeyOperationOutcome): Buffer {
+    const item = this.items[position] as ParsedOperation | RingraftError;
     const isRead = isRingraftError(item) || item.operation.isRead;
     const isValueRead =
       isRead &&
@@ -292,7 +283,7 @@ export class BatchRun {
   }
 
   /** JSON above `maxTextBytes` uses base64 where that is shorter. */
-  private encode(outcome: BatchItemOutcome, isShort = false, maxTextBytes = Number.POSITIVE_INFINITY): Buffer {
+  private encode(outcome: KeyOperationOutcome, isShort = false, maxTextBytes = Number.POSITIVE_INFINITY): Buffer {
     let fields: object;
     if (isRingraftError(outcome)) {
       const error = errorFields(outcome);

@@ -10,19 +10,18 @@
  *    must fence first.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import type { ReadOptions, WriteOptions } from '../../../client/core/index.js';
 import type { OperationName } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { isAllowedInTransaction, keyBatchHeader } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
 import type { FindBucket, PreparedRequest, RequestContext } from '../endpoint.js';
-import { keyOperations } from '../operations.js';
+import { keyOperations, type ParsedOperation } from '../operations.js';
 import { badRequest } from '../requests/fields.js';
 import { ProtobufBody } from '../requests/protobuf-body.js';
 import { keyInSubject } from '../requests/subject-key.js';
 import { type EncodedResponse, responseOverheadBytes } from '../responses/response.js';
 import { BatchRun, batchWeight, maxShortOutcomeBytes } from './batch.js';
-import { type BatchItem, type BatchItems, isValidItem, optionsOf, parseItems } from './batch-items.js';
+import { type BatchItems, isValidItem, parseItems } from './batch-items.js';
 
 /** This many reads after the last write run whatever the size of the value. */
 const maxUnmeasuredReads = 16;
@@ -54,9 +53,9 @@ export function prepareKeyBatch(
   const remembersReads = subjectOperation === 'batch' || subjectOperation === 'txn';
   const { items, hasSession } = parseItems(fields, target.bucket, headers, findBucket, remembersReads);
   const validItems = items.filter(isValidItem);
-  const key = target.key === undefined ? (validItems[0]?.request.key as Buffer) : keyInSubject(target.key, subject);
+  const key = target.key === undefined ? (validItems[0]?.key as Buffer) : keyInSubject(target.key, subject);
   for (const item of validItems) {
-    if (!key.equals(item.request.key as Buffer)) {
+    if (!key.equals(item.key)) {
       throw new RingraftError(
         hasKey ? 'DENIED' : 'BAD_REQUEST',
         `all operations of a batch with header ${keyBatchHeader} must have the same key`,
@@ -76,8 +75,11 @@ export function prepareKeyBatch(
   };
 }
 
-function isPermitted(subjectOperation: string, hasKey: boolean, { operation: { name }, request }: BatchItem): boolean {
-  const options = request.options as ReadOptions & WriteOptions;
+function isPermitted(
+  subjectOperation: string,
+  hasKey: boolean,
+  { operation: { name }, options }: ParsedOperation,
+): boolean {
   if (subjectOperation === 'txn') return isAllowedInTransaction(name, options);
   // No header carries an expected value, which would reveal the value to a login that may only write.
   return subjectOperation === 'batch' || (name === subjectOperation && !(hasKey && options.ifValue !== undefined));
@@ -101,9 +103,9 @@ async function runKeyBatch(
     valueReads.length <= maxUnmeasuredReads && !validItems.slice(0, indexAfterWrites).some(returnsValue);
   const valueBytes = canSkipMeasuring
     ? 0
-    : await measureValueBytes(context, bucket, (valueReads[0] as BatchItem).request.key as Buffer, isLeaderless);
+    : await measureValueBytes(context, bucket, (valueReads[0] as ParsedOperation).key, isLeaderless);
   const spentMs = Math.floor(clock.nowMs() - startedMs);
-  for (const options of validItems.map(optionsOf)) options.timeoutMs &&= Math.max(1, options.timeoutMs - spentMs);
+  for (const { options } of validItems) options.timeoutMs &&= Math.max(1, options.timeoutMs - spentMs);
   const fittingItems = items.slice(0, countFittingItems(items, valueBytes, maxPayloadBytes - responseOverheadBytes));
   return new BatchRun(context, bucket, 'protobuf', fittingItems).runOnKey((index, error) => {
     const item = items[index] as BatchItems[number];
@@ -113,7 +115,7 @@ async function runKeyBatch(
   });
 }
 
-const returnsValue = ({ operation: { answerBody } }: BatchItem): boolean =>
+const returnsValue = ({ operation: { answerBody } }: ParsedOperation): boolean =>
   answerBody === 'value' || answerBody === 'members' || answerBody === 'versions' || answerBody === 'keys';
 
 /** The size of the key's value, by the cheapest read that is current. Infinity if that fails. */
@@ -142,12 +144,12 @@ function countFittingItems(items: BatchItems, valueBytes: number, capacityBytes:
   const firstUnfitIndex = items.findIndex((item, index) => {
     if (!isValidItem(item)) return false;
     if (isRingraftError(items[index - 1], 'TIMEOUT')) return true;
-    const { request } = item;
-    const readsOldVersion = request.op === 'history' || (request.options as ReadOptions).revision !== undefined;
-    if (readsOldVersion || request.op === 'lease') largestBytes = Number.POSITIVE_INFINITY;
-    else if (request.op === 'put') largestBytes = Math.max(largestBytes, request.value.length);
-    else if (request.op === 'append') largestBytes += request.value.length;
-    else if (request.op === 'add') largestBytes += request.member.length + setMemberOverheadBytes;
+    const { name } = item.method;
+    const readsOldVersion = name === 'history' || item.options.revision !== undefined;
+    if (readsOldVersion || name === 'lease') largestBytes = Number.POSITIVE_INFINITY;
+    else if (name === 'put') largestBytes = Math.max(largestBytes, item.argument.length);
+    else if (name === 'append') largestBytes += item.argument.length;
+    else if (name === 'add') largestBytes += item.argument.length + setMemberOverheadBytes;
     if (returnsValue(item)) valueCount++;
     return (index + 1) * maxShortOutcomeBytes + (valueCount === 0 ? 0 : 2 * valueCount * largestBytes) > capacityBytes;
   });

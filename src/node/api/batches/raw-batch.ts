@@ -4,9 +4,9 @@
  *
  * Invariant: the subject permits every write. It is that of the write's operation, or that of a transaction.
  */
-import { isRingraftError, type RingraftError } from '../../../base/index.js';
-import { callOrder, type PutResult, type RingraftClient, withBucket } from '../../../client/core/index.js';
-import { inOrder } from '../../../client/routing/index.js';
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { BulkOutcomes, type Settled, withBucket } from '../../../client/core/index.js';
+import type { ForwardedOperation } from '../../../client/routing/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   callOrderHeader,
@@ -14,6 +14,8 @@ import {
   decodeRawBatch,
   isAllowedInTransaction,
   type MapBucket,
+  type OperationResult,
+  type OrderedCall,
   parseCallOrder,
   type RawWrite,
   type RawWriteResult,
@@ -22,74 +24,62 @@ import {
 } from '../../../protocol/wire/index.js';
 import { deductQueueTime } from '../admission/queue-time.js';
 import type { FindBucket, PreparedRequest, RequestContext } from '../endpoint.js';
-import { parseMarkerOptions, writeValueOrMarker } from '../marked-keys.js';
-import { type KeyOperationHandler, keyOperations } from '../operations.js';
+import { parseMarkerOptions, toVersionWrite } from '../marked-keys.js';
+import { type KeyOperationHandler, keyOperations, ringraftErrorOrRethrow } from '../operations.js';
 import { badRequest, quoted, type RequestFieldReader } from '../requests/fields.js';
 import { isOptionHeader, rawFieldsWithHeaders } from '../requests/header-fields.js';
 import { RawRequest } from '../requests/raw-request.js';
 import { BucketSession } from '../requests/session.js';
 import { type EncodedResponse, errorFields } from '../responses/response.js';
 import { operationsPerWeightUnit } from './batch.js';
-import { withSession } from './batch-items.js';
 
-/** Submits the write before it returns. */
-type StartWrite = (client: RingraftClient, bucket: MapBucket) => Promise<RawWriteResult>;
+/** The operation depends on whether the bucket is ordered. An invalid write is an error in its position. */
+type PreparedWrite = (bucket: MapBucket) => ForwardedOperation | RingraftError;
 
 /** Throws BAD_REQUEST. `followsExpiredWrite`: an earlier write of the batch has timed out in the queue. */
 function prepareWrite(
   endpoint: string,
   bucketName: string,
-  { op, headers, payload }: RawWrite,
+  { op, headers }: RawWrite,
   fields: RequestFieldReader,
   followsExpiredWrite: boolean,
-): StartWrite {
+): PreparedWrite {
   const session = BucketSession.read(fields, bucketName)?.placeOf(0);
   const parsed = (keyOperations.get(op) as KeyOperationHandler).parse(fields);
   fields.finish();
-  const { options: parsedOptions = {} } = parsed;
-  const markerOptions = parseMarkerOptions(headers, op, parsedOptions, fields, 'raw');
-  const isPermitted = endpoint === 'txn' ? isAllowedInTransaction(op, parsedOptions) : endpoint === op;
+  const markerOptions = parseMarkerOptions(headers, parsed, fields, 'raw');
+  const isPermitted = endpoint === 'txn' ? isAllowedInTransaction(op, parsed.options) : endpoint === op;
   if (!isPermitted || markerOptions?.dropBelow !== undefined)
     throw badRequest(`a batch sent to a ${endpoint} subject cannot contain this ${op}; send it separately`);
-  const order = withSession(
-    parseCallOrder(headers[callOrderHeader] ?? '', 1)[0],
-    'requestId' in parsedOptions ? undefined : session,
-  );
+  const order = parseCallOrder(headers[callOrderHeader] ?? '', 1)[0] as OrderedCall;
   // A batch with a session is resent, so another node may have a copy of the expired write.
-  const needsFence = order.needsFence || (followsExpiredWrite && session !== undefined);
-  const options = { ...parsedOptions, [callOrder]: { ...order, needsFence } };
-  return async (client, bucket) => {
-    if (markerOptions === undefined || bucket.ordered !== true)
-      return { revision: ((await client.run(bucket.name, { ...parsed, options })).result as PutResult).revision };
-    const value = op === 'put' ? payload : undefined;
-    return writeValueOrMarker(client, bucket, {
-      ...markerOptions,
-      name: op,
-      key: parsed.key as Buffer,
-      value,
-      options,
-    });
-  };
-}
-
-function ringraftErrorOrRethrow(error: unknown): RingraftError {
-  if (isRingraftError(error)) return error;
-  throw error;
+  parsed.order = followsExpiredWrite && session !== undefined ? { ...order, needsFence: true } : order;
+  if (parsed.options.requestId === undefined) parsed.session = session;
+  return (bucket) =>
+    markerOptions !== undefined && bucket.ordered === true ? toVersionWrite(bucket, parsed, markerOptions) : parsed;
 }
 
 async function runRawBatch(
   { client, onLostWrite }: RequestContext,
   bucketName: string,
-  writeStarters: readonly StartWrite[],
+  preparedWrites: readonly PreparedWrite[],
 ): Promise<EncodedResponse> {
   const outcomes = await withBucket(client, bucketName, async (bucket) => {
     if (bucket.merging !== undefined)
       throw badRequest(`bucket ${bucketName} is leaderless and does not support header ${rawBatchHeader}`);
-    const writeOutcomes = await Promise.all(
-      inOrder(client, () =>
-        writeStarters.map((startWrite) => startWrite(client, bucket).catch(ringraftErrorOrRethrow)),
-      ),
-    );
+    const writes = preparedWrites.map((writeIn) => writeIn(bucket));
+    const validWrites = writes.filter((write): write is ForwardedOperation => !isRingraftError(write));
+    const sink = new BulkOutcomes<OperationResult>(validWrites.length, () => undefined);
+    client.executeInOrder(bucketName, validWrites, sink);
+    const settledWrites = await sink.promise;
+    const writeOutcomes = writes.map((write) => {
+      if (write instanceof RingraftError) return write;
+      const settled = settledWrites.shift() as Settled<OperationResult>;
+      if (!settled.ok) return ringraftErrorOrRethrow(settled.error);
+      // The time is 0 for a write with a uniqueness check.
+      const { revision, number: writtenAtMs } = settled.result;
+      return write.version === undefined ? { revision } : { revision, writtenAtMs };
+    });
     // The bucket was removed, and another may have its name.
     if (writeOutcomes.every((outcome) => isRingraftError(outcome, 'NOT_FOUND') && outcome.happened === 'no'))
       throw writeOutcomes[0];
@@ -124,7 +114,7 @@ export function prepareRawBatch(
     );
   const writes = decodeRawBatch(message.payload);
   let hasExpiredWrite = false;
-  const writeStarters = writes.map((write): StartWrite => {
+  const preparedWrites = writes.map((write): PreparedWrite => {
     const shape = { subject: 'key', body: write.op === 'put' ? 'value' : undefined } as const;
     const body = new RawRequest(shape, key, { ...message, headers: write.headers, payload: write.payload });
     const operation = { name: write.op, isRead: false };
@@ -133,12 +123,12 @@ export function prepareRawBatch(
       return prepareWrite(endpoint, bucket, write, deductQueueTime(fields, waitedMs), hasExpiredWrite);
     } catch (error) {
       hasExpiredWrite ||= isRingraftError(error, 'TIMEOUT');
-      return () => Promise.reject(error);
+      return () => ringraftErrorOrRethrow(error);
     }
   });
   return {
-    weight: Math.ceil(writeStarters.length / operationsPerWeightUnit),
+    weight: Math.ceil(preparedWrites.length / operationsPerWeightUnit),
     hasSession: writes.some((write) => requestHeaders.session in write.headers),
-    run: (context) => runRawBatch(context, bucket, writeStarters),
+    run: (context) => runRawBatch(context, bucket, preparedWrites),
   };
 }

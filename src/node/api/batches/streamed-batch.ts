@@ -9,10 +9,11 @@
  * 4. The operations on one key take effect in the order of the request.
  */
 import { isRingraftError, RingraftError, type Timer } from '../../../base/index.js';
-import type { BatchResult } from '../../../client/core/index.js';
+import type { OperationSink } from '../../../client/routing/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import { encodePublicResponse, streamedHeader } from '../../../protocol/wire/index.js';
 import type { FindBucket, PreparedRequest, RequestContext, SendEarly } from '../endpoint.js';
+import type { KeyOperationOutcome, ParsedOperation } from '../operations.js';
 import { badRequest, type RequestFieldReader } from '../requests/fields.js';
 import {
   type EncodedResponse,
@@ -22,7 +23,7 @@ import {
   type WireForm,
 } from '../responses/response.js';
 import { batchWeight, resultTooLargeError, writeResultTooLargeError } from './batch.js';
-import { type BatchItem, type BatchItems, isValidItem, parseItems, sameKeyChainsOf } from './batch-items.js';
+import { type BatchItems, isValidItem, parseItems, sameKeyChainsOf } from './batch-items.js';
 
 const lingerMs = 10;
 /** The size of a result without its value and lists. */
@@ -52,7 +53,7 @@ export function prepareStreamedBatch(
   const { items, hasSession } = parseItems(fields, bucket, headers, findBucket, true);
   return {
     weight: weightOf(items.length),
-    stream: (context, sendEarly) => new StreamedBatch(context, bucket, sendEarly).run(items.map(rejectOldValueWrite)),
+    stream: (context, sendEarly) => new StreamedBatch(context, sendEarly).run(bucket, items.map(rejectOldValueWrite)),
     hasSession,
   };
 }
@@ -70,7 +71,6 @@ class StreamedBatch {
 
   constructor(
     private readonly context: RequestContext,
-    private readonly bucket: string,
     private readonly sendEarly: SendEarly,
   ) {
     this.startedMs = context.clock.nowMs();
@@ -78,26 +78,30 @@ class StreamedBatch {
   }
 
   /** Resolves with the last response. */
-  run(items: BatchItems): Promise<EncodedResponse> {
+  run(bucket: string, items: BatchItems): Promise<EncodedResponse> {
     if (items.length === 0) {
       // With an empty batch, a client tests whether NATS passes on a second response. Between accounts it may not.
       this.sendPartialResults();
       return Promise.resolve(this.takeResponse());
     }
     this.pendingCount = items.length;
-    return new Promise((resolve) => {
+    return new Promise((resolve, reject) => {
       this.resolveLastResponse = resolve;
       const { context } = this;
+      const sink: OperationSink = {
+        onResult: (result, position) => {
+          const item = items[position] as ParsedOperation;
+          this.addOutcome(position, item, item.operation.outcomeOf(result, context.clock));
+        },
+        onError: (error, position) =>
+          isRingraftError(error) ? this.addOutcome(position, items[position] as ParsedOperation, error) : reject(error),
+      };
       const chains = sameKeyChainsOf(items);
       items.forEach((item, position) => {
         if (!isValidItem(item)) this.refuse(position, item);
-        else if (!chains.has(position)) this.trackResult(position, item, context.client.run(this.bucket, item.request));
+        else if (!chains.has(position)) context.client.execute(bucket, item, sink, position);
       });
-      for (const chain of new Set(chains.values())) {
-        const results = chain.run(context, this.bucket);
-        for (const [index, position] of chain.positions.entries())
-          this.trackResult(position, items[position] as BatchItem, results[index] as Promise<BatchResult>);
-      }
+      for (const chain of new Set(chains.values())) chain.run(context, bucket, sink);
     });
   }
 
@@ -107,24 +111,7 @@ class StreamedBatch {
     this.addError(position, error);
   }
 
-  private trackResult(position: number, item: BatchItem, resultPromise: Promise<BatchResult>): void {
-    const fail = (error: unknown): void => {
-      if (!isRingraftError(error)) throw error;
-      this.addOutcome(position, item, error);
-    };
-    void resultPromise.then((result) => {
-      let responseFields: ResponseFields;
-      try {
-        responseFields = item.operation.toResponseFields(result, this.context.clock.wallMs());
-      } catch (error) {
-        fail(error);
-        return;
-      }
-      this.addOutcome(position, item, responseFields);
-    }, fail);
-  }
-
-  private addOutcome(position: number, { operation }: BatchItem, outcome: ResponseFields | RingraftError): void {
+  private addOutcome(position: number, { operation }: ParsedOperation, outcome: KeyOperationOutcome): void {
     const { clock, countOperation } = this.context;
     const isError = outcome instanceof RingraftError;
     if (isError && !operation.isRead) this.context.onLostWrite?.(outcome);

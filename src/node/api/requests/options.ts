@@ -55,7 +55,7 @@ function parseOption(fields: RequestFieldReader, { name, type, field }: RequestO
 }
 
 /**
- * Adds those of the options that the request has to `parsed`, and returns it. The direct client checks how they combine,
+ * Adds those of the options that the request has to `parsed`, and returns it. The router checks how they combine,
  * such as that there is at most one condition.
  */
 export function parseOptions(

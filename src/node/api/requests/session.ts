@@ -11,7 +11,6 @@ import {
   applicationSequenceBase,
   type ClusterMap,
   featureLevelOf,
-  findLiveBucket,
   leaderlessSessionError,
   parseSession,
   type RequestSession,
@@ -67,10 +66,14 @@ export class BucketSession {
 }
 
 /** Why the bucket has no sessions. A session is never ignored, because its client resends writes. */
-export function sessionRefusal(map: ClusterMap | undefined, bucket: string): RingraftError | undefined {
+export function sessionRefusal(
+  map: ClusterMap | undefined,
+  bucket: string,
+  isLeaderless: boolean,
+): RingraftError | undefined {
   if (map === undefined || !supports(featureLevelOf(map), 'applicationSessions')) {
     const message = `a session requires feature level ${levelFor('applicationSessions')}, which is not active yet; upgrade all nodes, or omit the session`;
     return new RingraftError('CONFIG', message, { fields: { option: 'session' } });
   }
-  return findLiveBucket(map.buckets, bucket)?.merging === undefined ? undefined : leaderlessSessionError(bucket);
+  return isLeaderless ? leaderlessSessionError(bucket) : undefined;
 }

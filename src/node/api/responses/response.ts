@@ -1,7 +1,7 @@
 /** Responses of the NATS API: their fields, and their encoding in each form. */
 import { isUtf8 } from 'node:buffer';
 import { emptyBytes, type JsonBytes, type RingraftError, toJsonBytes } from '../../../base/index.js';
-import type { BatchOperation, KeptVersion } from '../../../client/core/index.js';
+import type { KeptVersion } from '../../../client/core/index.js';
 import type { BusHeaders } from '../../../protocol/transport/index.js';
 import {
   contentTypeHeader,
@@ -294,10 +294,9 @@ export const maxJsonBytesPerByte = 6;
  * Limits a write that returns the old value to values that fit into the response. With a larger value the write does
  * nothing, because a removed value could not be fetched again.
  */
-export function limitOldValue(freeBytes: number, form: WireForm, operation: BatchOperation): BatchOperation {
+export function maxOldValueBytesIn(freeBytes: number, form: WireForm): number {
   // In JSON a value takes at most the space of its base64.
-  const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? Math.floor(freeBytes / 4) * 3 : freeBytes));
-  return { ...operation, options: { ...operation.options, maxOldValueBytes } } as BatchOperation;
+  return Math.max(1, Math.floor(form === 'json' ? Math.floor(freeBytes / 4) * 3 : freeBytes));
 }
 
 /** The protobuf size of a version apart from its value. */

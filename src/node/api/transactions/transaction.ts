@@ -8,9 +8,6 @@
 
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import {
-  type CallOrder,
-  callOrder,
-  forwardedOption,
   maxPipelinedTransactions,
   operationFields,
   type TransactionComparison,
@@ -20,12 +17,13 @@ import {
   type TransactionWork,
   transactionOpNames,
 } from '../../../client/core/index.js';
-import { inOrder } from '../../../client/routing/index.js';
+import type { ForwardedTransaction } from '../../../client/routing/index.js';
 import { requestOptions } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
   callOrderHeader,
   checkScopeSize,
+  type OrderedCall,
   parseCallOrder,
   parseScope,
   prefixOfTokens,
@@ -150,10 +148,7 @@ type TransactionParseContext = ReturnType<typeof subjectLimitsOf> & {
   /** The timeout of the batch, for a transaction without its own. */
   readonly timeoutMs?: number | undefined;
 };
-type ParsedTransaction = {
-  readonly weight: number;
-  readonly run: (requestContext: RequestContext) => Promise<EncodedResponse>;
-};
+type ParsedTransaction = Pick<ForwardedTransaction, 'request' | 'options' | 'order'> & { readonly weight: number };
 
 export function prepareTransaction(
   fields: RequestFieldReader,
@@ -166,7 +161,13 @@ export function prepareTransaction(
   const batch = (form === 'protobuf' && fields.list('batch')) || [];
   const orderText = headers?.[callOrderHeader];
   const orders = orderText === undefined ? undefined : parseCallOrder(orderText, Math.max(1, batch.length));
-  if (batch.length === 0) return parseTransaction(fields, context, orders?.[0]);
+  if (batch.length === 0) {
+    const parsed = parseTransaction(fields, context, orders?.[0]);
+    return {
+      weight: parsed.weight,
+      run: (requestContext) => runInOrder(requestContext, context, [parsed])[0] as Promise<EncodedResponse>,
+    };
+  }
   const timeoutMs = timeoutOf(fields);
   fields.finish();
   if (orders === undefined) throw badRequest(`a batch of transactions requires the header ${callOrderHeader}`);
@@ -183,7 +184,7 @@ export function prepareTransaction(
 function parseBatch(
   batch: readonly (() => RequestFieldReader)[],
   context: TransactionParseContext,
-  orders: readonly CallOrder[],
+  orders: readonly OrderedCall[],
 ): PreparedRequest {
   const parsed: ParsedTransaction[] = [];
   let refusals: PromiseRejectedResult[] = [];
@@ -203,9 +204,7 @@ function parseBatch(
   return {
     weight: parsed.reduce((sum, { weight }) => sum + weight, 1),
     run: async (requestContext) => {
-      const outcomes = await Promise.allSettled(
-        inOrder(requestContext.client, () => parsed.map(({ run }) => run(requestContext))),
-      );
+      const outcomes = await Promise.allSettled(runInOrder(requestContext, context, parsed));
       return transactionBatchResponse([...outcomes, ...refusals], requestContext.maxPayloadBytes);
     },
   };
@@ -214,9 +213,9 @@ function parseBatch(
 function parseTransaction(
   fields: RequestFieldReader,
   context: TransactionParseContext,
-  order: CallOrder | undefined,
+  order: OrderedCall | undefined,
 ): ParsedTransaction {
-  const { allowedPrefixes, scope, bucket, form, isResent } = context;
+  const { allowedPrefixes, bucket } = context;
   const request: TransactionRequest = {
     if: parseList(fields, 'if', allowedPrefixes, parseComparison),
     do: parseList(fields, 'then', allowedPrefixes, parseOperation),
@@ -224,19 +223,25 @@ function parseTransaction(
     ...omitUndefined({ receipt: parseReceipt(fields, allowedPrefixes) }),
   };
   const session = BucketSession.read(fields, bucket);
-  const parsedOptions = omitUndefined<TransactionOptions>({
+  const options = omitUndefined<TransactionOptions>({
     requestId: fields.string('requestId') ?? session?.requestIdOf(0),
     timeoutMs: timeoutOf(fields) ?? context.timeoutMs,
   });
-  const options = { ...parsedOptions, [callOrder]: order, [forwardedOption]: { isResent } };
   fields.finish();
   const steps = [request.if, request.do, request.else].reduce((sum, list) => sum + (list?.length ?? 0), 0);
-  return {
-    weight: 1 + Math.ceil(steps / stepsPerWeightUnit),
-    run: async ({ client, maxPayloadBytes }) => {
-      const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
-      const result = await client.transact(bucket, request, options, maxJsonBytes, scope);
-      return transactionResponse(form, result, maxPayloadBytes);
-    },
-  };
+  return { request, options, order, weight: 1 + Math.ceil(steps / stepsPerWeightUnit) };
+}
+
+function runInOrder(
+  { client, maxPayloadBytes }: RequestContext,
+  { bucket, form, isResent, scope: allowedScope }: TransactionParseContext,
+  parsed: readonly ParsedTransaction[],
+): Promise<EncodedResponse>[] {
+  const transactions = parsed.map(({ request, options, order }) => {
+    const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
+    return { request, options, order, isResent, maxJsonBytes, allowedScope };
+  });
+  return client
+    .executeTransactions(bucket, transactions)
+    .map(async (result) => transactionResponse(form, await result, maxPayloadBytes));
 }

@@ -27,7 +27,7 @@ export type ReceivedApiRequest = {
   readonly form: WireForm;
   readonly startedMs: number;
   /** Set for a request that is part of a distributed trace. */
-  readonly trace?: { readonly parent: TraceParent; readonly bucket: string };
+  readonly trace: { readonly parent: TraceParent; readonly bucket: string } | undefined;
 };
 
 /** What all long polls of a node share. */

@@ -3,7 +3,7 @@
  * Method: a service with a real client against fake nodes.
  */
 import test from '#ava';
-import { refusal } from '../../../support/fakes/fake-cluster.js';
+import { refusal, result } from '../../../support/fakes/fake-cluster.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { countReachable } from '../../../support/reachable.js';
 
@@ -143,15 +143,12 @@ test('values are read in rounds, which stop once a value does not fit', async (t
 async function getWithSlowLastKey(sizes: readonly number[]) {
   const { bus, client, clock } = await startServiceFixture({ maxPayloadBytes: 262_144 });
   const largeValues: WeakRef<object>[] = [];
-  client.run = async (_, { key }) => {
-    if (String(key) === 'slow') await new Promise<void>((resolve) => clock.after(200, resolve));
-    const value = Buffer.alloc(Number(String(key)) || 0, 'x');
-    if (value.length > 10_000) largeValues.push(new WeakRef(value));
-    const served = { consistency: 'linearizable', maybeStale: false } as const;
-    return { op: 'get', result: { value, revision: 1, ...served }, served };
-  };
-  client.batch = (bucket, operations) =>
-    Promise.all(operations.map(async (operation) => ({ ok: true, result: await client.run(bucket, operation) })));
+  client['transport'].send = (call) =>
+    clock.after(String(call.key) === 'slow' ? 200 : 0, () => {
+      const value = Buffer.alloc(Number(String(call.key)) || 0, 'x');
+      if (value.length > 10_000) largeValues.push(new WeakRef(value));
+      call.succeed(result(0, { found: true, value, revision: 1 }));
+    });
   const ops = [...sizes, 'slow'].map((size) => ({ op: 'get', key: String(size) }));
   const response = bus.request('kv.batch.default', Buffer.from(JSON.stringify({ ops })));
   await clock.advance(100);

@@ -4,6 +4,7 @@
  * with a header that means nothing, which selects the general path.
  */
 import test from '#ava';
+import { noOptions } from '../../../../src/client/core/index.js';
 import { ConsistencyLevel, codeNumber, encodeMergeMetadata } from '../../../../src/protocol/wire/index.js';
 import { result } from '../../../support/fakes/fake-cluster.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/fakes/service-fixture.js';
@@ -62,10 +63,10 @@ test('plain requests get the responses of the general path, send the same operat
   ];
   const generalRuns = [fast, general].map(({ client }) => {
     const runs = { count: 0 };
-    const run = client.run.bind(client);
-    client.run = (...asked) => {
-      runs.count++;
-      return run(...asked);
+    const execute = client.execute.bind(client);
+    client.execute = (bucket, operation, sink) => {
+      if (operation.options !== noOptions) runs.count++;
+      execute(bucket, operation, sink);
     };
     return runs;
   });

@@ -4,6 +4,7 @@
  */
 import test from '#ava';
 import type { ScanOptions } from '../../../../src/client/core/index.js';
+import { ConsistencyLevel } from '../../../../src/protocol/wire/index.js';
 import { result } from '../../../support/fakes/fake-cluster.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 import { wallStartMs } from '../../../support/virtual-clock.js';
@@ -107,10 +108,10 @@ test('a request id makes a write happen once, in whichever form it is repeated',
 test('read options reach the client, and the response reports the level served', async (t) => {
   const { request, client } = await startServiceFixture();
   const seen: unknown[] = [];
-  client.run = async (_bucket, { options }) => {
+  client.execute = (_bucket, { options }, { onResult }) => {
     seen.push(options);
-    const served = { consistency: 'one', maybeStale: true, stalenessMs: 12 } as const;
-    return { op: 'get', result: { value: Buffer.from('v'), revision: 3, expiresAtMs: 5, ...served }, served };
+    const served = { servedLevel: ConsistencyLevel.One, maybeStale: true, ageMs: 12 };
+    onResult(result(0, { found: true, value: Buffer.from('v'), revision: 3, expiresAtMs: 5, ...served }), 0);
   };
   const raw = await request('kv.get.default.k', '', {
     'Kv-Consistency': 'one',
@@ -260,4 +261,10 @@ test('scans and counts report level one, when requested and when there is no lea
     ['one', undefined],
   ]);
   t.is(statusOf(await request('kv.scan.default', { consistency: 'lease' })), '400');
+});
+
+test('an option that no lease has, and an invalid change, are refused before the bucket is looked up', async (t) => {
+  const { request } = await startServiceFixture();
+  t.regex((await request('kv.renew.none', { key: '{a}', ifAbsent: true })).body, /BAD_REQUEST.*"option":"ifAbsent"/);
+  t.is(statusOf(await request('kv.edit.none', { key: 'k', changes: [{ op: 'enable', field: '' }] })), '400');
 });

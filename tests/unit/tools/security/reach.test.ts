@@ -7,8 +7,9 @@
 
 import test from '#ava';
 import { nodeId, RingraftError, systemClock } from '../../../../src/base/index.js';
-import type { RingraftClient, ScanOptions } from '../../../../src/client/core/index.js';
+import type { ScanOptions } from '../../../../src/client/core/index.js';
 import { scanBounds } from '../../../../src/client/core/scans/scan-bounds.js';
+import type { ForwardedOperation, ForwardedTransaction, NodeClient } from '../../../../src/client/routing/index.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
 import { startService } from '../../../../src/node/api/index.js';
 import { startJetStream } from '../../../../src/node/jetstream-api/index.js';
@@ -60,7 +61,7 @@ function partsOf(value: unknown): readonly { readonly bucket?: string; readonly 
 }
 
 /** An API that calls any other method throws a TypeError, which fails the test. */
-function recordingClient(accesses: Access[]): RingraftClient {
+function recordingClient(accesses: Access[]): NodeClient {
   const stop = (...asked: readonly Access[]): never => {
     for (const access of asked) accesses.push(access);
     throw stopped;
@@ -71,6 +72,8 @@ function recordingClient(accesses: Access[]): RingraftClient {
     key: String(key),
     isWrite: !readMethods.has(op),
   });
+  const ofForwarded = (name: string, bucket: string, { method, key }: ForwardedOperation): Access =>
+    ofOperation(name, bucket, { op: operations[method.name].method, key });
   const ofKey = (op: string) => async (bucket: string, key: Buffer) => stop(ofOperation(op, bucket, { op, key }));
   const ofRange =
     (method: string) =>
@@ -80,18 +83,20 @@ function recordingClient(accesses: Access[]): RingraftClient {
     ...Object.fromEntries(['get', 'put', 'delete'].map((method) => [method, ofKey(method)])),
     lookUp: ofKey('get'),
     ...Object.fromEntries(['scan', 'count', 'find', 'findCount', 'findRank'].map((name) => [name, ofRange(name)])),
-    run: async (bucket: string, operation: Operation) => stop(ofOperation('run', bucket, operation)),
-    batch: async (bucket: string, all: readonly Operation[]) =>
-      stop(...all.map((one) => ofOperation('batch', bucket, one))),
-    transact: async (named: string, request: object) =>
-      stop(...partsOf(request).map(({ bucket = named, key }) => ofOperation('transact', bucket, { op: 'put', key }))),
+    execute: (bucket: string, operation: ForwardedOperation) => stop(ofForwarded('run', bucket, operation)),
+    executeInOrder: (bucket: string, all: readonly ForwardedOperation[]) =>
+      stop(...all.map((one) => ofForwarded('run', bucket, one))),
+    executeInBulk: async (bucket: string, all: readonly ForwardedOperation[]) =>
+      stop(...all.map((one) => ofForwarded('batch', bucket, one))),
+    executeTransactions: (named: string, all: readonly ForwardedTransaction[]) =>
+      stop(...partsOf(all).map(({ bucket = named, key }) => ofOperation('transact', bucket, { op: 'put', key }))),
     map: async () => ({ map: { replication: 1, buckets: [{ name: unlistedBucket, ttlMs: 0, maxValueBytes: 0 }] } }),
     bucketNamed: async (name: string) => {
       accesses.push({ method: 'bucketNamed', bucket: name });
       return { name, ttlMs: 0, maxValueBytes: 0 };
     },
   };
-  return client as unknown as RingraftClient;
+  return client as unknown as NodeClient;
 }
 
 /** Starts both APIs of a node. `send` resolves with the store accesses that the request caused. */

@@ -156,17 +156,20 @@ export function jsonFields(fields: ResponseFields): Readonly<Record<string, unkn
   return json;
 }
 
-const headerFields = Object.entries(responseHeaders).map(([name, header]) => ({
-  name: name as keyof typeof responseHeaders,
-  header,
-}));
-
+/** Hot path: a loop over `responseHeaders` would look each field up by name, which is much slower. */
 function rawHeadersOf(fields: ResponseFields): BusHeaders {
   const headers: Record<string, string> = {};
-  for (const { name, header } of headerFields) {
-    const field = fields[name];
-    if (field !== undefined) headers[header] = String(field);
-  }
+  if (fields.revision !== undefined) headers[responseHeaders.revision] = String(fields.revision);
+  if (fields.consistency !== undefined) headers[responseHeaders.consistency] = String(fields.consistency);
+  if (fields.stale !== undefined) headers[responseHeaders.stale] = String(fields.stale);
+  if (fields.stalenessMs !== undefined) headers[responseHeaders.stalenessMs] = String(fields.stalenessMs);
+  if (fields.expiresAtMs !== undefined) headers[responseHeaders.expiresAtMs] = String(fields.expiresAtMs);
+  if (fields.found !== undefined) headers[responseHeaders.found] = String(fields.found);
+  if (fields.bytes !== undefined) headers[responseHeaders.bytes] = String(fields.bytes);
+  if (fields.more !== undefined) headers[responseHeaders.more] = String(fields.more);
+  if (fields.leftMs !== undefined) headers[responseHeaders.leftMs] = String(fields.leftMs);
+  if (fields.grantedMs !== undefined) headers[responseHeaders.grantedMs] = String(fields.grantedMs);
+  if (fields.keyCount !== undefined) headers[responseHeaders.keyCount] = String(fields.keyCount);
   if (fields.context !== undefined) {
     for (const [name, header] of Object.entries(leaderlessHeaders) as [keyof typeof leaderlessHeaders, string][]) {
       const field = fields[name];

@@ -223,7 +223,7 @@ function rawDoor({ application }: NatsLogins, flipCoin: () => boolean): Door {
     adapterNames: (op) =>
       findOps.includes(op)
         ? ['Kv-Count', 'Kv-Rank']
-        : [...snapshotNames(op, snapshotHeaders), ...(op === 'scan' ? ['Kv-Lifetimes'] : [])],
+        : ['Kv-Session', ...snapshotNames(op, snapshotHeaders), ...(op === 'scan' ? ['Kv-Lifetimes'] : [])],
     omittedFields: (op) => (op === 'get' ? ['siblings'] : []),
     canMistype: (op, option, value) => (op === 'find.where' ? isJsonValue(value) : isBadAsText(option, value)),
     send,
@@ -426,6 +426,7 @@ function bodyDoors(
     'value',
     'member',
     'changes',
+    'session',
     ...(findOps.includes(op) ? ['where', 'count', 'rank'] : []),
     ...snapshotNames(op, snapshotFields),
     ...(op === 'scan' ? ['lifetimes'] : []),

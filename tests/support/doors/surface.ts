@@ -153,18 +153,19 @@ async function compareService({ doors: { raw, json }, logins }: DoorCluster): Pr
         'Kv-Count',
         'Kv-Rank',
         'Kv-Lifetimes',
+        'Kv-Session',
       ],
       actual: [...headersByField.values()],
       isOneWay: true,
     },
-    compareMessage('KvRequest', [...keyOps, 'txn.put'], 'op key value member changes'),
+    compareMessage('KvRequest', [...keyOps, 'txn.put'], 'op key value member changes session'),
     compareMessage('KvChange', [], 'op field members value by ttlMs'),
-    compareMessage('KvBatchRequest', [], 'ops timeoutMs'),
+    compareMessage('KvBatchRequest', [], 'ops timeoutMs session'),
     compareMessage('KvScanRequest', ['scan'], ['lifetimes', ...snapshotFields].join(' ')),
     compareMessage('KvFindRequest', ['find'], 'where count rank'),
     compareMessage('KvComparison', ['txn.when'], 'key'),
     // An application's `transact` sends the receipt, and its client batches transactions.
-    compareMessage('KvTransactionRequest', ['txn'], 'if then else receipt batch'),
+    compareMessage('KvTransactionRequest', ['txn'], 'if then else receipt batch session'),
     compareMessage('KvWatchRequest', [], watchFields.join(' ')),
   ];
 }

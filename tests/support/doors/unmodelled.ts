@@ -74,7 +74,7 @@ export const optionsOutsideModel = {
   'kv.watch in JSON': watchFields.join(' '),
   'kv.watch with headers': watchHeaders.join(' '),
   'kv.watch with headers beside JSON': watchHeaders.join(' '),
-  'kv.batch in JSON': 'ops timeoutMs',
+  'kv.batch in JSON': 'ops timeoutMs session',
 };
 
 type UnmodelledCalls = Readonly<Record<keyof typeof optionsOutsideModel, (options: never) => unknown>>;

@@ -13,10 +13,16 @@ type DelayMaxima = { readonly windowNumber: number; currentMs: number; readonly 
 /** `kind` separates requests of different cost, so that a slow scan does not delay the resending of a get. */
 export class QueueDelayEstimator {
   private readonly maximaByKind = new Map<number, DelayMaxima>();
+  private lastSlowResponseMs = Number.NEGATIVE_INFINITY;
 
   /** `elapsedMs` must not include the wait for a copy that was lost. */
   recordResponse(kind: number, elapsedMs: number, nowMs: number): void {
-    if (elapsedMs < minQueuedResponseMs) return;
+    if (elapsedMs < minQueuedResponseMs) {
+      // A queue yields slow responses steadily, whereas those that have waited for an election come at once.
+      if (nowMs - this.lastSlowResponseMs >= minQueuedResponseMs) this.maximaByKind.delete(kind);
+      return;
+    }
+    this.lastSlowResponseMs = nowMs;
     const maxima = this.maximaAt(kind, nowMs);
     maxima.currentMs = Math.max(maxima.currentMs, elapsedMs);
   }

@@ -66,7 +66,11 @@ function joinSession(requests: readonly PendingKeyRequest[]): void {
     apiCall: { target },
     call,
   } = requests[0] as PendingKeyRequest;
-  if (target.isLeaderless || target.sessions.isRefused) return;
+  if (target.isLeaderless) return;
+  if (target.sessions.isRefused) {
+    const bytes = requests.reduce((sum, { apiCall }) => sum + (apiCall.isRepeatable ? 0 : apiCall.bytes), 0);
+    if (bytes === 0 || !target.sessions.startsTrial(bytes, call.admittedMs)) return;
+  }
   const session = target.sessions.withCapacityFor(requests.length);
   const readsEndIndex =
     call.admittedMs < target.hasLargeValuesUntilMs ? 0 : requests.findLastIndex(({ apiCall }) => apiCall.isWrite);

@@ -59,8 +59,8 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]>;
   /**
    * Runs a transaction atomically, across any shards. Keys are in `bucket` unless the request names another bucket.
-   * `maxJsonBytes` is for the NATS API: the transaction is refused if the values it reads are larger in JSON. So is
-   * `allowedScope`: the stored outcome of a transaction over several buckets is returned only if it is within that scope.
+   * It is refused if the values that it reads exceed `maxJsonBytes` in JSON. With
+   * `allowedScope`, the stored outcome of a transaction over several buckets is returned only if it is within that scope.
    */
   transact(
     bucket: string,

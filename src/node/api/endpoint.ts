@@ -52,9 +52,10 @@ export type PreparedRequest = {
   readonly weight: number;
   /** Whether it must be refused unless its bucket supports sessions. */
   readonly hasSession?: boolean;
-} /** One operation, whose result is the response. */ & (
-  | { readonly parsed: ParsedOperation }
+} & (
   | { readonly run: (context: RequestContext) => Promise<EncodedResponse> }
+  /** One operation, whose result is the response. */
+  | { readonly parsed: ParsedOperation }
   /** Like `run`, and may send small responses before the last one. */
   | { readonly stream: (context: RequestContext, sendEarly: SendEarly) => Promise<EncodedResponse> }
   /**

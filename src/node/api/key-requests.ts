@@ -47,7 +47,8 @@ export function preparePlainRequest(
   try {
     const session = sessionText === undefined ? undefined : new BucketSession(parseSession(sessionText, 1), bucket);
     return prepareOperation(parsed, headers, session);
-  } catch {
+  } catch (error) {
+    if (!(error instanceof RingraftError)) throw error;
     return undefined;
   }
 }

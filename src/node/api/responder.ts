@@ -2,7 +2,7 @@
  * Admission control and response sending, shared by the NATS API and the JetStream API of a node. A flood of requests
  * on either one is held to the same limits.
  */
-import { type Clock, type ErrorCode, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
+import { type Clock, type Logger, RingraftError, withUnknownOutcome } from '../../base/index.js';
 import {
   type Bus,
   LargeResponsePacer,
@@ -46,7 +46,9 @@ const responseBacklogError = new RingraftError(
 class RefusalCounts {
   readonly counters = { apiBusy: 0, apiTooLarge: 0, apiBadRequests: 0, apiBucketFull: 0 };
 
-  record(code: ErrorCode): void {
+  record({ code, fields }: RingraftError): void {
+    // Clients find out by trying whether they can use a session.
+    if (fields.option === 'session') return;
     if (code === 'BUSY') this.counters.apiBusy++;
     else if (code === 'TOO_LARGE') this.counters.apiTooLarge++;
     else if (code === 'BAD_REQUEST') this.counters.apiBadRequests++;

@@ -395,7 +395,7 @@ class KvService implements Service {
   }
 
   private readonly countOperation: RequestContext['countOperation'] = (endpoint, elapsedMs, error) => {
-    if (error !== undefined) this.responder.refusalCounts.record(error.code);
+    if (error !== undefined) this.responder.refusalCounts.record(error);
     if (endpoint !== undefined) this.endpointCounters.get(endpoint)?.count(elapsedMs, error && errorText(error));
   };
 
@@ -462,7 +462,7 @@ class KvService implements Service {
     cause: unknown,
   ): string {
     if (!isRingraftError(cause)) throw cause;
-    this.responder.refusalCounts.record(cause.code);
+    this.responder.refusalCounts.record(cause);
     const { payload, headers, text } = errorResponse(form, cause);
     if (replyTo === undefined) this.responder.lostWrites.record(subject, text);
     else this.bus.publish('client', replyTo, payload, { headers });

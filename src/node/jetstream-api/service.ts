@@ -261,7 +261,7 @@ export class JetStreamService implements JetStreamApi {
       if (pendingSend !== undefined) await pendingSend;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      this.responder.refusalCounts.record(error.code);
+      this.responder.refusalCounts.record(error);
       await this.send(apiSubject, replyTo, errorResponse(apiSubject, error));
     }
     if (!isNonWriteRequest(apiSubject)) this.writeCounts.pending--;

@@ -24,7 +24,7 @@ export class BucketSessions extends ClientSessions {
     return this.support === 'refused';
   }
 
-  /** After a refusal, a single write tries again now and then. Returns whether this one does. */
+  /** After a refusal, one message of writes tries again now and then. Returns whether this one does. */
   startsTrial(bytes: number, nowMs: number): boolean {
     if (nowMs < this.trialDueMs + (bytes > maxCheapTrialBytes ? maxTrialPauseMs : 0)) return false;
     this.trialDueMs = nowMs + trialPause.delayMs(++this.trialCount);

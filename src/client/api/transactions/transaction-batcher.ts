@@ -20,6 +20,8 @@ import { decodeResponse, toRingraftError } from '../responses.js';
 import { nodeTimeoutMs } from '../timeouts.js';
 import { commonSubjectOf, TransactionApiCall } from './transaction-call.js';
 
+const batchTimeoutFactor = 2;
+
 export type PendingTransaction = PendingRequest & {
   readonly apiCall: TransactionApiCall;
   readonly call: TransactionCall;
@@ -106,7 +108,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       );
       const message = head.messageWithPayload(encodePublicRequest('KvTransactionRequest', { batch }));
       const subject = commonSubjectOf(dueRequests.map(({ apiCall }) => apiCall));
-      this.deps.exchange.publish({ ...message, subject }, dueRequests, this, head.timeoutFactor, nowMs);
+      this.deps.exchange.publish({ ...message, subject }, dueRequests, this, batchTimeoutFactor, nowMs);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       // The request is too large, or one of its transactions is invalid.

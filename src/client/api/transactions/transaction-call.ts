@@ -111,7 +111,7 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   private readonly requestId: string;
   /** Whether an earlier attempt may have been executed. */
   isResent = (): boolean => false;
-  readonly timeoutFactor = 2;
+  readonly timeoutFactor = 1;
   private readonly subject: string;
   private readonly keys: ReturnType<typeof referencedKeys>;
   private readonly form: SingleBucketForm | TransactionSubjects;

@@ -148,7 +148,10 @@ type TransactionParseContext = ReturnType<typeof subjectLimitsOf> & {
   /** The timeout of the batch, for a transaction without its own. */
   readonly timeoutMs?: number | undefined;
 };
-type ParsedTransaction = Pick<ForwardedTransaction, 'request' | 'options' | 'order'> & { readonly weight: number };
+type ParsedTransaction = Pick<ForwardedTransaction, 'request' | 'options' | 'order'> & {
+  readonly weight: number;
+  readonly hasSession: boolean;
+};
 
 export function prepareTransaction(
   fields: RequestFieldReader,
@@ -165,6 +168,7 @@ export function prepareTransaction(
     const parsed = parseTransaction(fields, context, orders?.[0]);
     return {
       weight: parsed.weight,
+      hasSession: parsed.hasSession,
       run: (requestContext) => runInOrder(requestContext, context, [parsed])[0] as Promise<EncodedResponse>,
     };
   }
@@ -203,6 +207,7 @@ function parseBatch(
   }
   return {
     weight: parsed.reduce((sum, { weight }) => sum + weight, 1),
+    hasSession: parsed.some(({ hasSession }) => hasSession),
     run: async (requestContext) => {
       const outcomes = await Promise.allSettled(runInOrder(requestContext, context, parsed));
       return transactionBatchResponse([...outcomes, ...refusals], requestContext.maxPayloadBytes);
@@ -229,7 +234,13 @@ function parseTransaction(
   });
   fields.finish();
   const steps = [request.if, request.do, request.else].reduce((sum, list) => sum + (list?.length ?? 0), 0);
-  return { request, options, order, weight: 1 + Math.ceil(steps / stepsPerWeightUnit) };
+  return {
+    request,
+    options,
+    order,
+    hasSession: session !== undefined,
+    weight: 1 + Math.ceil(steps / stepsPerWeightUnit),
+  };
 }
 
 function runInOrder(

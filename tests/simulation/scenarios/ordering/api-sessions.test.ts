@@ -3,6 +3,7 @@
  * Method: plain requests and the API client against a simulated cluster.
  */
 import test from '#ava';
+import { levelFor, QueueDelayEstimator } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import { maxSequenceWindowSize } from '../../../../src/client/core/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -129,5 +130,47 @@ test(
     const results = await s.wait(Promise.all(keys.map(async (key) => (await Promise.all(burst(key))).join(''))));
     t.deepEqual(new Set(results), new Set(['112233']));
     t.true(subjects.length < keys.length, `${subjects.length} messages`);
+  }),
+);
+
+test(
+  'a lost transaction or small bulk call is resent as soon as a single call, also after an election has delayed others',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const { clock } = s.client.process;
+    const sentMs = { single: [], bulk: [], transaction: [] };
+    const { client } = connect(s, (payload) => {
+      const name = Object.keys(sentMs).find((key) => payload.includes(key));
+      return name === undefined || sentMs[name].push(clock.nowMs()) > 1;
+    });
+    await s.wait(client.put('a', 'k', 'v'));
+    const pairs = ['bulk1', 'bulk2'].map((key) => [key, 'v'] as const);
+    const transaction = client.transact('a', { do: [{ op: 'incr', key: 'transaction' }] });
+    await s.wait(Promise.all([client.incr('a', 'single'), client.putMany('a', pairs), transaction]));
+    for (const [name, [first, second]] of Object.entries(sentMs)) t.true(second - first < 500, name);
+
+    const queueDelay = new QueueDelayEstimator();
+    queueDelay.recordResponse(1, 390, 390);
+    queueDelay.recordResponse(1, 5, 400);
+    t.true(queueDelay.shouldPostponeResend(1, 400, 400), 'another node may still have a queue');
+    queueDelay.recordResponse(1, 5, 500);
+    t.false(queueDelay.shouldPostponeResend(1, 400, 500));
+  }),
+);
+
+test(
+  'before the upgrade is complete every form refuses a session, and a hot key keeps trying',
+  clusterScenario(small, async (t, s) => {
+    for (const node of s.cluster.nodes) node.highestLevel = levelFor('callOrder');
+    const { send } = await begin(s);
+    t.is(await send('incr.a.n', `${id} 1 1`), 'CONFIG no');
+    t.is(await send('txn.a', `${id} 1 1`, '{"then":[{"op":"incr","key":"n"}]}'), 'CONFIG no');
+    const { client, subjects } = connect(s);
+    await s.wait(client.incr('a', 'n'));
+    await s.runFor(1000);
+    subjects.length = 0;
+    const results = await s.wait(Promise.all([client.get('a', 'n'), client.incr('a', 'n'), client.incr('a', 'n')]));
+    t.is(results[2].value, 3);
+    t.is(subjects.length, 3, 'the read, and the writes with and without a session');
   }),
 );

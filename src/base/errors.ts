@@ -62,7 +62,7 @@ export type KnownFields = {
     readonly option?: string;
     readonly field?: string;
     readonly line?: number;
-    /** The stored key of an entry that a codec cannot decode: text, or base64 where it is not UTF-8. */
+    /** The key of the call, or of an entry that a codec cannot decode: text, or base64 where it is not UTF-8. */
     readonly key?: string | { readonly base64: string };
   };
   readonly CONFIG: { readonly problems?: readonly { readonly path: string; readonly message: string }[] };

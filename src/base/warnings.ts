@@ -25,20 +25,23 @@ export function warnOfError({ message, code, cause }: RingraftError): void {
 export function guardCallback<Arguments extends unknown[], Result>(
   name: string,
   callback: (...args: Arguments) => Result,
-  report: (error: RingraftError) => void = warnOfError,
+  report: (error: RingraftError, args: Arguments) => void = warnOfError,
 ): (...args: Arguments) => Result | undefined {
-  const fail = (cause: unknown): undefined => {
+  const fail = (cause: unknown, args: Arguments): undefined => {
     // Not every object can be converted to text.
     const reason = isError(cause) || typeof cause !== 'object' ? `: ${messageOf(cause)}` : '';
-    report(new RingraftError('BAD_REQUEST', `${name} failed${reason}`, { cause }));
+    report(new RingraftError('BAD_REQUEST', `${name} failed${reason}`, { cause }), args);
   };
   return (...args) => {
     try {
       const result = callback(...args);
-      if (typeof (result as PromiseLike<unknown> | undefined)?.then === 'function') Promise.resolve(result).catch(fail);
+      if (isThenable(result)) Promise.resolve(result).catch((cause: unknown) => fail(cause, args));
       return result;
     } catch (cause) {
-      return fail(cause);
+      return fail(cause, args);
     }
   };
 }
+
+export const isThenable = <T>(value: T | Promise<T>): value is Promise<T> =>
+  typeof (value as Partial<Promise<T>> | undefined)?.then === 'function';

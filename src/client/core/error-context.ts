@@ -6,12 +6,14 @@
  * rejection, whereas the original error was created in the handler of a message or a timer.
  */
 import {
+  ConflictError,
   copyOfError,
   hasCode,
   isRingraftError,
-  type RingraftError,
+  isThenable,
+  noResponseCodes,
+  RingraftError,
   toJsonBytes,
-  unavailableCodes,
   warnOfError,
 } from '../../base/index.js';
 import { copyIfBytes } from './options/capture.js';
@@ -32,22 +34,35 @@ function describeTarget(bucket: string, key: Buffer | undefined): string {
   return `key ${shown.length > maxShownKeyLength ? `${shown.slice(0, maxShownKeyLength)}...` : shown} of bucket ${bucket}`;
 }
 
+/** A program's own subclass, which a codec may throw, is not copied: the copy would lack its private fields. */
+export const libraryErrorClasses = new Set<unknown>([RingraftError, ConflictError]);
+
+const isLibraryError = (error: unknown): error is RingraftError =>
+  isRingraftError(error) && libraryErrorClasses.has(error.constructor);
+
+const answeredErrors = new WeakSet<RingraftError>();
+
+/** Records that a TIMEOUT has another reason than a missing response. */
+export function markAnswered(error: RingraftError): void {
+  answeredErrors.add(error);
+}
+
 /** Turns a missing response into DENIED while NATS refuses the store. `happened` stays, because the call may have been sent before. */
 export function withRefusal<Failure>(error: Failure, events: StoreEvents | undefined): Failure | RingraftError {
-  if (!hasCode(error, unavailableCodes)) return error;
+  if (!hasCode(error, noResponseCodes) || answeredErrors.has(error) || !isLibraryError(error)) return error;
   const refusal = events?.refusal;
   if (refusal === undefined) return error;
   const fields = { ...error.fields, ...refusal.fields };
   return copyOfError(error, { code: 'DENIED', message: `${refusal.message}; ${error.message}`, fields, cause: error });
 }
 
-/** Returns a completed copy of a `RingraftError`, and anything else as it is. */
+/** Returns a completed copy of one of the library's errors, and anything else as it is. */
 export function withErrorContext<Failure>(
   failure: Failure,
   { events, bucket, key }: ErrorContext,
 ): Failure | RingraftError {
   const error = withRefusal(failure, events);
-  if (!isRingraftError(error)) return error;
+  if (!isLibraryError(error)) return error;
   const isNamed = bucket === undefined || (key === undefined ? 'bucket' : 'key') in error.fields;
   const fields = isNamed ? error.fields : { bucket, ...(key && { key: toJsonBytes(key) }), ...error.fields };
   // The message of a mistake names the argument. Its stack has the caller even if nothing awaits the call.
@@ -74,15 +89,20 @@ type AsyncMethodName<Owner> = {
 /** The errors that came out of the program's own functions. It may compare them by identity. */
 const programErrors = new WeakSet<RingraftError>();
 
+function rethrowAsProgramError(error: unknown): never {
+  if (isRingraftError(error)) programErrors.add(error);
+  throw error;
+}
+
 /** Wraps the function of an `update` or a `transact`, so that the call passes its errors on as they are. */
 const markingErrors =
-  (programFunction: AsyncMethod): AsyncMethod =>
-  async (...args) => {
+  (programFunction: (...args: unknown[]) => unknown) =>
+  (...args: unknown[]): unknown => {
     try {
-      return await programFunction(...args);
+      const result = programFunction(...args);
+      return isThenable(result) ? Promise.resolve(result).catch(rethrowAsProgramError) : result;
     } catch (error) {
-      if (isRingraftError(error)) programErrors.add(error);
-      throw error;
+      return rethrowAsProgramError(error);
     }
   };
 
@@ -106,9 +126,8 @@ export function addErrorContext<Owner>(
       const firstArgument = copyIfBytes(args[0]);
       const signal = (args.at(-1) as { readonly signal?: AbortSignal } | undefined)?.signal;
       return method.apply(this, args).then(undefined, (error: RingraftError) => {
-        const context = contextOf(this, firstArgument);
         const isFromProgram = programErrors.has(error) || error === signal?.reason;
-        throw isFromProgram ? withRefusal(error, context.events) : withErrorContext(error, context);
+        throw isFromProgram ? error : withErrorContext(error, contextOf(this, firstArgument));
       });
     };
   }

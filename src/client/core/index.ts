@@ -28,6 +28,8 @@ export { encodeChanges } from './edits.js';
 export {
   addErrorContext,
   type ErrorContext,
+  libraryErrorClasses,
+  markAnswered,
   reportInBackground,
   withErrorContext,
   withRefusal,

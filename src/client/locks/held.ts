@@ -14,6 +14,8 @@ import { type LockKind, type LockQueue, LockWaiter, lockQueueOf, newWaiterId } f
 import { LockWait, type LockWaitLimits } from './lock-wait.js';
 
 const maxWithdrawalWaitMs = 1000;
+/** A program may exit without closing its store, which would leave its ticket in the queue for a TTL. */
+const briefWithdrawalWaitMs = 200;
 
 export type HoldOptions = LockWaitLimits & {
   /** A holder that does not renew for this long loses the lock. */
@@ -136,8 +138,8 @@ async function tryAcquire(
     // If this fails, the lease expires.
     const withdrawal = lease.release().catch(() => {});
     // Only a store stays open for background work. The ticket of a refused try-lock could refuse the caller's next one.
-    if (deps.lifetime === undefined || wait.isRefusedTryLock)
-      await withDeadline(deps.clock, maxWithdrawalWaitMs, withdrawal, undefined);
+    const waitMs = deps.lifetime === undefined || wait.isRefusedTryLock ? maxWithdrawalWaitMs : briefWithdrawalWaitMs;
+    await withDeadline(deps.clock, waitMs, withdrawal, undefined);
     throw failure;
   }
 }

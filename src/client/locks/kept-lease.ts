@@ -83,6 +83,8 @@ export class KeptLease {
     /** The revision of the grant, which distinguishes the lease from others of the same name. */
     readonly revision: number,
     sentMs: number,
+    /** The program gets the lease of a lock only when this wait has ended. Until then, the waiter replaces a lost lease. */
+    private readonly lockWait?: LockWait,
   ) {
     this.restartTimers(sentMs);
     deps.lifetime?.addCloseListener(this.onClose);
@@ -142,7 +144,7 @@ export class KeptLease {
       return grantPromise;
     };
     try {
-      return new KeptLease(deps, name, ttlMs, (await wait.retry(grant)).revision, sentMs);
+      return new KeptLease(deps, name, ttlMs, (await wait.retry(grant)).revision, sentMs, wait);
     } catch (error) {
       // No other client uses the name, so the revocation needs no revision. If it fails, the lease expires.
       const revocation = mayExist
@@ -238,7 +240,7 @@ export class KeptLease {
     const error = new RingraftError('LEASE_OVER', `lease ${this.name} may have ended: ${reason}`, {
       cause: cause ?? lifetime?.events.refusal ?? this.lastRenewalError,
     });
-    if (lifetime?.isClosed === false) reportInBackground(error, this.errorContext);
+    if (lifetime?.isClosed === false && this.lockWait?.hasEnded !== false) reportInBackground(error, this.errorContext);
     this.abortController.abort(error);
   }
 

@@ -4,7 +4,7 @@
  * Invariants:
  * 1. The deadline takes effect only after the caller has met an obstacle: another client, a failed request, or a request without a response.
  *    A free lock is therefore acquired however short the wait is, within the client's timeout.
- * 2. A try-lock has no time of its own, so it waits for a response as long as any other call does.
+ * 2. A wait below `maxSilenceMs`, such as a try-lock's, is too short to detect an outage, so it waits for a response as long as any other call does.
  */
 import {
   Backoff,
@@ -15,7 +15,7 @@ import {
   RingraftError,
   type Timer,
 } from '../../base/index.js';
-import { addAbortListener, removeAbortListener } from '../core/index.js';
+import { addAbortListener, markAnswered, removeAbortListener } from '../core/index.js';
 
 const backoff = new Backoff(100, 1000);
 /** A request that has had no response for this long is an obstacle. */
@@ -52,7 +52,7 @@ export class LockWait {
   private readonly waitMs: number | undefined;
   private readonly callerSignal: AbortSignal | undefined;
   private isBlocked = false;
-  private hasEnded = false;
+  hasEnded = false;
   private timer: Timer | undefined;
   /** The error of the failed request that last delayed the caller; undefined if another client last delayed it. */
   private lastFailure: unknown;
@@ -106,7 +106,8 @@ export class LockWait {
 
   private onRequest(): void {
     if (this.isBlocked) return;
-    const silentAtMs = this.waitMs === 0 ? Number.POSITIVE_INFINITY : this.clock.nowMs() + maxSilenceMs;
+    const isShortWait = this.waitMs !== undefined && this.waitMs < maxSilenceMs;
+    const silentAtMs = isShortWait ? Number.POSITIVE_INFINITY : this.clock.nowMs() + maxSilenceMs;
     this.timeOutAt(Math.max(this.deadlineMs, Math.min(silentAtMs, this.freeLockDeadlineMs)));
   }
 
@@ -127,6 +128,7 @@ export class LockWait {
         : new RingraftError('TIMEOUT', `${this.name} was not acquired within ${this.waitMs} ms: ${messageOf(cause)}`, {
             cause,
           });
+    if (cause === undefined) markAnswered(error);
     this.abortController.abort(error);
   }
 

@@ -19,7 +19,7 @@ import type {
   Transport,
   WriteOptions,
 } from '../core/index.js';
-import { checkedTimeoutMs, defaultTimeoutMs } from '../core/index.js';
+import { CallDeadline, checkedTimeoutMs, defaultTimeoutMs } from '../core/index.js';
 import { AdministeredClient, type Administration } from './administration/administration.js';
 import { type BucketNames, minMapRefetchAgeMs } from './cluster-map/bucket-names.js';
 import { findLookupError, hadNoEffect } from './cluster-map/map-waits.js';
@@ -181,9 +181,11 @@ export abstract class RoutingClient extends AdministeredClient implements Ringra
     options: ReadOptions & WriteOptions,
   ): Promise<Settled<T>[]> {
     this.checkOpen();
+    const startedMs = this.deps.clock.nowMs();
     const outcomes = await super.askMany(method, bucket, keys, options);
     if (!outcomes.every(isBadRequestOutcome)) return outcomes;
-    const { merging } = await this.buckets.find(bucket);
+    const { remainingMs } = new CallDeadline(this.deps.clock, options?.timeoutMs || this.timeoutMs, startedMs);
+    const { merging } = await this.buckets.find(bucket, undefined, remainingMs);
     checkedOptions(options, merging === undefined ? method.options.withLeader : method.options.leaderless);
     return outcomes;
   }

@@ -48,7 +48,7 @@ import { serversOfUrls, splitUrls } from './urls.js';
 const { text, positiveCount, path } = optionKinds;
 
 const retryDelayMs = 100;
-/** A timeout that suits a store's calls may be too short for all steps of connecting, which may always take this long. */
+/** A timeout that suits a store's calls may be too short for the steps after the dial, and a frozen server can use it up. They may always take this long. */
 const minConnectMs = 2000;
 /** After this wait, the connection of a failed `connect` closes in the background. */
 const maxCloseWaitMs = 250;
@@ -224,7 +224,7 @@ async function readConfig(file: string): Promise<ClusterConfig> {
 /** Repeats each step until the deadline of `connect` while no node responds, because the nodes may be starting. */
 function connectStepRunner(clock: Clock, timeoutMs: number, startedMs: number | undefined) {
   const deadline = new CallDeadline(clock, timeoutMs, startedMs);
-  const firstAttemptDeadline = new CallDeadline(clock, Math.max(timeoutMs, minConnectMs), startedMs);
+  const firstAttemptDeadline = new CallDeadline(clock, Math.max(deadline.remainingMs(), minConnectMs));
   return async <T>(attempt: (timeoutMs: number) => Promise<T>): Promise<T> => {
     if (!firstAttemptDeadline.hasTimeFor(0))
       throw new RingraftError('UNREACHABLE', `cannot connect within ${timeoutMs} ms; retry, or raise the timeout`);

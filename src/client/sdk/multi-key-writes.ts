@@ -6,7 +6,7 @@ import {
   RingraftError,
   retryableWithRequestId,
 } from '../../base/index.js';
-import { abortedError, type ErrorContext, type Settled, withRefusal } from '../core/index.js';
+import { abortedError, type ErrorContext, libraryErrorClasses, type Settled, withRefusal } from '../core/index.js';
 
 /**
  * Some writes of a call failed. `outcomes` has one entry per key, in request order. `code` is that of the first
@@ -25,6 +25,7 @@ export class PartlyFailedError<Result = unknown> extends RingraftError {
     });
   }
 }
+libraryErrorClasses.add(PartlyFailedError);
 
 const happenedOf = (outcomes: readonly Settled<unknown>[]): Happened =>
   outcomes.every((outcome) => !outcome.ok && outcome.error instanceof RingraftError && outcome.error.happened === 'no')

@@ -65,11 +65,14 @@ class LazyReplicaEntry<Value, Key> {
 
 type ReplicaEntries<Value, Key> = Map<string, LazyReplicaEntry<Value, Key>>;
 
+/** `name` is the key in `ReplicaEntries`, for the report of a failure. */
+type GuardedListener<Event> = (event: Event, name: string) => void;
+
 type FreshnessWaiter = { readonly requiredConfirms: number; readonly settle: (failure?: unknown) => void };
 
 export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value, Key>> {
-  /** Resolves when the initial copy is complete. */
-  readonly ready: Promise<void>;
+  private readonly readyPromise: Promise<void>;
+  private isReadyObserved = false;
   private entries: ReplicaEntries<Value, Key> | undefined;
   /** The copy that is being built, at the start or after a reset. */
   private pendingEntries: ReplicaEntries<Value, Key> | undefined = new Map();
@@ -83,8 +86,8 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   /** Whether any key has had a TTL. */
   private hasExpiringKeys = false;
   private failure: { readonly error: unknown } | undefined;
-  private readonly onChange: ReplicaOptions<Value, Key>['onChange'];
-  private readonly onDecodeError: ReplicaOptions<Value, Key>['onDecodeError'];
+  private readonly onChange: GuardedListener<PutEvent<Value, Key> | GoneEvent<Key>> | undefined;
+  private readonly onDecodeError: GuardedListener<RingraftError> | undefined;
   private hasWarnedOfUndecodable = false;
 
   /** @internal */
@@ -95,22 +98,29 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     { onChange, onDecodeError }: ReplicaOptions<Value, Key>,
     private readonly errorContext: ErrorContext,
   ) {
-    this.onChange = onChange;
-    this.onDecodeError = onDecodeError;
-    this.ready = new Promise((resolve, reject) => {
+    this.onChange = onChange && this.guardListener('onChange', onChange);
+    this.onDecodeError = onDecodeError && this.guardListener('onDecodeError', onDecodeError);
+    this.readyPromise = new Promise((resolve, reject) => {
       this.runWatchLoop(resolve).catch((error: unknown) => reject(this.onWatchEnded(error)));
     });
     // Avoid an unhandled rejection. Reads throw the same error.
-    this.ready.catch(() => {});
+    this.readyPromise.catch(() => {});
+  }
+
+  /** Resolves when the initial copy is complete. */
+  get ready(): Promise<void> {
+    this.isReadyObserved = true;
+    return this.readyPromise;
   }
 
   static {
     addErrorContext(Replica.prototype, ['fresh'], ({ errorContext }) => errorContext);
   }
 
-  /** A program that only uses `onChange` would not notice the end, so it is reported unless the program caused it. */
+  /** A program that only uses `onChange` would not notice the end, so it is reported unless the program caused or awaits it. */
   private onWatchEnded(cause: unknown): unknown {
-    if (this.failure === undefined && !isRingraftError(cause, 'CLOSED')) {
+    const isAwaited = this.isReadyObserved && this.entries === undefined;
+    if (this.failure === undefined && !isAwaited && !isRingraftError(cause, 'CLOSED')) {
       const code = isRingraftError(cause) ? cause.code : 'CLOSED';
       reportInBackground(
         new RingraftError(code, `a local replica has stopped: ${messageOf(cause)}`, { cause }),
@@ -160,21 +170,23 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
 
   private emit(name: string, read: () => PutEvent<Value, Key> | GoneEvent<Key>): void {
     if (!this.hasListener) return;
-    const report = (error: RingraftError): void =>
-      reportInBackground(error, { ...this.errorContext, key: Buffer.from(name, 'latin1') });
     let event: ReturnType<typeof read>;
     try {
       event = read();
     } catch (error) {
       if (this.onDecodeError === undefined) this.reportUndecodable(error as RingraftError);
-      else guardCallback(`onDecodeError of ${this.description}`, this.onDecodeError, report)(error as RingraftError);
+      else this.onDecodeError(error as RingraftError, name);
       return;
     }
-    if (this.onChange !== undefined) guardCallback(`onChange of ${this.description}`, this.onChange, report)(event);
+    this.onChange?.(event, name);
   }
 
-  private get description(): string {
-    return `a local replica of bucket ${this.errorContext.bucket}`;
+  private guardListener<Event>(option: string, listener: (event: Event) => unknown): GuardedListener<Event> {
+    return guardCallback(
+      `${option} of a local replica of bucket ${this.errorContext.bucket}`,
+      (event: Event, _name: string) => listener(event),
+      (error, [, name]) => reportInBackground(error, { ...this.errorContext, key: Buffer.from(name, 'latin1') }),
+    );
   }
 
   /**

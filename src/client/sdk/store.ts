@@ -152,8 +152,9 @@ export class Store {
    * with the same key.
    */
   transact<T>(work: (transaction: Transacting) => Promise<T>, options: TransactionCallOptions = {}): Promise<T> {
-    const { keyClient, timeoutMs } = this.deps;
-    return transact({ clock: this.clock, random: systemRandom, keyClient, timeoutMs }, work, options);
+    const { keyClient, timeoutMs, lifetime } = this.deps;
+    const events = lifetime?.events;
+    return transact({ clock: this.clock, random: systemRandom, keyClient, timeoutMs, events }, work, options);
   }
 
   /**

@@ -23,6 +23,7 @@ import {
   CallDeadline,
   CoreClient,
   contentionBackoff,
+  type ErrorContext,
   type KeyClient,
   receiptProbe,
   type TransactionRequest,
@@ -37,6 +38,7 @@ import { acceptedTransactionOptions, type TransactionCallOptions } from './trans
 export type TransactDeps = Pick<Runtime, 'clock' | 'random'> & {
   readonly keyClient: Pick<KeyClient, 'get' | 'transact'>;
   readonly timeoutMs: number;
+  readonly events?: ErrorContext['events'];
 };
 
 type TransactFunction<T> = (transaction: Transacting) => Promise<T>;
@@ -77,7 +79,7 @@ class TransactCall<T> {
   async runUntilSettled(): Promise<RunOutcome<T>> {
     const { clock, random, keyClient } = this.deps;
     for (let retries = 0; ; retries++) {
-      const readWriteSet = new ReadWriteSet(keyClient, this.deadline);
+      const readWriteSet = new ReadWriteSet(keyClient, this.deadline, this.deps.events);
       const outcome = await this.runUserFunction(readWriteSet);
       this.firstKey ??= readWriteSet.firstKey;
       if (this.firstKey === undefined) return outcome;

@@ -5,6 +5,7 @@
 import { bytesToMapKey, ConflictError, describeValue, RingraftError, refuseExtraOptions } from '../../base/index.js';
 import type {
   CallDeadline,
+  ErrorContext,
   KeyClient,
   TransactionComparison,
   TransactionRequest,
@@ -49,6 +50,7 @@ export class ReadWriteSet {
   constructor(
     private readonly client: Pick<KeyClient, 'get'>,
     private readonly deadline: CallDeadline,
+    readonly events: ErrorContext['events'],
   ) {}
 
   get writes(): readonly TransactionWork[] {
@@ -129,7 +131,7 @@ export class Transacting {
     refuseExtraOptions('get in a transaction', extraArgs, optionsIgnoredByGet);
     const target = { bucket: name, key: keyBytes(key) };
     const bytes = await this.readWriteSet.read(target).catch((error: unknown) => {
-      throw withErrorContext(error, target);
+      throw withErrorContext(error, { ...target, events: this.readWriteSet.events });
     });
     return bytes === undefined ? undefined : value(key, bytes);
   }

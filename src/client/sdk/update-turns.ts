@@ -52,12 +52,21 @@ export class UpdateTurn {
     if (!holders.delete(this)) return;
     const maxHolders = hasWritten || hasLastTurnWritten ? 1 : holders.size + 2;
     this.queue.hasLastTurnWritten = hasWritten;
+    this.admitWaiters(maxHolders);
+    if (holders.size === 0) this.queues.delete(this.name);
+  }
+
+  admitAllWaiters(): void {
+    this.admitWaiters(Number.POSITIVE_INFINITY);
+  }
+
+  private admitWaiters(maxHolders: number): void {
+    const { holders, waiters } = this.queue;
     for (const [waiter, wake] of waiters) {
       if (holders.size >= maxHolders) break;
       waiters.delete(waiter);
       holders.add(waiter);
       wake();
     }
-    if (holders.size === 0) this.queues.delete(this.name);
   }
 }

@@ -5,6 +5,7 @@ import {
   checkArgument,
   checkedOptions,
   isRingraftError,
+  isThenable,
   optionKinds,
   pause,
   RingraftError,
@@ -79,6 +80,8 @@ class UpdateCall<Read, Write, Key> {
     for (let retries = 0; ; retries++) {
       const lookup = await this.withUpdateErrors(this.lookUpLatest());
       if (idempotentUpdate !== undefined && lookup.context !== undefined) throw leaderlessRequestIdError();
+      // The writes of a leaderless bucket never conflict, so turns would save no attempt.
+      if (lookup.context !== undefined) this.turn.admitAllWaiters();
       // Only a conflict of the write is retried, not one that `change` throws.
       let isWriting = false;
       try {
@@ -139,9 +142,6 @@ class UpdateCall<Read, Write, Key> {
       .catch((error: unknown) => Promise.reject(this.idempotentUpdate?.errorOf(error) ?? error));
   }
 }
-
-const isThenable = <T>(value: T | Promise<T>): value is Promise<T> =>
-  typeof (value as Partial<Promise<T>> | undefined)?.then === 'function';
 
 const leaderlessRequestIdError = (): RingraftError =>
   new RingraftError('BAD_REQUEST', 'requestId is not supported in a leaderless bucket', {

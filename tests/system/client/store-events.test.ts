@@ -93,6 +93,10 @@ for (const user of users) {
     const { admin } = (await open(t, loginOf('admin'))).store;
     const reported = (pattern: RegExp) =>
       until(`${pattern} is reported`, () => errors.find(({ message }) => pattern.test(message)));
+    await t.rejects(store.bucket('awaited').replica().ready, { code: 'NOT_FOUND' });
+    store.bucket('unawaited').replica();
+    await reported(/unawaited/);
+    t.notOk(errors.some(({ fields }) => fields.bucket === 'awaited'));
     store.on('error', fail).on('state', fail);
     await admin.createBucket(user);
     const bucket = store.bucket(user);
@@ -102,7 +106,10 @@ for (const user of users) {
     t.match(await reported(/onChange/), { fields: { bucket: user, key: 'a' } });
     await bucket.lease('{job}', { ttl: '1s' });
     await admin.removeBucket(user);
-    t.match(await reported(/replica has stopped/), { code: 'NOT_FOUND', fields: { bucket: user } });
+    t.match(await reported(new RegExp(`replica has stopped.*bucket ${user}`)), {
+      code: 'NOT_FOUND',
+      fields: { bucket: user },
+    });
     t.match(await reported(/^lease/), { code: 'LEASE_OVER', fields: { bucket: user } });
     await store.close();
     await reported(/listener of the event state/);

@@ -88,7 +88,8 @@ export class LevelWait {
     return (operation, timeoutMs, ...args) => {
       try {
         if (supports(featureLevelOf(this.deps.routes.map), feature)) return submit(operation, timeoutMs, ...args);
-        return this.until(feature, timeoutMs).then(() => submit(operation, timeoutMs, ...args));
+        const { remainingMs } = new CallDeadline(this.deps.clock, timeoutMs);
+        return this.until(feature, timeoutMs).then(() => submit(operation, remainingMs(), ...args));
       } catch (error) {
         return Promise.reject(error);
       }

@@ -91,7 +91,7 @@ export class TransactionRunner {
       const purpose = "for an application's transaction over several buckets";
       await this.requireFeature(purpose, 'scopedTransactions', Math.min(timeoutMs, scopeFeatureWaitMs));
     }
-    const bucketsByName = await this.resolveBucketsInTime(call, execution);
+    const bucketsByName = await this.resolveBucketsInTime(call, execution, deadline);
     const hasScope = bucketsByName.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
     // The attempts that share a receipt may name different keys, and have no results.
     const digests = requestId === undefined || request.receipt ? undefined : digestsOf(call);
@@ -104,9 +104,9 @@ export class TransactionRunner {
     try {
       return transactionResultOf(await this.runInBuckets(bucketsByName, call, context), call, digests);
     } catch (error) {
-      if (!isBucketGone(error) || !(await this.isAnyBucketRecreated(bucketsByName)))
+      if (!isBucketGone(error) || !(await this.isAnyBucketRecreated(bucketsByName, deadline)))
         return deadline.rethrowWithCallTimeout(error);
-      const refreshedBuckets = await this.resolveBucketsInTime(call, execution);
+      const refreshedBuckets = await this.resolveBucketsInTime(call, execution, deadline);
       return transactionResultOf(
         await this.runInBuckets(refreshedBuckets, call, context).catch(deadline.rethrowWithCallTimeout),
         call,
@@ -115,9 +115,9 @@ export class TransactionRunner {
     }
   }
 
-  private async isAnyBucketRecreated(bucketsByName: BucketsByName): Promise<boolean> {
+  private async isAnyBucketRecreated(bucketsByName: BucketsByName, deadline: CallDeadline): Promise<boolean> {
     const { buckets } = this.deps;
-    await buckets.confirm();
+    await buckets.confirm(deadline.remainingMs);
     return [...bucketsByName.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
   }
 
@@ -250,13 +250,14 @@ export class TransactionRunner {
   private resolveBucketsInTime(
     call: TransactionCall,
     execution: TransactionExecution,
+    deadline: CallDeadline,
   ): BucketsByName | Promise<BucketsByName> {
     const { buckets, clock } = this.deps;
     const names = bucketNamesOf(call);
     const onlyBucket = names.length === 1 ? buckets.known(names[0] as string) : undefined;
     if (onlyBucket !== undefined && onlyBucket.merging === undefined)
       return new Map<string, MapBucket>().set(names[0] as string, onlyBucket);
-    const bucketsByName = this.findBuckets(names);
+    const bucketsByName = this.findBuckets(names, deadline);
     if (names.every((name) => buckets.known(name) !== undefined)) return bucketsByName;
     return execution
       .waitFor(bucketsByName, Math.max(4 * minMapRefetchAgeMs, call.deadlineMs - clock.nowMs()))
@@ -266,13 +267,13 @@ export class TransactionRunner {
       });
   }
 
-  private async findBuckets(names: readonly string[]): Promise<BucketsByName> {
+  private async findBuckets(names: readonly string[], deadline: CallDeadline): Promise<BucketsByName> {
     const { buckets } = this.deps;
     const bucketsByName = new Map<string, MapBucket>();
     for (const name of names) {
       // The client refuses a transaction on a leaderless bucket itself, so no node would report that the bucket was
       // recreated with another mode.
-      if (buckets.known(name)?.merging !== undefined) await buckets.confirm();
+      if (buckets.known(name)?.merging !== undefined) await buckets.confirm(deadline.remainingMs);
       const mapBucket = buckets.known(name) ?? (await buckets.find(name));
       if (mapBucket.merging !== undefined) {
         throw new RingraftError(

@@ -3,7 +3,7 @@
  * on a simulated node whose responses are late, and then stop.
  */
 import test from '#ava';
-import { isRingraftError } from '../../../../src/base/index.js';
+import { isRingraftError, systemClock } from '../../../../src/base/index.js';
 import { StoreAdministration } from '../../../../src/client/sdk/administration.js';
 import { Bucket } from '../../../../src/client/sdk/bucket.js';
 import { connectStoreAt } from '../../../../src/client/sdk/connect.js';
@@ -241,3 +241,25 @@ test.serial(
     );
   }),
 );
+
+test.serial(
+  'connect succeeds after a frozen server has used up its timeout',
+  storeScenario({}, async (t, s) => {
+    const bus = new ClientBus(s.cluster.network, new SimProcess('program-late', s.world, { rate: 1, wallOffsetMs: 0 }));
+    const target = { cluster: 'sim', timeoutMs, clientOptions: {}, startedMs: systemClock.nowMs() - timeoutMs - 1 };
+    await t.notThrowsAsync(s.wait(connectStoreAt(bus, target).then((store) => store.close())));
+  }),
+);
+
+for (const [name, call] of Object.entries({
+  'a transaction': (store: Store) => store.bucket('leaderless').transaction().put('a', value).run({ timeout: 100 }),
+  'a bulk call': (store: Store) => store.bucket('unknown').getMany([], { timeout: 100 }),
+})) {
+  test.serial(
+    `the look-up before the refusal of ${name} ends on time`,
+    storeScenario({}, async (t, s, { store, bus }) => {
+      bus.dropsResponses = true;
+      await t.notThrowsAsync(s.wait(Promise.allSettled([call(store)]), 100 + maxLateMs));
+    }),
+  );
+}

@@ -32,7 +32,8 @@ for (const login of ['an administrator', 'an application'] as const) {
       t.is(await s.wait(aborted, 1), 'CLOSED no');
       t.deepEqual(await s.wait(burst), counts);
       t.is(runCount, counts.length, 'no attempt is wasted');
-      t.deepEqual(await s.wait(Promise.all(counts.map(() => update('a', increment, {}, 'leaderless')))), counts);
+      const leaderless = Promise.all(counts.map(() => update('a', increment, { timeout: 500 }, 'leaderless')));
+      await t.notThrowsAsync(s.wait(leaderless), 'updates that cannot conflict share round trips');
 
       const nested = update('b', async (count) => (count === 0 ? update('b') : count + 10));
       t.is(await s.wait(nested, 500), 11, 'a function may update its own key');

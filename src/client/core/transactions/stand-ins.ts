@@ -6,7 +6,7 @@
  * 2. Once a stand-in is sent, later calls may take effect, so its call cannot be repeated in its usual form. Whatever
  *    would refuse only the stand-in must show beforehand, in `findUnfitCalls`.
  */
-import { bytesToMapKey, isRingraftError, isTransientCode, RingraftError } from '../../../base/index.js';
+import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
 import { accessesOf, type Call, CallState, type KeyAccess, writesAnyKey } from '../calls/call.js';
 import { type KeyCall, unorderedOption } from '../key-call.js';
 import { toBytes } from '../operation-builder.js';
@@ -58,7 +58,7 @@ const keyIdOf = ({ bucket, key }: Pick<KeyAccess, 'bucket' | 'key'>): string => 
 
 /**
  * Reads the keys of the stand-ins in transactions. That shows whether the login, the bucket and the cluster permit
- * transactions on them, and how large their values are.
+ * transactions on them, and how large their values are. If that fails, all calls are unfit.
  */
 export async function findUnfitCalls(
   calls: readonly Call[],
@@ -84,9 +84,8 @@ export async function findUnfitCalls(
     return calls.filter(
       (call) => estimateReadBytes(call as BatchCall, valueBytes) > maxStandInBytes && !call.isTransaction,
     );
-  } catch (error) {
-    // The calls behind the first get another chance once the shard has recovered.
-    return isRingraftError(error) && isTransientCode(error.code) ? replacedCalls.slice(0, 1) : replacedCalls;
+  } catch {
+    return calls;
   }
 }
 

@@ -248,3 +248,33 @@ test(
     }
   }),
 );
+
+const pair = ['{t}a', '{t}b'] as const;
+
+async function startWithPair(s: ClusterScenario, settings = {}): Promise<void> {
+  await start(s, settings);
+  for (const key of pair) await s.wait(s.client.raw.put(bucket, key, '0'));
+}
+
+/** Calls that form a mixed batch, and need no transaction without one. */
+const pairBurst = (client: KeyClient, write = (key: string): Promise<unknown> => client.incr(bucket, key)) =>
+  Promise.all([1, 2, 3, 4].flatMap(() => [client.getTogether(bucket, pair), ...pair.map(write)]));
+
+test(
+  'no call runs as a transaction after a probe has failed',
+  clusterScenario(oneNode, async (t, s) => {
+    await startWithPair(s);
+    const fullNode = s.network.connect('full node', s.client.process);
+    const error = { code: 'DISK_FULL', message: 'full', happened: 'no' };
+    s.network.intercept = ({ message: { subject, replyTo, headers = {} } }) => {
+      if (!subject.startsWith('kv.txn')) return true;
+      fullNode.publish('client', replyTo as string, encodePublicResponse('KvTransactionAnswer', { error }), {
+        headers,
+      });
+      return false;
+    };
+    const client = connect(s, logins.application);
+    const writeAndRead = (key: string) => Promise.all([incr(client, key), get(client, key)]);
+    await t.notThrowsAsync(s.wait(pairBurst(client, writeAndRead)));
+  }),
+);

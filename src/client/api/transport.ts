@@ -4,6 +4,7 @@ import type { OperationResult } from '../../protocol/wire/index.js';
 import {
   checkQuorumAndStaleness,
   checkSize,
+  type KeyAccess,
   type KeyCall,
   readOperation,
   type TransactionCall,
@@ -16,6 +17,7 @@ import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
 import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
 import { DownlinkMeasurements, ReadWindow } from './exchange/request-windows.js';
 import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
+import { keepsCallOrder } from './keys/bucket-traits.js';
 import { type ApiBucketTarget, KeyApiCall } from './keys/key-call.js';
 import type { SingleKeyRequest } from './keys/key-request.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
@@ -128,6 +130,10 @@ export class ApiTransport implements Transport {
     return shardLabelOf(this.batchers.get(bucket)?.target, key, this.deps.clock.nowMs());
   }
 
+  async keepsCallOrder({ bucket, key }: KeyAccess, timeoutMs: number): Promise<boolean> {
+    return keepsCallOrder(this.deps, this.targetOf(bucket), key, timeoutMs);
+  }
+
   async flush(): Promise<void> {
     await this.exchange.waitUntilNoWriteIsHeld();
     // Batches leave at the end of the turn.
@@ -182,6 +188,8 @@ export class ApiTransport implements Transport {
       sessions: new BucketSessions(this.random),
       hasLargeValuesUntilMs: Number.NEGATIVE_INFINITY,
       isLeaderless: false,
+      keepsCallOrder: false,
+      noMixedBatchesUntilMs: Number.NEGATIVE_INFINITY,
       keyBatchesRefusedUntilMs: Number.NEGATIVE_INFINITY,
     };
     batcher = new AutoBatcher(this.deps, target);

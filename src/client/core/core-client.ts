@@ -55,7 +55,8 @@ export const createOrderedScheduler = (
     gathersCalls: true,
     mixedBatches: {
       shardLabelOf: (bucket, key) => transport.shardLabelOf(bucket, key),
-      findUnfitCalls: (calls, timeoutMs) => findUnfitCalls(calls, timeoutMs, (probe) => scheduler.submit(probe)),
+      findUnfitCalls: (calls, timeoutMs) =>
+        findUnfitCalls(calls, timeoutMs, transport, (probe) => scheduler.submit(probe)),
     },
     dispatch: (turn) => dispatchTo(transport, turn, clock),
     flush: () => transport.flush(),

@@ -14,10 +14,10 @@ import type { CallTurn } from './calls/call.js';
 import type { ShardLabeler } from './calls/mixed-batches.js';
 import { KeyCall } from './key-call.js';
 import { GetTogetherCall } from './transactions/get-together-call.js';
-import { asTransaction } from './transactions/stand-ins.js';
+import { asTransaction, type BucketTraits } from './transactions/stand-ins.js';
 import type { TransactionCall } from './transactions/transaction-call.js';
 
-export type Transport = {
+export type Transport = BucketTraits & {
   send(call: KeyCall): void;
   /** Runs a batch: several calls on one key, of which at least one writes. */
   sendInOrder(calls: readonly KeyCall[]): void;

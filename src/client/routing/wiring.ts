@@ -162,6 +162,8 @@ export const createTransport = (
     new DirectKeyBatch({ clock, router, mapWaits, pipeline, submitter, callOrdering }, calls).startRound(),
   transact: (calls) => transactionCalls.run(calls),
   shardLabelOf: (bucket, key) => chainShardOf(routes, bucket, key),
+  // Otherwise no key has a shard label.
+  keepsCallOrder: async () => true,
   flush: () => pipeline.waitUntilSent().then(() => bus.flush('client')),
   isConnected: () => bus.isConnected('client'),
 });

@@ -36,6 +36,9 @@ export type ApiBucketTarget = {
   isLeaderless: boolean;
   /** Before this time, nodes are expected to refuse a key's batch. */
   keyBatchesRefusedUntilMs: number;
+  /** A node has said that the cluster keeps the order of calls. */
+  keepsCallOrder: boolean;
+  noMixedBatchesUntilMs: number;
 };
 
 /** The frequent operations whose results are usually small. */

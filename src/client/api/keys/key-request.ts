@@ -108,7 +108,7 @@ export function estimateBytes({ operation, options }: SingleKeyRequest): number 
 const maxSubjectBytes = 3900;
 
 /** Why the key cannot be appended to `subject`; undefined if it can. */
-function validateKeyForSubject(key: Buffer, subject: string): string | undefined {
+export function validateKeyForSubject(key: Buffer, subject: string): string | undefined {
   const problem = isUtf8(key) ? validateSubjectSuffix(key.toString()) : 'bytes that are not UTF-8';
   if (problem !== undefined) return `a key with ${problem} cannot be part of a subject`;
   return subject.length + key.length >= maxSubjectBytes

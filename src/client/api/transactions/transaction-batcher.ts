@@ -31,10 +31,11 @@ export type PendingTransaction = PendingRequest & {
 const maxTransactionsOfOlderNodes = 128;
 
 /** An application has no cluster map. It knows only that keys with one hash tag share a shard. */
-export const shardLabelOf = (target: ApiBucketTarget | undefined, key: Buffer, nowMs: number): string | undefined =>
-  target === undefined || target.isLeaderless || nowMs < target.keyBatchesRefusedUntilMs
-    ? undefined
-    : hashTagLabelOf(target.bucket, key);
+export function shardLabelOf(target: ApiBucketTarget | undefined, key: Buffer, nowMs: number): string | undefined {
+  if (target === undefined || target.isLeaderless) return undefined;
+  if (nowMs < Math.max(target.keyBatchesRefusedUntilMs, target.noMixedBatchesUntilMs)) return undefined;
+  return hashTagLabelOf(target.bucket, key);
+}
 
 export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   /** The position of the first transaction that is not settled. */

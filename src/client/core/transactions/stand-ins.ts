@@ -20,6 +20,11 @@ import type { TransactionRequest, TransactionResult } from './types.js';
 
 type BatchCall = KeyCall | GetTogetherCall | TransactionCall;
 
+/** What a transport can find out about the bucket of a key. The methods reject if they get no answer. */
+export type BucketTraits = {
+  keepsCallOrder(access: KeyAccess, timeoutMs: number): Promise<boolean>;
+};
+
 /** Returns the call itself if it is a transaction, and otherwise its stand-in. */
 export function asTransaction(batchCall: Call): TransactionCall {
   const call = batchCall as BatchCall;
@@ -63,6 +68,7 @@ const keyIdOf = ({ bucket, key }: Pick<KeyAccess, 'bucket' | 'key'>): string => 
 export async function findUnfitCalls(
   calls: readonly Call[],
   timeoutMs: number,
+  traits: BucketTraits,
   submit: (probe: Call) => void,
 ): Promise<readonly Call[]> {
   const replacedCalls = calls.filter((call) => !call.isTransaction);
@@ -79,7 +85,12 @@ export async function findUnfitCalls(
     );
   }
   try {
-    const outcomes = (await Promise.all(probes)).flatMap(({ results }) => results);
+    const [keepsOrder, probeResults] = await Promise.all([
+      traits.keepsCallOrder(accessesOf(calls[0] as Call)[0] as KeyAccess, timeoutMs),
+      Promise.all(probes),
+    ]);
+    if (!keepsOrder) return calls;
+    const outcomes = probeResults.flatMap(({ results }) => results);
     const valueBytes = new Map(outcomes.map((outcome) => [keyIdOf(outcome), outcome.value?.length ?? 0]));
     return calls.filter(
       (call) => estimateReadBytes(call as BatchCall, valueBytes) > maxStandInBytes && !call.isTransaction,

@@ -4,7 +4,7 @@
  */
 
 import test from '#ava';
-import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { levelFor, type RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
@@ -278,3 +278,25 @@ test(
     await t.notThrowsAsync(s.wait(pairBurst(client, writeAndRead)));
   }),
 );
+
+/** Whether the calls send a message with this text on a subject with this prefix. */
+async function sends(s: ClusterScenario, prefix: string, text: string, makeCalls: () => Promise<unknown>) {
+  let isSent = false;
+  s.network.intercept = ({ message: { subject, payload } }) => {
+    isSent ||= subject.startsWith(prefix) && payload.includes(text);
+    return true;
+  };
+  await s.wait(makeCalls());
+  return isSent;
+}
+
+for (const level of [levelFor('callOrder') - 1, levelFor('callOrder')])
+  test(
+    `an application forms mixed batches only if the cluster keeps their order: level ${level}`,
+    clusterScenario(oneNode, async (t, s) => {
+      s.node('n1').highestLevel = level;
+      await startWithPair(s);
+      const client = connect(s, logins.application);
+      t.is(await sends(s, 'kv.txn', 'incr', () => pairBurst(client)), level === levelFor('callOrder'));
+    }),
+  );

@@ -54,6 +54,7 @@ export class ScriptedClient extends CoreClient {
       sendInOrder: record,
       transact: record,
       shardLabelOf: () => undefined,
+      keepsCallOrder: async () => true,
       flush: () => this.flush(),
       isConnected: () => true,
     };

@@ -144,7 +144,12 @@ export {
   type WriteCondition,
 } from './transactions/request.js';
 export { digestsOf, errorOfOutcome, outcomeOf, transactionResultOf } from './transactions/results.js';
-export { forwardedOption, maxPipelinedTransactions, TransactionCall } from './transactions/transaction-call.js';
+export {
+  forwardedOption,
+  maxPipelinedTransactions,
+  probeOption,
+  TransactionCall,
+} from './transactions/transaction-call.js';
 export * from './transactions/types.js';
 export { dispatchTo, type Transport } from './transport.js';
 export * from './types.js';

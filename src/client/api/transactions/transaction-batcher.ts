@@ -34,7 +34,9 @@ const maxTransactionsOfOlderNodes = 128;
 export function shardLabelOf(target: ApiBucketTarget | undefined, key: Buffer, nowMs: number): string | undefined {
   if (target === undefined || target.isLeaderless) return undefined;
   if (nowMs < Math.max(target.keyBatchesRefusedUntilMs, target.noMixedBatchesUntilMs)) return undefined;
-  return hashTagLabelOf(target.bucket, key);
+  const { prefix, bucket, requestForms } = target;
+  const mayTransact = requestForms.isKeyRestricted(bucket) || !requestForms.isDenied(`${prefix}.txn.${bucket}`);
+  return mayTransact ? hashTagLabelOf(bucket, key) : undefined;
 }
 
 export class TransactionBatcher implements RequestBatcher, AttemptHandler {

@@ -4,7 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { asBuffer, emptyBytes, isRingraftError } from '../../../base/index.js';
+import { asBuffer, emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
 import { type OptionValues, writeFlagOptions } from '../../../protocol/operations/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import {
@@ -17,6 +17,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import {
   outcomeOf,
+  probeOption,
   receiptProbe,
   referencedKeys,
   type TransactionOptions,
@@ -112,6 +113,8 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   /** Whether an earlier attempt may have been executed. */
   isResent = (): boolean => false;
   readonly timeoutFactor = 1;
+  private readonly isProbe: boolean;
+  private probedSubject: string | undefined;
   private readonly subject: string;
   private readonly keys: ReturnType<typeof referencedKeys>;
   private readonly form: SingleBucketForm | TransactionSubjects;
@@ -129,6 +132,7 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
     for (const bucket of buckets) checkBucketName(bucket);
     const [bucket = target.bucket] = buckets;
     const isSingleBucket = buckets.size < 2 && scope === undefined;
+    this.isProbe = probeOption in options;
     this.requestId = options.requestId ?? randomUUID();
     this.subject = isSingleBucket ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
     this.form = isSingleBucket
@@ -147,6 +151,11 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   }
 
   buildMessage(timeoutMs: number): OutgoingMessage {
+    if (this.isProbe) {
+      this.probedSubject = this.nextSubject;
+      if (this.target.requestForms.isDenied(this.probedSubject))
+        throw new RingraftError('DENIED', `NATS refuses this user the publish to ${this.probedSubject}`);
+    }
     return this.messageWithPayload(encodePublicRequest('KvTransactionRequest', this.requestFields(timeoutMs)));
   }
 
@@ -208,7 +217,10 @@ export class TransactionApiCall implements ApiCall<TransactionResult> {
   }
 
   tryOtherForm(): boolean {
-    return this.form.tryOtherForm();
+    if (this.probedSubject === undefined) return this.form.tryOtherForm();
+    // The login may lack only the right to transactions, so other requests keep their form.
+    this.target.requestForms.recordDeniedSubject(this.probedSubject);
+    return false;
   }
 
   /** Adds advice to the denial of a transaction over several buckets. */

@@ -15,7 +15,7 @@ import { maxItemsPerTransactionList } from './fields.js';
 import type { GetTogetherCall } from './get-together-call.js';
 import { maxStandInBytes } from './key-transaction.js';
 import { withoutOperationLabel } from './results.js';
-import { TransactionCall } from './transaction-call.js';
+import { probeOption, TransactionCall } from './transaction-call.js';
 import type { TransactionRequest, TransactionResult } from './types.js';
 
 type BatchCall = KeyCall | GetTogetherCall | TransactionCall;
@@ -73,7 +73,7 @@ export async function findUnfitCalls(
 ): Promise<readonly Call[]> {
   const replacedCalls = calls.filter((call) => !call.isTransaction);
   const keys = [...new Map(replacedCalls.flatMap(accessesOf).map((access) => [keyIdOf(access), access])).values()];
-  const options = { timeoutMs, [unorderedOption]: true };
+  const options = { timeoutMs, [unorderedOption]: true, [probeOption]: true };
   const probes: Promise<TransactionResult>[] = [];
   for (let start = 0; start < keys.length; start += maxItemsPerTransactionList) {
     const gets = keys

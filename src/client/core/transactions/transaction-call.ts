@@ -17,6 +17,9 @@ export const maxPipelinedTransactions = 512;
 export const forwardedOption = Symbol('forwarded');
 type Forwardable = { readonly [forwardedOption]?: { readonly isResent: boolean } };
 
+/** The internal option of a transaction that only tests whether transactions are possible. */
+export const probeOption = Symbol('probe');
+
 type KeyedPart = { readonly bucket?: string | undefined; readonly key: Key; readonly value?: Key | undefined };
 
 const isWriteAccess = ({ isWrite }: KeyAccess): boolean => isWrite;

@@ -73,11 +73,22 @@ async function start(s: ClusterScenario, settings: Parameters<typeof createBucke
   await s.wait(s.client.raw.get(bucket, 'web.first'));
 }
 
-function connect(s: ClusterScenario, grants: readonly string[] | undefined, mayTransact = true): KeyClient {
+function connect(
+  s: ClusterScenario,
+  grants: readonly string[] | undefined,
+  mayTransact = true,
+  denials: string[] = [],
+): KeyClient {
   if (grants === undefined) return s.client.raw;
   const { process } = s.client;
   const bus = s.network.connect(`application of ${grants}`, process);
-  logIn(bus, process.clock, grants, undefined, (pattern) => mayTransact || !pattern.includes('.txn'));
+  logIn(
+    bus,
+    process.clock,
+    grants,
+    (subject) => denials.push(subject),
+    (pattern) => mayTransact || !pattern.includes('.txn'),
+  );
   return connectRequests(bus, { prefix: 'kv', clock: process.clock, random: s.world.fork(), timeoutMs: 20_000 });
 }
 
@@ -300,3 +311,15 @@ for (const level of [levelFor('callOrder') - 1, levelFor('callOrder')])
       t.is(await sends(s, 'kv.txn', 'incr', () => pairBurst(client)), level === levelFor('callOrder'));
     }),
   );
+
+test(
+  'a login without transactions is probed once, and keeps its plain batches',
+  clusterScenario(oneNode, async (t, s) => {
+    await startWithPair(s);
+    const denials: string[] = [];
+    const client = connect(s, logins.application, false, denials);
+    for (const _ of [1, 2]) await s.wait(pairBurst(client));
+    t.deepEqual(denials, ['kv.txn.shop']);
+    t.true(await sends(s, 'kv.batch', 'get', () => client.getMany(bucket, pair)));
+  }),
+);

@@ -16,7 +16,9 @@ import { type MixedBatchPlan, planMixedBatch } from './mixed-batch-plan.js';
 /** A batch takes two round trips, and costs a shard more than plain calls do. */
 const minReplacedTurns = 4;
 const maxTurnWaitMs = 500;
-/** The share of the first call's remaining time that each step before the batch may take. */
+/** Calls that arrive during the probe wait for it too, whatever their timeouts. */
+const maxProbeMs = 1000;
+/** The share of the time until the earliest deadline that each step before the batch may take. */
 const preparationFraction = 1 / 3;
 
 /** Keys with equal labels are in one shard. Undefined for a key on which no mixed batch can run. */
@@ -96,13 +98,18 @@ export class MixedBatches {
     const busyQueues = new Set(
       calls.flatMap((call) => queuesOf(call).filter((queue, index) => !queue.permits(this.isExclusive(call, index)))),
     );
-    const stepMs = ({ deadlineMs, timeoutMs }: Call): number =>
-      Math.max(1, Math.floor(preparationFraction * Math.min(timeoutMs, deadlineMs - clock.nowMs())));
+    const stepMs = (maxMs: number): number => {
+      const nowMs = clock.nowMs();
+      const timesLeftMs = calls
+        .filter((call) => !call.isSettled)
+        .map((call) => Math.min(call.timeoutMs, call.deadlineMs - nowMs));
+      return Math.max(1, Math.min(maxMs, Math.floor(preparationFraction * Math.min(...timesLeftMs))));
+    };
     for (const queue of queues) queue.isReserved = true;
-    await this.waitUntilIdle(busyQueues, Math.min(maxTurnWaitMs, stepMs(calls[0] as Call)));
+    await this.waitUntilIdle(busyQueues, stepMs(maxTurnWaitMs));
     const readyCalls = this.readyCallsAmong(calls, queues);
-    if (readyCalls[0] !== undefined)
-      for (const call of await findUnfitCalls(readyCalls, stepMs(readyCalls[0]))) this.unfitCalls.add(call);
+    if (readyCalls.length > 0)
+      for (const call of await findUnfitCalls(readyCalls, stepMs(maxProbeMs))) this.unfitCalls.add(call);
     const batch = this.readyCallsAmong(readyCalls, queues);
     for (const queue of queues) queue.isReserved = false;
     for (const call of batch) this.grantTurn(call, batch);

@@ -323,3 +323,15 @@ test(
     t.true(await sends(s, 'kv.batch', 'get', () => client.getMany(bucket, pair)));
   }),
 );
+
+test(
+  'an unanswered probe leaves time for the call with the earliest deadline',
+  clusterScenario(oneNode, async (t, s) => {
+    await startWithPair(s);
+    s.network.intercept = ({ message }) => !message.subject.startsWith('kv.txn');
+    const client = connect(s, logins.application);
+    await t.notThrowsAsync(
+      s.wait(Promise.all([pairBurst(client), client.incr(bucket, pair[1], 1, { timeoutMs: 900 })])),
+    );
+  }),
+);

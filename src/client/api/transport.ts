@@ -1,6 +1,6 @@
 /** The `Transport` over the NATS API. Any node can serve a request, and knows the buckets and their defaults. */
 import { type BucketId, type Random, RingraftError } from '../../base/index.js';
-import type { OperationResult } from '../../protocol/wire/index.js';
+import { type OperationResult, orderedHeader } from '../../protocol/wire/index.js';
 import {
   checkQuorumAndStaleness,
   checkSize,
@@ -17,7 +17,7 @@ import { Exchange, type ExchangeDeps } from './exchange/exchange.js';
 import type { OutcomeCallbacks, PendingKeyRequest } from './exchange/pending-request.js';
 import { DownlinkMeasurements, ReadWindow } from './exchange/request-windows.js';
 import { AutoBatcher, type AutoBatcherDeps } from './keys/auto-batcher.js';
-import { keepsCallOrder } from './keys/bucket-traits.js';
+import { bucketTraitsCall, keepsCallOrder } from './keys/bucket-traits.js';
 import { type ApiBucketTarget, KeyApiCall } from './keys/key-call.js';
 import type { SingleKeyRequest } from './keys/key-request.js';
 import { SameKeyBatch } from './keys/same-key-batch.js';
@@ -132,6 +132,10 @@ export class ApiTransport implements Transport {
 
   async keepsCallOrder({ bucket, key }: KeyAccess, timeoutMs: number): Promise<boolean> {
     return keepsCallOrder(this.deps, this.targetOf(bucket), key, timeoutMs);
+  }
+
+  async isOrdered({ bucket, key }: KeyAccess, timeoutMs: number): Promise<boolean> {
+    return orderedHeader in (await this.exchange.request(bucketTraitsCall(this.targetOf(bucket), key), timeoutMs));
   }
 
   async flush(): Promise<void> {

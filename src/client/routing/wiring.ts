@@ -164,6 +164,7 @@ export const createTransport = (
   shardLabelOf: (bucket, key) => chainShardOf(routes, bucket, key),
   // Otherwise no key has a shard label.
   keepsCallOrder: async () => true,
+  isOrdered: async ({ bucket }) => Boolean(routes.bucket(bucket)?.ordered),
   flush: () => pipeline.waitUntilSent().then(() => bus.flush('client')),
   isConnected: () => bus.isConnected('client'),
 });

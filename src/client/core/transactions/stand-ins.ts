@@ -8,7 +8,7 @@
  */
 import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
 import { accessesOf, type Call, CallState, type KeyAccess, writesAnyKey } from '../calls/call.js';
-import { type KeyCall, unorderedOption } from '../key-call.js';
+import { KeyCall, unorderedOption } from '../key-call.js';
 import { toBytes } from '../operation-builder.js';
 import { noOptions } from '../options/accepted-options.js';
 import { maxItemsPerTransactionList } from './fields.js';
@@ -23,6 +23,7 @@ type BatchCall = KeyCall | GetTogetherCall | TransactionCall;
 /** What a transport can find out about the bucket of a key. The methods reject if they get no answer. */
 export type BucketTraits = {
   keepsCallOrder(access: KeyAccess, timeoutMs: number): Promise<boolean>;
+  isOrdered(access: KeyAccess, timeoutMs: number): Promise<boolean>;
 };
 
 /** Returns the call itself if it is a transaction, and otherwise its stand-in. */
@@ -85,19 +86,36 @@ export async function findUnfitCalls(
     );
   }
   try {
-    const [keepsOrder, probeResults] = await Promise.all([
+    const [keepsOrder, orderedCreates, probeResults] = await Promise.all([
       traits.keepsCallOrder(accessesOf(calls[0] as Call)[0] as KeyAccess, timeoutMs),
+      findOrderedCreates(calls, timeoutMs, traits),
       Promise.all(probes),
     ]);
     if (!keepsOrder) return calls;
     const outcomes = probeResults.flatMap(({ results }) => results);
     const valueBytes = new Map(outcomes.map((outcome) => [keyIdOf(outcome), outcome.value?.length ?? 0]));
-    return calls.filter(
+    const largeReads = calls.filter(
       (call) => estimateReadBytes(call as BatchCall, valueBytes) > maxStandInBytes && !call.isTransaction,
     );
+    return [...orderedCreates, ...largeReads];
   } catch {
     return calls;
   }
+}
+
+const isCreate = (call: Call): call is KeyCall =>
+  call instanceof KeyCall && (call.options.ifAbsent === true || call.options.ifRevision === 0);
+
+/** An ordered bucket stores with a version whether its write expected no key, which a stand-in does not convey. */
+async function findOrderedCreates(calls: readonly Call[], timeoutMs: number, traits: BucketTraits): Promise<Call[]> {
+  const creates = calls.filter(isCreate);
+  const onePerBucket = new Map(creates.map((call) => [call.bucket, call]));
+  const orderedBuckets = await Promise.all(
+    Array.from(onePerBucket, async ([bucket, call]) =>
+      (await traits.isOrdered(call, timeoutMs)) ? bucket : undefined,
+    ),
+  );
+  return creates.filter(({ bucket }) => orderedBuckets.includes(bucket));
 }
 
 /** Returns the size of the values that the call may read, and raises `valueBytes` by what it may write. */

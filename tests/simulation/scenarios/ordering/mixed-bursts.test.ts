@@ -8,6 +8,7 @@ import { levelFor, type RingraftError, seededRandom } from '../../../../src/base
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
+import { OrderedWriter } from '../../../../src/storage/state-machine/commands/writers/ordered-writer.js';
 import { createBucket } from '../../workloads/quota-load.js';
 import { logIn } from '../../world/login.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -160,7 +161,7 @@ for (const [name, mix] of Object.entries(mixes))
 
 testBurst(
   'calls on one key without a hash tag share round trips in an ordered bucket',
-  { keyCount: 1, calls: Object.values(kinds).filter((kind) => kind !== together) },
+  { keyCount: 1, calls: Object.values(kinds).filter((kind) => kind !== together && kind !== kinds.create) },
   { count: 100, hasTag: false, settings: { ordered: true, history: 5 } },
 );
 
@@ -333,5 +334,26 @@ test(
     await t.notThrowsAsync(
       s.wait(Promise.all([pairBurst(client), client.incr(bucket, pair[1], 1, { timeoutMs: 900 })])),
     );
+  }),
+);
+
+test(
+  'a create in a burst is stored as a create in an ordered bucket',
+  clusterScenario(oneNode, async (t, s) => {
+    await startWithPair(s, { ordered: true });
+    const createFlags: unknown[] = [];
+    const appendVersion = OrderedWriter.prototype['appendVersion'];
+    t.teardown(() => void Object.assign(OrderedWriter.prototype, { appendVersion }));
+    OrderedWriter.prototype['appendVersion'] = function (...args) {
+      if (`${args[3].value}` === 'created') createFlags.push(args[3].isCreate);
+      return appendVersion.apply(this, args);
+    };
+    for (const client of [s.client.raw, connect(s, logins.application)])
+      for (const options of [{ ifAbsent: true }, { ifRevision: 0 }]) {
+        const key = `{t}new${createFlags.length}`;
+        const earlierCalls = [pairBurst(client), client.getTogether(bucket, [...pair, key])];
+        await s.wait(Promise.all([...earlierCalls, client.put(bucket, key, 'created', options)]));
+      }
+    t.deepEqual([...new Set(createFlags)], [true]);
   }),
 );

@@ -55,6 +55,7 @@ export class ScriptedClient extends CoreClient {
       transact: record,
       shardLabelOf: () => undefined,
       keepsCallOrder: async () => true,
+      isOrdered: async () => false,
       flush: () => this.flush(),
       isConnected: () => true,
     };

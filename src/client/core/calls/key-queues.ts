@@ -120,8 +120,9 @@ export class KeyQueues {
 
   /** Whether a read waits for calls that have been in flight since `sinceMs`, or for a call that must wait itself. */
   isStuck(read: Call, sinceMs: number): boolean {
-    return queuesOf(read).some(({ activeCount, exclusiveTurn }) => {
-      if (activeCount === 0 || exclusiveTurn === undefined) return read.state === CallState.Queued;
+    return queuesOf(read).some(({ activeCount, exclusiveTurn, isReserved }) => {
+      // A reservation ends by itself, and is no sign of a fault.
+      if (activeCount === 0 || exclusiveTurn === undefined) return !isReserved && read.state === CallState.Queued;
       const firstCall = Array.isArray(exclusiveTurn) ? exclusiveTurn.find((call) => !call.isSettled) : exclusiveTurn;
       return firstCall?.state === CallState.Dispatched && firstCall.admittedMs <= sinceMs;
     });

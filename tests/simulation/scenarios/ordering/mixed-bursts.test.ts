@@ -357,3 +357,15 @@ test(
     t.deepEqual([...new Set(createFlags)], [true]);
   }),
 );
+
+test(
+  'a weak read does not overtake a write that waits for a probe',
+  clusterScenario(oneNode, async (t, s) => {
+    await startWithPair(s);
+    s.network.intercept = ({ message }) => !message.subject.startsWith('kv.txn');
+    const client = connect(s, logins.application);
+    const burst = pairBurst(client).catch(() => {});
+    t.is(`${(await s.wait(client.get(bucket, pair[0], { consistency: 'one' })))?.value}`, '4');
+    await s.wait(burst);
+  }),
+);

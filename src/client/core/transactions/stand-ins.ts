@@ -6,19 +6,28 @@
  * 2. Once a stand-in is sent, later calls may take effect, so its call cannot be repeated in its usual form. Whatever
  *    would refuse only the stand-in must show beforehand, in `findUnfitCalls`.
  */
-import { bytesToMapKey, isRingraftError, RingraftError } from '../../../base/index.js';
+import { bytesToMapKey, emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
 import { accessesOf, type Call, CallState, type KeyAccess, writesAnyKey } from '../calls/call.js';
 import { KeyCall, unorderedOption } from '../key-call.js';
+import { methods } from '../methods.js';
 import { toBytes } from '../operation-builder.js';
 import { noOptions } from '../options/accepted-options.js';
+import type { GetResult } from '../types.js';
 import { maxItemsPerTransactionList } from './fields.js';
 import type { GetTogetherCall } from './get-together-call.js';
 import { maxStandInBytes } from './key-transaction.js';
 import { withoutOperationLabel } from './results.js';
 import { probeOption, TransactionCall } from './transaction-call.js';
-import type { TransactionRequest, TransactionResult } from './types.js';
+import type { TransactionRequest, TransactionResult, TransactionWork } from './types.js';
 
 type BatchCall = KeyCall | GetTogetherCall | TransactionCall;
+type BucketKey = Pick<KeyAccess, 'bucket' | 'key'>;
+type SubmitProbe = (probe: Call) => void;
+
+/** The largest value that a stand-in may read, and so have stored with its result. */
+const maxReadValueBytes = 4096;
+/** The gets that find the sizes bypass admission, so their number is limited. */
+const maxSizedKeys = 2000;
 
 /** What a transport can find out about the bucket of a key. The methods reject if they get no answer. */
 export type BucketTraits = {
@@ -62,38 +71,23 @@ function errorOfStandIn(call: Call, error: Error): Error {
 
 const keyIdOf = ({ bucket, key }: Pick<KeyAccess, 'bucket' | 'key'>): string => `${bucket} ${bytesToMapKey(key)}`;
 
-/**
- * Reads the keys of the stand-ins in transactions. That shows whether the login, the bucket and the cluster permit
- * transactions on them, and how large their values are. If that fails, all calls are unfit.
- */
+/** Returns the calls that must not run in a mixed batch. If any probe fails, those are all. */
 export async function findUnfitCalls(
   calls: readonly Call[],
   timeoutMs: number,
   traits: BucketTraits,
-  submit: (probe: Call) => void,
+  submit: SubmitProbe,
 ): Promise<readonly Call[]> {
   const replacedCalls = calls.filter((call) => !call.isTransaction);
-  const keys = [...new Map(replacedCalls.flatMap(accessesOf).map((access) => [keyIdOf(access), access])).values()];
-  const options = { timeoutMs, [unorderedOption]: true, [probeOption]: true };
-  const probes: Promise<TransactionResult>[] = [];
-  for (let start = 0; start < keys.length; start += maxItemsPerTransactionList) {
-    const gets = keys
-      .slice(start, start + maxItemsPerTransactionList)
-      .map(({ bucket, key }) => ({ op: 'get', bucket, key: Buffer.from(key) }) as const);
-    const { bucket } = keys[start] as KeyAccess;
-    probes.push(
-      new Promise((...settle) => submit(new TransactionCall(bucket, { do: gets }, options, timeoutMs, ...settle))),
-    );
-  }
+  const readingCalls = replacedCalls.filter((call) => operationsOf(call as BatchCall).some(({ op }) => op === 'get'));
   try {
-    const [keepsOrder, orderedCreates, probeResults] = await Promise.all([
+    const [keepsOrder, orderedCreates, valueBytes] = await Promise.all([
       traits.keepsCallOrder(accessesOf(calls[0] as Call)[0] as KeyAccess, timeoutMs),
       findOrderedCreates(calls, timeoutMs, traits),
-      Promise.all(probes),
+      readValueSizes(distinctKeysOf(readingCalls), timeoutMs, submit),
+      probeTransactions(distinctKeysOf(replacedCalls), timeoutMs, submit),
     ]);
     if (!keepsOrder) return calls;
-    const outcomes = probeResults.flatMap(({ results }) => results);
-    const valueBytes = new Map(outcomes.map((outcome) => [keyIdOf(outcome), outcome.value?.length ?? 0]));
     const largeReads = calls.filter(
       (call) => estimateReadBytes(call as BatchCall, valueBytes) > maxStandInBytes && !call.isTransaction,
     );
@@ -101,6 +95,49 @@ export async function findUnfitCalls(
   } catch {
     return calls;
   }
+}
+
+/** The keys are copies, because a probe may outlive a call whose key is borrowed from the caller. */
+function distinctKeysOf(calls: readonly Call[]): BucketKey[] {
+  const accesses = new Map(calls.flatMap(accessesOf).map((access) => [keyIdOf(access), access]));
+  return Array.from(accesses.values(), ({ bucket, key }) => ({ bucket, key: Buffer.from(key) }));
+}
+
+function operationsOf(call: BatchCall): TransactionWork[] {
+  const request = call instanceof TransactionCall ? call.request : call.toTransaction();
+  return [...(request?.do ?? []), ...(request?.else ?? [])];
+}
+
+/** Rejects unless the login, the bucket and the cluster permit transactions on the keys. */
+function probeTransactions(keys: readonly BucketKey[], timeoutMs: number, submit: SubmitProbe): Promise<unknown> {
+  const options = { timeoutMs, [unorderedOption]: true, [probeOption]: true };
+  const probes: Promise<TransactionResult>[] = [];
+  for (let start = 0; start < keys.length; start += maxItemsPerTransactionList) {
+    const request = {
+      if: keys.slice(start, start + maxItemsPerTransactionList).map((key) => ({ ...key, revision: 0 })),
+    };
+    const { bucket } = keys[start] as BucketKey;
+    probes.push(
+      new Promise((...settle) => submit(new TransactionCall(bucket, request, options, timeoutMs, ...settle))),
+    );
+  }
+  return Promise.all(probes);
+}
+
+/** Uses plain gets, because a shard would store what a transaction reads. */
+async function readValueSizes(
+  keys: readonly BucketKey[],
+  timeoutMs: number,
+  submit: SubmitProbe,
+): Promise<Map<string, number>> {
+  const options = { consistency: 'linearizable', available: false, [unorderedOption]: true } as const;
+  const sizes = keys.slice(0, maxSizedKeys).map(async ({ bucket, key }) => {
+    const entry = await new Promise<GetResult | undefined>((...settle) =>
+      submit(new KeyCall(methods.get, bucket, key, emptyBytes, options, timeoutMs, ...settle)),
+    );
+    return [keyIdOf({ bucket, key }), entry?.value.length ?? 0] as const;
+  });
+  return new Map(await Promise.all(sizes));
 }
 
 const isCreate = (call: Call): call is KeyCall =>
@@ -118,14 +155,16 @@ async function findOrderedCreates(calls: readonly Call[], timeoutMs: number, tra
   return creates.filter(({ bucket }) => orderedBuckets.includes(bucket));
 }
 
-/** Returns the size of the values that the call may read, and raises `valueBytes` by what it may write. */
+/**
+ * Returns the size of the values that the call may read, and raises `valueBytes` by what it may write. A value that is
+ * too large, or of unknown size, counts as infinite.
+ */
 function estimateReadBytes(call: BatchCall, valueBytes: Map<string, number>): number {
-  const request = call instanceof TransactionCall ? call.request : call.toTransaction();
   let readBytes = 0;
-  for (const work of [...(request?.do ?? []), ...(request?.else ?? [])]) {
+  for (const work of operationsOf(call)) {
     const keyId = keyIdOf({ bucket: work.bucket ?? call.bucket, key: toBytes(work.key, 'key') });
-    const bytes = valueBytes.get(keyId) ?? 0;
-    if (work.op === 'get') readBytes += bytes + keyId.length;
+    const bytes = valueBytes.get(keyId) ?? Number.POSITIVE_INFINITY;
+    if (work.op === 'get') readBytes += bytes > maxReadValueBytes ? Number.POSITIVE_INFINITY : bytes + keyId.length;
     else if (work.op === 'put') valueBytes.set(keyId, Math.max(bytes, Buffer.byteLength(work.value)));
     else if (work.op === 'append') valueBytes.set(keyId, bytes + Buffer.byteLength(work.value));
   }

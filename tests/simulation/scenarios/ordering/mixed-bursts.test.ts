@@ -369,3 +369,13 @@ test(
     await s.wait(burst);
   }),
 );
+
+test(
+  'neither a probe nor a batch reads a value over 4 KiB in a transaction',
+  clusterScenario(oneNode, async (t, s) => {
+    await startWithPair(s);
+    await s.wait(s.client.raw.put(bucket, pair[0], Buffer.alloc(5000)));
+    const client = connect(s, logins.application);
+    t.false(await sends(s, 'kv.txn', 'get', () => pairBurst(client, (key) => client.append(bucket, key, '0'))));
+  }),
+);

@@ -90,9 +90,9 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     }
   };
 
-  private dueRequests(head: PendingTransaction): PendingTransaction[] {
+  private dueRequests(head: PendingTransaction, widensSubjects = this.widensSubjects): PendingTransaction[] {
     const subjectOf = ({ apiCall }: PendingTransaction): string =>
-      this.widensSubjects ? apiCall.subjectStem : apiCall.nextSubject;
+      widensSubjects ? apiCall.subjectStem : apiCall.nextSubject;
     const subject = subjectOf(head);
     const size = Math.min(this.maxBatchSize, this.maxAcceptedSize);
     const dueRequests: PendingTransaction[] = [];
@@ -101,7 +101,9 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
       if (pending.isSettled ? isAbandoned(pending) : subjectOf(pending) !== subject) break;
       if (!pending.isSettled) dueRequests.push(pending);
     }
-    return dueRequests;
+    if (!widensSubjects) return dueRequests;
+    const wideSubject = commonSubjectOf(dueRequests.map(({ apiCall }) => apiCall));
+    return head.apiCall.target.requestForms.isDenied(wideSubject) ? this.dueRequests(head, false) : dueRequests;
   }
 
   private publish(head: TransactionApiCall, dueRequests: readonly PendingTransaction[], nowMs: number): void {
@@ -170,6 +172,7 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
     const requests = attempt.requests as readonly PendingTransaction[];
     const wasWidened = subject.endsWith('>') && requests.some(({ apiCall }) => apiCall.nextSubject !== subject);
     if (wasWidened) this.widensSubjects = false;
+    if (wasWidened && error.code === 'DENIED') requests[0]?.apiCall.target.requestForms.recordDeniedSubject(subject);
     for (const pending of attempt.awaitingRequests) {
       if (error.code === 'DENIED' && (wasWidened || pending.apiCall.tryOtherForm()))
         exchange.resendNow(pending, attempt, error);

@@ -238,14 +238,19 @@ test(
   'a transaction that the login may not send fails alone',
   clusterScenario(oneNode, async (t, s) => {
     await start(s);
-    const client = connect(s, logins['limited application']);
-    const calls = ['web', 'web', 'web', 'other', 'web'].map((prefix) =>
-      compare(client, 'web.{t}', `${prefix}.{t}`).then(
-        () => 'ok',
-        ({ code, happened }) => `${code} ${happened}`,
-      ),
-    );
-    t.deepEqual(await s.wait(Promise.all(calls)), ['ok', 'ok', 'ok', 'DENIED no', 'ok']);
+    const denials: string[] = [];
+    const client = connect(s, logins['limited application'], true, denials);
+    for (const _ of [1, 2]) {
+      denials.length = 0;
+      const calls = ['web', 'web', 'web', 'other', 'web'].map((prefix) =>
+        compare(client, 'web.{t}', `${prefix}.{t}`).then(
+          () => 'ok',
+          ({ code, happened }) => `${code} ${happened}`,
+        ),
+      );
+      t.deepEqual(await s.wait(Promise.all(calls)), ['ok', 'ok', 'ok', 'DENIED no', 'ok']);
+    }
+    t.is(denials.length, 1, 'the second batch does not try the wide subject');
   }),
 );
 

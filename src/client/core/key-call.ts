@@ -26,6 +26,9 @@ const isWeakRead = ({ servedLevel, merged }: OperationResult): boolean =>
 const isLinearizable = (result: OperationResult): boolean =>
   !result.maybeStale && !isWeakRead(result) && result.servedLevel !== ConsistencyLevel.Lease;
 
+/** Few calls need one, so it is not a field of every call. */
+const standInRequests = new WeakMap<KeyCall, TransactionRequest | undefined>();
+
 export class KeyCall extends Call {
   index = 0;
   overlap: GetOverlapState<OperationResult> | undefined = undefined;
@@ -97,7 +100,9 @@ export class KeyCall extends Call {
   }
 
   toTransaction(): TransactionRequest | undefined {
-    return keyTransactionOf(this.method, this.key, this.value, this.options);
+    if (!standInRequests.has(this))
+      standInRequests.set(this, keyTransactionOf(this.method, this.key, this.value, this.options));
+    return standInRequests.get(this);
   }
 
   succeedAsTransaction(transactionResult: TransactionResult): void {

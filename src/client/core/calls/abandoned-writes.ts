@@ -1,15 +1,13 @@
 /** The keys on which a write was given up while it could still take effect. The next write of such a key needs a fence. */
-import { bytesToMapKey, warnOnce } from '../../../base/index.js';
-import { accessesOf, type Call, type KeyAccess } from './call.js';
+import { warnOnce } from '../../../base/index.js';
+import { accessesOf, type Call, type KeyAccess, keyIdOfAccess } from './call.js';
 
 const maxAbandonedKeys = 100_000;
-
-const accessKeyOf = ({ bucket, key }: KeyAccess): string => `${bucket} ${bytesToMapKey(key)}`;
 
 const writtenKeys = (call: Call): string[] =>
   accessesOf(call)
     .filter(({ isWrite }) => isWrite)
-    .map(accessKeyOf);
+    .map(keyIdOfAccess);
 
 export class AbandonedWrites {
   /** The highest abandoned sequence of each key, oldest first. */
@@ -31,7 +29,7 @@ export class AbandonedWrites {
   }
 
   has(access: KeyAccess): boolean {
-    return this.abandonedSequenceByKey.size > 0 && this.abandonedSequenceByKey.has(accessKeyOf(access));
+    return this.abandonedSequenceByKey.size > 0 && this.abandonedSequenceByKey.has(keyIdOfAccess(access));
   }
 
   hasAbandonedWriteOnKeys(call: Call): boolean {

@@ -2,7 +2,7 @@
  * The state of one call from the moment it is made to its outcome. It is on the hot path, so it is one mutable object
  * that the scheduler and the transport share.
  */
-import type { Happened } from '../../../base/index.js';
+import { bytesToMapKey, type Happened } from '../../../base/index.js';
 import type { CurrentGet } from './overlapping-gets.js';
 
 export const CallState = {
@@ -17,6 +17,9 @@ export const CallState = {
 export type CallState = (typeof CallState)[keyof typeof CallState];
 
 export type KeyAccess = { readonly bucket: string; readonly key: Buffer; readonly isWrite: boolean };
+
+export const keyIdOfAccess = ({ bucket, key }: Pick<KeyAccess, 'bucket' | 'key'>): string =>
+  `${bucket} ${bytesToMapKey(key)}`;
 
 /** A transport's handle on a call. */
 export type Cancellable = {

@@ -6,8 +6,8 @@
  * 2. Once a stand-in is sent, later calls may take effect, so its call cannot be repeated in its usual form. Whatever
  *    would refuse only the stand-in must show beforehand, in `findUnfitCalls`.
  */
-import { bytesToMapKey, emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
-import { accessesOf, type Call, CallState, type KeyAccess, writesAnyKey } from '../calls/call.js';
+import { emptyBytes, isRingraftError, RingraftError } from '../../../base/index.js';
+import { accessesOf, type Call, CallState, type KeyAccess, keyIdOfAccess, writesAnyKey } from '../calls/call.js';
 import { KeyCall, unorderedOption } from '../key-call.js';
 import { methods } from '../methods.js';
 import { toBytes } from '../operation-builder.js';
@@ -69,8 +69,6 @@ function errorOfStandIn(call: Call, error: Error): Error {
   return new RingraftError(code, message, { happened: isWrite ? error.happened : 'no', fields, cause: error });
 }
 
-const keyIdOf = ({ bucket, key }: Pick<KeyAccess, 'bucket' | 'key'>): string => `${bucket} ${bytesToMapKey(key)}`;
-
 /** Returns the calls that must not run in a mixed batch. If any probe fails, those are all. */
 export async function findUnfitCalls(
   calls: readonly Call[],
@@ -99,7 +97,7 @@ export async function findUnfitCalls(
 
 /** The keys are copies, because a probe may outlive a call whose key is borrowed from the caller. */
 function distinctKeysOf(calls: readonly Call[]): BucketKey[] {
-  const accesses = new Map(calls.flatMap(accessesOf).map((access) => [keyIdOf(access), access]));
+  const accesses = new Map(calls.flatMap(accessesOf).map((access) => [keyIdOfAccess(access), access]));
   return Array.from(accesses.values(), ({ bucket, key }) => ({ bucket, key: Buffer.from(key) }));
 }
 
@@ -135,7 +133,7 @@ async function readValueSizes(
     const entry = await new Promise<GetResult | undefined>((...settle) =>
       submit(new KeyCall(methods.get, bucket, key, emptyBytes, options, timeoutMs, ...settle)),
     );
-    return [keyIdOf({ bucket, key }), entry?.value.length ?? 0] as const;
+    return [keyIdOfAccess({ bucket, key }), entry?.value.length ?? 0] as const;
   });
   return new Map(await Promise.all(sizes));
 }
@@ -162,7 +160,7 @@ async function findOrderedCreates(calls: readonly Call[], timeoutMs: number, tra
 function estimateReadBytes(call: BatchCall, valueBytes: Map<string, number>): number {
   let readBytes = 0;
   for (const work of operationsOf(call)) {
-    const keyId = keyIdOf({ bucket: work.bucket ?? call.bucket, key: toBytes(work.key, 'key') });
+    const keyId = keyIdOfAccess({ bucket: work.bucket ?? call.bucket, key: toBytes(work.key, 'key') });
     const bytes = valueBytes.get(keyId) ?? Number.POSITIVE_INFINITY;
     if (work.op === 'get') readBytes += bytes > maxReadValueBytes ? Number.POSITIVE_INFINITY : bytes + keyId.length;
     else if (work.op === 'put') valueBytes.set(keyId, Math.max(bytes, Buffer.byteLength(work.value)));

@@ -1,7 +1,7 @@
 /** A transaction with a checked and captured request. */
-import { areBytesEqual, bytesToMapKey, concatLists, distinctItems } from '../../../base/index.js';
+import { areBytesEqual, concatLists, distinctItems } from '../../../base/index.js';
 import type { TransactionScope } from '../../../protocol/wire/index.js';
-import { Call, type KeyAccess } from '../calls/call.js';
+import { Call, type KeyAccess, keyIdOfAccess } from '../calls/call.js';
 import { transactionIdempotencyKey } from '../calls/repeated-writes.js';
 import { unorderedOption } from '../key-call.js';
 import { toBytes } from '../operation-builder.js';
@@ -25,7 +25,6 @@ type KeyedPart = { readonly bucket?: string | undefined; readonly key: Key; read
 const isWriteAccess = ({ isWrite }: KeyAccess): boolean => isWrite;
 const hasSameKey = (left: KeyAccess, right: KeyAccess): boolean =>
   left.bucket === right.bucket && areBytesEqual(left.key, right.key);
-const keyIdOfAccess = ({ bucket, key }: KeyAccess): string => `${bucket} ${bytesToMapKey(key)}`;
 
 export class TransactionCall extends Call {
   readonly access: readonly KeyAccess[];

@@ -138,16 +138,16 @@ test(
   clusterScenario(small, async (t, s) => {
     await begin(s);
     const { clock } = s.client.process;
-    const sentMs = { single: [], bulk: [], transaction: [] };
+    const sentMs: Record<string, number[]> = { single: [], bulk: [], transaction: [] };
     const { client } = connect(s, (payload) => {
       const name = Object.keys(sentMs).find((key) => payload.includes(key));
-      return name === undefined || sentMs[name].push(clock.nowMs()) > 1;
+      return name === undefined || sentMs[name]?.push(clock.nowMs()) !== 1;
     });
     await s.wait(client.put('a', 'k', 'v'));
     const pairs = ['bulk1', 'bulk2'].map((key) => [key, 'v'] as const);
     const transaction = client.transact('a', { do: [{ op: 'incr', key: 'transaction' }] });
     await s.wait(Promise.all([client.incr('a', 'single'), client.putMany('a', pairs), transaction]));
-    for (const [name, [first, second]] of Object.entries(sentMs)) t.true(second - first < 500, name);
+    for (const [name, [first = 0, second = Infinity]] of Object.entries(sentMs)) t.true(second - first < 500, name);
 
     const queueDelay = new QueueDelayEstimator();
     queueDelay.recordResponse(1, 390, 390);

@@ -4,7 +4,7 @@
  */
 
 import test from '#ava';
-import { levelFor, type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { levelFor, type RingraftError, seededRandom, supports } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import type { KeyClient } from '../../../../src/client/core/index.js';
 import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
@@ -314,7 +314,7 @@ for (const level of [levelFor('callOrder') - 1, levelFor('callOrder')])
       s.node('n1').highestLevel = level;
       await startWithPair(s);
       const client = connect(s, logins.application);
-      t.is(await sends(s, 'kv.txn', 'incr', () => pairBurst(client)), level === levelFor('callOrder'));
+      t.is(await sends(s, 'kv.txn', 'incr', () => pairBurst(client)), supports(level, 'callOrder'));
     }),
   );
 

@@ -15,6 +15,7 @@ export class BucketSessions extends ClientSessions {
   private support: 'assumed' | 'confirmed' | 'refused' = 'assumed';
   private trialDueMs = 0;
   private trialCount = 0;
+  private isOnTrial = false;
 
   get isConfirmed(): boolean {
     return this.support === 'confirmed';
@@ -28,6 +29,7 @@ export class BucketSessions extends ClientSessions {
   startsTrial(bytes: number, nowMs: number): boolean {
     if (nowMs < this.trialDueMs + (bytes > maxCheapTrialBytes ? maxTrialPauseMs : 0)) return false;
     this.trialDueMs = nowMs + trialPause.delayMs(++this.trialCount);
+    this.isOnTrial = true;
     return true;
   }
 
@@ -36,9 +38,14 @@ export class BucketSessions extends ClientSessions {
     this.support = 'confirmed';
   }
 
-  onRefused(nowMs: number): void {
+  /** Returns whether writes may have joined a session since the last refusal. */
+  onRefused(nowMs: number): boolean {
+    const wasOnTrial = this.isOnTrial;
+    this.isOnTrial = false;
+    if (this.isRefused) return wasOnTrial;
     this.support = 'refused';
     this.trialCount = 0;
     this.trialDueMs = nowMs + trialPause.delayMs(0);
+    return true;
   }
 }

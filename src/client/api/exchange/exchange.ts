@@ -269,8 +269,7 @@ export class Exchange {
   private onSessionRefused(pending: PendingRequest): void {
     const { sessions } = pending.apiCall;
     const nowMs = this.deps.clock.nowMs();
-    if (sessions?.isRefused === false) {
-      sessions.onRefused(nowMs);
+    if (sessions?.onRefused(nowMs)) {
       for (const other of this.liveRequests.all)
         if (other.apiCall.sessions === sessions && !other.wasSent) other.leaveSession();
     }

@@ -13,7 +13,7 @@ import { type Call, CallState, type CallTurn, isMultiKey, isReady, type KeyAcces
 import { Fifo } from './fifo.js';
 import { KeyQueue, maxBatchBytes, maxBatchCalls, queuesOf, writesKeyOf } from './key-queue.js';
 import { KeyTable } from './key-table.js';
-import { MixedBatches, type MixedBatchSupport } from './mixed-batches.js';
+import { MixedBatches, type MixedBatchSupport, maxReservationMs } from './mixed-batches.js';
 import { type CurrentGet, OverlappingGets } from './overlapping-gets.js';
 
 /** Whether the queue was created for the call that is being added. */
@@ -120,9 +120,11 @@ export class KeyQueues {
 
   /** Whether a read waits for calls that have been in flight since `sinceMs`, or for a call that must wait itself. */
   isStuck(read: Call, sinceMs: number): boolean {
+    // A reservation ends by itself, and is no sign of a fault.
+    const outlastsReservation = read.deadlineMs - sinceMs > maxReservationMs;
     return queuesOf(read).some(({ activeCount, exclusiveTurn, isReserved }) => {
-      // A reservation ends by itself, and is no sign of a fault.
-      if (activeCount === 0 || exclusiveTurn === undefined) return !isReserved && read.state === CallState.Queued;
+      if (activeCount === 0 || exclusiveTurn === undefined)
+        return !(isReserved && outlastsReservation) && read.state === CallState.Queued;
       const firstCall = Array.isArray(exclusiveTurn) ? exclusiveTurn.find((call) => !call.isSettled) : exclusiveTurn;
       return firstCall?.state === CallState.Dispatched && firstCall.admittedMs <= sinceMs;
     });

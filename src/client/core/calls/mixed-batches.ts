@@ -18,6 +18,8 @@ const minReplacedTurns = 4;
 const maxTurnWaitMs = 500;
 /** Calls that arrive during the probe wait for it too, whatever their timeouts. */
 const maxProbeMs = 1000;
+export const maxReservationMs = maxTurnWaitMs + maxProbeMs;
+const minProbePauseMs = 250;
 /** The share of the time until the earliest deadline that each step before the batch may take. */
 const preparationFraction = 1 / 3;
 
@@ -29,7 +31,7 @@ export const hashTagLabelOf = (bucket: string, key: Buffer): string =>
 
 export type MixedBatchSupport = {
   readonly shardLabelOf: ShardLabeler;
-  /** Resolves with the calls that must not run as transactions. It never rejects. */
+  /** Resolves with the calls that must not run as transactions. Rejects if a probe fails. */
   readonly findUnfitCalls: (calls: readonly Call[], timeoutMs: number) => Promise<readonly Call[]>;
 };
 
@@ -42,7 +44,7 @@ export type MixedBatchesDeps = MixedBatchSupport & {
 };
 
 export class MixedBatches {
-  private readonly unfitCalls = new WeakSet<Call>();
+  private readonly unfitUntilMs = new WeakMap<Call, number>();
 
   constructor(private readonly deps: MixedBatchesDeps) {}
 
@@ -81,8 +83,9 @@ export class MixedBatches {
   }
 
   private isReady(call: Call, mayWaitFor?: (queue: KeyQueue) => boolean): boolean {
+    const unfitUntilMs = this.unfitUntilMs.get(call);
     return (
-      !this.unfitCalls.has(call) &&
+      (unfitUntilMs === undefined || this.deps.clock.nowMs() >= unfitUntilMs) &&
       queuesOf(call).every((queue, index) => queue.permits(this.isExclusive(call, index)) || mayWaitFor?.(queue))
     );
   }
@@ -93,7 +96,7 @@ export class MixedBatches {
   }
 
   private async prepare(calls: readonly Call[]): Promise<void> {
-    const { clock, findUnfitCalls, onPrepared } = this.deps;
+    const { clock, onPrepared } = this.deps;
     const queues = new Set(calls.flatMap(queuesOf));
     const busyQueues = new Set(
       calls.flatMap((call) => queuesOf(call).filter((queue, index) => !queue.permits(this.isExclusive(call, index)))),
@@ -108,12 +111,24 @@ export class MixedBatches {
     for (const queue of queues) queue.isReserved = true;
     await this.waitUntilIdle(busyQueues, stepMs(maxTurnWaitMs));
     const readyCalls = this.readyCallsAmong(calls, queues);
-    if (readyCalls.length > 0)
-      for (const call of await findUnfitCalls(readyCalls, stepMs(maxProbeMs))) this.unfitCalls.add(call);
-    const batch = this.readyCallsAmong(readyCalls, queues);
+    const isProbed = readyCalls.length > 0 && (await this.probe(readyCalls, stepMs(maxProbeMs)));
+    const batch = isProbed ? this.readyCallsAmong(readyCalls, queues) : [];
     for (const queue of queues) queue.isReserved = false;
     for (const call of batch) this.grantTurn(call, batch);
     onPrepared(queues, batch);
+  }
+
+  /** Returns whether the probe has succeeded. If not, the calls take their usual turns for a while. */
+  private async probe(calls: readonly Call[], timeoutMs: number): Promise<boolean> {
+    const { clock, findUnfitCalls } = this.deps;
+    try {
+      for (const call of await findUnfitCalls(calls, timeoutMs)) this.unfitUntilMs.set(call, Number.POSITIVE_INFINITY);
+      return true;
+    } catch {
+      const retryMs = clock.nowMs() + Math.max(minProbePauseMs, 2 * timeoutMs);
+      for (const call of calls) this.unfitUntilMs.set(call, retryMs);
+      return false;
+    }
   }
 
   private readyCallsAmong(calls: readonly Call[], queues: Iterable<KeyQueue>): Call[] {

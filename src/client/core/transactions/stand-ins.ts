@@ -69,7 +69,7 @@ function errorOfStandIn(call: Call, error: Error): Error {
   return new RingraftError(code, message, { happened: isWrite ? error.happened : 'no', fields, cause: error });
 }
 
-/** Returns the calls that must not run in a mixed batch. If any probe fails, those are all. */
+/** Returns the calls that must not run in a mixed batch. Rejects if any probe fails. */
 export async function findUnfitCalls(
   calls: readonly Call[],
   timeoutMs: number,
@@ -78,21 +78,17 @@ export async function findUnfitCalls(
 ): Promise<readonly Call[]> {
   const replacedCalls = calls.filter((call) => !call.isTransaction);
   const readingCalls = replacedCalls.filter((call) => operationsOf(call as BatchCall).some(({ op }) => op === 'get'));
-  try {
-    const [keepsOrder, orderedCreates, valueBytes] = await Promise.all([
-      traits.keepsCallOrder(accessesOf(calls[0] as Call)[0] as KeyAccess, timeoutMs),
-      findOrderedCreates(calls, timeoutMs, traits),
-      readValueSizes(distinctKeysOf(readingCalls), timeoutMs, submit),
-      probeTransactions(distinctKeysOf(replacedCalls), timeoutMs, submit),
-    ]);
-    if (!keepsOrder) return calls;
-    const largeReads = calls.filter(
-      (call) => estimateReadBytes(call as BatchCall, valueBytes) > maxStandInBytes && !call.isTransaction,
-    );
-    return [...orderedCreates, ...largeReads];
-  } catch {
-    return calls;
-  }
+  const [keepsOrder, orderedCreates, valueBytes] = await Promise.all([
+    traits.keepsCallOrder(accessesOf(calls[0] as Call)[0] as KeyAccess, timeoutMs),
+    findOrderedCreates(calls, timeoutMs, traits),
+    readValueSizes(distinctKeysOf(readingCalls), timeoutMs, submit),
+    probeTransactions(distinctKeysOf(replacedCalls), timeoutMs, submit),
+  ]);
+  if (!keepsOrder) return calls;
+  const largeReads = calls.filter(
+    (call) => estimateReadBytes(call as BatchCall, valueBytes) > maxStandInBytes && !call.isTransaction,
+  );
+  return [...orderedCreates, ...largeReads];
 }
 
 /** The keys are copies, because a probe may outlive a call whose key is borrowed from the caller. */

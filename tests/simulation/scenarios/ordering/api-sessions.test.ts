@@ -172,5 +172,10 @@ test(
     const results = await s.wait(Promise.all([client.get('a', 'n'), client.incr('a', 'n'), client.incr('a', 'n')]));
     t.is(results[2].value, 3);
     t.is(subjects.length, 3, 'the read, and the writes with and without a session');
+    await s.runFor(5000);
+    subjects.length = 0;
+    const pairs = [1, 2, 3].flatMap(() => [client.history('a', 'n'), client.incr('a', 'n')]);
+    await s.wait(Promise.all(pairs));
+    t.is(subjects.length, 7, 'of the six messages of a burst, only one is refused');
   }),
 );

@@ -384,3 +384,27 @@ test(
     t.false(await sends(s, 'kv.txn', 'get', () => pairBurst(client, (key) => client.append(bucket, key, '0'))));
   }),
 );
+
+test(
+  'a weak read with a short timeout does not wait for an unanswered probe',
+  clusterScenario(oneNode, async (t, s) => {
+    await startWithPair(s);
+    s.network.intercept = ({ message }) => !message.subject.startsWith('kv.txn');
+    const client = connect(s, logins.application);
+    const burst = pairBurst(client);
+    await s.runFor(100);
+    t.like(await s.wait(client.get(bucket, pair[0], { consistency: 'one', timeoutMs: 500 })), { maybeStale: true });
+    await s.wait(burst);
+  }),
+);
+
+test(
+  'a burst is batched once the call whose timeout was too short for the probe has ended',
+  clusterScenario(oneNode, async (t, s) => {
+    await start(s);
+    const call: MakeCall = (client, key, otherKey, index) =>
+      index % 2 ? order(client, key, otherKey, index) : client.get(bucket, key, index === 90 ? { timeoutMs: 250 } : {});
+    const { roundTrips } = await run(s, connect(s, logins.application), { keyCount: 1, calls: [call] }, '{t}', 100);
+    t.true(roundTrips <= 10, `${roundTrips} round trips`);
+  }),
+);

@@ -211,3 +211,7 @@ export function copyOfError(
   Object.setPrototypeOf(copy, Object.getPrototypeOf(error));
   return idempotentWriteErrors.has(error) ? markIdempotent(copy) : copy;
 }
+
+/** What a node says about the outcome holds only for the attempt that it has refused, and not for an earlier one. */
+export const withoutOutcomeClaim = (message: string): string =>
+  message.replace(/^nothing was written: |(;|, so) nothing was changed/g, '');

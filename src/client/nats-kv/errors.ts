@@ -1,7 +1,14 @@
 /**
  * Errors with the names and codes of `@nats-io/jetstream` 3. `api_error` is the same information where `nats` 2 has it.
  */
-import { type ErrorCode, errorCodes, type Happened, isRingraftError, RingraftError } from '../../base/index.js';
+import {
+  type ErrorCode,
+  errorCodes,
+  type Happened,
+  isRingraftError,
+  RingraftError,
+  withoutOutcomeClaim,
+} from '../../base/index.js';
 import {
   isSessionRefusal,
   type JetStreamError,
@@ -119,4 +126,8 @@ export function lacksSessions(error: unknown): boolean {
 
 /** If a write was sent several times, another copy may have taken effect. Only a CONFLICT is certain to be what the shard recorded. */
 export const errorOfWrite = (error: ErrorBody, isResent = false): JetStreamApiError =>
-  errorOf(isResent && error.code !== 'CONFLICT' ? { ...error, happened: 'unknown' } : error);
+  errorOf(
+    isResent && error.code !== 'CONFLICT'
+      ? { ...error, message: withoutOutcomeClaim(String(error.message)), happened: 'unknown' }
+      : error,
+  );

@@ -3,7 +3,14 @@
  *
  * Invariant: a write has not happened only if a node or NATS has refused each of its attempts.
  */
-import { assert, type Clock, type Happened, isRingraftError, RingraftError } from '../../../base/index.js';
+import {
+  assert,
+  type Clock,
+  type Happened,
+  isRingraftError,
+  RingraftError,
+  withoutOutcomeClaim,
+} from '../../../base/index.js';
 import { streamCaptureMessage } from '../../../protocol/transport/index.js';
 import {
   attemptTimeoutBackoff,
@@ -347,7 +354,7 @@ export class PendingRequest implements Cancellable, Resendable {
     const happened = error.code === 'CONFLICT' ? error.happened : this.happened;
     if (happened === error.happened) return error;
     const { code, message, fields } = error;
-    return new RingraftError(code, message, { happened, fields, cause: error });
+    return new RingraftError(code, withoutOutcomeClaim(message), { happened, fields, cause: error });
   }
 
   timeoutError(isConnected: boolean): RingraftError {

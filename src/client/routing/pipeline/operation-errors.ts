@@ -1,5 +1,12 @@
 /** Converts a node's refusals, and timeouts, into the errors that callers see. */
-import { type ErrorCode, type Happened, isRingraftError, RingraftError, type ShardId } from '../../../base/index.js';
+import {
+  type ErrorCode,
+  type Happened,
+  isRingraftError,
+  RingraftError,
+  type ShardId,
+  withoutOutcomeClaim,
+} from '../../../base/index.js';
 import {
   errorCodeOf,
   heldLeaseMessage,
@@ -83,8 +90,7 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
   }
   const reason = result.message || `the node responded with ${code}`;
   if (!mayHaveHappened || result.maybeHappened) return new RingraftError(code, reason, { happened });
-  // What the node says about the outcome holds only for the retry.
-  const refusal = reason.replace(/^nothing was written: /, '');
+  const refusal = withoutOutcomeClaim(reason);
   return new RingraftError(code, `an earlier attempt got no response, and the retry was refused: ${refusal}`, {
     happened,
   });

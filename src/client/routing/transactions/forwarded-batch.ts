@@ -15,7 +15,8 @@ const timeSliceMs = 200;
 /** The maximum time from the first outcome to the response. */
 const maxResponseDelayMs = 500;
 
-const stoppedBeforeMessage = 'the node stopped before it ran this transaction of the batch; send it again';
+const stoppedBeforeMessage =
+  'the earlier transactions of the batch failed or took too long; send this one again, or raise the timeout';
 const stoppedDuringMessage =
   'the node stopped waiting for this transaction of the batch, which may still commit; send it again with the same request id';
 

@@ -6,6 +6,8 @@ import test from '#ava';
 import { levelFor, QueueDelayEstimator } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import { maxSequenceWindowSize } from '../../../../src/client/core/index.js';
+import { errorOfWrite } from '../../../../src/client/nats-kv/errors.js';
+import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
 import { startScenarioService } from '../scenario-service.js';
 
@@ -177,5 +179,24 @@ test(
     const pairs = [1, 2, 3].flatMap(() => [client.history('a', 'n'), client.incr('a', 'n')]);
     await s.wait(Promise.all(pairs));
     t.is(subjects.length, 7, 'of the six messages of a burst, only one is refused');
+  }),
+);
+
+test(
+  'the refusal of a resent write does not say that nothing was changed',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const error = { code: 'DISK_FULL', message: 'no space; nothing was changed', happened: 'no' };
+    const node = s.network.connect('full node', s.client.process);
+    let attempts = 0;
+    s.network.intercept = ({ message: { subject, replyTo, headers = {} } }) => {
+      if (!subject.startsWith('kv.txn')) return true;
+      const response = encodePublicResponse('KvTransactionAnswer', { error });
+      if (attempts++ > 0) node.publish('client', replyTo as string, response, { headers });
+      return false;
+    };
+    const write = connect(s).client.transact('a', { do: [{ op: 'incr', key: 'n' }] }, { timeoutMs: 1000 });
+    t.like(await s.wait(write.catch((cause) => cause)), { message: 'no space', happened: 'unknown' });
+    t.notRegex(errorOfWrite(error, true).message, /nothing/);
   }),
 );

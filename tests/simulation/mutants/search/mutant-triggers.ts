@@ -217,7 +217,7 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'followers-not-withdrawn': callsTrigger('direct', 'episodes', ['order']),
   'direct-batch-not-fenced': callsTrigger('direct', 'episodes', ['order']),
   'api-batch-not-fenced': callsTrigger('application', 'episodes', ['order']),
-  'kv-batch-not-fenced': callsTrigger('kv', 'episodes', ['order']),
+  'kv-batch-not-fenced': withoutSessions(callsTrigger('kv', 'episodes', ['order'])),
   'resend-without-session': callsTrigger('application', 'episodes', ['once', 'order', 'result']),
   'session-of-another-bucket': callsTrigger('limited', 'episodes', ['result']),
   'write-follows-unremembered-read': callsTrigger('application', 'episodes', ['order', 'result']),

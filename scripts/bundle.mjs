@@ -3,8 +3,8 @@
 // and their shared chunks, dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
 //
 // Each bundle is a few files instead of about 300, mostly from libraries. Resolving and linking that many takes half
-// the time of a kvctl command, and a third of a second at every node start. Our own code loses at most its white space,
-// so stack traces keep our names. There are no source maps, which would cost memory and time in every node.
+// the time of a kvctl command, and a third of a second at every node start. Our own functions keep their names,
+// so stack traces stay readable. There are no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -17,8 +17,8 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
 /** Lines stay short, because Node prints the whole line of an uncaught error. */
 const compact = { minifyWhitespace: true, lineLimit: 160 };
-/** The library keeps one statement on each line, because programs leave its errors uncaught. */
-const readable = { minifyWhitespace: false, lineLimit: 0 };
+/** The library keeps its lines and names, because programs leave its errors uncaught. */
+const readable = { minifyWhitespace: false, minifySyntax: true, lineLimit: 0 };
 
 /**
  * Marks our modules as free of side effects, so that a bundle includes only the names that it imports from an index.js.
@@ -226,7 +226,9 @@ async function addCommonJs(directory, entries) {
   await build({
     ...defaults,
     ...oneCommonJsFile,
-    ...readable,
+    // A readable second copy would double the package.
+    minify: true,
+    keepNames: true,
     plugins: [],
     stdin: { contents, resolveDir: directory },
     outfile: join(directory, 'parts', 'library.cjs'),

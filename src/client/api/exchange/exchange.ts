@@ -159,6 +159,13 @@ export class Exchange {
       pending.holdUntil(nowMs + waitingSweepIntervalMs);
       return;
     }
+    // Nodes without passes have no sessions either, and behind a silent route the refused attempt would add to the losses.
+    if (
+      this.attempts.reachability.hasJustFoundNoPass(nowMs) &&
+      !pending.wasSent &&
+      !pending.apiCall.sessions?.isConfirmed
+    )
+      pending.leaveSession();
     pending.markOutgoing();
     if (pending.batcher === undefined) this.sendAlone(pending, nowMs);
     else pending.batcher.enqueue(pending, nowMs);

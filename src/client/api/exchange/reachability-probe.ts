@@ -88,6 +88,11 @@ export class ReachabilityProbe {
     if (nowMs - (this.rollCallAwaitedSinceMs ?? nowMs) >= reachableForMs) this.releaseWaiters();
   }
 
+  /** `isPassUnavailable` alone may be outdated, because a steady client makes no roll calls. */
+  hasJustFoundNoPass(nowMs: number): boolean {
+    return this.isPassUnavailable && nowMs - this.rollCallStartedMs < reachableForMs;
+  }
+
   /** Starts a roll call, unless one has just been made. */
   startRollCall(nowMs: number): void {
     const { bus, replyRoot } = this.deps;

@@ -42,6 +42,10 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/storage/state-machine/commands/call-order.test.ts',
     title: 'the reads of one entry return a bounded number of bytes',
   },
+  "applications' sessions in the memory of a shard": {
+    file: 'tests/unit/storage/state-machine/sessions/sessions.test.ts',
+    title: 'sessions are evicted by their number and their outcomes',
+  },
   'values in the sessions of a shard': {
     file: 'tests/simulation/scenarios/ordering/logged-order.test.ts',
     title: 'a shard keeps a bounded number of bytes for the logged reads',

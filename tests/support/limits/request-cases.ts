@@ -118,7 +118,7 @@ export const requestCases: LimitCases = {
   },
   'transactions of a batch': {
     async run(p) {
-      const count = p.documented(128);
+      const count = p.documented(512);
       const errorOf = async (length: number, first = 0) => {
         const batch = times(length, (at) => ({
           ...Object.fromEntries([['then', [{ op: 'incr', key: Buffer.from('k') }]]]),
@@ -136,7 +136,7 @@ export const requestCases: LimitCases = {
         );
         return decodePublicResponse('KvTransactionAnswer', body).error as RequestFailure | undefined;
       };
-      p.checkRefusal(await errorOf(count + 1), 'TOO_LARGE', /at most 128 transactions, not 129/);
+      p.checkRefusal(await errorOf(count + 1), 'TOO_LARGE', /at most 512 transactions, not 513/);
       p.t.same(await p.keys(), []);
       // A slow node answers a part of a batch, and the client sends the rest again.
       for (let doneCount = 0, round = 0; doneCount < count && round < count; round++) {

@@ -7,7 +7,7 @@
  *    down holds up only the calls that depend on it.
  * 2. No turn begins on a reserved queue. Its calls remain queued, where they time out and are aborted as usual.
  */
-import { assert, bytesToMapKey, type Clock } from '../../../base/index.js';
+import { assert, bytesToMapKey, type Clock, lowest } from '../../../base/index.js';
 import { placementBytes } from '../../../protocol/ring/index.js';
 import { accessesOf, type Call, CallState, type CallTurn, isMultiKey, type KeyAccess } from './call.js';
 import { type KeyQueue, queuesOf, writesKeyOf } from './key-queue.js';
@@ -106,7 +106,7 @@ export class MixedBatches {
       const timesLeftMs = calls
         .filter((call) => !call.isSettled)
         .map((call) => Math.min(call.timeoutMs, call.deadlineMs - nowMs));
-      return Math.max(1, Math.min(maxMs, Math.floor(preparationFraction * Math.min(...timesLeftMs))));
+      return Math.max(1, Math.min(maxMs, Math.floor(preparationFraction * lowest(timesLeftMs))));
     };
     for (const queue of queues) queue.isReserved = true;
     await this.waitUntilIdle(busyQueues, stepMs(maxTurnWaitMs));

@@ -202,10 +202,10 @@ test('the chart has a bar for every result', async (t) => {
 });
 
 /** All four systems, with one workload at the common consistency level and one at a weaker level. */
-function comparisonOfAll(otherLoad = 0): BenchmarkComparison {
+function comparisonOfAll(otherLoad = 0, client: 'ringraft' | 'application' = 'ringraft'): BenchmarkComparison {
   const book = new ResultCollector();
-  const perSecond = { ringraft: 1000, etcd: 2000, 'jetstream-sync': 500, jetstream: 9000 } as const;
-  const names = Object.keys(perSecond) as (keyof typeof perSecond)[];
+  const perSecond = { ringraft: 1000, application: 1000, etcd: 2000, 'jetstream-sync': 500, jetstream: 9000 } as const;
+  const names = [client, 'etcd', 'jetstream-sync', 'jetstream'] as const;
   for (const workload of ['put@1', 'stale-get@1']) {
     for (const name of names) book.add(workload, name, repeat(perSecond[name]), undefined);
   }
@@ -251,10 +251,10 @@ test('systems with equal guarantees come first, and weaker ones follow with a la
 });
 
 test('the README marks the weaker system, and shows the fastest of the others in bold', (t) => {
-  const text = formatReadmeTable(comparisonOfAll());
+  const text = formatReadmeTable(comparisonOfAll(0, 'application'));
   t.regex(
     text,
-    /2 cores \| ringraft here \| etcd here \| jetstream-sync here \| jetstream here \(weaker promise\) \|\n/,
+    /2 cores \| application here \| etcd here \| jetstream-sync here \| jetstream here \(weaker promise\) \|\n/,
   );
   t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \| 9,000 \|/);
   t.notRegex(text, /stale/);
@@ -269,10 +269,10 @@ test('the performance page names versions and machine, and has throughput and la
 
 test('a faster system without a column leaves the bold to one that is shown', (t) => {
   const book = new ResultCollector();
-  book.add('put@1', 'ringraft', repeat(1000), undefined);
+  book.add('put@1', 'application', repeat(1000), undefined);
   book.add('put@1', 'etcd', repeat(500), undefined);
   book.add('put@1', 'before', repeat(2000), undefined);
-  const all = book.comparison(comparisonOfAll().meta, selectWorkloads(['put@1'], false));
+  const all = book.comparison(comparisonOfAll(0, 'application').meta, selectWorkloads(['put@1'], false));
   for (const text of [formatReadmeTable(all), formatPerformanceSummary(all)])
     t.regex(text, /\| \*\*1,000\*\* \| 500 \|$/m);
 });

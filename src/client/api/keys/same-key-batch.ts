@@ -259,7 +259,14 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const results = response instanceof RingraftError ? [] : (response.results ?? []);
     if (results.length > 0 && results.length <= requests.length) {
       if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
-      results.forEach((result, index) => void deliverResult(exchange, attempt, index, result));
+      let followsOpenWrite = false;
+      results.forEach((result, index) => {
+        const pending = requests[index] as PendingKeyRequest;
+        // A late refusal does not end a write that was resent, so the reads after it wait for their own resend.
+        if (followsOpenWrite && isPlainRead(pending) && pending.attemptId !== attempt.id) return;
+        deliverResult(exchange, attempt, index, result);
+        followsOpenWrite ||= isWrite(pending) && !pending.isSettled;
+      });
       // The node has not executed the operations whose results might not have fitted.
       for (const pending of requests.slice(results.length)) exchange.resendNow(pending, attempt);
       this.failOvertaken();

@@ -210,7 +210,7 @@ test(
 );
 
 test(
-  'a resent write is not acknowledged once a later read has missed it',
+  'a late response that refuses a resent write does not answer the read after it',
   clusterScenario(small, async (t, s) => {
     await begin(s);
     const { link, get, put, all, answerFirstHeld, deliverHeld } = connect(s, (_, isKeyBatch) =>
@@ -226,7 +226,7 @@ test(
     ]);
     await s.runFor(20);
     await deliverHeld();
-    t.deepEqual(await all(calls), ['ok', 'BUSY unknown', 'a']);
+    t.deepEqual(await all(calls), ['ok', 'ok', 'b']);
   }),
 );
 

@@ -149,10 +149,8 @@ export class AttemptTracker {
   }
 
   private resend(attempt: RequestAttempt, message: OutgoingMessage, nowMs: number): void {
-    if (attempt.requests.length === 0 || attempt.awaitingRequests.length < attempt.requests.length) {
-      attempt.message = undefined;
-      return;
-    }
+    // The message is kept, because a write whose session is refused goes back to waiting for its earlier attempts.
+    if (attempt.awaitingRequests.length === 0 || attempt.requests.some(({ isSettled }) => isSettled)) return;
     if (!this.laneTraffic.hasLeft(attempt.sentBytesOffset) || this.denials.isBlocked(attempt.subject)) return;
     if (!this.deps.bus.isConnected('client')) return;
     attempt.resendDueMs =

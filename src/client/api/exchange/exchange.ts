@@ -197,7 +197,9 @@ export class Exchange {
   ): void {
     const { attempts } = this;
     const { subject } = message;
-    if (!this.deps.bus.isConnected('client') || attempts.denials.isBlocked(subject)) {
+    // A roll call may have begun while a batcher held the requests.
+    const awaitsRollCall = requests.some((pending) => attempts.reachability.mustWait(pending, nowMs));
+    if (awaitsRollCall || !this.deps.bus.isConnected('client') || attempts.denials.isBlocked(subject)) {
       for (const pending of requests) pending.holdUntil(nowMs);
       return;
     }

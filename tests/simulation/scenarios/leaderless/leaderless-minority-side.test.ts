@@ -127,3 +127,42 @@ test(
     t.deepEqual([...new Set(lost)], ['unknown']);
   }),
 );
+
+for (const level of [levelFor('applicationSessions') - 1, newestFeatureLevel]) {
+  test(
+    `at level ${level}, an increment counts once if its first attempt is lost and the session of its second is refused`,
+    scenario({ ...options, level }, async (t, s) => {
+      await serveAll(s);
+      const client = await kinds.application(s);
+      s.partition(['n1', 'n2', 'user'], farSide);
+      const attempts = new Set<string | undefined>();
+      let laterCopies = 0;
+      s.network.intercept = ({ message }) =>
+        message.subject !== 'kv.incr.counter' || (attempts.add(message.replyTo).size > 1 && ++laterCopies > 3);
+      await s.wait(client.incr('counter', 'a', 1));
+      t.is((await s.wait(client.get('counter', 'a')))?.value.toString(), '1');
+    }),
+  );
+}
+
+test(
+  'an increment that has waited for its turn is not sent before a running roll call has named a node',
+  scenario(options, async (t, s) => {
+    await serveAll(s);
+    const client = await kinds.application(s);
+    s.partition(['n1', 'n2', 'user'], farSide);
+    s.network.distanceMs = (_, to) => (to === 'user' ? 20 : 0);
+    let unaddressed = 0;
+    s.network.intercept = ({ from, message }) => {
+      if (from === 'user' && /^kv\.(incr|batch)/.test(message.subject) && !message.headers?.['Kv-Once']) unaddressed++;
+      // Each lost read starts a roll call.
+      return message.subject !== 'kv.get.default';
+    };
+    const lostRead = client.get('default', 'lost', { timeoutMs: 20_000 }).catch(() => {});
+    const incrementOften = async (key: string): Promise<void> => {
+      for (let count = 0; count < 20; count++) await client.incr('counter', key, 1, { timeoutMs: 20_000 });
+    };
+    await s.wait(Promise.all([lostRead, ...[...keys, ...keys, ...keys].map(incrementOften)]));
+    t.is(unaddressed, 0);
+  }),
+);

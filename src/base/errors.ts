@@ -214,4 +214,4 @@ export function copyOfError(
 
 /** What a node says about the outcome holds only for the attempt that it has refused, and not for an earlier one. */
 export const withoutOutcomeClaim = (message: string): string =>
-  message.replace(/^nothing was written: |(;|, so) nothing was changed/g, '');
+  message.replace(/^nothing was (written|changed): |(;|, so) nothing was changed/g, '');

@@ -7,6 +7,7 @@ import {
   type Happened,
   isRingraftError,
   RingraftError,
+  resendableCodes,
   withoutOutcomeClaim,
 } from '../../base/index.js';
 import {
@@ -123,6 +124,10 @@ export function lacksSessions(error: unknown): boolean {
   const cause = error instanceof JetStreamApiError ? error.cause : undefined;
   return isRingraftError(cause) && cause.happened === 'no' && isSessionRefusal(cause);
 }
+
+/** Whether another node may accept the request that got this error. */
+export const maySucceedElsewhere = (error: ErrorBody): boolean =>
+  resendableCodes.includes(error.code as ErrorCode) || lacksSessions(errorOf(error));
 
 /** If a write was sent several times, another copy may have taken effect. Only a CONFLICT is certain to be what the shard recorded. */
 export const errorOfWrite = (error: ErrorBody, isResent = false): JetStreamApiError =>

@@ -58,6 +58,7 @@ type RequestPlan = {
   readonly timeoutMs: number;
   readonly timeoutFactor: number;
   readonly write: BlockingWrite | undefined;
+  readonly isTransientRefusal: ((response: never) => boolean) | undefined;
   readonly startedMs: number;
   readonly startedWallMs: number;
 };
@@ -66,13 +67,15 @@ class CarriedRequest implements Resendable {
   slot = -1;
   state: OperationState = OperationState.Outgoing;
   dueMs = 0;
-  /** The NATS client ends each copy at its timeout. This is earlier only for a write that is known to be lost. */
+  /** The NATS client ends each copy at its timeout. This is set for a write that is known to be lost, and with `refusal`. */
   deadlineMs = Number.POSITIVE_INFINITY;
   backOffs = 0;
   /** The copies that a node may have received. */
   sendCount = 0;
   /** Whether a round trip to the NATS server has shown that the last copy is not in a backlog. */
   isLinkChecked = false;
+  /** The response that refused one copy, while the others may still succeed. */
+  refusal: unknown;
 
   constructor(
     readonly plan: RequestPlan,
@@ -103,7 +106,7 @@ export class RequestCarrier {
       {
         send: (request) => void this.sendCopy(request),
         isSilent: (request, nowMs) => this.isSilent(request, nowMs),
-        onDeadline: (request) => this.settle(request).reject(lostWriteError()),
+        onDeadline: (request) => this.giveUp(request, lostWriteError()),
       },
     );
   }
@@ -122,7 +125,8 @@ export class RequestCarrier {
   /**
    * Resolves with the first response to any copy, and rejects if the first copy does. `timeoutFactor` is how many times
    * longer than a single-key request this one may take. If `write` cannot be resent, it is given up early when it blocks
-   * later calls and a later write to its shard has got a response.
+   * later calls and a later write to its shard has got a response. In the first half of the timeout, a transient refusal
+   * does not end a request that was resent.
    */
   send<T>(
     send: (timeoutMs: number, isResent: boolean) => Promise<T>,
@@ -130,10 +134,21 @@ export class RequestCarrier {
     isRepeatable: boolean,
     timeoutFactor = 1,
     write?: BlockingWrite,
+    isTransientRefusal?: (response: T) => boolean,
   ): Promise<T> {
     return new Promise<unknown>((resolve, reject) => {
       const [startedMs, startedWallMs] = [this.clock.nowMs(), this.clock.wallMs()];
-      const plan = { send, resolve, reject, timeoutMs, timeoutFactor, write, startedMs, startedWallMs };
+      const plan = {
+        send,
+        resolve,
+        reject,
+        timeoutMs,
+        timeoutFactor,
+        write,
+        isTransientRefusal,
+        startedMs,
+        startedWallMs,
+      };
       const request = new CarriedRequest(plan, isRepeatable);
       this.requests.add(request);
       void this.sendCopy(request, startedMs);
@@ -141,7 +156,7 @@ export class RequestCarrier {
   }
 
   private async sendCopy(request: CarriedRequest, sentMs = this.clock.nowMs()): Promise<void> {
-    const { send, startedMs, timeoutMs, timeoutFactor } = request.plan;
+    const { send, startedMs, timeoutMs, timeoutFactor, isTransientRefusal } = request.plan;
     const isFirst = request.sendCount++ === 0;
     request.state = OperationState.Sent;
     request.isLinkChecked = false;
@@ -150,7 +165,11 @@ export class RequestCarrier {
       const response = await send(Math.max(1, timeoutMs - (sentMs - startedMs)), !isFirst);
       this.lastResponseMs = this.clock.nowMs();
       if (isFirst) this.queueDelay.recordResponse(timeoutFactor, this.lastResponseMs - sentMs, this.lastResponseMs);
-      this.settle(request).resolve(response);
+      const mayAwaitOtherCopies = request.sendCount > 1 && this.lastResponseMs < startedMs + timeoutMs / 2;
+      if (mayAwaitOtherCopies && isTransientRefusal?.(response as never)) {
+        request.refusal = response;
+        request.deadlineMs = startedMs + timeoutMs;
+      } else this.settle(request).resolve(response);
     } catch (error) {
       if (isFirst) this.onError(request, error);
     }
@@ -168,7 +187,12 @@ export class RequestCarrier {
     if (isNoResponders(error) && request.sendCount === 1 && this.clock.nowMs() < retryUntilMs) {
       request.sendCount = 0;
       this.requests.backOff(request);
-    } else this.settle(request).reject(error);
+    } else this.giveUp(request, error);
+  }
+
+  private giveUp(request: CarriedRequest, error: unknown): void {
+    if (request.refusal === undefined) this.settle(request).reject(error);
+    else this.settle(request).resolve(request.refusal);
   }
 
   private isSilent(request: CarriedRequest, nowMs: number): boolean {

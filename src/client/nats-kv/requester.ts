@@ -15,7 +15,7 @@ import {
   sessionsHeader,
 } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
-import { badRequestError, errorOfWrite } from './errors.js';
+import { badRequestError, errorOfWrite, maySucceedElsewhere } from './errors.js';
 import { type BlockingWrite, RequestCarrier } from './request-carrier.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
@@ -81,6 +81,14 @@ export type ServiceInfo = {
 /** Whether the request is a long poll, for which silence is normal. Its reader retries it after a timeout. */
 const isLongPoll = ({ operation, key, options }: ApiRequest): boolean =>
   operation.startsWith('watch') && (key === undefined || options?.[requestHeaders.since] !== undefined);
+
+type NatsResponse = Awaited<ReturnType<NatsConnection['request']>>;
+
+/** Whether the response refuses a write, or one of a raw batch, which another node may accept. */
+function isTransientRefusal({ options }: ApiRequest, { data, headers }: NatsResponse): boolean {
+  if (!options?.[rawBatchHeader] && !headers?.get(errorHeaders.errorCode)) return false;
+  return [JSON.parse(textOf(data))].flat().some(({ error }) => error !== undefined && maySucceedElsewhere(error));
+}
 
 export type KvResponse = {
   readonly data: Uint8Array;
@@ -154,9 +162,10 @@ export class Requester {
       return this.connection.request(subject, payload, { timeout: remainingMs, ...(headers && { headers }) });
     };
     const isRepeatable = !isWrite || hasSession || requestId !== undefined;
+    const isRefusal = (response: NatsResponse): boolean => isWrite && isTransientRefusal(request, response);
     const message = await (isLongPoll(request)
       ? send(timeout)
-      : this.carrier.send(send, timeout, isRepeatable, timeoutFactors[operation], request.write));
+      : this.carrier.send(send, timeout, isRepeatable, timeoutFactors[operation], request.write, isRefusal));
     const response = { data: message.data, headers: this.copyHeaders(message.headers, onResponseHeaders), isResent };
     if (!response.headers.has(errorHeaders.errorCode)) return response;
     const { error } = JSON.parse(textOf(response.data)) as { readonly error: { readonly code?: unknown } };

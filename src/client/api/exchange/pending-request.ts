@@ -34,6 +34,8 @@ export type RequestBatcher = {
   onSettled?(pending: PendingRequest): void;
   /** Called when the session cannot remember what a read finds. `isRecorded`: that holds for all its attempts. */
   onReadTooLarge?(read: PendingRequest, isRecorded: boolean): void;
+  /** Whether the request is a read outside the session, and an earlier write of its key is not settled. */
+  isReadAfterOpenWrite?(pending: PendingRequest): boolean;
   /** Whether it holds requests back until those that it has sent are settled. */
   readonly isBlocked?: boolean;
 };

@@ -104,6 +104,8 @@ export function deliverResult(
   const pending = attempt.requests[index] as PendingKeyRequest | undefined;
   if (pending?.isSettled && result.error?.happened === 'no') pending.endAttempt(attempt.id, 'no');
   if (pending === undefined || pending.isSettled) return;
+  // A late refusal does not end a write that was resent, so the reads after it wait for their own resend.
+  if (pending.attemptId !== attempt.id && pending.batcher?.isReadAfterOpenWrite?.(pending)) return;
   const { apiCall, window } = pending;
   if (result.error?.code !== 'TOO_LARGE' || !apiCall.returnsValue) {
     exchange.onResult(pending, attempt, () => apiCall.parseResult(result));

@@ -105,6 +105,13 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     }
   }
 
+  isReadAfterOpenWrite(read: PendingKeyRequest): boolean {
+    if (!isPlainRead(read)) return false;
+    return this.requests
+      .slice(0, this.requests.indexOf(read))
+      .some((pending) => isWrite(pending) && !pending.isSettled);
+  }
+
   private readonly sendDueRequests = (): void => {
     this.failOvertaken();
     this.isSendScheduled = false;
@@ -259,14 +266,7 @@ export class SameKeyBatch implements RequestBatcher, AttemptHandler {
     const results = response instanceof RingraftError ? [] : (response.results ?? []);
     if (results.length > 0 && results.length <= requests.length) {
       if (results.some(({ error }) => !error)) exchange.recordLatency(attempt);
-      let followsOpenWrite = false;
-      results.forEach((result, index) => {
-        const pending = requests[index] as PendingKeyRequest;
-        // A late refusal does not end a write that was resent, so the reads after it wait for their own resend.
-        if (followsOpenWrite && isPlainRead(pending) && pending.attemptId !== attempt.id) return;
-        deliverResult(exchange, attempt, index, result);
-        followsOpenWrite ||= isWrite(pending) && !pending.isSettled;
-      });
+      for (const [index, result] of results.entries()) deliverResult(exchange, attempt, index, result);
       // The node has not executed the operations whose results might not have fitted.
       for (const pending of requests.slice(results.length)) exchange.resendNow(pending, attempt);
       this.failOvertaken();

@@ -85,7 +85,7 @@ export function errorOfOutcome(operation: TransactionWork | undefined, outcome: 
 
 /** The message of `errorOfOutcome` for a call that has only one operation. */
 export const withoutOperationLabel = (message: string): string =>
-  message.replace(/^operation \d+, \w+ of .*?: (.*); nothing was changed$/s, '$1');
+  message.replace(/^operation \d+, \w+ of .*?: (.*?)(; nothing was changed)?$/s, '$1');
 
 /** The first attempt has taken effect, so a caller that repeats the work under a new id would do it twice. */
 const requestIdReusedError = (): RingraftError =>

@@ -67,9 +67,9 @@ function connect(s: ClusterScenario, fate: (subject: string, isKeyBatch: boolean
     put: (value: string, options?: WriteOptions) => outcome(client.put(bucket, 'k', value, options)),
     append: (value: string, options?: WriteOptions) => outcome(client.append(bucket, 'k', value, options)),
     all: (calls: Promise<unknown>[]) => s.wait(Promise.all(calls)),
-    answerFirstHeld(results: object[]) {
+    answerFirstHeld(results: object[], positions: number[] = []) {
       const headers = { [contentTypeHeader]: 'application/protobuf' };
-      const payload = encodePublicResponse('KvBatchAnswer', { results });
+      const payload = encodePublicResponse('KvBatchAnswer', { results, positions });
       s.cluster.network.connect('c3', process).publish('client', heldReplies[0] as string, payload, { headers });
     },
     async deliverHeld() {
@@ -227,6 +227,36 @@ test(
     await s.runFor(20);
     await deliverHeld();
     t.deepEqual(await all(calls), ['ok', 'ok', 'b']);
+  }),
+);
+
+test(
+  'neither does a late response to the message that several keys share',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const { client, link, get, put, all, answerFirstHeld, deliverHeld } = connect(s);
+    const otherKeys = Array.from({ length: 30 }, (_, index) => `k${index}`);
+    await all(otherKeys.map((key) => client.put(bucket, key, 'v')));
+    link.fate = () => 'unanswered';
+    const load = otherKeys.map((key) => outcome(client.get('default', key)));
+    await s.runFor(10);
+    const heldKeyBatches: boolean[] = [];
+    link.fate = (subject, isKeyBatch) => {
+      if (subject !== `kv.batch.${bucket}`) return 'delivered';
+      heldKeyBatches.push(isKeyBatch);
+      return 'held';
+    };
+    const calls = [put('a'), put('b'), get()];
+    await s.runFor(200);
+    link.reconnect();
+    await s.runFor(100);
+    t.deepEqual(heldKeyBatches, [false, true]);
+    const refusal = { error: { code: 'BUSY', message: 'busy', happened: 'no' } };
+    answerFirstHeld([refusal, { revision: 1, value: Buffer.from('a') }], [0, 1]);
+    await s.runFor(20);
+    await deliverHeld();
+    t.deepEqual(await all(calls), ['ok', 'ok', 'b']);
+    await all(load);
   }),
 );
 

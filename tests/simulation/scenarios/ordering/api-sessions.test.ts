@@ -6,6 +6,7 @@ import test from '#ava';
 import { levelFor, QueueDelayEstimator } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
 import { maxSequenceWindowSize } from '../../../../src/client/core/index.js';
+import { withoutOperationLabel } from '../../../../src/client/core/transactions/results.js';
 import { errorOfWrite } from '../../../../src/client/nats-kv/errors.js';
 import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../cluster-scenario.js';
@@ -197,6 +198,8 @@ test(
     };
     const write = connect(s).client.transact('a', { do: [{ op: 'incr', key: 'n' }] }, { timeoutMs: 1000 });
     t.like(await s.wait(write.catch((cause) => cause)), { message: 'no space', happened: 'unknown' });
-    t.notRegex(errorOfWrite(error, true).message, /nothing/);
+    for (const message of [error.message, 'nothing was changed: no space'])
+      t.notRegex(errorOfWrite({ ...error, message }, true).message, /nothing/);
+    t.is(withoutOperationLabel('operation 1, incr of n: no space'), 'no space');
   }),
 );

@@ -3,9 +3,9 @@
  * Method: a real service with fake nodes, on a bus that drops or denies the messages which the test chooses.
  */
 import test from '#ava';
-import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
-import { decodePublicResponse, streamedHeader } from '../../../../src/protocol/wire/index.js';
+import { decodePublicResponse, leaderlessSessionError, streamedHeader } from '../../../../src/protocol/wire/index.js';
 import type { LocalBus, PublishedMessage } from '../../../support/fakes/local-bus.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
 
@@ -165,4 +165,11 @@ test('a read that goes ahead of a stuck write is sent alone, so that it never sh
   await clock.advance(390);
   t.deepEqual([sentTo(batchSubject), sentTo('kv.get.default')], [1, keys.length]);
   await clock.until(Promise.all([client.close(), ...calls]));
+});
+
+test('the refusal of a session does not count as a bad request', async (t) => {
+  const { refusalCounts } = (await startServiceFixture()).service.responder;
+  refusalCounts.record(leaderlessSessionError('carts'));
+  refusalCounts.record(new RingraftError('BAD_REQUEST', 'the key is empty'));
+  t.is(refusalCounts.counters.apiBadRequests, 1);
 });

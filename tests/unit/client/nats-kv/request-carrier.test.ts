@@ -4,7 +4,7 @@ import { type RingraftError, seededRandom } from '../../../../src/base/index.js'
 import { RequestCarrier } from '../../../../src/client/nats-kv/request-carrier.js';
 import { Requester } from '../../../../src/client/nats-kv/requester.js';
 import type { NatsConnection, NatsHeaders } from '../../../../src/client/nats-kv/types.js';
-import { errorHeaders, requestHeaders } from '../../../../src/protocol/wire/index.js';
+import { errorHeaders, rawBatchHeader, requestHeaders } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 function headersOf(values: Map<string, string>): NatsHeaders {
@@ -94,4 +94,29 @@ test('a request is not repeated while it or its response is crossing a slow link
   t.deepEqual([sent, carrier.expectsLoss, clock.pendingTimers], [1, false, 0]);
   await clock.until(carrier.send(() => at(++sent === 2 ? 50_000 : 0), 5000, true));
   t.is(sent, 3, 'a lost one is repeated once the link is idle');
+});
+
+test('a transient refusal of one copy does not end a write that another copy can complete', async (t) => {
+  const busy = { error: { code: 'BUSY', happened: 'no' } };
+  const noSession = { error: { code: 'CONFIG', happened: 'no', option: 'session' } };
+  /** The first copy is refused after the second was sent. */
+  function write(refusal: object, isCopyAnswered: boolean) {
+    const clock = new VirtualClock();
+    const isBatch = Array.isArray(refusal);
+    const refused = {
+      data: Buffer.from(JSON.stringify(refusal)),
+      headers: headersOf(new Map(isBatch ? [] : [[errorHeaders.errorCode, '503']])),
+    };
+    let copies = 0;
+    const request: NatsConnection['request'] = () =>
+      new Promise((resolve) => {
+        if (++copies === 1) clock.after(500, () => resolve(refused));
+        else if (isCopyAnswered) clock.after(300, () => resolve({ data: Buffer.from('[{"revision":7}]') }));
+      });
+    const options = isBatch ? { [rawBatchHeader]: true } : {};
+    const put = { operation: 'put', bucket: 'b', key: 'k', hasSession: true, options, headers: headersOf(new Map()) };
+    return clock.until(new Requester({ request }, 'kv', clock, seededRandom(1)).request(put));
+  }
+  for (const refusal of [busy, noSession, [busy]]) t.is(String((await write(refusal, true)).data), '[{"revision":7}]');
+  t.like((await t.throwsAsync(write(busy, false))).cause, { code: 'BUSY', happened: 'unknown' });
 });

@@ -33,8 +33,8 @@ export const largeValueCooldownMs = 10_000;
 const maxCallsPerBatch = 128;
 const maxBatchBytes = 32 * 1024;
 const maxBatchedCallBytes = 4096;
-/** For the batches of a bulk call that exceed those limits. */
-const largeBatchTimeoutFactor = 4;
+/** For the batches of a bulk call that exceed those limits. A copy of writes in a session is only answered, not applied. */
+const largeBatchTimeoutFactor = ({ session }: PendingKeyRequest): number => (session === undefined ? 4 : 2);
 const streamedHeaders = { ...protobufHeaders, [streamedHeader]: 'true' };
 
 export type AutoBatcherDeps = Pick<BusRuntime, 'bus' | 'clock'> & { readonly exchange: Exchange };
@@ -179,10 +179,10 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
   private publish(requests: readonly PendingKeyRequest[], isStreamed: boolean, nowMs: number): boolean {
     const payload = encodePublicRequest('KvBatchRequest', batchFieldsOf(requests, nowMs));
     const message = { subject: this.subject, payload, headers: isStreamed ? streamedHeaders : protobufHeaders };
-    const isLarge =
-      requests[0]?.call.bulkGroup && (requests.length > maxCallsPerBatch || payload.length > maxBatchBytes);
+    const [head] = requests;
+    const isLarge = head?.call.bulkGroup && (requests.length > maxCallsPerBatch || payload.length > maxBatchBytes);
     try {
-      this.deps.exchange.publish(message, requests, this, isLarge ? largeBatchTimeoutFactor : 1, nowMs);
+      this.deps.exchange.publish(message, requests, this, isLarge ? largeBatchTimeoutFactor(head) : 1, nowMs);
       return true;
     } catch (error) {
       if (!isRingraftError(error)) throw error;

@@ -137,11 +137,11 @@ test(
 );
 
 test(
-  'a lost transaction or small bulk call is resent as soon as a single call, also after an election has delayed others',
+  'a lost transaction or bulk call is resent soon, also after an election has delayed others',
   clusterScenario(small, async (t, s) => {
     await begin(s);
     const { clock } = s.client.process;
-    const sentMs: Record<string, number[]> = { single: [], bulk: [], transaction: [] };
+    const sentMs: Record<string, number[]> = { single: [], bulk: [], transaction: [], large: [] };
     const { client } = connect(s, (payload) => {
       const name = Object.keys(sentMs).find((key) => payload.includes(key));
       return name === undefined || sentMs[name]?.push(clock.nowMs()) !== 1;
@@ -150,7 +150,10 @@ test(
     const pairs = ['bulk1', 'bulk2'].map((key) => [key, 'v'] as const);
     const transaction = client.transact('a', { do: [{ op: 'incr', key: 'transaction' }] });
     await s.wait(Promise.all([client.incr('a', 'single'), client.putMany('a', pairs), transaction]));
-    for (const [name, [first = 0, second = Infinity]] of Object.entries(sentMs)) t.true(second - first < 500, name);
+    const manyPairs = Array.from({ length: 200 }, (_, index) => [`large${index}`, 'v'] as const);
+    await s.wait(client.putMany('a', manyPairs));
+    for (const [name, [first = 0, second = Infinity]] of Object.entries(sentMs))
+      t.true(second - first < (name === 'large' ? 900 : 500), name);
 
     const queueDelay = new QueueDelayEstimator();
     queueDelay.recordResponse(1, 390, 390);

@@ -72,6 +72,7 @@ class CarriedRequest implements Resendable {
   backOffs = 0;
   /** The copies that a node may have received. */
   sendCount = 0;
+  responseCount = 0;
   /** Whether a round trip to the NATS server has shown that the last copy is not in a backlog. */
   isLinkChecked = false;
   /** The response that refused one copy, while the others may still succeed. */
@@ -126,7 +127,7 @@ export class RequestCarrier {
    * Resolves with the first response to any copy, and rejects if the first copy does. `timeoutFactor` is how many times
    * longer than a single-key request this one may take. If `write` cannot be resent, it is given up early when it blocks
    * later calls and a later write to its shard has got a response. In the first half of the timeout, a transient refusal
-   * does not end a request that was resent.
+   * does not count as that response while another copy is unanswered.
    */
   send<T>(
     send: (timeoutMs: number, isResent: boolean) => Promise<T>,
@@ -160,22 +161,24 @@ export class RequestCarrier {
     const isFirst = request.sendCount++ === 0;
     request.state = OperationState.Sent;
     request.isLinkChecked = false;
-    request.dueMs = sentMs + timeoutFactor * this.attemptTimeoutMs(request.sendCount);
+    request.dueMs = sentMs + timeoutFactor * this.attemptTimeoutMs(request);
     try {
       const response = await send(Math.max(1, timeoutMs - (sentMs - startedMs)), !isFirst);
       this.lastResponseMs = this.clock.nowMs();
       if (isFirst) this.queueDelay.recordResponse(timeoutFactor, this.lastResponseMs - sentMs, this.lastResponseMs);
-      const mayAwaitOtherCopies = request.sendCount > 1 && this.lastResponseMs < startedMs + timeoutMs / 2;
+      const mayAwaitOtherCopies =
+        ++request.responseCount < request.sendCount && this.lastResponseMs < startedMs + timeoutMs / 2;
       if (mayAwaitOtherCopies && isTransientRefusal?.(response as never)) {
         request.refusal = response;
         request.deadlineMs = startedMs + timeoutMs;
       } else this.settle(request).resolve(response);
     } catch (error) {
-      if (isFirst) this.onError(request, error);
+      if (isFirst || request.refusal !== undefined) this.onError(request, error);
     }
   }
 
-  private attemptTimeoutMs(sendCount: number): number {
+  private attemptTimeoutMs({ sendCount, refusal }: CarriedRequest): number {
+    if (refusal !== undefined) return attemptTimeoutBackoff.delayMs(sendCount - 2);
     if (sendCount === 1) return resendAfterMs + queuedRequestMs * Math.max(0, this.requests.size - maxUnqueuedRequests);
     return sendCount < maxQuickSends ? resendIntervalMs : attemptTimeoutBackoff.delayMs(sendCount - maxQuickSends);
   }

@@ -84,10 +84,10 @@ const isLongPoll = ({ operation, key, options }: ApiRequest): boolean =>
 
 type NatsResponse = Awaited<ReturnType<NatsConnection['request']>>;
 
-/** Whether the response refuses a write, or one of a raw batch, which another node may accept. */
+/** Whether the response refuses a write, or all writes of a raw batch, which another node may accept. */
 function isTransientRefusal({ options }: ApiRequest, { data, headers }: NatsResponse): boolean {
   if (!options?.[rawBatchHeader] && !headers?.get(errorHeaders.errorCode)) return false;
-  return [JSON.parse(textOf(data))].flat().some(({ error }) => error !== undefined && maySucceedElsewhere(error));
+  return [JSON.parse(textOf(data))].flat().every(({ error }) => error !== undefined && maySucceedElsewhere(error));
 }
 
 export type KvResponse = {

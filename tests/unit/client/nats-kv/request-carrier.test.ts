@@ -96,27 +96,42 @@ test('a request is not repeated while it or its response is crossing a slow link
   t.is(sent, 3, 'a lost one is repeated once the link is idle');
 });
 
+const busy = { error: { code: 'BUSY', happened: 'no' } };
+const stored = { revision: 7 };
+
+/** A write whose first copy is answered after the second was sent. An array is the response to a raw batch. */
+async function resentWrite(firstBody: object, laterBody: object | undefined) {
+  const clock = new VirtualClock();
+  let copies = 0;
+  const request: NatsConnection['request'] = () =>
+    new Promise((resolve, reject) => {
+      const body = ++copies === 1 ? firstBody : laterBody;
+      if (body === undefined) return;
+      const headers = headersOf(new Map('error' in body ? [[errorHeaders.errorCode, '503']] : []));
+      const response = { data: Buffer.from(JSON.stringify(body)), headers };
+      clock.after(copies === 1 ? 500 : 150, () => (body instanceof Error ? reject(body) : resolve(response)));
+    });
+  const options = Array.isArray(firstBody) ? { [rawBatchHeader]: true } : {};
+  const put = { operation: 'put', bucket: 'b', key: 'k', hasSession: true, options, headers: headersOf(new Map()) };
+  const outcome = await clock.until(
+    new Requester({ request }, 'kv', clock, seededRandom(1)).request(put).then(
+      ({ data }) => JSON.parse(String(data)),
+      ({ cause }) => `${cause.code} ${cause.happened}`,
+    ),
+  );
+  return { outcome, copies };
+}
+
 test('a transient refusal of one copy does not end a write that another copy can complete', async (t) => {
-  const busy = { error: { code: 'BUSY', happened: 'no' } };
   const noSession = { error: { code: 'CONFIG', happened: 'no', option: 'session' } };
-  /** The first copy is refused after the second was sent. */
-  function write(refusal: object, isCopyAnswered: boolean) {
-    const clock = new VirtualClock();
-    const isBatch = Array.isArray(refusal);
-    const refused = {
-      data: Buffer.from(JSON.stringify(refusal)),
-      headers: headersOf(new Map(isBatch ? [] : [[errorHeaders.errorCode, '503']])),
-    };
-    let copies = 0;
-    const request: NatsConnection['request'] = () =>
-      new Promise((resolve) => {
-        if (++copies === 1) clock.after(500, () => resolve(refused));
-        else if (isCopyAnswered) clock.after(300, () => resolve({ data: Buffer.from('[{"revision":7}]') }));
-      });
-    const options = isBatch ? { [rawBatchHeader]: true } : {};
-    const put = { operation: 'put', bucket: 'b', key: 'k', hasSession: true, options, headers: headersOf(new Map()) };
-    return clock.until(new Requester({ request }, 'kv', clock, seededRandom(1)).request(put));
-  }
-  for (const refusal of [busy, noSession, [busy]]) t.is(String((await write(refusal, true)).data), '[{"revision":7}]');
-  t.like((await t.throwsAsync(write(busy, false))).cause, { code: 'BUSY', happened: 'unknown' });
+  for (const refusal of [busy, noSession])
+    t.deepEqual(await resentWrite(refusal, stored), { outcome: stored, copies: 2 });
+  t.deepEqual(await resentWrite([busy], [stored]), { outcome: [stored], copies: 2 });
+});
+
+test('a refused write ends with its last copy, adds little load, and hides no success', async (t) => {
+  for (const laterBody of [busy, new Error('the connection is closed')])
+    t.deepEqual(await resentWrite(busy, laterBody), { outcome: 'BUSY unknown', copies: 2 });
+  t.deepEqual(await resentWrite(busy, undefined), { outcome: 'BUSY unknown', copies: 5 });
+  t.deepEqual(await resentWrite([busy, stored], busy), { outcome: [busy, stored], copies: 2 });
 });

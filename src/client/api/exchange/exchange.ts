@@ -262,13 +262,14 @@ export class Exchange {
   onRefusal(pending: PendingRequest, attempt: RequestAttempt, error: RingraftError): void {
     const { deadlineMs, timeoutMs } = pending;
     const wasAwaited = pending.endAttempt(attempt.id, error.happened);
-    // The refusal of an earlier attempt says nothing about the last one, unless it is the recorded outcome.
-    if (!wasAwaited && (pending.isSettled || !isRecordedOutcome(error))) return;
+    if (pending.isSettled) return;
     if (attempt.hasSession && isSessionRefusal(error)) {
-      this.onSessionRefused(pending);
+      if (wasAwaited) this.onSessionRefused(pending);
       return;
     }
     pending.markRefused(error);
+    // The refusal of an earlier attempt says nothing about the last one, unless it is the recorded outcome.
+    if (!wasAwaited && !isRecordedOutcome(error)) return;
     const canRetry = isTransient(error) && (pending.happened === 'no' || pending.isRepeatable);
     if (canRetry) this.liveRequests.backOff(pending);
     if (!canRetry || pending.dueMs >= deadlineMs - responseMarginMs(timeoutMs)) pending.fail(error);

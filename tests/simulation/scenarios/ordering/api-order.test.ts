@@ -210,6 +210,20 @@ test(
 );
 
 test(
+  'a resent write that a late response refuses for good fails with that reason once a later write has passed it',
+  clusterScenario(small, async (t, s) => {
+    await begin(s);
+    const { link, put, all, answerFirstHeld } = connect(s, (_, isKeyBatch) => (isKeyBatch ? 'held' : 'delivered'));
+    const calls = [put('a'), put('b'), put('c')];
+    await s.runFor(200);
+    link.reconnect();
+    await s.runFor(100);
+    answerFirstHeld([{ error: { code: 'NOT_UNIQUE', message: 'taken', happened: 'no' } }, { revision: 2 }]);
+    t.deepEqual(await all(calls), ['ok', 'NOT_UNIQUE unknown', 'ok']);
+  }),
+);
+
+test(
   'a late response that refuses a resent write does not answer the read after it',
   clusterScenario(small, async (t, s) => {
     await begin(s);

@@ -1,5 +1,6 @@
 /** Graceful shutdown: the node transfers its leaderships and answers the operations in flight before it stops. */
 import { type Clock, type NodeId, pause } from '../../../base/index.js';
+import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { OperationResponder } from '../operations/operation-responder.js';
 import { transferAllLeaderships } from './balance.js';
@@ -18,16 +19,21 @@ export type GracefulStopDeps = {
   readonly isUnfit: (node: NodeId) => boolean;
 };
 
-/** Resolves once this node leads nothing and has no operations in flight, or on timeout. */
+/** Resolves once other nodes lead this node's shards and it has no operations in flight, or on timeout. */
 export async function stopGracefully(deps: GracefulStopDeps): Promise<void> {
   const { clock, groups, responder, isUnfit } = deps;
   const startMs = clock.nowMs();
-  const isBusy = (): boolean => responder.inflightCount > 0 || [...groups].some(({ raft }) => raft.isLeader);
+  const ledGroups = new Set<RaftGroup>();
+  // A leader steps down before its vote is durable and sent, and the election may depend on that vote.
+  const awaitsSuccessor = (group: RaftGroup): boolean =>
+    group.raft.isLeader || (ledGroups.has(group) && group.leaderNode === undefined);
+  const isBusy = (): boolean => responder.inflightCount > 0 || [...groups].some(awaitsSuccessor);
   let nextAttemptMs = startMs;
   while (!groups.hasNodeEnded && isBusy() && clock.nowMs() < startMs + maxStopMs) {
     const nowMs = clock.nowMs();
     if (nowMs >= nextAttemptMs) {
       nextAttemptMs = nowMs + transferIntervalMs;
+      for (const group of groups) if (group.raft.isLeader) ledGroups.add(group);
       const startedTransfers = transferAllLeaderships(groups, nowMs, isUnfit);
       if (startedTransfers === 0 && responder.inflightCount === 0 && nowMs > startMs + noTransferTimeoutMs) return;
       for (const group of groups) groups.markForTurn(group);

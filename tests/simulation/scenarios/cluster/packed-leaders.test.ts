@@ -65,6 +65,20 @@ for (const [name, { begin, maxMs }] of Object.entries(outages)) {
 }
 
 test(
+  'a stopping node that has asked both followers to take over stays until its vote has decided between them',
+  clusterScenario(packed, async (t, s) => {
+    await s.start();
+    const winners = recordWinners(s);
+    for (const [id, hangMs] of Object.entries({ n1: 550, n2: 500, n3: 500 }))
+      s.node(id).machine.faults.hangsUntilMs = s.world.nowMs + hangMs;
+    await s.wait(s.node('n1').stop());
+    await s.runFor(50);
+    t.is(winners.length, packed.shards);
+    s.node('n1').start();
+  }),
+);
+
+test(
   'a successor that lacks entries does not hold up the elections, and gets the shards afterwards',
   clusterScenario(packed, async (t, s) => {
     await s.start();

@@ -166,6 +166,8 @@ export const featureLevels = {
   jointQuorums: 17,
   /** A request of the NATS API can name its client's session. */
   applicationSessions: 17,
+  /** A stopping node serves until the passes that it has offered are out of use. */
+  passGrace: 17,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -95,6 +95,7 @@ export async function startServices(
     watches,
     mirrors,
     async stop() {
+      await service.withdrawPasses();
       await reception.handOver();
       await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
       await leaf?.close();

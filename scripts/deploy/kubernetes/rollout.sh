@@ -44,6 +44,8 @@ END
     [ "$count" = "$replicas" ] || return 1
     obstacle=''
     [ -n "$next" ] || return 1
+    # Clients address the other nodes for two more seconds after a node has returned, and nodes up to 0.4 do not wait for that.
+    sleep 3
     # Kubernetes takes most of a minute to notice a failed node or machine. The cluster knows sooner.
     if ! said=$(kubectl "$@" exec "$name" -c kvd -- kvctl node ready 2>&1); then
       obstacle="kvctl node ready: $said"

@@ -21,14 +21,14 @@ type Verb = (typeof verbs)[number];
 
 /**
  * Responds on `$SRV.<verb>`, `$SRV.<verb>.ringraft` and `$SRV.<verb>.ringraft.<id>`. `isReplyAllowed` checks whether a reply
- * subject is allowed.
+ * subject is allowed. A request for a pass gets no response if `createPassOffer` makes no offer.
  */
 export function serveDiscovery(
   bus: Bus,
   identity: ServiceIdentity,
   endpoints: () => readonly EndpointStatistics[],
   isReplyAllowed: (replyTo: string) => boolean,
-  createPassOffer: () => PassOffer,
+  createPassOffer: () => PassOffer | undefined,
 ): readonly BusSubscription[] {
   const subscriptions: BusSubscription[] = [];
   for (const verb of verbs) {
@@ -37,11 +37,9 @@ export function serveDiscovery(
         if (replyTo === undefined || !isReplyAllowed(replyTo)) return;
         const response = discoveryResponse(verb, identity, verb === 'PING' ? [] : endpoints());
         const wantsPass = verb === 'PING' && payload.toString() === passRequestPayload;
-        bus.publish(
-          'client',
-          replyTo,
-          Buffer.from(JSON.stringify(wantsPass ? { ...response, offer: createPassOffer() } : response)),
-        );
+        const offer = wantsPass ? createPassOffer() : undefined;
+        if (wantsPass && offer === undefined) return;
+        bus.publish('client', replyTo, Buffer.from(JSON.stringify({ ...response, offer })));
       });
       subscriptions.push(subscription);
     }

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * 1. Every request with an allowed reply subject gets exactly one response, whatever its content. If it names a node
- *    (`Kv-Node`), only that node responds. The copies of a named request count as one request (named-requests.ts).
+ *    (`Kv-Node`), only that node responds. The copies of a named request count as one request (at-most-once-requests.ts).
  *    A streamed batch or watch may get further responses before its last one.
  * 2. A write without a reply subject is still executed, and its failure is counted and logged. A read without one is ignored.
  * 3. No response goes to one of the cluster's own subjects: a client that may not publish there must not make a node do
@@ -19,6 +19,7 @@ import {
   isRingraftError,
   type Logger,
   type NodeId,
+  pause,
   RingraftError,
   supports,
   systemClock,
@@ -35,6 +36,7 @@ import {
   type OperationResult,
   type PassOffer,
   parseTraceParent,
+  passGraceMs,
   queueGroup,
 } from '../../protocol/wire/index.js';
 import { alwaysSubscribedReception, type Reception } from '../reception/index.js';
@@ -88,7 +90,7 @@ export type ServiceOptions = {
   readonly nodeId: NodeId;
   readonly clock?: Clock;
   /**
-   * The node's cluster map. Without it, the service issues no tokens for at-most-once requests (`named-requests.ts`).
+   * The node's cluster map. Without it, the service issues no tokens for at-most-once requests (`at-most-once-requests.ts`).
    */
   readonly map?: () => ClusterMap;
   readonly reception?: Reception;
@@ -104,6 +106,8 @@ export type ServiceOptions = {
 };
 
 export type Service = {
+  /** Offers no more passes, and resolves when clients have stopped addressing requests to this node. Call it before `stop`. */
+  withdrawPasses(): Promise<void>;
   /** Stops accepting requests, and resolves when those in flight are answered. Idempotent. */
   stop(): Promise<void>;
   /** The statistics of each endpoint since the start. */
@@ -147,6 +151,8 @@ class KvService implements Service {
   private readonly newWriterId = writerIdGenerator(() => this.bus.newInbox());
   /** Includes the requests that wait for admission. */
   private inFlight = 0;
+  private offersPasses = true;
+  private passesInUseUntilMs = Number.NEGATIVE_INFINITY;
   private stopPromise: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
@@ -252,8 +258,10 @@ class KvService implements Service {
     };
   }
 
-  private createPassOffer(prefix: string, map: ClusterMap | undefined): PassOffer {
+  private createPassOffer(prefix: string, map: ClusterMap | undefined): PassOffer | undefined {
+    if (!this.offersPasses) return undefined;
     const hasPass = map !== undefined && supports(featureLevelOf(map), 'namedRequests');
+    if (hasPass && map.nodes.length > 1) this.passesInUseUntilMs = this.clock.nowMs() + passGraceMs;
     return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.atMostOnce.pass }) };
   }
 
@@ -467,6 +475,12 @@ class KvService implements Service {
     if (replyTo === undefined) this.responder.lostWrites.record(subject, text);
     else this.bus.publish('client', replyTo, payload, { headers });
     return text;
+  }
+
+  async withdrawPasses(): Promise<void> {
+    this.offersPasses = false;
+    const remainingMs = this.passesInUseUntilMs - this.clock.nowMs();
+    if (remainingMs > 0) await pause(this.clock, remainingMs);
   }
 
   stop(): Promise<void> {

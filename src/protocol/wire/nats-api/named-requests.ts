@@ -12,6 +12,12 @@ export const passRequestPayload = 'pass';
  */
 export const atMostOnceHeader = 'Kv-Once';
 
+/**
+ * A node does not stop gracefully within this time after it has offered a pass. Clients use a pass for two seconds, and the
+ * rest is for their last requests to arrive.
+ */
+export const passGraceMs = 2500;
+
 export type PassOffer = {
   /** The cluster's prefix of the public subjects. It is needed because several clusters may respond. */
   readonly prefix: string;

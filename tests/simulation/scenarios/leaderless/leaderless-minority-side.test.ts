@@ -166,3 +166,30 @@ test(
     t.is(unaddressed, 0);
   }),
 );
+
+test(
+  'no increment is lost when the node that the client addresses stops gracefully',
+  scenario(options, async (t, s) => {
+    // The last node misses every roll call.
+    for (const node of s.nodes.slice(0, -1)) await startNodeServices(s, node);
+    const client = await kinds.application(s);
+    let addressedNode: string | undefined;
+    s.network.intercept = ({ message }) => {
+      addressedNode ??= message.headers?.['Kv-Once']?.split('/')[0];
+      return true;
+    };
+    await s.wait(client.incr('counter', 'a', 0));
+    let isStopped = false;
+    void s.nodes
+      .find(({ id }) => id === addressedNode)
+      ?.services?.stop(async () => {
+        isStopped = true;
+      });
+    for (let count = 0; count < 30; count++) {
+      await s.runFor(100);
+      await s.wait(client.incr('counter', 'a', 1));
+    }
+    t.true(isStopped);
+    t.is((await s.wait(client.get('counter', 'a')))?.value.toString(), '30');
+  }),
+);

@@ -6,6 +6,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from '#ava';
 import { nodeId, RingraftError } from '../../../../../../src/base/index.js';
+import { reachableForMs } from '../../../../../../src/client/core/index.js';
 import type { ManagerRequest } from '../../../../../../src/protocol/wire/index.js';
 import { readMembership } from '../../../../../../src/tools/local-cluster/membership.js';
 import { writeState } from '../../../../../../src/tools/local-cluster/state.js';
@@ -321,6 +322,18 @@ test('rolling-restart ends once the leaders have returned, and also if they neve
   t.is(looksLeft, -1);
   looksLeft = Number.POSITIVE_INFINITY;
   t.is((await local.run(['cluster', 'rolling-restart', '--node', 'n1'])).code, 0);
+});
+
+test('during an upgrade, a restart ends only when clients have stopped addressing the other nodes', async (t) => {
+  const restartMsAt = async (level: number): Promise<number> => {
+    const local = aLocal(t);
+    const { map, leaders } = await local.client.map();
+    local.client.map = async () => ({ map: { ...map, level }, leaders });
+    const { out } = await local.run(['cluster', 'rolling-restart', '--node', 'n1', '-o', 'json']);
+    return JSON.parse(out.toString()).tookMs;
+  };
+  t.true((await restartMsAt(16)) > reachableForMs);
+  t.true((await restartMsAt(17)) < reachableForMs);
 });
 
 test('status does not report a shard whose leader is just being transferred', async (t) => {

@@ -164,7 +164,10 @@ export class CallAdmission {
     if (pool.admittedCalls.has(call)) pool.admittedCalls.remove(call);
     // A sample suffices, and saves reading the clock.
     if (!hasSucceeded || this.releaseCount++ % 16 !== 0) return;
-    pool.meanResponseMs += (this.deps.clock.nowMs() - call.admittedMs - pool.meanResponseMs) / 8;
+    const responseMs = this.deps.clock.nowMs() - call.admittedMs;
+    pool.meanResponseMs += (responseMs - pool.meanResponseMs) / 8;
+    // A window's own round trips wait behind its bytes, so on a slow link they overstate the latency.
+    for (const { linkWindow } of this.pools) linkWindow.estimate.recordRoundTrip(responseMs);
   }
 
   /** Frees the slots of stalled calls, and drops waiting calls that have ended. Called periodically while calls wait. */

@@ -9,9 +9,13 @@ export class LinkWindowEstimator {
   /** A window also covers `roundTrips` round trips, so that latency alone does not shrink it. */
   constructor(private readonly roundTrips: number) {}
 
+  recordRoundTrip(roundTripMs: number): void {
+    this.minRoundTripMs = Math.min(this.minRoundTripMs, roundTripMs);
+  }
+
   /** The window for a measured rate. It is at most a small multiple of `deliveredBytes`, because a burst overstates the rate. */
   windowFor(bytesPerMs: number, roundTripMs: number, deliveredBytes: number): number {
-    this.minRoundTripMs = Math.min(this.minRoundTripMs, roundTripMs);
+    this.recordRoundTrip(roundTripMs);
     return Math.min(
       bytesPerMs * (targetBacklogMs + this.roundTrips * this.minRoundTripMs),
       maxWindowGrowthFactor * deliveredBytes,

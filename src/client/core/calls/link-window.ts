@@ -15,7 +15,7 @@ export class LinkWindow {
   private sendStartedMs = 0;
   /** A confirmation also waits for bytes that are added later in its turn, so the next one alone would show too high a rate. */
   private previousSample = { bytes: 0, elapsedMs: 0 };
-  private readonly estimate = new LinkWindowEstimator(2);
+  readonly estimate = new LinkWindowEstimator(2);
   /** Identifies the confirmation that is awaited, if any. */
   private pendingFlush: Promise<void> | undefined;
   /** The last calls ended without a connection. Until it returns, a limit would only make a bulk call fail slowly. */

@@ -145,8 +145,8 @@ test('bulk calls take turns, and delay no single call, not even one on their las
   t.deepEqual(client.round(), ['del x1']);
 });
 
-test('a slow link never has a second of bulk data waiting, and stays busy', async (t) => {
-  const client = new ScriptedClient(10_000);
+/** Sends 1,000 values of 2 kB over a link of 2 Mbit/s for nine seconds. */
+async function sendOverSlowLink(client: ScriptedClient) {
   const { clock } = client;
   const bytesPerMs = 250;
   let [counted, freeAtMs, maxBacklogMs] = [0, 0, 0];
@@ -165,8 +165,24 @@ test('a slow link never has a second of bulk data waiting, and stays busy', asyn
     maxBacklogMs = Math.max(maxBacklogMs, backlogMs());
     await clock.advance(10);
   }
+  return maxBacklogMs;
+}
+
+test('a slow link never has a second of bulk data waiting, and stays busy', async (t) => {
+  const client = new ScriptedClient(10_000);
+  const maxBacklogMs = await sendOverSlowLink(client);
   t.is(client.turns.length, 1000);
   t.true(maxBacklogMs < 1000, `${maxBacklogMs} ms`);
+});
+
+test('once a small call has shown the latency, the time that bulk data takes is not mistaken for it', async (t) => {
+  const client = new ScriptedClient(10_000);
+  void client.get('b', 'small');
+  await client.clock.advance(20);
+  client.round();
+  const maxBacklogMs = await sendOverSlowLink(client);
+  t.is(client.turns.length, 1001);
+  t.true(maxBacklogMs < 400, `${maxBacklogMs} ms`);
 });
 
 test('a read passes a stuck write only if it is served at a level that permits stale data', async (t) => {

@@ -34,7 +34,7 @@ export type ServicePorts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** Ends the wait for the cluster. */
+  /** Aborted when the process is to stop. It ends the wait for the cluster. */
   readonly stopping: AbortSignal;
   /** Connects a mirror to its source cluster. */
   readonly connectRemote: MirrorSupervisorDeps['connect'];
@@ -60,7 +60,7 @@ export type Services = {
   readonly client: InProcessClient;
   readonly watches: Watches;
   readonly mirrors: MirrorSupervisor;
-  /** Stops accepting requests, and resolves when those in flight are answered. */
+  /** Stops accepting requests once clients can go to other nodes, and resolves when those in flight are answered. */
   stop(): Promise<void>;
 };
 
@@ -95,7 +95,8 @@ export async function startServices(
     watches,
     mirrors,
     async stop() {
-      await service.withdrawPasses();
+      // A node that restarts within its process, for example to repair its state, must not go on serving.
+      if (ports.stopping.aborted) await service.withdrawPasses();
       await reception.handOver();
       await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
       await leaf?.close();

@@ -52,7 +52,7 @@ spec:
       labels:
         app.kubernetes.io/name: kvd
     spec:
-      # A stopping node transfers its leaderships within three seconds, then closes its files.
+      # A stopping node transfers its leaderships within seconds, then closes its files.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -32,7 +32,7 @@ import {
 } from './state.js';
 import { planTopology, startFaultServer, tearDownTopology, waitForFaultServer } from './topology.js';
 
-const stopTimeoutMs = 15_000;
+const stopTimeoutMs = 20_000;
 
 export type StartOptions = {
   readonly configPath: string;

@@ -346,6 +346,7 @@ export type FakeRunResult = {
 };
 
 export type FakeRunOptions = {
+  readonly onInterruptTimeoutDisabled?: () => void;
   /** The content of a JetStream bucket. */
   readonly jetStream?: readonly JetStreamEntry[];
   /** Called with the connection settings with which it is read. */
@@ -416,6 +417,7 @@ export async function kvctl(argv: readonly string[], options: FakeRunOptions = {
   };
   const code = await run(argv, io, {
     version: '9.9.9',
+    disableInterruptTimeout: () => options.onInterruptTimeoutDisabled?.(),
     connect: async (request) => {
       requests.push(request);
       return client;

@@ -193,3 +193,14 @@ test(
     t.is((await s.wait(client.get('counter', 'a')))?.value.toString(), '30');
   }),
 );
+
+test(
+  'a node that restarts within its process does not wait for its passes',
+  scenario(options, async (t, s) => {
+    await serveAll(s);
+    await s.wait((await kinds.application(s)).incr('counter', 'a', 1));
+    const startMs = s.world.nowMs;
+    await s.wait(s.nodes[0]?.services?.running?.stop() as Promise<void>);
+    t.true(s.world.nowMs - startMs < 1000);
+  }),
+);

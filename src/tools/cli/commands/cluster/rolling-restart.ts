@@ -109,6 +109,8 @@ export const rollingRestart: CliCommand = {
   async run(context, args) {
     const plan = parseRestartPlan(context, args);
     const client = await context.connect();
+    // After Ctrl-C, a node that is stopping must still be started again.
+    context.disableInterruptTimeout();
     const { clock, io } = context;
     const startedMs = clock.nowMs();
     const restarted = await restartAll(context, client, plan);

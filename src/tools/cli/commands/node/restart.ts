@@ -28,6 +28,8 @@ export const restart: CliCommand = {
     const state = requireLocalCluster(context, `${manualStopAdvice} and start it again`);
     requireLocalNode(context.stateDirectory, state, id);
     const client = await context.connect();
+    // After Ctrl-C, a node that is stopping must still be started again.
+    context.disableInterruptTimeout();
     const startedMs = clock.nowMs();
     const gauge = startProgressGauge(io, `restarting ${id}`, '');
     const onStep = (step: RestartStep): void => gauge.show(0, undefined, restartStepText(step));

@@ -428,6 +428,28 @@ test('Ctrl-C in a rolling restart starts what was stopped, and stops no further 
   t.regex(err, /interrupted: no further node is restarted\. Restarted so far: none\./);
 });
 
+test('after Ctrl-C, a restart waits for a node that takes three seconds to stop', async (t) => {
+  for (const argv of [
+    ['cluster', 'rolling-restart'],
+    ['node', 'restart', 'n1'],
+  ]) {
+    const local = aLocal(t);
+    const interrupt = new AbortController();
+    local.pollsToStop = 60;
+    const signal: typeof local.processes.signal = (...args) => {
+      interrupt.abort();
+      return local.processes.signal(...args);
+    };
+    let hasTimeLimit = true;
+    const onInterruptTimeoutDisabled = (): void => {
+      hasTimeLimit = false;
+    };
+    const processes = { ...local.processes, signal };
+    const { code } = await local.run(argv, { processes, signal: interrupt.signal, onInterruptTimeoutDisabled });
+    t.deepEqual([code, local.startedCommands, hasTimeLimit], [130, [flagsOf('n1')], false]);
+  }
+});
+
 test('a rolling restart skips nodes that were stopped on purpose', async (t) => {
   const local = aLocal(t);
   await local.run(['node', 'add', 'n4']);

@@ -166,6 +166,8 @@ export class CallAdmission {
     if (!hasSucceeded || this.releaseCount++ % 16 !== 0) return;
     const responseMs = this.deps.clock.nowMs() - call.admittedMs;
     pool.meanResponseMs += (responseMs - pool.meanResponseMs) / 8;
+    // A call without bytes may have needed no request.
+    if (call.bytes === 0) return;
     // A window's own round trips wait behind its bytes, so on a slow link they overstate the latency.
     for (const { linkWindow } of this.pools) linkWindow.estimate.recordRoundTrip(responseMs);
   }

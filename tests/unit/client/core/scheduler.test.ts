@@ -185,6 +185,18 @@ test('once a small call has shown the latency, the time that bulk data takes is 
   t.true(maxBacklogMs < 400, `${maxBacklogMs} ms`);
 });
 
+test('a call that needs no request says nothing about the latency of a distant server', async (t) => {
+  const client = new ScriptedClient(10_000);
+  await client.getTogether('b', []);
+  client.flush = () => pause(client.clock, 300);
+  void client.putMany(
+    'b',
+    named('k', 1000).map((key) => [key, Buffer.alloc(2000)]),
+  );
+  await client.clock.advance(4000);
+  t.is(client.turns.length, 1000);
+});
+
 test('a read passes a stuck write only if it is served at a level that permits stale data', async (t) => {
   const client = new ScriptedClient();
   void client.incr('b', 'k');

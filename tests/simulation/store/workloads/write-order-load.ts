@@ -59,6 +59,8 @@ export class WriteOrderLoad {
   checkFinalState(): void {
     for (const oracle of this.program.site.timelines.flatMap(({ buckets }) => [...buckets.values()])) {
       const { name, ordered } = oracle.settingsHistory.at(-1) ?? {};
+      // `restoreKeys` copies old values into this bucket as new writes, in the order of their keys.
+      if (name?.endsWith('-keys')) continue;
       for (const keyGroup of ordered === true ? [sharedKeys] : sharedKeys.map((key) => [key]))
         this.checkOrder(
           `${keyGroup} in ${name}`,

@@ -17,7 +17,7 @@ import type { LocalNode, LocalState } from './state.js';
 
 const stopPollMs = 50;
 /** How long kvctl waits after Ctrl-C for a stopping node to end, so that it can start the node again. */
-const interruptGraceMs = passGraceMs + 1500;
+const interruptGraceMs = 15_000;
 /** A preferred node may never take over, for instance if its disk is slow. */
 const maxLeaderBalanceWaitMs = 10_000;
 

@@ -34,9 +34,9 @@ export class NodeServices {
     return this.startPromise;
   }
 
-  /** Stops the services and the host in kvd's order. */
-  async stop(stopHost: () => Promise<void>): Promise<void> {
-    this.stopping.abort();
+  /** Stops the services and the host in kvd's order. `isRestart`: the node restarts within its process. */
+  async stop(stopHost: () => Promise<void>, isRestart = false): Promise<void> {
+    if (!isRestart || this.running === undefined) this.stopping.abort();
     const services = await this.startPromise;
     await services?.stop();
     await stopHost();

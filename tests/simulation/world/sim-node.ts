@@ -412,13 +412,13 @@ export class SimNode {
   }
 
   /** Shuts down gracefully, as under a service manager: hands over what it can, and flushes everything to disk. */
-  async stop(): Promise<void> {
+  async stop({ isRestart = false } = {}): Promise<void> {
     const { process, cluster, store, leaderlessStore, wal } = this;
     if (process === undefined || cluster === undefined || this.isStopping) return;
     this.trace('stopping');
     this.isStopping = true;
     this.engine?.stopWaiting();
-    await this.services?.stop(() => cluster.stop());
+    await this.services?.stop(() => cluster.stop(), isRestart);
     try {
       await leaderlessStore?.close();
       await store?.close();
@@ -430,7 +430,7 @@ export class SimNode {
   }
 
   private async restart(): Promise<void> {
-    await this.stop();
+    await this.stop({ isRestart: true });
     this.start();
   }
 

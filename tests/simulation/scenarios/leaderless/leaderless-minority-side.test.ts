@@ -200,7 +200,7 @@ test(
     await serveAll(s);
     await s.wait((await kinds.application(s)).incr('counter', 'a', 1));
     const startMs = s.world.nowMs;
-    await s.wait(s.nodes[0]?.services?.running?.stop() as Promise<void>);
+    await s.wait(s.nodes[0]?.services?.stop(async () => {}, true) as Promise<void>);
     t.true(s.world.nowMs - startMs < 1000);
   }),
 );

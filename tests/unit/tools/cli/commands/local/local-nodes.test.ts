@@ -428,14 +428,14 @@ test('Ctrl-C in a rolling restart starts what was stopped, and stops no further 
   t.regex(err, /interrupted: no further node is restarted\. Restarted so far: none\./);
 });
 
-test('after Ctrl-C, a restart waits for a node that takes three seconds to stop', async (t) => {
+test('after Ctrl-C, a restart waits for a node that takes ten seconds to stop', async (t) => {
   for (const argv of [
     ['cluster', 'rolling-restart'],
     ['node', 'restart', 'n1'],
   ]) {
     const local = aLocal(t);
     const interrupt = new AbortController();
-    local.pollsToStop = 60;
+    local.pollsToStop = 200;
     const signal: typeof local.processes.signal = (...args) => {
       interrupt.abort();
       return local.processes.signal(...args);

@@ -168,6 +168,8 @@ export const featureLevels = {
   applicationSessions: 17,
   /** A stopping node serves until the passes that it has offered are out of use. */
   passGrace: 17,
+  /** Raft envelopes tell a stalled disk from a slow one. */
+  stalledDisks: 17,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -17,3 +17,18 @@ export function isDiskFullError(error: unknown): boolean {
   }
   return false;
 }
+
+/** The texts of EMFILE and ENFILE in Node.js, glibc and musl. The engines report only text, and wrappers repeat it. */
+const fileLimitMessagePattern = /\bE[MN]FILE[:)]|too many open files|no file descriptors available/i;
+
+/** Whether the error or its text says that the process or the system may open no more files. The disk is not at fault. */
+export const isFileLimitError = (error: unknown): boolean =>
+  error instanceof Error
+    ? fileLimitMessagePattern.test(error.message) || isFileLimitError(error.cause)
+    : typeof error === 'string' && fileLimitMessagePattern.test(error);
+
+export const fileLimitAdvice = 'raise the limit on open files (ulimit -n, or fs.file-max for the whole system)';
+
+/** The advice for a failed file operation: `diskAdvice`, unless the disk is not at fault. */
+export const fileErrorAdvice = (error: unknown, diskAdvice: string): string =>
+  isFileLimitError(error) ? fileLimitAdvice : diskAdvice;

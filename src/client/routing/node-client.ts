@@ -55,6 +55,7 @@ export type ForwardedTransaction = {
   readonly isResent: boolean;
   readonly maxJsonBytes: number;
   readonly allowedScope: TransactionScope | undefined;
+  readonly onMergeChange?: (isMerged: boolean) => void;
 };
 
 /**
@@ -112,7 +113,7 @@ export class NodeClient extends RoutingClient {
   executeTransactions(bucket: string, transactions: readonly ForwardedTransaction[]): Promise<TransactionResult>[] {
     const calls: TransactionCall[] = [];
     const results = transactions.map(
-      ({ request, options, order, isResent, maxJsonBytes, allowedScope }) =>
+      ({ request, options, order, isResent, maxJsonBytes, allowedScope, onMergeChange }) =>
         new Promise<TransactionResult>((resolve, reject) => {
           checkTransaction(request, options.requestId);
           const { timeoutMs = this.timeoutMs } = options;
@@ -120,6 +121,7 @@ export class NodeClient extends RoutingClient {
           const call = new TransactionCall(bucket, request, callOptions, timeoutMs, resolve, reject);
           call.maxJsonBytes = maxJsonBytes;
           call.allowedScope = allowedScope;
+          call.onMergeChange = onMergeChange;
           calls.push(this.begin(call, order));
         }),
     );

@@ -26,6 +26,8 @@ export type RequestContext = {
   readonly client: NodeClient;
   readonly clock: Clock;
   readonly maxPayloadBytes: number;
+  /** Changes the request's weight in admission control. It must not be called after the response. */
+  readonly addWeight: (weight: number) => void;
   /** Returns a writer that no other request has. */
   readonly newWriterId: () => number;
   readonly watches: Pick<Watches, 'watch' | 'shardCount'>;

@@ -17,6 +17,7 @@ import {
   type AdmissionLimits,
   defaultLimits,
   defaultMaxQueuedBytes,
+  minSaturatedKeyRequests,
   QueueBudget,
 } from './admission/admission.js';
 import { LostWriteLog } from './lost-writes.js';
@@ -87,7 +88,13 @@ export class Responder {
     const smallBodyLimits = { ...limits, maxBytes: limits.maxBytes / 16 };
     const costlyLimits = { ...limits, minRequests: costlyRequestMinWindow, maxBytes: limits.maxBytes / 2 };
     this.queueBudget = new QueueBudget(maxQueuedBytes);
-    this.keyRequestAdmission = new AdmissionController(clock, 'requests', limits, this.queueBudget, isShardDown);
+    this.keyRequestAdmission = new AdmissionController(
+      clock,
+      'requests',
+      { ...limits, minSaturatedRequests: minSaturatedKeyRequests },
+      this.queueBudget,
+      isShardDown,
+    );
     this.renewalAdmission = new AdmissionController(clock, 'renewals', smallBodyLimits, this.queueBudget, isShardDown);
     this.transactionAdmission = new AdmissionController(
       clock,
@@ -96,7 +103,12 @@ export class Responder {
       this.queueBudget,
       isShardDown,
     );
-    this.leaderlessAdmission = new AdmissionController(clock, 'leaderless requests', costlyLimits, this.queueBudget);
+    this.leaderlessAdmission = new AdmissionController(
+      clock,
+      'leaderless requests',
+      { ...costlyLimits, minSaturatedRequests: minSaturatedKeyRequests / 2 },
+      this.queueBudget,
+    );
     this.streamCallAdmission = new AdmissionController(
       clock,
       'stream requests',

@@ -151,6 +151,10 @@ class KvService implements Service {
   private readonly newWriterId = writerIdGenerator(() => this.bus.newInbox());
   /** Includes the requests that wait for admission. */
   private inFlight = 0;
+  /** Under overload one error refuses thousands of requests, and encoding it would be much of their cost. */
+  private lastError:
+    | { cause: RingraftError; form: ReceivedApiRequest['form']; response: ReturnType<typeof errorResponse> }
+    | undefined;
   private offersPasses = true;
   private passesInUseUntilMs = Number.NEGATIVE_INFINITY;
   private stopPromise: Promise<void> | undefined;
@@ -219,7 +223,7 @@ class KvService implements Service {
       identity,
       () => this.statistics,
       (replyTo) => this.responder.isReplyAllowed(replyTo),
-      () => this.createPassOffer(prefix, options.map?.()),
+      () => (reception.hasBetterCover ? undefined : this.createPassOffer(prefix, options.map?.())),
     );
     append(this.subscriptions, discovery);
   }
@@ -281,11 +285,16 @@ class KvService implements Service {
     return this.routes.map(({ counter }) => counter.snapshot());
   }
 
-  private contextFor({ subject, replyTo }: ReceivedApiRequest, cancelKey: string | undefined): RequestContext {
+  private contextFor(
+    { subject, replyTo }: ReceivedApiRequest,
+    ticket: AdmissionTicket,
+    cancelKey: string | undefined,
+  ): RequestContext {
     return {
       client: this.client,
       clock: this.clock,
       maxPayloadBytes: this.bus.maxPayloadBytes,
+      addWeight: (weight) => ticket.raiseWeight(ticket.weight + weight),
       newWriterId: this.newWriterId,
       watches: this.watches,
       keepalives: this.keepalives,
@@ -362,7 +371,7 @@ class KvService implements Service {
         return;
       }
       ticket.raiseWeight(prepared.weight);
-      const context = this.contextFor(received, cancelKey);
+      const context = this.contextFor(received, ticket, cancelKey);
       if ('wait' in prepared) {
         const request = new LongPollRequestState(this.longPollDeps, received, ticket, cancelKey);
         prepared.wait(context, request);
@@ -471,7 +480,9 @@ class KvService implements Service {
   ): string {
     if (!isRingraftError(cause)) throw cause;
     this.responder.refusalCounts.record(cause);
-    const { payload, headers, text } = errorResponse(form, cause);
+    if (this.lastError?.cause !== cause || this.lastError.form !== form)
+      this.lastError = { cause, form, response: errorResponse(form, cause) };
+    const { payload, headers, text } = this.lastError.response;
     if (replyTo === undefined) this.responder.lostWrites.record(subject, text);
     else this.bus.publish('client', replyTo, payload, { headers });
     return text;

@@ -36,6 +36,14 @@ export const loadCases: LimitCases = {
     file: 'tests/unit/node/api/admission.test.ts',
     title: 'bodies in flight are bounded in bytes',
   },
+  'operations that wait for a turn of the event loop': {
+    file: 'tests/unit/node/multiraft/operations/operation-intake.test.ts',
+    title: 'the oldest operations are shed when too many wait, or when they have waited too long',
+  },
+  'subjects that NATS announces on the leaf link': {
+    file: 'tests/unit/protocol/transport/subject-set.test.ts',
+    title: 'a full set ignores new subjects until one leaves',
+  },
   'queued API requests': {
     // Headers fill the queue with few bytes on the wire. nats-server would drop a paused node before large values did.
     run(p) {

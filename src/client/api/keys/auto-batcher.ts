@@ -97,7 +97,8 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     const { requestForms, bucket } = this.target;
     const isBulk = call.bulkGroup !== undefined;
     if (!isBulk) {
-      if (this.deps.exchange.size < minInFlightToBatch || wasSent || traceparent !== undefined) return false;
+      const mustResendAlone = wasSent && (pending.refusal?.code !== 'BUSY' || resultOverflowCount > 0);
+      if (this.deps.exchange.size < minInFlightToBatch || mustResendAlone || traceparent !== undefined) return false;
       // A read without an order could meet a write of its key, and the node would chain them against their sequences.
       if (Array.isArray(call.access)) return false;
       if (!apiCall.hasSmallResult || apiCall.bytes > maxBatchedCallBytes) return false;
@@ -230,11 +231,11 @@ export class AutoBatcher implements RequestBatcher, AttemptHandler {
     for (const pending of attempt.requests) this.deps.exchange.resendNow(pending, attempt, error);
   }
 
-  /** A single call is sent again alone, which may succeed where the batch has failed. */
+  /** A single call is sent again alone, which may succeed where the batch has failed, unless the node is overloaded. */
   private failBatch(attempt: RequestAttempt, error: RingraftError): false {
     const { exchange } = this.deps;
     for (const pending of attempt.requests) {
-      if (pending.call?.bulkGroup === undefined && !isSessionRefusal(error))
+      if (pending.call?.bulkGroup === undefined && !isSessionRefusal(error) && error.code !== 'BUSY')
         exchange.resendNow(pending, attempt, error);
       else exchange.onRefusal(pending, attempt, error);
     }

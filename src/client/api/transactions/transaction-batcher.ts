@@ -150,13 +150,15 @@ export class TransactionBatcher implements RequestBatcher, AttemptHandler {
   private deliverResults(attempt: RequestAttempt, results: readonly BusMessage[]): void {
     const { exchange } = this.deps;
     const requests = attempt.requests as readonly PendingTransaction[];
+    let hasSucceeded = false;
     for (const [index, pending] of requests.entries()) {
       const result = results[index];
       if (pending.isSettled || result === undefined) continue;
-      exchange.onResult(pending, attempt, () => pending.apiCall.parseResponse(result));
+      if (exchange.onResult(pending, attempt, () => pending.apiCall.parseResponse(result))) hasSucceeded = true;
       // Only the first one backs off. The others wait for it, or were merely not reached.
       if (index > 0 && pending.state === OperationState.BackingOff) exchange.send(pending);
     }
+    if (hasSucceeded) exchange.recordLatency(attempt);
     for (const pending of attempt.awaitingRequests) {
       // Its result did not fit into the response.
       pending.endAttempt(attempt.id, 'unknown');

@@ -6,8 +6,12 @@
  *    occupies one slot, and an urgent call none.
  * 2. A call that takes much longer than usual has stalled, for example on a shard that is down, and gives its slot back.
  *    It still counts against its own bulk group, whose further calls would otherwise start their timeouts.
+ * 3. No more small calls are in flight than the cluster completes in a fraction of their timeout. The excess waits here,
+ *    where it costs the nodes nothing.
+ * 4. A call that has waited until it can hardly succeed yields to the others. In strict order, lasting overload would
+ *    send every call just before its deadline, and the nodes would work only for calls that time out.
  */
-import type { Clock } from '../../../base/index.js';
+import { type Clock, LatencyBaseline, minUsefulTimeMs } from '../../../base/index.js';
 import { InFlightList } from '../collections/live-list.js';
 import { type BulkGroup, type Call, type CallTurn, isReady } from './call.js';
 import { Fifo } from './fifo.js';
@@ -20,6 +24,15 @@ const maxStallMs = 1000;
 const stallResponseTimeFactor = 4;
 /** Stalled single calls are bounded at this multiple of the limit. */
 const maxStalledPerSlot = 64;
+/** The window of small calls aims at a response time of this fraction of their timeout. */
+const targetTimeoutFraction = 1 / 5;
+const minTargetResponseMs = 500;
+/** A node refuses operations that have waited long, so a longer backlog would be sent many times. */
+const maxTargetResponseMs = 2500;
+const minWindow = 32;
+/** Light load shows little of the capacity, so fast responses do not shrink the window below this size. */
+const burstWindow = 1024;
+const fastResponseMs = 20;
 
 export type AdmissionDeps = {
   readonly clock: Clock;
@@ -39,19 +52,52 @@ class SlotPool {
   /** Includes stalled calls. */
   inFlight = 0;
   meanResponseMs = 0;
+  successCount = 0;
+  lastSampleMs = Number.NEGATIVE_INFINITY;
+  /** The number of slots that may be used, up to `limit`. */
+  private window: number;
+  /** The latency that a smaller window cannot reduce. */
+  private minResponseMs = Number.POSITIVE_INFINITY;
+  private readonly baseline = new LatencyBaseline();
 
   constructor(
     readonly limit: number,
     readonly linkWindow: LinkWindow,
-  ) {}
+  ) {
+    this.window = limit;
+  }
+
+  /** Applies Little's law to the rate at which calls have succeeded while this one was in flight. */
+  resizeWindow({ admittedMs, earlierSuccesses, timeoutMs }: Call, responseMs: number): void {
+    this.minResponseMs = Math.min(this.minResponseMs, responseMs);
+    const allowedMs = Math.min(maxTargetResponseMs, targetTimeoutFraction * timeoutMs);
+    const latencyMs = Math.min(this.baseline.allowedMs, timeoutMs / 2);
+    const targetMs = Math.max(minTargetResponseMs, allowedMs, 2 * this.minResponseMs, latencyMs);
+    this.baseline.record(admittedMs, this.lastSampleMs, this.successCount, targetMs);
+    const sustainable = Math.ceil(((this.successCount - earlierSuccesses) * targetMs) / responseMs);
+    const minSize = responseMs > targetMs ? minWindow : Math.min(this.window, burstWindow);
+    this.window = Math.min(this.limit, Math.max(minSize, sustainable));
+  }
+
+  restoreWindowIfIdle(): void {
+    if (this.inFlight === 0 && this.readyLanes.length === 0)
+      this.window = Math.min(this.limit, Math.max(this.window, burstWindow));
+  }
+
+  /** Fast responses hardly change a window that is wide open, so few of them are evaluated. */
+  get isDueForResize(): boolean {
+    return this.successCount % 256 === 1 || this.window < Math.min(this.limit, burstWindow);
+  }
 
   get hasCapacity(): boolean {
-    return this.admittedCalls.size < this.limit && this.linkWindow.hasCapacity;
+    return this.admittedCalls.size < this.window && this.linkWindow.hasCapacity;
   }
 }
 
 export class AdmissionLane {
   readonly turns = new Fifo<CallTurn>();
+  /** The turns that have yielded (invariant 4). */
+  readonly lateTurns = new Fifo<CallTurn>();
   inFlight = 0;
   isInReadyList = false;
 
@@ -60,8 +106,19 @@ export class AdmissionLane {
     readonly limit: number,
   ) {}
 
+  takeTurn(nowMs: number): CallTurn | undefined {
+    for (let turn = this.turns.shift(); turn !== undefined; turn = this.turns.shift()) {
+      const { deadlineMs, timeoutMs } = Array.isArray(turn) ? (turn.at(-1) as Call) : turn;
+      // The first test saves allocations.
+      if (2 * (deadlineMs - nowMs) >= timeoutMs) return turn;
+      if (deadlineMs - nowMs >= minUsefulTimeMs(timeoutMs, this.pool.meanResponseMs)) return turn;
+      this.lateTurns.push(turn);
+    }
+    return this.lateTurns.shift();
+  }
+
   markReadyIfEligible(): void {
-    if (this.isInReadyList || this.turns.length === 0 || this.inFlight >= this.limit) return;
+    if (this.isInReadyList || this.turns.length + this.lateTurns.length === 0 || this.inFlight >= this.limit) return;
     this.isInReadyList = true;
     this.pool.readyLanes.push(this);
   }
@@ -76,7 +133,6 @@ export class CallAdmission {
   private readonly largeLane: AdmissionLane;
   private readonly pools: readonly SlotPool[];
   private readonly bulkLanes = new WeakMap<BulkGroup, AdmissionLane>();
-  private releaseCount = 0;
 
   constructor(
     private readonly deps: AdmissionDeps,
@@ -132,14 +188,16 @@ export class CallAdmission {
   }
 
   /** Passes the next turn that may be dispatched to `dispatch`. Returns false if there is none. */
-  admitNext(dispatch: (lane: AdmissionLane, turn: CallTurn) => void): boolean {
+  admitNext(dispatch: (lane: AdmissionLane, turn: CallTurn, nowMs: number) => void): boolean {
     for (const pool of this.pools) {
       if (pool.readyLanes.length === 0 || !pool.hasCapacity) continue;
       const lane = pool.readyLanes.shift() as AdmissionLane;
-      const turn = lane.turns.shift();
-      if (turn !== undefined) dispatch(lane, turn);
+      const nowMs = this.deps.clock.nowMs();
+      const turn = lane.takeTurn(nowMs);
+      if (turn !== undefined) dispatch(lane, turn, nowMs);
       lane.isInReadyList = false;
       lane.markReadyIfEligible();
+      pool.restoreWindowIfIdle();
       return true;
     }
     return false;
@@ -147,6 +205,7 @@ export class CallAdmission {
 
   occupySlot(lane: AdmissionLane, call: Call): void {
     call.lane = lane;
+    call.earlierSuccesses = lane.pool.successCount;
     lane.inFlight++;
     lane.pool.inFlight++;
     lane.pool.admittedCalls.add(call);
@@ -162,25 +221,35 @@ export class CallAdmission {
     lane.markReadyIfEligible();
     if (--pool.inFlight === 0) pool.linkWindow.reset(!hasSucceeded);
     if (pool.admittedCalls.has(call)) pool.admittedCalls.remove(call);
-    // A sample suffices, and saves reading the clock.
-    if (!hasSucceeded || this.releaseCount++ % 16 !== 0) return;
-    const responseMs = this.deps.clock.nowMs() - call.admittedMs;
+    if (hasSucceeded) this.recordSuccess(pool, call);
+    pool.restoreWindowIfIdle();
+  }
+
+  private recordSuccess(pool: SlotPool, call: Call): void {
+    // Of fast calls a sample suffices, and saves reading the clock.
+    if (pool.successCount++ % 16 !== 0 && pool.meanResponseMs < minStallMs) return;
+    pool.lastSampleMs = this.deps.clock.nowMs();
+    const responseMs = pool.lastSampleMs - call.admittedMs;
     pool.meanResponseMs += (responseMs - pool.meanResponseMs) / 8;
     // A call without bytes may have needed no request.
     if (call.bytes === 0) return;
+    if (pool === this.smallLane.pool && (responseMs >= fastResponseMs || pool.isDueForResize))
+      pool.resizeWindow(call, responseMs);
     // A window's own round trips wait behind its bytes, so on a slow link they overstate the latency.
     for (const { linkWindow } of this.pools) linkWindow.estimate.recordRoundTrip(responseMs);
   }
 
   /** Frees the slots of stalled calls, and drops waiting calls that have ended. Called periodically while calls wait. */
   freeStalledSlots(nowMs: number): void {
-    for (const { admittedCalls, meanResponseMs } of this.pools) {
-      const stallMs = Math.min(maxStallMs, Math.max(minStallMs, stallResponseTimeFactor * meanResponseMs));
+    for (const { admittedCalls, meanResponseMs, lastSampleMs } of this.pools) {
+      // While calls succeed, a long response time means overload, which further calls would deepen.
+      const maxMs = nowMs - lastSampleMs < maxStallMs ? Number.POSITIVE_INFINITY : maxStallMs;
+      const stallMs = Math.min(maxMs, Math.max(minStallMs, stallResponseTimeFactor * meanResponseMs));
       admittedCalls.forEach((call) => {
         if (nowMs - call.admittedMs >= stallMs) admittedCalls.remove(call);
       });
     }
-    for (const { turns } of [this.smallLane, this.largeLane]) {
+    for (const turns of [this.smallLane, this.largeLane].flatMap((lane) => [lane.turns, lane.lateTurns])) {
       while (turns.length > 0 && !isReady(turns.peek() as CallTurn)) turns.shift();
     }
   }

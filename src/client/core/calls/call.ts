@@ -74,6 +74,8 @@ export abstract class Call {
   /** The position in the list of calls that wait, or in that of admitted calls. */
   slot = -1;
   admittedMs = 0;
+  /** @internal How many calls of its pool had succeeded when it was admitted. */
+  earlierSuccesses = 0;
   /** The lane of `CallAdmission` in which it occupies a slot. */
   lane: unknown = undefined;
   /** It has its turn in a batch whose calls all run as transactions (`MixedBatches`). */

@@ -63,7 +63,8 @@ export class KeyQueues {
   add(call: Call): void {
     const { access } = call;
     if (isMultiKey(access)) {
-      const queues = access.map((keyAccess) => this.queueOf(keyAccess));
+      // A closure here would cost every call an allocation.
+      const queues = access.map(this.queueOf, this);
       call.keyQueues = queues;
       if (queues.every(isNew)) {
         this.grantTurnOnAllKeys(call, call);

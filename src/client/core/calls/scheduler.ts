@@ -219,8 +219,7 @@ export class CallScheduler implements CallOwner {
     this.sweepTimer = this.deps.clock.after(waitingSweepIntervalMs, this.expireWaitingCalls);
   }
 
-  private readonly admit = (lane: AdmissionLane, turn: CallTurn): void => {
-    const nowMs = this.deps.clock.nowMs();
+  private readonly admit = (lane: AdmissionLane, turn: CallTurn, nowMs: number): void => {
     if (!Array.isArray(turn)) {
       if (this.tryMarkDispatched(turn, nowMs)) this.dispatch(lane, turn, turn, nowMs);
       return;

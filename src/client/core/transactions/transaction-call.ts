@@ -32,6 +32,8 @@ export class TransactionCall extends Call {
   /** The limits that a node sets for a request of the NATS API. See `RingraftClient.transact`. */
   maxJsonBytes = 0;
   allowedScope: TransactionScope | undefined = undefined;
+  /** @internal Called when it begins to wait for an earlier copy, and again if it must then run itself. */
+  onMergeChange: ((isMerged: boolean) => void) | undefined = undefined;
 
   constructor(
     readonly bucket: string,

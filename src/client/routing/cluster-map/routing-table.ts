@@ -5,7 +5,8 @@
  * 1. A map is replaced as a whole. Within one history, an older map never replaces a newer one. A map of another
  *    history (after a rollback or a new bootstrap) starts a new generation, in which earlier bucket ids, shards and
  *    indexes are meaningless.
- * 2. A leader learned from a response is replaced only because of another response, or because it is unreachable.
+ * 2. A leader learned from a response is replaced only because of another response, because it is unreachable, or because
+ *    the replica in this process has learned of another.
  * 3. A route belongs to one map. Code that keeps a route for longer than one request must refresh it with `present`.
  */
 import { emptyBytes, isNodeId, majorityOf, type NodeId, RingraftError, type ShardId } from '../../../base/index.js';

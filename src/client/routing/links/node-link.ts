@@ -5,7 +5,7 @@
  * when nothing is outstanding. If every batch of the epoch got a 503, none was delivered and none of their operations
  * was executed. Otherwise any of them may have been.
  */
-import type { NodeId } from '../../../base/index.js';
+import { type NodeId, QueueDelayEstimator } from '../../../base/index.js';
 import { TimedSemaphore } from '../../core/index.js';
 import { LatencyEstimate } from './latency-estimate.js';
 
@@ -35,6 +35,8 @@ export class NodeLink<Queued = unknown> {
   lastProbedMs = Number.NEGATIVE_INFINITY;
   /** The moving average of the response time of the operations that the node served as a shard's replica. */
   answerMs = 0;
+  /** @internal Unlike `answerMs`, it follows a queue that is growing, and forgets one that has drained. */
+  readonly queueDelay = new QueueDelayEstimator();
   /** The latency of reads at level `one`, which the node answers on its own. */
   readonly readTime = new LatencyEstimate();
   /** @internal For the page requests of scans, finds and counts. */

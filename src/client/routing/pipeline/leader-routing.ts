@@ -1,19 +1,19 @@
 /** Routes an operation to the leader of its key's shard. That leader executes a write once, however often it is sent. */
-import type { RingraftError } from '../../../base/index.js';
+import type { NodeId, RingraftError, ShardId } from '../../../base/index.js';
 import type { LocalChannel } from '../../../protocol/transport/index.js';
 import { attemptTimeoutMsFor } from '../../core/index.js';
 import type { RoutingTable } from '../cluster-map/routing-table.js';
 import type { NodeLink } from '../links/node-link.js';
-import type { OperationAttempts } from './operation-attempts.js';
 import { deadlineExceededError, lostRangeError, raftDeadlineCauses } from './operation-errors.js';
 import type { PendingOperation, Refusal } from './pending-operation.js';
 import type { RoutingStrategy } from './routing-strategy.js';
 
 export class LeaderRouting implements RoutingStrategy {
+  private readonly localLeaders = new Map<ShardId, NodeId>();
+
   constructor(
     private readonly routes: RoutingTable,
     private readonly localChannel: LocalChannel | undefined,
-    private readonly attempts: OperationAttempts,
   ) {}
 
   isLocal(pending: PendingOperation): boolean {
@@ -26,6 +26,12 @@ export class LeaderRouting implements RoutingStrategy {
   choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
     const { routes, localChannel } = this;
     const shard = routes.routeAt(pending.ringPosition);
+    // The local replica learns of an election at once. A frozen former leader would redirect nothing.
+    const leader = localChannel?.leaderOf?.(shard.id);
+    if (leader !== undefined && leader !== this.localLeaders.get(shard.id)) {
+      this.localLeaders.set(shard.id, leader);
+      shard.leader = routes.link(leader);
+    }
     // Only the first attempt goes to a local follower. It redirects what it cannot serve.
     const isLocal =
       pending.attempts === 0 && localChannel?.isOpen && localChannel.servesAsFollower?.(pending.operation, shard.id);
@@ -33,10 +39,6 @@ export class LeaderRouting implements RoutingStrategy {
   }
 
   onAttempt(): void {}
-
-  onSuccess(pending: PendingOperation, requestId: number, nowMs: number): void {
-    this.attempts.recordResponseTime(pending, requestId, nowMs);
-  }
 
   classifyRefusal(): 'retry' {
     return 'retry';

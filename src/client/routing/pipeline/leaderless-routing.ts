@@ -18,6 +18,10 @@ import type { RoutingStrategy } from './routing-strategy.js';
 /** The share of its timeout, and at most one attempt's, for which an operation may hold up later calls on its key. */
 const maxBlockingFraction = 1 / 4;
 
+/** A response shows the queue that its request met, which may have grown since. */
+const queueGrowthFactor = 3;
+const maxQueuedMs = 3200;
+
 export type LeaderlessRoutingDeps = {
   readonly routes: RoutingTable;
   /** The channel to the node in this process, if there is one. */
@@ -55,13 +59,18 @@ export class LeaderlessRouting implements RoutingStrategy {
   }
 
   onAttempt(pending: PendingOperation): void {
-    pending.link?.noteTrial(pending.sentMs);
-    // The node refuses an operation that arrives after `dueMs`, so that time must allow for a slow uplink.
-    pending.dueMs += 2 * this.deps.backlog.uplinkDelayMs(pending.sentMs);
+    const { sentMs, deadlineMs, timeoutMs, delayKind } = pending;
+    const link = pending.link as NodeLink;
+    link.noteTrial(sentMs);
+    // The node refuses an operation that arrives after `dueMs`, so that time must allow for its queue and a slow uplink.
+    const queuedMs = Math.min(
+      queueGrowthFactor * link.queueDelay.delayMs(delayKind, sentMs),
+      (deadlineMs - sentMs) / 2,
+      timeoutMs / 4,
+      maxQueuedMs,
+    );
+    pending.dueMs = Math.max(pending.dueMs, sentMs + queuedMs) + 2 * this.deps.backlog.uplinkDelayMs(sentMs);
   }
-
-  /** The response time includes the wait for other replicas, so it says little about the node. */
-  onSuccess(): void {}
 
   classifyRefusal(pending: PendingOperation, refusal: Refusal, result: OperationResult, nowMs: number) {
     if (result.maybeHappened && !pending.isRepeatable) return 'fail';

@@ -7,6 +7,7 @@
  * 2. A link's `outstanding` is the number of attempts on that node that are not yet answered, refused or abandoned.
  */
 import { assert } from '../../../base/index.js';
+import { type OperationResult, okCode } from '../../../protocol/wire/index.js';
 import { RequestIdTable } from '../../core/index.js';
 import type { NodeLink } from '../links/node-link.js';
 import { type LostAttempt, OperationState, type PendingOperation } from './pending-operation.js';
@@ -35,9 +36,11 @@ export class OperationAttempts {
   }
 
   /** Records the response time of an attempt with its node. Lost attempts count too, since they are the slowest. */
-  recordResponseTime(pending: PendingOperation, requestId: number, nowMs: number): void {
+  recordResponseTime(pending: PendingOperation, { requestId, code }: OperationResult, nowMs: number): void {
     const attempt = (pending.lost && lostAttemptOf(pending.lost, requestId)) ?? pending;
-    attempt.link?.noteAnswer(attempt, nowMs);
+    attempt.link?.queueDelay.recordResponse(pending.delayKind, (nowMs - attempt.sentMs) | 0, nowMs);
+    // A leaderless operation's time includes the wait for silent replicas, which says little about the node.
+    if (code === okCode && !pending.isMerging) attempt.link?.noteAnswer(attempt, nowMs);
   }
 
   /** Removes one attempt. Returns true if it was the operation's current attempt. */

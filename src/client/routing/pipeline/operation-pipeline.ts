@@ -22,6 +22,7 @@ import {
 import {
   attemptTimeoutBackoff,
   avoidDownNodeMs,
+  defaultTimeoutMs,
   maxImmediateRetries,
   maxResendSpanMs,
   probeAfterSilenceMs,
@@ -79,6 +80,7 @@ export class OperationPipeline {
   constructor(private readonly deps: PipelineDeps) {
     this.liveOperations = new Resender(deps, {
       send: (pending) => {
+        if (mayBeQueued(pending, deps.clock.nowMs())) return;
         if (pending.state === OperationState.Sent) this.attempts.markLost(pending);
         this.sendSoon(pending);
       },
@@ -94,7 +96,7 @@ export class OperationPipeline {
       for (const [childShard, parentShard] of childShards)
         deps.seenIndexes.record(childShard, deps.seenIndexes.get(parentShard));
     };
-    this.leaderRouting = new LeaderRouting(deps.routes, deps.localChannel, this.attempts);
+    this.leaderRouting = new LeaderRouting(deps.routes, deps.localChannel);
     this.leaderlessRouting = new LeaderlessRouting(deps);
     const batchRouter = new BatchRouter(deps, (link, batch) => {
       if (this.liveOperations.isClosed) return;
@@ -268,7 +270,8 @@ export class OperationPipeline {
     const pending = this.attempts.operationOf(result.requestId);
     if (pending === undefined) return;
     const { code } = result;
-    if (code === okCode) this.strategyOf(pending).onSuccess(pending, result.requestId, nowMs);
+    // A node that refuses operations because they have waited too long shows its delay in those refusals.
+    if (code === okCode || retryReasonOf(result) === 'busy') this.attempts.recordResponseTime(pending, result, nowMs);
     const isCurrent = this.attempts.end(pending, result.requestId);
     // A leader with a full disk refuses a logged read without recording that, so another copy may have been decided.
     const isReadRefused =
@@ -317,7 +320,13 @@ export class OperationPipeline {
       refusal === 'noLeader' ||
       refusal === 'unreachable' ||
       (timedOutAttempts > 0 && !this.deps.routes.routeAt(ringPosition).leader);
-    return this.liveOperations.all.some((pending) => pending.backOffs + pending.silences > 0 && lacksLeader(pending));
+    const isQueuedAtLeader = ({ state, link, sentMs, ringPosition }: PendingOperation): boolean =>
+      state === OperationState.Sent &&
+      link === this.deps.routes.routeAt(ringPosition).leader &&
+      (link as NodeLink).lastHeardMs > sentMs;
+    return this.liveOperations.all.some(
+      (pending) => pending.backOffs + pending.silences > 0 && lacksLeader(pending) && !isQueuedAtLeader(pending),
+    );
   }
 
   /** The node's subject has no responders, so its outstanding attempts are retried elsewhere at once. */
@@ -329,7 +338,7 @@ export class OperationPipeline {
     for (const pending of this.liveOperations.all) {
       if (allRefused) this.attempts.endLostAttempts(pending, link);
       if (pending.state !== OperationState.Sent || pending.link !== link) continue;
-      if (!allRefused && !pending.isRepeatable) continue;
+      if (!allRefused && (!pending.isRepeatable || mayBeQueued(pending, nowMs))) continue;
       if (allRefused) this.attempts.end(pending, pending.operation.requestId);
       else this.attempts.markLost(pending);
       pending.refusal = 'unreachable';
@@ -374,8 +383,10 @@ export class OperationPipeline {
   /** Probes the nodes that have outstanding attempts and have been silent. */
   private probeSilentNodes(nowMs: number): void {
     for (const link of this.deps.routes.allLinks) {
-      if (link.outstanding === 0 || nowMs - link.lastHeardMs < probeAfterSilenceMs) continue;
-      if (nowMs - link.lastProbedMs < probeAfterSilenceMs) continue;
+      if (link.outstanding === 0) continue;
+      // A node with a queue is often silent towards each of its clients, whose probes would add to its load.
+      const queuedMs = Math.max(link.queueDelay.delayMs(0, nowMs), link.queueDelay.delayMs(1, nowMs));
+      if (nowMs - Math.max(link.lastHeardMs, link.lastProbedMs) < Math.max(probeAfterSilenceMs, queuedMs / 4)) continue;
       link.lastProbedMs = nowMs;
       this.sender.probe(link);
     }
@@ -389,6 +400,11 @@ export class OperationPipeline {
       if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + avoidSilentNodeMs;
       return true;
     }
+    // A node's own client gets only the time that a request has left, which is short under overload.
+    const fullTimeoutMs = Math.max(pending.timeoutMs, this.deps.localChannel === undefined ? 0 : defaultTimeoutMs);
+    // A node that has been silent for this long may have failed, and another one needs the rest of the timeout.
+    const mayPostpone = nowMs - Math.max(pending.sentMs, link.lastHeardMs) < fullTimeoutMs / 4;
+    if (mayPostpone && link.queueDelay.shouldPostponeResend(pending.delayKind, pending.dueMs, nowMs)) return false;
     const ageMs = nowMs - pending.sentMs;
     const strategy = this.strategyOf(pending);
     const timeoutMs = strategy.attemptTimeoutMs(pending);
@@ -461,6 +477,20 @@ export class OperationPipeline {
 /** A lease renewal does not go through the log, so no session keeps its response. */
 const needsSequenceWindowSlot = (pending: PendingOperation): boolean =>
   pending.takesSequence && pending.operation.kind !== OperationKind.RenewLease;
+
+/**
+ * Whether a node has been given extra time for a leaderless write. A lost connection does not stop it from executing the
+ * write, which would then replace the writes that followed a resend.
+ */
+const mayBeQueued = (
+  { state, isMerging, isWrite, sentMs, dueMs, silences }: PendingOperation,
+  nowMs: number,
+): boolean =>
+  state === OperationState.Sent &&
+  isMerging &&
+  isWrite &&
+  nowMs < dueMs &&
+  dueMs > sentMs + attemptTimeoutBackoff.delayMs(silences);
 
 /** The operation waits for its chain. */
 function waitForChain(pending: PendingOperation): void {

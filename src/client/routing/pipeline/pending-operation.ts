@@ -98,6 +98,11 @@ export class PendingOperation {
     this.backOffs++;
   }
 
+  /** @internal Its kind in `NodeLink.queueDelay`. A wait for an election must not delay leaderless operations. */
+  get delayKind(): number {
+    return Number(this.isMerging);
+  }
+
   /** Whether it changes data. */
   get isWrite(): boolean {
     const { kind } = this.operation;

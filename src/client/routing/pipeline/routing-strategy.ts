@@ -11,8 +11,6 @@ export type RoutingStrategy = {
   choose(pending: PendingOperation, nowMs: number): NodeLink | undefined;
   /** Called when the node and the `dueMs` of an attempt are set. */
   onAttempt(pending: PendingOperation): void;
-  /** Called for a successful attempt, before it is removed. */
-  onSuccess(pending: PendingOperation, requestId: number, nowMs: number): void;
   /** What a transient refusal means for the operation. With 'succeed', the refusal carries the result. */
   classifyRefusal(
     pending: PendingOperation,

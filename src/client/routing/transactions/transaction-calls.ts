@@ -26,7 +26,14 @@ export type TransactionCallsDeps = {
   readonly callOrdering: CallOrdering;
 };
 
-type RequestExecution = { readonly execution: TransactionExecution; readonly ended: Promise<unknown> };
+type RequestExecution = {
+  readonly execution: TransactionExecution;
+  readonly ended: Promise<unknown>;
+  readonly earlierCount: number;
+};
+
+/** A client resends no more often within an ordinary timeout. Further copies count as load, so that their number is bounded. */
+const maxMergedCopies = 8;
 
 /** A request id is stored with one key, so the same id with another key is another request. */
 function idempotencyKeyOf({ bucket, request, options }: TransactionCall): string | undefined {
@@ -122,7 +129,8 @@ export class TransactionCalls {
         this.executionsByRequest.delete(requestName);
     };
     const ended = run();
-    if (requestName !== undefined) this.executionsByRequest.set(requestName, { execution, ended });
+    const earlierCount = earlierExecution === undefined ? 0 : earlierExecution.earlierCount + 1;
+    if (requestName !== undefined) this.executionsByRequest.set(requestName, { execution, ended, earlierCount });
   }
 
   private async waitForEarlierExecution(
@@ -131,12 +139,15 @@ export class TransactionCalls {
     execution: TransactionExecution,
   ): Promise<void> {
     execution.scope.happened = 'unknown';
+    const isMerged = earlierExecution.earlierCount < maxMergedCopies;
+    if (isMerged) call.onMergeChange?.(true);
     if (!(await execution.waitFor(earlierExecution.ended, call.deadlineMs - this.deps.clock.nowMs()))) {
       throw new RingraftError(
         'TIMEOUT',
         'an earlier transaction with this request id is still running; send it again later with the same id to learn the outcome',
       );
     }
+    if (isMerged && !call.isSettled) call.onMergeChange?.(false);
     execution.scope.happened = earlierExecution.execution.scope.happened;
   }
 }

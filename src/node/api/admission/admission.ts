@@ -11,10 +11,10 @@
  * 5. While a shard is down, a limited number of requests that take long leave the window, so that they do not hold up
  *    the requests for other shards.
  */
-import { type Clock, RingraftError, type Timer } from '../../../base/index.js';
+import { type Clock, minUsefulTimeMs, RingraftError, type Timer } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import { maxTimeoutMs } from '../requests/options.js';
-import { AdmissionWindow } from './admission-window.js';
+import { AdmissionWindow, type WindowSample } from './admission-window.js';
 import { FairQueue, sharedFlow } from './fair-queue.js';
 import { OverloadDetector, targetWaitMs } from './overload-detector.js';
 import { QueuedRequest, type QueueHandler, queuedBytesOf } from './queued-request.js';
@@ -27,11 +27,15 @@ export type AdmissionLimits = {
   readonly maxRequests: number;
   /** The window at the start of a burst. It defaults to `maxRequests`. */
   readonly minRequests?: number;
+  /** The smallest window while the cluster is saturated. It defaults to `minRequests`. */
+  readonly minSaturatedRequests?: number;
   /** The total body size of the requests in progress. */
   readonly maxBytes: number;
 };
 
 export const defaultLimits: AdmissionLimits = { minRequests: 1024, maxRequests: 3072, maxBytes: 64 * 1024 * 1024 };
+
+export const minSaturatedKeyRequests = 64;
 
 /** The separate limits for long polls. */
 export const longPollLimits: AdmissionLimits = { maxRequests: 20_000, maxBytes: 64 * 1024 * 1024 };
@@ -58,13 +62,13 @@ export const queueTimeoutError = new RingraftError(
 
 const tickMs = 100;
 const maxTickLagMs = 50;
-/** The TypeScript clients resend a request after 400 ms, which would add to the overload. */
+/** The TypeScript clients resend a request after 400 ms unless they have seen slow responses lately. */
 const overloadWaitMs = 250;
 const maxOverloadWaitMs = 2 * targetWaitMs;
 /** A stopping node then refuses what still waits. Its supervisor would soon kill it, and those requests would vanish. */
 const maxStoppingMs = 8000;
 /** Refusing or starting a whole queue at once would block the event loop. */
-const maxRefusalsPerTick = 2048;
+const maxRefusalsPerTurn = 2048;
 const maxStartsPerTurn = 512;
 const flowOverheadBytes = 160;
 /** The weight of the stalled requests is limited to about this multiple of the largest window. */
@@ -89,6 +93,7 @@ export class AdmissionTicket {
     readonly bytes: number,
     /** Set only for a request that has waited, so that the others read no clock. */
     readonly dequeuedMs: number | undefined,
+    readonly sample: WindowSample | undefined,
   ) {}
 
   /** Sets the request's weight once it has been parsed. It may exceed the window, which then admits no other. */
@@ -128,6 +133,8 @@ export class AdmissionController {
   private isStartDeferred = false;
   /** No waiting request expires before this time. */
   private nextExpiryMs = Number.POSITIVE_INFINITY;
+  /** When the request that was queued last expires. */
+  private newestExpiryMs = 0;
   private refused = 0;
   private dropped = 0;
   /** Created once, because a stack trace costs more than the rest of a refusal. */
@@ -141,8 +148,8 @@ export class AdmissionController {
     private readonly budget: QueueBudget,
     private readonly isShardDown = (): boolean => false,
   ) {
-    const { maxRequests, minRequests = maxRequests } = limits;
-    this.window = new AdmissionWindow(Math.min(minRequests, maxRequests), maxRequests);
+    const { maxRequests, minRequests = maxRequests, minSaturatedRequests = minRequests } = limits;
+    this.window = new AdmissionWindow(Math.min(minRequests, maxRequests), maxRequests, minSaturatedRequests);
     this.errors = {
       full: new RingraftError('BUSY', `too many ${name} are waiting on this node; send fewer at once`),
       overloaded: new RingraftError('BUSY', `${name} arrive faster than this node completes them; retry later`),
@@ -190,9 +197,9 @@ export class AdmissionController {
   /** A passing request leaves the bytes that the next waiting one needs, which could otherwise wait forever. */
   private canBypassQueue(bytes: number): boolean {
     const nextRequest = this.queue.peek();
-    const { size, minSize } = this.window;
+    const { size, baseSize } = this.window;
     // The request that begins a backlog is most likely part of a burst, which must not use up the reserve.
-    if ((nextRequest === undefined && size === minSize) || this.bypassReserve.load + 1 > minSize / 4) return false;
+    if ((nextRequest === undefined && size === baseSize) || this.bypassReserve.load + 1 > baseSize / 4) return false;
     return bytes === 0 || this.fitsByteLimit(bytes + (nextRequest?.payloadBytes ?? 0));
   }
 
@@ -203,6 +210,7 @@ export class AdmissionController {
       pool === this.window ? this.youngGeneration : undefined,
       bytes,
       dequeuedMs,
+      pool === this.window ? this.window.beginSample(this.clock) : undefined,
     );
     this.addLoad(ticket, 1);
     this.bytes += bytes;
@@ -243,6 +251,7 @@ export class AdmissionController {
     const timeoutMs = handler.timeoutOf?.(message) ?? maxTimeoutMs;
     this.queue.push(flow, new QueuedRequest(handler, message, bytes, nowMs, timeoutMs));
     this.nextExpiryMs = Math.min(this.nextExpiryMs, nowMs + timeoutMs);
+    this.newestExpiryMs = nowMs + timeoutMs;
     budget.requests++;
     budget.bytes += bytes;
     if (this.timer === undefined) this.scheduleTick(nowMs);
@@ -272,9 +281,11 @@ export class AdmissionController {
 
   /** Called only by `AdmissionTicket`. */
   release(ticket: AdmissionTicket, weight: number, bytes: number): void {
-    const { pool, dequeuedMs } = ticket;
+    const { pool, dequeuedMs, sample } = ticket;
     this.addLoad(ticket, -weight);
     this.bytes -= bytes;
+    if (pool === this.window) this.window.completedWeight += weight;
+    if (sample !== undefined) this.window.endSample(sample, this.clock.nowMs(), this.isShardDown, weight);
     if (this.queue.length === 0) {
       if (this.window.load === 0) this.window.reset();
       return;
@@ -294,15 +305,21 @@ export class AdmissionController {
 
   private readonly startWaiting = (): void => {
     this.isStartDeferred = false;
-    for (let remainingStarts = maxStartsPerTurn; this.window.load < this.window.size; remainingStarts--) {
+    // Requests that time out have their own limit, or they could use up every turn.
+    const { intervalCounts } = this.overloadDetector;
+    const [maxStarted, maxRefused] = [
+      intervalCounts.started + maxStartsPerTurn,
+      intervalCounts.refused + maxRefusalsPerTurn,
+    ];
+    while (this.window.load < this.window.size) {
       const request = this.queue.peek();
       if (request === undefined || !this.fitsByteLimit(request.payloadBytes)) break;
-      if (remainingStarts === 0) {
+      if (intervalCounts.started >= maxStarted || intervalCounts.refused >= maxRefused) {
         this.deferStartWaiting();
         break;
       }
       this.queue.shift();
-      this.startOrRefuse(request, undefined);
+      this.startOrRefuse(request, this.isTooLate(request) ? queueTimeoutError : undefined);
     }
     if (this.queue.length > 0 || this.overloadDetector.isOverloaded) return;
     this.timer?.cancel();
@@ -312,6 +329,20 @@ export class AdmissionController {
     this.overloadDetector = new OverloadDetector();
   };
 
+  /**
+   * Whether the request would probably time out in progress, and take the place of one that would not. Under lasting
+   * overload, every request would otherwise start just before its timeout.
+   */
+  private isTooLate({ arrivedMs, timeoutMs }: QueuedRequest<AdmissionTicket>): boolean {
+    const { hasLastingArrivals, outgrownTimeoutMs } = this.overloadDetector;
+    if (!hasLastingArrivals) return false;
+    // If many such requests fail anyway, the others get enough time to outlast a stall.
+    const neededMs =
+      timeoutMs <= outgrownTimeoutMs ? timeoutMs / 2 : minUsefulTimeMs(timeoutMs, this.window.meanDurationMs);
+    const minEndMs = this.clock.nowMs() + neededMs;
+    return arrivedMs + timeoutMs < minEndMs && minEndMs <= this.newestExpiryMs;
+  }
+
   /** Starts a request that has left the queue, unless it has expired or there is a `refusal`. */
   private startOrRefuse(request: QueuedRequest<AdmissionTicket>, refusal: RingraftError | undefined): void {
     const { handler, arrivedMs } = request;
@@ -319,11 +350,14 @@ export class AdmissionController {
     this.budget.requests--;
     this.budget.bytes -= request.queuedBytes;
     const error = request.isExpired(nowMs) ? queueTimeoutError : refusal;
+    const { intervalCounts } = this.overloadDetector;
+    if (error === queueTimeoutError)
+      intervalCounts.maxExpiredTimeoutMs = Math.max(intervalCounts.maxExpiredTimeoutMs, request.timeoutMs);
     if (error !== undefined) {
       this.refuse(handler, request.toMessage(), error, nowMs - arrivedMs);
       return;
     }
-    this.overloadDetector.intervalCounts.started++;
+    intervalCounts.started++;
     handler.start(request.toMessage(), this.admit(this.window, request.payloadBytes, nowMs), nowMs - arrivedMs);
   }
 
@@ -349,8 +383,8 @@ export class AdmissionController {
     const shedRequests = this.queue.remove((request) => {
       nextExpiryMs = Math.min(nextExpiryMs, request.arrivedMs + request.timeoutMs);
       return request.isExpired(nowMs) || nowMs - request.arrivedMs > maxWaitMs;
-    }, maxRefusalsPerTick);
-    this.nextExpiryMs = shedRequests.length === maxRefusalsPerTick ? nowMs : nextExpiryMs;
+    }, maxRefusalsPerTurn);
+    this.nextExpiryMs = shedRequests.length === maxRefusalsPerTurn ? nowMs : nextExpiryMs;
     for (const request of shedRequests) this.startOrRefuse(request, this.errors.overloaded);
   }
 }

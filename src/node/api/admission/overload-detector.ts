@@ -14,8 +14,9 @@ const maxStandingIntervalsOfBurst = 20;
 const minCompletedWeight = 16;
 /** These end before the default timeout does, whose failures would look like progress. */
 const maxStalledIntervals = 4;
+const maxRefusedPerStarted = 1 / 4;
 
-const newIntervalCounts = () => ({ arrived: 0, started: 0, completedWeight: 0, refused: 0 });
+const newIntervalCounts = () => ({ arrived: 0, started: 0, completedWeight: 0, refused: 0, maxExpiredTimeoutMs: 0 });
 
 export class OverloadDetector {
   /** The events of the current interval, which the queue counts here. */
@@ -23,15 +24,25 @@ export class OverloadDetector {
   isOverloaded = false;
   /** How many requests leave the queue within the target wait. */
   drainRate = 0;
+  /** Whether the queue was refilled in the last interval, and that was not the burst which began the backlog. */
+  hasLastingArrivals = false;
+  /** The longest timeout that has expired in the last interval, if many requests failed in it. Otherwise 0. */
+  outgrownTimeoutMs = 0;
+  private wasRefilled = false;
   private backlogArrivals = 0;
   private standingIntervals = 0;
   private stalledIntervals = 0;
 
   /** `longestWaitMs` is the age of the oldest waiting request, or 0. */
   endInterval(longestWaitMs: number): void {
-    const { arrived, started, completedWeight, refused } = this.intervalCounts;
+    const { arrived, started, completedWeight, refused, maxExpiredTimeoutMs } = this.intervalCounts;
     this.intervalCounts = newIntervalCounts();
     this.drainRate = started;
+    this.outgrownTimeoutMs = refused > maxRefusedPerStarted * started ? maxExpiredTimeoutMs : 0;
+    // Clients that send a request for each response keep the length constant, so growth would be too strict a test.
+    const isRefilled = arrived > 0.75 * started;
+    this.hasLastingArrivals = isRefilled && this.wasRefilled;
+    this.wasRefilled ||= isRefilled;
     if (longestWaitMs < targetWaitMs) {
       this.backlogArrivals = 0;
       this.standingIntervals = 0;
@@ -40,8 +51,7 @@ export class OverloadDetector {
       return;
     }
     this.backlogArrivals += arrived;
-    // Clients that send a request for each response keep the length constant, so growth would be too strict a test.
-    if (arrived > 0.75 * started) this.standingIntervals++;
+    if (isRefilled) this.standingIntervals++;
     this.stalledIntervals = completedWeight < minCompletedWeight ? this.stalledIntervals + 1 : 0;
     const maxStanding = this.backlogArrivals > maxBurstRequests ? maxStandingIntervals : maxStandingIntervalsOfBurst;
     this.isOverloaded ||= this.standingIntervals >= maxStanding || this.stalledIntervals >= maxStalledIntervals;

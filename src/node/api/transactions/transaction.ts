@@ -244,13 +244,15 @@ function parseTransaction(
 }
 
 function runInOrder(
-  { client, maxPayloadBytes }: RequestContext,
+  { client, maxPayloadBytes, addWeight }: RequestContext,
   { bucket, form, isResent, scope: allowedScope }: TransactionParseContext,
   parsed: readonly ParsedTransaction[],
 ): Promise<EncodedResponse>[] {
-  const transactions = parsed.map(({ request, options, order }) => {
+  const transactions = parsed.map(({ request, options, order, weight }) => {
     const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
-    return { request, options, order, isResent, maxJsonBytes, allowedScope };
+    // A resend that waits for its earlier copy does no work, and must not keep other transactions out.
+    const onMergeChange = (isMerged: boolean): void => addWeight(isMerged ? -weight : weight);
+    return { request, options, order, isResent, maxJsonBytes, allowedScope, onMergeChange };
   });
   return client
     .executeTransactions(bucket, transactions)

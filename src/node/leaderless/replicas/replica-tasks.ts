@@ -2,7 +2,7 @@
  * The task queue of one replica. It orders the tasks, and loads their keys from the engine.
  *
  * Invariants:
- * 1. Tasks run in call order, each once the objects of all its keys are in memory.
+ * 1. Tasks run in call order, each once the objects that it reads are in memory.
  * 2. No key is read from the engine for a request that has timed out, or that has to queue for admission first.
  */
 import type { LeaderlessStore, PointReadResult } from '../../../storage/state-machine/index.js';
@@ -13,7 +13,7 @@ import type { ReadBatcher } from './read-batcher.js';
 export type TaskCaller = {
   /**
    * Called when the task is next. If it returns a function, that runs in place of the task, and the task's keys are not
-   * read.
+   * read. Otherwise it may be called again.
    */
   readonly preempt: () => (() => void) | undefined;
 };
@@ -27,6 +27,17 @@ const keyNotLoaded = Object.freeze({ isUnknownKey: true });
 
 const maxTasksPerBatch = 512;
 const noLoadedValues: ReadonlyMap<string, PointReadResult> = new Map();
+
+/** Returns false if the task needs a key that is not in memory. */
+function tryRun(run: Task['run']): boolean {
+  try {
+    run();
+    return true;
+  } catch (error) {
+    if (error !== keyNotLoaded) throw error;
+    return false;
+  }
+}
 
 export class ReplicaTasks {
   isLocked = false;
@@ -50,17 +61,10 @@ export class ReplicaTasks {
    */
   schedule(keys: readonly ObjectKey[], run: () => void, caller?: TaskCaller): void {
     if (this.owner.isRemoved) return;
-    if (!this.isIdle) {
-      this.queuedTasks.push({ keys, run, caller });
-      return;
-    }
-    try {
-      run();
-    } catch (error) {
-      if (error !== keyNotLoaded) throw error;
-      this.queuedTasks.push({ keys, run, caller });
-      this.loadKeys();
-    }
+    const { isIdle } = this;
+    if (isIdle && tryRun(run)) return;
+    this.queuedTasks.push({ keys, run, caller });
+    if (isIdle) this.loadKeys();
   }
 
   private loadKeys(): void {
@@ -82,6 +86,7 @@ export class ReplicaTasks {
       this.loadedValues = new Map([...keysToLoad.keys()].map((name, index) => [name, values[index]]));
       this.runAll(tasks);
       this.loadedValues = noLoadedValues;
+      this.runUntilLookup();
       if (!this.isLocked) this.unlock();
     });
   }
@@ -95,6 +100,17 @@ export class ReplicaTasks {
       }
       run();
     }
+  }
+
+  /** An overwrite needs no lookup. If each queued one had one, the queue would never drain under load. */
+  private runUntilLookup(): void {
+    const maxCount = Math.min(this.queuedTasks.length, maxTasksPerBatch);
+    let count = 0;
+    for (; count < maxCount && !this.isLocked && !this.owner.isRemoved; count++) {
+      const { run, caller } = this.queuedTasks[count] as Task;
+      if (!tryRun(caller?.preempt() ?? run)) break;
+    }
+    this.queuedTasks.splice(0, count);
   }
 
   /** Returns the value from the cache or from this task's lookup. Throws `keyNotLoaded` if neither has it. */

@@ -1,5 +1,5 @@
 /** The entry point for client operations. Each one is refused, or routed to the write or read path of its group. */
-import { compactTimestampOf, isRingraftError } from '../../../base/index.js';
+import { type ErrorCode, isRingraftError } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type {
   BusMessage,
@@ -16,6 +16,7 @@ import {
   type MapBucket,
   maxReturnedValueBytes,
   nodeOperationsSubject,
+  type Operation,
   type OperationBatch,
   OperationKind,
   type OperationResult,
@@ -28,6 +29,7 @@ import type { PendingNodeOperation } from '../groups/pending.js';
 import { MapHistoryCheck, otherHistoryMessage } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
+import { OperationIntake } from './operation-intake.js';
 import type { OperationResponder } from './operation-responder.js';
 import type { FollowerReads } from './reads/follower-reads.js';
 import type { ShardReads } from './reads/shard-reads.js';
@@ -43,7 +45,7 @@ import type { TransactionStepValidator } from './validation/step-validator.js';
 import type { ShardWrites } from './writes/shard-writes.js';
 
 export type OperationServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
-  readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
+  readonly options: Pick<HostOptions, 'cluster' | 'nodeId' | 'limits'>;
   readonly localMap: LocalMap;
   readonly groups: RaftGroups;
   readonly validator: OperationValidator;
@@ -58,7 +60,15 @@ export type OperationServerDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> &
   readonly diskSpace?: { readonly isFull: boolean };
 };
 
+type BatchRefusal = { readonly code: ErrorCode; readonly message: string };
+
+const overloadRefusal: BatchRefusal = {
+  code: 'BUSY',
+  message: 'this node is overloaded: too many operations are waiting; retry later',
+};
+
 export class OperationServer {
+  readonly intake: OperationIntake;
   private subscription: BusSubscription | undefined;
   private readonly bucketListeners: ((map: ClusterMap) => void)[] = [];
   private buckets: ClusterMap['buckets'] | undefined;
@@ -66,7 +76,9 @@ export class OperationServer {
   private readonly historyCheck = new MapHistoryCheck();
   readonly counters = { batches: 0 };
 
-  constructor(private readonly deps: OperationServerDeps) {}
+  constructor(private readonly deps: OperationServerDeps) {
+    this.intake = new OperationIntake(deps, this.acceptBatch.bind(this));
+  }
 
   start(): void {
     const { bus, options } = this.deps;
@@ -88,9 +100,10 @@ export class OperationServer {
       },
       beforeTurn: (action) => groups.beforeTurn(action),
       pacesWrites: () => writes.pacing.isActive,
-      take: (batch, onResults) => this.acceptBatch(batch, onResults),
+      take: (batch, onResults) => this.intake.add(batch, onResults),
       servesAsFollower: (operation, shardId) => followerReads.canServeAsFollower(operation, shardId),
       map: () => this.deps.localMap.current,
+      leaderOf: (shardId) => groups.get(shardId)?.leaderNode,
       followBuckets: (onMap) => void this.bucketListeners.push(onMap),
     };
   }
@@ -119,35 +132,44 @@ export class OperationServer {
       );
       return;
     }
-    this.acceptBatch(batch, replyTo);
+    this.intake.add(batch, replyTo);
   }
 
   /**
    * Accepts one client's operations, from NATS or in process. The node takes ownership of the batch, and answers each
    * operation once. The duplicate of a write may share the response of the other copy.
    */
-  acceptBatch(batch: OperationBatch, replyTo: ReplyTo): void {
-    const { clock, localMap, groups, writes } = this.deps;
-    const validationError = validateBatch(batch);
-    const { clientId, operations } = batch;
-    const receivedAt = compactTimestampOf(clock.nowMs());
-    if (
-      validationError === undefined &&
-      this.historyCheck.sharesHistory(localMap.current, batch.mapEpoch, batch.mapBranches)
-    ) {
-      this.counters.batches++;
+  private acceptBatch(
+    batch: OperationBatch,
+    operations: readonly Operation[],
+    isShed: boolean,
+    replyTo: ReplyTo,
+    receivedAt: PendingNodeOperation['receivedAt'],
+  ): void {
+    const { clock, groups, writes } = this.deps;
+    const { clientId } = batch;
+    const refusal = this.checkBatch(batch) ?? (isShed ? overloadRefusal : undefined);
+    if (refusal === undefined) {
+      if (operations[0] === batch.operations[0]) this.counters.batches++;
       const wallMs = clock.wallMs();
       for (const operation of operations)
         this.acceptOperation({ operation, replyTo, clientId, receivedAt, steps: undefined }, batch, wallMs);
     } else {
-      const code = validationError === undefined ? 'WRONG_SHARD' : 'BAD_REQUEST';
       for (const operation of operations) {
-        const refusal = errorResult(operation.requestId, code, validationError ?? otherHistoryMessage);
-        this.refuse({ operation, replyTo, clientId, receivedAt, steps: undefined }, refusal);
+        const result = errorResult(operation.requestId, refusal.code, refusal.message);
+        this.refuse({ operation, replyTo, clientId, receivedAt, steps: undefined }, result);
       }
     }
     writes.refusals.flush();
     groups.scheduleTurn();
+  }
+
+  private checkBatch(batch: OperationBatch): BatchRefusal | undefined {
+    const message = validateBatch(batch);
+    if (message !== undefined) return { code: 'BAD_REQUEST', message };
+    return this.historyCheck.sharesHistory(this.deps.localMap.current, batch.mapEpoch, batch.mapBranches)
+      ? undefined
+      : { code: 'WRONG_SHARD', message: otherHistoryMessage };
   }
 
   /**

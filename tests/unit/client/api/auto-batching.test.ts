@@ -5,6 +5,7 @@
 import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests } from '../../../../src/client/api/index.js';
+import { errorResponse } from '../../../../src/node/api/responses/response.js';
 import { decodePublicResponse, leaderlessSessionError, streamedHeader } from '../../../../src/protocol/wire/index.js';
 import type { LocalBus, PublishedMessage } from '../../../support/fakes/local-bus.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
@@ -172,4 +173,18 @@ test('the refusal of a session does not count as a bad request', async (t) => {
   refusalCounts.record(leaderlessSessionError('carts'));
   refusalCounts.record(new RingraftError('BAD_REQUEST', 'the key is empty'));
   t.is(refusalCounts.counters.apiBadRequests, 1);
+});
+
+test('the calls of a batch that a busy node refuses share messages again', async (t) => {
+  const { client, bus, clock, all, sentTo, values } = await warmedUp();
+  const { payload, headers } = errorResponse('protobuf', new RingraftError('BUSY', 'overloaded'));
+  bus.filter = ({ subject, options: { replyTo = '' } }) => {
+    if (subject !== batchSubject) return true;
+    bus.filter = () => true;
+    clock.after(1, () => bus.publish('client', replyTo, payload, { headers }));
+    return false;
+  };
+  await all((key) => client.incr('default', key));
+  t.is(sentTo('kv.incr.default'), sentAlone);
+  t.deepEqual(await values(), new Set(['1']));
 });

@@ -4,9 +4,10 @@
  * Method: a real service or a stub responder runs on a bus that drops the messages which the test chooses.
  */
 import test from '#ava';
-import { emptyBytes, RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { emptyBytes, newestFeatureLevel, RingraftError, seededRandom } from '../../../../src/base/index.js';
 import { connectRequests, type RequestsOptions } from '../../../../src/client/api/index.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
+import { encodePublicResponse } from '../../../../src/protocol/wire/index.js';
 import { rejectionOf } from '../../../support/fakes/client-fixture.js';
 import { LocalBus, type PublishedMessage } from '../../../support/fakes/local-bus.js';
 import { startServiceFixture } from '../../../support/fakes/service-fixture.js';
@@ -244,4 +245,35 @@ test('a read that waits in the queue of a node is sent once', async (t) => {
   // Traced requests are not batched.
   await clock.until(Promise.all(Array.from({ length: 40 }, () => client.get('default', 'k'))));
   t.is(asked().length, 40);
+});
+
+test('the resends of a transaction that a node is still running add nothing to its load', async (t) => {
+  const { client, clock, cluster, service, asked } = await withService();
+  const admission = service.responder.transactionAdmission;
+  cluster.map = { ...cluster.map, level: newestFeatureLevel };
+  cluster.script = () => 'lost';
+  const transaction = client.transact('default', { do: [{ op: 'put', key: 'k', value: 'v' }] });
+  await clock.advance(100);
+  t.is(admission.load, 2);
+  await clock.advance(2000);
+  t.deepEqual([asked().length, admission.load], [3, 2]);
+  await rejectionOf(clock, transaction);
+  await clock.advance(5000);
+  t.is(admission.load, 0);
+});
+
+test('a batch of transactions is not resent while other batches are as slow', async (t) => {
+  const { client, clock, bus, respond } = alone();
+  const result = encodePublicResponse('KvTransactionAnswer', { succeeded: true, results: [{ revision: 1 }] });
+  let batchCount = 0;
+  respond(({ headers = {}, payload }, reply) => {
+    const isBatch = payload.includes('batched');
+    const response = isBatch ? encodePublicResponse('KvTransactionAnswer', { batch: [result, result] }) : result;
+    clock.after(isBatch ? 600 * ++batchCount : 1, () => bus.publish('client', reply, response, { headers }));
+  });
+  const transactions = ['a', 'b'].flatMap((key) =>
+    ['first', 'batched', 'batched'].map((value) => client.transact('default', { do: [{ op: 'put', key, value }] })),
+  );
+  await clock.until(Promise.all(transactions));
+  t.is(batchCount, 2);
 });

@@ -253,3 +253,42 @@ test('writes to leaderless buckets use no sequence number', async (t) => {
   await clock.until(client.put('default', 'k', 'v'));
   t.is(cluster.batches.at(-1)?.batch.operations[0]?.sequence, 1);
 });
+
+test('a slow coordinator gets more time for a write, which is not resent within that time after a reconnect', async (t) => {
+  const fixture = await oneShard();
+  const { bus, clock, cluster, client } = fixture;
+  bus.delayMs = ({ subject }) => (subject.startsWith('_INBOX') ? 350 : 1);
+  await clock.until(client.put('siblings', 'a', 'v'));
+  cluster.script = () => 'lost';
+  client.put('siblings', 'b', 'v').catch(() => {});
+  await clock.advance(10);
+  t.true((cluster.batches.at(-1)?.batch.notAfterMs ?? 0) > clock.wallMs() + 600);
+  bus.setConnected(false);
+  bus.setConnected(true);
+  await clock.advance(800);
+  bus.setConnected(false);
+  bus.setConnected(true);
+  await clock.advance(100);
+  t.is(nodesAsked(fixture).length, 2);
+});
+
+for (const bucket of ['default', 'siblings']) {
+  test(`slow responses delay a failover in the ${bucket} bucket by at most a quarter of the timeout`, async (t) => {
+    const fixture = await oneShard();
+    const { bus, clock, cluster, client } = fixture;
+    bus.delayMs = ({ subject }) => (subject.startsWith('_INBOX') ? 3000 : 1);
+    const slowPut = client.put(bucket, 'a', 'v');
+    await clock.advance(10);
+    bus.filter = ({ subject }) => !subject.startsWith('_INBOX');
+    await clock.until(slowPut);
+    const { filter } = bus;
+    bus.filter = () => true;
+    bus.delayMs = () => 1;
+    await clock.until(client.map());
+    bus.filter = filter;
+    cluster.batches.length = 0;
+    client.put(bucket, 'a', 'w').catch(() => {});
+    await clock.advance(1400);
+    t.true(nodesAsked(fixture).length > 1);
+  });
+}

@@ -6,23 +6,26 @@
 import test from '#ava';
 import {
   AdmissionController,
+  type AdmissionLimits,
   type AdmissionTicket,
   type AdmittedRequestHandler,
   defaultLimits,
   defaultMaxQueuedBytes,
+  minSaturatedKeyRequests,
   QueueBudget,
 } from '../../../../src/node/api/admission/admission.js';
+import { AdmissionWindow } from '../../../../src/node/api/admission/admission-window.js';
 import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const stepMs = 100;
 const payload = Buffer.from([0, 0x80, 0xff]);
 
-/** Requests with the subject `down` take no capacity, and end after the default timeout. */
+/** Requests with the subject `down` take no capacity, and end after the default timeout. `far` ones end after 1.2 s. */
 function modelNode(
   perSecond: number,
   maxQueuedBytes = defaultMaxQueuedBytes,
-  limits = defaultLimits,
+  limits: AdmissionLimits = { ...defaultLimits, minSaturatedRequests: minSaturatedKeyRequests },
   isShardDown = false,
 ) {
   const clock = new VirtualClock();
@@ -35,13 +38,14 @@ function modelNode(
     start(message, ticket, waitedMs) {
       started.push({ message, waitedMs });
       if (message.subject === 'down') clock.after(5000, () => ticket.release());
+      else if (message.subject === 'far') clock.after(1200, () => ticket.release());
       else running.push(ticket);
     },
     refuse: (_message, { code }, waitedMs) => refused.push({ code, waitedMs }),
   };
   let sent = 0;
-  const send = (count: number, { client = 'a', subject = 'up', isOrdered = false } = {}): void => {
-    const chosen = { ...handler, isOrdered };
+  const send = (count: number, { client = 'a', subject = 'up', isOrdered = false, timeoutMs = 0 } = {}): void => {
+    const chosen = { ...handler, isOrdered, ...(timeoutMs > 0 && { timeoutOf: () => timeoutMs }) };
     for (const end = sent + count; sent < end; sent++) {
       const message = { subject, payload, replyTo: `${client}.${sent}`, headers: undefined, noResponders: false, sent };
       admission.submit(chosen, message);
@@ -165,6 +169,73 @@ test('the ordered requests of all clients get half of the turns', async (t) => {
 test('the window does not grow while a slow node works through the first requests of a burst', async (t) => {
   const { admission, send, run } = modelNode(300);
   send(5000);
-  await run(3);
-  t.is(admission.load, 1024);
+  await run(3, () => t.true(admission.load <= 1024, `${admission.load}`));
+});
+
+test('the window for key requests shrinks to what a slow cluster completes within a second', async (t) => {
+  const { admission, send, run } = modelNode(300);
+  send(5000);
+  await run(6);
+  t.true(admission.load > 150 && admission.load <= 300, `${admission.load}`);
+});
+
+test('a fixed delay is not taken for saturation', async (t) => {
+  const { started, refused, send, run } = modelNode(1000);
+  await run(20, () => send(20, { subject: 'far', timeoutMs: 5000 }));
+  t.deepEqual([started.length, refused.length], [4000, 0]);
+  t.true(started.every(({ waitedMs }) => waitedMs < 5000 - 1200));
+});
+
+test('one later request does not displace the rest of a burst that can be served in time', async (t) => {
+  const { started, refused, send, run } = modelNode(1000);
+  send(4800, { timeoutMs: 5000 });
+  send(1);
+  await run(5);
+  t.deepEqual([started.length, refused.length], [4801, 0]);
+});
+
+test('once a queue has outgrown their timeout, requests start with half of it left', async (t) => {
+  const { started, send, run } = modelNode(1000);
+  await run(13, () => send(200, { timeoutMs: 5000 }));
+  started.length = 0;
+  await run(2, () => send(200, { timeoutMs: 5000 }));
+  t.true(started.length >= 1900, `${started.length} started`);
+  t.is(Math.max(...started.map(({ waitedMs }) => waitedMs)), 2500);
+});
+
+test('the timeouts of one client do not end the burst of another', async (t) => {
+  const { started, send, run } = modelNode(1000);
+  send(14_000, { timeoutMs: 20_000 });
+  await run(12, () => {
+    send(200, { client: 'b', timeoutMs: 1000 });
+    send(1, { timeoutMs: 20_000 });
+  });
+  await run(10);
+  t.is(started.filter(({ message }) => message.replyTo?.startsWith('a.')).length, 14_120);
+});
+
+test('a turn starts a request that waits behind a thousand expired ones', (t) => {
+  const deferred: (() => void)[] = [];
+  let nowMs = 0;
+  const clock = { nowMs: () => nowMs, after: () => undefined, defer: (action: () => void) => deferred.push(action) };
+  const budget = new QueueBudget(defaultMaxQueuedBytes);
+  const admission = new AdmissionController(clock as never, 'requests', { maxRequests: 1, maxBytes: 100 }, budget);
+  const tickets: AdmissionTicket[] = [];
+  const message = { subject: 'up', payload, replyTo: 'a.1', headers: undefined, noResponders: false };
+  for (const timeoutMs of [...Array(1001).fill(10), 5000])
+    admission.submit({ start: (_, ticket) => tickets.push(ticket), refuse() {}, timeoutOf: () => timeoutMs }, message);
+  nowMs = 50;
+  tickets[0]?.release();
+  deferred[0]?.();
+  t.deepEqual([tickets.length, budget.timeouts], [2, 1000]);
+});
+
+test('one fast sample grows a saturated window by the weight that it stands for, and at most doubles it', (t) => {
+  const sizes = [1, 2, 32].map((weight) => {
+    const window = new AdmissionWindow(1024, 3072, 64);
+    Object.assign(window, { size: 64, completedWeight: 64 });
+    window.endSample({ startedMs: 0, earlierWeight: 0 }, 1, () => false, weight);
+    return window.size;
+  });
+  t.deepEqual(sizes, [64 + 16, 64 + 32, 2 * 64]);
 });

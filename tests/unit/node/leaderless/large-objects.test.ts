@@ -11,8 +11,8 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const keyOf = (at: number) => ({ bucketId: 1 as BucketId, key: Buffer.from(`k${at}`) });
 
-/** The number of keys in each call to the engine, for 1,000 tasks on keys that are not in memory. */
-async function callsFor(valueBytes: number, matches: (at: number) => boolean = () => true): Promise<number[]> {
+/** No key is in memory. `calls` gets the number of keys in each call to the engine. */
+function newTasks(valueBytes: number) {
   const clock = new VirtualClock();
   const calls: number[] = [];
   const found = { value: Buffer.alloc(valueBytes), revision: 1, expiresAtMs: 0 };
@@ -28,6 +28,12 @@ async function callsFor(valueBytes: number, matches: (at: number) => boolean = (
   };
   const store = { getCached: () => undefined, getMany } as unknown as LeaderlessStore;
   const tasks = new ReplicaTasks({ store, readBatcher: new ReadBatcher({ clock, store }) }, { isRemoved: false });
+  return { clock, calls, tasks };
+}
+
+/** The calls for 1,000 tasks that read their key. */
+async function callsFor(valueBytes: number, matches: (at: number) => boolean = () => true): Promise<number[]> {
+  const { clock, calls, tasks } = newTasks(valueBytes);
   for (let at = 0; at < 1000; at++) {
     tasks.schedule([keyOf(at)], () => tasks.storedValueOf(keyOf(at)), {
       preempt: () => (matches(at) ? undefined : () => {}),
@@ -47,6 +53,35 @@ test('a lookup reads about 2 MiB of large values, and many small ones', async (t
 
 test('no key is read for a caller that has given up', async (t) => {
   t.is(sumOf(await callsFor(100, (at) => at % 10 === 0)), 100);
+});
+
+test('overwrites that wait behind a read keep their order, and do not all become reads', async (t) => {
+  const { clock, calls, tasks } = newTasks(100);
+  const order: number[] = [];
+  const schedule = (at: number): void =>
+    tasks.schedule([keyOf(at)], () => {
+      if (at === 0 || at === 200) tasks.storedValueOf(keyOf(at));
+      if (at === 100) schedule(400);
+      order.push(at);
+    });
+  for (let at = 0; at < 400; at++) schedule(at);
+  await clock.advance(1);
+  t.deepEqual([calls, order], [[8, 16], [...Array(401).keys()]]);
+});
+
+test('an overwrite that waits behind a lock runs only after the unlock', async (t) => {
+  const { clock, tasks } = newTasks(100);
+  let runCount = 0;
+  tasks.schedule([keyOf(0)], () => tasks.storedValueOf(keyOf(0)));
+  for (let at = 1; at <= 30; at++) {
+    tasks.schedule([keyOf(at)], () => runCount++);
+    if (at === 20) void tasks.lock();
+  }
+  await clock.advance(1);
+  t.deepEqual([runCount, tasks.isLocked], [20, true]);
+  tasks.unlock();
+  await clock.advance(1);
+  t.is(runCount, 30);
 });
 
 test('a small write to a large key is refused while memory is full, a delete is not, and both are while the store is behind', (t) => {

@@ -4,7 +4,15 @@
  */
 
 import { join } from 'node:path';
-import { type Clock, isDiskFullError, isRingraftError, type Logger, messageOf, systemClock } from '../base/index.js';
+import {
+  type Clock,
+  fileErrorAdvice,
+  isDiskFullError,
+  isRingraftError,
+  type Logger,
+  messageOf,
+  systemClock,
+} from '../base/index.js';
 import type { ClusterConfig } from '../protocol/config/index.js';
 import { openHttpEndpoint, type PageHandlers } from '../protocol/metrics/index.js';
 import { initHash } from '../protocol/ring/index.js';
@@ -125,7 +133,7 @@ export function logFailure(error: unknown, logger: Logger, { aborted }: AbortSig
   if (aborted)
     logger.error(
       { error: messageOf(error) },
-      'did not stop cleanly: the next start recovers from the log, as after a crash; check the disk if this recurs',
+      `did not stop cleanly: the next start recovers from the log, as after a crash; ${fileErrorAdvice(error, 'check the disk if this recurs')}`,
     );
   else logger.error({ code: isRingraftError(error) ? error.code : undefined }, startFailureText(error));
   return aborted ? exitCodes.error : exitCodeOf(error);
@@ -156,7 +164,7 @@ async function runStopSteps(stopSteps: StopSteps, { onError }: FailureHandlers):
 }
 
 async function clockAndDiskFor({ faults }: DaemonFlags, clock: Clock, logger: Logger): Promise<ClockAndDisk> {
-  const realAdapters = { clock, disk: nodeDisk() };
+  const realAdapters = { clock, disk: nodeDisk('log', logger) };
   return faults === undefined ? realAdapters : injectFaultsFrom(faults, realAdapters, logger);
 }
 
@@ -205,7 +213,10 @@ function requestStateRenewal(stateDirectory: StateDirectory, reason: string, log
     stateDirectory.requestRenewal(reason);
     return true;
   } catch (error) {
-    logger.error({ reason, error: messageOf(error) }, 'could not mark the damaged state for a rebuild: check the disk');
+    logger.error(
+      { reason, error: messageOf(error) },
+      `could not mark the damaged state for a rebuild: ${fileErrorAdvice(error, 'check the disk')}`,
+    );
     return false;
   }
 }
@@ -252,6 +263,7 @@ async function openFiles(
     state = await withSpaceToStart(directory, diskSpace, () => openState(deps));
     return state === undefined ? undefined : { ...state, wal: await openLog() };
   } catch (error) {
+    stateDirectory.resetCrashCountIfShortage(error);
     await state?.engine.close();
     await walOpening?.then((wal) => wal.close()).catch(() => {});
     throw error;
@@ -291,6 +303,7 @@ async function startIncarnation(
   let hasFailed = false;
   const recordFailure = (error: unknown): void => {
     hasFailed = true;
+    stateDirectory.resetCrashCountIfShortage(error);
     if (isEngineDamage(error)) requestStateRenewal(stateDirectory, messageOf(error), logger);
   };
   const onFailure = (error: unknown): void => {

@@ -23,7 +23,6 @@ import {
   LeafLink,
   movableLanesOf,
   OpenLeafPortMonitor,
-  routeWatcherOf,
 } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import type { DiskSpaceWaitingEngine } from '../storage/engine/index.js';
@@ -40,7 +39,7 @@ import {
   ClusterNode,
   foundingMap,
   isSupersededError,
-  LaneColocator,
+  LanePlacer,
   NameClaim,
   type NodeOrigin,
   resolveStartupMap,
@@ -135,6 +134,9 @@ export async function serve(
   const leafPortWatch = new OpenLeafPortMonitor({ clock, logger, bus }, config);
   stopSteps.push(() => leafPortWatch.stop());
   checkMaxPayload(bus);
+  const lanes = movableLanesOf(bus);
+  const lanePlacer = lanes && new LanePlacer({ bus, lanes, clock, logger, nodeId });
+  stopSteps.push(() => lanePlacer?.stop());
   const location = { host: hostname(), pid: process.pid, directory: resolve(directory) };
   const nameClaim = new NameClaim({
     ...context,
@@ -165,16 +167,12 @@ export async function serve(
   clusterBus = node.bus;
   let services: Services | undefined;
   stopSteps.push(() => services?.client.close());
-  const lanes = movableLanesOf(bus);
-  const map = () => node.host.localMap.current;
-  const laneColocator = lanes && new LaneColocator({ bus: node.bus, lanes, clock, logger, nodeId, map });
-  stopSteps.push(() => laneColocator?.stop());
   stopSteps.push(() => node.stop());
   const { host } = node;
   const memoryStatusSource = manageMemory(processContext, resources, storage, host);
   host.statusSources.push(credentialWatch, leafPortWatch, memoryStatusSource);
 
-  const ports = servicePortsOf({ ...connectedContext, tracer }, node.bus);
+  const ports = { ...servicePortsOf({ ...connectedContext, tracer }, node.bus), lanePlacer };
   services = await startServices(host, ports, { ...config, nodeId, version, admission: memoryBudget.service });
   if (services === undefined) return;
   healthSource.status = () => host.status;
@@ -214,7 +212,7 @@ function servicePortsOf(
   context: ConnectedContext & { readonly tracer: Tracing | undefined },
   clusterBus: Bus,
 ): ServicePorts {
-  const { config, clock, logger, stopping, tracer, bus } = context;
+  const { config, clock, logger, stopping, tracer } = context;
   return {
     clock,
     logger,
@@ -224,7 +222,6 @@ function servicePortsOf(
     random: systemRandom,
     connectRemote: (from, onFailing) => connectForChanges(remoteConnectRequest(config, from), onFailing),
     connectLeaf: () => connectLeaf(context),
-    watchRoutes: routeWatcherOf(bus),
   };
 }
 
@@ -306,8 +303,12 @@ async function connectToNats({
     // The components that use these subjects report a refusal themselves, with an explanation.
     if (error.fields.subject === streamNamesSubject) return;
     if (isAnnouncement(error.fields.subject, announcementRoot(config.subjectPrefix))) return;
-    const advice =
-      'the node keeps running, and reconnects if it was disconnected. If this recurs, check the log of nats-server, and the login and permissions of the node';
+    // A server that shuts down can cause the other errors.
+    const loginAdvice =
+      error.code === 'DENIED'
+        ? '. If this recurs, check the log of nats-server, and the login and permissions of the node'
+        : '';
+    const advice = `the node keeps running, and reconnects if it was disconnected${loginAdvice}`;
     logger.error({ lane, code: error.code, advice }, error.message);
   });
   return bus;
@@ -432,13 +433,10 @@ function connectLeaf({ config, nodeId, bus, logger, onConnection }: ConnectedCon
   const { cluster, nats, jetstreamLeafServers: servers } = config;
   if (servers === undefined) return undefined;
   const [workingMessage, failingMessage] = servesJetStream(config)
-    ? [
-        'JetStream consumers are served',
-        'JetStream consumers cannot be served: the leaf link does not work. Check jetstreamLeafServers',
-      ]
+    ? ['JetStream consumers are served', 'JetStream consumers cannot be served: the leaf link does not work']
     : [
         'the leaf link works',
-        'the leaf link does not work, so this node cannot be a standby, and plain requests may be slower. Check jetstreamLeafServers',
+        'the leaf link does not work, so this node cannot be a standby, and plain requests may be slower',
       ];
   const leaf = new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
     if (problem === undefined) logger.info({}, workingMessage);

@@ -13,8 +13,9 @@ import {
 import { MirrorSupervisor, type MirrorSupervisorDeps, OtherSiteTracker } from '../client/mirror/index.js';
 import { connectNodeClient } from '../client/routing/index.js';
 import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
-import type { Bus, LeafPort, WatchRoutes } from '../protocol/transport/index.js';
+import type { Bus, LeafPort } from '../protocol/transport/index.js';
 import { defaultLimits, type ServiceOptions, startService, warnIfStreamsOverlap } from './api/index.js';
+import type { LanePlacer } from './cluster/index.js';
 import { startJetStream } from './jetstream-api/index.js';
 import type { Host } from './multiraft/index.js';
 import { NodeReception, type Reception } from './reception/index.js';
@@ -40,7 +41,8 @@ export type ServicePorts = {
   readonly connectRemote: MirrorSupervisorDeps['connect'];
   /** Called once. Without a leaf connection, the node is no standby, and the JetStream API refuses consumers. */
   readonly connectLeaf?: () => LeafPort | undefined;
-  readonly watchRoutes?: WatchRoutes | undefined;
+  /** Absent if the node cannot choose its nats-servers. */
+  readonly lanePlacer?: LanePlacer | undefined;
   readonly tracer?: ServiceOptions['tracer'];
 };
 
@@ -76,14 +78,19 @@ export async function startServices(
   ports: ServicePorts,
   config: ServicesConfig,
 ): Promise<Services | undefined> {
+  const { lanePlacer, bus } = ports;
+  lanePlacer?.joinCluster({ bus, map: () => host.localMap.current });
+  if (lanePlacer !== undefined) host.statusSources.push(lanePlacer);
   const client = await connectOwnClient(host, ports, config);
   if (client === undefined) return undefined;
   host.transactionClient = client.homeDoor;
   const context = { ...ports, host, client, config };
   const watches = startWatches(context);
   const leaf = ports.connectLeaf?.();
+  if (leaf?.lane !== undefined) lanePlacer?.addLane('leaf', leaf.lane);
   const reception = createReception(context, leaf);
   const { service, jetStream } = startApis(context, watches, reception, leaf);
+  if (lanePlacer !== undefined) lanePlacer.receivesOrderedWrites = () => jetStream?.receivesOrderedWrites === true;
   reception.start();
   host.onBucketsChanged = () => {
     watches.onMapChange();
@@ -142,12 +149,12 @@ function startWatches({ config: { cluster, nodeId, watchCache }, bus, clock, hos
 }
 
 function createReception(context: ServicesContext, leaf: LeafPort | undefined): NodeReception {
-  const { config, bus, watchRoutes, clock, logger, host } = context;
+  const { config, bus, lanePlacer, clock, logger, host } = context;
   const { cluster, nodeId } = config;
   const reception = new NodeReception({
     bus,
     leaf,
-    watchRoutes,
+    paths: lanePlacer,
     clock,
     logger,
     cluster,
@@ -159,6 +166,7 @@ function createReception(context: ServicesContext, leaf: LeafPort | undefined): 
     hasStrays: () => host.hasStrays(),
   });
   host.statusSources.push(reception);
+  host.avoidLeadersOn((node) => reception.hasWithdrawn(node));
   return reception;
 }
 

@@ -273,6 +273,11 @@ export class Raft {
     return this.replica.leaderTransfer.start(to);
   }
 
+  /** The target of the leadership transfer in flight, or `noReplica`. */
+  get transferTarget(): ReplicaId {
+    return this.replica.leaderTransfer.target;
+  }
+
   /** Reports that the leader's node is unreachable. An election follows as soon as its lease has certainly expired. */
   reportLeaderUnreachable(nowMs: number): void {
     this.replica.advanceClock(nowMs);

@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
+import { dialAddresses, isConnection } from '../../src/protocol/transport/connections/nats-dial.js';
 import {
   type Bus,
   type BusMessage,
@@ -16,7 +17,10 @@ import {
   LeafLink,
   OpenLeafPortMonitor,
 } from '../../src/protocol/transport/index.js';
+import { ServerPool } from '../../src/protocol/transport/lanes/server-pool.js';
 import { reprobeDelayMs } from '../../src/protocol/transport/leaf/leaf-port-watch.js';
+import { StandbyLink } from '../../src/protocol/transport/leaf/standby-link.js';
+import { openWire } from '../../src/protocol/transport/wire-client/wire-dial.js';
 import { createAuthority, issueServerCertificate } from '../../src/tools/security/certificates.js';
 import { inboxPrefixOf, nodePermissions } from '../../src/tools/security/permissions.js';
 import { leafListen, startNatsServer } from '../support/nats/nats-server.js';
@@ -141,6 +145,25 @@ async function startStandby(t: Ending, setup: Setup, subjects: readonly string[]
 const limitedTo = (permissions: object): string =>
   `accounts { STORE { users: [${JSON.stringify({ ...node, permissions })}] } }`;
 
+for (const [name, setup, followedServer, expectedMs] of [
+  ['a failed login', { leafnodes: ownLogin }, undefined, [2000, 4000]],
+  ['a failed self-test', { logins: limitedTo({ publish: ['a'] }) }, undefined, [2000, 4000]],
+  ['meeting the wrong server', {}, 'another', [50, 75]],
+] as const) {
+  test(`after ${name}, a standby pauses for ${expectedMs[0]} ms and then longer`, async (t) => {
+    const { nats, servers, bus } = await start(t, setup);
+    const pausesMs: number[] = [];
+    const link = new StandbyLink({ ...nats, servers }, bus, {
+      ...systemClock,
+      after: (delayMs, action) => systemClock.after(0, pausesMs.push(delayMs) < 2 ? action : () => {}),
+    });
+    t.teardown(() => link.close());
+    link.followServer(followedServer ?? serverOf(bus));
+    await until('it has tried twice', () => pausesMs.length === 2);
+    t.deepEqual(pausesMs, [...expectedMs]);
+  });
+}
+
 /** A proxy that closes a leaf connection for a message above `maxBytes`, as only newer servers do. Returns its URL. */
 async function startStrictProxy(t: Ending, leafAddress: string, maxBytes: number): Promise<string> {
   const { hostname, port } = new URL(`nats://${leafAddress}`);
@@ -192,6 +215,71 @@ for (const [owner, accountLimit, refusedSizes] of [
     t.is(connections, 2);
   });
 }
+
+test('a leaf login gets more time than a greeting, and only a connection that asks keeps the announcements', async (t) => {
+  const { nats, servers, bus } = await start(t, {});
+  bus.subscribe('client', 'a', () => {});
+  await bus.flush('client');
+  const settings = { lane: 'client', isLeaf: true, timeoutMs: 30_000, signal: new AbortController().signal } as const;
+  for (const keepsInterest of [true, false]) {
+    const timeoutsMs: number[] = [];
+    const attempt = await dialAddresses(
+      new ServerPool(servers).next(),
+      nats,
+      { ...settings, keepsInterest },
+      (target) => openWire({ ...target, restartTimeout: (timeoutMs) => timeoutsMs.push(timeoutMs) }, false),
+    );
+    if (!isConnection(attempt)) throw new Error(attempt.messageTemplate);
+    attempt.destroy();
+    t.deepEqual([timeoutsMs, attempt.subscribedSubjects?.has('a')], [[60_000], keepsInterest || undefined]);
+  }
+});
+
+test('the self-test does not fail while NATS has not processed the subscriptions', async (t) => {
+  const { nats, servers, bus } = await start(t, { logins: accounts, leafnodes: ofManual });
+  let flushes = 0;
+  bus.flush = () => Promise.reject(new Error(`flush ${++flushes} got no response`));
+  const problems: unknown[] = [];
+  const link = new LeafLink({ ...nats, servers }, bus, (problem) => problems.push(problem));
+  t.teardown(() => link.close());
+  await until('more attempts than a test has are over', () => flushes > 100 || problems.length > 0);
+  t.deepEqual(problems, []);
+});
+
+test('a restart of the server blames no setting, unless it has changed one', async (t) => {
+  const { nats, servers, bus, server, configWith } = await start(t, {});
+  const timers = new Set<() => void>();
+  const after = (_: number, action: () => void) => {
+    timers.add(action);
+    return { cancel: () => void timers.delete(action) };
+  };
+  const problems: (string | undefined)[] = [];
+  const link = new LeafLink({ ...nats, servers }, bus, (problem) => problems.push(problem), { after });
+  t.teardown(() => link.close());
+  const untilWorking = () => until('the link works', () => link.problem === undefined);
+  const restartWith = async (config: string): Promise<void> => {
+    await server.stop();
+    await until('both connections are lost', () => link.problem !== undefined && !bus.isConnected('client'));
+    t.is(timers.size, 0);
+    server.reload(config);
+    await server.start();
+  };
+  await untilWorking();
+  problems.length = 0;
+  await restartWith(configWith(''));
+  await untilWorking();
+  t.deepEqual(problems, ['the leaf connection to NATS was lost; the node is reconnecting', undefined]);
+
+  await restartWith(configWith(ownLogin));
+  await until('the login is named', () => /leafnodes\.authorization/.test(link.problem ?? ''));
+  await restartWith(configWith(''));
+  await untilWorking();
+
+  await restartWith(users);
+  await until('the client connection is back', () => timers.size === 1);
+  for (const action of [...timers]) action();
+  t.regex(link.problem ?? '', /jetstreamLeafServers/);
+});
 
 test('a standby survives a restart, hides internal reply subjects, and reports denied subjects', async (t) => {
   const logins = limitedTo({ subscribe: ['_INBOX.>', 'kv.>', '$KV.>', '$JS.>'] });

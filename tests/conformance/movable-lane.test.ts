@@ -1,11 +1,13 @@
 /**
- * Goal: a lane moves only to configured servers, keeps its subscriptions, and fails over to its spare without a login.
+ * Goal: a node finds every server, and a lane moves with its subscriptions, or fails over to a spare without a login.
  * Method: two real nats-servers that advertise each other.
  */
 import test, { type ExecutionContext } from '#ava';
 import { emptyBytes, type NodeId } from '../../src/base/index.js';
-import { LaneColocator } from '../../src/node/cluster/index.js';
+import { LanePlacer } from '../../src/node/cluster/index.js';
+import type { Connection } from '../../src/protocol/transport/connections/connection.js';
 import { type Bus, connectWire, lanes, type MovableLanes, movableLanesOf } from '../../src/protocol/transport/index.js';
+import { LaneSubscriptions } from '../../src/protocol/transport/lanes/lane-subscriptions.js';
 import { aClusterMap } from '../support/builders/maps.js';
 import { freePort } from '../support/free-port.js';
 import { startNatsServer } from '../support/nats/nats-server.js';
@@ -27,7 +29,15 @@ async function connect(t: ExecutionContext, ...servers: string[]) {
       return received > 0;
     });
   };
-  return { bus, untilReachedBy, ...(movableLanesOf(bus) as MovableLanes) };
+  const movable = movableLanesOf(bus) as MovableLanes;
+  t.teardown(() => movable.spares.close());
+  const refillUntil = (what: string, holds: () => boolean) =>
+    until(what, () => {
+      movable.spares.refill([]);
+      return holds();
+    });
+  const spareAt = (id: string) => movable.spares.all.find(({ server }) => server === id);
+  return { bus, untilReachedBy, refillUntil, spareAt, ...movable };
 }
 
 /** `node` is at server `a`, through a load balancer that leads further connections to `b`. */
@@ -50,28 +60,153 @@ async function setUp(t: ExecutionContext) {
   return { a, b, node, balancer };
 }
 
-test('a lane moves to a configured server without a disconnect, and never to a discovered one', async (t) => {
+test('a Raft lane moves without a disconnect, a client lane with one, and never to an untested advertised address', async (t) => {
   const { a, b, node } = await setUp(t);
-  await a.raft.openSpare();
-  t.deepEqual([await a.raft.moveTo(b.id), a.raft.spareConnection], [false, undefined]);
-  const changes: boolean[] = [];
-  node.bus.onConnectionChange((_, isConnected) => changes.push(isConnected));
-  await node.raft.openSpare();
-  t.true(await node.raft.moveTo(b.id));
-  t.is(node.raft.spareConnection, undefined, 'a spare at the same server is none');
-  await node.snapshot.moveToRandomServer();
+  const targets = [{ server: b.id }];
+  const changes: string[] = [];
+  node.bus.onConnectionChange((lane, isConnected) => changes.push(`${lane} ${isConnected}`));
+  t.deepEqual([await node.raft.moveTo(targets), await node.client.moveTo(targets)], [true, true]);
   await node.untilReachedBy(a.bus);
-  t.deepEqual([lanes.map((lane) => node.bus.serverOf?.(lane)), changes], [[b.id, b.id, a.id], []]);
+  t.deepEqual(
+    [lanes.map((lane) => node[lane].server), changes],
+    [
+      [b.id, a.id, b.id],
+      ['client false', 'client true'],
+    ],
+  );
+  t.false(await a.raft.moveTo(targets));
 });
 
-test('the spare takes over when the server dies', async (t) => {
+test('a request that reaches both connections of a moving client lane is handled once', async (t) => {
   const { a, b, node } = await setUp(t);
-  await node.raft.openSpare();
-  const { spareConnection } = node.raft;
+  const received: string[] = [];
+  node.bus.subscribe('client', 'requests', ({ payload }) => received.push(`${payload}`));
+  const former = node.client.connection as Connection;
+  const closeFormer = former.close.bind(former);
+  former.close = async () => {};
+  t.true(await node.client.moveTo([{ server: b.id }]));
+  await node.bus.flush('client');
+  let announcements = 0;
+  // A route passes subscriptions on in order, so `a` has the lane's new one when this one gets a message.
+  b.bus.subscribe('client', 'ready', () => announcements++);
+  await until('both servers have the subscription', () => {
+    a.bus.publish('client', 'ready', emptyBytes);
+    return announcements > 0;
+  });
+  for (const text of ['x', 'y', 'y']) a.bus.publish('client', 'requests', Buffer.from(text), { replyTo: 'inbox' });
+  await a.bus.flush('client');
+  await closeFormer();
+  a.bus.publish('client', 'requests', Buffer.from('last'), { replyTo: 'inbox' });
+  await until('the last request arrives', () => received.includes('last'));
+  t.deepEqual(received, ['x', 'y', 'y', 'last']);
+});
+
+test('a request that is sent again after a second move is not taken for a copy', async (t) => {
+  const { a, b, node, balancer } = await setUp(t);
+  let received = 0;
+  node.bus.subscribe('client', 'polls', () => received++);
+  for (const { id, server } of [b, a]) {
+    const { closed } = node.client.connection as Connection;
+    balancer.forwardTo(server.url);
+    t.true(await node.client.moveTo([{ server: id }]));
+    await closed;
+    node.bus.publish('client', 'polls', emptyBytes, { replyTo: 'inbox' });
+    await node.bus.flush('client');
+    // The route may still carry the request to the server that the lane has left.
+    await a.untilReachedBy(b.bus);
+  }
+  t.is(received, 2);
+});
+
+test('a request is handled once if the lane moves again before its copies arrive', (t) => {
+  // A digit is a delivery on that connection, and `>` is a move.
+  for (const events of ['>0>1', '>1>0', '>0>21', '>>102', '>>021', '>>210']) {
+    const deliveries: ((message: object) => void)[] = [];
+    const open = () =>
+      ({
+        closed: new Promise(() => {}),
+        subscribe: (_subject: string, _queue: string, deliver: never) => deliveries.push(deliver),
+      }) as never;
+    let [connection, handled] = [open(), 0];
+    const subscriptions = new LaneSubscriptions(
+      () => connection,
+      new AbortController().signal,
+      () => t.fail('denied'),
+    );
+    subscriptions.subscribe('requests', undefined, () => handled++);
+    for (const event of events) {
+      if (event === '>') {
+        void subscriptions.dropCopiesSharedWith(connection);
+        connection = open();
+        subscriptions.resubscribeOn(connection);
+      } else deliveries[Number(event)]?.({ subject: 'requests', replyTo: 'inbox', payload: emptyBytes });
+    }
+    t.is(handled, 1, events);
+  }
+});
+
+test('a spare takes over when the server dies, and the dead server is reported', async (t) => {
+  const { a, b } = await setUp(t);
+  await a.refillUntil('both servers have a spare', () => a.spares.all.length === 2);
+  const spare = a.spareAt(b.id);
+  a.spares.chooseReplacement = () => spare;
   await a.server.stop();
-  await until('the lane has switched', () => node.raft.server === b.id);
-  t.true(node.raft.connection === spareConnection);
-  await node.untilReachedBy(b.bus);
+  await until('the lanes have switched', () => a.raft.server === b.id && a.client.server === b.id);
+  t.is([a.raft, a.client].filter(({ connection }) => connection === spare?.connection).length, 1);
+  await a.untilReachedBy(b.bus);
+  await a.refillUntil('the server is reported', () => a.spares.unreachable.length > 0);
+  t.deepEqual(a.spares.unreachable, [a.server.url]);
+});
+
+test('the servers behind a load balancer get one spare each, which receives the probes of all', async (t) => {
+  const { a, b, node, balancer } = await setUp(t);
+  await node.refillUntil('b is found', () => node.spareAt(b.id)?.isConfigured === true);
+  balancer.forwardTo(a.server.url);
+  await node.refillUntil('a is found', () => node.spareAt(a.id)?.isConfigured === true);
+  const paths = new Set<string>();
+  node.spares.onProbe = ({ server }, text) => paths.add(`${text} ${server}`);
+  await until('all paths work', () => {
+    for (const spare of node.spares.all) spare.sendProbe(spare.server);
+    return paths.size === 4;
+  });
+  t.deepEqual(node.spares.unreachable, []);
+  t.deepEqual(
+    node.spares.all.map(({ name }) => name),
+    [balancer.url, `${balancer.url} (id ${a.id.slice(0, 8)})`],
+  );
+});
+
+test('a spare whose probes are denied is closed, and its server is not blamed', async (t) => {
+  const server = await startNatsServer(
+    'authorization { users: [{ user: u, password: p, permissions: { publish: "a" } }] }',
+  );
+  t.teardown(() => server.stop());
+  const { spares, refillUntil } = await connect(t, server.url.replace('//', '//u:p@'));
+  await refillUntil('there is a spare', () => spares.all.length === 1);
+  spares.all[0]?.sendProbe('1');
+  await until('it is closed', () => spares.all.length === 0);
+  t.deepEqual(spares.unreachable, []);
+});
+
+test('a server that is in use is sought behind the configured addresses, although it is advertised', async (t) => {
+  const { a, b, balancer } = await setUp(t);
+  const node = await connect(t, balancer.url, b.server.url);
+  await node.refillUntil('both are found', () => node.spares.all.length === 2);
+  balancer.forwardTo(a.server.url);
+  await until('a is found behind the balancer', () => {
+    node.spares.refill([a.id]);
+    return node.spareAt(a.id)?.isConfigured === true;
+  });
+  t.is(node.spares.all.length, 2);
+});
+
+test('a lane reaches the server of a spare although its own server does not advertise it', async (t) => {
+  const { b } = await setUp(t);
+  const isolated = await startNatsServer();
+  t.teardown(() => isolated.stop());
+  const { snapshot } = await connect(t, isolated.url);
+  await b.refillUntil('there are spares', () => b.spares.all.length === 2);
+  t.true(await snapshot.moveTo(b.spares.all));
 });
 
 test('a search among many addresses causes no process warning', async (t) => {
@@ -81,18 +216,17 @@ test('a search among many addresses causes no process warning', async (t) => {
   const warnings: string[] = [];
   const onWarning = ({ name }: Error) => warnings.push(name);
   process.on('warning', onWarning);
-  await raft.openSpare();
+  await raft.moveTo([]);
   process.off('warning', onWarning);
   t.deepEqual(warnings, []);
 });
 
 test('a spare whose server is shutting down is given up', async (t) => {
   const { b, node } = await setUp(t);
-  await node.raft.openSpare();
-  const { spareConnection } = node.raft;
+  await node.refillUntil('there is a spare', () => node.spareAt(b.id) !== undefined);
   b.server.enterLameDuckMode();
-  await until('there is no spare', () => node.raft.spareConnection === undefined);
-  t.true(await spareConnection?.flush(), 'before the server has closed it');
+  await until('there is no spare', () => node.spareAt(b.id) === undefined);
+  t.false(await node.raft.moveTo([{ server: b.id }]));
 });
 
 test('a lane joins the announced server, and leaves it when it freezes', async (t) => {
@@ -101,18 +235,21 @@ test('a lane joins the announced server, and leaves it when it freezes', async (
   const ids = ['n1', 'n2'] as NodeId[];
   for (const [at, own] of [b, node].entries()) {
     const map = () => aClusterMap(ids, []);
-    new LaneColocator({ bus: own.bus, lanes: own, clock, logger: silentLogger, nodeId: ids[at] as NodeId, map });
+    new LanePlacer({ bus: own.bus, lanes: own, clock, logger: silentLogger, nodeId: ids[at] as NodeId }).joinCluster({
+      bus: own.bus,
+      map,
+    });
   }
   const tickUntil = (what: string, holds: () => boolean) => until(what, () => clock.advance(50).then(holds));
   await tickUntil('the lanes have met', () => node.raft.server === b.id);
   balancer.forwardTo(a.server.url);
-  await tickUntil('there is a spare', () => node.raft.spareConnection !== undefined);
+  await tickUntil('there is a spare', () => node.spareAt(a.id) !== undefined);
   process.kill(b.server.pid, 'SIGSTOP');
   try {
     // These ticks take far less real time than the lane's own pings need.
     for (let ticks = 0; ticks < 200 && node.raft.server === b.id; ticks++) {
       await clock.advance(50);
-      await node.raft.spareConnection?.flush();
+      await node.spareAt(a.id)?.connection.flush();
     }
     t.is(node.raft.server, a.id);
     await node.untilReachedBy(a.bus);

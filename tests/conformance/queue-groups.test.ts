@@ -9,6 +9,7 @@ import { hasNatsVersion } from '../support/nats/nats-version.js';
 import {
   type QueueTestbed,
   realTestbed,
+  sharedTestbed,
   simulatedTestbed,
   startLeafCluster,
   type TeardownContext,
@@ -21,6 +22,8 @@ const grounds: Readonly<Record<string, (t: TeardownContext) => QueueTestbed>> = 
   'nats-server': (t) => realTestbed(t, servers),
   'simulated 2.9': () => simulatedTestbed(false),
   'simulated 2.11': () => simulatedTestbed(true),
+  'simulated, shared 2.9': () => sharedTestbed(false),
+  'simulated, shared 2.11': () => sharedTestbed(true),
 };
 
 type Member = { readonly got: BusMessage[]; readonly subscription: BusSubscription };
@@ -152,7 +155,7 @@ for (const [kind, groundOf] of Object.entries(grounds)) {
     const [former, next] = [await g.bus(0), await g.bus(2)];
     const leaf = await g.behind(former, await g.leaf(1));
     const standby = await g.join(leaf);
-    const isNew = kind === 'nats-server' ? hasNatsVersion('2.10.23') : kind === 'simulated 2.11';
+    const isNew = kind === 'nats-server' ? hasNatsVersion('2.10.23') : kind.endsWith('2.11');
     t.is(leaf.isStandbyFor(next.serverOf?.('client') as string), isNew);
     await g.behind(next, leaf);
     const receiver = await g.join(next);

@@ -1,7 +1,7 @@
 export { isSupersededError } from '../multiraft/index.js';
 export * from './bootstrap/founding-map.js';
 export * from './cluster-node.js';
-export { LaneColocator } from './lanes/lane-colocator.js';
+export { LanePlacer } from './lanes/lane-placer.js';
 export { decodeSavedMap } from './map/map-subscriber.js';
 export { NameClaim } from './node-names/name-claim.js';
 export * from './swim/index.js';

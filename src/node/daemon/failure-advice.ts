@@ -2,7 +2,7 @@
  * What the operator should do about an error that ends the node. Decoders, checksums and system calls only say what is
  * wrong, so the log line that reports their error adds the remedy.
  */
-import { isDiskFullError, isRingraftError, messageOf } from '../../base/index.js';
+import { fileLimitAdvice, isDiskFullError, isFileLimitError, isRingraftError, messageOf } from '../../base/index.js';
 import { accessAdvice, isEngineDamage } from '../../storage/engine/index.js';
 
 const diskFullAdvice = 'Free disk space, and start the node again';
@@ -15,6 +15,7 @@ const defectAdvice = 'Start the node again, and report this error as a bug';
 function adviceFor(error: unknown): string | undefined {
   const { code, path, syscall } = (error ?? {}) as NodeJS.ErrnoException;
   if (code === 'EACCES' && path !== undefined) return accessAdvice;
+  if (isFileLimitError(error)) return `Too many files are open: ${fileLimitAdvice}, and start the node again`;
   if (isDiskFullError(error)) return diskFullAdvice;
   // A failed write has the code CORRUPT, but its cause may be a limit or a read-only mount.
   if (isRingraftError(error) && error.fields.isWriteFailure === true) return adviceFor(error.cause) ?? systemAdvice;

@@ -60,6 +60,7 @@ export type JetStreamOptions = {
 
 export type JetStreamApi = {
   readonly counters: Readonly<Record<string, number>>;
+  readonly receivesOrderedWrites: boolean;
   onMap(): void;
   /** Stops accepting requests, and resolves when those in flight are answered. Idempotent. */
   stop(): Promise<void>;
@@ -164,6 +165,10 @@ export class JetStreamService implements JetStreamApi {
 
   onMap(): void {
     this.election?.onMap();
+  }
+
+  get receivesOrderedWrites(): boolean {
+    return this.election?.getsWrites === true;
   }
 
   get counters(): Readonly<Record<string, number>> {

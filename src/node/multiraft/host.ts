@@ -183,7 +183,9 @@ export class Host {
    */
   confirmMap(map: ClusterMap): boolean {
     if (this.groups.hasNodeEnded || this.localMap.isFromOtherCluster(map)) return false;
-    return this.components.replicas.confirmMap(map) && this.notifyMapAdopted(map);
+    const isNewer = this.components.replicas.confirmMap(map) && this.notifyMapAdopted(map);
+    this.components.leaderTransfers.isMapConfirmed = true;
+    return isNewer;
   }
 
   private notifyMapAdopted(map: ClusterMap): true {
@@ -195,7 +197,7 @@ export class Host {
 
   /** Sets the function that reports whether a node's disk is full. Such nodes are not asked to lead. */
   setFullDiskLookup(isDiskFullOn: (node: NodeId) => boolean): void {
-    this.components.diskHealth.setFullDiskLookup(isDiskFullOn);
+    this.components.diskHealth.isDiskFullOn = isDiskFullOn;
   }
 
   /** Resolves once the map, or a newer one, is durable. */
@@ -307,9 +309,18 @@ export class Host {
     return 2 * groups.filter(({ leaderNode = node }) => leaderNode !== node).length > groups.length;
   }
 
-  /** Whether the node's disk is slow or full. */
-  hasUnfitDisk(node: NodeId): boolean {
-    return this.components.diskHealth.hasUnfitDisk(node);
+  /** Whether the node should not lead, because its disk is slow, stalled or full, or a broken route cuts it off. */
+  isUnfitToLead(node: NodeId): boolean {
+    return this.components.leaderTransfers.isUnfitToLead(node);
+  }
+
+  /** See `LeaderTransfers.isCutOff`. */
+  avoidLeadersOn(isCutOff: (node: NodeId) => boolean): void {
+    this.components.leaderTransfers.isCutOff = isCutOff;
+  }
+
+  get haveLeadersJustMoved(): boolean {
+    return this.components.leaderTransfers.haveLeadersJustMoved;
   }
 
   private statusOf(onlyShardId?: ShardId): NodeStatus {
@@ -351,12 +362,9 @@ export class Host {
     const { groups } = this;
     if (groups.isShuttingDown) return;
     groups.isShuttingDown = true;
-    await stopGracefully({
-      clock: this.deps.clock,
-      groups,
-      responder: this.components.responder,
-      isUnfit: (node) => this.components.diskHealth.hasUnfitDisk(node),
-    });
+    const { responder, leaderTransfers, operationServer } = this.components;
+    groups.runGuarded(() => operationServer.intake.drain());
+    await stopGracefully({ clock: this.deps.clock, groups, responder, leaderTransfers });
     for (const component of startOrderOf(this.components).toReversed()) component.stop?.();
     this.leaderless?.stop();
     groups.end();

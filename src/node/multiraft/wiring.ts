@@ -46,6 +46,7 @@ import { TransactionStepValidator } from './operations/validation/step-validator
 import { ShardWrites } from './operations/writes/shard-writes.js';
 import { BucketQuotas } from './quotas/bucket-quotas.js';
 import { fixedDirectoryLevel } from './replicas/directory-level.js';
+import { LeaderTransfers } from './replicas/leader-transfers.js';
 import { PlacementReconciler } from './replicas/placement-reconciler.js';
 import { Replicas } from './replicas/replicas.js';
 import { RollbackDetector } from './replicas/rollback-detector.js';
@@ -94,11 +95,11 @@ export function buildSharedDeps(deps: HostDeps & { readonly clock: ClusterTime }
   return { ...deps, directoryLevel, options, groups: new RaftGroups(deps) };
 }
 
-/** The links to the other nodes, and the disk health that travels over them. */
+/** The links to the other nodes, the disk health that travels over them, and the transfers that follow from it. */
 export function buildPeers(sharedDeps: SharedDeps) {
   const peers = new RaftPeers(sharedDeps.bus, sharedDeps.clock, sharedDeps.options, sharedDeps.logger);
   const diskHealth = new DiskHealth({ ...sharedDeps, peers });
-  return { peers, diskHealth };
+  return { peers, diskHealth, leaderTransfers: new LeaderTransfers({ ...sharedDeps, diskHealth }) };
 }
 
 /** The path of results back to clients. */
@@ -191,7 +192,7 @@ export function buildRequestPath(
 /** The lifecycle of the local replicas: opening, repair, comparison, placement and snapshots. */
 export function buildReplication(
   sharedDeps: SharedDeps,
-  { peers, diskHealth, writes, reads, leaseKeeper }: WithRequestPath,
+  { peers, leaderTransfers, writes, reads, leaseKeeper }: WithRequestPath,
   hooks: HostHooks,
 ) {
   const { clock, store, localMap, options } = sharedDeps;
@@ -210,8 +211,7 @@ export function buildReplication(
   const onOutvoted = (group: RaftGroup, index: number, canReplace: boolean): void =>
     damageHandler.onOutvoted(group, index, canReplace, clock.nowMs());
   const comparisons = new ReplicaComparisons({ ...sharedDeps, onOutvoted });
-  const isUnfit = (node: NodeId): boolean => diskHealth.hasUnfitDisk(node);
-  const placement = new PlacementReconciler({ ...sharedDeps, replicas, isUnfit, onReports: hooks.onReports });
+  const placement = new PlacementReconciler({ ...sharedDeps, replicas, leaderTransfers, onReports: hooks.onReports });
   const retention = new LogRetention({ ...sharedDeps, peers });
   const snapshotTransport = new SnapshotTransport({
     ...sharedDeps,
@@ -267,14 +267,7 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
   } = components;
   const { termChecks, followerReads, rollbackDetector, damageHandler, comparisons, placement, snapshotTransport } =
     components;
-  const {
-    trimmer: logTrimmer,
-    bucketDropProposer,
-    uniqueRuleProposer,
-    splitProposer,
-    announcer,
-    shardLocations,
-  } = components;
+  const { trimmer, bucketDropProposer, uniqueRuleProposer, splitProposer, announcer, shardLocations } = components;
   const turnLoop = new TurnLoop({
     clock,
     logger,
@@ -299,8 +292,9 @@ export function buildEventLoop(sharedDeps: SharedDeps, components: WithMaintenan
   });
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.
   const tasks = [
-    logTrimmer,
+    trimmer,
     diskHealth,
+    components.leaderTransfers,
     damageHandler,
     peers,
     termChecks,
@@ -395,6 +389,7 @@ export const mapListenersOf = (
   components.quotas,
   components.announcer,
   components.backupServer,
+  components.leaderTransfers,
   components.placement,
   { onMap: () => hooks.leaderless()?.onMap() },
 ];

@@ -27,7 +27,6 @@ export type ConnectionProbesDeps = {
   /** Whether the node's Raft messages arrive. */
   readonly hasRecentContact: (node: NodeId) => boolean;
   readonly onChange: () => void;
-  readonly onResponse?: (subject: string) => void;
 };
 
 type ProbedConnection = {
@@ -88,11 +87,6 @@ export class ConnectionProbes {
     return (this.connections.get(connection)?.unansweredProbes ?? 0) > maxUnansweredIfStalled;
   }
 
-  /** The subject of the responses to the probes of a connection. */
-  probeReplySubjectOf(connection: string): string {
-    return `${this.inbox}.${connection}`;
-  }
-
   /** Whether the connection has responded to this version of the own state, or to a later one. */
   hasAcknowledged({ connection }: ConnectionPresence, version: number): boolean {
     return (this.connections.get(connection)?.acknowledgedVersion ?? 0) >= version;
@@ -139,7 +133,11 @@ export class ConnectionProbes {
       const { node, connection, role } = probed.presence;
       const isSuspect = !hasRecentContact(node) || !this.isLatestConnection(probed.presence);
       const isRoutineProbe =
-        !isSuspect && role !== 'leaving' && connection !== ownPresence().reliesOn && probed.unansweredProbes === 0;
+        !isSuspect &&
+        role !== 'leaving' &&
+        connection !== ownPresence().reliesOn &&
+        probed.unansweredProbes === 0 &&
+        probed.acknowledgedVersion > 0;
       if (isRoutineProbe && node !== nodeToProbe) continue;
       probed.isSilent ||=
         probed.unansweredProbes >= (isSuspect && probed.wasSuspect ? maxUnansweredIfSuspect : maxUnansweredProbes);
@@ -165,7 +163,7 @@ export class ConnectionProbes {
   private probe(node: NodeId, connection?: string, shortProbe?: Buffer): void {
     const { bus, cluster, ownPresence } = this.deps;
     if (!bus.isConnected('client')) return;
-    const replyTo = this.probeReplySubjectOf(connection ?? 'any');
+    const replyTo = `${this.inbox}.${connection ?? 'any'}`;
     bus.publish(
       'client',
       receptionSubject(cluster, node, connection),
@@ -184,7 +182,6 @@ export class ConnectionProbes {
       if (this.forgetConnection(subject.slice(this.inbox.length + 1))) onChange();
       return;
     }
-    if (replyTo === undefined) this.deps.onResponse?.(subject);
     if (payload.length === 0) {
       const probed = this.connections.get(subject.slice(this.inbox.length + 1));
       if (probed !== undefined && this.recordPresence(probed.presence, probed.acknowledgedVersion)) onChange();
@@ -211,7 +208,7 @@ export class ConnectionProbes {
   private respond(replyTo: string | undefined, acknowledgedVersion: number, knownVersion?: number): void {
     if (replyTo === undefined) return;
     const { bus, ownPresence } = this.deps;
-    const silentPresences = this.silentPresences.slice(-maxSilentConnections);
+    const silentPresences = this.silentPresences.slice(-maxSilentConnections).map(({ unreached, ...rest }) => rest);
     const isProberUpToDate = knownVersion === ownPresence().version && silentPresences.length === 0;
     bus.publish(
       'client',

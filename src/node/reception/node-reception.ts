@@ -10,7 +10,7 @@
  * 4. The subscriptions of the leaf link and the client lane overlap by a tick, in which other servers learn of the new ones.
  */
 import { type Clock, type NodeId, type ShardId, supports, type Timer } from '../../base/index.js';
-import type { BusRuntime, LeafPort, RouteWatch, WatchRoutes } from '../../protocol/transport/index.js';
+import type { BusRuntime, LeafPort } from '../../protocol/transport/index.js';
 import {
   allowsOneReceiver,
   type ClusterMap,
@@ -21,7 +21,8 @@ import {
   type StandbyObstacle,
 } from '../../protocol/wire/index.js';
 import { ConnectionProbes } from './connection-probes.js';
-import { type ConnectionPresence, canCoverForOthers, type ReceptionRole } from './presence.js';
+import { LastingNodes } from './lasting-nodes.js';
+import { type ConnectionPresence, canCoverForOthers, type ReceptionRole, reachesMore } from './presence.js';
 import { QueueSubscriptions } from './queue-subscriptions.js';
 import type { Reception } from './reception.js';
 import { maxWeight, weightsFor } from './weights.js';
@@ -55,22 +56,26 @@ const bucketsServedEverywhere = ({ buckets }: ClusterMap): readonly string[] =>
 export type NodeReceptionDeps = ReceptionClusterView &
   Pick<BusRuntime, 'bus' | 'clock' | 'logger'> & {
     readonly leaf: LeafPort | undefined;
-    readonly watchRoutes?: WatchRoutes | undefined;
+    /** What the node's own tests of the nats-servers show. */
+    readonly paths?:
+      | { readonly mayHaveStaleSubscriptions: boolean; hasBrokenRoute(server: string): boolean }
+      | undefined;
     /** Schedules the periodic work. The default is `clock`. */
     readonly timers?: Pick<Clock, 'after'>;
     readonly cluster: string;
     readonly nodeId: NodeId;
   };
 
+const noBuckets: readonly string[] = [];
 const tickIntervalMs = 250;
 /** The first of these ticks may follow at once. */
 const leafOverlapTicks = 2;
 const weightHoldTicks = 8;
+const maxUntestedReachTicks = 4;
 const maxHandOverMs = 1000;
 
 export class NodeReception implements Reception {
   outvotingWeight = 1;
-  isCutOff = false;
   private readonly subscriptions: QueueSubscriptions;
   private readonly probes: ConnectionProbes;
   private ownPresence: ConnectionPresence;
@@ -89,10 +94,11 @@ export class NodeReception implements Reception {
   private isAwaitingServerFlush = false;
   /** The ticks from which the leaf link's subscriptions count, and at which they end. */
   private leafTickRange = { from: 0, until: 0 };
-  /** Watches the routes of the server of the cover, or of the connection that would be the cover. */
-  private coverRouteWatch:
-    | { readonly key: string; readonly subject?: string; readonly watch?: RouteWatch | undefined }
-    | undefined;
+  private lacksMajority = false;
+  private reachTestedAtTick = 0;
+  /** The nodes that only others reach, and those that reach fewer nodes than this one. */
+  private readonly cutOffFrom = new LastingNodes();
+  private readonly outreachedPeers = new LastingNodes();
   /** Undefined before the start and after the hand-over. */
   private tickTimer: Timer | undefined;
   /** Set while the node is stopping. */
@@ -105,9 +111,6 @@ export class NodeReception implements Reception {
       ...deps,
       ownPresence: () => this.ownPresence,
       onChange: () => this.reconcile(),
-      onResponse: (subject) => {
-        if (subject === this.coverRouteWatch?.subject) this.coverRouteWatch.watch?.onMessage();
-      },
     });
     this.ownPresence = {
       node: deps.nodeId,
@@ -128,7 +131,7 @@ export class NodeReception implements Reception {
     leaf?.onStandbyLost(() => this.reconcile());
     bus.onConnectionChange((lane, isConnected) => {
       if (lane !== 'client' || this.tickTimer === undefined) return;
-      if (isConnected) this.reconcile();
+      if (isConnected) this.onConnect();
       else this.onDisconnect();
     });
     bus.onError((lane, { fields }) => {
@@ -146,7 +149,6 @@ export class NodeReception implements Reception {
         this.tickTimer?.cancel();
         this.tickTimer = undefined;
         this.updatePresence({ role: 'stopped', reliesOn: undefined });
-        this.watchRoutesOf(undefined);
         this.probes.stop();
         resolve();
       };
@@ -155,6 +157,31 @@ export class NodeReception implements Reception {
       this.reconcile();
     });
     return this.handOverDone;
+  }
+
+  /** Whether another node reaches every node that this one reaches, and more. */
+  get isOutreached(): boolean {
+    return this.cutOffFrom.nodes.length > 0;
+  }
+
+  get hasBetterCover(): boolean {
+    return this.isOutreached && this.ownPresence.reliesOn !== undefined;
+  }
+
+  get isCutOff(): boolean {
+    return this.lacksMajority || this.isOutreached;
+  }
+
+  /** Whether a node leaves its requests to one that reaches more nodes. A node also withdraws briefly after its own pause. */
+  hasWithdrawn(id: NodeId): boolean {
+    if (id === this.deps.nodeId) return this.hasBetterCover;
+    return this.probes.livePresences.some(
+      ({ node, role, isOutreached }) => node === id && role === 'withdrawn' && isOutreached,
+    );
+  }
+
+  isFrozen(id: NodeId): boolean {
+    return !this.deps.hasRecentContact(id) && this.probes.silentPresences.some(({ node }) => node === id);
   }
 
   get status(): Pick<NodeStatus, 'reception'> {
@@ -171,6 +198,7 @@ export class NodeReception implements Reception {
         ...(!hasLeftQueueGroups && standbyBlocker && { obstacle: standbyBlocker }),
         ...(leafProblem && { leafProblem }),
         ...(weight > 1 && outvoted.length > 0 && { outvoted }),
+        ...(this.isOutreached && { cutOffFrom: this.cutOffFrom.nodes }),
       },
     };
   }
@@ -181,6 +209,13 @@ export class NodeReception implements Reception {
 
   private newConnectionId(): string {
     return this.deps.bus.newInbox().split('.').at(-1) as string;
+  }
+
+  /** The former server may keep the node's subscriptions, so the weights do not wait for the next tick. */
+  private onConnect(): void {
+    if (this.supportsReceivers) this.updateWeights();
+    this.reconcile();
+    if (this.tickTimer !== undefined) this.subscriptions.stepTowardsWeight(this.ownPresence.weight);
   }
 
   private onDisconnect(): void {
@@ -212,13 +247,17 @@ export class NodeReception implements Reception {
       this.otherNodes = map.nodes.map(({ id }) => id).filter((id) => id !== nodeId);
       this.anyNodeBuckets = bucketsServedEverywhere(map);
     }
-    this.isCutOff = lacksMajority(this.deps);
+    this.lacksMajority = lacksMajority(this.deps);
     // While the own server is slow or the lane has a backlog, silence proves nothing, and more subscriptions add load.
     const isServerReady = bus.isConnected('client') && !this.isAwaitingServerFlush;
     if (isServerReady) {
       this.probes.tick(this.otherNodes);
+      this.updateReach();
       this.updateWeights();
-    } else this.probes.sendHeartbeat(this.otherNodes);
+    } else {
+      if (this.tickCount - this.reachTestedAtTick >= maxUntestedReachTicks) this.compareReach(undefined);
+      this.probes.sendHeartbeat(this.otherNodes);
+    }
     this.reconcile();
     if (!isServerReady || this.tickTimer === undefined) return;
     this.subscriptions.stepTowardsWeight(this.ownPresence.weight);
@@ -229,6 +268,32 @@ export class NodeReception implements Reception {
     bus.flush('client').then(onResponse, onResponse);
   }
 
+  /** Requests are forwarded on the client lane, so Raft messages alone do not show that a node can be reached. */
+  private updateReach(): void {
+    const { livePresences } = this.probes;
+    this.reachTestedAtTick = this.tickCount;
+    // A node with a backlog sends only heartbeats.
+    const responders = livePresences.filter(
+      (presence) => presence.unreached === undefined || this.probes.hasAcknowledged(presence, 1),
+    );
+    const unreached = this.otherNodes.filter(
+      (id) => !this.deps.hasRecentContact(id) || !responders.some(({ node }) => node === id),
+    );
+    this.compareReach(unreached);
+  }
+
+  private compareReach(unreached: ConnectionPresence['unreached']): void {
+    if (unreached?.join() !== this.ownPresence.unreached?.join()) this.updatePresence({ unreached });
+    const { ownPresence } = this;
+    const { livePresences } = this.probes;
+    const better = livePresences.filter((presence) => reachesMore(presence, ownPresence));
+    const worse = livePresences.filter((presence) => reachesMore(ownPresence, presence));
+    this.cutOffFrom.tick(
+      (unreached ?? []).filter((id) => better.some((other) => other.node !== id && !other.unreached?.includes(id))),
+    );
+    this.outreachedPeers.tick(worse.map(({ node }) => node));
+  }
+
   /** Weights only rise, until no connection has been silent for `weightHoldTicks`. */
   private updateWeights(): void {
     const { ownPresence, isCutOff, probes } = this;
@@ -237,7 +302,14 @@ export class NodeReception implements Reception {
     const silentPresences = probes.silentPresences.map((presence) =>
       probes.isLongSilent(presence) ? presence : { ...presence, weight: 1 },
     );
-    const { total, share: weightShare } = weightsFor({ ownPresence, isCutOff, livePresences, silentPresences });
+    const hasBrokenPath = this.deps.paths?.mayHaveStaleSubscriptions === true || this.outreachedPeers.nodes.length > 0;
+    const { total, share: weightShare } = weightsFor({
+      ownPresence,
+      isCutOff,
+      livePresences,
+      silentPresences,
+      hasBrokenPath,
+    });
     if (total === 1) {
       if (isCutOff || this.tickCount >= this.holdWeightUntilTick) this.endOutvoting();
       return;
@@ -246,7 +318,7 @@ export class NodeReception implements Reception {
       const nodes = silentPresences.map(({ node }) => node);
       this.deps.logger.info(
         { nodes },
-        'NATS still sends requests to connections that do not respond: adding subscriptions to draw the requests to this node',
+        `NATS ${nodes.length > 0 ? 'still sends requests to connections that do not respond' : 'may still send requests over a broken path'}: adding subscriptions to draw the requests to this node`,
       );
     }
     this.holdWeightUntilTick = this.tickCount + weightHoldTicks;
@@ -286,39 +358,26 @@ export class NodeReception implements Reception {
     const server = this.receiverPresence?.server;
     if (server === undefined) return 'receiverUnheard';
     if (!leaf.isStandbyFor(server)) return 'leafNotBehind';
-    return this.coverRouteWatch?.watch?.hasBrokenRoute() ? 'routeCut' : undefined;
+    // This helps only if the receiver cannot move, and this node is at a server that reaches both ends of the route.
+    const { bus, paths } = this.deps;
+    return paths?.hasBrokenRoute(server) && !paths.hasBrokenRoute(bus.serverOf?.('client') ?? server)
+      ? 'routeCut'
+      : undefined;
   }
 
   /** The connection to which this node can leave requests. */
   private findCoveringConnection(): ConnectionPresence | undefined {
-    const candidate = this.findCoverCandidate();
-    this.watchRoutesOf(candidate);
-    return this.coverRouteWatch?.watch?.hasBrokenRoute() ? undefined : candidate;
-  }
-
-  private watchRoutesOf(cover: ConnectionPresence | undefined): void {
-    const { bus, watchRoutes } = this.deps;
-    const server = bus.serverOf?.('client');
-    const key = `${this.ownPresence.connection} ${server} ${cover?.connection} ${cover?.server}`;
-    if (key === this.coverRouteWatch?.key) return;
-    this.coverRouteWatch?.watch?.close();
-    this.coverRouteWatch = { key };
-    // At the cover's own server, this node reaches no other clients than the cover does.
-    if (cover?.server === undefined || cover.server === server) return;
-    const subject = this.probes.probeReplySubjectOf(cover.connection);
-    this.coverRouteWatch = { key, subject, watch: watchRoutes?.(subject, cover.server) };
-  }
-
-  private findCoverCandidate(): ConnectionPresence | undefined {
     if (!this.isCutOff) {
       const { receiverPresence } = this;
       if (receiverPresence?.server !== undefined) this.deps.leaf?.followServer(receiverPresence.server);
-      const { standbyBlocker } = this;
-      return standbyBlocker === undefined || standbyBlocker === 'routeCut' ? receiverPresence : undefined;
+      return this.standbyBlocker === undefined ? receiverPresence : undefined;
     }
-    if (this.anyNodeBuckets.length > this.maxAllowedBuckets) return undefined;
+    if (this.lacksMajority && this.anyNodeBuckets.length > this.maxAllowedBuckets) return undefined;
     const reliableNodes = this.probes.livePresences.filter(
-      (presence) => canCoverForOthers(presence) && presence.subjects === this.subscriptions.subjectsChecksum,
+      (presence) =>
+        canCoverForOthers(presence) &&
+        presence.subjects === this.subscriptions.subjectsChecksum &&
+        (this.lacksMajority || reachesMore(presence, this.ownPresence)),
     );
     return reliableNodes.find(({ connection }) => connection === this.ownPresence.reliesOn) ?? reliableNodes[0];
   }
@@ -349,11 +408,13 @@ export class NodeReception implements Reception {
       leafTickRange.until = tickCount + leafOverlapTicks;
     }
     const role = this.roleGivenCover(cover);
-    subscriptions.applyPlan({ role, buckets: anyNodeBuckets, usesLeaf: tickCount < leafTickRange.until });
+    const buckets = this.isOutreached && !this.lacksMajority ? noBuckets : anyNodeBuckets;
+    subscriptions.applyPlan({ role, buckets, usesLeaf: tickCount < leafTickRange.until });
     this.updatePresence({
       role,
       weight,
       reliesOn,
+      isOutreached: this.isOutreached || undefined,
       server: this.deps.bus.serverOf?.('client'),
       subjects: subscriptions.subjectsChecksum,
     });

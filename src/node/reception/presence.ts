@@ -6,7 +6,8 @@ import { isNodeId, type NodeId } from '../../base/index.js';
  * - `member`: it subscribes and is healthy.
  * - `leaving`: it subscribes, but no node may rely on that.
  * - `standby`: it leaves the receiver's subjects to the leading node, and subscribes to them on its leaf link.
- * - `withdrawn`: it is cut off from a majority, and subscribes only for the buckets that need no leader.
+ * - `withdrawn`: it leaves requests to a node that reaches more nodes. Without a majority, it still subscribes for the
+ *   buckets that need no leader.
  * - `stopped`: it is ending all its subscriptions, and responds no more.
  */
 const roles = ['leading', 'member', 'leaving', 'standby', 'withdrawn', 'stopped'] as const;
@@ -26,6 +27,10 @@ export type ConnectionPresence = {
   readonly subjects: number;
   /** The connection to which the node leaves requests, or is about to. */
   readonly reliesOn?: string | undefined;
+  /** The nodes of the map that the node does not reach on all lanes. Absent while its probes wait in a backlog, and from release 0.4. */
+  readonly unreached?: readonly NodeId[] | undefined;
+  /** Whether another node has reached more nodes for a while. */
+  readonly isOutreached?: true | undefined;
 };
 
 export type PresenceMessage = {
@@ -38,6 +43,10 @@ export type PresenceMessage = {
 
 export const canCoverForOthers = ({ role }: ConnectionPresence): boolean => role === 'leading' || role === 'member';
 
+/** Whether `a` reaches every node that `b` reaches, and more. */
+export const reachesMore = ({ unreached: a }: ConnectionPresence, { unreached: b }: ConnectionPresence): boolean =>
+  a !== undefined && b !== undefined && a.length < b.length && a.every((node) => b.includes(node));
+
 const isPresence = (value: ConnectionPresence | null | undefined): boolean =>
   typeof value?.node === 'string' &&
   isNodeId(value.node) &&
@@ -46,7 +55,8 @@ const isPresence = (value: ConnectionPresence | null | undefined): boolean =>
   roles.includes(value.role) &&
   Number.isSafeInteger(value.version) &&
   Number.isSafeInteger(value.weight) &&
-  value.weight > 0;
+  value.weight > 0 &&
+  (value.unreached === undefined || Array.isArray(value.unreached));
 
 export const encodePresence = (message: PresenceMessage): Buffer => Buffer.from(JSON.stringify(message));
 

@@ -11,10 +11,12 @@ export type WeightInputs = {
   readonly livePresences: readonly ConnectionPresence[];
   readonly silentPresences: readonly ConnectionPresence[];
   readonly isCutOff: boolean;
+  /** A server behind a broken path may hold subscriptions that have ended, which no probe from here can find. */
+  readonly hasBrokenPath?: boolean;
 };
 
 /** Returns the weight that all live nodes need together, and this node's share of it. Neither is limited. */
-export function weightsFor({ ownPresence, livePresences, silentPresences, isCutOff }: WeightInputs): {
+export function weightsFor({ ownPresence, livePresences, silentPresences, isCutOff, hasBrokenPath }: WeightInputs): {
   total: number;
   share: number;
 } {
@@ -23,7 +25,7 @@ export function weightsFor({ ownPresence, livePresences, silentPresences, isCutO
   const isOnReachableServer = ({ server }: ConnectionPresence): boolean =>
     server !== undefined && [ownPresence, ...livePresences].some((presence) => presence.server === server);
   const outvotedPresences = isCutOff ? silentPresences.filter(isOnReachableServer) : silentPresences;
-  if (outvotedPresences.length === 0) return { total: 1, share: 1 };
+  if (outvotedPresences.length === 0 && (isCutOff || !hasBrokenPath)) return { total: 1, share: 1 };
   // The standbys' subscriptions may be left at the leading node's server too.
   const standbyCountOf = ({ node, role }: ConnectionPresence): number =>
     role === 'leading' ? [ownPresence, ...livePresences].filter((presence) => presence.node !== node).length : 0;

@@ -14,6 +14,8 @@ export function notReadyText(reason: NotReadyReason): string {
       return 'it is not a member of the cluster';
     case 'diskFull':
       return 'its disk is full';
+    case 'diskStalled':
+      return 'its disk does not respond';
     case 'logFull':
       return 'its disk has no space for the log';
     case 'incompleteCopies':

@@ -16,7 +16,7 @@ export const normalLagEntries = 1000;
 
 /** Why a replica does not count. */
 export type ReplicaReason =
-  | { readonly type: 'silent' | 'logFull' | 'diskFull' }
+  | { readonly type: 'silent' | 'logFull' | 'diskFull' | 'diskStalled' }
   | {
       readonly type: 'noLeader' | 'missing' | 'damaged' | 'learner' | 'leaderUnknown' | 'cutOff' | 'snapshot';
       readonly shard: ShardId;
@@ -79,6 +79,10 @@ function estimatedLagReason({ id, replica }: ReplicaReport, leader: ReplicaRepor
   return entries > normalLagEntries ? { type: 'lacksEntries', shard, entries } : undefined;
 }
 
+/** It precedes other reasons, because a node with a stalled disk also loses its leaders and falls behind. */
+export const stalledDiskReason = ({ diskSpeed }: NodeStatus): ReplicaReason | undefined =>
+  diskSpeed?.isStalled ? { type: 'diskStalled' } : undefined;
+
 export const logFullReason = ({ wal }: NodeStatus): ReplicaReason | undefined =>
   wal.isFull ? { type: 'logFull' } : undefined;
 
@@ -90,6 +94,7 @@ export function incompleteLeaderlessReason({ counters }: NodeStatus): ReplicaRea
 /** Why a node is not ready, as far as its own report shows. */
 export const selfReportedReasons = (status: NodeStatus): readonly ReplicaReason[] =>
   [
+    stalledDiskReason(status),
     ...status.shards
       .filter(({ isInTransit }) => isInTransit !== true)
       .map((replica) => roleExclusionReason(replica) ?? selfReportedLagReason(replica)),

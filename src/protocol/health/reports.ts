@@ -10,6 +10,8 @@ export type SurveyedNode = {
   readonly state: NodeState;
   /** Set only if the node is up. */
   readonly status: NodeStatus | undefined;
+  /** The node did not respond, but other nodes have heard from it since. The model still counts it as failed. */
+  readonly isHeardByPeers?: true;
 };
 
 export type ReplicaReport = { readonly id: NodeId; readonly node: NodeStatus; readonly replica: ShardStatus };

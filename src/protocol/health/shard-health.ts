@@ -7,6 +7,7 @@ import {
   logFullReason,
   type ReplicaReason,
   roleExclusionReason,
+  stalledDiskReason,
 } from './replica-health.js';
 import { isDiskFull, type ReplicaReport } from './reports.js';
 
@@ -98,6 +99,8 @@ function exclusionReason(
     if (nodeReport === undefined) return { type: 'missing', shard };
     return { type: nodeReport.replica.role === 'damaged' ? 'damaged' : 'learner', shard };
   }
+  const stall = stalledDiskReason(report.node);
+  if (stall !== undefined) return stall;
   if (report === leader) return roleExclusionReason(report.replica) ?? logFullReason(report.node);
   // A replica calls itself a learner until it votes in both halves of a joint configuration. The leader's word counts.
   const isPromoted = member.replicaId !== undefined && report.replica.role === 'learner' && report.replica.term > 0;
@@ -126,7 +129,8 @@ function stateOf(
     memberships.every(
       ({ size, members }) => members.flatMap(voterReportsOf).filter(predicate).length >= majorityOf(size),
     );
-  const isReachable = (voter: ReplicaReport): boolean => !isCutOff(voter, leader);
+  const isReachable = (voter: ReplicaReport): boolean =>
+    !isCutOff(voter, leader) && stalledDiskReason(voter.node) === undefined;
   const canAppend = (voter: ReplicaReport): boolean => isReachable(voter) && !voter.node.wal.isFull;
   // A voter that is only late in applying its log still acknowledges entries.
   const hasLeadersLog = (voter: ReplicaReport): boolean =>

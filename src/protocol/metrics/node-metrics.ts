@@ -32,6 +32,18 @@ export function collectNodeMetrics(status: NodeStatus, sink: MetricSink): void {
   collectCredentialMetrics(status, sink);
   collectBackupMetrics(status, sink);
   collectStrayMetrics(status, sink);
+  collectNatsMetrics(status, sink);
+}
+
+function collectNatsMetrics({ nats, reception }: NodeStatus, { gauge }: MetricSink): void {
+  if (nats === undefined) return;
+  for (const { server, state } of nats.brokenServers)
+    gauge('nats_server_broken', '1 while the node cannot use a nats-server', 1, { server, state });
+  for (const { from, to } of nats.brokenRoutes)
+    gauge('nats_route_broken', '1 while messages from one nats-server to another are lost or late', 1, { from, to });
+  const cutOffHelp = "1 while the node's nats-server does not reach a peer that other nodes reach";
+  for (const peer of reception?.cutOffFrom ?? [])
+    gauge('nats_peer_cut_off', cutOffHelp, 1, { from: nats.server ?? 'unknown', peer });
 }
 
 function collectStrayMetrics({ strays = [] }: NodeStatus, { gauge }: MetricSink): void {

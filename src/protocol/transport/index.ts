@@ -18,7 +18,6 @@ export {
 } from './jetstream/jetstream-stream.js';
 export { borrowConnection } from './lanes/borrowed-lane.js';
 export type * from './lanes/movable-lane.js';
-export type { RouteWatch, WatchRoutes } from './lanes/route-watch.js';
 export { TrafficMeter } from './lanes/traffic-meter.js';
 export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf/leaf-link.js';
@@ -29,4 +28,4 @@ export { connectionOption, type NatsClient } from './nats-js/nats-client.js';
 export { type NatsOptions, natsLoginOptions, natsOptionNames } from './nats-options.js';
 export { gather, request } from './request-reply.js';
 export { overlapsSubject } from './subject-patterns.js';
-export { connectWire, movableLanesOf, routeWatcherOf } from './wire-client/wire-bus.js';
+export { connectWire, movableLanesOf } from './wire-client/wire-bus.js';

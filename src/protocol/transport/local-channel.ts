@@ -32,6 +32,8 @@ export type LocalChannel = {
   beforeTurn?(action: () => void): void;
   /** Whether the node would serve this read from its follower of the shard, so that it need not go to the leader. */
   servesAsFollower?(operation: Operation, shardId: ShardId): boolean;
+  /** @internal The leader that the node's replica of the shard knows. */
+  leaderOf?(shardId: ShardId): NodeId | undefined;
   /** Whether the node gathers writes into large rounds itself, so that its client need not gather them for long. */
   pacesWrites?(): boolean;
   /** Returns the node's cluster map. */

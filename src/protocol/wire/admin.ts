@@ -14,6 +14,7 @@ import type { ComparedDiskSpeed } from './status/disk-speed.js';
 import type { Credentials } from './status/expiries.js';
 import type { LastBackup } from './status/last-backup.js';
 import type { MemoryParts } from './status/memory-parts.js';
+import type { NatsPathsStatus } from './status/nats-paths.js';
 import type { ReceptionStatus } from './status/reception.js';
 import type { NodeTraffic } from './status/traffic.js';
 
@@ -173,6 +174,8 @@ export type NodeStatus = {
   readonly leafProblem?: string;
   /** Absent below feature level 16, and until the node serves. */
   readonly reception?: ReceptionStatus;
+  /** Absent with a single nats-server, and from older nodes. */
+  readonly nats?: NatsPathsStatus;
   /**
    * null: no backup is recorded. Absent: the node has no replica of the system shard, or the feature level is below 15.
    */

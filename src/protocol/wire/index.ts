@@ -61,6 +61,7 @@ export * from './status/expiries.js';
 export * from './status/last-backup.js';
 export * from './status/leaf-ports.js';
 export * from './status/memory-parts.js';
+export type * from './status/nats-paths.js';
 export { maxAnyNodeBuckets, type ReceptionStatus, type StandbyObstacle } from './status/reception.js';
 export * from './status/traffic.js';
 export * from './subjects.js';

@@ -39,8 +39,8 @@ export const writeReceiverSubject = (cluster: string): string => `_kv.${cluster}
 /** The steps in which the receiver of JetStream writes hands them over. */
 export const handOverSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.handover.${node}`;
 /** The JetStream writes that the former receiver gets during a hand-over. */
-export const forwardedWriteSubject = (cluster: string, node: NodeId, handOverNumber: string): string =>
-  `_kv.${cluster}.writes.${node}.${handOverNumber}`;
+export const forwardedWriteSubject = (cluster: string, node: NodeId, sequence: string): string =>
+  `_kv.${cluster}.writes.${node}.${sequence}`;
 /** Probes of a node's queue subscriptions: on whichever client connection it has, or on a certain one. */
 export const receptionSubject = (cluster: string, node: NodeId, connection = 'any'): string =>
   `_kv.${cluster}.reception.${node}.${connection}`;

@@ -86,7 +86,7 @@ export abstract class KeyStore {
   };
   protected readonly backgroundTasks = new BackgroundTasks();
   protected readonly shards = new Map<ShardId, ShardState>();
-  readonly damagedShards = new DamagedShards();
+  readonly damagedShards = new DamagedShards((error) => this.options.onFailure(error));
   readonly buckets: LocalBuckets;
   private readonly values: ValueTable;
   protected readonly writePipeline: WritePipeline;

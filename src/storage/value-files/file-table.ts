@@ -4,7 +4,7 @@
  * Invariant: a file that the tree no longer refers to is removed only after every reader that saw the earlier tree has
  * finished.
  */
-import { type Logger, lowerBound, messageOf } from '../../base/index.js';
+import { fileErrorAdvice, type Logger, lowerBound, messageOf } from '../../base/index.js';
 import type { OpenFiles } from './open-files.js';
 
 /** The length of a key prefix that is enough to tell which range the key is in. */
@@ -120,7 +120,7 @@ export class ValueFileTable {
       .catch((error: unknown) =>
         this.logger.warn(
           { error: messageOf(error) },
-          'could not remove an unused value file; it stays until the next start. Check the disk if this recurs',
+          `could not remove an unused value file; it stays until the next start; ${fileErrorAdvice(error, 'check the disk if this recurs')}`,
         ),
       )
       .finally(() => this.pendingRemovals.delete(removal));

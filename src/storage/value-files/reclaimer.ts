@@ -6,7 +6,7 @@
  * 1. Only one survey or collection runs at a time.
  * 2. No work is done and no timer runs while nothing changes.
  */
-import { BackgroundPacer, isDiskFullError, messageOf, type Timer } from '../../base/index.js';
+import { BackgroundPacer, fileErrorAdvice, isDiskFullError, messageOf, type Timer } from '../../base/index.js';
 import { keyPrefixOf, type ValueFileInfo, type ValueFileTable } from './file-table.js';
 import { decodeFileRecord, fileRecordKey, type ValueSample, valueFileName } from './format.js';
 import type { MoverDeps, ValueMover } from './mover.js';
@@ -187,7 +187,7 @@ export class ValueFileReclaimer {
         const fields = { file: valueFileName(file.number), error: messageOf(error) };
         logger.warn(
           fields,
-          'could not reclaim the space of a value file; will retry. If this recurs, check the disk and its free space',
+          `could not reclaim the space of a value file; will retry. If this recurs, ${fileErrorAdvice(error, 'check the disk and its free space')}`,
         );
       });
       // No survey covers the moved values yet.

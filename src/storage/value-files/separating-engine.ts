@@ -3,7 +3,7 @@
  * tree. A value is appended to a value file and the tree stores a pointer, so compactions move only 17 bytes for it.
  * Callers see ordinary values, and the whole engine contract holds.
  */
-import { isDiskFullError, messageOf } from '../../base/index.js';
+import { isDiskFullError, isFileLimitError, messageOf } from '../../base/index.js';
 import type { DeletionSampler, Engine, EngineBatch, SeparatedValues } from '../engine/index.js';
 import { ValueFileAppender } from './appender.js';
 import { BlockPool } from './chunk.js';
@@ -89,6 +89,7 @@ export class ValueSeparatingEngine implements Engine {
     for (const fileNumber of new Set([...fileTable.files.keys(), ...(await this.recordedFiles())])) {
       const name = valueFileName(fileNumber);
       const [record] = await getManyFromTree(tree, [fileRecordKey(fileNumber)]).catch((error: unknown) => {
+        if (isFileLimitError(error)) throw error;
         problems.push(`the record of ${name} is invalid: ${messageOf(error)}`);
         return [];
       });

@@ -40,6 +40,7 @@ import {
 import { recoverWal, type WalRecovery } from './recover.js';
 import { newSegment, type WalSegment, WalSegments } from './segments.js';
 import type { LogReader, RecoveredGroup, Wal, WalOptions, WalStatistics } from './types.js';
+import { WriteStopwatch } from './write-stopwatch.js';
 
 type CommitCallback = (error: Error | undefined) => void;
 
@@ -69,6 +70,8 @@ class SegmentedWal implements Wal {
   private onIdle: (() => void) | undefined;
   private totals = { bytesWritten: 0, records: 0, syncs: 0, writingMs: 0 };
   private readonly syncTimes = new FixedLatencyHistogram();
+  private readonly stopwatch = new WriteStopwatch();
+  chargedWritingMs = 0;
   lastDurableBatchNumber: number;
   writingSinceMs: number | undefined;
   fullSinceMs: number | undefined;
@@ -112,6 +115,11 @@ class SegmentedWal implements Wal {
 
   get syncLatencies(): LatencySnapshot {
     return this.syncTimes.stats;
+  }
+
+  observeWrite(nowMs: number, nextCallInMs: number): number {
+    this.stopwatch.onTick(nowMs, nextCallInMs);
+    return this.isWriting ? this.stopwatch.observedMs : 0;
   }
 
   /** The batch being built. */
@@ -231,6 +239,7 @@ class SegmentedWal implements Wal {
     this.isWriting = true;
     const startedMs = this.options.clock.nowMs();
     this.writingSinceMs = startedMs;
+    this.stopwatch.start(startedMs);
     this.currentSegment.file.writeDurably(batch.chunks, this.segmentWriteOffset, (error) => {
       assert(this.isWriting, 'only a write in flight can complete');
       this.pendingBatch.release(batch);
@@ -245,6 +254,7 @@ class SegmentedWal implements Wal {
       this.totals.syncs++;
       const nowMs = this.options.clock.nowMs();
       this.totals.writingMs += nowMs - startedMs;
+      this.chargedWritingMs += nowMs - startedMs - this.stopwatch.doubtfulMs(nowMs);
       this.syncTimes.record(compactTimestampOf(startedMs), compactTimestampOf(nowMs));
       if (oldestNeeded !== undefined) this.removeOldSegments(oldestNeeded);
       this.completeBatch(commitCallbacks, bytes, recordCount);

@@ -2,7 +2,7 @@
 import { constants, read, readSync, write, writeSync, writev, writevSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { fsyncFileHandle, syncDirectory } from '../../base/index.js';
+import { fsyncFileHandle, type Logger, syncDirectory } from '../../base/index.js';
 import type { Disk, DiskFile } from './disk.js';
 import { InlineReadPolicy } from './inline-read-policy.js';
 import { InlineWritePolicy } from './inline-write-policy.js';
@@ -146,8 +146,8 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
  * Value files grow, so each write also syncs the file system's journal and must never run on the event loop's thread.
  * Their reads are frequent and small, and may run there.
  */
-export function nodeDisk(purpose: 'log' | 'values' = 'log'): Disk {
-  const ioPolicies = purpose === 'log' ? { writes: new InlineWritePolicy() } : { reads: new InlineReadPolicy() };
+export function nodeDisk(purpose: 'log' | 'values' = 'log', logger?: Logger): Disk {
+  const ioPolicies = purpose === 'log' ? { writes: new InlineWritePolicy(logger) } : { reads: new InlineReadPolicy() };
   return {
     async makeDirectory(path) {
       const firstCreated = await mkdir(path, { recursive: true });

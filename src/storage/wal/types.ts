@@ -118,6 +118,13 @@ export type Wal = {
   readonly retainedBytes: number;
   /** The monotonic time at which the write in flight began, for the watchdog. Undefined if there is none. */
   readonly writingSinceMs: number | undefined;
+  /**
+   * Call it from a periodic timer. While that timer is overdue, the process is busy or has no CPU, and could not see a write
+   * complete. Returns the duration of the write in flight without that time, or 0.
+   */
+  observeWrite(nowMs: number, nextCallInMs: number): number;
+  /** `statistics.writingMs` without the time in which finished writes may have waited for the event loop. */
+  readonly chargedWritingMs: number;
   /** The size of the appended records whose write has not begun. */
   readonly backlogBytes: number;
   readonly isFull: boolean;

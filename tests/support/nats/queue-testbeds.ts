@@ -1,6 +1,8 @@
 /** A cluster of three nats-servers with leafnode ports, real or simulated, behind one interface. */
 import { type Bus, connectNats, LeafLink, type LeafPort } from '../../../src/protocol/transport/index.js';
 import { Network } from '../../simulation/world/network.js';
+import { SharedLeaf } from '../../simulation/world/servers/shared-leaf.js';
+import { SharedNetwork } from '../../simulation/world/servers/shared-network.js';
 import { SimLeaf } from '../../simulation/world/sim-leaf.js';
 import { SimProcess } from '../../simulation/world/sim-process.js';
 import { SimWorld } from '../../simulation/world/world.js';
@@ -45,6 +47,26 @@ export function realTestbed(t: TeardownContext, servers: readonly NatsServer[]):
     return link;
   };
   return { bus, leaf, until };
+}
+
+export function sharedTestbed(knowsRemoteStandbys: boolean): QueueTestbed {
+  const testbed = simulatedTestbed(knowsRemoteStandbys);
+  const { world } = testbed.network;
+  const network = new SharedNetwork(world, { isPinned: false, knowsRemoteStandbys });
+  const process = new SimProcess('test', world, { rate: 1, wallOffsetMs: 0 });
+  return {
+    until: testbed.until,
+    async bus(at) {
+      const bus = network.connect(process.name, process, network.servers[at]);
+      // A real bus waits until its server has ended the subscriptions.
+      bus.close = () => {
+        network.disconnect(bus);
+        return world.runUntil(world.nowMs + 1);
+      };
+      return bus;
+    },
+    leaf: async () => new SharedLeaf(network.connect(process.name, process)),
+  };
 }
 
 export function simulatedTestbed(knowsRemoteStandbys: boolean) {

@@ -117,7 +117,7 @@ t.test('two sites write the same buckets', async (t) => {
   t.equal(all['paris/0'], undefined, 'what was deleted stays deleted');
   t.same(all['paris/1'], ['changed']);
   t.same(all['paris/2'], ['one', 'two']);
-  t.equal((await there.get('counter', 'visits'))?.value.toString(), '17', 'nothing is counted twice');
+  t.same(inOslo.counter?.visits, ['17'], 'nothing is counted twice');
   t.same(inOslo.set, { tags: ['["blue","red"]'] });
   t.same(await contentOf(here, 'newest'), { k: ['newer'] });
   t.same(await contentOf(here, 'map'), { anna: ['{"age":"7","color":"red"}'] });

@@ -8,9 +8,11 @@ import { Kvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect, consumerOpts, type KV, type Msg } from 'nats';
 import t from '#tap';
+import { pageBytes } from '../../../src/node/jetstream-api/consumers/entries.js';
 import { readyCluster } from '../../support/cluster.js';
 import { collect } from '../../support/collect.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { createConsumer } from '../../support/jetstream-comparison/create-consumer.js';
 import { leafListen } from '../../support/nats/nats-server.js';
 import { until } from '../../support/until.js';
 
@@ -116,32 +118,37 @@ t.test('a listing of many windows is whole', async (t) => {
   }
 });
 
-async function create(bucket: string, config: object, rest = '') {
-  const body = JSON.stringify({ config: { ack_policy: 'none', deliver_subject: '_INBOX.unheard', ...config } });
-  const response = await old.request(`${api}.CONSUMER.CREATE.KV_${bucket}${rest}`, body, { timeout: 60_000 });
-  return response.json<{ name: string; num_pending: number; error?: { description: string } }>();
-}
+const create = (bucket: string, config: object, rest = '') =>
+  createConsumer(old, `${api}.CONSUMER.CREATE.KV_${bucket}${rest}`, {
+    ack_policy: 'none',
+    deliver_subject: '_INBOX.unheard',
+    ...config,
+  });
 
-t.test('a reader that confirms nothing gets two windows, and later the current values', async (t) => {
-  const received: Msg[] = [];
-  const subscription = old.subscribe('_INBOX.slow', { callback: (_, message) => void received.push(message) });
-  const config = { deliver_subject: '_INBOX.slow', flow_control: true, idle_heartbeat: 200_000_000 };
-  const { name, num_pending } = await create('large', { ...config, deliver_policy: 'last_per_subject' });
-  t.equal(num_pending, largeKeys.length);
-  const entries = (): Msg[] => received.filter(({ subject }) => subject.startsWith('$KV.'));
-  await until('the consumer asks again', () => received.length - entries().length >= 3);
-  t.ok(entries().length * 2000 <= 512 * 1024, `${entries().length} values`);
-  t.same(new Set(received.map(({ headers }) => headers?.description ?? '')), new Set(['', 'FlowControl Request']));
-
-  // These two have the highest revisions, and so come last.
+/** The two keys with the highest revisions, which a listing delivers last. */
+async function lastLargeKeys(): Promise<string[]> {
   const found = await store.getMany('large', largeKeys);
   const revisionOf = (key: string): number => {
     const settled = found[largeKeys.indexOf(key)];
     return (settled?.ok && settled.result?.revision) || 0;
   };
-  const [changedKey = '', deletedKey = ''] = largeKeys
-    .toSorted((a, b) => revisionOf(a) - revisionOf(b) || (a < b ? -1 : 1))
-    .slice(-2);
+  return largeKeys.toSorted((a, b) => revisionOf(a) - revisionOf(b) || (a < b ? -1 : 1)).slice(-2);
+}
+
+t.test('a reader that confirms nothing gets two windows, and later the current values', async (t) => {
+  // A listing keeps the first page of values that it finds, whatever their revisions. These two fit no page.
+  for (const key of await lastLargeKeys()) await store.put('large', key, Buffer.alloc(pageBytes + 1));
+  const [changedKey = '', deletedKey = ''] = await lastLargeKeys();
+  const received: Msg[] = [];
+  const subscription = old.subscribe('_INBOX.slow', { callback: (_, message) => void received.push(message) });
+  const config = { deliver_subject: '_INBOX.slow', flow_control: true, idle_heartbeat: 200_000_000 };
+  const { name, num_pending, error } = await create('large', { ...config, deliver_policy: 'last_per_subject' });
+  t.same([error, num_pending], [undefined, largeKeys.length]);
+  const entries = (): Msg[] => received.filter(({ subject }) => subject.startsWith('$KV.'));
+  await until('the consumer asks again', () => received.length - entries().length >= 3);
+  t.ok(entries().length * 2000 <= 512 * 1024, `${entries().length} values`);
+  t.same(new Set(received.map(({ headers }) => headers?.description ?? '')), new Set(['', 'FlowControl Request']));
+
   await store.put('large', changedKey, 'changed');
   await store.delete('large', deletedKey);
   let confirmed = 0;

@@ -9,7 +9,7 @@ import { connect, createInbox, type KV, type Msg } from 'nats';
 import t from '#tap';
 import { Kvm as OwnKvm } from '../../../src/client/nats-kv/index.js';
 import { orderedCallsOf } from '../../../src/client/routing/index.js';
-import { hangGuardMs } from '../../support/hang-guard.js';
+import { createConsumer } from '../../support/jetstream-comparison/create-consumer.js';
 import { startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { until } from '../../support/until.js';
 
@@ -44,9 +44,13 @@ async function heldConsumer(bucket: string, filter: string, settings: object, is
   const inbox = createInbox();
   const delivery = isPull ? {} : { deliver_subject: inbox };
   const config = { ack_policy: 'none', filter_subject: `$KV.${bucket}.${filter}`, inactive_threshold: 60e9 };
-  const body = JSON.stringify({ config: { ...config, ...delivery, ...settings } });
-  const response = await nats.request(`$JS.API.CONSUMER.CREATE.KV_${bucket}`, body, { timeout: hangGuardMs });
-  const { name, num_pending: announced } = response.json<{ name: string; num_pending: number }>();
+  const createSubject = `$JS.API.CONSUMER.CREATE.KV_${bucket}`;
+  const {
+    name,
+    num_pending: announced,
+    error,
+  } = await createConsumer(nats, createSubject, { ...config, ...delivery, ...settings });
+  if (error !== undefined) throw new Error(error.description);
   const keyOf = ({ subject }: Msg): string => subject.slice(`$KV.${bucket}.`.length);
   /** Stops as the Go client does. */
   async function read(): Promise<readonly Msg[]> {

@@ -1,19 +1,16 @@
 /**
- * Takes the Raft lane off a frozen nats-server well within an election timeout. A lane's own pings take seconds, which
- * would stop every shard if all Raft lanes share that server. The client lane must not leave this early, because nothing
- * resends the requests that wait in a server that is only paused.
+ * Notices that a lane's nats-server is frozen. The lane's own pings take seconds, because they have nothing to compare with.
  *
  * Invariants:
- * 1. A server is left only if it has ignored a ping while the spare's server responded. A fault of this node's own
- *    network ends no connection here.
- * 2. Silence is counted in ticks, between which the sockets are read, so a pause of this process does not count.
+ * 1. A server counts as frozen only if it has ignored pings while another server responded. A fault of this node's own
+ *    network does not count.
+ * 2. It must also ignore the ping of its spare, because the lane's ping may wait behind a large message.
+ * 3. Silence is counted in ticks, between which the sockets are read, so a pause of this process does not count.
  */
-import type { MovableLane, WatchedConnection } from '../../../protocol/transport/index.js';
+import type { MovableLane, Spare, Spares, WatchedConnection } from '../../../protocol/transport/index.js';
 
-export const ticksPerElectionTimeout = 20;
-/** With the default timing, the keepalives of idle peers arrive every two ticks. */
-const pingAfterTicks = 3;
-const disconnectAfterTicks = 5;
+/** The part of the allowed silence after which the pings are sent. */
+const pingAfterFraction = 0.6;
 
 /** A connection, and its `reads` at some earlier time. */
 type ReadCountSample = { readonly connection: WatchedConnection; readonly reads: number };
@@ -28,31 +25,36 @@ function ping(connection: WatchedConnection): ReadCountSample {
 export class ServerWatch {
   private lastSample: ReadCountSample | undefined;
   private silentTicks = 0;
-  private spareSample: ReadCountSample | undefined;
+  private readonly spareSamples = new Map<Spare, ReadCountSample>();
 
   constructor(
     private readonly lane: MovableLane,
-    private readonly onUnresponsiveServer: (server: string) => void,
+    private readonly spares: Spares,
   ) {}
 
-  tick(): void {
-    const { connection, server, spareConnection } = this.lane;
-    if (connection === undefined || server === undefined) return;
-    if (connection !== this.lastSample?.connection || !isSilent(this.lastSample)) {
+  /** Call it once in each tick. */
+  isFrozenFor(ticks: number): boolean {
+    const { connection, server } = this.lane;
+    const { spareSamples } = this;
+    if (connection === undefined) return false;
+    const responders = [...spareSamples].filter(([, sample]) => !isSilent(sample)).map(([spare]) => spare.server);
+    if (
+      connection !== this.lastSample?.connection ||
+      !isSilent(this.lastSample) ||
+      responders.some((id) => id === server)
+    ) {
       this.lastSample = { connection, reads: connection.reads };
       this.silentTicks = 0;
-      this.spareSample = undefined;
-      return;
+      this.spareSamples.clear();
+      return false;
     }
-    if (++this.silentTicks < pingAfterTicks || spareConnection === undefined) return;
-    if (spareConnection !== this.spareSample?.connection) {
-      ping(connection);
-      this.spareSample = ping(spareConnection);
-      this.silentTicks = pingAfterTicks;
-    } else if (isSilent(this.spareSample)) this.silentTicks = pingAfterTicks;
-    else if (this.silentTicks >= disconnectAfterTicks) {
-      this.onUnresponsiveServer(server);
-      connection.destroy();
-    }
+    const pingAfterTicks = Math.round(pingAfterFraction * ticks);
+    if (++this.silentTicks < pingAfterTicks) return false;
+    if (responders.length > 0) return this.silentTicks >= ticks;
+    this.silentTicks = pingAfterTicks;
+    if (this.spares.all.every((spare) => spare.server === server)) return false;
+    if (spareSamples.size === 0) ping(connection);
+    for (const spare of this.spares.all) if (!spareSamples.has(spare)) spareSamples.set(spare, ping(spare.connection));
+    return false;
   }
 }

@@ -31,8 +31,10 @@ export type RaftLivenessView = {
   silenceMsOf(node: NodeId): number;
   /** Whether other nodes are known to lead most of the data shards that have a replica here. */
   hasLostMostLeaderships(node: NodeId): boolean;
-  /** Whether the node's disk is slow or full. */
-  hasUnfitDisk(node: NodeId): boolean;
+  /** Whether the node should not lead, because its disk is slow, stalled or full, or it is cut off from some nodes. */
+  isUnfitToLead(node: NodeId): boolean;
+  /** Whether all leaders have moved within the last minute, and neither settings nor nodes have changed since. */
+  readonly haveLeadersJustMoved: boolean;
 };
 
 export type LeaderModeDeps = {
@@ -75,13 +77,26 @@ export class LeaderModeController {
     const loadDecision = this.saturationDetector.decideSpreadByLoad(map);
     if (!canPackLeaders(map)) return { mode: 'spread', reason: 'setting' };
     if (loadDecision !== undefined) return loadDecision;
-    const packing = choosePacking(map, (node, role) => this.fitnessOf(map, node, role));
+    const mustStay = this.mustLeadersStay(map);
+    const packing = choosePacking(map, (node, role) => {
+      const fitness = this.fitnessOf(map, node, role);
+      return mustStay && role === 'leader' && fitness === 'fit' && node !== leadingNodeOf(map) ? 'impaired' : fitness;
+    });
     if (isIdle || packing.mode === 'spread') return packing;
     // A rebalancing takes replicas from one node after the other. Following it would move every leader several times.
     if (map.leadership?.mode !== 'packed') return undefined;
     const isLeading = ({ id }: { readonly id: NodeId }): boolean => id === leadingNodeOf(map);
     const hasLostReplica = upNodesOf(map).some(isLeading) && !replicaHoldersOf(map).withEveryShard.some(isLeading);
     return hasLostReplica ? { mode: 'spread', reason: 'replicas' } : packing;
+  }
+
+  /** Leaders that have just moved do not move again merely because a better node has recovered. */
+  private mustLeadersStay(map: ClusterMap): boolean {
+    if (!this.deps.raftView.haveLeadersJustMoved) return false;
+    const node = leadingNodeOf(map);
+    const { withAnyShard, withEveryShard } = replicaHoldersOf(map);
+    if (node === undefined) return withEveryShard.length < withAnyShard.length;
+    return withEveryShard.some(({ id }) => id === node) && this.fitnessOf(map, node, 'leader') === 'fit';
   }
 
   /** Notices a leading node that runs but cannot lead, for example because its disk hangs or was emptied. */
@@ -106,7 +121,7 @@ export class LeaderModeController {
           : node === successorOf(map);
       if (!keepsRole) return 'silent';
     }
-    return raftView.hasUnfitDisk(node) || this.probationEndsMs.has(node) ? 'impaired' : 'fit';
+    return raftView.isUnfitToLead(node) || this.probationEndsMs.has(node) ? 'impaired' : 'fit';
   }
 }
 

@@ -59,6 +59,8 @@ export function choosePacking(map: ClusterMap, fitnessOf: LeaderFitnessOf): Lead
   const [leadingNode, successor] = [leadingNodeOf(map), successorOf(map)];
   const bestLeader = lowestCostNode(withEveryShard, (node) => [
     fitnessOrder.indexOf(fitnessOf(node.id, 'leader')),
+    // A preferred zone is no reason to move to a node that shares the leading node's fault.
+    Number(node.id !== leadingNode && fitnessOf(node.id, 'leader') !== 'fit'),
     rankOf(node),
     Number(node.id !== leadingNode),
     Number(node.id !== successor),

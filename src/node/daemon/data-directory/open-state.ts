@@ -9,15 +9,7 @@
  * 2. A renewal that cannot be finished changes nothing.
  * 3. Only one process renews at a time. `state.lock` is held while the engine itself cannot be locked.
  */
-import {
-  append,
-  isDiskFullError,
-  isRingraftError,
-  messageOf,
-  RingraftError,
-  type Runtime,
-  type ShardId,
-} from '../../../base/index.js';
+import { append, isRingraftError, messageOf, RingraftError, type Runtime, type ShardId } from '../../../base/index.js';
 import { allShards, type ClusterMap } from '../../../protocol/wire/index.js';
 import {
   type Engine,
@@ -106,8 +98,7 @@ async function openAndCheckEngine({ clock, stateDirectory, engineAt }: OpenState
   try {
     await engine.open();
   } catch (error) {
-    // A full disk is no sign of damage, so this start does not count as a crash.
-    if (isDiskFullError(error)) await stateDirectory.resetCrashCount();
+    stateDirectory.resetCrashCountIfShortage(error);
     if (!isRingraftError(error, 'CORRUPT')) throw error;
     return { engine: undefined, damage: error.message };
   }

@@ -11,10 +11,10 @@
  *
  * Invariant: `finishRenewal` can recover from a crash at any point, and `state.damagedPath` is never the only complete engine.
  */
-import { closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs';
+import { closeSync, fsyncSync, openSync, renameSync, unlinkSync, writeFileSync } from 'node:fs';
 import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { syncDirectory } from '../../../base/index.js';
+import { isDiskFullError, isFileLimitError, syncDirectory } from '../../../base/index.js';
 
 /** Each operation is durable when its promise resolves. */
 export type DirectoryOperations = {
@@ -121,6 +121,16 @@ export class StateDirectory {
   /** Resets the crash count, once the node has run for a while or stops cleanly. */
   resetCrashCount(): Promise<void> {
     return rm(this.crashCountPath, { force: true });
+  }
+
+  /** Lack of disk space or of file descriptors is no sign of damage. Synchronous, because the process may exit next. */
+  resetCrashCountIfShortage(error: unknown): void {
+    if (!isDiskFullError(error) && !isFileLimitError(error)) return;
+    try {
+      unlinkSync(this.crashCountPath);
+    } catch {
+      // A count that remains costs only a longer check at a later start.
+    }
   }
 
   /**

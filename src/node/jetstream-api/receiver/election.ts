@@ -28,7 +28,7 @@ export type ReceiverElectionDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> 
   readonly nodeId: NodeId;
   readonly map: () => ClusterMap;
   readonly leaf: LeafPort | undefined;
-  readonly reception: Pick<Reception, 'subscribe' | 'outvotingWeight' | 'isCutOff'>;
+  readonly reception: Reception;
   readonly subjects: WriteSubjects;
   readonly sink: WriteSink;
   /** The limit of the writes that wait for a change of the receiver. */
@@ -37,13 +37,11 @@ export type ReceiverElectionDeps = Pick<BusRuntime, 'bus' | 'clock' | 'logger'> 
 
 /** The times below are counted in ticks, so that a pause of this process is not taken for another's silence. */
 const tickMs = 250;
-/** A failover fails writes, so a receiver may pause for 2 s, longer than a Raft leader. */
+/** A failover fails writes, so a receiver may be silent for 2 s, unless its Raft groups have given it up too. */
 const receiverTimeoutTicks = 9;
-const rivalryTimeoutTicks = 4;
+const frozenReceiverTimeoutTicks = 5;
 /** The time in which all other nodes leave the queue group to the first receiver. */
 const queueGroupLeaveTicks = 4;
-/** A node that has replaced two receivers which cannot reach each other stays for this long. */
-const minTenureAfterRivalryTicks = 120;
 /** While every node receives, a node looks for the first receiver this often. */
 const firstReceiverPollMs = 20;
 const maxRank = 8;
@@ -64,6 +62,12 @@ function nodesByPreference(map: ClusterMap): readonly NodeId[] {
   const { nodes, settings } = map;
   const rankedNodes = nodes.toSorted((a, b) => leaderRankOf(a, settings) - leaderRankOf(b, settings));
   return [...new Set([leadingNodeOf(map) ?? [], successorOf(map) ?? [], rankedNodes.map(({ id }) => id)].flat())];
+}
+
+/** Hand-overs tell receivers apart by their epochs, so each node uses the numbers of one remainder. */
+function ownEpochFrom(minEpoch: number, { nodes }: ClusterMap, nodeId: NodeId): number {
+  const modulus = nodes.length + 1;
+  return Math.ceil(minEpoch / modulus) * modulus + nodes.findIndex(({ id }) => id === nodeId) + 1;
 }
 
 /** Executes writes in no order, beside other nodes. */
@@ -97,15 +101,11 @@ export class ReceiverElection {
   private readonly candidates = new Map<NodeId, { readonly tick: number; readonly inbox: string }>();
   /** The successor in a hand-over that has begun. */
   private invitedSuccessor: NodeId | undefined;
-  /** The receivers that have responded since the last tick. */
-  private readonly responders = new Map<NodeId, ReceiverReport>();
   /** The changes of role in progress. */
   private readonly pendingRoleChanges = new Set<Promise<void>>();
   private highestEpoch = 0;
   private ticks = 0;
   private lastContactTick = 0;
-  private uncontestedTick = 0;
-  private staysUntilTick = 0;
   private orderedFromTick = 0;
   private joinedMs = 0;
   private lastTickMs: number;
@@ -126,7 +126,7 @@ export class ReceiverElection {
     this.inbox = bus.newInbox();
     this.responseSubscription = bus.subscribe('client', this.inbox, (message) => this.onResponse(message));
     bus.onConnectionChange((lane, isConnected) => {
-      if (lane === 'client' && isConnected && this.pollSubscription !== undefined) this.pollReceivers();
+      if (lane === 'client' && isConnected && this.intake !== undefined) this.onReconnect(this.intake);
     });
     this.lastTickMs = clock.nowMs();
     this.tick();
@@ -136,11 +136,25 @@ export class ReceiverElection {
     return this.intake?.phase === 'executing';
   }
 
+  /** Includes both nodes of a hand-over. */
+  get getsWrites(): boolean {
+    return this.intake !== undefined;
+  }
+
   onMap(): void {
     if (this.intake === undefined && this.isLeafMoving) void this.standby.standDown();
     // A new cluster's first writes follow closely on the map that allows one receiver.
     if (this.everyNodeSubscription !== undefined && !this.isStopping && allowsOneReceiver(this.deps.map()))
       this.pollReceivers();
+  }
+
+  private onReconnect(intake: WriteIntake): void {
+    // The tap of the held writes is now on two connections, so its copies no longer give their order.
+    if (intake.isHolding) this.resign(intake);
+    else if (this.pollSubscription !== undefined) {
+      void intake.onReconnect(() => this.deps.reception.outvotingWeight);
+      this.pollReceivers();
+    }
   }
 
   /** The leaf link follows a new leading node. At that node's server, a standby could take writes from the receiver. */
@@ -156,10 +170,6 @@ export class ReceiverElection {
     this.lastTickMs = nowMs;
     this.ticks++;
     this.timer = clock.after(tickMs, () => this.tick());
-    const [firstReport, secondReport] = this.responders.values();
-    if (firstReport === undefined || secondReport === undefined || !areRivals(firstReport, secondReport))
-      this.uncontestedTick = this.ticks;
-    this.responders.clear();
     if (this.intake === undefined && nowMs - (this.writeBuffer.oldestArrivalMs ?? nowMs) > maxBufferedMs)
       this.rejectBuffered();
     if (!allowsOneReceiver(map())) {
@@ -296,7 +306,6 @@ export class ReceiverElection {
     this.highestEpoch = Math.max(this.highestEpoch, peerReport.epoch);
     this.receiver = peerReport;
     this.lastContactTick = this.ticks;
-    this.responders.set(peerReport.node, peerReport);
     if (intake === undefined) this.followReceiver(peerReport);
     else if (this.pollSubscription !== undefined && areRivals(peerReport, this.report)) {
       if (outranks(peerReport, this.report)) this.resign(intake);
@@ -337,9 +346,9 @@ export class ReceiverElection {
     else if (this.isAwaitingServer) this.lastContactTick++;
     else if (this.ticks - this.lastContactTick > 1) void this.pingServer();
     if (!this.isEligible) return;
-    if (this.ticks - this.lastContactTick >= receiverTimeoutTicks + this.takeoverDelayTicks) this.claimRole('silent');
-    else if (this.ticks - this.uncontestedTick >= rivalryTimeoutTicks + this.takeoverDelayTicks)
-      this.claimRole('contested');
+    const isFrozen = this.receiver !== undefined && this.deps.reception.isFrozen(this.receiver.node);
+    const timeoutTicks = isFrozen ? frozenReceiverTimeoutTicks : receiverTimeoutTicks;
+    if (this.ticks - this.lastContactTick >= timeoutTicks + this.takeoverDelayTicks) this.claimRole('silent');
   }
 
   private async pingServer(): Promise<void> {
@@ -360,14 +369,14 @@ export class ReceiverElection {
       leadingNode === undefined
         ? leaderRankOfNode(map(), successor) < leaderRankOfNode(map(), nodeId)
         : successor === leadingNode;
-    if ((isSuccessorBetter && this.ticks >= this.staysUntilTick) || !this.isEligible)
-      this.trackRoleChange(this.handOverTo(successor, intake));
+    if (isSuccessorBetter || !this.isEligible) this.trackRoleChange(this.handOverTo(successor, intake));
   }
 
   private openIntake(replaces?: number): WriteIntake {
     const { writeBuffer, stampArrival, rejectOrExecuteUnordered, deps } = this;
     // After a restart of all nodes only the shards know the last epoch. The time is almost always above it.
-    this.highestEpoch = Math.max(this.highestEpoch + 1, (replaces ?? 0) + 1, Math.floor(deps.clock.wallMs()));
+    const minEpoch = Math.max(this.highestEpoch + 1, (replaces ?? 0) + 1, Math.floor(deps.clock.wallMs()));
+    this.highestEpoch = ownEpochFrom(minEpoch, deps.map(), deps.nodeId);
     const onFenced = (intake: WriteIntake, epoch: number): void => {
       this.highestEpoch = Math.max(this.highestEpoch, epoch);
       // The fence may be from a receiver that has since resigned. This node then claims again at once.
@@ -390,14 +399,11 @@ export class ReceiverElection {
     this.pollReceivers();
   }
 
-  private claimRole(previousReceiver: 'absent' | 'silent' | 'contested'): void {
-    if (this.intake !== undefined || !this.canReceive) return;
+  private claimRole(previousReceiver: 'absent' | 'silent'): void {
+    // The node that reaches more nodes either hears a receiver, or becomes one.
+    if (this.intake !== undefined || !this.canReceive || this.deps.reception.hasBetterCover) return;
     const intake = this.openIntake();
     intake.isSoleReceiver = previousReceiver === 'absent';
-    if (previousReceiver === 'contested') {
-      intake.isEstablished = true;
-      this.staysUntilTick = this.ticks + minTenureAfterRivalryTicks;
-    }
     this.trackRoleChange(this.takeOver(intake, previousReceiver));
   }
 

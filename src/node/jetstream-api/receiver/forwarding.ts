@@ -8,9 +8,18 @@ import { forwardedWriteSubject } from '../../../protocol/wire/index.js';
 
 type ForwardedWriteHead = Pick<BusMessage, 'subject' | 'replyTo' | 'headers' | 'hasBadHeaders'>;
 
+const sequencesPerEpoch = 2 ** 32;
+/** Each epoch numbers its messages in a range of its own. Release 0.4 uses the first range for all epochs. */
+const rangeOf = (epoch: number): number => 1 + (epoch % 2 ** 20);
+
 /** The returned function forwards one write, or returns false if a part of it exceeds the server's limit. */
-export function forwarderTo(bus: Bus, cluster: string, successor: NodeId): (write: BusMessage) => boolean {
-  let nextSequence = 0;
+export function forwarderTo(
+  bus: Bus,
+  cluster: string,
+  successor: NodeId,
+  epoch: number,
+): (write: BusMessage) => boolean {
+  let nextSequence = rangeOf(epoch) * sequencesPerEpoch;
   return ({ subject, replyTo, headers, hasBadHeaders, payload }) => {
     const frames = [Buffer.from(JSON.stringify({ subject, replyTo, headers, hasBadHeaders })), payload];
     if (frames.some(({ length }) => length > bus.maxPayloadBytes)) return false;
@@ -29,18 +38,23 @@ function decodeHead(payload: Buffer): ForwardedWriteHead | undefined {
   }
 }
 
-/** The messages are numbered, so that a lost or repeated one never pairs a key with another write's value. */
+/**
+ * The messages are numbered, so that a key is never paired with another write's value: a message may be lost or repeated,
+ * and a route that recovers may deliver those of an earlier hand-over.
+ */
 export function receiveForwarded(
   bus: Bus,
   cluster: string,
   nodeId: NodeId,
+  epoch: number,
   handle: (write: BusMessage) => void,
 ): BusSubscription {
   let lastSequence = -1;
   let head: ForwardedWriteHead | undefined;
   return bus.subscribe('client', forwardedWriteSubject(cluster, nodeId, '*'), ({ subject, payload }) => {
     const sequence = Number(subject.slice(subject.lastIndexOf('.') + 1));
-    if (!(sequence > lastSequence)) return;
+    const range = Math.floor(sequence / sequencesPerEpoch);
+    if ((range !== rangeOf(epoch) && range !== 0) || sequence <= lastSequence) return;
     if (sequence % 2 === 0) head = decodeHead(payload);
     else if (sequence === lastSequence + 1 && head !== undefined) handle({ ...head, payload, noResponders: false });
     lastSequence = sequence;

@@ -5,9 +5,11 @@
  * 2. `forward`: the receiver stops executing, and forwards what it gets. The successor then joins the queue group.
  * 3. `release`: the receiver leaves the group and finishes its writes. The successor sorts what it holds, and begins.
  *
- * Each step is repeated until it has a response. If a node falls silent, the other goes on as in a failover.
+ * Each step is repeated until it has a response. If a node falls silent or reconnects, the hand-over becomes a failover.
+ *
+ * Invariant: a node takes part in one takeover at a time. Two would both get each forwarded write.
  */
-import { type NodeId, pause, type Timer } from '../../../base/index.js';
+import { assert, type NodeId, pause, type Timer } from '../../../base/index.js';
 import type { BusMessage, BusRuntime, BusSubscription } from '../../../protocol/transport/index.js';
 import { handOverSubject } from '../../../protocol/wire/index.js';
 import { receiveForwarded } from './forwarding.js';
@@ -42,6 +44,8 @@ export class HandOver {
   private readonly subscription: BusSubscription;
   private offer: HandOverOffer | undefined;
   private releasedEpoch: number | undefined;
+  /** The intake that gets the forwarded writes. If it has yielded to a rival, it refuses them until the takeover ends. */
+  private takeover: WriteIntake | undefined;
 
   constructor(private readonly deps: HandOverDeps) {
     const { bus, cluster, nodeId } = deps;
@@ -72,17 +76,22 @@ export class HandOver {
   /** Resolves with false if the receiver has not let this node join the queue group. */
   async takeOverFrom(receiver: NodeId, epoch: number, intake: WriteIntake, join: () => void): Promise<boolean> {
     const { bus, clock, cluster, nodeId } = this.deps;
-    const forwardedSubscription = receiveForwarded(bus, cluster, nodeId, intake.receive);
+    assert(this.takeover === undefined, 'a node takes part in one takeover at a time');
+    this.takeover = intake;
+    const forwardedSubscription = receiveForwarded(bus, cluster, nodeId, epoch, intake.receive);
     const requestedMs = clock.nowMs();
-    const mayJoin = (await this.sendStep(receiver, 'forward', epoch)) && intake.phase === 'holding';
+    const isForwarding = await this.sendStep(receiver, 'forward', epoch);
+    const mayJoin = isForwarding && intake.phase === 'holding';
     if (mayJoin) {
       intake.roundTripMs = clock.nowMs() - requestedMs;
       join();
       await intake.waitForPropagation();
-      intake.isReleased = await this.sendStep(receiver, 'release', epoch);
-      intake.isSoleReceiver = intake.isReleased;
     }
+    // Even if this node has resigned, the receiver must not go on forwarding to it.
+    intake.isReleased = isForwarding && (await this.sendStep(receiver, 'release', epoch));
+    intake.isSoleReceiver = intake.isReleased;
     await forwardedSubscription.drain();
+    this.takeover = undefined;
     return mayJoin;
   }
 
@@ -95,7 +104,8 @@ export class HandOver {
     const step = decodeReceiverMessage(payload);
     if (step === undefined || step.op === 'report' || replyTo === undefined) return;
     const respond = (response: StepResponse): void => deps.bus.publish('client', replyTo, Buffer.from(response));
-    if (step.op === 'invite') respond(deps.onInvite(step.node, step.epoch) ? 'yes' : 'no');
+    if (step.op === 'invite' && this.takeover?.phase === 'closed') respond('pending');
+    else if (step.op === 'invite') respond(deps.onInvite(step.node, step.epoch) ? 'yes' : 'no');
     else if (offer?.successor !== step.node || offer.intake.epoch !== step.epoch || offer.intake.phase === 'closed')
       respond(step.op === 'release' && step.epoch === this.releasedEpoch ? 'yes' : 'no');
     else {
@@ -140,8 +150,9 @@ export class HandOver {
       const replyTo = bus.newInbox();
       const responseSubscription = bus.subscribe('client', replyTo, ({ payload }) => {
         const response = payload.toString();
-        if (response === 'pending') resendTimer.resetTimeout();
-        else end(response === 'yes');
+        if (response !== 'pending') return end(response === 'yes');
+        resendTimer.resetTimeout();
+        this.offer?.resetTimeout();
       });
       const resendTimer = this.repeat(
         () =>

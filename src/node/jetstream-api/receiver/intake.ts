@@ -59,7 +59,11 @@ export class WriteIntake implements Tenure {
   private settledWriteCount = 0;
   private queueMembership: { readonly subscription: BusSubscription; readonly weight: number } | undefined;
   private tap: { readonly subscription: BusSubscription; readonly buffer: ReorderBuffer; untilMs: number } | undefined;
+  /** A frozen server may keep a former tap, which must not share the copies. */
+  private tapCount = 0;
   private forward: ((write: BusMessage) => boolean) | undefined;
+  /** Whether an executing node holds writes, because earlier ones may still arrive on its former connection. */
+  private isReconnecting = false;
   private pendingLeave: Promise<void> | undefined;
 
   constructor(
@@ -69,6 +73,10 @@ export class WriteIntake implements Tenure {
   ) {
     this.createdMs = deps.clock.nowMs();
     this.ensureTap();
+  }
+
+  get isHolding(): boolean {
+    return this.phase === 'holding' || this.isReconnecting;
   }
 
   admits(arrivedMs: number, { formerEpoch, idleMs, confirmedMs }: Fence): boolean {
@@ -96,7 +104,7 @@ export class WriteIntake implements Tenure {
   readonly receive = (message: BusMessage): void => {
     const { writeBuffer, stampArrival, reject } = this.deps;
     const write = stampArrival(message);
-    if (this.phase === 'holding') writeBuffer.add(write);
+    if (this.isHolding) writeBuffer.add(write);
     else if (this.phase !== 'executing') {
       if (this.forward?.(message) !== true) reject(write);
     } else if (this.tap === undefined) this.execute(write);
@@ -118,8 +126,25 @@ export class WriteIntake implements Tenure {
   startExecuting(): void {
     if (this.phase !== 'holding') return;
     this.phase = 'executing';
+    this.executeHeldWrites();
+  }
+
+  /** A tap that exists only on the new connection gives the order. */
+  async onReconnect(weight: () => number): Promise<void> {
+    if (this.phase !== 'executing') return;
+    this.closeTap();
+    this.isReconnecting = true;
+    this.ensureTap();
+    await this.waitForPropagation();
+    if (!this.isReconnecting) return;
+    this.executeHeldWrites();
+    this.joinQueueGroup(weight());
+  }
+
+  private executeHeldWrites(settledCount = this.settledWriteCount): void {
     const { writeBuffer, reject } = this.deps;
-    for (const write of this.ensureTap().start(writeBuffer.takeAll(), this.settledWriteCount)) reject(write);
+    this.isReconnecting = false;
+    for (const write of this.ensureTap().start(writeBuffer.takeAll(), settledCount)) reject(write);
   }
 
   /** Called regularly while executing. A weight above 1 means that a silent node may still be in the queue group. */
@@ -139,20 +164,25 @@ export class WriteIntake implements Tenure {
   private ensureTap(): ReorderBuffer {
     const { bus, clock, subjects, nodeId } = this.deps;
     if (this.tap === undefined) {
-      const buffer = new ReorderBuffer(clock, (write) => this.execute(write));
+      // A frozen server or silent route delivers its writes when it recovers. Those of a distant server are merely late.
+      const strictFromMs = clock.nowMs() + (this.isReconnecting ? 0 : overtakeWindowMs);
+      const buffer = new ReorderBuffer(clock, (write, mayBeOvertaken) =>
+        mayBeOvertaken && write.arrivedMs >= strictFromMs ? this.deps.reject(write) : this.execute(write),
+      );
       // A plain subscription would get a second copy of each rerouted write, out of order.
-      const queue = `tap-${nodeId}-${this.epoch}`;
+      const queue = `tap-${nodeId}-${this.epoch}-${++this.tapCount}`;
       const subscription = subjects.subscribeAll((subject) =>
         bus.subscribe('client', subject, (tapCopy) => buffer.reserveSlot(tapCopy), { queue }),
       );
       this.tap = { subscription, buffer, untilMs: 0 };
-      if (this.phase === 'executing') buffer.start([]);
+      if (this.phase === 'executing' && !this.isReconnecting) buffer.start([]);
     }
     this.tap.untilMs = clock.nowMs() + tapLifetimeMs;
     return this.tap.buffer;
   }
 
   private closeTap(): void {
+    if (this.isReconnecting) this.executeHeldWrites(this.deps.writeBuffer.length);
     const { tap } = this;
     this.tap = undefined;
     tap?.subscription.unsubscribe();
@@ -162,13 +192,13 @@ export class WriteIntake implements Tenure {
   forwardTo(successor: NodeId): void {
     this.closeTap();
     this.phase = 'forwarding';
-    this.forward = forwarderTo(this.deps.bus, this.deps.cluster, successor);
+    this.forward = forwarderTo(this.deps.bus, this.deps.cluster, successor, this.epoch);
   }
 
   /** Rejects further writes, without leaving the queue group. */
   close(): void {
     const { writeBuffer, reject } = this.deps;
-    if (this.phase === 'holding') for (const write of writeBuffer.takeAll()) reject(write);
+    if (this.isHolding) for (const write of writeBuffer.takeAll()) reject(write);
     this.phase = 'closed';
     this.forward = undefined;
     this.closeTap();

@@ -22,6 +22,8 @@ type ReorderSlot = {
 const writeWaitMs = 10;
 /** How long a write waits for its copy. It has none if it was sent before its server knew of the tap. */
 const copyWaitMs = 50;
+/** The copy of a large value takes longer. This is a link of 8 Mbit/s. */
+const minBytesPerMs = 1000;
 const maxSlots = 300_000;
 
 /** Writes with the same identity have the same effect, so they may take each other's slots. */
@@ -37,11 +39,15 @@ export class ReorderBuffer {
   private headIndex = 0;
   private writeCount = 0;
   private isStarted = false;
+  /** The copies of the last writes may have been in flight. */
+  private isClosed = false;
+  private hasDeliveredTapped = false;
   private timer: Timer | undefined;
 
   constructor(
     private readonly clock: Clock,
-    private readonly deliver: (write: ReceivedWrite) => void,
+    /** `mayBeOvertaken`: the request is older than the tap, and a write that is not has been delivered. */
+    private readonly deliver: (write: ReceivedWrite, mayBeOvertaken?: boolean) => void,
   ) {}
 
   /** Takes a copy from the tap. */
@@ -91,12 +97,14 @@ export class ReorderBuffer {
 
   /** Delivers all writes that wait. */
   close(): void {
+    this.isClosed = true;
     this.deliverReadySlots(Number.POSITIVE_INFINITY);
     this.timer?.cancel();
   }
 
-  private appendIncomplete(identity: string, { replyTo }: BusMessage, write: ReceivedWrite | undefined): void {
-    const expiresAtMs = this.clock.nowMs() + (write === undefined ? writeWaitMs : copyWaitMs);
+  private appendIncomplete(identity: string, { replyTo, payload }: BusMessage, write: ReceivedWrite | undefined): void {
+    const expiresAtMs =
+      this.clock.nowMs() + (write === undefined ? writeWaitMs : copyWaitMs + payload.length / minBytesPerMs);
     const slot = { identity, isRequest: replyTo !== undefined, expiresAtMs, write };
     this.slots.set(this.headIndex + this.slots.size, slot);
     if (write !== undefined) this.writeCount++;
@@ -143,7 +151,8 @@ export class ReorderBuffer {
     if (expiresAtMs !== undefined) this.takeIncomplete(identity, 'shift');
     if (write !== undefined) {
       this.writeCount--;
-      this.deliver(write);
+      this.hasDeliveredTapped ||= expiresAtMs === undefined;
+      this.deliver(write, isRequest && expiresAtMs !== undefined && this.hasDeliveredTapped && !this.isClosed);
     } else if (expiresAtMs !== undefined && isRequest) {
       if (this.skippedIdentities.size >= maxSlots) this.skippedIdentities.clear();
       this.skippedIdentities.add(identity);

@@ -3,6 +3,7 @@
 import {
   assertNever,
   type BucketId,
+  fileErrorAdvice,
   firstFeatureLevel,
   isRingraftError,
   messageOf,
@@ -253,7 +254,7 @@ export class AdminServer {
     const { highestLevel: level = newestFeatureLevel } = options;
     if (requestedLevel <= level && requestedLevel > directoryLevel.current) {
       await this.raiseDirectoryLevel(requestedLevel).catch((cause: unknown) => {
-        const message = `cannot record feature level ${requestedLevel} in the data directory: ${messageOf(cause)}. The level cannot rise until this succeeds; check the disk`;
+        const message = `cannot record feature level ${requestedLevel} in the data directory: ${messageOf(cause)}. The level cannot rise until this succeeds; ${fileErrorAdvice(cause, 'check the disk')}`;
         throw new RingraftError('BUSY', message, { cause });
       });
     }

@@ -19,6 +19,7 @@ import {
   type BucketId,
   defaultWorkLimits,
   emptyBytes,
+  fileErrorAdvice,
   type NodeId,
   type ShardId,
   WorkQueue,
@@ -483,7 +484,7 @@ export class ChangeServer {
       // If the state is unreadable here, another replica will lead soon.
       this.deps.logger.warn(
         { shardId, error: String(error) },
-        'could not read the deleted keys for a watch, which will retry: check the disk if this recurs',
+        `could not read the deleted keys for a watch, which will retry: ${fileErrorAdvice(error, 'check the disk if this recurs')}`,
       );
       respond({ shards: [], notLed: [shardId], leaders: [''] });
     }

@@ -12,6 +12,7 @@ import {
   type BucketId,
   defaultWorkLimits,
   emptyBytes,
+  fileErrorAdvice,
   isOrderedKey,
   type Runtime,
   type ShardId,
@@ -168,7 +169,7 @@ export class VersionServer {
     const readResult = await store.versionReader.readVersions(shardId, read).catch((error: unknown) => {
       logger.warn(
         { shardId, error: String(error) },
-        'could not read the versions of an ordered bucket: check the disk if this recurs',
+        `could not read the versions of an ordered bucket: ${fileErrorAdvice(error, 'check the disk if this recurs')}`,
       );
     });
     if (readResult && this.servingGroupOf(poll) === group && group.installCount === installCount)

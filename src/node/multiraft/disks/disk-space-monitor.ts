@@ -10,7 +10,7 @@
  *    reserve is.
  * 3. Reads never wait for disk space.
  */
-import { messageOf, type Runtime, type Timer } from '../../../base/index.js';
+import { fileErrorAdvice, messageOf, type Runtime, type Timer } from '../../../base/index.js';
 import type { FreeSpaceState } from '../../../protocol/wire/index.js';
 import { type DeleteReserve, deleteReserveBytes, type ValueFileSizes } from './delete-reserve.js';
 
@@ -215,7 +215,7 @@ export class DiskSpaceMonitor {
   private warnResizeFailed(error: unknown): void {
     this.deps.logger.warn(
       { error: messageOf(error) },
-      'could not resize a file of the disk reserve: check the free space and the permissions of the data directory',
+      `could not resize a file of the disk reserve: ${fileErrorAdvice(error, 'check the free space and the permissions of the data directory')}`,
     );
   }
 

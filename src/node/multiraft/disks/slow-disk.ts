@@ -1,20 +1,17 @@
 /**
- * Detects that this node's disk is much slower than its peers' disks, and transfers its leaderships to them. A write
+ * Detects that this node's disk is much slower than its peers' disks, so that it should not lead. A write
  * waits for the leader's disk, but not for a slow follower's, because the rest of the majority is faster.
  *
  * Invariants:
  * 1. Slowness is relative. If all disks are equally slow, as on a busy machine, none counts as slow.
  * 2. A slow disk must be healthy for a probation period before its node leads again. The period grows with each
  *    relapse.
- *
- * `disk-stall-detector.ts` handles a disk that does not respond at all.
  */
 import type { Logger, NodeId } from '../../../base/index.js';
-import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
-import type { Wal, WalStatistics } from '../../../storage/wal/index.js';
+import type { ComparedDiskSpeed, DiskSpeed } from '../../../protocol/wire/index.js';
+import type { Wal } from '../../../storage/wal/index.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { shedLeaderships } from '../replicas/balance.js';
 
 const checkIntervalMs = 1000;
 /** A disk that writes faster than this never counts as slow, however fast the other disks are. */
@@ -40,6 +37,10 @@ export type SlowDiskDetectorDeps = {
 
 export type NodeDiskSpeed = ComparedDiskSpeed & { readonly nodeId: NodeId };
 
+/** Whether a disk shares the fault of a slow one, although its own node may not have concluded that yet. */
+export const isAboutAsSlow = ({ writeMs }: DiskSpeed, other: DiskSpeed | undefined): boolean =>
+  other?.isSlow === true && (writeMs ?? 0) >= Math.max(minSlowMs, (other.writeMs ?? 0) / recoveredRatio);
+
 /** The lower median. */
 function medianOf(writeTimes: readonly number[]): number | undefined {
   return [...writeTimes].sort((a, b) => a - b)[(writeTimes.length - 1) >> 1];
@@ -61,7 +62,7 @@ class WriteTimeEstimator {
   /**
    * Must be called every second. Returns the mean write time since the last call, or undefined if nothing was written.
    */
-  sample({ syncs, writingMs }: WalStatistics): number | undefined {
+  sample(syncs: number, writingMs: number): number | undefined {
     const writes = syncs - this.writes;
     const spentMs = writingMs - this.spentMs;
     this.writes = syncs;
@@ -80,7 +81,10 @@ class WriteTimeEstimator {
 
 export class SlowDiskDetector {
   isSlow = false;
+  /** The full durations, which this node reports. Shorter ones would make equally slow disks of its peers look slow. */
   private readonly writeTimes = new WriteTimeEstimator();
+  /** The durations without waits for the event loop, by which this node judges its own disk. */
+  private readonly chargedTimes = new WriteTimeEstimator();
   private nextCheckMs = 0;
   private slowSeconds = 0;
   /** The consecutive seconds for which a slow disk has been healthy. It recovers at `probationSeconds`. */
@@ -101,20 +105,11 @@ export class SlowDiskDetector {
     };
   }
 
-  /**
-   * Whether to decline a leadership transfer from `fromNode`. Only a node of an older release is declined: it does not know
-   * that this disk is slow, and would transfer again and again. A node that knows has a reason to transfer anyway.
-   */
-  declinesTransferFrom(fromNode: NodeId): boolean {
-    return this.isSlow && this.deps.peers.isDiskSlow(fromNode) === undefined;
-  }
-
-  /** The slow disks of all nodes, as each node reports its own. */
-  slowDisks(ownNodeId: NodeId): readonly NodeDiskSpeed[] {
+  /** The slow disks of the other nodes, as each reports its own. */
+  get slowPeerDisks(): readonly NodeDiskSpeed[] {
     const { peers } = this.deps;
     const slowPeers = peers.peerDiskSpeeds().filter(({ isSlow }) => isSlow);
-    const slowPeerDisks = slowPeers.map((disk) => ({ ...disk, othersWriteMs: this.peerMedianMs(disk.nodeId) ?? null }));
-    return this.isSlow ? [{ nodeId: ownNodeId, ...this.speed }, ...slowPeerDisks] : slowPeerDisks;
+    return slowPeers.map((disk) => ({ ...disk, othersWriteMs: this.peerMedianMs(disk.nodeId) ?? null }));
   }
 
   /** The median write time of all nodes other than `exceptNode`, which defaults to this node. */
@@ -127,34 +122,33 @@ export class SlowDiskDetector {
     return medianOf(writeTimesMs);
   }
 
-  onTick(nowMs: number): void {
-    if (nowMs < this.nextCheckMs) return;
+  /** Returns whether a sample was due. */
+  sampleIfDue(nowMs: number): boolean {
+    if (nowMs < this.nextCheckMs) return false;
     this.nextCheckMs = nowMs + checkIntervalMs;
-    const { wal, peers, groups } = this.deps;
-    const lastWriteMs = this.writeTimes.sample(wal.statistics);
+    const { statistics, chargedWritingMs } = this.deps.wal;
+    this.writeTimes.sample(statistics.syncs, statistics.writingMs);
+    const lastWriteMs = this.chargedTimes.sample(statistics.syncs, chargedWritingMs);
     const peerMedianMs = this.peerMedianMs();
     if (this.isSlow) this.checkForRecovery(lastWriteMs, peerMedianMs);
     else this.checkForSlowness(peerMedianMs);
-    peers.reportDiskSpeed(this.speed);
-    if (!this.isSlow) return;
-    for (const group of shedLeaderships(groups, nowMs, (node) => peers.isDiskSlow(node) === true))
-      groups.markForTurn(group);
-    if (lastWriteMs === undefined) this.writeProbe();
+    if (this.isSlow && lastWriteMs === undefined) this.writeProbe();
+    return true;
   }
 
   private checkForSlowness(peerMedianMs: number | undefined): void {
     if (++this.secondsSinceSlow > maxProbationSeconds) this.probationSeconds = initialProbationSeconds;
-    const { medianMs } = this.writeTimes;
+    const { medianMs } = this.chargedTimes;
     if (medianMs === undefined || peerMedianMs === undefined) return;
     this.slowSeconds = medianMs < Math.max(minSlowMs, slowRatio * peerMedianMs) ? 0 : this.slowSeconds + 1;
     if (this.slowSeconds < minSlowSeconds) return;
     this.slowSeconds = 0;
     this.isSlow = true;
     this.healthySeconds = 0;
-    const writeTimes = { writeMs: Math.ceil(medianMs), othersWriteMs: peerMedianMs };
+    const writeTimes = { writeMs: this.speed.writeMs, othersWriteMs: peerMedianMs };
     this.deps.logger.warn(
       writeTimes,
-      'the disk is much slower than those of the other nodes: transferring leaderships to them; check the disk',
+      'the disk is much slower than those of the other nodes: they will take over its leaderships; check the disk',
     );
   }
 

@@ -124,6 +124,7 @@ export class RaftPeers {
   private keepaliveMs: number;
   private fragmentedCount = 0;
   private diskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Well };
+  private reportsStalls = false;
   private envelopesSent = 0;
   private envelopesReceived = 0;
   private messagesSent = 0;
@@ -183,6 +184,7 @@ export class RaftPeers {
 
   /** Adds links to the nodes in the map, and removes those to nodes that left the cluster. */
   onMap(map: ClusterMap): void {
+    this.reportsStalls = supports(featureLevelOf(map), 'stalledDisks');
     this.sendsLogMarks = supports(featureLevelOf(map), 'logMarks');
     const nodes = new Set(map.nodes.map(({ id }) => id));
     this.lostNodes = new Set(map.recovery?.lost.filter((nodeId) => !nodes.has(nodeId)));
@@ -228,8 +230,9 @@ export class RaftPeers {
    * Sets the disk speed that this node reports to its peers. A change between slow and healthy goes out with the next
    * envelope.
    */
-  reportDiskSpeed({ writeMs, isSlow }: DiskSpeed): void {
-    const diskState = isSlow ? DiskState.Slow : DiskState.Well;
+  reportDiskSpeed({ writeMs, isSlow, isStalled }: DiskSpeed): void {
+    const slowState = isStalled && this.reportsStalls ? DiskState.Stalled : DiskState.Slow;
+    const diskState = isSlow ? slowState : DiskState.Well;
     if (diskState !== this.diskReport.diskState) {
       for (const link of this.linkList) link.diskReportDueMs = Number.NEGATIVE_INFINITY;
     }
@@ -244,8 +247,8 @@ export class RaftPeers {
   }
 
   /** Returns undefined if the peer does not report its disk speed. */
-  isDiskSlow(nodeId: NodeId): boolean | undefined {
-    return this.links.get(nodeId)?.diskSpeed?.isSlow;
+  diskSpeedOf(nodeId: NodeId): DiskSpeed | undefined {
+    return this.links.get(nodeId)?.diskSpeed;
   }
 
   /** Queues a message for the end of the turn. */
@@ -375,7 +378,8 @@ export class RaftPeers {
     this.rollbackListener?.onLogMarks(link.nodeId, envelope);
     const { diskState, diskWriteMs } = envelope;
     if (diskState !== DiskState.Untold) {
-      link.diskSpeed = { writeMs: diskWriteMs === 0 ? null : diskWriteMs, isSlow: diskState === DiskState.Slow };
+      link.diskSpeed = { writeMs: diskWriteMs === 0 ? null : diskWriteMs, isSlow: diskState !== DiskState.Well };
+      if (diskState === DiskState.Stalled) link.diskSpeed = { ...link.diskSpeed, isStalled: true };
     }
     link.lastContactMs = this.clock.nowMs();
     if (link.isSilent) {

@@ -13,7 +13,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { RaftPeers } from './peers.js';
 
 /** A check that runs on every tick. A duty that needs to run less often tests `nowMs` first. */
-export type TickTask = { onTick(nowMs: number): void };
+export type TickTask = { onTick(nowMs: number, nextTickInMs: number): void };
 
 export type TickerDeps = {
   readonly clock: Clock;
@@ -87,7 +87,7 @@ export class Ticker {
       this.recentLag.lateMs += Math.max(0, nowMs - (this.dueMs ?? nowMs));
       if (this.alarms.size > 0) this.runAlarms(nowMs);
       isQuiet = this.tickGroups(nowMs);
-      for (const task of tasks) task.onTick(nowMs);
+      for (const task of tasks) task.onTick(nowMs, isQuiet ? quietTickIntervalMs : tickIntervalMs);
       peers.setKeepaliveFactor(isQuiet ? quietKeepaliveFactor : 1);
       if (peers.isKeepaliveDue(nowMs)) groups.scheduleTurn();
     });

@@ -19,11 +19,9 @@ import type { ReplicaDifference } from '../../../protocol/wire/index.js';
 import type { BacklogState, Configuration, Raft } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import { CommandBuilder } from './command-builder.js';
+import { LeaderHandOver } from './hand-over.js';
 import type { LockedWrite, PendingNodeOperation, PendingProposal, ReadIndexCallback, WaitingReads } from './pending.js';
 import type { FailoverStamper } from './span-opener.js';
-import { TakeoverCandidates } from './takeover-candidates.js';
-import { TransferBackoff } from './transfer-backoff.js';
-import { TransferTargets } from './transfer-targets.js';
 
 /** How the repair of a follower by a snapshot advances, as its leader sees it. */
 export type FollowerSnapshotProgress = {
@@ -74,8 +72,7 @@ export class RaftGroup {
   leaderTerm = 0;
   /** The leader as last seen by the event loop. */
   lastSeenLeader: ReplicaId = noReplica;
-  readonly transferBackoff = new TransferBackoff();
-  readonly transferTargets = new TransferTargets();
+  readonly handOver: LeaderHandOver = new LeaderHandOver(this);
   /** Why the local state is damaged (`state-damage.ts`). Undefined if no damage is known. */
   damage: string | undefined;
   /**
@@ -91,11 +88,10 @@ export class RaftGroup {
   hasHealthyReplacement = false;
   /** Whether the next entry cannot be applied because it needs unreadable data. */
   isApplyStuck = false;
-  takeoverCandidates = new TakeoverCandidates();
-  /** Whether a write that needs disk space is accepted, redirected or refused (`full-disk.ts`). */
+  /** On a damaged replica, when the group was last seen to have a leader. */
+  leaderLastSeenMs: number | undefined;
+  /** Whether a write that needs disk space is accepted, redirected or refused (`leader-transfers.ts`). */
   fullDiskPolicy: 'taken' | 'elsewhere' | 'refused' = 'taken';
-  /** The replicas that were asked to take over the leadership because their disks may have free space. */
-  freeSpaceCandidates = new TakeoverCandidates();
   /** Followers that are being sent a snapshot. */
   readonly sendingSnapshots = new Set<ReplicaId>();
   /** How many of those snapshots the followers have begun to receive. A change of leader would restart them. */

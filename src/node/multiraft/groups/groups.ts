@@ -24,6 +24,8 @@ export class RaftGroups implements Iterable<RaftGroup> {
   private isEnded = false;
   /** Whether the node is shutting down. It then accepts no new operations and transfers its leaderships. */
   isShuttingDown = false;
+  /** The number of turns that have begun. */
+  turnCount = 0;
   /** Runs one turn. Set by `TurnLoop`. */
   onTurn: () => void = () => {};
 
@@ -82,6 +84,7 @@ export class RaftGroups implements Iterable<RaftGroup> {
   private readonly runTurn = (): void => {
     while (this.beforeTurnActions.length > 0) this.beforeTurnActions.shift()?.();
     this.isTurnScheduled = false;
+    this.turnCount++;
     this.runGuarded(this.onTurn);
   };
 

@@ -1,9 +1,9 @@
 /** Graceful shutdown: the node transfers its leaderships and answers the operations in flight before it stops. */
-import { type Clock, type NodeId, pause } from '../../../base/index.js';
+import { type Clock, pause } from '../../../base/index.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { OperationResponder } from '../operations/operation-responder.js';
-import { transferAllLeaderships } from './balance.js';
+import type { LeaderTransfers } from './leader-transfers.js';
 
 const checkIntervalMs = 10;
 const transferIntervalMs = 100;
@@ -15,13 +15,12 @@ export type GracefulStopDeps = {
   readonly clock: Clock;
   readonly groups: RaftGroups;
   readonly responder: Pick<OperationResponder, 'inflightCount'>;
-  /** Whether a node should get leadership only if no other candidate exists. */
-  readonly isUnfit: (node: NodeId) => boolean;
+  readonly leaderTransfers: LeaderTransfers;
 };
 
 /** Resolves once other nodes lead this node's shards and it has no operations in flight, or on timeout. */
 export async function stopGracefully(deps: GracefulStopDeps): Promise<void> {
-  const { clock, groups, responder, isUnfit } = deps;
+  const { clock, groups, responder, leaderTransfers } = deps;
   const startMs = clock.nowMs();
   const ledGroups = new Set<RaftGroup>();
   // A leader steps down before its vote is durable and sent, and the election may depend on that vote.
@@ -34,8 +33,8 @@ export async function stopGracefully(deps: GracefulStopDeps): Promise<void> {
     if (nowMs >= nextAttemptMs) {
       nextAttemptMs = nowMs + transferIntervalMs;
       for (const group of groups) if (group.raft.isLeader) ledGroups.add(group);
-      const startedTransfers = transferAllLeaderships(groups, nowMs, isUnfit);
-      if (startedTransfers === 0 && responder.inflightCount === 0 && nowMs > startMs + noTransferTimeoutMs) return;
+      const isTransferring = leaderTransfers.transferAll(nowMs);
+      if (!isTransferring && responder.inflightCount === 0 && nowMs > startMs + noTransferTimeoutMs) return;
       for (const group of groups) groups.markForTurn(group);
     }
     await pause(clock, checkIntervalMs);

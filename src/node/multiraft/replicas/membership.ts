@@ -17,7 +17,6 @@ import { type Logger, type NodeId, type ReplicaId, RingraftError } from '../../.
 import { isMoving, type MapShard, type ShardReport } from '../../../protocol/wire/index.js';
 import { isJoint } from '../../../raft/index.js';
 import type { RaftGroup } from '../groups/group.js';
-import { rankTransferTargets } from '../groups/transfer-targets.js';
 import { isPlacedOn } from '../map/local-map.js';
 
 /**
@@ -191,9 +190,9 @@ class MembershipPlanner {
    * ones.
    */
   private hasTransferTarget(): boolean {
-    const { raft, replicaId, transferTargets } = this.group;
+    const { raft, replicaId, handOver } = this.group;
     const remainingVoters = this.voters.filter((id) => id !== replicaId && this.isDesired(id));
-    const undeclinedVoters = remainingVoters.filter((id) => !transferTargets.hasDeclined(raft, id));
+    const undeclinedVoters = handOver.undeclined('membership', remainingVoters);
     return undeclinedVoters.some((id) => undeclinedVoters.length === remainingVoters.length || raft.isResponsive(id));
   }
 
@@ -250,15 +249,12 @@ class MembershipPlanner {
     return typeof this.group.raft.proposeConfiguration(target) === 'string' ? undefined : 'changed';
   }
 
-  /** Transfers leadership to the remaining voters in turn, the most up to date first. */
+  /** Transfers leadership to the remaining voters in turn. */
   private transferLeadership(): MembershipStep {
-    const { raft, transferTargets } = this.group;
+    const { handOver } = this.group;
     const voters = this.voters.filter((id) => this.isDesired(id));
-    const candidates = rankTransferTargets(this.group, voters, {
-      readiness: 'responsive',
-      prefersSuccessorNode: false,
-    });
-    return transferTargets.start(raft, candidates, this.nowMs) === undefined ? undefined : 'changed';
+    handOver.request('membership', voters, this.nowMs);
+    return handOver.isInProgress ? 'changed' : undefined;
   }
 }
 

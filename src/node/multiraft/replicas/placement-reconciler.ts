@@ -2,10 +2,10 @@
  * Periodically moves replicas and leaders towards the placement in the map. It runs more often while there are steps to
  * take, and at the next tick when a move has advanced.
  */
-import type { NodeId, Runtime, ShardId } from '../../../base/index.js';
+import type { Runtime, ShardId } from '../../../base/index.js';
 import { allShards, type ClusterMap, isMoving, type ShardReport } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { balanceLeaders } from './balance.js';
+import type { LeaderTransfers } from './leader-transfers.js';
 import type { Replicas } from './replicas.js';
 
 const idleIntervalMs = 1000;
@@ -14,11 +14,10 @@ const busyIntervalMs = 100;
 const reportIntervalMs = 250;
 const mapChangeDelayMs = 10;
 
-export type PlacementReconcilerDeps = Pick<Runtime, 'clock' | 'logger'> & {
+export type PlacementReconcilerDeps = Pick<Runtime, 'clock'> & {
   readonly groups: RaftGroups;
   readonly replicas: Replicas;
-  /** Whether a node should not lead. */
-  readonly isUnfit: (node: NodeId) => boolean;
+  readonly leaderTransfers: LeaderTransfers;
   /** Receives the reports of the shards led here that do not match the map. Never called with an empty list. */
   readonly onReports: (reports: readonly ShardReport[]) => void;
 };
@@ -56,16 +55,15 @@ export class PlacementReconciler {
   }
 
   onTick(nowMs: number): void {
-    const { logger, groups, replicas, isUnfit, onReports } = this.deps;
+    const { groups, replicas, leaderTransfers, onReports } = this.deps;
     const moveStages = this.describeMoveStages();
     if (moveStages !== this.moveStages) this.dueMs = nowMs;
     this.moveStages = moveStages;
     // A stopping node already transfers its leaderships to any replica that can take them.
     if (nowMs < this.dueMs || groups.isShuttingDown) return;
     const hasChanged = replicas.reconcile(nowMs);
-    const transferredGroups = balanceLeaders(groups, nowMs, logger, isUnfit);
-    for (const group of transferredGroups) groups.markForTurn(group);
-    this.dueMs = nowMs + (hasChanged || transferredGroups.length > 0 ? busyIntervalMs : idleIntervalMs);
+    const transferCount = leaderTransfers.balance(nowMs);
+    this.dueMs = nowMs + (hasChanged || transferCount > 0 ? busyIntervalMs : idleIntervalMs);
     const reports = replicas.buildShardReports();
     if (reports.length === 0) return;
     this.dueMs = Math.min(this.dueMs, nowMs + reportIntervalMs);

@@ -11,13 +11,11 @@
  *    unavailable.
  */
 
-import type { Logger, ReplicaId, ShardId } from '../../../base/index.js';
+import { type Logger, noReplica, type ReplicaId, type ShardId } from '../../../base/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { RaftGroup } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { TakeoverCandidates } from '../groups/takeover-candidates.js';
-import { rankTransferTargets } from '../groups/transfer-targets.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads/shard-reads.js';
 import type { Replicas } from './replicas.js';
@@ -53,6 +51,8 @@ const earlierReplacementReason = 'an earlier life of this node asked for another
 const replacePermissionMs = 5000;
 /** The maximum lag of the other replicas at which a leader can be spared. */
 const maxLagEntries = 1000;
+/** An election usually takes no more than this many election timeouts. */
+const maxElectionTimeouts = 2;
 
 export class StateDamageHandler {
   /**
@@ -107,7 +107,8 @@ export class StateDamageHandler {
 
   private markDamaged(group: RaftGroup, reason: string): void {
     group.damage = reason;
-    group.takeoverCandidates = new TakeoverCandidates();
+    group.leaderLastSeenMs = undefined;
+    group.handOver.forget('damage');
     // Until the next check, assume that another voter can take over if there is one.
     group.hasHealthyReplacement = group.raft.configuration.voters.length > 1;
   }
@@ -174,7 +175,7 @@ export class StateDamageHandler {
 
   private handleDamagedGroup(group: RaftGroup, nowMs: number): void {
     const { store, reads, options, groups } = this.deps;
-    const { shardId, raft } = group;
+    const { shardId, raft, handOver } = group;
     if (group.isInstallingSnapshot) return;
     const { outvoted } = group;
     if (store.damagedShards.reasonOf(shardId) !== undefined) group.outvoted = undefined;
@@ -188,25 +189,16 @@ export class StateDamageHandler {
     group.isApplyStuck = store.isApplyHalted(shardId);
     // Repeated at every check, because more reads may have been confirmed since the last one.
     if (group.isApplyStuck && group.waitingReads.length > 0) reads.failWaitingReads(group);
-    const { takeoverCandidates } = group;
-    const { electionTimeoutMs } = options.raft;
-    const hasLeader = takeoverCandidates.hasOrExpectsLeader(group, nowMs, electionTimeoutMs);
+    // A replica that nothing can replace returns errors to clients. An election or a brief silence must not cause that.
+    if (raft.leader !== noReplica || group.leaderLastSeenMs === undefined) group.leaderLastSeenMs = nowMs;
     if (!raft.isLeader) {
-      group.hasHealthyReplacement = hasLeader;
+      group.hasHealthyReplacement =
+        nowMs - group.leaderLastSeenMs <= maxElectionTimeouts * options.raft.electionTimeoutMs;
       return;
     }
-    if (takeoverCandidates.resetIfNewTerm(raft.currentTerm)) group.hasHealthyReplacement = true;
-    if (!takeoverCandidates.isTransferDue(nowMs)) return;
-    const voters = takeoverCandidates.untriedVoters(group);
-    const [target] = rankTransferTargets(group, voters, { readiness: 'responsive', prefersSuccessorNode: false });
-    if (target === undefined) {
-      group.hasHealthyReplacement = voters.length > 0;
-      takeoverCandidates.scheduleRecheck(nowMs);
-      return;
-    }
-    raft.transferLeadership(target, nowMs);
-    takeoverCandidates.recordTransfer(target, nowMs + electionTimeoutMs);
-    groups.markForTurn(group);
+    const { activeVoters } = handOver;
+    if (handOver.request('damage', activeVoters, nowMs) !== undefined) groups.markForTurn(group);
+    group.hasHealthyReplacement = handOver.undeclined('damage', activeVoters).length > 0;
   }
 
   /** Rebuilds one replica that may be replaced without renewing the engine. Returns whether it found one. */

@@ -13,6 +13,7 @@ import {
   BackgroundPacer,
   type CoreGate,
   type ForegroundCounter,
+  fileErrorAdvice,
   messageOf,
   type Pacer,
   RingraftError,
@@ -125,7 +126,7 @@ export class SnapshotReceiver {
       } catch (error) {
         this.deps.logger.warn(
           { subject, error: messageOf(error) },
-          'could not store an incoming Raft snapshot: the leader will retry; check the disk if this recurs',
+          `could not store an incoming Raft snapshot: the leader will retry; ${fileErrorAdvice(error, 'check the disk if this recurs')}`,
         );
         respond({ error: messageOf(error) });
       }

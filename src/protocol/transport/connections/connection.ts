@@ -17,6 +17,8 @@ export type ServerInfo = {
   readonly max_payload: number;
   /** The same on the client port and the leafnode port. */
   readonly server_id?: string;
+  /** The id, unless the server's configuration names it. */
+  readonly server_name?: string;
   readonly version?: string;
   readonly headers?: boolean;
   readonly tls_required?: boolean;

@@ -30,10 +30,12 @@ export type ServerFilter = (info: ServerInfo) => boolean;
 
 /** `timeoutMs` applies to the name lookup, and to each address. */
 export type DialSettings = {
-  readonly lane: Lane;
+  readonly lane: Lane | 'spare';
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly isLeaf?: boolean;
+  /** The leaf connection remembers which subjects have subscribers. */
+  readonly keepsInterest?: boolean;
   /** The leaf connection names a cluster of its own, so that other servers recognize its subscriptions as a standby. */
   readonly sendsOriginCluster?: boolean;
   /** A server that this rejects is left before the login. */
@@ -54,6 +56,8 @@ export type DialTarget = {
   readonly requiresTls: boolean;
   /** Aborted at the timeout, or when the lane closes. */
   readonly abortSignal: AbortSignal;
+  /** Replaces the timeout by one that begins now. */
+  readonly restartTimeout: (timeoutMs: number) => void;
 };
 
 function readSecret(path: string): Buffer {
@@ -138,14 +142,17 @@ async function withExpiryDetails(
 /** Runs `work` with a signal that is aborted at the timeout, or with the caller's signal. */
 async function withAbortOnTimeout<T>(
   { timeoutMs, signal }: DialSettings,
-  work: (abortController: AbortSignal) => Promise<T>,
+  work: (abortSignal: AbortSignal, restartTimeout: DialTarget['restartTimeout']) => Promise<T>,
 ): Promise<T> {
   const abortController = new AbortController();
   const abort = (): void => abortController.abort();
-  const timer = systemClock.after(timeoutMs, abort);
+  let timer = systemClock.after(timeoutMs, abort);
   signal.addEventListener('abort', abort);
   try {
-    return await work(abortController.signal);
+    return await work(abortController.signal, (newTimeoutMs) => {
+      timer.cancel();
+      timer = systemClock.after(newTimeoutMs, abort);
+    });
   } finally {
     timer.cancel();
     signal.removeEventListener('abort', abort);
@@ -180,8 +187,8 @@ export async function dialAddresses<C extends Connection>(
   try {
     for (const address of signal.aborted ? [] : await resolveAddresses(server.host, settings)) {
       if (signal.aborted) break;
-      const attempt = await withAbortOnTimeout(settings, (abortSignal) =>
-        open({ address, server, options, settings, login, requiresTls, abortSignal }),
+      const attempt = await withAbortOnTimeout(settings, (abortSignal, restartTimeout) =>
+        open({ address, server, options, settings, login, requiresTls, abortSignal, restartTimeout }),
       );
       if (isConnection(attempt)) return attempt;
       if (attempt.isRejection === undefined) connectFailure = attempt;

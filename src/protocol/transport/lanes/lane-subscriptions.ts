@@ -2,9 +2,12 @@
 import { pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
 import type { BusMessage, BusSubscription } from '../bus.js';
 import type { Connection, PermissionViolation, Subscription } from '../connections/connection.js';
+import { isCopyInAny, RequestCopies } from './request-copies.js';
 
 /** The retry interval for denied subscriptions. Permissions can change on an open connection without notice. */
 const resubscribeIntervalMs = 2000;
+/** How long after the end of a connection a slow route may still deliver a copy to the next one. */
+const lateCopyMs = 10_000;
 
 /** A subscription that outlives individual connections. */
 type PersistentSubscription = {
@@ -13,6 +16,7 @@ type PersistentSubscription = {
   readonly callback: (message: BusMessage) => void;
   bindings: { readonly subscription: Subscription; readonly connection: Connection }[];
   refusal: RingraftError | undefined;
+  recentMoves?: readonly RequestCopies[] | undefined;
 };
 
 function unsubscribe(listener: PersistentSubscription): void {
@@ -34,8 +38,22 @@ export class LaneSubscriptions {
     for (const listener of this.listeners) this.subscribeOnConnection(listener, connection);
   }
 
+  /** Drops the second copies of the requests that reach both connections. A queue group gets only one anyway. */
+  async dropCopiesSharedWith(formerConnection: Connection): Promise<void> {
+    const listeners = [...this.listeners].filter(({ queue }) => queue === undefined);
+    for (const listener of listeners)
+      listener.recentMoves = [...(listener.recentMoves ?? []), new RequestCopies(formerConnection)];
+    await formerConnection.closed;
+    await pauseUnlessAborted(systemClock, lateCopyMs, this.closeSignal);
+    for (const listener of listeners)
+      listener.recentMoves = listener.recentMoves?.filter((move) => move.formerConnection !== formerConnection);
+  }
+
   private subscribeOnConnection(listener: PersistentSubscription, connection: Connection): void {
-    const subscription = connection.subscribe(listener.subject, listener.queue, listener.callback);
+    const subscription = connection.subscribe(listener.subject, listener.queue, (message) => {
+      const { recentMoves } = listener;
+      if (!recentMoves?.length || !isCopyInAny(recentMoves, connection, message)) listener.callback(message);
+    });
     listener.bindings = [
       ...listener.bindings.filter((other) => !other.connection.isClosed),
       { subscription, connection },

@@ -6,21 +6,27 @@
  *    the lane.
  * 2. All waiting uses the monotonic clock.
  * 3. Every subscription exists on every connection in use. When a server shuts down gracefully (lame duck mode), or the lane
- *    moves, there are briefly two, so a message may be received twice. None is lost between the lane and either server,
- *    but the old server drops what reaches it from other servers after the subscription has moved.
- * 4. A spare connection has no subscriptions until it takes over.
+ *    moves, there are briefly two, so a message may be received twice, unless it is a request on the client lane. None is
+ *    lost between the lane and either server, but the old server drops what reaches it from other servers after the
+ *    subscription has moved.
  */
 import { setMaxListeners } from 'node:events';
 import { isError, isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
 import type { Lane, TlsServer } from '../bus.js';
 import { type Connection, isLoginRefusal } from '../connections/connection.js';
 import type { DialRefusal } from '../connections/dial-refusal.js';
-import { type Dial, type DialAttempt, isConnection, type ServerFilter } from '../connections/nats-dial.js';
+import {
+  type Dial,
+  type DialAttempt,
+  type DialSettings,
+  isConnection,
+  type ServerFilter,
+} from '../connections/nats-dial.js';
 import { closeWhenSilent } from '../connections/pings.js';
 import type { NatsOptions } from '../nats-options.js';
 import { LaneSubscriptions } from './lane-subscriptions.js';
 import type { MovableLane } from './movable-lane.js';
-import { type PooledServer, ServerPool, shuffled } from './server-pool.js';
+import { type PooledServer, ServerPool } from './server-pool.js';
 import { TrafficMeter } from './traffic-meter.js';
 
 const defaultConnectTimeoutMs = 5000;
@@ -36,7 +42,7 @@ const maxAttemptMs = 10_000;
 const raftOverlapMs = 50;
 export const defaultPayloadBytes = 1024 * 1024;
 
-type DialledConnection<C> = { readonly connection: C; readonly server: PooledServer };
+export type DialledConnection<C> = { readonly connection: C; readonly server: PooledServer };
 
 export type LaneEvents = {
   readonly onConnectionChange: (lane: Lane, connected: boolean) => void;
@@ -74,6 +80,8 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   /** The connection to publish on. Undefined while the lane is disconnected. */
   connection: C | undefined;
   maxPayloadBytes = defaultPayloadBytes;
+  /** Supplies an open connection in place of the lost one to `server`. */
+  takeSpare: ((server: string | undefined) => DialledConnection<C> | undefined) | undefined;
   readonly pool: ServerPool;
   readonly traffic = new TrafficMeter(async () => this.connection?.flush());
   private readonly closeController = new AbortController();
@@ -84,8 +92,6 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   );
   /** The last informative failure of each server since the lane was last connected. */
   private readonly lastRefusals = new Map<PooledServer, DialRefusal>();
-  /** The spare connection, which may have become unusable. */
-  private spareDialledConnection: DialledConnection<C> | undefined;
   private usesTls = false;
   /** The last reported error is a refused login. The next different failure is reported too, because it supersedes that. */
   private isLoginRefused = false;
@@ -121,44 +127,27 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
     return this.connection?.info?.server_id;
   }
 
-  async moveTo(server: string): Promise<boolean> {
-    if (this.server !== server) await this.moveToMatching(this.pool.configured, (info) => info.server_id === server);
-    return this.server === server;
-  }
-
-  moveToRandomServer(): Promise<void> {
-    return this.moveToMatching(
-      shuffled(this.pool.configured, Math.random).slice(0, 1),
-      (info) => info.server_id !== this.server,
-    );
-  }
-
-  private async moveToMatching(servers: readonly PooledServer[], acceptsServer: ServerFilter): Promise<void> {
+  async moveTo(targets: Parameters<MovableLane['moveTo']>[0]): Promise<boolean> {
     const previousConnection = this.connection;
-    if (previousConnection === undefined) return;
-    const dialled = await this.dialFirstMatching(servers, acceptsServer);
-    if (this.connection !== previousConnection || this.isDialling || this.isClosed) dialled?.connection.destroy();
-    else if (dialled !== undefined) this.useConnection(dialled.connection, dialled.server);
-  }
-
-  get spareConnection(): C | undefined {
-    const connection = this.spareDialledConnection?.connection;
-    const { ldm, server_id: server } = connection?.info ?? {};
-    return connection?.isClosed || ldm === true || server === this.server ? undefined : connection;
-  }
-
-  async openSpare(): Promise<void> {
-    this.closeSpare();
-    this.spareDialledConnection = await this.dialFirstMatching(
-      this.pool.configured,
-      (info) => info.server_id !== this.server,
+    if (previousConnection === undefined) return false;
+    // A server that has lost its routes no longer advertises the others, so the lane's own pool may lack them.
+    const spareAddresses = new Set(this.isLeaf ? [] : targets.flatMap(({ address }) => address ?? []));
+    const dialled = await this.dialFirstMatching(
+      spareAddresses.size > 0 ? [...spareAddresses] : this.pool.configured,
+      (info) => targets.some(({ server }) => server === info.server_id),
     );
-    if (this.isClosed) this.closeSpare();
+    if (dialled === undefined || this.connection !== previousConnection || this.isDialling || this.isClosed) {
+      dialled?.connection.destroy();
+      return false;
+    }
+    if (this.name !== 'raft') this.reportDisconnect();
+    this.useConnection(dialled.connection, dialled.server, previousConnection);
+    return true;
   }
 
-  closeSpare(): void {
-    this.spareDialledConnection?.connection.destroy();
-    this.spareDialledConnection = undefined;
+  private reportDisconnect(): void {
+    this.connection = undefined;
+    this.events.onConnectionChange(this.name, false);
   }
 
   /** Dials all the servers at once, so that a frozen one delays nothing. */
@@ -204,10 +193,14 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   }
 
   /** Opens a connection that the lane does not use yet. */
-  async dial(server: PooledServer, acceptsServer?: ServerFilter): Promise<DialAttempt<C>> {
+  async dial(
+    server: PooledServer,
+    acceptsServer?: ServerFilter,
+    lane: DialSettings['lane'] = this.name,
+  ): Promise<DialAttempt<C>> {
     const { signal } = this.closeController;
     const settings = {
-      lane: this.name,
+      lane,
       timeoutMs: attemptTimeoutMsOf(this.options),
       signal,
       isLeaf: this.isLeaf,
@@ -224,8 +217,8 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
     return { code: 'UNREACHABLE', messageTemplate: 'NATS at PLACES is shutting down', cause: undefined };
   }
 
-  private useConnection(connection: C, server: PooledServer): void {
-    const previousConnection = this.connection;
+  private useConnection(connection: C, server: PooledServer, previousConnection = this.connection): void {
+    const wasConnected = this.connection !== undefined;
     this.connection = connection;
     this.usesTls = connection.isEncrypted;
     this.lastRefusals.clear();
@@ -240,12 +233,13 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
       onError: (text) => void this.onServerError(connection, text),
     };
     void connection.closed.then((error) => this.onEnd(connection, error));
-    if (previousConnection === undefined) this.events.onConnectionChange(this.name, true);
-    else void this.retireConnection(previousConnection, connection);
+    if (!wasConnected) this.events.onConnectionChange(this.name, true);
+    if (previousConnection !== undefined) void this.retireConnection(previousConnection, connection);
   }
 
   /** Closes the former connection without losing messages in either direction. */
   private async retireConnection(previousConnection: C, nextConnection: C): Promise<void> {
+    if (this.name === 'client') void this.subscriptions.dropCopiesSharedWith(previousConnection);
     // The new server must have the subscriptions before the former one drops them.
     await nextConnection.flush();
     if (this.name === 'raft') await this.pause(raftOverlapMs);
@@ -283,18 +277,14 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
 
   private onEnd(connection: C, error: unknown): void {
     if (connection !== this.connection || this.isClosed) return;
-    const spareDialledConnection = this.spareConnection && this.spareDialledConnection;
-    this.connection = undefined;
-    this.events.onConnectionChange(this.name, false);
+    this.reportDisconnect();
     if (isError(error) && !('syscall' in error)) {
       const code = isLoginRefusal(error.message) ? 'DENIED' : 'UNREACHABLE';
       this.reportError(code, `NATS closed the connection: ${error.message}`);
     }
-    if (spareDialledConnection === undefined) void this.keepDialling();
-    else {
-      this.spareDialledConnection = undefined;
-      this.useConnection(spareDialledConnection.connection, spareDialledConnection.server);
-    }
+    const spare = this.takeSpare?.(connection.info?.server_id);
+    if (spare === undefined) void this.keepDialling();
+    else this.useConnection(spare.connection, spare.server);
   }
 
   /** Connects, retrying until it succeeds or the lane is closed. */
@@ -343,7 +333,6 @@ export class NatsLane<C extends Connection = Connection> implements MovableLane 
   /** Sends what is pending, then closes the connection. */
   async close(): Promise<void> {
     this.closeController.abort();
-    this.closeSpare();
     await this.connection?.close();
   }
 }

@@ -58,7 +58,8 @@ export class ServerPool {
 
   /** Moves the server to the end of the list, so that a lane that loses it tries the others first. */
   moveToEnd(server: PooledServer): void {
-    this.servers = [...this.servers.filter((other) => other !== server), server];
+    const isSame = (other: PooledServer): boolean => hostPortOf(other) === hostPortOf(server);
+    this.servers = [...this.servers.filter((other) => !isSame(other)), ...this.servers.filter(isSame)];
   }
 
   /**

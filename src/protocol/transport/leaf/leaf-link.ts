@@ -11,18 +11,31 @@
  * 3. After a connection was closed for a message's size, the next one refuses that size and all that the client
  *    connection refuses. Newer servers close a leaf connection for a message above the `max_payload` of its account or
  *    user, but announce that limit only to clients.
+ * 4. A link that has worked blames a setting only if its login is refused, or if it stays unusable while the client
+ *    connection works. A server that stops or starts fails connections and self-tests as a wrong setting does.
  */
-import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../../base/index.js';
+import {
+  type Clock,
+  emptyBytes,
+  parseNatsAddress,
+  pauseUnlessAborted,
+  systemClock,
+  type Timer,
+} from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription, PublishOptions } from '../bus.js';
+import type { MovableLane } from '../lanes/movable-lane.js';
 import { type LaneEvents, NatsLane } from '../lanes/nats-lane.js';
 import type { NatsOptions } from '../nats-options.js';
 import type { WireConnection } from '../wire-client/wire-connection.js';
 import { dialWire } from '../wire-client/wire-dial.js';
-import { portAdvice } from './leaf-advice.js';
+import { lostMessageAdvice, portAdvice } from './leaf-advice.js';
 import { StandbyLink } from './standby-link.js';
+import { subscriptionCheck } from './standby-self-test.js';
 
 /** The interface of a leaf connection to the JetStream consumers and to standbys. */
 export type LeafPort = {
+  /** The connection that `publish` uses. */
+  readonly lane?: MovableLane;
   /** Why nothing can be delivered now. Undefined if the link is usable. */
   readonly problem: string | undefined;
   /** Called with a subject whose subscribers have changed, or with undefined if those of any subject may have. */
@@ -57,35 +70,50 @@ const testIntervalMs = 20;
 /** After this many attempts the test counts as failed, and is repeated more slowly. */
 const maxQuickTests = 100;
 const slowRetestIntervalMs = 2000;
+/** The time for a server to restart and to rejoin its cluster. */
+const restartGraceMs = 30_000;
 
 export class LeafLink implements LeafPort {
   problem: string | undefined;
   onChange: LeafPort['onChange'] = () => {};
-  private readonly lane: NatsLane<WireConnection>;
+  readonly lane: NatsLane<WireConnection>;
   private readonly standbyLink: StandbyLink;
   private readonly closeController = new AbortController();
   private refusedMessageBytes = Number.POSITIVE_INFINITY;
+  /** The last failure, with its advice, while a restart of NATS may explain it. */
+  private withheldProblem: string | undefined;
+  private graceTimer: Timer | undefined;
 
   /** Connects in the background. `bus` receives the test message. `onProblem` is called when `problem` changes. */
   constructor(
     private readonly options: NatsOptions,
     private readonly bus: Bus,
     private readonly onProblem: (problem: string | undefined) => void,
+    private readonly clock: Pick<Clock, 'after'> = systemClock,
   ) {
     this.problem = this.notConnectedMessage;
     this.standbyLink = new StandbyLink(options, bus);
+    let connection: WireConnection;
     const events: LaneEvents = {
       onConnectionChange: (_, isConnected) => {
-        if (isConnected) this.onConnected(this.lane.connection as WireConnection);
-        else this.setProblem(this.notConnectedMessage);
+        connection = this.lane.connection ?? connection;
+        if (isConnected) this.onConnected(connection);
+        else this.onDisconnected(connection);
       },
-      onError: (_, { message }) => {
-        if (this.problem !== undefined) this.setProblem(message);
+      onError: (_, { code, message }) => {
+        if (this.problem === undefined) return;
+        if (code === 'DENIED') this.endGrace(message);
+        else this.onFailure(message);
       },
       onMaxPayloadChange: () => {},
       onInterestChange: (subject) => this.onChange(subject),
     };
-    this.lane = new NatsLane('client', options, events, dialWire);
+    this.lane = new NatsLane('client', options, events, (server, dialOptions, settings) =>
+      dialWire(server, dialOptions, { ...settings, keepsInterest: true }),
+    );
+    bus.onConnectionChange((lane) => {
+      if (lane === 'client') this.restartGrace();
+    });
     void this.lane.keepDialling();
   }
 
@@ -99,6 +127,36 @@ export class LeafLink implements LeafPort {
     this.problem = problem;
     this.onProblem(problem);
     this.onChange(undefined);
+  }
+
+  private onDisconnected({ lastError }: WireConnection): void {
+    if (this.problem !== undefined) {
+      this.onFailure(this.notConnectedMessage);
+      return;
+    }
+    this.withheldProblem = this.notConnectedMessage;
+    this.restartGrace();
+    this.setProblem(
+      `the leaf connection to NATS was lost${lastError ? ` (${lastError})` : ''}; the node is reconnecting`,
+    );
+  }
+
+  private onFailure(problem: string): void {
+    if (this.withheldProblem === undefined) this.setProblem(problem);
+    else this.withheldProblem = problem;
+  }
+
+  private restartGrace(): void {
+    this.graceTimer?.cancel();
+    if (this.withheldProblem === undefined || this.closeController.signal.aborted || !this.bus.isConnected('client'))
+      return;
+    this.graceTimer = this.clock.after(restartGraceMs, () => this.endGrace(this.withheldProblem));
+  }
+
+  private endGrace(problem: string | undefined): void {
+    this.graceTimer?.cancel();
+    this.withheldProblem = undefined;
+    this.setProblem(problem);
   }
 
   private onConnected(connection: WireConnection): void {
@@ -119,20 +177,18 @@ export class LeafLink implements LeafPort {
     const subscription = this.bus.subscribe('client', inbox, ({ subject }) => {
       receivedSubject = subject;
     });
+    const isSubscribed = subscriptionCheck(this.bus);
     for (
       let attempt = 1;
       receivedSubject !== selfTestSubject && !connection.isClosed && !closeController.signal.aborted;
-      attempt++
+      attempt += isSubscribed() ? 1 : 0
     ) {
       const replyTo = `$JS.ACK.test.test.1.1.1.1.0@${selfTestSubject}`;
-      if (connection.subscribedSubjects.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
+      if (connection.subscribedSubjects?.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
       if (attempt === maxQuickTests) {
-        const hint =
-          `it is in the account ${connection.info?.remote_account}, but must be in the account of the nodes ` +
-          '(leafnodes.authorization.account), with permissions to publish to inboxes';
-        this.setProblem(
+        this.onFailure(
           receivedSubject === undefined
-            ? `a test message on the leaf connection did not arrive: ${hint}`
+            ? `a test message on the leaf connection did not arrive: ${lostMessageAdvice(connection)}`
             : 'this nats-server cannot deliver messages from a leaf connection under another subject, which JetStream consumers require; use another version of nats-server',
         );
       }
@@ -143,11 +199,11 @@ export class LeafLink implements LeafPort {
       );
     }
     subscription.unsubscribe();
-    if (receivedSubject === selfTestSubject && !connection.isClosed) this.setProblem(undefined);
+    if (receivedSubject === selfTestSubject && !connection.isClosed) this.endGrace(undefined);
   }
 
   hasSubscriber(subject: string): boolean {
-    return this.problem === undefined && this.lane.connection?.subscribedSubjects.has(subject) === true;
+    return this.problem === undefined && this.lane.connection?.subscribedSubjects?.has(subject) === true;
   }
 
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean {
@@ -182,6 +238,7 @@ export class LeafLink implements LeafPort {
 
   async close(): Promise<void> {
     this.closeController.abort();
+    this.graceTimer?.cancel();
     await Promise.all([this.lane.close(), this.standbyLink.close()]);
   }
 }

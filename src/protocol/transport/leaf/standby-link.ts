@@ -10,7 +10,14 @@
  */
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
-import { isRingraftError, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
+import {
+  Backoff,
+  type Clock,
+  isRingraftError,
+  pauseUnlessAborted,
+  RingraftError,
+  systemClock,
+} from '../../../base/index.js';
 import type { Bus, BusSubscription } from '../bus.js';
 import type { ServerInfo } from '../connections/connection.js';
 import { isConnection } from '../connections/nats-dial.js';
@@ -32,6 +39,8 @@ import { testDefaultSubjects, testStandby } from './standby-self-test.js';
 
 /** The pause grows slowly, because behind a load balancer it takes several attempts to reach one server. */
 const retryBackoff = { firstMs: 50, factor: 1.5, maxMs: 30_000 };
+/** The pause after a login that led to no standby. Each login makes the server list all subscriptions of the account. */
+const loginBackoff = new Backoff(2000, retryBackoff.maxMs);
 /** The time for the other servers to learn of the subscriptions that replace those of a former connection. */
 const overlapMs = 100;
 const noServerProblem =
@@ -72,6 +81,7 @@ export class StandbyLink {
   constructor(
     private readonly options: NatsOptions,
     private readonly bus: Bus,
+    private readonly clock: Clock = systemClock,
   ) {
     setMaxListeners(0, this.closeController.signal);
   }
@@ -157,18 +167,21 @@ export class StandbyLink {
   }
 
   private async dialLoop(server: PooledServer): Promise<void> {
+    let wastedLogins = 0;
     for (let delayMs = retryBackoff.firstMs; !this.closeController.signal.aborted; ) {
       const { signal } = this.retryController as AbortController;
-      if (this.standbyFitnessAt(this.currentLink?.info) < standbyFitness.best) {
-        const link = await this.dial(server);
-        if (link !== undefined) await this.testAndAdopt(link);
-      }
-      await pauseUnlessAborted(systemClock, delayMs, signal);
+      const canImprove = this.standbyFitnessAt(this.currentLink?.info) < standbyFitness.best;
+      const link = canImprove ? await this.dial(server) : undefined;
+      if (typeof link === 'object') await this.testAndAdopt(link);
+      const isLoginWasted = link !== undefined && link !== this.currentLink;
+      await pauseUnlessAborted(this.clock, isLoginWasted ? loginBackoff.delayMs(wastedLogins++) : delayMs, signal);
+      if (signal.aborted) wastedLogins = 0;
       delayMs = signal.aborted ? retryBackoff.firstMs : Math.min(delayMs * retryBackoff.factor, retryBackoff.maxMs);
     }
   }
 
-  private async dial(server: PooledServer): Promise<StandbyConnection | undefined> {
+  /** Resolves with undefined if the attempt ended before the login. */
+  private async dial(server: PooledServer): Promise<StandbyConnection | 'loginFailed' | undefined> {
     // A server closes a leaf connection when another one with its name arrives.
     const options = { ...this.options, name: `${this.options.name} standby ${randomBytes(4).toString('hex')}` };
     let isBetterServer = false;
@@ -193,7 +206,7 @@ export class StandbyLink {
       if (!isRingraftError(error)) throw error;
       this.lastFailure = error.message;
     }
-    return undefined;
+    return isBetterServer ? 'loginFailed' : undefined;
   }
 
   private createLink(connection: WireConnection): StandbyConnection {
@@ -259,7 +272,7 @@ export class StandbyLink {
 
   private async retireLink(previousLink: StandbyConnection, nextLink: StandbyConnection | undefined): Promise<void> {
     await nextLink?.queues.connection.flush();
-    await pauseUnlessAborted(systemClock, overlapMs, this.closeController.signal);
+    await pauseUnlessAborted(this.clock, overlapMs, this.closeController.signal);
     await previousLink.queues.close();
   }
 

@@ -9,12 +9,35 @@ const pollMs = 10;
 const maxPolls = 200;
 /** An ordinary member of the queue group would get none of this many messages once in 2^32 tests. */
 const precedenceTestMessages = 32;
-/** A server with gateways announces this subject to every leaf connection. */
-const gatewayReplySubject = '_GR_.>';
+
+/**
+ * Returns a function to poll whether NATS has processed the client connection's subscriptions. Until then, a test that fails
+ * says nothing: in a large account, another leaf login blocks new subscriptions for seconds.
+ */
+export function subscriptionCheck(bus: Bus): () => boolean {
+  let state: 'unknown' | 'flushing' | 'processed' = 'unknown';
+  const flush = async (): Promise<void> => {
+    state = 'flushing';
+    state = await bus.flush('client').then(
+      () => 'processed' as const,
+      () => 'unknown' as const,
+    );
+  };
+  return () => {
+    if (state === 'unknown') void flush();
+    return state === 'processed';
+  };
+}
 
 /** Resolves with false if the connection ends or the time is up first. */
-async function pollUntil({ connection }: LeafQueues, isDone: () => boolean, step = (): void => {}): Promise<boolean> {
-  for (let polls = 0; polls < maxPolls && !isDone() && !connection.isClosed; polls++) {
+async function pollUntil(
+  { connection }: LeafQueues,
+  bus: Bus,
+  isDone: () => boolean,
+  step = (): void => {},
+): Promise<boolean> {
+  const isSubscribed = subscriptionCheck(bus);
+  for (let polls = 0; polls < maxPolls && !isDone() && !connection.isClosed; polls += isSubscribed() ? 1 : 0) {
     step();
     await pause(systemClock, pollMs);
   }
@@ -34,7 +57,7 @@ async function roundTrip(queues: LeafQueues, bus: Bus): Promise<boolean> {
   };
   queues.add(testSubscription);
   const publish = (): void => bus.publish('client', testSubscription.subject, emptyBytes);
-  const hasArrived = await pollUntil(queues, () => receivedMessages.length > 0, publish);
+  const hasArrived = await pollUntil(queues, bus, () => receivedMessages.length > 0, publish);
   queues.remove(testSubscription);
   return hasArrived;
 }
@@ -46,7 +69,7 @@ export async function testStandby(
   isBehindOwnServer: boolean,
 ): Promise<string | undefined> {
   const info = queues.connection.info as ServerInfo;
-  if (queues.connection.subscribedSubjects.has(gatewayReplySubject)) {
+  if (queues.connection.hasGateways) {
     return 'NATS has gateways, so a standby would receive a share of the requests from other NATS clusters';
   }
   // `allow_responses` does not cover a request that arrived on another connection.
@@ -65,7 +88,7 @@ export async function testStandby(
     if (!isBehindOwnServer) return undefined;
     for (let sentCount = 0; sentCount < precedenceTestMessages; sentCount++)
       bus.publish('client', testSubscription.subject, emptyBytes);
-    if (!(await pollUntil(queues, () => counts.clientSubscription + counts.standby >= precedenceTestMessages)))
+    if (!(await pollUntil(queues, bus, () => counts.clientSubscription + counts.standby >= precedenceTestMessages)))
       return lostMessageProblem;
     return counts.standby === 0 ? undefined : `nats-server ${info.version} does not prefer clients to leaf connections`;
   } finally {

@@ -17,6 +17,11 @@ export type ServerEvents = {
   onMessage(subscriptionId: number, message: BusMessage): void;
   /** A message on a leaf connection, with the queue groups that it is for. */
   onLeafMessage?(queues: readonly string[], message: BusMessage): void;
+  /**
+   * On a leaf connection: the subject between these offsets has got its first subscriber outside a queue group, or lost its
+   * last. `bytes` is valid only during the call.
+   */
+  onInterest?(bytes: Buffer, start: number, end: number, hasSubscriber: boolean): void;
   /** Any other operation, such as `INFO`, `PING` or `-ERR`. `name` is in upper case. */
   onOperation(name: string, argument: string): void;
   /** The stream is not the NATS protocol. */
@@ -44,11 +49,14 @@ const tab = 0x09;
 const lineFeed = 0x0a;
 const carriageReturn = 0x0d;
 const space = 0x20;
+const plus = 0x2b;
+const minus = 0x2d;
 const digitZero = 0x30;
 const lowerCaseBit = 0x20;
 const letterH = 0x68;
 const letterL = 0x6c;
 const letterM = 0x6d;
+const letterS = 0x73;
 
 /** The read buffer of all sockets. Everything that outlives a read is copied out of it. */
 const sharedReadBuffer = Buffer.allocUnsafeSlow(64 * 1024);
@@ -190,7 +198,9 @@ export class NatsReader {
     // No other operation of a server begins with the first letter of MSG or HMSG.
     const firstLetter = (bytes[start] as number) | lowerCaseBit;
     if (this.isLeaf) {
-      const isWithoutHeaders = firstLetter === letterL && ((bytes[start + 1] as number) | lowerCaseBit) === letterM;
+      const secondLetter = (bytes[start + 1] as number) | lowerCaseBit;
+      if (firstLetter === letterL && secondLetter === letterS) return this.parseInterest(bytes, start, lineFeedOffset);
+      const isWithoutHeaders = firstLetter === letterL && secondLetter === letterM;
       if (isWithoutHeaders || firstLetter === letterH)
         return this.parseLeafLine(bytes.toString('utf8', start, lineFeedOffset), !isWithoutHeaders);
     }
@@ -210,6 +220,15 @@ export class NatsReader {
     head.headerBytes = firstLetter === letterH ? numberField(bytes, fieldCount - 2) : 0;
     head.totalBytes = numberField(bytes, fieldCount - 1);
     return (head.headerBytes <= head.totalBytes && head.totalBytes <= maxMessageBytes) || this.fail();
+  }
+
+  /** `LS+ subject` or `LS- subject`. A queue subscription has further fields. */
+  private parseInterest(bytes: Buffer, start: number, lineFeedOffset: number): false {
+    const sign = bytes[start + 2];
+    if (sign !== plus && sign !== minus) return this.fail();
+    if (splitFields(bytes, start, lineFeedOffset) === 2)
+      this.events.onInterest?.(bytes, fieldOffsets[2] as number, fieldOffsets[3] as number, sign === plus);
+    return false;
   }
 
   /** After the subject come `+ reply queues`, `| queues`, a reply subject alone, or nothing. The sizes end the line. */

@@ -2,7 +2,7 @@
 import type { Bus, Lane } from '../bus.js';
 import type { MovableLanes } from '../lanes/movable-lane.js';
 import { NatsLane } from '../lanes/nats-lane.js';
-import { NatsRouteWatch, type WatchRoutes } from '../lanes/route-watch.js';
+import { NatsSpares } from '../lanes/spares.js';
 import { type connectNats, connectWith, NatsBus } from '../nats-bus.js';
 import { dialWire } from './wire-dial.js';
 
@@ -20,11 +20,8 @@ export function movableLanesOf(bus: Bus): MovableLanes | undefined {
   const raft = natsLaneOf(bus, 'raft');
   const snapshot = natsLaneOf(bus, 'snapshot');
   const client = natsLaneOf(bus, 'client');
-  return raft && snapshot && client && { raft, snapshot, client };
-}
-
-/** Returns undefined unless the bus opens its own connections to NATS. */
-export function routeWatcherOf(bus: Bus): WatchRoutes | undefined {
-  const lane = natsLaneOf(bus, 'client');
-  return lane && ((subject, source) => new NatsRouteWatch(lane, subject, source));
+  if (raft === undefined || snapshot === undefined || client === undefined) return undefined;
+  const spares = new NatsSpares(client, bus.newInbox());
+  for (const lane of [raft, client]) lane.takeSpare = spares.take;
+  return { raft, snapshot, client, spares };
 }

@@ -22,8 +22,11 @@ import { formatHeaders } from '../connections/nats-headers.js';
 import { PingTracker } from '../connections/pings.js';
 import { NatsReader, type ServerEvents } from './nats-reader.js';
 import { leafVerbs, NatsWriter } from './nats-writer.js';
+import type { SubjectSet } from './subject-set.js';
 
 const maxMessagesPerTurn = 2048;
+/** A server with gateways announces this subject to every leaf connection. */
+const gatewayReplySubject = Buffer.from('_GR_.>');
 
 export class WireConnection implements Connection, ServerEvents {
   /** Undefined until the server's greeting. */
@@ -47,8 +50,10 @@ export class WireConnection implements Connection, ServerEvents {
   private lastSubscriptionId = 0;
   private readonly pings = new PingTracker();
 
-  /** On a leaf connection: the subjects that have a subscriber outside a queue group. */
-  readonly subscribedSubjects = new Set<string>();
+  /** On a leaf connection with `keepsInterest`: the subjects that have a subscriber outside a queue group. */
+  subscribedSubjects: SubjectSet | undefined;
+  /** On a leaf connection: whether the server has gateways. */
+  hasGateways = false;
   /** On a leaf connection: receives every message. */
   queueHandler: ServerEvents['onLeafMessage'];
   /** On a leaf connection: a size that the server is known to refuse, although its `INFO` allows it. */
@@ -234,7 +239,6 @@ export class WireConnection implements Connection, ServerEvents {
       else if (name === '-ERR') this.onServerError(unquoteServerError(argument));
       else if (name === 'PING') this.send('PONG');
       else if (name === 'PONG') this.onPong();
-      else if (this.isLeaf && (name === 'LS+' || name === 'LS-')) this.onInterest(argument, name === 'LS+');
       else if (name !== '+OK') this.onMalformed();
     } catch (error) {
       rethrowLater(error);
@@ -245,12 +249,17 @@ export class WireConnection implements Connection, ServerEvents {
     this.destroy(new NotNatsError('the server sent something that is not the NATS protocol'));
   }
 
-  /** A queue subscription has further fields after its subject. */
-  private onInterest(subject: string, hasSubscriber: boolean): void {
-    if (subject.includes(' ')) return;
-    if (hasSubscriber) this.subscribedSubjects.add(subject);
-    else this.subscribedSubjects.delete(subject);
-    this.events?.onInterest?.(subject);
+  onInterest(bytes: Buffer, start: number, end: number, hasSubscriber: boolean): void {
+    if (this.isClosed) return;
+    if (end - start === gatewayReplySubject.length && gatewayReplySubject.compare(bytes, start, end) === 0)
+      this.hasGateways = hasSubscriber;
+    if (hasSubscriber) this.subscribedSubjects?.add(bytes, start, end);
+    else this.subscribedSubjects?.delete(bytes, start, end);
+    try {
+      this.events?.onInterest?.(bytes.toString('utf8', start, end));
+    } catch (error) {
+      rethrowLater(error);
+    }
   }
 
   private onPong(): void {

@@ -25,7 +25,14 @@ import type { PooledServer } from '../lanes/server-pool.js';
 import { leafAdvice } from '../leaf/leaf-advice.js';
 import { supportsRemoteStandbys } from '../leaf/standby-rules.js';
 import type { NatsOptions } from '../nats-options.js';
+import { SubjectSet } from './subject-set.js';
 import { WireConnection } from './wire-connection.js';
+
+/**
+ * Before it answers a leaf login, the server lists all subscriptions of the account, which can take many seconds. It finishes
+ * that even for a closed connection, so each further attempt would only slow it down.
+ */
+const leafLoginTimeoutMs = 60_000;
 
 const refusalAfterClose = async (connection: WireConnection): Promise<DialRefusal> =>
   explainDialFailure(connection, await connection.closed);
@@ -102,6 +109,7 @@ async function handshake(
     : connectFields(`${options.name} (${lane})`, info, connection.isEncrypted);
   // Older servers would mark their clients' subscriptions to the same subject with this origin too.
   const originCluster = sendsOriginCluster && supportsRemoteStandbys(info) && { cluster: fields.name };
+  if (connection.isLeaf) target.restartTimeout(leafLoginTimeoutMs);
   return (await connection.logIn({ ...fields, ...originCluster, ...credentials }))
     ? undefined
     : refusalAfterClose(connection);
@@ -109,6 +117,7 @@ async function handshake(
 
 export async function openWire(target: DialTarget, isTlsFirst: boolean): Promise<DialAttempt<WireConnection>> {
   const connection = new WireConnection(target.address, target.server.port, target.settings.isLeaf);
+  if (target.settings.keepsInterest) connection.subscribedSubjects = new SubjectSet();
   target.abortSignal.addEventListener('abort', () => connection.destroy(new DialTimeout()));
   const refusal = await handshake(connection, target, isTlsFirst);
   if (refusal === undefined) return connection;

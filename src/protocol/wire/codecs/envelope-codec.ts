@@ -20,7 +20,7 @@ export type DiskReport = {
   readonly diskState: number;
 };
 
-export const DiskState = { Untold: 0, Well: 1, Slow: 2 } as const;
+export const DiskState = { Untold: 0, Well: 1, Slow: 2, Stalled: 3 } as const;
 const emptyDiskReport: DiskReport = { diskWriteMs: 0, diskState: DiskState.Untold };
 
 /** Counters that reveal a disk that was rolled back (see raft.proto). 0: not sent. */

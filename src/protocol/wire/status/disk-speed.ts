@@ -7,6 +7,8 @@ export type DiskSpeed = {
   readonly writeMs: number | null;
   /** The disk is, or recently was, much slower than those of the other nodes, so the node does not lead. */
   readonly isSlow: boolean;
+  /** A write does not return. The disk then counts as slow too, and `writeMs` is the wait so far. */
+  readonly isStalled?: true;
 };
 
 /** `othersWriteMs` is the latency of the other nodes as this node knows it; null: none has reported it. */
@@ -15,8 +17,12 @@ export type ComparedDiskSpeed = DiskSpeed & { readonly othersWriteMs: number | n
 /** A disk with a latency below this is never considered slow. */
 const minSlowWriteMs = 100;
 
-/** Describes a slow disk for the operator. */
-export function slowDiskMessage(node: string, { writeMs, othersWriteMs }: ComparedDiskSpeed): string {
+/** Recognizes a `slowDiskMessage` among the manager's problems, which every release sends only as text. */
+export const isSlowDiskMessage = (node: string, text: string): boolean => text.startsWith(`${node}: its disk `);
+
+/** Describes a slow or stalled disk for the operator. */
+export function slowDiskMessage(node: string, { writeMs, othersWriteMs, isStalled }: ComparedDiskSpeed): string {
+  if (isStalled) return `${node}: its disk does not respond, so it cannot write its log. Check the disk`;
   const comparisonText = othersWriteMs === null ? '' : `, against ${othersWriteMs} ms on the other nodes`;
   const latencyText = `its disk takes ${writeMs ?? 'unknown'} ms per write${comparisonText}`;
   if (writeMs === null || writeMs >= minSlowWriteMs) return `${node}: ${latencyText}`;

@@ -19,11 +19,13 @@ export type StandbyObstacle =
   | 'strays';
 
 export type ReceptionStatus = {
-  /** `withdrawn`: the node is cut off from a majority, and leaves requests to the others. */
+  /** `withdrawn`: the node is cut off from a majority or reaches fewer nodes than another, and leaves requests to the others. */
   readonly role: 'receiver' | 'standby' | 'withdrawn';
   readonly obstacle?: StandbyObstacle;
   /** Why the leaf link does not work, if that is the obstacle and the reason is known. */
   readonly leafProblem?: string;
   /** The nodes with a connection that does not respond, and whose subscriptions NATS still has. */
   readonly outvoted?: readonly NodeId[];
+  /** The nodes to which this node cannot forward requests, although a third node reaches both. */
+  readonly cutOffFrom?: readonly NodeId[];
 };

@@ -2,7 +2,7 @@
  * Engine lookups that isolate damaged keys. The engine fails a whole multi-key lookup if one key is in a damaged block.
  * These functions still return the values of the other keys.
  */
-import { isRingraftError, messageOf, RingraftError } from '../../../base/index.js';
+import { isFileLimitError, isRingraftError, messageOf, RingraftError } from '../../../base/index.js';
 import type { Engine, SkipLargeValues } from '../../engine/index.js';
 
 /** `errorsByIndex` maps the index of each unreadable key to its error. The values of those keys are undefined. */
@@ -95,10 +95,14 @@ export const readAllOrThrow = (
  * readable but invalid.
  */
 export const unreadableError = (cause: Error | string): RingraftError =>
-  new RingraftError('CORRUPT', `the stored data is damaged: ${messageOf(cause)}`, {
-    cause,
-    fields: { isUnreadable: true },
-  });
+  new RingraftError(
+    'CORRUPT',
+    `the stored data ${isFileLimitError(cause) ? 'cannot be read' : 'is damaged'}: ${messageOf(cause)}`,
+    {
+      cause,
+      fields: { isUnreadable: true },
+    },
+  );
 
 export const isUnreadable = (error: unknown): boolean =>
   isRingraftError(error, 'CORRUPT') && error.fields.isUnreadable === true;

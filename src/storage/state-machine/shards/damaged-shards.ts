@@ -1,7 +1,7 @@
 /**
  * Tracks the shards in which damaged data has been found. A shard counts as damaged until its whole state is replaced.
  */
-import type { ShardId } from '../../../base/index.js';
+import { isFileLimitError, type ShardId } from '../../../base/index.js';
 
 export class DamagedShards {
   private readonly reasons = new Map<ShardId, string>();
@@ -15,7 +15,18 @@ export class DamagedShards {
   /** Called once. */
   onDamagedIndex: (reason: string) => void = () => {};
 
+  /** `onFailure` ends the node. */
+  constructor(private readonly onFailure: (error: Error) => void) {}
+
+  /** Data that cannot be opened for lack of descriptors is intact, and must not be discarded. The node ends as after a failed write. */
+  private failIfFileLimit(reason: string): boolean {
+    if (!isFileLimitError(reason)) return false;
+    this.onFailure(new Error(reason));
+    return true;
+  }
+
   markIndexDamaged(reason: string): void {
+    if (this.failIfFileLimit(reason)) return;
     this.damageCount++;
     if (this.indexDamage !== undefined) return;
     this.indexDamage = reason;
@@ -23,6 +34,7 @@ export class DamagedShards {
   }
 
   markDamaged(shardId: ShardId, reason: string): void {
+    if (this.failIfFileLimit(reason)) return;
     this.damageCount++;
     if (this.reasons.has(shardId)) return;
     this.reasons.set(shardId, reason);

@@ -13,6 +13,7 @@ import {
   type Clock,
   emptyBytes,
   IdRanges,
+  isFileLimitError,
   messageOf,
   type ShardId,
   systemBucketId,
@@ -66,6 +67,14 @@ export type SalvageDeps = {
 const isWithin = (key: Buffer, { gte, lte }: KeyRange): boolean =>
   Buffer.compare(key, gte) >= 0 && Buffer.compare(key, lte) <= 0;
 
+/** Handles a failed read as damage. The limit on open files fails the whole copy instead, which would omit intact shards. */
+const ifDamaged =
+  <T>(fallback: (error: unknown) => T) =>
+  (error: unknown): T => {
+    if (isFileLimitError(error)) throw error;
+    return fallback(error);
+  };
+
 /** Returns undefined if the record is missing or unreadable. */
 async function readRecordIfIntact(
   engine: Engine,
@@ -73,7 +82,7 @@ async function readRecordIfIntact(
   key: Buffer,
 ): Promise<Buffer | undefined> {
   if (damagedRanges.some((range) => isWithin(key, range))) return undefined;
-  const [value] = await readAllOrThrow(engine, [key]).catch(() => []);
+  const [value] = await readAllOrThrow(engine, [key]).catch(ifDamaged(() => []));
   return value;
 }
 
@@ -86,7 +95,7 @@ export async function savedLayoutIn(engine: Engine, damagedRanges: readonly KeyR
   if (damagedRanges.some((range) => isWithin(leaderlessLayoutKey, range))) return undefined;
   return readAllOrThrow(engine, [leaderlessLayoutKey]).then(
     ([layout]) => layout ?? emptyBytes,
-    () => undefined,
+    ifDamaged(() => undefined),
   );
 }
 
@@ -95,7 +104,7 @@ export async function savedLayoutIn(engine: Engine, damagedRanges: readonly KeyR
  */
 export async function copyReadableShards(deps: SalvageDeps): Promise<ReadonlyMap<ShardId, string>> {
   const { sourceEngine, targetEngine, damagedRanges, shards } = deps;
-  const buckets = await readableBuckets(sourceEngine, damagedRanges).catch(() => undefined);
+  const buckets = await readableBuckets(sourceEngine, damagedRanges).catch(ifDamaged(() => undefined));
   const skippedShards = new Map<ShardId, string>();
   for (const mapShard of shards) {
     const arcRecord = await readRecordIfIntact(
@@ -159,7 +168,7 @@ async function copyShard(
   try {
     for (;;) {
       throwIfAborted();
-      const chunk = await source.nextChunk(chunkBytes).catch(messageOf);
+      const chunk = await source.nextChunk(chunkBytes).catch(ifDamaged(messageOf));
       if (chunk === undefined) break;
       if (typeof chunk === 'string') {
         const pacer = new BackgroundPacer(clock);
@@ -194,7 +203,7 @@ async function openShardSource(
 ): Promise<{ readonly source: SnapshotSource; readonly featureLevel: number } | string | undefined> {
   const kinds = [SystemKind.Installing, SystemKind.Position, SystemKind.DroppedBuckets];
   const keys = kinds.map((kind) => systemKey(shardId, kind));
-  const records = await readAllOrThrow(engine, keys).catch(messageOf);
+  const records = await readAllOrThrow(engine, keys).catch(ifDamaged(messageOf));
   if (typeof records === 'string') return records;
   const [installIntent, position, droppedRecord] = records;
   if (installIntent !== undefined || position === undefined) return undefined;

@@ -54,7 +54,12 @@ class Fixture {
       onFatal,
       requestStatus: () => {},
       findHandedOff: async () => [],
-      raftView: { silenceMsOf: () => 0, hasLostMostLeaderships: () => false, hasUnfitDisk: () => false },
+      raftView: {
+        silenceMsOf: () => 0,
+        hasLostMostLeaderships: () => false,
+        isUnfitToLead: () => false,
+        haveLeadersJustMoved: false,
+      },
     };
     this.manager = await clock.until(Manager.start(deps, keeping, async () => founding));
     await clock.advance(2000);

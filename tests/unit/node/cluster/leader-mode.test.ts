@@ -128,16 +128,37 @@ test('saturation spreads the leaders only if that is allowed and gains a core', 
 
 test('a node with a full disk loses the leaders, and gets them back only for its zone', async (t) => {
   const f = await start();
-  f.raftSight.hasUnfitDisk = (node) => node === n1;
+  f.raftSight.isUnfitToLead = (node) => node === n1;
   await f.clock.advance(stepMs);
   t.deepEqual(f.map.leadership, { mode: 'packed', node: n2, successor: n3 });
   const { epoch } = f.map;
   for (const isFull of [true, false]) {
-    f.raftSight.hasUnfitDisk = () => isFull;
+    f.raftSight.isUnfitToLead = () => isFull;
     await f.clock.advance(stepMs);
     t.is(f.map.epoch, epoch);
   }
   await set(f, { leaderZones: ['z-n1'] });
+  t.deepEqual(preferred(f), [n1]);
+});
+
+test('leaders do not return to a preferred zone whose node shares the fault', async (t) => {
+  const f = await start();
+  f.raftSight.isUnfitToLead = (node) => node === n1;
+  await set(f, { leaderZones: ['z-n1'] });
+  f.raftSight.isUnfitToLead = () => true;
+  await f.clock.advance(stepMs);
+  t.deepEqual(preferred(f), [n2]);
+});
+
+test('leaders that have just moved return to a preferred zone only if their node fails', async (t) => {
+  const f = await start();
+  f.raftSight.isUnfitToLead = (node) => node === n1;
+  await set(f, { leaderZones: ['z-n1'] });
+  Object.assign(f.raftSight, { haveLeadersJustMoved: true, isUnfitToLead: () => false });
+  await f.clock.advance(stepMs);
+  t.deepEqual(preferred(f), [n2]);
+  f.watch.see(n2, 'dead');
+  await f.clock.advance(stepMs);
   t.deepEqual(preferred(f), [n1]);
 });
 

@@ -29,7 +29,8 @@ export class Fixture {
   readonly raftSight: RaftLivenessView = {
     silenceMsOf: () => 0,
     hasLostMostLeaderships: () => false,
-    hasUnfitDisk: () => false,
+    isUnfitToLead: () => false,
+    haveLeadersJustMoved: false,
   };
   manager = undefined as unknown as Manager;
 

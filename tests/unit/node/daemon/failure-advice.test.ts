@@ -39,3 +39,16 @@ test('a write that fails on a read-only mount is not treated as damage', (t) => 
   const error = new RingraftError('CORRUPT', 'the write-ahead log failed', { cause, fields: { isWriteFailure: true } });
   t.is(fatalErrorText(error), 'stopping after a fatal error. Correct the cause, and start the node again');
 });
+
+test('the limit on open files is blamed on neither the disk nor a bug', (t) => {
+  for (const text of [
+    'EMFILE: too many open files, open',
+    'ENFILE: file table overflow, open',
+    'IO error: While open a file for appending: 000012.log: Too many open files',
+    'IO error: 000012.ldb: No file descriptors available',
+  ]) {
+    const cause = new Error(text);
+    for (const error of [cause, new RingraftError('CORRUPT', 'failed', { cause })])
+      t.regex(fatalErrorText(error), /ulimit -n/);
+  }
+});

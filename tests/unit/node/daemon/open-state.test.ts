@@ -183,3 +183,36 @@ test('a state of the other engine is not taken for damage', async (t) => {
     });
   }
 });
+
+test('a rebuild that runs out of file descriptors drops no shard', (t) =>
+  withState('classic-level', async (directory) => {
+    const deps = partsFor('classic-level', directory, {
+      engineAt(path) {
+        const engine = openEngine('classic-level', path);
+        engine.getMany = (_keys, callback) => callback(new Error('IO error: 000005.ldb: Too many open files'), []);
+        return engine;
+      },
+    });
+    deps.stateDirectory.requestRenewal('a compaction failed');
+    const state = await openState(deps);
+    await state?.engine.close();
+    t.deepEqual(
+      allShards.filter((id) => state?.lostStateReason(id) !== undefined),
+      [],
+    );
+    t.true(state?.isDamaged);
+  }));
+
+test('a start that fails at the limit on open files does not count as a crash', async (t) => {
+  for (const [message, crashCount] of [
+    ['Too many open files', 0],
+    ['Input/output error', 1],
+  ] as const) {
+    await inDirectory('state', async (directory) => {
+      const engineAt = () => ({ open: () => Promise.reject(new Error(message)) }) as never;
+      const deps = partsFor('rocksdb', directory, { engineAt });
+      await t.throwsAsync(openState(deps), { message });
+      t.is(await deps.stateDirectory.incrementCrashCount(), crashCount);
+    });
+  }
+});

@@ -43,7 +43,7 @@ test('a subject is permitted only as a whole', (t) => {
 
 test('leaf messages are parsed wherever the stream is split', (t) => {
   const stream = Buffer.from(
-    'LMSG a + | q r 2\r\nhi\r\nLS+ b\r\nHMSG a\u00a0b | q 18 19\r\nNATS/1.0\r\nK: v\r\n\r\n!\r\nLMSG c + 0\r\n\r\nLMSG d | q -1\r\n',
+    'LMSG a + | q r 2\r\nhi\r\nLS+ b\r\nLS+ b q 1\r\nLS- b q\r\nLS- é\r\nHMSG a\u00a0b | q 18 19\r\nNATS/1.0\r\nK: v\r\n\r\n!\r\nLMSG c + 0\r\n\r\nLMSG d | q -1\r\n',
   );
   for (let at = 0; at < stream.length; at++) {
     const seen: unknown[] = [];
@@ -52,6 +52,8 @@ test('leaf messages are parsed wherever the stream is split', (t) => {
         onMessage: () => t.fail(),
         onLeafMessage: (queues, { subject, replyTo, headers, payload }) =>
           seen.push([subject, replyTo, queues, headers?.K, payload.toString()]),
+        onInterest: (bytes, start, end, hasSubscriber) =>
+          seen.push([bytes.toString('utf8', start, end), hasSubscriber]),
         onOperation: (name) => seen.push(name),
         onMalformed: () => seen.push('malformed'),
       },
@@ -61,7 +63,8 @@ test('leaf messages are parsed wherever the stream is split', (t) => {
     reader.push(stream.subarray(at));
     t.deepEqual(seen, [
       ['a', '|', ['q', 'r'], undefined, 'hi'],
-      'LS+',
+      ['b', true],
+      ['é', false],
       ['a\u00a0b', undefined, ['q'], 'v', '!'],
       ['c', '+', [], undefined, ''],
       'malformed',

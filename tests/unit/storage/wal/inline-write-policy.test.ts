@@ -1,11 +1,14 @@
 import test from '#ava';
 import { InlineWritePolicy } from '../../../../src/storage/wal/inline-write-policy.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 
 /**
  * Makes `writes` writes, 1 ms apart, of which the nth takes `tookMs(n)`. Returns how many ran on the event loop thread.
  */
 function run(placement: InlineWritePolicy, fromMs: number, writes: number, tookMs: (nth: number) => number): number {
   let here = 0;
+  // This write ends the pause.
+  placement.shouldRunInline(500, fromMs);
   for (let nth = 0; nth < writes; nth++) {
     const nowMs = fromMs + nth;
     if (!placement.shouldRunInline(500, nowMs)) continue;
@@ -61,11 +64,27 @@ test('one stalled write moves writes to the thread pool', (t) => {
   );
   placement.recordDuration(100, 400);
   t.false(placement.shouldRunInline(500, 400));
-  t.false(placement.shouldRunInline(500, 1300));
+  t.false(placement.shouldRunInline(500, 1350));
   t.true(placement.shouldRunInline(500, 1401));
 });
 
 test('a write large enough to be slow on any disk never runs on the event loop', (t) => {
   t.true(new InlineWritePolicy().shouldRunInline(64 * 1024, 0));
   t.false(new InlineWritePolicy().shouldRunInline(64 * 1024 + 1, 0));
+});
+
+test('the first write after a pause runs in the pool, where a frozen disk does not block the node', (t) => {
+  const placement = new InlineWritePolicy();
+  t.deepEqual(
+    [0, 1000, 2001, 2002].map((nowMs) => placement.shouldRunInline(500, nowMs)),
+    [true, true, false, true],
+  );
+});
+
+test('a write that has blocked the node is logged', (t) => {
+  const logged: unknown[] = [];
+  const placement = new InlineWritePolicy({ ...silentLogger, error: (fields) => logged.push(fields) });
+  placement.recordDuration(0, 100);
+  placement.recordDuration(2000, 7000);
+  t.deepEqual(logged, [{ waitingMs: 5000 }]);
 });

@@ -15,7 +15,7 @@ import {
 } from '../../../../../src/node/cluster/placement/planning.js';
 import { initHash } from '../../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapNode, RequestedBucketSettings } from '../../../../../src/protocol/wire/index.js';
-import { failureDomainWarnings } from '../../../../../src/tools/ring-view/index.js';
+import { failureDomainWarnings } from '../../../../../src/tools/health/failure-domains.js';
 import { defaultClusterSettings, defaultRaftTimings } from '../../../../support/builders/maps.js';
 
 test.before(() => initHash());

@@ -12,7 +12,7 @@ import {
   shardId,
 } from '../../../../../src/base/index.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import { TransferTargets } from '../../../../../src/node/multiraft/groups/transfer-targets.js';
+import { LeaderHandOver } from '../../../../../src/node/multiraft/groups/hand-over.js';
 import {
   addLearner,
   type MembershipStep,
@@ -68,7 +68,7 @@ function groupWith(setting: Setting): { readonly group: RaftGroup; readonly acti
     configuration: { voters, outgoing, learners, learnersNext: [], epoch: setting.epoch ?? 9 },
     lastIndex,
     currentTerm: 5,
-    status: { transferringTo: noReplica },
+    transferTarget: noReplica,
     progressOf: (id: ReplicaId) => ({
       state: setting.state ?? 'replicate',
       matchIndex: match?.get(id) ?? lastIndex,
@@ -82,15 +82,13 @@ function groupWith(setting: Setting): { readonly group: RaftGroup; readonly acti
     },
     transferLeadership(to: ReplicaId) {
       actions.handedTo.push(to);
-      raft.status.transferringTo = to;
+      raft.transferTarget = to;
       return 'started';
     },
   };
   const nodes = setting.nodes ?? homes;
-  return {
-    group: { shardId: shardId(7), replicaId: own, nodes, raft, transferTargets: new TransferTargets() } as never,
-    actions,
-  };
+  const group = { shardId: shardId(7), replicaId: own, nodes, raft };
+  return { group: { ...group, handOver: new LeaderHandOver(group as never) } as never, actions };
 }
 
 const shardOn = (replicas: readonly NodeId[], leaving: readonly NodeId[] = []): MapShard =>
@@ -131,7 +129,7 @@ test('a leaving leader first transfers leadership to the most advanced responsiv
 
 test('a leaving leader tries the voters in turn, and promotes the learner once all have declined', (t) => {
   const { group, actions } = groupWith({ own: one, learners: [fresh] });
-  const timeOut = () => Object.assign(group.raft.status, { transferringTo: noReplica });
+  const timeOut = () => Object.assign(group.raft, { transferTarget: noReplica });
   for (let round = 0; round < 3; round++) {
     timeOut();
     stepMembership(group, wanted, 0, silentLogger);
@@ -143,7 +141,7 @@ test('a leaving leader tries the voters in turn, and promotes the learner once a
 test('a leaving leader promotes the learner when one voter declines and the other is silent', (t) => {
   const { group, actions } = groupWith({ own: one, learners: [fresh], silent: [three] });
   stepMembership(group, wanted, 0, silentLogger);
-  Object.assign(group.raft.status, { transferringTo: noReplica });
+  Object.assign(group.raft, { transferTarget: noReplica });
   stepMembership(group, wanted, 0, silentLogger);
   t.deepEqual(actions, { handedTo: [two], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
 });

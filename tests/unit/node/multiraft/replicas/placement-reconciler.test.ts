@@ -6,7 +6,6 @@ import {
   type PlacementReconcilerDeps,
 } from '../../../../../src/node/multiraft/replicas/placement-reconciler.js';
 import { aClusterMap, aMapShard } from '../../../../support/builders/maps.js';
-import { silentLogger } from '../../../../support/silent-logger.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId];
@@ -23,7 +22,7 @@ test('the leader of a moving shard takes a step at the first tick after the move
   let steps = 0;
   const placement = new PlacementReconciler({
     clock: new VirtualClock(),
-    logger: silentLogger,
+    leaderTransfers: { balance: () => 0 },
     groups: Object.assign([], { get: () => ({ raft }) }),
     replicas: { reconcile: () => void steps++, buildShardReports: () => [] },
   } as unknown as PlacementReconcilerDeps);

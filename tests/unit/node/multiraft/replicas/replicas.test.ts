@@ -71,7 +71,7 @@ class Fixture {
   release: () => void = () => {};
   holdsRemovals = false;
   removalWork: Pacer | undefined;
-  readonly damage = new DamagedShards();
+  readonly damage = new DamagedShards(() => {});
   leaderlessDemand = 0;
   replicas = undefined as unknown as Replicas;
   readonly groups = groupsOf([], this.clock, (error) => this.fatal.push(error));

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from '#ava';
 import type { NodeId, ReplicaId, ShardId } from '../../../../../src/base/index.js';
 import type { RaftGroup } from '../../../../../src/node/multiraft/groups/group.js';
-import { TakeoverCandidates } from '../../../../../src/node/multiraft/groups/takeover-candidates.js';
+import { LeaderHandOver } from '../../../../../src/node/multiraft/groups/hand-over.js';
 import {
   StateDamageHandler,
   type StateDamageHandlerDeps,
@@ -15,13 +15,14 @@ const nodes = new Map([1, 2, 3].map((id) => [id as ReplicaId, `n${id}` as NodeId
 
 /** This node has replica 1, and replica 2 leads. */
 function fixture(t: ExecutionContext, shards: readonly { readonly id: number; readonly replicas: number }[]) {
-  const damagedShards = new DamagedShards();
+  const damagedShards = new DamagedShards(() => {});
   const groups = shards.map(({ id, replicas }) => {
     const voters = [1, 2, 3].slice(0, replicas) as ReplicaId[];
     const raft = {
       isLeader: replicas === 1,
       leader: replicas === 1 ? 1 : 2,
       currentTerm: 1,
+      transferTarget: 0,
       isConfigurationCommitted: true,
       configurationIndex: 0,
       configuration: { voters, outgoing: [], learners: [] as ReplicaId[] },
@@ -32,7 +33,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
       replicaId: 1,
       raft,
       nodes,
-      takeoverCandidates: new TakeoverCandidates(),
+      handOver: new LeaderHandOver({ raft, replicaId: 1, nodes } as never),
       waitingReads: [],
       leaderNode: 'n2',
     };
@@ -207,4 +208,13 @@ test('a damaged replica keeps its stand-in during an election', (t) => {
   raft.leader = 2;
   watch.onTick(3110);
   t.true(group?.hasHealthyReplacement);
+});
+
+test('a read that fails at the limit on open files ends the node, and marks nothing as damaged', (t) => {
+  const failures: Error[] = [];
+  const damage = new DamagedShards((error) => failures.push(error));
+  const reason = 'IO error: While open a file for random read: 000005.sst: Too many open files';
+  damage.markDamaged(1 as ShardId, reason);
+  damage.markIndexDamaged(reason);
+  t.deepEqual([failures.length, damage.damageCount, [...damage.entries()], damage.indexDamage], [2, 0, [], undefined]);
 });

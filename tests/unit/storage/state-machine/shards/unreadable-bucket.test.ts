@@ -56,7 +56,7 @@ test('while a key is unreadable, any bucket may have data, including that of uni
   batch.put(key, Buffer.from('v'));
   await writeBatch(batch, true);
   t.true(engine.flipBit(key, 3));
-  const damage = new DamagedShards();
+  const damage = new DamagedShards(() => {});
   const held = new LocalBuckets(engine, new Map(), damage);
   await held.discover(true);
   const ids = held.bucketsOf({ shardId: testShard });

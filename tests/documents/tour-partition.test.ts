@@ -6,6 +6,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from '#tap';
 import { connect } from '../../src/client/connection/index.js';
+import type { GetResult, RingraftClient } from '../../src/client/core/index.js';
 import { type PartitionDemo, runPartitionDemo } from '../../src/tools/cli/quickstart/partition.js';
 import { isRunning, type LocalState, readState, serverUrlsOf } from '../../src/tools/local-cluster/index.js';
 import { inDirectory } from '../support/temporary-directory.js';
@@ -16,6 +17,17 @@ type Ground = {
   readonly directory: string;
   readonly interrupt: () => void;
 };
+
+/** A read that follows one with siblings returns an earlier result, as if another replica had not responded in time. */
+function missSiblingsInTurn(client: RingraftClient): void {
+  const get = client.get.bind(client);
+  const results: (GetResult | undefined)[] = [];
+  client.get = async (bucket, key, options) => {
+    const hadSiblings = (results.at(-1)?.siblings?.length ?? 0) > 1;
+    results.push(hadSiblings ? results.at(-2) : await get(bucket, key, options));
+    return results.at(-1);
+  };
+}
 
 const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): Promise<void> =>
   inDirectory('cut', async (stateDirectory) => {
@@ -30,8 +42,17 @@ const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): P
     const { stdout: out, stderr: err, stdin } = process;
     const cut: PartitionDemo = {
       io: { out, err, in: stdin, env, signal: stop.signal },
-      connect: (state, timeoutMs) =>
-        connect({ config: undefined, servers: serverUrlsOf(state), cluster: state.cluster, timeoutMs }),
+      connect: async (state, timeoutMs, node) => {
+        const client = await connect({
+          config: undefined,
+          servers: serverUrlsOf(state),
+          cluster: state.cluster,
+          timeoutMs,
+          node,
+        });
+        if (node === 'n2') missSiblingsInTurn(client);
+        return client;
+      },
       configPath,
       stateDirectory,
       printLine: (text) => said.push(text),

@@ -61,7 +61,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'The disk of {{ $labels.node }} is much slower than those of the other nodes: the node gives up its leaderships'
+          summary: 'The disk of {{ $labels.node }} does not respond, or is much slower than those of the other nodes: the node gives up its leaderships'
       - alert: RingraftReplicasDiffer
         expr: ringraft_shards_differing > 0 or ringraft_leaderless_differing > 0
         labels: { severity: critical }
@@ -83,6 +83,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.node }} repeatedly loses its connection to NATS'
+      # These two wait for longer than the planned restart of a nats-server takes.
+      - alert: RingraftNatsServerBroken
+        expr: max by (cluster, server) (ringraft_nats_server_broken) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Nodes of {{ $labels.cluster }} cannot use nats-server {{ $labels.server }}'
+      - alert: RingraftNatsRouteBroken
+        expr: max by (cluster, from, to) (ringraft_nats_route_broken) == 1 or on (cluster, from) max by (cluster, from, peer) (ringraft_nats_peer_cut_off) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The NATS route from {{ $labels.from }} to {{ if $labels.to }}{{ $labels.to }}{{ else }}the server of {{ $labels.peer }}{{ end }} is broken or slow'
       - alert: RingraftStrayNodes
         expr: max by (cluster) (ringraft_stray_nodes) > 0
         for: 5m

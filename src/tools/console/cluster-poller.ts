@@ -6,7 +6,7 @@ import { type Clock, messageOf, pauseUnlessAborted } from '../../base/index.js';
 import { fetchMapHistory, tryFetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
-import { surveyNodes } from '../health/index.js';
+import { confirmAbsences, surveyNodes } from '../health/index.js';
 import { summarizeCluster } from './cluster-summary.js';
 import type { FormatFinding, HotKeysReport } from './deps.js';
 import type { ChartSample, ClusterSummary, PollResult } from './messages/cluster.js';
@@ -130,7 +130,9 @@ export class ClusterPoller {
     const ids = mapResponse.map.nodes.map(({ id }) => id);
     const [view, nodes] = await Promise.all([
       tryFetchView(client, requestTimeoutMs),
-      surveyNodes(client, ids, requestTimeoutMs),
+      surveyNodes(client, ids, requestTimeoutMs).then((survey) =>
+        confirmAbsences(client, clock, survey, requestTimeoutMs),
+      ),
     ]);
     const counters = { atMs: clock.nowMs(), nodes };
     const rates =

@@ -16,20 +16,14 @@ import {
   type NodeStatus,
   namedMemoryParts,
 } from '../../protocol/wire/index.js';
-import type { ClusterFinding, SurveyedNode } from '../health/index.js';
+import type { HealthFinding, SurveyedNode } from '../health/index.js';
 import {
-  checkBackupAge,
-  checkExcludedReplicas,
-  checkLostMajorities,
-  checkManagerView,
-  checkNodeHealth,
-  checkPostRecoveryState,
   copiedFractionOf,
+  findingsOf,
   headlineOf,
-  lastBackupOf,
   receiversOf,
   replaceabilityOf,
-  shardsWithoutLeader,
+  shardsInUnknownState,
   snapshotProgressOf,
   verdictOf,
 } from '../health/index.js';
@@ -74,7 +68,7 @@ function shardsOf({ shards }: ClusterHealth): readonly ShardSummary[] {
 }
 
 function nodeSummaryOf(
-  { status, state, id }: SurveyedNode,
+  { status, state, id, isHeardByPeers }: SurveyedNode,
   { map, view, rates }: ClusterObservation,
   health: ClusterHealth,
 ): NodeSummary {
@@ -86,6 +80,7 @@ function nodeSummaryOf(
     id,
     zone: managerNode?.zone ?? mapNode.zone,
     state,
+    ...(isHeardByPeers && { isHeardByPeers }),
     condition: managerNode?.condition ?? mapNode.condition,
     leaving: managerNode?.leaving ?? 0,
     canBeReplaced: replaceabilityOf(id, health) === 'possible',
@@ -154,7 +149,7 @@ function moveSummaryOf(move: MoveView, { shards }: ClusterHealth, statuses: read
  * The manager also reports an absent node as text, with the outlook for its replicas. The verdict and `nodeUnwell` say the
  * same, except for the time until the replicas move.
  */
-function duplicatesVerdict(finding: ClusterFinding, silentNodes: readonly NodeId[], { nodes }: ClusterView): boolean {
+function duplicatesVerdict(finding: HealthFinding, silentNodes: readonly NodeId[], { nodes }: ClusterView): boolean {
   if (finding.type !== 'reported') return false;
   const { text } = finding;
   if (nodes.some(({ absence }) => absence !== undefined))
@@ -163,34 +158,28 @@ function duplicatesVerdict(finding: ClusterFinding, silentNodes: readonly NodeId
   return silentNodes.some((id) => text.startsWith(`${id} is `)) && !text.includes('are moved elsewhere in');
 }
 
-function findingsOf(
-  observation: ClusterObservation,
+function findingSummariesOf(
+  { nodes, view, wallMs }: ClusterObservation,
   health: ClusterHealth,
   formatFinding: FormatFinding,
 ): readonly FindingSummary[] {
-  const { map, nodes, view, wallMs } = observation;
-  const shardsWithNoLeader = shardsWithoutLeader(health);
   const silentNodes = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
-  const recoveryFindings = [...checkLostMajorities(health, silentNodes), ...checkPostRecoveryState(map, wallMs)];
-  const backupFindings = checkBackupAge(lastBackupOf(nodes.map(({ status }) => status)));
-  const managerFindings =
-    view === undefined
-      ? []
-      : checkManagerView(view, shardsWithNoLeader).filter((finding) => !duplicatesVerdict(finding, silentNodes, view));
-  const otherFindings = [...managerFindings, ...checkNodeHealth(nodes, view), ...backupFindings];
-  const findings = [...recoveryFindings, ...checkExcludedReplicas(health), ...otherFindings].map(
-    (finding): FindingSummary => ({ severity: finding.severity, text: formatFinding(finding) }),
-  );
-  if (view === undefined) findings.unshift({ severity: 'problem', text: 'the cluster has no manager at the moment' });
-  // Remove duplicates, because several checks may report the same finding.
-  return findings.filter(({ text }, index) => findings.findIndex((other) => other.text === text) === index);
+  const findings = findingsOf(health, view, wallMs)
+    .filter((finding) => view === undefined || !duplicatesVerdict(finding, silentNodes, view))
+    .sort((a, b) => Number(a.type === 'lastBackup') - Number(b.type === 'lastBackup'))
+    .map((finding): FindingSummary => ({ severity: finding.severity, text: formatFinding(finding) }));
+  const text = shardsInUnknownState(health).includes(systemShardId)
+    ? 'no manager can be reached through this nats-server'
+    : 'the cluster has no manager at the moment';
+  if (view === undefined) findings.unshift({ severity: 'problem', text });
+  return findings;
 }
 
 export function summarizeCluster(observation: ClusterObservation, formatFinding: FormatFinding): ClusterSummary {
   const { map, nodes, view, changes, hotKeys } = observation;
   const health = new ClusterHealth(map, nodes);
   const shards = shardsOf(health);
-  const findings = findingsOf(observation, health, formatFinding);
+  const findings = findingSummariesOf(observation, health, formatFinding);
   const problems = findings.filter(({ severity }) => severity === 'problem').map(({ text }) => text);
   const statuses = nodes.flatMap(({ status }) => status ?? []);
   const verdict = verdictOf(health, problems);

@@ -2,10 +2,10 @@
 import type { Clock } from '../../base/index.js';
 import type { ChangePage, WatchedKeyRange } from '../../client/connection/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
-import type { BackupFinding, ClusterFinding, NodeFinding } from '../health/index.js';
+import type { HealthFinding } from '../health/index.js';
 
 /** Formats a health finding as a message. */
-export type FormatFinding = (finding: BackupFinding | ClusterFinding | NodeFinding) => string;
+export type FormatFinding = (finding: HealthFinding) => string;
 
 export type HotKeysReport = {
   /** The hot keys, busiest first. */

@@ -20,11 +20,11 @@ export const isNodeHealthy = ({ condition, liveness }: NodeView): boolean =>
 export const shardsWithoutLeader = ({ shards }: ClusterHealth): readonly ShardId[] =>
   shards.filter(({ leader }) => leader === null).map(({ shard }) => shard.id);
 
-/** Finds the responding nodes whose replicas do not count. A shard without a leader has a finding of its own. */
+/** Finds the responding nodes whose replicas do not count. A shard without a leader and a stalled disk have their own findings. */
 export function checkExcludedReplicas({ nodes, allShards }: ClusterHealth): readonly ClusterFinding[] {
   const excluded = allShards.filter(isServing).flatMap((shard) => shard.excluded);
   return nodes.flatMap(({ id, state }): readonly ClusterFinding[] => {
-    const nodeExclusions = excluded.filter(({ node }) => node === id);
+    const nodeExclusions = excluded.filter(({ node, reason }) => node === id && reason.type !== 'diskStalled');
     const [firstExclusion] = nodeExclusions;
     if (state !== 'up' || firstExclusion === undefined) return [];
     return [{ type: 'replicasExcluded', severity: 'problem', ...firstExclusion, count: nodeExclusions.length }];
@@ -32,7 +32,7 @@ export function checkExcludedReplicas({ nodes, allShards }: ClusterHealth): read
 }
 
 /** Release 0.1 knows no feature levels, so it starts with an empty disk in any cluster. A fenced manager does not hear it. */
-function checkFirstReleaseNodes({ map, nodes }: ClusterHealth): readonly ClusterFinding[] {
+export function checkFirstReleaseNodes({ map, nodes }: ClusterHealth): readonly ClusterFinding[] {
   const outdatedNodes = usesScopedSubjects(map) ? nodes.filter(({ status }) => status?.version.startsWith('0.1.')) : [];
   return outdatedNodes.map(({ id }) => ({
     type: 'reported',
@@ -41,16 +41,14 @@ function checkFirstReleaseNodes({ map, nodes }: ClusterHealth): readonly Cluster
   }));
 }
 
-/** The manager's findings and those of the health model. An under-replicated shard always yields a problem. */
-export function checkManagedCluster(view: ClusterView, health: ClusterHealth): readonly ClusterFinding[] {
-  const findings = [
+/** The value of the gauge `cluster_problems`. Alerts rely on it, so it does not follow the more detailed list of findings. */
+export function countClusterProblems(view: ClusterView, health: ClusterHealth): number {
+  const problems = [
     ...checkManagerView(view, shardsWithoutLeader(health)),
     ...checkExcludedReplicas(health),
     ...checkFirstReleaseNodes(health),
-  ];
-  const text = shortfallText(health);
-  if (text === undefined || findings.some(({ severity }) => severity === 'problem')) return findings;
-  return [...findings, { type: 'reported', severity: 'problem', text }];
+  ].filter(({ severity }) => severity === 'problem');
+  return Math.max(problems.length, shortfallText(health) === undefined ? 0 : 1);
 }
 
 /** The findings that follow from the manager's view. */

@@ -1,7 +1,7 @@
-/** Health checks for disks that are full, nearly full or slow. Pure. */
+/** Health checks for disks that are full, nearly full, slow or stalled. Pure. */
 import type { NodeId } from '../../base/index.js';
-import type { NodeStatus, NodeView } from '../../protocol/wire/index.js';
-import type { DiskFinding } from './finding.js';
+import { type ClusterView, isSlowDiskMessage, type NodeStatus, type NodeView } from '../../protocol/wire/index.js';
+import type { DiskFinding, NodeFinding } from './finding.js';
 
 /** Checks free space from the node's own status. */
 export function checkFreeSpace(node: NodeId, disk: NodeStatus['disk'], isLogFull: boolean): readonly DiskFinding[] {
@@ -11,8 +11,15 @@ export function checkFreeSpace(node: NodeId, disk: NodeStatus['disk'], isLogFull
   return [{ type: 'diskNearlyFull', severity: 'warning', node, freeBytes: disk.freeBytes }];
 }
 
-export const checkDiskSpeed = (node: NodeId, speed: NodeStatus['diskSpeed']): readonly DiskFinding[] =>
-  speed?.isSlow === true ? [{ type: 'diskSlow', severity: 'warning', node, speed }] : [];
+export function checkDiskSpeed(node: NodeId, speed: NodeStatus['diskSpeed']): readonly DiskFinding[] {
+  if (speed?.isStalled) return [{ type: 'diskStalled', severity: 'problem', node, speed }];
+  return speed?.isSlow === true ? [{ type: 'diskSlow', severity: 'warning', node, speed }] : [];
+}
+
+/** Whether the finding is about a slow or stalled disk that the manager already lists as a problem. */
+export const isDiskReportedIn = (view: ClusterView | undefined, finding: NodeFinding): boolean =>
+  (finding.type === 'diskSlow' || finding.type === 'diskStalled') &&
+  (view?.problems ?? []).some((text) => isSlowDiskMessage(finding.node, text));
 
 /** Checks free space from the nodes' reports to the manager. Full disks are listed first. */
 export function checkReportedFreeSpace(nodes: readonly NodeView[]): readonly DiskFinding[] {

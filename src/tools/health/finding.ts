@@ -3,6 +3,8 @@
 import type { NodeId, ReplicaId, ShardId } from '../../base/index.js';
 import type { ReplicaReason } from '../../protocol/health/index.js';
 import type {
+  BrokenRoute,
+  BrokenServer,
   ComparedDiskSpeed,
   Expiry,
   LastBackup,
@@ -36,6 +38,7 @@ export type DiskFinding =
   | FindingOf<'diskFull', 'problem', NodeField & { freeBytes: number | null }>
   | FindingOf<'diskNearlyFull', 'warning', NodeField & { freeBytes: number | null }>
   | FindingOf<'logFull', 'problem', NodeField>
+  | FindingOf<'diskStalled', 'problem', NodeField & { speed: ComparedDiskSpeed }>
   | FindingOf<'diskSlow', 'warning', NodeField & { speed: ComparedDiskSpeed }>;
 
 export type LinkFinding =
@@ -43,6 +46,18 @@ export type LinkFinding =
   | FindingOf<'heardBySome', 'warning', NodeField & { hearing: readonly NodeId[]; deaf: readonly LastContact[] }>
   /** The node responds to this client, but no peer hears from it. */
   | FindingOf<'heardByNobody', 'warning', NodeField>;
+
+/** The nodes that report a fault. Undefined if all do. */
+type ReportersField = { onlySeenBy: readonly NodeId[] | undefined };
+
+export type NatsFinding =
+  | FindingOf<'natsServerBroken', 'warning', ReportersField & BrokenServer>
+  | FindingOf<'natsRouteBroken', 'warning', ReportersField & BrokenRoute & { isOneWay: boolean }>
+  /** The route's other end is the server of `peers`, which have not reported its name. */
+  | FindingOf<'natsRouteToNodesBroken', 'warning', ReportersField & { from: string; peers: readonly NodeId[] }>;
+
+/** The node does not respond to this client, but its peers hear from it. */
+type OutOfReachFinding = FindingOf<'nodeOutOfReach', 'warning', NodeField>;
 
 export type LeaderlessFinding =
   /** The node found that the leaderless replicas of `shards` shards differ. */
@@ -75,6 +90,8 @@ export type NodeFinding =
   | LeaderlessFinding
   | DiskFinding
   | LinkFinding
+  | NatsFinding
+  | OutOfReachFinding
   /** A leafnode port admits connections without a login to the account of the nodes. */
   | FindingOf<'leafPortOpen', 'warning', UsersField & { url: string }>
   /** The leaf connection of these nodes does not work, so they serve no JetStream consumers. */
@@ -83,6 +100,8 @@ export type NodeFinding =
   | FindingOf<'clockWrong', 'warning', NodeField & { errorMs: number }>
   /** The node started from an older copy of its disk. `rebuilding` counts its replicas that do not vote again yet. */
   | FindingOf<'olderDisk', 'warning', NodeField & { rebuilding: number }>
+  | FindingOf<'replicasDamaged', 'warning', NodeField & { shards: readonly ShardId[]; damage: string | null }>
+  | FindingOf<'mirrorFailing', 'problem' | 'warning', { bucket: string; problem: string }>
   /** The manager and this client disagree on whether the node is alive. */
   | FindingOf<'aliveButSilent', 'warning', NodeField>
   | FindingOf<'deadButAnswering', 'warning', NodeField>;
@@ -115,10 +134,20 @@ export type ClusterFinding =
   | FindingOf<'replicasExcluded', 'problem', NodeField & { count: number; reason: ReplicaReason }>
   /** The node leads `count` shards whose replicas differ. */
   | FindingOf<'shardsDiffer', 'problem', NodeField & { count: number }>
+  /** One such shard, as its leader reports it. */
+  | FindingOf<
+      'shardDiverged',
+      'problem',
+      NodeField & { shardId: ShardId; difference: Pick<ReplicaDifference, 'sides' | 'isDecided'> }
+    >
+  /** The loss of one host or region would cost more than it should. */
+  | FindingOf<'failureDomain', 'warning', { text: string }>
   /** The manager keeps replicas away from a node. */
   | FindingOf<'shareWithheld', 'warning', { text: string }>
   /** A problem that the manager reported as text. */
   | FindingOf<'reported', 'problem', { text: string }>;
+
+export type HealthFinding = BackupFinding | ClusterFinding | NodeFinding;
 
 /** A replica and its node, which is undefined if it was not reported. */
 export type ReplicaMember = { readonly replicaId: ReplicaId; readonly node: NodeId | undefined };
@@ -138,6 +167,9 @@ export type ShardFinding =
   | FindingOf<'joint', 'notice', { coming: readonly ReplicaMember[]; going: readonly ReplicaMember[] }>
   | FindingOf<'learner', 'notice', { member: ReplicaMember }>
   | FindingOf<'handOver', 'notice', { to: ReplicaMember }>
+  | OutOfReachFinding
+  /** No responding replica leads, but one that is out of reach may. */
+  | FindingOf<'noLeaderInReach', 'problem'>
   | FindingOf<'nodeDown', 'warning', NodeField>
   | FindingOf<'nodeSilent', 'warning', NodeField>
   | FindingOf<'noReplica', 'warning', NodeField>

@@ -1,9 +1,8 @@
+export { findingsOf, managementProblemsOf } from './all-findings.js';
 export { type BucketQuotaUsage, bucketUsageOf } from './bucket-usage.js';
 export {
-  checkExcludedReplicas,
-  checkManagedCluster,
   checkManagerView,
-  checkPlacement,
+  countClusterProblems,
   isNodeHealthy,
   shardsWithoutLeader,
 } from './cluster.js';
@@ -15,13 +14,12 @@ export {
   fetchComparisons,
   type ReportedComparisons,
 } from './comparisons.js';
-export { checkCredentialExpiry } from './credentials.js';
-export { checkDiskSpeed, checkFreeSpace } from './disks.js';
 export type {
-  BackupFinding,
   ClusterFinding,
   CredentialFinding,
+  HealthFinding,
   LastContact,
+  NatsFinding,
   NodeFinding,
   RecoveryFinding,
   ReplicaMember,
@@ -30,15 +28,16 @@ export type {
   StrayFinding,
 } from './finding.js';
 export { type IndexProgress, indexProgress } from './indexes.js';
-export { checkBackupAge, lastBackupOf } from './last-backup.js';
-export { checkLeaderlessReplicas, type ReplicaBacklog, replicaBacklogOf } from './leaderless-replicas.js';
+export { lastBackupOf } from './last-backup.js';
+export { type ReplicaBacklog, replicaBacklogOf } from './leaderless-replicas.js';
 export { mapWithLeaders } from './leaders.js';
-export { checkLeafPorts } from './leaf-ports.js';
 export { lastContactsOf } from './links.js';
-export { checkClock, checkDiskRollback, checkNodeHealth } from './nodes.js';
+export { checkNodeHealth } from './nodes.js';
+export { outOfReachPhrases, shardsInUnknownState } from './out-of-reach.js';
 export { type ReceiversView, receiversOf } from './receivers.js';
-export { checkLostMajorities, checkPostRecoveryState } from './recovery.js';
+export { checkLostMajorities, checkPostRecoveryState, checkRecovery } from './recovery.js';
 export { replaceabilityOf } from './replacement.js';
+export { checkDiskRollbacks, countRebuilding, hasLostAllReplicas } from './replicas.js';
 export {
   areLeadersBalanced,
   type NotRejoinedReason,
@@ -48,6 +47,7 @@ export { checkShardHealth, replicaMemberOf, type ShardReplicaReport } from './sh
 export { copiedFractionOf, type MoveSnapshotProgress, minCopiedFraction, snapshotProgressOf } from './snapshots.js';
 export { checkStrays, straysOf } from './strays.js';
 export {
+  confirmAbsences,
   fetchConfirmedHealth,
   fetchHealth,
   leaderAmong,

@@ -1,7 +1,7 @@
 /** Detects network partitions by comparing what the nodes report about each other. Pure. */
 import { lowest, type NodeId } from '../../base/index.js';
+import type { SurveyedNode } from '../../protocol/health/index.js';
 import type { LastContact, LinkFinding } from './finding.js';
-import type { SurveyedNode } from './survey.js';
 
 /**
  * The minimum difference between two peers' last contacts with a node that suggests a partition. Peers notice a node's

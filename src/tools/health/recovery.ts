@@ -4,15 +4,16 @@ import type { NodeId } from '../../base/index.js';
 import type { ClusterHealth } from '../../protocol/health/index.js';
 import { areLocksSuspended, type ClusterMap } from '../../protocol/wire/index.js';
 import type { RecoveryFinding } from './finding.js';
+import { shardsInUnknownState } from './out-of-reach.js';
+import { hasLostAllReplicas } from './replicas.js';
 
 /** Finds shards that have lost their majority to `silent`: the nodes that do not respond or have no usable replica. */
-export function checkLostMajorities(
-  { allShards }: ClusterHealth,
-  silent: readonly NodeId[],
-): readonly RecoveryFinding[] {
-  const shards = allShards
+export function checkLostMajorities(health: ClusterHealth, silent: readonly NodeId[]): readonly RecoveryFinding[] {
+  const unknownShards = shardsInUnknownState(health);
+  const shards = health.allShards
     .filter(({ state, excluded }) => state === 'noMajority' && excluded.some(({ node }) => silent.includes(node)))
-    .map(({ shard }) => shard.id);
+    .map(({ shard }) => shard.id)
+    .filter((id) => !unknownShards.includes(id));
   return shards.length === 0 ? [] : [{ type: 'majorityLost', severity: 'problem', shards, silent }];
 }
 
@@ -27,4 +28,11 @@ export function checkPostRecoveryState(map: ClusterMap, wallMs: number): readonl
   if (areLocksSuspended(map, wallMs))
     findings.push({ type: 'locksHeld', severity: 'warning', untilMs: recovery.locksHeldUntilMs });
   return findings;
+}
+
+export function checkRecovery(health: ClusterHealth, wallMs: number): readonly RecoveryFinding[] {
+  const nodesWithoutData = health.nodes
+    .filter(({ status, isHeardByPeers }) => (status === undefined ? !isHeardByPeers : hasLostAllReplicas(status)))
+    .map(({ id }) => id);
+  return [...checkLostMajorities(health, nodesWithoutData), ...checkPostRecoveryState(health.map, wallMs)];
 }

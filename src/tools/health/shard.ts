@@ -9,6 +9,7 @@ import { leaderAmong, type NodeState } from './survey.js';
 export type ShardReplicaReport = {
   readonly nodeId: NodeId;
   readonly state: NodeState;
+  readonly isHeardByPeers?: true | undefined;
   /** Undefined if the node does not respond or has no replica of the shard. */
   readonly replica: ShardStatus | undefined;
 };
@@ -18,13 +19,16 @@ export const replicaMemberOf = (replicaId: ReplicaId, detail: ShardDetail | unde
   node: detail?.nodes[replicaId],
 });
 
+const isAnyOutOfReach = (reports: readonly ShardReplicaReport[]): boolean =>
+  reports.some(({ isHeardByPeers }) => isHeardByPeers);
+
 export function checkShardHealth(reports: readonly ShardReplicaReport[]): readonly ShardFinding[] {
   const replicas = reports.flatMap(({ replica }) => (replica === undefined ? [] : [replica]));
   const leader = leaderAmong(replicas);
   const newestReplica = leader ?? [...replicas].sort((a, b) => b.term - a.term)[0];
   return [
     ...checkLeaders(reports),
-    ...(leader === undefined ? checkQuorum(reports, newestReplica?.detail) : []),
+    ...(leader === undefined && !isAnyOutOfReach(reports) ? checkQuorum(reports, newestReplica?.detail) : []),
     ...checkReplicaDifference(leader?.difference),
     ...checkMembership(newestReplica?.detail),
     ...reports.flatMap((report) => checkReplica(report, leader)),
@@ -36,7 +40,8 @@ function checkLeaders(reports: readonly ShardReplicaReport[]): readonly ShardFin
   const leaders = reports
     .flatMap(({ nodeId: node, replica }) => (replica?.role === 'leader' ? [{ node, term: replica.term }] : []))
     .sort((a, b) => a.term - b.term);
-  if (leaders.length === 0) return [{ type: 'noLeader', severity: 'problem' }];
+  if (leaders.length === 0)
+    return [{ type: isAnyOutOfReach(reports) ? 'noLeaderInReach' : 'noLeader', severity: 'problem' }];
   if (leaders.length === 1) return [];
   const terms = new Set(leaders.map(({ term }) => term));
   if (terms.size < leaders.length) return [{ type: 'leadersOfOneTerm', severity: 'problem', leaders }];
@@ -76,9 +81,10 @@ function checkMembership(detail: ShardDetail | undefined): readonly ShardFinding
 }
 
 function checkReplica(
-  { nodeId: node, state, replica }: ShardReplicaReport,
+  { nodeId: node, state, replica, isHeardByPeers }: ShardReplicaReport,
   leader: ShardStatus | undefined,
 ): readonly ShardFinding[] {
+  if (isHeardByPeers) return [{ type: 'nodeOutOfReach', severity: 'warning', node }];
   if (state === 'down') return [{ type: 'nodeDown', severity: 'warning', node }];
   if (state === 'silent') return [{ type: 'nodeSilent', severity: 'warning', node }];
   if (replica === undefined) return [{ type: 'noReplica', severity: 'warning', node }];

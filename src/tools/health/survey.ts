@@ -10,6 +10,7 @@ import {
   type SurveyedNode,
 } from '../../protocol/health/index.js';
 import type { ShardStatus } from '../../protocol/wire/index.js';
+import { lastContactsOf } from './links.js';
 
 export type { NodeState, SurveyedNode };
 
@@ -18,6 +19,10 @@ const responseTimeoutMs = 2000;
 /** Longer than a leader transfer takes. */
 const resurveyDelayMs = 300;
 const maxSurveys = 3;
+/** The last messages of a node that has died may take this long to arrive. */
+const maxTransitMs = 200;
+/** Several keepalives between nodes fall into this time. */
+const maxContactWaitMs = 1200;
 
 async function surveyNode(
   client: RingraftClient,
@@ -41,6 +46,35 @@ export const surveyNodes = (
   timeoutMs: number,
   shardId?: number,
 ): Promise<readonly SurveyedNode[]> => Promise.all(ids.map((id) => surveyNode(client, id, timeoutMs, shardId)));
+
+/**
+ * Sets `isHeardByPeers` in a survey. A recent contact proves nothing, because the node may have died since, so the survey
+ * is repeated until a peer reports a later one. Nodes report `nats` only if NATS has routes that could break.
+ */
+export async function confirmAbsences(
+  client: RingraftClient,
+  clock: Clock,
+  survey: readonly SurveyedNode[],
+  timeoutMs: number,
+  shardId?: number,
+): Promise<readonly SurveyedNode[]> {
+  if (survey.every(({ status }) => status?.nats === undefined)) return survey;
+  const absentIds = survey.filter(({ state }) => state !== 'up').map(({ id }) => id);
+  let nodes = survey;
+  let waitedMs = 0;
+  const contactsOf = ({ id, state }: SurveyedNode) =>
+    state !== 'up' && absentIds.includes(id) ? lastContactsOf(id, nodes).filter(({ isSilent }) => !isSilent) : [];
+  const isHeard = (node: SurveyedNode): boolean =>
+    contactsOf(node).some(({ heardAgoMs }) => heardAgoMs !== null && heardAgoMs < waitedMs - maxTransitMs);
+  while (waitedMs < maxContactWaitMs && nodes.some((node) => contactsOf(node).length > 0 && !isHeard(node))) {
+    await pause(clock, resurveyDelayMs);
+    waitedMs += resurveyDelayMs;
+    nodes = await Promise.all(
+      nodes.map(({ id, state }) => surveyNode(client, id, state === 'silent' ? resurveyDelayMs : timeoutMs, shardId)),
+    );
+  }
+  return nodes.map((node) => (isHeard(node) ? { ...node, isHeardByPeers: true } : node));
+}
 
 /** Surveys all nodes of the current map. It needs no manager. */
 export async function fetchHealth(client: RingraftClient, timeoutMs: number): Promise<ClusterHealth> {
@@ -73,7 +107,7 @@ export async function fetchConfirmedHealth(
     );
     health = new ClusterHealth(map, await Promise.all(nodes));
   }
-  return health;
+  return new ClusterHealth(health.map, await confirmAbsences(client, clock, health.nodes, timeoutMs));
 }
 
 export const replicaOf = (node: SurveyedNode, shardId: number): ShardStatus | undefined =>

@@ -26,6 +26,7 @@ import {
 import { ringHash, ringSize } from '../../protocol/ring/index.js';
 import { allShards, type MapBucket, type MapShard, type NodeStatus } from '../../protocol/wire/index.js';
 import { replicaBacklogOf } from './leaderless-replicas.js';
+import { nodesOutOfReach, outOfReachPhrases, shardsInUnknownState } from './out-of-reach.js';
 import { replaceabilityOf } from './replacement.js';
 import { straysOf } from './strays.js';
 import type { SurveyedNode } from './survey.js';
@@ -46,8 +47,9 @@ type VerdictContext = Pick<ClusterHealth, 'map' | 'nodes' | 'shards' | 'system'>
   readonly health: ClusterHealth;
   readonly buckets: readonly MapBucket[];
   readonly upNodes: readonly NodeId[];
-  /** The nodes that do not respond, except drained ones, which may be stopped. */
+  /** The nodes that neither respond nor reach a peer, except drained ones, which may be stopped. */
   readonly unreachableNodes: readonly SurveyedNode[];
+  readonly unknownShards: readonly number[];
 };
 
 const maxListedNames = 5;
@@ -119,12 +121,22 @@ function causesOf({ map, nodes, unreachableNodes, upNodes, health }: VerdictCont
       'does not respond',
       'do not respond',
     ),
+    ...clauseFor(
+      nodesOutOfReach(health).filter((id) => health.expectedNodes.includes(id)),
+      outOfReachPhrases[0],
+      outOfReachPhrases[1],
+    ),
     ...clauseFor(partitionedNodes, 'is cut off from other nodes', 'are cut off from other nodes'),
     ...clauseFor([...rebuildingNodes], 'has replicas to rebuild', 'have replicas to rebuild'),
     ...clauseFor(nodesExcludedFor(isLagReason), 'is catching up', 'are catching up'),
     ...clauseFor(nodesWithoutLeader, 'has replicas that follow no leader', 'have replicas that follow no leader'),
     ...clauseFor(nodesWithoutLeafLink, 'serves no JetStream consumers', 'serve no JetStream consumers'),
     ...clauseFor(nodeIdsWhere(isDiskFull), 'has a full disk', 'have full disks'),
+    ...clauseFor(
+      nodesExcludedFor(({ type }) => type === 'diskStalled'),
+      'has a disk that does not respond',
+      'have disks that do not respond',
+    ),
     ...clauseFor(nodesWithDifferences, 'has found replicas that differ', 'have found replicas that differ'),
     ...clauseFor(
       divergedMirrors.map(({ bucket }) => `mirror ${bucket}`),
@@ -143,12 +155,20 @@ const outagePhrases = {
   noLeader: ['has no leader', 'have no leader', 'are unavailable'],
   catchingUp: ['has no caught-up majority', 'have no caught-up majority', 'cannot be written'],
   noSpace: ['has no disk space', 'have no disk space', 'cannot be written'],
+  unknown: [
+    'cannot be checked from here',
+    'cannot be checked from here',
+    'may be unavailable through this nats-server',
+  ],
 } as const;
+
+const shownStateOf = ({ unknownShards }: VerdictContext, { shard, state }: ShardHealth) =>
+  unknownShards.includes(shard.id) ? 'unknown' : state;
 
 /** One sentence for each kind of outage of shards, with the keys that it affects. */
 const outageSentences = (context: VerdictContext): readonly string[] =>
   Object.entries(outagePhrases).flatMap(([state, [singular, plural, effect]]) => {
-    const stoppedShards = context.shards.filter((shardHealth) => shardHealth.state === state);
+    const stoppedShards = context.shards.filter((shardHealth) => shownStateOf(context, shardHealth) === state);
     if (stoppedShards.length === 0) return [];
     const shards = stoppedShards.map(({ shard }) => shard);
     const ids = shards.map(({ id }) => id).sort((a, b) => a - b);
@@ -165,7 +185,7 @@ const outageSentences = (context: VerdictContext): readonly string[] =>
 
 /** A bucket in `available` mode is read from any replica while a shard has no leader. */
 function staleReadSentences(context: VerdictContext): readonly string[] {
-  const stoppedShards = context.shards.filter((item) => !isServing(item));
+  const stoppedShards = context.shards.filter((item) => !isServing(item) && shownStateOf(context, item) !== 'unknown');
   const shardsWithoutVoters = stoppedShards.filter(({ hasVoter }) => !hasVoter);
   const unreadableBuckets = bucketsDependingOn(context, shardsWithoutVoters);
   const readableBuckets = bucketsDependingOn(context, stoppedShards).filter(
@@ -176,7 +196,7 @@ function staleReadSentences(context: VerdictContext): readonly string[] {
 }
 
 /** What still works and what does not in the buckets that need no leader. */
-function leaderlessSentences({ map, buckets, upNodes, shards }: VerdictContext): readonly string[] {
+function leaderlessSentences({ map, buckets, upNodes, shards, health }: VerdictContext): readonly string[] {
   const leaderlessBuckets = buckets.filter(({ merging }) => merging !== undefined);
   const stoppedBuckets = leaderlessBuckets.filter((bucket) => shardsWithoutQuorum(map, bucket, upNodes).length > 0);
   const workingBuckets = leaderlessBuckets.filter((bucket) => !stoppedBuckets.includes(bucket));
@@ -185,7 +205,8 @@ function leaderlessSentences({ map, buckets, upNodes, shards }: VerdictContext):
     const share = ringShareText([
       ...new Set(stoppedBuckets.flatMap((bucket) => shardsWithoutQuorum(map, bucket, upNodes))),
     ]);
-    sentences.push(`No quorum is left for ${bucketsText('leaderless', stoppedBuckets)} on ${share} of the ring.`);
+    const verb = nodesOutOfReach(health).length === 0 ? 'is left' : 'responds here';
+    sentences.push(`No quorum ${verb} for ${bucketsText('leaderless', stoppedBuckets)} on ${share} of the ring.`);
   }
   if (workingBuckets.length > 0 && !shards.every(isServing)) {
     sentences.push(
@@ -215,7 +236,9 @@ function nextFailureImpactText({ map, buckets, upNodes, shards, system, health }
     ...(leaderlessBuckets.length === 0 ? [] : [bucketsText('leaderless', leaderlessBuckets)]),
   ];
   if (affectedNames.length === 0) return 'they would survive one more failure';
-  return `one more failure ${stoppedShardCounts.every((count) => count === maxStoppedShards) ? 'would' : 'could'} stop ${formatList(affectedNames)}`;
+  const isCertain =
+    nodesOutOfReach(health).length === 0 && stoppedShardCounts.every((count) => count === maxStoppedShards);
+  return `one more failure ${isCertain ? 'would' : 'could'} stop ${formatList(affectedNames)}`;
 }
 
 /** What becomes of the replicas of the nodes that are away. It announces a move only if the move can happen. */
@@ -223,6 +246,7 @@ function replacementSentences(context: VerdictContext): readonly string[] {
   const { map, health, unreachableNodes, system, upNodes } = context;
   if (upNodes.length === 0) return [];
   if (system !== undefined && system.state !== 'works' && system.state !== 'noSpace') {
+    if (shownStateOf(context, system) === 'unknown') return [`The system shard ${outagePhrases.unknown[0]}.`];
     const [outagePhrase] = outagePhrases[system.state];
     return [`The system shard ${outagePhrase}, so no replica can move and no bucket or setting can change.`];
   }
@@ -275,7 +299,10 @@ export function verdictOf(health: ClusterHealth, problems: readonly string[] = [
     system,
     buckets: map.buckets.filter(({ isRemoved }) => !isRemoved),
     upNodes: nodes.filter(({ state }) => state === 'up').map(({ id }) => id),
-    unreachableNodes: nodes.filter(({ id, state }) => state !== 'up' && expectedNodes.includes(id)),
+    unreachableNodes: nodes.filter(
+      ({ id, state, isHeardByPeers }) => state !== 'up' && !isHeardByPeers && expectedNodes.includes(id),
+    ),
+    unknownShards: shardsInUnknownState(health),
   };
   const stoppedShards = context.shards.filter(
     (shardHealth) => shardHealth.state !== 'works' && bucketsDependingOn(context, [shardHealth]).length > 0,

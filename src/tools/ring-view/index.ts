@@ -1,4 +1,3 @@
 export { drawRing } from './draw.js';
 export { layoutOfConfig, layoutOfMap, type RingLayout } from './layout.js';
 export { sharesOf } from './shares.js';
-export { failureDomainWarnings } from './spread-warnings.js';

@@ -78,9 +78,12 @@ t.test('the minority side is served while its server keeps the silent routes', a
     (await Promise.all(keys.map((key) => clients[0]?.get('likes', key, { readQuorum: 3 })))).map((found) =>
       Number(found?.value),
     );
-  await until('all increments show', async () => (await values()).every((value) => value >= total));
+  const totals = await until('all increments show', async () => {
+    const found = await values();
+    return found.every((value) => value >= total) && found;
+  });
   t.same(
-    await values(),
+    totals,
     keys.map(() => total),
   );
 });

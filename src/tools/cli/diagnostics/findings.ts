@@ -10,11 +10,18 @@ import {
   openLeafPortWarning,
   slowDiskMessage,
 } from '../../../protocol/wire/index.js';
-import type { BackupFinding, ClusterFinding, LastContact, NodeFinding } from '../../health/index.js';
+import {
+  type ClusterFinding,
+  type HealthFinding,
+  type LastContact,
+  type NodeFinding,
+  outOfReachPhrases,
+} from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
+import { natsFindingText } from './nats-findings.js';
+import { differenceText } from './replica-differences.js';
 import { strayText } from './stray-findings.js';
 
-type HealthFinding = BackupFinding | ClusterFinding | NodeFinding;
 type UnhealthyNode = Extract<ClusterFinding, { readonly type: 'nodeUnwell' }>;
 type PartlyReachable = Extract<NodeFinding, { readonly type: 'heardBySome' }>;
 
@@ -85,6 +92,8 @@ export function findingText(finding: HealthFinding): string {
       const shards = pluralize(finding.count, 'shard');
       return `the replicas of ${shards} led by ${finding.node} differ. Run \`kvctl status\` for details`;
     }
+    case 'shardDiverged':
+      return `shard ${finding.shardId} is inconsistent: ${differenceText(finding.difference)}`;
     case 'majorityLost': {
       const nodes = finding.silent.join(',');
       const verb = finding.shards.length === 1 ? 'has' : 'have';
@@ -96,15 +105,30 @@ export function findingText(finding: HealthFinding): string {
       return `data is not fully replicated until there are ${finding.replication} nodes. Add ${finding.replication - finding.nodes} more, with empty data directories`;
     case 'locksHeld':
       return `after the recovery, no lock is granted until ${new Date(finding.untilMs).toISOString()}. Once all earlier lock holders have stopped, run \`kvctl cluster recover --release-locks\``;
+    case 'replicasExcluded': {
+      const countText = finding.count === 1 ? '' : ` (${finding.count} of its replicas are affected)`;
+      return `${finding.node} is not ready: ${notReadyText(finding.reason)}${countText}`;
+    }
+    case 'failureDomain':
     case 'shareWithheld':
     case 'reported':
       return finding.text;
+    case 'lastBackup':
+      return backupText(finding.backup);
+    default:
+      return nodeFindingText(finding);
+  }
+}
+
+function nodeFindingText(finding: NodeFinding): string {
+  switch (finding.type) {
     case 'diskFull':
       return `the disk of ${finding.node} is full (${freeSpaceText(finding.freeBytes)} left): the node refuses writes until you free disk space`;
     case 'diskNearlyFull':
       return `the disk of ${finding.node} is nearly full: ${freeSpaceText(finding.freeBytes)} left. Free disk space or enlarge the disk`;
     case 'logFull':
       return `${finding.node} cannot write its log because the disk is full. Free disk space or enlarge the disk`;
+    case 'diskStalled':
     case 'diskSlow':
       return slowDiskMessage(finding.node, finding.speed);
     case 'heardBySome':
@@ -131,14 +155,18 @@ export function findingText(finding: HealthFinding): string {
       return `${formatShortList(finding.users)}: ${openLeafPortWarning(finding.url)}`;
     case 'leafUnusable':
       return `${formatShortList(finding.users)} cannot serve JetStream consumers: ${finding.problem}`;
-    case 'replicasExcluded': {
-      const countText = finding.count === 1 ? '' : ` (${finding.count} of its replicas are affected)`;
-      return `${finding.node} is not ready: ${notReadyText(finding.reason)}${countText}`;
-    }
-    case 'lastBackup':
-      return backupText(finding.backup);
+    case 'replicasDamaged':
+      return `${finding.node} does not serve ${finding.shards.length === 1 ? 'shard' : 'shards'} ${formatShortList(finding.shards)}: ${finding.damage ?? 'damaged'}`;
+    case 'mirrorFailing':
+      return `mirror ${finding.bucket}: ${finding.problem}`;
     case 'olderDisk':
       return diskRollbackText(finding);
+    case 'natsServerBroken':
+    case 'natsRouteBroken':
+    case 'natsRouteToNodesBroken':
+      return natsFindingText(finding);
+    case 'nodeOutOfReach':
+      return `${finding.node} ${outOfReachPhrases[0]}. Check the NATS routes and the load of the node, or connect to another server`;
     case 'aliveButSilent':
       return `${finding.node} does not respond to kvctl, although the manager reports it alive. If this persists, check its load and the NATS routes`;
     case 'deadButAnswering':

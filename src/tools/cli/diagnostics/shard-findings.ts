@@ -1,7 +1,7 @@
 /** The messages for health findings about one shard. */
 import { assertNever } from '../../../base/index.js';
 import { formatCount, formatList } from '../../../base/text/index.js';
-import type { ReplicaMember, ShardFinding } from '../../health/index.js';
+import { outOfReachPhrases, type ReplicaMember, type ShardFinding } from '../../health/index.js';
 import { differenceText } from './replica-differences.js';
 
 /** Names a replica by its node if that is known, otherwise by its id. */
@@ -43,6 +43,10 @@ export function shardFindingText(finding: ShardFinding): string {
       return `replica ${replicaLabelWithId(finding.member)} is a learner: it is catching up and does not vote yet`;
     case 'handOver':
       return `leadership is being transferred to ${replicaLabel(finding.to)}`;
+    case 'noLeaderInReach':
+      return 'no leader of the shard can be reached through this nats-server';
+    case 'nodeOutOfReach':
+      return `${finding.node} ${outOfReachPhrases[0]}`;
     case 'nodeDown':
       return `${finding.node} is down`;
     case 'nodeSilent':

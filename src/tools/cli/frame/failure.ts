@@ -30,6 +30,7 @@ const errnoMessages: Readonly<Record<string, string>> = {
   ENOTDIR: 'a part of the path is not a directory',
   EISDIR: 'it is a directory',
   EMFILE: 'too many open files; raise the limit with ulimit -n',
+  ENFILE: 'too many open files in the system; raise fs.file-max',
 };
 
 /** Describes a file system error of the operating system in plain words. Returns undefined for other errors. */

@@ -63,7 +63,7 @@ async function main(): Promise<number> {
   await stopPreviousCluster();
   return runTour({
     io: { out, err, in: stdin, env, signal: interrupt.signal },
-    connect: (state, timeoutMs) => connect(requestFor(state, timeoutMs)),
+    connect: (state, timeoutMs, node) => connect({ ...requestFor(state, timeoutMs), node }),
     openConsole: openTourConsole,
     configPath: join(root, 'cluster.config.json'),
     stateDirectory,

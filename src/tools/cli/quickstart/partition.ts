@@ -4,13 +4,12 @@
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { isRingraftError, pause, systemClock } from '../../../base/index.js';
+import { isRingraftError, type NodeId, nodeId, pause, systemClock } from '../../../base/index.js';
 import { formatAge } from '../../../base/text/index.js';
 import { runBucketCommand } from '../../../client/admin/index.js';
 import type { GetResult, RingraftClient } from '../../../client/core/index.js';
 import { brokerOf, injectFault, removeFault } from '../../faults/index.js';
 import {
-  type Connect,
   killLocalCluster,
   type LocalState,
   localFaultTarget,
@@ -23,7 +22,8 @@ import { CheckFailed, check } from './steps.js';
 
 export type PartitionDemo = {
   readonly io: Io;
-  readonly connect: Connect;
+  /** With `node`, that node coordinates all leaderless operations, so the client reads its own writes. */
+  readonly connect: (state: LocalState, timeoutMs: number, node?: NodeId) => Promise<RingraftClient>;
   readonly configPath: string;
   /** The state directory of the tour's main cluster. The second cluster uses a subdirectory of it. */
   readonly stateDirectory: string;
@@ -59,7 +59,7 @@ export async function runPartitionDemo(demo: PartitionDemo): Promise<string[][]>
     if (state === undefined) return [];
     const connectVia = async (node: string): Promise<RingraftClient> => {
       const brokers = state.brokers.filter(({ name }) => name === brokerOf(node));
-      const client = await demo.connect({ ...state, brokers }, timeoutMs);
+      const client = await demo.connect({ ...state, brokers }, timeoutMs, nodeId(node));
       clients.push(client);
       return client;
     };
@@ -108,7 +108,7 @@ async function runScenario(
   printLine(`  bucket ${bucket} is leaderless: it accepts reads and writes during a partition`);
   const firstCart = 'tea';
   await leftClient.put(bucket, key, firstCart);
-  await waitForValues(clients, [firstCart]);
+  const firstResults = await waitForValues(clients, [firstCart]);
   printLine(`  the cart of ${key}: "${firstCart}"`);
 
   const faultTarget = localFaultTarget(secondClusterDirectory(stateDirectory), state, realSystem);
@@ -122,7 +122,7 @@ async function runScenario(
   for (const [index, client] of clients.entries()) {
     const cart = carts[index] as string;
     const startedMs = performance.now();
-    const { copies } = await client.put(bucket, key, cart, causalContextOf(await client.get(bucket, key)));
+    const { copies } = await client.put(bucket, key, cart, causalContextOf(firstResults[index]));
     const elapsedText = formatAge(performance.now() - startedMs);
     const readValues = valuesIn(await client.get(bucket, key));
     check(
@@ -134,9 +134,8 @@ async function runScenario(
 
   await removeFault(faultTarget, partitionFault);
   const healedMs = performance.now();
-  await waitForValues(clients, carts);
+  const [, siblingsResult] = await waitForValues(clients, carts);
   printLine(`  healed: ${formatAge(performance.now() - healedMs)} later both sides have both values, as siblings`);
-  const siblingsResult = await rightClient.get(bucket, key);
   for (const cart of valuesIn(siblingsResult)) printLine(`    "${cart}"`);
   const resolvedCart = 'tea, honey, two cups';
   await rightClient.put(bucket, key, resolvedCart, causalContextOf(siblingsResult));
@@ -169,11 +168,16 @@ async function waitForMapEpoch(client: RingraftClient, { nodes }: LocalState, ep
   }
 }
 
-async function waitForValues(clients: readonly RingraftClient[], expectedValues: readonly string[]): Promise<void> {
+/** Returns the reads that had the values. A further read may miss one of them, until all replicas have it. */
+async function waitForValues(
+  clients: readonly RingraftClient[],
+  expectedValues: readonly string[],
+): Promise<(GetResult | undefined)[]> {
   const deadlineMs = performance.now() + timeoutMs;
   for (;;) {
-    const valuesBySide = await Promise.all(clients.map(async (client) => valuesIn(await client.get(bucket, key))));
-    if (valuesBySide.every((values) => haveSameValues(values, expectedValues))) return;
+    const results = await Promise.all(clients.map((client) => client.get(bucket, key)));
+    const valuesBySide = results.map(valuesIn);
+    if (valuesBySide.every((values) => haveSameValues(values, expectedValues))) return results;
     if (performance.now() > deadlineMs) {
       const actualTexts = valuesBySide.map(
         (values, index) => `at ${sideNodes[index]} ${key} holds "${values.join('" and "')}"`,

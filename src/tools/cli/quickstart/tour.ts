@@ -8,7 +8,6 @@ import { formatCount } from '../../../base/text/index.js';
 import type { RingraftClient } from '../../../client/core/index.js';
 import { leadingNodeOf } from '../../../protocol/wire/index.js';
 import {
-  type Connect,
   killLocalCluster,
   type LocalState,
   serverUrlsText,
@@ -19,7 +18,7 @@ import {
 import { type Colors, colorsFor, exitCodes, type Io, table } from '../../terminal/index.js';
 import { ActivityReporter } from './activity-reporter.js';
 import type { DataSet } from './data-set.js';
-import { runPartitionDemo } from './partition.js';
+import { type PartitionDemo, runPartitionDemo } from './partition.js';
 import {
   CheckFailed,
   compareAndSwap,
@@ -36,7 +35,7 @@ type WebConsole = { readonly url: string; close(): Promise<void> };
 export type TourOptions = {
   /** Aborting `io.signal` ends the tour. */
   readonly io: Io;
-  readonly connect: Connect;
+  readonly connect: PartitionDemo['connect'];
   /** The cluster configuration, which must declare the data set's bucket. */
   readonly configPath: string;
   /** The directory in which the cluster is bootstrapped. Data of an earlier cluster there is deleted. */

@@ -8,6 +8,8 @@ export type NodeSummary = {
   readonly zone: string;
   /** `silent` means that the node is connected but does not respond. */
   readonly state: 'up' | 'silent' | 'down';
+  /** The node runs, but cannot be reached through this nats-server. */
+  readonly isHeardByPeers?: true;
   readonly condition: 'up' | 'draining' | 'drained' | 'down';
   /** The number of replicas that the node still has to hand over. */
   readonly leaving: number;

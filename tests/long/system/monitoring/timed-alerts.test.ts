@@ -1,5 +1,5 @@
 /**
- * Goal: the shipped alerts on expiry and backups fire when they should, and not before.
+ * Goal: the shipped alerts on expiry, backups and NATS fire when they should, and not before.
  * Method: the metrics of a node, as the product prints them, go through `promtool test rules`, whose clock begins in 1970.
  */
 import { spawnSync } from 'node:child_process';
@@ -28,6 +28,8 @@ const stray = (state: StrayNode['state'], hasMajority: boolean): Partial<NodeSta
   strays: [{ node: aNode('n1', []).nodeId, clusterId: 'none', state, hasMajority }],
 });
 
+const nats = { server: 's1', brokenServers: [], brokenRoutes: [] };
+const cutOff = { role: 'withdrawn', cutOffFrom: [aNode('n3', []).nodeId] } as const;
 const unreadable = { credentials: { expiries: [], unreadable: [{ source: 'ca.pem', reason: 'gone' }] } };
 const backedUp = { lastBackup: { kind: 'backup', location: '/b/', takenAtMs: hourMs, ageMs: 0 } } as const;
 
@@ -41,6 +43,9 @@ const cases: readonly (readonly [string, Partial<NodeStatus>, number, number])[]
   ['RingraftStrayNodes', stray('withdrawn', false), 0, 1],
   ['RingraftStrayServes', stray('oldRelease', false), 0, 1],
   ['RingraftTwoClusters', stray('serving', true), 0, 1],
+  ['RingraftNatsServerBroken', { nats: { ...nats, brokenServers: [{ server: 's"2', state: 'slow' }] } }, 0.15, 0.25],
+  ['RingraftNatsRouteBroken', { nats: { ...nats, brokenRoutes: [{ from: 's1', to: 's2' }] } }, 0.15, 0.25],
+  ['RingraftNatsRouteBroken', { nats, reception: cutOff }, 0.15, 0.25],
   ['RingraftBackupOld', backedUp, 26, 28],
   ['RingraftNoBackup', { lastBackup: null }, 25, 28],
 ];
@@ -51,7 +56,7 @@ t.test('each time-based alert starts firing at its hour', { skip }, async (t) =>
   const firing = 'count by (alertname) (ALERTS{alertstate="firing", alertname=~"NAME"})';
   for (const [alert, fields, silentHour, firingHour] of cases) {
     const text = await metricsText([aNode('n1', [], fields), aNode('n2', [], fields)]);
-    const series = [...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|credential)\w*\{.*\}) (\S+)$/gm)];
+    const series = [...text.matchAll(/^(ringraft_\w*(?:expiry|backup|stray|credential|nats)\w*\{.*\}) (\S+)$/gm)];
     const expr = `${firing.replace('NAME', alert.includes('Backup') ? '.*Backup.*' : alert)} > bool 0`;
     const rulesTest = {
       rule_files: [join(packageRoot(), 'scripts', 'deploy', 'prometheus', 'alerts.yml')],
@@ -61,8 +66,8 @@ t.test('each time-based alert starts firing at its hour', { skip }, async (t) =>
           interval: '4m',
           input_series: series.map(([, name, value]) => ({ series: name, values: `${value}+0x450` })),
           promql_expr_test: [
-            { expr, eval_time: `${silentHour}h`, exp_samples: [] },
-            { expr, eval_time: `${firingHour}h`, exp_samples: [{ labels: `{alertname="${alert}"}`, value: 1 }] },
+            { expr, eval_time: `${60 * silentHour}m`, exp_samples: [] },
+            { expr, eval_time: `${60 * firingHour}m`, exp_samples: [{ labels: `{alertname="${alert}"}`, value: 1 }] },
           ],
         },
       ],

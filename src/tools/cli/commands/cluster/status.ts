@@ -1,19 +1,18 @@
 /** kvctl cluster status: shows the manager's view of the cluster: nodes, replica moves, problems and settings. */
 
-import type { ShardId } from '../../../../base/index.js';
+import { isRingraftError, RingraftError, type ShardId, systemShardId } from '../../../../base/index.js';
 import { formatAge, formatCount, pluralize } from '../../../../base/text/index.js';
 import { fetchView } from '../../../../client/admin/index.js';
-import type { ClusterHealth } from '../../../../protocol/health/index.js';
-import type { ClusterView, NodeView } from '../../../../protocol/wire/index.js';
+import type { RingraftClient } from '../../../../client/core/index.js';
+import type { NodeView } from '../../../../protocol/wire/index.js';
 import {
-  checkManagedCluster,
-  checkPostRecoveryState,
   fetchConfirmedHealth,
+  findingsOf,
   isNodeHealthy,
-  type RecoveryFinding,
+  managementProblemsOf,
+  shardsInUnknownState,
   shardsWithoutLeader,
 } from '../../../health/index.js';
-import { failureDomainWarnings } from '../../../ring-view/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { findingText, warningLines } from '../../diagnostics/findings.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
@@ -29,22 +28,12 @@ type ClusterStatusReport = {
   readonly view: ViewWithSnapshots;
   readonly shards: number;
   readonly leaderless: readonly ShardId[];
+  readonly hasUnknownShards: boolean;
   /** One message for each problem. Empty if the cluster is healthy. */
   readonly problems: readonly string[];
-  /** Conditions that may become problems. */
+  /** The findings that do not change the exit code. */
   readonly warnings: readonly string[];
 };
-
-function summarizeFindings(
-  view: ClusterView,
-  health: ClusterHealth,
-  recoveryFindings: readonly RecoveryFinding[],
-): Pick<ClusterStatusReport, 'leaderless' | 'problems' | 'warnings'> {
-  const findings = [...checkManagedCluster(view, health), ...recoveryFindings];
-  const messagesOf = (isProblem: boolean): readonly string[] =>
-    findings.filter(({ severity }) => (severity === 'problem') === isProblem).map(findingText);
-  return { problems: messagesOf(true), warnings: messagesOf(false), leaderless: shardsWithoutLeader(health) };
-}
 
 function countsOf<Name extends string>(names: readonly Name[]): Partial<Record<Name, number>> {
   const counts: Partial<Record<Name, number>> = {};
@@ -85,13 +74,15 @@ function formatUnhealthyNodes(nodes: readonly NodeView[], colors: Colors): strin
 }
 
 function render(
-  { cluster, view, shards, leaderless, problems, warnings }: ClusterStatusReport,
+  { cluster, view, shards, leaderless, hasUnknownShards, problems, warnings }: ClusterStatusReport,
   colors: Colors,
 ): string {
   const { epoch, manager, nodes, moves, settings, level } = view;
   const stateText = problems.length === 0 ? colors.green('healthy') : colors.red(pluralize(problems.length, 'problem'));
   const leadersText =
-    leaderless.length === 0 ? 'each with a leader' : `${formatCount(leaderless.length)} without a leader`;
+    leaderless.length === 0
+      ? 'each with a leader'
+      : `${formatCount(leaderless.length)} without a leader${hasUnknownShards ? ' within reach' : ''}`;
   const lines = [
     `cluster ${cluster}, managed by ${manager}: ${stateText}`,
     `nodes     ${nodesText(nodes)}`,
@@ -125,21 +116,41 @@ const statusAsJson = ({ cluster, view, shards, leaderless, problems, warnings }:
   leaderless,
 });
 
+/** Rethrows a failure to fetch the manager's view. A manager that may only be out of reach is not said to be missing. */
+async function explainMissingView(
+  cause: unknown,
+  client: RingraftClient,
+  { clock }: Context,
+  timeoutMs: number,
+): Promise<never> {
+  if (!isRingraftError(cause, 'NO_LEADER') || client.hasSingleServer) throw cause;
+  const health = await fetchConfirmedHealth(client, clock, timeoutMs).catch(() => Promise.reject(cause));
+  if (!shardsInUnknownState(health).includes(systemShardId)) throw cause;
+  const message =
+    'no manager can be reached through this nats-server. Run `kvctl status`, or connect to another server';
+  throw new RingraftError('NO_LEADER', message, { cause });
+}
+
 async function createStatusView(context: Context): Promise<RefreshableView<ClusterStatusReport>> {
   const client = await context.connect();
   const colors = colorsFor(context.io.out, context.io.env);
   return {
     async load(timeoutMs) {
-      const view = await fetchView(client, timeoutMs);
+      const view = await fetchView(client, timeoutMs).catch((error) =>
+        explainMissingView(error, client, context, timeoutMs),
+      );
       const health = await fetchConfirmedHealth(client, context.clock, timeoutMs);
       const { map } = health;
-      const summary = summarizeFindings(view, health, checkPostRecoveryState(map, context.clock.wallMs()));
+      const findings = findingsOf(health, view, context.clock.wallMs()).filter(({ severity }) => severity !== 'notice');
+      const problems = managementProblemsOf(findings, health);
       return {
         cluster: map.cluster,
         view: await withSnapshotProgress(client, view),
         shards: map.shards.length,
-        ...summary,
-        warnings: [...summary.warnings, ...failureDomainWarnings(map)],
+        leaderless: shardsWithoutLeader(health),
+        hasUnknownShards: shardsInUnknownState(health).length > 0,
+        problems: problems.map(findingText),
+        warnings: findings.filter((finding) => !problems.includes(finding)).map(findingText),
       };
     },
     render: (report) => render(report, colors),

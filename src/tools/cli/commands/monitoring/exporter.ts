@@ -11,17 +11,16 @@ import {
   type TextPage,
 } from '../../../../protocol/metrics/index.js';
 import type { ClusterView } from '../../../../protocol/wire/index.js';
-import { checkManagedCluster, fetchHealth, shardsWithoutLeader } from '../../../health/index.js';
+import { countClusterProblems, fetchHealth, shardsWithoutLeader } from '../../../health/index.js';
 import { exitCodes, write } from '../../../terminal/index.js';
 import { type CliCommand, stringArg } from '../../frame/command.js';
 
 const defaultAddress = '127.0.0.1:9717';
 
-function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): ClusterMetrics['gauges'] {
+export function clusterGauges(health: ClusterHealth, view: ClusterView | undefined): ClusterMetrics['gauges'] {
   const { map, margin, underReplicatedShards } = health;
   const shardsWithNoLeader = shardsWithoutLeader(health);
-  const findings = view === undefined ? [] : checkManagedCluster(view, health);
-  const problemCount = findings.filter(({ severity }) => severity === 'problem').length;
+  const problemCount = view === undefined ? 0 : countClusterProblems(view, health);
   return [
     { name: 'nodes', help: 'Nodes in the cluster', value: map.nodes.length },
     { name: 'shards', help: 'Shards in the cluster', value: map.shards.length },

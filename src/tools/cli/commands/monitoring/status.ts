@@ -22,20 +22,11 @@ import {
 import {
   type ClusterVerdict,
   type CredentialFinding,
-  checkBackupAge,
-  checkClock,
-  checkCredentialExpiry,
-  checkDiskRollback,
-  checkDiskSpeed,
-  checkExcludedReplicas,
-  checkFreeSpace,
-  checkLeaderlessReplicas,
-  checkLeafPorts,
-  checkLostMajorities,
-  checkPlacement,
-  checkPostRecoveryState,
-  checkStrays,
+  checkRecovery,
+  countRebuilding,
   fetchConfirmedHealth,
+  findingsOf,
+  hasLostAllReplicas,
   headlineOf,
   lastBackupOf,
   type ReceiversView,
@@ -45,13 +36,13 @@ import {
   replicaBacklogOf,
   type Severity,
   type SurveyedNode,
+  shardsInUnknownState,
   straysOf,
   verdictOf,
 } from '../../../health/index.js';
 import { commandLineFor, readMembership, serverUrlsText } from '../../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { findingText } from '../../diagnostics/findings.js';
-import { differenceText } from '../../diagnostics/replica-differences.js';
 import { duplicateClustersText } from '../../diagnostics/stray-findings.js';
 import { type CliCommand, flagArg } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -60,6 +51,8 @@ import { compactionDebtLine, engineLine, type NodeCompactionDebt } from '../../o
 type NodeRow = {
   readonly id: NodeId;
   readonly running: boolean;
+  /** The node runs, but cannot be reached through this nats-server. */
+  readonly isHeardByPeers?: true;
   readonly pid: number | null;
   readonly memoryBytes: number | null;
   /** Absent if the node is down or runs an older release. */
@@ -94,6 +87,8 @@ type NodeRow = {
   readonly openLeafPorts?: readonly string[];
   /** Why the node cannot serve JetStream consumers. Absent if it can. */
   readonly leafProblem?: string;
+  /** The node's nats-server, and the servers and routes that it cannot use. Absent if NATS is a single server. */
+  readonly nats?: NodeStatus['nats'];
   /** The mirrors that this node replicates from their sources. Absent if there are none. */
   readonly mirrors?: NodeStatus['mirrors'];
   /** Every certificate and login that the node depends on, whether or not it expires soon. */
@@ -135,20 +130,13 @@ function memoryTable(nodes: readonly NodeMemory[], colors: Colors): string {
   );
 }
 
-/** A replica that a move is filling is not being rebuilt. */
-function countRebuilding({ shards }: NodeStatus, id: NodeId, { allShards }: ClusterHealth): number {
-  const replacementShards = allShards.filter(({ excluded }) =>
-    excluded.some(({ node, reason }) => node === id && reason.type === 'learner'),
-  );
-  return replacementShards.length + shards.filter(({ role }) => role === 'damaged').length;
-}
-
-function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: ClusterHealth): NodeRow {
+function nodeRow({ id, status, isHeardByPeers }: SurveyedNode, pid: number | null, health: ClusterHealth): NodeRow {
   if (status === undefined) {
     const emptyStats = { memoryBytes: null, replicas: 0, leaders: 0, maxLagEntries: 0, walBytes: null };
     return {
       id,
       running: false,
+      ...(isHeardByPeers && { isHeardByPeers }),
       pid,
       ...emptyStats,
       diskSpeed: null,
@@ -162,9 +150,6 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: Clust
   }
   const ledShards = status.shards.filter(({ role }) => role === 'leader');
   const { compactionDebtBytes, compactionBehind } = status.counters;
-  const unusableReplicas = status.shards.filter(
-    ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
-  );
   return {
     id,
     running: true,
@@ -188,11 +173,12 @@ function nodeRow({ id, status }: SurveyedNode, pid: number | null, health: Clust
       .filter(({ role }) => role === 'damaged')
       .map(({ shardId, damage }) => ({ shardId, reason: damage })),
     rebuilding: countRebuilding(status, id, health),
-    ...(unusableReplicas.length > 0 && unusableReplicas.length === status.shards.length && { isEmpty: true }),
+    ...(hasLostAllReplicas(status) && { isEmpty: true }),
     waitingCopies: replicaBacklogOf(status),
     ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
     ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
     differing: ledShards.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
+    ...(status.nats && { nats: status.nats }),
     ...(status.mirrors && { mirrors: status.mirrors }),
     ...(status.openLeafPorts && { openLeafPorts: status.openLeafPorts }),
     ...(status.leafProblem && { leafProblem: status.leafProblem }),
@@ -239,11 +225,12 @@ const isNodeHealthyForExit = ({ running, rebuilding, differing, waitingCopies, m
   rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
   !mirrors.some(({ isDiverged }) => isDiverged);
 
-/** A running node can lack data too: a supervisor may have restarted it after it lost its disk. */
-const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || isEmpty === true;
-
 /** The conditions appear only in the table. `kvctl node ls` has them as JSON. */
-type StatusObservation = { readonly report: StatusReport; readonly conditions: ReadonlyMap<NodeId, NodeCondition> };
+type StatusObservation = {
+  readonly report: StatusReport;
+  readonly conditions: ReadonlyMap<NodeId, NodeCondition>;
+  readonly unknownShards: readonly number[];
+};
 
 /** Short, because it delays every `status` of a cluster below the feature level of scoped subjects. */
 const clusterDiscoveryMs = 250;
@@ -264,17 +251,18 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
   ]);
   const { map, shards } = health;
   const nodes = health.nodes.map((node) => nodeRow(node, pids.get(node.id) ?? null, health));
-  const expiryFindings = checkCredentialExpiry([...nodes, { id: 'kvctl', credentials }]);
+  const wallMs = context.clock.wallMs();
+  // The manager is not asked, because this command matters most when there is none.
+  const healthFindings = findingsOf(health, undefined, wallMs, [{ id: 'kvctl', credentials }]);
+  const expiryFindings = healthFindings.filter(
+    (finding) => finding.type === 'credentialExpires' || finding.type === 'credentialUnreadable',
+  );
   const lastBackup = lastBackupOf(nodes);
   const leaderless = shards.filter(({ leader }) => leader === null).length;
-  const nodesWithoutData = nodes.filter(isWithoutData).map(({ id }) => id);
-  const recovery = [
-    ...checkLostMajorities(health, nodesWithoutData),
-    ...checkPostRecoveryState(map, context.clock.wallMs()),
-  ];
+  const recovery = checkRecovery(health, wallMs);
   const findings = [
     ...(await duplicateClusterFindings(context, health)),
-    ...findingsOf(health, nodes, [...checkBackupAge(lastBackup), ...recovery, ...expiryFindings]),
+    ...healthFindings.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
   ];
   const problems = findings.filter(({ severity }) => severity === 'problem').map(({ message }) => message);
   const verdict = verdictOf(health, problems);
@@ -302,7 +290,11 @@ async function fetchStatus(context: Context): Promise<StatusObservation> {
       margin,
     })),
   };
-  return { report, conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])) };
+  return {
+    report,
+    conditions: new Map(map.nodes.map(({ id, condition }) => [id, condition])),
+    unknownShards: shardsInUnknownState(health),
+  };
 }
 
 const formatOrDash = (value: number | null, format: (value: number) => string = String): string =>
@@ -322,7 +314,7 @@ function formatNodeTable(
     isDrainingOrDrained(condition) ? colors.yellow(condition) : '-';
   const rows = nodes.map((node) => [
     node.id,
-    node.running ? colors.green('up') : colors.red('down'),
+    node.running ? colors.green('up') : node.isHeardByPeers ? colors.yellow('out of reach') : colors.red('down'),
     formatOrDash(node.pid),
     formatOrDash(node.memoryBytes, formatBytes),
     node.replicas,
@@ -339,62 +331,11 @@ function formatNodeTable(
   );
 }
 
-function formatShardTable(shards: StatusReport['shards'], colors: Colors): string {
-  const rows = shards.map(({ id, leader, replicas }) => [id, leader ?? colors.red('none'), replicas.join(' ')]);
+function formatShardTable(shards: StatusReport['shards'], unknownShards: readonly number[], colors: Colors): string {
+  const noLeaderText = (id: number): string =>
+    unknownShards.includes(id) ? colors.yellow('unknown') : colors.red('none');
+  const rows = shards.map(({ id, leader, replicas }) => [id, leader ?? noLeaderText(id), replicas.join(' ')]);
   return table([{ name: 'SHARD', right: true }, { name: 'LEADER' }, { name: 'REPLICAS' }], rows, colors);
-}
-
-const divergenceLines = (nodes: readonly NodeRow[]): readonly string[] =>
-  nodes
-    .flatMap(({ differing }) => differing)
-    .map(({ shardId, ...sides }) => `shard ${shardId} is inconsistent: ${differenceText(sides)}`);
-
-const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
-  nodes.flatMap(({ id, damaged }) =>
-    [...new Set(damaged.map(({ reason }) => reason))].map((damageReason) => {
-      const ids = damaged.filter(({ reason }) => reason === damageReason).map(({ shardId }) => shardId);
-      return `${id} does not serve ${ids.length === 1 ? 'shard' : 'shards'} ${formatShortList(ids)}: ${damageReason ?? 'damaged'}`;
-    }),
-  );
-
-/**
- * A diverged mirror is a problem, because it needs the operator. Other failures may be transient, so they are warnings.
- */
-const mirrorFindings = (nodes: readonly NodeRow[]): readonly StatusFinding[] =>
-  nodes
-    .flatMap(({ mirrors = [] }) => mirrors)
-    .filter(({ problem }) => problem !== undefined)
-    .map(({ bucket, problem, isDiverged }) => ({
-      severity: isDiverged ? 'problem' : 'warning',
-      message: `mirror ${bucket}: ${problem}`,
-    }));
-
-/** Everything that is listed below the tables, beginning with `initialFindings`. */
-function findingsOf(
-  health: ClusterHealth,
-  nodes: readonly NodeRow[],
-  initialFindings: readonly Parameters<typeof findingText>[0][],
-): readonly StatusFinding[] {
-  const healthFindings = [
-    ...initialFindings,
-    ...checkStrays(health.nodes),
-    ...checkExcludedReplicas(health),
-    ...health.nodes.flatMap(({ status }) => checkPlacement(status?.placement)),
-    ...checkLeafPorts(nodes),
-    ...nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
-      ...checkFreeSpace(id, disk ?? undefined, false),
-      ...checkDiskSpeed(id, diskSpeed ?? undefined),
-      ...checkLeaderlessReplicas(id, waitingCopies ?? undefined),
-      ...checkClock(id, clockErrorMs),
-      ...checkDiskRollback(id, rebuilding, rollbacksFound),
-    ]),
-  ];
-  return [
-    ...healthFindings.map((finding) => ({ severity: finding.severity, message: findingText(finding) })),
-    ...divergenceLines(nodes).map((message): StatusFinding => ({ severity: 'problem', message })),
-    ...mirrorFindings(nodes),
-    ...damageLines(nodes).map((message): StatusFinding => ({ severity: 'warning', message })),
-  ];
 }
 
 function findingLine({ severity, message }: StatusFinding, colors: Colors): string {
@@ -412,24 +353,25 @@ function verdictLine(verdict: ClusterVerdict, colors: Colors): string {
 type StatusSections = { readonly withShards: boolean; readonly withMemory: boolean };
 
 function render(
-  { report, conditions }: StatusObservation,
+  { report, conditions, unknownShards }: StatusObservation,
   { withShards, withMemory }: StatusSections,
   colors: Colors,
 ): string {
   const { cluster, leaderless, nodes, shards, findings } = report;
-  const leadersText = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
+  const reachText = unknownShards.length === 0 ? '' : ' within reach';
+  const leadersText = `${shards.length - leaderless} of ${shards.length} shards have a leader${reachText}`;
   return [
     verdictLine(report.verdict, colors),
     `cluster ${cluster}, ${leadersText}\n`,
     formatNodeTable(nodes, conditions, colors),
     withMemory ? memoryTable(nodes, colors) : memoryLine(nodes),
     // The message describes the cluster map, which cannot change without a majority and may name stopped nodes.
-    `leaders: ${leaderless === shards.length ? 'none' : report.leaders.message}\n`,
+    `leaders: ${leaderless === shards.length ? `none${reachText}` : report.leaders.message}\n`,
     `receivers: ${report.receivers.message}\n`,
     engineLine(nodes),
     compactionDebtLine(nodes),
     report.clusterId === null ? '' : `cluster id: ${report.clusterId}\n`,
-    withShards ? formatShardTable(shards, colors) : '',
+    withShards ? formatShardTable(shards, unknownShards, colors) : '',
     ...findings.map((finding) => findingLine(finding, colors)),
   ].join('');
 }

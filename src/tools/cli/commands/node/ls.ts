@@ -3,6 +3,7 @@ import { isRingraftError, lowest } from '../../../../base/index.js';
 import { formatAge, formatBytes } from '../../../../base/text/index.js';
 import { findNode, tryFetchView } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/core/index.js';
+import { ClusterHealth } from '../../../../protocol/health/index.js';
 import type {
   ClusterMap,
   ClusterView,
@@ -12,7 +13,9 @@ import type {
   NodeCondition,
 } from '../../../../protocol/wire/index.js';
 import {
+  checkDiskRollbacks,
   checkNodeHealth,
+  confirmAbsences,
   type LastContact,
   lastContactsOf,
   type NodeState,
@@ -30,6 +33,8 @@ const managerTimeoutMs = 1000;
 type NodeListRow = {
   readonly id: string;
   readonly state: NodeState;
+  /** The node runs, but cannot be reached through this nats-server. */
+  readonly isHeardByPeers?: true;
   readonly zone: string;
   /** Absent if the node declares no host. */
   readonly host?: string;
@@ -120,11 +125,8 @@ function nodeFieldsOf({ status }: SurveyedNode): NodeReportedFields {
   };
 }
 
-function buildListing(
-  { cluster, nodes: mapNodes }: ClusterMap,
-  nodes: readonly SurveyedNode[],
-  view: ClusterView | undefined,
-): NodeListing {
+function buildListing(map: ClusterMap, nodes: readonly SurveyedNode[], view: ClusterView | undefined): NodeListing {
+  const { cluster, nodes: mapNodes } = map;
   const rows = nodes.map((node, index): NodeListRow => {
     const mapNode = mapNodes[index] as MapNode;
     const { zone, weight } = view === undefined ? mapNode : (findNode(view, node.id) ?? mapNode);
@@ -134,6 +136,7 @@ function buildListing(
     return {
       id: node.id,
       state: node.state,
+      ...(node.isHeardByPeers && { isHeardByPeers: true }),
       ...location,
       weight,
       ...managerFieldsOf(mapNode, view),
@@ -141,7 +144,9 @@ function buildListing(
       heardBy,
     };
   });
-  const warnings = checkNodeHealth(nodes, view).map(findingText);
+  const warnings = [...checkNodeHealth(nodes, view), ...checkDiskRollbacks(new ClusterHealth(map, nodes))].map(
+    findingText,
+  );
   return { cluster, manager: view?.manager ?? null, nodes: rows, warnings };
 }
 
@@ -166,7 +171,8 @@ const columns = {
   state: {
     name: 'STATE',
     isLeftAligned: true,
-    text({ state, liveness }, colors) {
+    text({ state, liveness, isHeardByPeers }, colors) {
+      if (isHeardByPeers) return colors.yellow('out of reach');
       const isHealthy = (liveness ?? state) === 'alive' || (liveness ?? state) === 'up';
       return isHealthy ? colors.green(liveness ?? state) : colors.red(liveness ?? state);
     },
@@ -262,7 +268,7 @@ function render(listing: NodeListing, isWide: boolean, colors: Colors): string {
     nodes.map((row) => visibleColumns.map(({ text }) => text(row, colors))),
     colors,
   );
-  const upCount = nodes.filter(({ state }) => state === 'up').length;
+  const upCount = nodes.filter(({ state, isHeardByPeers }) => state === 'up' || isHeardByPeers).length;
   const managerText = manager === null ? '' : `, managed by ${manager}`;
   return `cluster ${cluster}, ${upCount} of ${nodes.length} nodes up${managerText}\n${body}${warningLines(warnings, colors)}`;
 }
@@ -296,7 +302,7 @@ export const ls: CliCommand = {
         [
           'Columns:',
           '  STATE      alive, suspect, dead, or left (shut down). Without a manager: up, down, or silent',
-          '             (connected but not responding)',
+          '             (connected but not responding). Out of reach: runs, but not reachable from this server',
           '  CONDITION  up, draining, drained, or down (unreachable for longer than the setting downAfter)',
           '  GROUPS     the replicas on the node, including that of the system shard',
           '  HEARD      the time since the last contact',
@@ -316,7 +322,7 @@ export const ls: CliCommand = {
           tryFetchView(client, Math.min(managerTimeoutMs, timeoutMs)),
           surveyNodes(client, ids, timeoutMs),
         ]);
-        return buildListing(map, nodes, view);
+        return buildListing(map, await confirmAbsences(client, context.clock, nodes, timeoutMs), view);
       },
       render: (listing: NodeListing): string => render(listing, flagArg(args, 'wide'), colors),
       toJson: (listing: NodeListing): NodeListing => listing,

@@ -4,6 +4,7 @@ import { parseNumericId } from '../../../../base/text/index.js';
 import { allShards, type ShardDetail, type ShardStatus } from '../../../../protocol/wire/index.js';
 import {
   checkShardHealth,
+  confirmAbsences,
   leaderAmong,
   replicaMemberOf,
   replicaOf,
@@ -44,8 +45,8 @@ function replicaTable(observedReplicas: readonly ShardReplicaReport[], colors: C
     if (replica.role === 'leader') return colors.bold(replica.role);
     return replica.role === 'damaged' ? colors.red(replica.role) : replica.role;
   };
-  const stateText = ({ state }: ShardReplicaReport): string =>
-    state === 'up' ? colors.green(state) : colors.red(state);
+  const stateText = ({ state, isHeardByPeers }: ShardReplicaReport): string =>
+    state === 'up' ? colors.green(state) : isHeardByPeers ? colors.yellow('out of reach') : colors.red(state);
   // A damaged replica reports zeros, which must not be shown as real values.
   const intactStatus = ({ replica }: ShardReplicaReport): ShardStatus | undefined =>
     replica?.role === 'damaged' ? undefined : replica;
@@ -129,8 +130,14 @@ export const info: CliCommand = {
     const ids = map.nodes.map((node) => node.id);
     const assignedNodes = new Set(shard.replicas.map(({ nodeId }) => nodeId));
     const { leaving } = shard;
-    const observedReplicas = (await surveyNodes(client, ids, timeoutMs, id))
-      .map((node) => ({ nodeId: node.id, state: node.state, replica: replicaOf(node, id) }))
+    const survey = await surveyNodes(client, ids, timeoutMs, id);
+    const observedReplicas = (await confirmAbsences(client, context.clock, survey, timeoutMs, id))
+      .map((node) => ({
+        nodeId: node.id,
+        state: node.state,
+        isHeardByPeers: node.isHeardByPeers,
+        replica: replicaOf(node, id),
+      }))
       .filter(({ nodeId, replica }) => replica !== undefined || assignedNodes.has(nodeId));
     const leader = leaderAmong(observedReplicas.flatMap(({ replica }) => (replica === undefined ? [] : [replica])));
     const warnings = checkShardHealth(observedReplicas).map(shardFindingText);

@@ -35,13 +35,14 @@ const columns: readonly NodeTableColumn[] = [
 ];
 
 /** Returns the label and the style class of a node's state. */
-function stateLabelOf({ state, condition, leaving, canBeReplaced }: NodeSummary): {
+function stateLabelOf({ state, condition, leaving, canBeReplaced, isHeardByPeers }: NodeSummary): {
   readonly text: string;
   readonly kind: string;
 } {
   if (condition === 'draining' && state === 'up') {
     return { text: canBeReplaced ? `draining, ${leaving} to go` : 'draining, blocked', kind: 'busy' };
   }
+  if (isHeardByPeers) return { text: 'running, out of reach', kind: 'busy' };
   if (condition === 'drained') return { text: state === 'up' ? 'drained' : 'drained, stopped', kind: 'busy' };
   if (state === 'silent') return { text: 'not responding', kind: 'bad' };
   if (state === 'down') return { text: leaving > 0 && canBeReplaced ? 'down, being replaced' : 'down', kind: 'bad' };

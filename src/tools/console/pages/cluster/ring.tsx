@@ -55,7 +55,7 @@ function ShardSlice({ shard, move, nodeIndexOf, isUnavailable, isSelected, omits
   return (
     // biome-ignore lint/a11y/noStaticElementInteractions: for the mouse; keys go through the ring as a whole.
     <g class={isSelected ? 'slice chosen' : 'slice'} onClick={select}>
-      <title>{`Shard ${id}: ${leader === null ? 'no leader' : `${leader} leads`}`}</title>
+      <title>{`Shard ${id}: ${leader === null ? 'no leader responds' : `${leader} leads`}`}</title>
       {holdersOf(shard, move).map(({ node, kind }, trackIndex) => {
         const { inner, outer } = trackAt(trackIndex);
         const path = arcPath(inner, outer, start + gapFraction, end - gapFraction);
@@ -71,7 +71,7 @@ function ShardSlice({ shard, move, nodeIndexOf, isUnavailable, isSelected, omits
 }
 
 const shardText = ({ id, leader, replicas }: ShardSummary): string =>
-  `shard ${id}, ${leader === null ? 'without a leader' : `${leader} leads`}, replicas on ${replicas.join(', ')}`;
+  `shard ${id}, ${leader === null ? 'no leader responds' : `${leader} leads`}, replicas on ${replicas.join(', ')}`;
 
 type ShardSelection = {
   readonly selected: ShardSummary | undefined;

@@ -95,6 +95,7 @@ test('status with problems describes them, and exits with code 1', async (t) => 
       '',
       'problem: n3 is unreachable (last seen 1 m ago)',
       'problem: shard 8 has nowhere to go',
+      'warning: n3 responds to kvctl, but the manager cannot reach it. If this persists, check the network and the NATS routes',
       '',
     ].join('\n'),
   );

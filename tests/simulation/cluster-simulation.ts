@@ -292,10 +292,12 @@ export class ClusterSimulation implements Simulation {
     await until(() => hasRead() && isSettled(), 'clients read, and rest');
     // Let the applied entries reach the engine. An admin command or a returning node may unsettle the cluster
     // meanwhile.
+    let restingEpoch: number;
     do {
       await until(isSettled, 'the cluster stays at rest');
+      restingEpoch = cluster.map.epoch;
       await world.runUntil(world.nowMs + engineDelayMs);
-    } while (!isSettled());
+    } while (!isSettled() || cluster.map.epoch !== restingEpoch);
     cluster.compareStates();
     cluster.checkLoads();
     await workloads.checkAtRest(endMs);

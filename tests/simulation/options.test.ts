@@ -16,6 +16,7 @@ test('a flag that cannot take effect is an error', (t) => {
     '--shared-since 2': '--shared-since needs --leaderless',
     '--on ttl': '--on needs --store',
     '--with join': 'the fault join needs --cluster',
+    '--store --faults route-slow': 'the fault route-slow needs --store --on servers',
     '--most 5': '--most needs --mutants',
     '--record': '--record needs --mutants',
     '--mutants --faults kill': '--faults does not go with --mutants',

@@ -6,7 +6,15 @@ import { defaultClusterKinds } from './cluster-simulation.js';
 import type { SimMode } from './mode.js';
 import { type MutantName, mutantNames, seededMutantNames } from './mutants/mutants.js';
 import { type FeaturePreset, features, prerequisites, type StoreFeature } from './store/features.js';
-import { clusterFaultKinds, type FaultKind, faultKinds, optInFaultKinds } from './world/faults/faults.js';
+import { defaultStoreKinds } from './store/simulation.js';
+import {
+  clusterFaultKinds,
+  type FaultKind,
+  faultKinds,
+  isServerFault,
+  optInFaultKinds,
+  serverFaultKinds,
+} from './world/faults/faults.js';
 
 export const usage = `npm run sim -- [options]
 
@@ -45,6 +53,7 @@ safety properties after every event, that all replicas converge, and that the cl
 
 Faults: ${faultKinds.join(', ')}
 With --cluster also: ${clusterFaultKinds.join(', ')}; and only with --with: ${optInFaultKinds.join(', ')}
+With the feature servers of --store: ${serverFaultKinds.join(', ')}
 Features of --store: ${features.join(', ')}
 A flag that cannot take effect is an error. Exit code 1 when a seed fails, or a mutant survives.
 `;
@@ -160,9 +169,13 @@ export function parseOptions(args: readonly string[]) {
   const faultList = (name: 'faults' | 'with' | 'without'): readonly FaultKind[] | undefined =>
     values[name]?.split(',').map((kind) => {
       if (
-        ![...faultKinds, ...clusterFaultKinds, ...optInFaultKinds, ...(values.calls ? callFaultKinds : [])].some(
-          (candidate) => candidate === kind,
-        )
+        ![
+          ...faultKinds,
+          ...clusterFaultKinds,
+          ...optInFaultKinds,
+          ...serverFaultKinds,
+          ...(values.calls ? callFaultKinds : []),
+        ].some((candidate) => candidate === kind)
       )
         throw new RangeError(`--${name}: no fault is called ${kind}`);
       return kind as FaultKind;
@@ -177,13 +190,19 @@ export function parseOptions(args: readonly string[]) {
   if (values.output !== 'text' && values.output !== 'json') throw new RangeError('-o is text or json');
   const isCluster = values.calls || values.store || values.cluster || values.splits || values['value-files'];
   const without = faultList('without') ?? [];
-  const clusterOnlyKind = [...(faultList('faults') ?? []), ...(faultList('with') ?? [])].find(
+  const preset = values.store ? presetOf(givenFlags, values) : undefined;
+  const namedKinds = [...(faultList('faults') ?? []), ...(faultList('with') ?? [])];
+  const serverKind = namedKinds.find(isServerFault);
+  if (serverKind !== undefined && !preset?.on?.includes('servers'))
+    throw new RangeError(`the fault ${serverKind} needs --store --on servers`);
+  const clusterOnlyKind = namedKinds.find(
     (kind) => kind !== 'lost-answers' && !faultKinds.some((hostKind) => hostKind === kind),
   );
   if (!isCluster && clusterOnlyKind !== undefined) throw new RangeError(`the fault ${clusterOnlyKind} needs --cluster`);
-  const defaultKinds = values.calls ? callFaultKinds : isCluster ? defaultClusterKinds : faultKinds;
+  const clusterKinds = values.store ? defaultStoreKinds : defaultClusterKinds;
+  const defaultKinds = values.calls ? callFaultKinds : isCluster ? clusterKinds : faultKinds;
   const mode: SimMode = {
-    ...(values.store && { preset: presetOf(givenFlags, values) }),
+    ...(preset && { preset }),
     isCluster,
     isCalls: values.calls,
     isDense: values.dense,

@@ -24,9 +24,11 @@ const some =
 
 const onlyFlags = (on: readonly StoreFeature[]): readonly string[] => ['--store', '--on', on.join(), '--off', 'others'];
 
-/** In a full run the seed adds further features, which makes it several times longer. Mistakes have their own samples. */
+/** In a full run the seed adds further features, which makes it several times longer. Mistakes and shared servers have their own samples. */
 function storeFlags(on: readonly StoreFeature[], off: readonly StoreFeature[]): readonly string[] {
-  return isFullRun ? ['--store', '--on', on.join(), '--off', [...off, ...mistakeFeatures].join()] : onlyFlags(on);
+  return isFullRun
+    ? ['--store', '--on', on.join(), '--off', [...off, ...mistakeFeatures, 'servers'].join()]
+    : onlyFlags(on);
 }
 
 const samples: readonly (readonly [flags: readonly string[], seeds: number, coverage: SeedCoverage<SeedResult>])[] = [
@@ -63,6 +65,11 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
     onlyFlags(['new-cluster', 'old-machines']),
     1,
     { 'an old machine that withdrew': (all) => missingKindCount(all, ['stray-withdrawn']) === 0 },
+  ],
+  [
+    onlyFlags(['servers', 'jetstream']),
+    1,
+    { 'a check of the availability': (all) => missingKindCount(all, ['availability-checked']) === 0 },
   ],
   [['--value-files'], 1, { 'reclaimed value files': some(({ valueFiles }) => valueFiles) }],
 ];

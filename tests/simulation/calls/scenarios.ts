@@ -150,7 +150,7 @@ async function shardDown(stage: CallsStage): Promise<void> {
       const target = { bucket: 'sharded', key };
       return sdk.run({ target, limits: {}, put: putIntent(context, target), otherKeys: [] });
     };
-    // A node sheds up to eight windows. A transaction weighs two requests, and so does each of its resends.
+    // A node sheds up to eight windows. A transaction weighs two requests, and so does each resend to another node.
     const transactionKeys = hasSmallWindows(world.seed) ? stuckKeys.slice(0, 1.5 * smallWindowRequests) : stuckKeys;
     await expectService(context, sdk, healthyKey, () => Promise.all(transactionKeys.map(transact)), true);
   }

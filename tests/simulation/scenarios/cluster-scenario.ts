@@ -17,6 +17,7 @@ import {
 import type { OperationRecord } from '../../harness/checker/index.js';
 import { assertLinearizable, engineDelayMs } from '../checkers/convergence.js';
 import type { Network } from '../world/network.js';
+import { SharedNetwork, type SharedServers } from '../world/servers/shared-network.js';
 import { SimCluster, type SimClusterOptions } from '../world/sim-cluster.js';
 import type { SimNode, SimNodeSettings } from '../world/sim-node.js';
 import { BaseScenario, scenarioTest } from './base-scenario.js';
@@ -32,6 +33,8 @@ export type ClusterScenarioOptions = Pick<SimClusterOptions, 'locationOf'> & {
   readonly limits?: Partial<SimNodeSettings['limits']>;
   readonly raft?: Partial<SimNodeSettings['raft']>;
   readonly cpu?: SimNodeSettings['cpu'];
+  /** By default each process has its own nats-server. */
+  readonly servers?: SharedServers;
   readonly seeds?: readonly number[];
 };
 
@@ -59,6 +62,7 @@ export class ClusterScenario extends BaseScenario {
       limits = {},
       raft = {},
       cpu,
+      servers,
       ...otherOptions
     }: ClusterScenarioOptions,
   ) {
@@ -72,7 +76,11 @@ export class ClusterScenario extends BaseScenario {
       cpu,
     };
     const options = { founders, spares, shards, replication, settings, ...otherOptions };
-    this.options = { ...options, management: { downAfterMs: 4000, ...management } };
+    this.options = {
+      ...options,
+      ...(servers && { network: new SharedNetwork(world, servers) }),
+      management: { downAfterMs: 4000, ...management },
+    };
     this.cluster = new SimCluster(world, this.options, this.trace);
     this.cluster.onChange = (change, map) => {
       for (const trigger of [...this.changeTriggers]) {

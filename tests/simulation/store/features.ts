@@ -48,9 +48,10 @@ const clusterFeatures = [
 /** The operator's mistakes, which count as cluster features. */
 export const mistakeFeatures = [...mistakeKinds, 'old-machines'] as const;
 
-export const features = [...bucketFeatures, ...clusterFeatures, ...mistakeFeatures] as const;
+/** With `servers`, the processes of the first site share three nats-servers. It counts as a cluster feature. */
+export const features = [...bucketFeatures, ...clusterFeatures, ...mistakeFeatures, 'servers'] as const;
 export type StoreFeature = (typeof features)[number];
-type ClusterFeature = (typeof clusterFeatures | typeof mistakeFeatures)[number];
+type ClusterFeature = (typeof clusterFeatures | typeof mistakeFeatures)[number] | 'servers';
 
 /** The features that require another. */
 export const prerequisites: ReadonlyMap<StoreFeature, StoreFeature> = new Map([
@@ -70,8 +71,9 @@ export function drawFeatures(world: SimWorld, { on = [], off = [] }: FeaturePres
   // Mistakes prolong a run. They have their own random numbers, so that adding one leaves the other draws of a seed alone.
   const mistakeWorld = new SimWorld(~world.seed);
   const drawnMistakes = mistakeFeatures.filter(() => mistakeWorld.chance(0.6 * share));
+  const drawnNetwork = mistakeWorld.chance(0.25) ? (['servers'] as const) : [];
   const chosenFeatures = new Set(
-    [...drawnFeatures, ...drawnMistakes, ...on].filter((feature) => !off.includes(feature)),
+    [...drawnFeatures, ...drawnMistakes, ...drawnNetwork, ...on].filter((feature) => !off.includes(feature)),
   );
   for (const [feature, required] of prerequisites) {
     if (off.includes(required)) chosenFeatures.delete(feature);

@@ -22,6 +22,7 @@ import { leaseMeetingMutants } from '../mutants/lease-mutants.js';
 import { lineageMutants } from '../mutants/lineage-mutants.js';
 import { mirrorMutants } from '../mutants/mirror-mutants.js';
 import { orderedMutants } from '../mutants/ordered-mutants.js';
+import { pathMutants } from '../mutants/path-mutants.js';
 import { recoveryMutants } from '../mutants/recovery-mutants.js';
 import { snapshotMutants } from '../mutants/snapshot-mutants.js';
 import { apiMutants } from './api-mutants.js';
@@ -105,6 +106,7 @@ export const storeMutants = {
   'log-trimmed-behind-snapshot': logTrimmedBehindSnapshot,
   'map-of-another-history': mapOfAnotherHistory,
   ...apiMutants,
+  ...pathMutants,
   ...recoveryMutants,
   ...orderedMutants,
   ...snapshotMutants,

@@ -7,6 +7,8 @@ import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { setReadonly } from '../../support/patching.js';
 import type { Network } from '../world/network.js';
 import type { ServiceSettings } from '../world/node-services.js';
+import { SharedLeaf } from '../world/servers/shared-leaf.js';
+import { SharedEndpoint } from '../world/servers/shared-network.js';
 import { SimLeaf } from '../world/sim-leaf.js';
 import type { SimNode } from '../world/sim-node.js';
 import type { SimProcess } from '../world/sim-process.js';
@@ -64,7 +66,8 @@ export async function startSiteServices(site: SimSite, node: SimNode, settings?:
     jetstreamDefault: true,
     ownClient: { timeoutMs },
     watchCache: { recentBytes: site.recentBytes },
-    connectLeaf: () => new SimLeaf(site.network, endpoint),
+    connectLeaf: () =>
+      endpoint instanceof SharedEndpoint ? new SharedLeaf(endpoint) : new SimLeaf(site.network, endpoint),
     ...(site.source && { connectRemote: connectorTo(site.source.network, process, site.world.fork()) }),
     ...settings,
   });

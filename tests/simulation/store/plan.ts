@@ -7,9 +7,11 @@ import {
   drawFaults,
   type FaultKind,
   isMistake,
+  isServerFault,
   type SimFault,
   splitFaultKinds,
 } from '../world/faults/faults.js';
+import { drawServerFaults } from './broken-paths.js';
 import type { StoreFeature } from './features.js';
 import type { StoreRun } from './run.js';
 import { machinesPerSite } from './site.js';
@@ -17,6 +19,19 @@ import { machinesPerSite } from './site.js';
 const moveKinds: readonly FaultKind[] = clusterFaultKinds.filter(
   (kind) => !['restart', 'lose-disk', 'update'].includes(kind),
 );
+
+/** These faults need a nats-server for each process. */
+const linkKinds: readonly FaultKind[] = [
+  'loss',
+  'duplication',
+  'delay',
+  'reorder',
+  'partition',
+  'one-way',
+  'link',
+  'bridge',
+  'disconnect',
+];
 
 /** Actions that each feature brings, in their order. */
 const actionsByFeature: Partial<Readonly<Record<StoreFeature, readonly ActionKind[]>>> = {
@@ -91,14 +106,16 @@ function drawFrozenReceiver(run: StoreRun, untilMs: number, kinds: readonly Faul
   return pauses.map((pause) => ({ ...pause, atReceiver: true, forMs: world.between(2500, 4000) }));
 }
 
-export function drawPlan(run: StoreRun, untilMs: number, kinds: readonly FaultKind[]): readonly SimFault[] {
+export function drawPlan(run: StoreRun, untilMs: number, allKinds: readonly FaultKind[]): readonly SimFault[] {
+  const kinds = allKinds.filter((kind) => !isServerFault(kind));
   const mirrorFaults = run.has('mirror')
     ? drawSiteFaults(run, untilMs, kinds).map((fault) => ({ ...fault, isAtMirror: true }))
     : [];
   return [
-    ...drawSiteFaults(run, untilMs, kinds),
+    ...drawSiteFaults(run, untilMs, run.has('servers') ? kinds.filter((kind) => !linkKinds.includes(kind)) : kinds),
     ...mirrorFaults,
     ...drawActions(run, untilMs),
     ...drawFrozenReceiver(run, untilMs, kinds),
+    ...(run.has('servers') ? drawServerFaults(run.world, untilMs, allKinds) : []),
   ].sort((a, b) => a.atMs - b.atMs);
 }

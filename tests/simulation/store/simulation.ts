@@ -10,9 +10,11 @@ import { countClusterWork, type SimContext, type Simulation } from '../driver.js
 import { drawNodeSettings, smallValueLimits } from '../node-settings.js';
 import type { SimRunCounts } from '../run.js';
 import { WorkloadSet } from '../workloads/workload.js';
-import { isAction, type SimFault } from '../world/faults/faults.js';
+import { isAction, type SimFault, serverFaultKinds } from '../world/faults/faults.js';
+import { SharedNetwork } from '../world/servers/shared-network.js';
 import { useSequentialUuids } from '../world/uuids.js';
 import type { SimTrace, SimWorld } from '../world/world.js';
+import { BrokenPaths, hasPinnedNodes } from './broken-paths.js';
 import { FinalChecks } from './checkers/final-checks.js';
 import { checkReception } from './checkers/reception.js';
 import { checkTables } from './checkers/tables.js';
@@ -24,6 +26,8 @@ import { StoreRun } from './run.js';
 import { machinesPerSite, SimSite } from './site.js';
 import { checkIntervalMs } from './workloads/lease-load.js';
 import { StoreWorkloads } from './workloads/workloads.js';
+
+export const defaultStoreKinds = [...defaultClusterKinds, ...serverFaultKinds];
 
 const smallUpkeep = { removals: { maxRecords: 48, maxBytes: 1500 }, minHintsPerPass: 8 };
 
@@ -38,6 +42,7 @@ export class StoreSimulation implements Simulation {
   private readonly operator: Operator;
   private readonly finalChecks: FinalChecks;
   private readonly load: StoreWorkloads;
+  private readonly brokenPaths: BrokenPaths | undefined;
   private readonly faultPhaseMs: number;
 
   constructor({ world, options, trace, defer }: SimContext) {
@@ -51,13 +56,18 @@ export class StoreSimulation implements Simulation {
     const rememberedMs = world.pick([8000, defaultSessionLimits.idleMs]);
     const run = new StoreRun(world, features, new FeatureEffects(), rememberedMs);
     this.state = run;
+    const servers = run.has('servers')
+      ? { isPinned: hasPinnedNodes(world.seed), knowsRemoteStandbys: world.chance(0.5) }
+      : undefined;
+    const network = servers && new SharedNetwork(world, servers);
     this.trace('run', 'features', {
       on: [...features],
       rememberedMs,
       level: run.firstLevel,
       hasLargeMap: run.hasLargeMap,
+      ...servers,
     });
-    const firstSite = this.createSite('first', undefined);
+    const firstSite = this.createSite('first', undefined, network);
     const mirrorSite = run.has('mirror') ? this.createSite('second', firstSite) : undefined;
     this.sites = mirrorSite === undefined ? [firstSite] : [firstSite, mirrorSite];
     if (mirrorSite !== undefined) firstSite.clients.push(...mirrorSite.cluster.nodes.map(({ id }) => id));
@@ -67,13 +77,14 @@ export class StoreSimulation implements Simulation {
     this.load = new StoreWorkloads(run, this.sites, this.finalChecks);
     this.workloads = new WorkloadSet([this.load]);
     this.faultPhaseMs = world.pick([5000, 8000, 12_000]);
-    const drawnFaults = drawPlan(run, this.faultPhaseMs, options.kinds ?? defaultClusterKinds);
+    const drawnFaults = drawPlan(run, this.faultPhaseMs, options.kinds ?? defaultStoreKinds);
     this.faults = options.faults ?? drawnFaults;
+    this.brokenPaths = network && new BrokenPaths(firstSite, network, this.faults);
     world.applyVariant(options.variant);
     this.startContinuousChecks();
   }
 
-  private createSite(name: string, source: SimSite | undefined): SimSite {
+  private createSite(name: string, source: SimSite | undefined, network?: SharedNetwork): SimSite {
     const { world, state: run, trace } = this;
     const settings = {
       ...drawNodeSettings(world, run.has('value-files')),
@@ -93,6 +104,7 @@ export class StoreSimulation implements Simulation {
       settings,
       firstLevel: run.firstLevel,
       maxLosses,
+      network,
       hasSmallMessages: run.hasLargeMap && source === undefined,
       ...(source && { source }),
     });
@@ -132,6 +144,7 @@ export class StoreSimulation implements Simulation {
         !isAction(kind) && isAtMirror === (site.source !== undefined);
       site.beginFaults(this.faults.filter(isAtSite));
     }
+    this.brokenPaths?.scheduleShortFaults();
     for (const { kind, atMs, strength } of this.faults)
       if (isAction(kind)) world.schedule(atMs, () => operator.perform(kind, strength));
     await world.runUntil(world.nowMs + this.faultPhaseMs);
@@ -154,6 +167,7 @@ export class StoreSimulation implements Simulation {
     for (const site of sites) site.loadShare = 0.1;
     await untilOperator(() => !operator.isMakingMistakes, 'has an opportunity for each mistake');
     await operator.oldMachines?.untilWithdrawn(finalChecks);
+    await this.brokenPaths?.runLastingFault(finalChecks);
     workloads.stop();
     // A rollback may have returned to the time between a bucket's removal and its recreation.
     operator.setUp();
@@ -179,7 +193,11 @@ export class StoreSimulation implements Simulation {
   get counts(): Partial<SimRunCounts> {
     const { sites } = this;
     const run = this.state;
-    const injected = new Map<string, number>([...this.operator.completedActions, ...run.mistakeCounts]);
+    const injected = new Map<string, number>([
+      ...this.operator.completedActions,
+      ...run.mistakeCounts,
+      ...(this.brokenPaths?.counts ?? []),
+    ]);
     for (const injector of sites.flatMap(({ injectors }) => injectors))
       for (const [kind, count] of injector.injectedCounts) injected.set(kind, (injected.get(kind) ?? 0) + count);
     return {

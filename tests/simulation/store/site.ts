@@ -52,6 +52,8 @@ export type SimSiteDeps = {
   readonly shardCounts?: readonly number[];
   readonly founderCounts?: readonly number[];
   readonly services?: ServiceSettings;
+  /** By default each process has its own nats-server. */
+  readonly network?: Network | undefined;
 };
 
 type BootstrapOptions = {
@@ -112,7 +114,7 @@ export class SimSite {
 
   constructor(private readonly deps: SimSiteDeps) {
     ({ world: this.world, name: this.name, trace: this.trace, effects: this.effects, source: this.source } = deps);
-    this.network = new Network(deps.world);
+    this.network = deps.network ?? new Network(deps.world);
     this.network.hasSingleServer = false;
     if (deps.hasSmallMessages) this.network.maxPayloadBytes = 32 * 1024;
     // NATS delivers at most once, and a plain request without a request id relies on that.

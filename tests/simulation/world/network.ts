@@ -1,6 +1,6 @@
 /**
  * The simulated network. Every process has its own NATS server, and the servers are joined by links that drop, delay,
- * duplicate and reorder messages, in each direction separately.
+ * duplicate and reorder messages, in each direction separately. `servers/shared-network.ts` has shared servers instead.
  *
  * The servers notice a cut link only after a while. Until then messages vanish. Afterwards the sender gets "no
  * responders", although the subscriber may be alive on the other side (docs/internals/consistency.md).
@@ -241,7 +241,7 @@ export class Network {
   }
 
   /** The member that the server of `at` chooses: by weight, and a standby only if it knows of no other. */
-  private chooseMember(observer: string, members: readonly SimListener[]): SimListener {
+  chooseMember(observer: string, members: readonly SimListener[]): SimListener {
     const preferred = members.filter(
       ({ isStandby, server }) => !isStandby || (server !== observer && !this.knowsRemoteStandbys),
     );
@@ -412,7 +412,7 @@ export class SimEndpoint implements Bus {
   connected = true;
   /** Whether the process died with sent messages still in its buffers. */
   hasLostUnsent = false;
-  private readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
+  protected readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
 
   constructor(
     private readonly network: Network,

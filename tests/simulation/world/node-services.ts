@@ -4,7 +4,7 @@ import type { Host } from '../../../src/node/multiraft/index.js';
 import { type ServicePorts, type Services, type ServicesConfig, startServices } from '../../../src/node/services.js';
 
 export type ServiceSettings = Partial<
-  ServicesConfig & Pick<ServicePorts, 'connectRemote' | 'connectLeaf' | 'watchRoutes'>
+  ServicesConfig & Pick<ServicePorts, 'connectRemote' | 'connectLeaf' | 'lanePlacer'>
 >;
 
 export class NodeServices {
@@ -14,7 +14,7 @@ export class NodeServices {
 
   constructor(
     private readonly host: Host,
-    private readonly ports: Pick<ServicePorts, 'bus' | 'clock' | 'random' | 'logger'>,
+    private readonly ports: Pick<ServicePorts, 'bus' | 'clock' | 'random' | 'logger' | 'lanePlacer'>,
     private readonly config: Pick<ServicesConfig, 'cluster' | 'nodeId' | 'version'>,
   ) {}
 

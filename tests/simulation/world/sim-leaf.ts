@@ -16,6 +16,12 @@ const lingerMs = 100;
 
 type Standby = { readonly join: () => BusSubscription; readonly subscriptions: BusSubscription[] };
 
+/** nats-server shows the subscriber the subject that follows the `@` of an acknowledgement subject. */
+export function splitAckSubject(options: PublishOptions): [options: PublishOptions, shownSubject: string | undefined] {
+  const [, replyTo, shownSubject] = /^(\$JS\.ACK\..*)@(.*)$/.exec(options.replyTo ?? '') ?? [];
+  return [{ ...options, ...(replyTo && { replyTo }) }, shownSubject];
+}
+
 export class SimLeaf implements LeafPort {
   onChange: LeafPort['onChange'] = () => {};
   /** What the server has announced, for the subjects that the node has asked about. */
@@ -72,16 +78,7 @@ export class SimLeaf implements LeafPort {
     const { network, endpoint } = this;
     if (payload.length > this.network.maxPayloadBytes) return false;
     if (this.problem !== undefined || endpoint.process.isDead) return true;
-    // nats-server shows the subscriber the subject that follows the `@` of an acknowledgement subject.
-    const [, replyTo, deliveredSubject] = /^(\$JS\.ACK\..*)@(.*)$/.exec(options.replyTo ?? '') ?? [];
-    network.publish(
-      endpoint,
-      'client',
-      subject,
-      payload,
-      { ...options, ...(replyTo && { replyTo }) },
-      deliveredSubject,
-    );
+    network.publish(endpoint, 'client', subject, payload, ...splitAckSubject(options));
     return true;
   }
 

@@ -16,6 +16,7 @@ import {
   type DiskUsage,
   decodeSavedMap,
   type FailureDetectorOptions,
+  LanePlacer,
   NameClaim,
   type NodeOrigin,
   resolveStartupMap,
@@ -46,6 +47,7 @@ import { mutationHooks } from '../mutants/mutants.js';
 import type { Network, SimEndpoint } from './network.js';
 import { NodeServices } from './node-services.js';
 import { delaySnapshots } from './retention.js';
+import { SharedEndpoint } from './servers/shared-network.js';
 import { SimMachine } from './sim-disk.js';
 import { type ClockFault, SimProcess } from './sim-process.js';
 import { valueDirectory } from './value-disk.js';
@@ -310,6 +312,8 @@ export class SimNode {
     };
     const { highestLevel } = this;
     const options = { nodeId: this.id, cluster: map.cluster, version: 'simulated', highestLevel, ...settings };
+    const lanes = bus instanceof SharedEndpoint ? bus.openMovableLanes() : undefined;
+    const lanePlacer = lanes && new LanePlacer({ ...deps, lanes, nodeId: this.id });
     const cluster = await this.startCluster(process, deps, options);
     const host =
       cluster?.host ??
@@ -320,7 +324,7 @@ export class SimNode {
     if (process.isDead) return;
     this.cluster = cluster;
     this.host = host;
-    this.services = new NodeServices(host, { ...deps, bus: cluster?.bus ?? bus }, options);
+    this.services = new NodeServices(host, { ...deps, bus: cluster?.bus ?? bus, lanePlacer }, options);
     this.store = store;
     this.leaderlessStore = leaderlessStore;
     this.engine = engine;
@@ -426,7 +430,11 @@ export class SimNode {
       if (!isRingraftError(error, 'DISK_FULL')) throw error;
     }
     await wal?.close();
-    if (this.process === process) this.crash(false);
+    if (this.process !== process) return;
+    const { endpoint } = this;
+    this.crash(false);
+    // kvd flushes its connections before it exits.
+    if (endpoint !== undefined) endpoint.hasLostUnsent = false;
   }
 
   private async restart(): Promise<void> {

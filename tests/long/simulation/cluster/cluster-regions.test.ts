@@ -7,7 +7,7 @@ import test from '#ava';
 import type { ReadOptions } from '../../../../src/client/core/index.js';
 import { replicaNodesOf } from '../../../../src/node/cluster/placement/planning.js';
 import { allShards } from '../../../../src/protocol/wire/index.js';
-import { failureDomainWarnings } from '../../../../src/tools/ring-view/index.js';
+import { failureDomainWarnings } from '../../../../src/tools/health/failure-domains.js';
 import { type ClusterScenario, clusterScenario } from '../../../simulation/scenarios/cluster-scenario.js';
 import { scenarioBucket } from '../../../simulation/scenarios/scenario-client.js';
 

@@ -2,6 +2,7 @@
  * The simulation mode, features and faults that expose each mutant soonest. They only select among the runs that
  * ordinary seeds draw, so a mutant that is found here is within the reach of `npm run sim`.
  */
+
 import {
   type ClientKind,
   clientKindOf,
@@ -10,6 +11,7 @@ import {
   type ScenarioKind,
   scenarioKindOf,
 } from '../../calls/plan.js';
+import { hasPinnedNodes } from '../../store/broken-paths.js';
 import { type SplitWorkloadKind, splitWorkloadOf } from '../../workloads/split-load.js';
 import { snapshotDelayMsOf } from '../../world/retention.js';
 import type { SeededMutantName } from '../mutants.js';
@@ -179,6 +181,14 @@ export const triggers: Readonly<Record<SeededMutantName, MutantTrigger>> = {
   'batch-results-in-call-order': storeTrigger('batching', ['read', 'write']),
   'missing-without-manager': storeTrigger('recreate', ['bucket'], 'partition,loss'),
   'nobody-subscribes': storeTrigger('batching', ['reception'], 'kill,leader-crash'),
+  'forwards-over-untested-path': {
+    ...storeTrigger('servers', ['availability'], 'route-dropped'),
+    triesSeed: (seed) => !hasPinnedNodes(seed),
+  },
+  'attracts-while-cut-off': {
+    ...storeTrigger('servers', ['availability'], 'route-dropped'),
+    triesSeed: hasPinnedNodes,
+  },
   'silent-batch-sent-again': storeTrigger('batching', ['write'], 'delay,slow-disk'),
 
   'calls-not-queued': callsTrigger('application', 'healthy', ['order']),

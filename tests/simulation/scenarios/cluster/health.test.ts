@@ -84,3 +84,20 @@ test(
     t.is(Math.floor(lagBytes / 20_000), 10);
   }),
 );
+
+test(
+  'readiness and the other nodes name a disk that hangs',
+  clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
+    await s.start();
+    s.node('n3').machine.faults.hangsUntilMs = s.world.nowMs + 4000;
+    await s.put('key', 'value');
+    await s.runFor(2500);
+    const health = await healthOf(s);
+    t.deepEqual(
+      [health.reasonNotReady('n3'), health.margin, failingProbes(health)],
+      [{ type: 'diskStalled' }, 0, ['n3']],
+    );
+    t.like(s.node('n1').host?.slowDisks[0], { nodeId: 'n3', isStalled: true });
+    await s.until(() => s.node('n1').host?.slowDisks.length === 0, 3000, 'the disk responds again');
+  }),
+);

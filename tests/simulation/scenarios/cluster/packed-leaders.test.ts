@@ -65,15 +65,18 @@ for (const [name, { begin, maxMs }] of Object.entries(outages)) {
 }
 
 test(
-  'a stopping node that has asked both followers to take over stays until its vote has decided between them',
+  'a stopping node asks only its successor to take over despite slow disks, and stays until its vote has decided',
   clusterScenario(packed, async (t, s) => {
     await s.start();
     const winners = recordWinners(s);
-    for (const [id, hangMs] of Object.entries({ n1: 550, n2: 500, n3: 500 }))
+    for (const [id, hangMs] of Object.entries({ n1: 550, n2: 500, n3: 900 }))
       s.node(id).machine.faults.hangsUntilMs = s.world.nowMs + hangMs;
-    await s.wait(s.node('n1').stop());
+    const stopped = s.node('n1').stop();
+    await s.runFor(450);
+    t.true([...(s.node('n3').host?.replicas() ?? [])].every(({ raft }) => raft.status.role === 'follower'));
+    await s.wait(stopped);
     await s.runFor(50);
-    t.is(winners.length, packed.shards);
+    t.deepEqual(winners, allBy('n2'));
     s.node('n1').start();
   }),
 );
@@ -106,5 +109,27 @@ test(
     await s.until(() => leadingNodeOf(s.map) === 'n2', 13_000, 'the map names the successor');
     await s.untilSettled('the disk is back');
     t.deepEqual(leadersOf(s), ['n2']);
+  }),
+);
+
+test(
+  'a disk that is slow wherever the leaders are moves them once a minute',
+  clusterScenario({ ...packed, shards: 1 }, async (t, s) => {
+    await s.start();
+    const winners = recordWinners(s);
+    const writeUntilMove = async (): Promise<number> => {
+      const [startMs, moveCount] = [s.world.nowMs, winners.length];
+      for (const id of ['n1', 'n2', 'n3'])
+        s.node(id).machine.faults.maxWriteMs = leadersOf(s).includes(id) ? 1000 : 0.5;
+      while (winners.length === moveCount && s.world.nowMs < startMs + 70_000) {
+        await s.put('key', 'value');
+        await s.runFor(300);
+      }
+      return s.world.nowMs - startMs;
+    };
+    t.true((await writeUntilMove()) < 15_000);
+    const stayMs = await writeUntilMove();
+    t.true(stayMs > 58_000 && stayMs < 65_000, `${stayMs} ms`);
+    s.node('n2').machine.faults.maxWriteMs = 0.5;
   }),
 );

@@ -5,7 +5,8 @@
  */
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
-import { leadingNodeOf } from '../../../../src/protocol/wire/index.js';
+import type { LanePlacer } from '../../../../src/node/cluster/index.js';
+import { leadingNodeOf, passRequestPayload } from '../../../../src/protocol/wire/index.js';
 import { receiversOf } from '../../../../src/tools/health/index.js';
 import type { SimDelivery, SimEndpoint } from '../../world/network.js';
 import { SimLeaf } from '../../world/sim-leaf.js';
@@ -59,14 +60,9 @@ class Story {
     const { s } = this;
     await s.until(() => node.services !== undefined, 10_000, 'the node starts');
     const connectLeaf = () => (this.hasLeaf ? new SimLeaf(s.cluster.network, node.endpoint as SimEndpoint) : undefined);
-    const watchRoutes = () => {
-      let isCut = false;
-      const onMessage = () => {
-        isCut = this.seesCutRoute === node.id;
-      };
-      return { onMessage, hasBrokenRoute: () => isCut, close: () => {} };
-    };
-    await s.wait(Promise.resolve(node.services?.start({ connectLeaf, watchRoutes })));
+    const hasBrokenRoute = (server: string) => this.seesCutRoute === node.id && server !== node.id;
+    const lanePlacer = { hasBrokenRoute, joinCluster: () => {}, addLane: () => {} } as unknown as LanePlacer;
+    await s.wait(Promise.resolve(node.services?.start({ connectLeaf, lanePlacer })));
   }
 
   get leading(): SimNode {
@@ -352,8 +348,7 @@ test(
 
 test(
   'beside a wildcard subscriber a node that has stopped is not outvoted',
-  // This does not hold for every timing of the stop: with seeds 1 and 3 the node is outvoted.
-  clusterScenario({ ...optionsFor('spread'), seeds: [2] }, async (t, s) => {
+  clusterScenario({ ...optionsFor('spread'), seeds: [1, 2, 3] }, async (t, s) => {
     const story = await new Story(s, false).begin();
     story.bus.subscribe('client', '_kv.>', () => {});
     await s.wait(s.node('n3').stop());
@@ -373,5 +368,74 @@ test(
     t.regex(story.receivers.message, new RegExp(`${id} cannot stand by: a nats-server has no working route`));
     story.seesCutRoute = undefined;
     await story.untilOneReceiver();
+  }),
+);
+
+test(
+  'a former standby forwards no write to a frozen node that its replicas have replaced as leader',
+  clusterScenario(packed, async (t, s) => {
+    const story = await new Story(s).begin();
+    const { leading } = story;
+    leading.process?.pause();
+    await story.use(['kv.put.default.k'], 3000);
+    const forwarded: string[] = [];
+    story.isDropped = ({ to, message }) => {
+      if (to === leading.id && message.subject.includes(`.node.${to}`)) forwarded.push(message.subject);
+      return false;
+    };
+    await story.errorsDuring(() => s.runFor(500));
+    t.deepEqual(forwarded, []);
+    leading.process?.resume();
+  }),
+);
+
+test(
+  'two nodes that cannot reach each other leave all requests and leaderships to the third',
+  clusterScenario(optionsFor('spread'), async (t, s) => {
+    const story = await new Story(s).begin();
+    const { network } = s.cluster;
+    network.cutLink('n1', 'n2', 0);
+    await s.runFor(6000);
+    const offers: string[] = [];
+    story.bus.subscribe('client', '_INBOX.passes', ({ payload }) =>
+      offers.push(JSON.parse(`${payload}`).offer.pass.split('/')[0]),
+    );
+    story.bus.publish('client', '$SRV.PING.ringraft', Buffer.from(passRequestPayload), { replyTo: '_INBOX.passes' });
+    t.deepEqual([await story.responders(), offers], [['n3'], ['n3']]);
+    t.deepEqual(s.node('n1').host?.status.reception, { role: 'withdrawn', cutOffFrom: ['n2'] });
+    t.deepEqual(
+      s.node('n3').host?.status.shards.map(({ role }) => role),
+      ['leader', 'leader'],
+    );
+    network.healAllLinks();
+    await s.until(() => story.weight === 3, 10_000, 'all nodes receive');
+  }),
+);
+
+test(
+  'a node that reconnects makes no other node of a larger cluster withdraw or outvote',
+  clusterScenario(optionsFor('spread', 7), async (t, s) => {
+    const story = await new Story(s, false).begin();
+    await s.runFor(7000);
+    s.node('n4').endpoint?.setConnected(false);
+    await s.runFor(1500);
+    s.node('n4').endpoint?.setConnected(true);
+    await s.runFor(1000);
+    for (let step = 0; step < 16; step++) {
+      await s.runFor(250);
+      t.is(story.weight, 7);
+    }
+  }),
+);
+
+test(
+  'a node whose client lane has a backlog makes no other withdraw when a third one stops',
+  clusterScenario(optionsFor('spread'), async (t, s) => {
+    const story = await new Story(s, false).begin();
+    Object.assign(s.node('n1').endpoint as SimEndpoint, { flush: () => new Promise(() => {}) });
+    await s.runFor(500);
+    s.node('n3').crash(false);
+    await s.runFor(4000);
+    t.deepEqual(await story.responders(), ['n1', 'n2']);
   }),
 );

@@ -103,3 +103,53 @@ test(
     t.true(expiresAtMs >= sentMs + 10_000, `it ends ${sentMs + 10_000 - expiresAtMs} ms early`);
   }),
 );
+
+test(
+  'a node that lacks CPU calls its disk neither slow nor stalled',
+  scenario({ ...options, shards: 1, seeds: [1] }, async (t, s) => {
+    const node = s.follower();
+    for (let round = 0; round < 20; round++) {
+      // The write takes 15 ms, so a tick comes before its result.
+      s.hangDisk(node, 15);
+      await s.put('a', `${round}`);
+      await s.runFor(2);
+      node.process?.pause();
+      await s.runFor(600);
+      node.process?.resume();
+      await s.runFor(2);
+    }
+    t.like(node.host?.status, { diskSpeed: { isSlow: false }, counters: { diskStalls: 0 } });
+    t.true((node.host?.status.diskSpeed?.writeMs ?? 0) > 100, 'it reports how long its writes really take');
+  }),
+);
+
+test(
+  'a busy node notices that its disk is slow',
+  scenario({ ...options, shards: 1, seeds: [1] }, async (t, s) => {
+    const node = s.follower();
+    for (let round = 0; round < 40; round++) {
+      s.hangDisk(node, 250);
+      await s.put('a', `${round}`);
+      await s.runFor(2);
+      for (let turn = 0; turn < 6; turn++) {
+        node.process?.pause();
+        await s.runFor(50);
+        node.process?.resume();
+        await s.runFor(1);
+      }
+    }
+    t.like(node.host?.status, { diskSpeed: { isSlow: true } });
+  }),
+);
+
+test(
+  'a leader starts no transfer for a stall that its followers share',
+  scenario({ ...options, seeds: [1] }, async (t, s) => {
+    const { raft } = s.group(s.leader(), s.shard);
+    for (const node of s.nodes) s.hangDisk(node, 700);
+    const write = s.client.put(s.keyOf(s.shard), '1');
+    await s.until(() => s.leader().host?.status.counters.diskStalls === 1, 700, 'the stall is noticed');
+    t.falsy(raft.status.transferringTo);
+    await s.wait(write);
+  }),
+);

@@ -4,15 +4,17 @@
  * Method: the real election on the simulated network, over one shard that is a list with an epoch. A client streams
  * numbered writes. The whole-store simulation covers the real write path.
  */
+import assert from 'node:assert/strict';
 import test from '#ava';
 import { newestFeatureLevel, pause } from '../../../../src/base/index.js';
 import { DefaultSubjects } from '../../../../src/node/jetstream-api/default-subjects.js';
 import { ReceiverElection } from '../../../../src/node/jetstream-api/receiver/election.js';
 import type { WriteSink } from '../../../../src/node/jetstream-api/receiver/intake.js';
 import { ReorderBuffer } from '../../../../src/node/jetstream-api/receiver/reorder-buffer.js';
-import type { Fence, Tenure } from '../../../../src/node/jetstream-api/receiver/tenure.js';
+import type { Arrival, Fence, Tenure } from '../../../../src/node/jetstream-api/receiver/tenure.js';
 import { WriteSubjects } from '../../../../src/node/jetstream-api/receiver/write-subjects.js';
 import { alwaysSubscribedReception } from '../../../../src/node/reception/index.js';
+import type { BusMessage } from '../../../../src/protocol/transport/index.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 import { Network } from '../../world/network.js';
 import { SimLeaf } from '../../world/sim-leaf.js';
@@ -32,6 +34,7 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
   const map = { level: newestFeatureLevel, nodes: ids.map((id) => ({ id, zone: id })), leadership, settings };
   const shard = { epoch: 0, writer: 0, wroteMs: -Infinity, log: [] as number[] };
   const counts = { sent: 0, noResponders: 0 };
+  const refused = new Set<number>();
   const lifeOf = (name: string) => new SimProcess(name, world, { rate: 1, wallOffsetMs: 0 });
 
   function sinkOf(process: SimProcess): WriteSink {
@@ -59,7 +62,7 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
           shard.log.push(Number(payload.toString()));
         });
       },
-      refuse: () => {},
+      refuse: ({ payload }) => void refused.add(Number(payload.toString())),
       progress: () => writes,
       isBusy: () => false,
     };
@@ -99,6 +102,11 @@ async function start(seed: number, hasLeaf: boolean, knowsRemoteStandbys = true)
   const outcome = async () => {
     await run(300);
     const { log } = shard;
+    assert.deepEqual(
+      log.filter((number) => refused.has(number)),
+      [],
+      `seed ${seed}: refused writes were stored`,
+    );
     return {
       misordered: log.filter((number, at) => number <= (log[at - 1] ?? -1)).length,
       failed: counts.sent - log.length,
@@ -196,14 +204,125 @@ test('a frozen receiver is outvoted, and after it thaws writes nothing that it s
 });
 
 test('a node that reaches two rival receivers replaces both', async (t) => {
-  for await (const { network, stream, outcome, seed } of clusters()) {
+  for await (const { network, nodes, stream, outcome, seed } of clusters()) {
     network.cutLink('n1', 'n2', 0);
     network.cutLink('n2', 'n1', 0);
-    await stream(4000);
+    await stream(3000);
+    for (const { reception } of nodes.slice(0, 2)) Object.assign(reception, { isCutOff: true, hasBetterCover: true });
+    await stream(1000);
     const { failed } = await outcome();
     await stream(200);
     t.like(await outcome(), { misordered: 0, failed, receivers: ['n3'] }, seed);
   }
+});
+
+test('a node that two rival receivers invite in turn refuses no write that it stores', async (t) => {
+  for await (const { network, nodes, run, stream, outcome, hasLeaf, seed } of clusters()) {
+    await run(50);
+    for (const other of ['n1', 'client']) {
+      network.cutLink('n2', other, 0);
+      network.cutLink(other, 'n2', 0);
+    }
+    await run(2000);
+    t.deepEqual((await outcome()).receivers, ['n1', 'n2'], seed);
+    // n3 accepts this invitation, and then yields to n1, which has been writing.
+    nodes[1].stop();
+    // Where no standby would hide a gap, n2 also takes 2.5 s to finish its writes, which is longer than n1 waits for a silent node.
+    const { clock } = nodes[1];
+    const doneMs = clock.nowMs() + (hasLeaf ? 0 : 2500);
+    nodes[1].sink.progress = () => ({ pending: Number(clock.nowMs() < doneMs), succeeded: clock.nowMs() });
+    await stream(40);
+    nodes[0].stop();
+    await stream(3500);
+    t.like(await outcome(), { misordered: 0, noResponders: 0, receivers: ['n3'] }, seed);
+  }
+});
+
+test('a write that arrives late on the former connection of the receiver keeps its place', async (t) => {
+  for await (const { network, nodes, run, stream, outcome, seed } of clusters()) {
+    await run(100);
+    const [member] = network.subscribersOf('$KV.b.k').filter(({ isStandby }) => !isStandby);
+    const late: BusMessage[] = [];
+    network.intercept = ({ message }) => message.subject !== '$KV.b.k' || late.push(message) < 0;
+    await stream(1);
+    network.intercept = () => true;
+    nodes[0].bus.setConnected(false);
+    nodes[0].bus.setConnected(true);
+    await run(2);
+    await stream(20);
+    for (const message of late) member?.handler(message);
+    t.deepEqual([late.length, await outcome()], [1, { ...flawless, receivers: ['n1'] }], seed);
+  }
+});
+
+test('a node that reconnects while it holds writes does not sort them by copies from two connections', async (t) => {
+  for (const isSuccessor of [true, false]) {
+    const { network, nodes, run, stream, outcome } = await start(1, false);
+    const { bus } = nodes[isSuccessor ? 1 : 0];
+    const reconnect = () => [false, true].map((isConnected) => bus.setConnected(isConnected));
+    await run(100);
+    if (isSuccessor) nodes[0].stop();
+    else reconnect();
+    await run(25);
+    const members = ['tap-', 'ringraft-'].map((prefix) =>
+      network.subscribersOf('$KV.b.k').findLast(({ queue }) => queue?.startsWith(prefix)),
+    );
+    let late: BusMessage | undefined;
+    network.intercept = ({ message }) => {
+      if (message.subject === '$KV.b.k') late = message;
+      return message.subject !== '$KV.b.k';
+    };
+    await stream(1);
+    network.intercept = () => true;
+    reconnect();
+    await stream(15);
+    assert(late !== undefined, 'a write was held back');
+    for (const member of members) {
+      assert(member !== undefined, 'the subject has a member in both groups');
+      member.handler(late);
+    }
+    await run(1000);
+    const { misordered, receivers } = await outcome();
+    t.deepEqual([misordered, receivers.length], [0, 1], `successor: ${isSuccessor}`);
+  }
+});
+
+test('a successor that reconnects at any step of a hand-over fails writes only briefly', async (t) => {
+  for (const afterMs of [2, 4, 6, 8, 30, 90]) {
+    const { nodes, stream, outcome } = await start(1, false);
+    nodes[0].stop();
+    await stream(afterMs);
+    for (const isConnected of [false, true]) nodes[1].bus.setConnected(isConnected);
+    await stream(2500);
+    const { misordered, failed, receivers } = await outcome();
+    t.deepEqual([misordered, receivers.length], [0, 1]);
+    t.true(failed < 500, `after ${afterMs} ms: ${failed} failed`);
+  }
+});
+
+test('both nodes of a hand-over report that they get writes, which keeps their lanes in place', async (t) => {
+  const { nodes, stream } = await start(1, false);
+  nodes[0].stop();
+  await stream(30);
+  t.deepEqual(
+    nodes.map(({ election }) => election.getsWrites),
+    [true, true, false],
+  );
+});
+
+test('rivals that claim the role at the same time have different epochs', async (t) => {
+  const { network, nodes, shard, stream, run } = await start(1, false);
+  shard.epoch += 1e6;
+  await stream(1000);
+  network.cutLink('n2', 'n3', 0);
+  network.cutLink('n3', 'n2', 0);
+  nodes[0].crash();
+  const epochs = new Set<number>();
+  for (const { sink } of nodes)
+    sink.execute = (_message, arrival) => void epochs.add((arrival as Arrival).tenure.epoch);
+  await run(3000);
+  await stream(50);
+  t.is(epochs.size, 2);
 });
 
 test('a node that was cut off yields to the receiver that has been writing', async (t) => {
@@ -368,4 +487,34 @@ test('a standby that takes over never leaves the writes to its tap alone', async
     const { failed, noResponders } = await outcome();
     t.true(failed - noResponders < 25, `${event}: ${failed - noResponders} writes lost`);
   }
+});
+
+test('each connection of a receiver has its own tap, because NATS may keep the former one', async (t) => {
+  const { network, nodes, run } = await start(1, false);
+  const queues = new Set<string | undefined>();
+  for (let reconnects = 0; reconnects < 2; reconnects++) {
+    for (const isConnected of [false, true]) nodes[0].bus.setConnected(isConnected);
+    await run(100);
+    for (const { queue } of network.subscribersOf('$KV.b.k')) if (queue?.startsWith('tap')) queues.add(queue);
+  }
+  t.is(queues.size, 2);
+});
+
+test('a large write whose copy follows slowly does not count as overtaken', async (t) => {
+  const world = new SimWorld(1);
+  const verdicts: unknown[] = [];
+  const { clock } = new SimProcess('n1', world, { rate: 1, wallOffsetMs: 0 });
+  const buffer = new ReorderBuffer(clock, (_, mayBeOvertaken) => verdicts.push(mayBeOvertaken));
+  buffer.start([]);
+  for (const [bytes, copyAfterMs] of [
+    [1, 0],
+    [1e6, 200],
+    [2, 200],
+  ] as const) {
+    const message = { subject: 'k', replyTo: 'inbox', payload: Buffer.alloc(bytes) } as BusMessage;
+    buffer.add({ message, arrivedMs: 0 });
+    await world.runUntil(world.nowMs + copyAfterMs);
+    buffer.reserveSlot(message);
+  }
+  t.deepEqual(verdicts, [false, false, true]);
 });

@@ -4,6 +4,7 @@
  */
 import { allowsOneReceiver } from '../../../../src/protocol/wire/index.js';
 import { Violation } from '../../checkers/raft-checks.js';
+import { SharedNetwork } from '../../world/servers/shared-network.js';
 import { CheckedCall } from '../checkers/reads.js';
 import { describeVersion, type OracleVersion } from '../oracle/oracle.js';
 import { type ClientProgram, ignoreClientError } from '../program.js';
@@ -15,12 +16,15 @@ import type { WriteLoad } from './write-load.js';
 const sharedKeys = ['hot-1', 'kept-1', 'kept-2'];
 /** No order is promised for this long after the cluster has reached the level, as a new one has just done. */
 const transitionMs = 2000;
+/** A write that NATS delays for longer may be overtaken, because the receiver leaves the slow path (docs/guarantees.md). */
+const maxNatsDelayMs = 50;
 
 export class WriteOrderLoad {
   pendingCount = 0;
   private readonly client: JetStreamClient;
   /** The position in the order of sending of each value whose order is promised. */
   private readonly positions = new Map<string | undefined, number>();
+  private readonly delayedValues = new Set<string | undefined>();
   private promisedFromMs = Number.POSITIVE_INFINITY;
 
   constructor(
@@ -29,6 +33,12 @@ export class WriteOrderLoad {
     private readonly writes: WriteLoad,
   ) {
     this.client = new JetStreamClient(program);
+    const { network } = program.site;
+    if (!(network instanceof SharedNetwork)) return;
+    network.onServerRead = ({ from, sentAtMs, message }) => {
+      if (from === program.name && run.world.nowMs - sentAtMs > maxNatsDelayMs)
+        this.delayedValues.add(message.payload.toString());
+    };
   }
 
   sendBurst(bucket: string): void {
@@ -73,7 +83,7 @@ export class WriteOrderLoad {
     let previous: { readonly version: OracleVersion; readonly position: number } | undefined;
     for (const version of versions.toSorted((a, b) => a.revision - b.revision)) {
       const position = this.positions.get(version.value);
-      if (position === undefined || version.isRestored) continue;
+      if (position === undefined || version.isRestored || this.delayedValues.has(version.value)) continue;
       if (previous !== undefined && position <= previous.position)
         throw new Violation(
           'write-order',

@@ -4,7 +4,7 @@ import type { Network } from '../network.js';
 import { noDiskFaults } from '../sim-disk.js';
 import type { SimNode } from '../sim-node.js';
 import type { SimWorld } from '../world.js';
-import { type FaultKind, isAction, type SimFault } from './faults.js';
+import { type FaultKind, isAction, isServerFault, type SimFault } from './faults.js';
 
 /** The range of clock jumps, from half a day back to half a day ahead. That exceeds every retention period. */
 const maxJumpMs = 86_400_000;
@@ -126,7 +126,7 @@ export class FaultInjector {
   /** Starts the fault. Returns the function that ends it, or undefined if it had no target. */
   private inject(drawnFault: SimFault): (() => void) | undefined {
     const fault = this.resolveTarget(drawnFault);
-    if (isAction(fault.kind)) return undefined;
+    if (isAction(fault.kind) || isServerFault(fault.kind)) return undefined;
     const { network, nodes, clients } = this.deps;
     const { faults } = network;
     const targetNode = this.nodeAt(fault, 0);

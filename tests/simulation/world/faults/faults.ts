@@ -48,6 +48,19 @@ export const clusterFaultKinds = [
 export const splitFaultKinds = ['split', 'grow'] as const;
 /** Drawn only on request. */
 export const optInFaultKinds = ['set-replication', 'lost-answers'] as const;
+/** The faults of shared nats-servers and of their routes (`../servers`). */
+export const serverFaultKinds = [
+  'server-killed',
+  'server-frozen',
+  'server-cut-off',
+  'server-slow',
+  'server-lame-duck',
+  'route-dropped',
+  'route-silent',
+  'route-one-way',
+  'route-slow',
+] as const;
+export type ServerFaultKind = (typeof serverFaultKinds)[number];
 /** The operator's mistakes in the whole-store simulation (`store/operator`). */
 export const mistakeKinds = ['clone', 'duplicate-name', 'swap', 'allowed-stop'] as const;
 export type MistakeKind = (typeof mistakeKinds)[number];
@@ -73,7 +86,11 @@ const actionKinds = [
 export type ActionKind = (typeof actionKinds)[number];
 export type FaultKind =
   | (typeof faultKinds | typeof clusterFaultKinds | typeof splitFaultKinds | typeof optInFaultKinds)[number]
+  | ServerFaultKind
   | ActionKind;
+
+export const isServerFault = (kind: string): kind is ServerFaultKind =>
+  serverFaultKinds.some((fault) => fault === kind);
 
 export const isAction = (kind: FaultKind): kind is ActionKind => actionKinds.some((action) => action === kind);
 
@@ -93,10 +110,12 @@ export type SimFault = {
   readonly strength: number;
   /** Whether the fault hits the second cluster, which has the mirrors. */
   readonly isAtMirror?: boolean;
+  /** Whether this fault of a server or route follows all others, and lasts until the availability has been checked. */
+  readonly isLasting?: boolean;
 };
 
 /** How often each kind is drawn. */
-const weights: Readonly<Record<Exclude<FaultKind, ActionKind>, number>> = {
+const weights: Readonly<Record<Exclude<FaultKind, ActionKind | ServerFaultKind>, number>> = {
   loss: 3,
   'lost-answers': 2,
   duplication: 2,
@@ -156,7 +175,9 @@ export function drawFaults(
   world: SimWorld,
   { untilMs, maxFaults, isDense, nodes, kinds }: FaultPlan,
 ): readonly SimFault[] {
-  const weightedKinds = kinds.flatMap((kind) => Array<FaultKind>(isAction(kind) ? 1 : weights[kind]).fill(kind));
+  const weightedKinds = kinds.flatMap((kind) =>
+    Array<FaultKind>(isAction(kind) || isServerFault(kind) ? 1 : weights[kind]).fill(kind),
+  );
   if (weightedKinds.length === 0) return [];
   const count = isDense ? maxFaults : world.between(1, maxFaults);
   const faults: SimFault[] = [];
@@ -187,8 +208,9 @@ export function drawFaults(
   return faults.sort((a, b) => a.atMs - b.atMs);
 }
 
-export function describeFault({ kind, atMs, forMs, nodes, isAtMirror }: SimFault): string {
+export function describeFault({ kind, atMs, forMs, nodes, isAtMirror, isLasting }: SimFault): string {
   if (isAction(kind)) return `${kind} at ${atMs} ms`;
-  const nodePrefix = isAtMirror === true ? 'm' : 'n';
+  if (isLasting) return `${kind} after all other faults`;
+  const nodePrefix = isServerFault(kind) ? 's' : isAtMirror === true ? 'm' : 'n';
   return `${kind} at ${atMs} ms for ${forMs} ms (${nodes.map((index) => nodePrefix + (index + 1)).join(', ')})`;
 }

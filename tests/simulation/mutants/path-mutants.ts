@@ -1,0 +1,27 @@
+/** Mutants that only a broken nats-server or route shows; see `mutants.ts`. */
+import { LanePlacer } from '../../../src/node/cluster/index.js';
+import { NodeReception } from '../../../src/node/reception/index.js';
+
+/** Only the Raft lane avoids a broken route, and a node counts as reached if its Raft messages arrive. */
+function forwardsOverUntestedPath(): void {
+  const place = LanePlacer.prototype['place'];
+  LanePlacer.prototype['place'] = function (this: LanePlacer, placed, ...otherArgs) {
+    if (placed.name === 'raft') place.call(this, placed, ...otherArgs);
+  };
+  const updatePresence = NodeReception.prototype['updatePresence'];
+  NodeReception.prototype['updatePresence'] = function (this: NodeReception, change) {
+    const unreached = change.unreached?.filter((id) => !this['deps'].hasRecentContact(id));
+    if (unreached === undefined) updatePresence.call(this, change);
+    else if (unreached.join() !== this['ownPresence'].unreached?.join()) updatePresence.call(this, { unreached });
+  };
+}
+
+/** A node stays in the queue groups although another one reaches more nodes. */
+function attractsWhileCutOff(): void {
+  Object.defineProperty(NodeReception.prototype, 'isOutreached', { get: () => false });
+}
+
+export const pathMutants = {
+  'forwards-over-untested-path': forwardsOverUntestedPath,
+  'attracts-while-cut-off': attractsWhileCutOff,
+} as const;

@@ -7,6 +7,7 @@ import { bootstrap } from './bootstrap.mjs';
 const programs = {
   failover: 'kills leaders: the time until their shards accept writes again',
   receiver: 'kills, stops and drains the leading node: failover times and errors of plain requests; beside 0.3',
+  paths: 'breaks a nats-server, a route or the receiver: the pause and the share of successful writes at every door',
   idle: 'the resource use of an idle cluster',
   restart: 'loads many keys; how long nodes take to restart with them',
   'big-data': 'millions of keys: import, reads, disk space, background work under load, restore; beside 0.3 and etcd',

@@ -4,6 +4,7 @@
  * Then the node is restarted, the cluster settles, and the next node is killed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { systemShardId } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/core/index.js';
 import { type ClusterSurvey, NotYet, preferredLeaderOf, termsOf } from './cluster/measured-cluster.js';
 import { logDelayMs, type NodeLogs } from './cluster/node-logs.js';
@@ -90,11 +91,10 @@ class FailoverRun {
       await sleep(logDelayMs);
       const leadershipCount = logs.leaderships.length;
       await sleep(steadyMs);
-      if (logs.leaderships.length > leadershipCount) {
-        this.context.violations.add(
-          `before kill ${number} a shard changed its leader: ${JSON.stringify(logs.leaderships.at(-1))}`,
-        );
-      }
+      // The system shard is neither measured nor waited for, and may still be returning to the restarted node.
+      const change = logs.leaderships.slice(leadershipCount).find(({ shardId }) => shardId !== systemShardId);
+      if (change !== undefined)
+        this.context.violations.add(`before kill ${number} a shard changed its leader: ${JSON.stringify(change)}`);
       const [killedMs, wallMs] = [performance.now(), Date.now()];
       measuredCluster.kill(victim);
       for (const writer of writers) writer.arm(killedMs);

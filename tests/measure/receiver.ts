@@ -25,7 +25,7 @@ import {
   operationTimeoutMs,
   runProgram,
 } from './runner/program.js';
-import { formatMs, summaryOf } from './runner/statistics.js';
+import { formatErrors, formatMs, summaryOf } from './runner/statistics.js';
 
 const optionSpecs = {
   kills: { default: 20, min: 0, description: 'number of SIGKILLs' },
@@ -198,11 +198,6 @@ async function measureBuild(context: MeasurementContext<Options>, build: BuildNa
     return rowsOf(build, eventRunner.events, probe);
   });
 }
-
-const formatErrors = (errors: Readonly<Record<string, number>>): string =>
-  Object.entries(errors)
-    .map(([code, count]) => `${code} ${count}`)
-    .join(', ') || 'none';
 
 async function measure(context: MeasurementContext<Options>): Promise<MeasurementResult> {
   const rows = await measureBuild(context, 'this build');

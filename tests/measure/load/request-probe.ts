@@ -33,13 +33,13 @@ export type ProbedRequest = {
 export const hasSucceeded = ({ endedMs, error }: ProbedRequest): boolean =>
   Number.isFinite(endedMs) && error === undefined;
 
-function errorIn(kind: RequestKind, { headers, payload }: BusMessage): string | undefined {
+export function errorIn(kind: RequestKind, { headers, payload }: BusMessage): string | undefined {
   if (kind !== 'JetStream put') return headers?.['Nats-Service-Error']?.split(':', 1)[0];
   const { error } = JSON.parse(payload.toString()) as { error?: { code: number; description: string } };
   return error && (/\b[A-Z_]{4,}\b/.exec(error.description)?.[0] ?? `status ${error.code}`);
 }
 
-function failureOf(error: unknown): string {
+export function failureOf(error: unknown): string {
   if (!(error instanceof PeerError)) throw error;
   return error.code === 'TIMEOUT' ? 'NO_RESPONSE' : error.code;
 }

@@ -1,4 +1,4 @@
-/** The command line of a measurement program: numbers, and how the result is shown. */
+/** The command line of a measurement program: numbers, texts, and how the result is shown. */
 
 import { type ParseArgsConfig, parseArgs } from 'node:util';
 import { messageOf } from '../../../src/base/index.js';
@@ -19,6 +19,15 @@ type ListOption = {
   readonly description: string;
 };
 
+type TextOption = {
+  /** The default. */
+  readonly text: string;
+  readonly choices?: readonly string[];
+  readonly description: string;
+};
+
+type OptionSpec = NumberOption | ListOption | TextOption;
+
 /** The command line is invalid. */
 export class MeasureUsageError extends Error {}
 
@@ -26,17 +35,20 @@ export function requireCpuTime(): void {
   if (!hasProcFiles()) throw new MeasureUsageError('CPU time is read from /proc, which this system does not have');
 }
 
-export type OptionSpecs = Readonly<Record<string, NumberOption | ListOption>>;
+export type OptionSpecs = Readonly<Record<string, OptionSpec>>;
 export type OptionValues<Specs extends OptionSpecs> = {
-  readonly [Name in keyof Specs]: Specs[Name] extends ListOption ? readonly number[] : number;
+  readonly [Name in keyof Specs]: Specs[Name] extends ListOption
+    ? readonly number[]
+    : Specs[Name] extends TextOption
+      ? string
+      : number;
 };
 export type OutputOptions = { readonly json: boolean; readonly keep: boolean };
 
 function usageOf(name: string, summary: string, optionSpecs: OptionSpecs): string {
   const rows: (readonly [flag: string, text: string])[] = [
     ...Object.entries(optionSpecs).map(
-      ([option, spec]) =>
-        [`--${option} ${'defaults' in spec ? 'N,N' : 'N'}`, `${spec.description} (${defaultOf(spec)})`] as const,
+      ([option, spec]) => [`--${option} ${placeholderOf(spec)}`, `${spec.description} (${defaultOf(spec)})`] as const,
     ),
     ['--keep', "keep the cluster's directory"],
     ['-o json, --json', 'print the result as one JSON object'],
@@ -51,10 +63,19 @@ function usageOf(name: string, summary: string, optionSpecs: OptionSpecs): strin
   ].join('\n');
 }
 
-const defaultOf = (spec: NumberOption | ListOption): string =>
-  'defaults' in spec ? spec.defaults.join(',') : String(spec.default);
+function placeholderOf(spec: OptionSpec): string {
+  if ('text' in spec) return spec.choices?.join('|') ?? 'TEXT';
+  return 'defaults' in spec ? 'N,N' : 'N';
+}
 
-function parseValue(name: string, text: string, spec: NumberOption | ListOption): number | readonly number[] {
+const defaultOf = (spec: OptionSpec): string =>
+  'defaults' in spec ? spec.defaults.join(',') : String('text' in spec ? spec.text : spec.default);
+
+function parseValue(name: string, text: string, spec: OptionSpec): string | number | readonly number[] {
+  if ('text' in spec) {
+    if (spec.choices === undefined || spec.choices.includes(text)) return text;
+    throw new MeasureUsageError(`--${name} ${text}: ${spec.choices.join(' or ')}`);
+  }
   if (!('defaults' in spec)) return parseNumber(name, text, spec);
   return text.split(',').map((item) => parseNumber(name, item, { ...spec, default: 0 }));
 }
@@ -74,11 +95,11 @@ export function parseMeasureOptions<Specs extends OptionSpecs>(
   optionSpecs: Specs,
   args: readonly string[],
 ): OptionValues<Specs> & OutputOptions {
-  const numberOptions = Object.entries(optionSpecs).map(([option, spec]) => {
+  const programOptions = Object.entries(optionSpecs).map(([option, spec]) => {
     return [option, { type: 'string' as const, default: defaultOf(spec) }] as const;
   });
   const values = parseRawArgs(args, {
-    ...Object.fromEntries(numberOptions),
+    ...Object.fromEntries(programOptions),
     keep: { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
     output: { type: 'string', short: 'o', default: 'table' },

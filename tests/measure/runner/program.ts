@@ -56,9 +56,9 @@ async function run<Specs extends OptionSpecs>(
   const {
     json: asJson,
     keep,
-    ...numberOptions
+    ...programOptions
   } = parseMeasureOptions(program.name, program.summary, program.optionSpecs, process.argv.slice(2));
-  const options = numberOptions as unknown as OptionValues<Specs>;
+  const options = programOptions as unknown as OptionValues<Specs>;
   const startedMs = performance.now();
   const log = (text: string): void => {
     const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);

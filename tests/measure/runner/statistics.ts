@@ -16,3 +16,8 @@ export const formatMs = (value: number): string =>
   Number.isNaN(value) ? '-' : `${value.toFixed(value < 10 ? 1 : 0)} ms`;
 export const formatSeconds = (ms: number): string => (Number.isNaN(ms) ? '-' : `${(ms / 1000).toFixed(2)} s`);
 export const roundTo = (value: number, digits = 1): number => Number(value.toFixed(digits));
+
+export const formatErrors = (errors: Readonly<Record<string, number>>): string =>
+  Object.entries(errors)
+    .map(([code, count]) => `${code} ${count}`)
+    .join(', ') || 'none';

@@ -123,6 +123,10 @@ export const featureCases: LimitCases = {
         grantedCount,
         `all ${grantedCount} leases are listed`,
       );
+      // The shards drop the leases of a removed bucket a moment later, and the next case needs that memory.
+      await p.node.client.manage({ op: 'removeBucket', name: p.bucket });
+      await p.node.client.manage({ op: 'createBucket', name: p.bucket });
+      await until('the memory is free again', () => p.expectSuccess(...grant(requestedCount)));
     },
   },
   'changes of ordered buckets that a leader keeps in memory': {

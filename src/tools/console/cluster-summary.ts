@@ -172,7 +172,8 @@ function findingSummariesOf(
     ? 'no manager can be reached through this nats-server'
     : 'the cluster has no manager at the moment';
   if (view === undefined) findings.unshift({ severity: 'problem', text });
-  return findings;
+  // Several nodes may report the same problem.
+  return findings.filter(({ text }, index) => findings.findIndex((other) => other.text === text) === index);
 }
 
 export function summarizeCluster(observation: ClusterObservation, formatFinding: FormatFinding): ClusterSummary {

@@ -1,6 +1,6 @@
 /** Health checks for one shard, from the reports of all its nodes. Pure. */
 
-import type { NodeId, ReplicaId } from '../../base/index.js';
+import { majorityOf, type NodeId, type ReplicaId } from '../../base/index.js';
 import { normalLagEntries } from '../../protocol/health/index.js';
 import type { FollowerStatus, ShardDetail, ShardStatus } from '../../protocol/wire/index.js';
 import type { ReplicaMember, ShardFinding } from './finding.js';
@@ -19,8 +19,9 @@ export const replicaMemberOf = (replicaId: ReplicaId, detail: ShardDetail | unde
   node: detail?.nodes[replicaId],
 });
 
-const isAnyOutOfReach = (reports: readonly ShardReplicaReport[]): boolean =>
-  reports.some(({ isHeardByPeers }) => isHeardByPeers);
+const mayHaveLeaderOutOfReach = (reports: readonly ShardReplicaReport[]): boolean =>
+  reports.some(({ isHeardByPeers }) => isHeardByPeers) &&
+  reports.filter(({ state, isHeardByPeers }) => state === 'up' || isHeardByPeers).length >= majorityOf(reports.length);
 
 export function checkShardHealth(reports: readonly ShardReplicaReport[]): readonly ShardFinding[] {
   const replicas = reports.flatMap(({ replica }) => (replica === undefined ? [] : [replica]));
@@ -28,7 +29,7 @@ export function checkShardHealth(reports: readonly ShardReplicaReport[]): readon
   const newestReplica = leader ?? [...replicas].sort((a, b) => b.term - a.term)[0];
   return [
     ...checkLeaders(reports),
-    ...(leader === undefined && !isAnyOutOfReach(reports) ? checkQuorum(reports, newestReplica?.detail) : []),
+    ...(leader === undefined && !mayHaveLeaderOutOfReach(reports) ? checkQuorum(reports, newestReplica?.detail) : []),
     ...checkReplicaDifference(leader?.difference),
     ...checkMembership(newestReplica?.detail),
     ...reports.flatMap((report) => checkReplica(report, leader)),
@@ -41,7 +42,7 @@ function checkLeaders(reports: readonly ShardReplicaReport[]): readonly ShardFin
     .flatMap(({ nodeId: node, replica }) => (replica?.role === 'leader' ? [{ node, term: replica.term }] : []))
     .sort((a, b) => a.term - b.term);
   if (leaders.length === 0)
-    return [{ type: isAnyOutOfReach(reports) ? 'noLeaderInReach' : 'noLeader', severity: 'problem' }];
+    return [{ type: mayHaveLeaderOutOfReach(reports) ? 'noLeaderInReach' : 'noLeader', severity: 'problem' }];
   if (leaders.length === 1) return [];
   const terms = new Set(leaders.map(({ term }) => term));
   if (terms.size < leaders.length) return [{ type: 'leadersOfOneTerm', severity: 'problem', leaders }];

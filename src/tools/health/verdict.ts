@@ -26,10 +26,11 @@ import {
 import { ringHash, ringSize } from '../../protocol/ring/index.js';
 import { allShards, type MapBucket, type MapShard, type NodeStatus } from '../../protocol/wire/index.js';
 import { replicaBacklogOf } from './leaderless-replicas.js';
+import { checkNatsPaths } from './nats-paths.js';
 import { nodesOutOfReach, outOfReachPhrases, shardsInUnknownState } from './out-of-reach.js';
 import { replaceabilityOf } from './replacement.js';
 import { straysOf } from './strays.js';
-import type { SurveyedNode } from './survey.js';
+import type { NodeState, SurveyedNode } from './survey.js';
 
 export type ClusterVerdict = {
   /** `degraded`: something has failed, but every key can be read and written. `down`: some keys cannot. */
@@ -87,7 +88,7 @@ const bucketsDependingOn = ({ buckets }: VerdictContext, shards: readonly ShardH
   buckets.filter((bucket) => shards.some(({ shard }) => isSharded(bucket) || holdsOrderedBucket(shard, bucket)));
 
 /** What has failed, as clauses. */
-function causesOf({ map, nodes, unreachableNodes, upNodes, health }: VerdictContext): readonly string[] {
+function causesOf({ map, nodes, upNodes, health }: VerdictContext): readonly string[] {
   const idsOf = (surveyedNodes: readonly SurveyedNode[]): readonly NodeId[] => surveyedNodes.map(({ id }) => id);
   const nodeIdsWhere = (predicate: (status: NodeStatus) => boolean): readonly NodeId[] =>
     idsOf(nodes.filter(({ status }) => status !== undefined && predicate(status)));
@@ -114,18 +115,18 @@ function causesOf({ map, nodes, unreachableNodes, upNodes, health }: VerdictCont
       replicaBacklogOf(status).differing > 0 || status.shards.some(({ difference }) => difference !== undefined),
   );
   const divergedMirrors = nodes.flatMap(({ status }) => status?.mirrors ?? []).filter(({ isDiverged }) => isDiverged);
+  // An overloaded node also times out while its peers hear it, so a timeout alone does not put the blame on NATS.
+  const isNatsBroken = checkNatsPaths(nodes).length > 0;
+  const absentNodes = nodes.filter(({ id, state }) => state !== 'up' && health.expectedNodes.includes(id));
+  const hiddenNodes = absentNodes.filter(
+    ({ state, isHeardByPeers }) => isHeardByPeers && (state === 'down' || isNatsBroken),
+  );
+  const absentIds = (state: NodeState): readonly NodeId[] =>
+    idsOf(absentNodes.filter((node) => node.state === state && !hiddenNodes.includes(node)));
   return [
-    ...clauseFor(idsOf(unreachableNodes.filter(({ state }) => state === 'down')), 'is down', 'are down'),
-    ...clauseFor(
-      idsOf(unreachableNodes.filter(({ state }) => state === 'silent')),
-      'does not respond',
-      'do not respond',
-    ),
-    ...clauseFor(
-      nodesOutOfReach(health).filter((id) => health.expectedNodes.includes(id)),
-      outOfReachPhrases[0],
-      outOfReachPhrases[1],
-    ),
+    ...clauseFor(absentIds('down'), 'is down', 'are down'),
+    ...clauseFor(absentIds('silent'), 'does not respond', 'do not respond'),
+    ...clauseFor(idsOf(hiddenNodes), outOfReachPhrases[0], outOfReachPhrases[1]),
     ...clauseFor(partitionedNodes, 'is cut off from other nodes', 'are cut off from other nodes'),
     ...clauseFor([...rebuildingNodes], 'has replicas to rebuild', 'have replicas to rebuild'),
     ...clauseFor(nodesExcludedFor(isLagReason), 'is catching up', 'are catching up'),

@@ -127,3 +127,11 @@ test('the gauge of problems counts a node with several diverged shards once', (t
   const view = aView(ids.map((id) => aNodeView(id, id === 'n1' ? { facts: { differingShards: 2 } as never } : {})));
   t.is(clusterGauges(new ClusterHealth(map, nodes), view).find(({ name }) => name === 'problems')?.value, 1);
 });
+
+test('the console shows a problem once that several nodes report', (t) => {
+  const mirrors = [{ bucket: 'm', problem: 'diverged', isDiverged: true } as never];
+  const nodes = ids.map((id) => ({ id, state: 'up', status: aNode(id, [], { mirrors }) }) as const);
+  const activity = { rates: new Map(), changes: [], hotKeys: { keys: [], advice: [] } };
+  const observation = { map, leaders: [], ...activity, nodes, view: undefined, wallMs: 0 };
+  t.is(summarizeCluster(observation, findingText).findings.filter(({ text }) => /^mirror m/.test(text)).length, 1);
+});

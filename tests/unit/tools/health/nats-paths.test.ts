@@ -7,6 +7,7 @@ import { nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import type { NatsPathsStatus, NodeStatus } from '../../../../src/protocol/wire/index.js';
 import { findingText } from '../../../../src/tools/cli/diagnostics/findings.js';
 import { checkNatsPaths } from '../../../../src/tools/health/nats-paths.js';
+import { checkShardHealth, type ShardReplicaReport } from '../../../../src/tools/health/shard.js';
 import { aClusterMap, aMapShard } from '../../../support/builders/maps.js';
 import { aNode, aShard } from '../../../support/builders/statuses.js';
 import { aNodeView, aView, fakeManager } from '../../../support/builders/views.js';
@@ -99,4 +100,19 @@ test('cluster status does not call a manager that is out of reach missing', asyn
   const { code, text } = await runWithout('cluster status', { absent: ['n1'], error: 'UNREACHABLE' }, false);
   t.is(code, 5);
   t.regex(text, /no manager can be reached/);
+});
+
+test('the verdict does not blame NATS for a slow node while no path is reported broken', async (t) => {
+  const { text } = await runWithout('status', { absent: ['n2'], error: 'TIMEOUT' });
+  t.regex(text, /^\w+: n2 does not respond\./m);
+});
+
+test('shard info reports a lost majority, although one replica is only out of reach', (t) => {
+  const typesWith = (third: ShardReplicaReport['state']) =>
+    checkShardHealth([
+      { nodeId: nodeId('n1'), state: 'down', isHeardByPeers: true, replica: undefined },
+      { nodeId: nodeId('n2'), state: 'down', replica: undefined },
+      { nodeId: nodeId('n3'), state: third, replica: third === 'up' ? aShard({}) : undefined },
+    ]).map(({ type }) => type);
+  t.deepEqual([typesWith('up')[0], typesWith('down')[0]], ['noLeaderInReach', 'noLeader']);
 });

@@ -40,10 +40,13 @@ async function connect(t: ExecutionContext, ...servers: string[]) {
   return { bus, untilReachedBy, refillUntil, spareAt, ...movable };
 }
 
+/** A server in lame duck mode closes no connection while a test runs. */
+const patientLameDuck = 'lame_duck_grace_period: "10m", lame_duck_duration: "20m"';
+
 /** `node` is at server `a`, through a load balancer that leads further connections to `b`. */
 async function setUp(t: ExecutionContext) {
   const start = async (settings: string) => {
-    const server = await startNatsServer(`cluster { name: test, ${settings} }`);
+    const server = await startNatsServer(`cluster { name: test, ${settings} }\n${patientLameDuck}`);
     t.teardown(() => server.stop());
     const client = await connect(t, server.url);
     return { ...client, server, id: client.raft.server as string };
@@ -221,7 +224,7 @@ test('a search among many addresses causes no process warning', async (t) => {
   t.deepEqual(warnings, []);
 });
 
-test('a spare whose server is shutting down is given up', async (t) => {
+test('a spare whose server is shutting down is given up before the server closes it', async (t) => {
   const { b, node } = await setUp(t);
   await node.refillUntil('there is a spare', () => node.spareAt(b.id) !== undefined);
   b.server.enterLameDuckMode();

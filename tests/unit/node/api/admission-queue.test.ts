@@ -169,7 +169,9 @@ test('the ordered requests of all clients get half of the turns', async (t) => {
 test('the window does not grow while a slow node works through the first requests of a burst', async (t) => {
   const { admission, send, run } = modelNode(300);
   send(5000);
-  await run(3, () => t.true(admission.load <= 1024, `${admission.load}`));
+  const loads: number[] = [];
+  await run(3, () => loads.push(admission.load));
+  t.is(Math.max(...loads), 1024);
 });
 
 test('the window for key requests shrinks to what a slow cluster completes within a second', async (t) => {

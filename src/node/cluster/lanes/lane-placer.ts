@@ -4,7 +4,7 @@
  * server, so that their messages cross no route. One node, the anchor, announces the server of its client lane.
  *
  * Invariants:
- * 1. A lane moves only to a server whose paths this node has tested, so the nodes need not agree on anything.
+ * 1. A lane leaves a working connection only for a server whose paths this node has tested, so the nodes need not agree.
  * 2. The Raft lanes meet only at a configured address.
  * 3. An announcement travels through the server that it names, so a dead or frozen server attracts no lane.
  */
@@ -84,6 +84,8 @@ export class LanePlacer {
   private readonly watches: Readonly<Record<'raft' | 'client', ServerWatch>>;
   private cluster: (LaneCluster & { readonly subject: string; readonly subscription: BusSubscription }) | undefined;
   private timer: Timer | undefined;
+  /** False with a single nats-server. */
+  private isActive = true;
   private loggedFaults = '';
   private msSinceSlowTick = 0;
   private nextAnnounceMs = Number.NEGATIVE_INFINITY;
@@ -145,12 +147,13 @@ export class LanePlacer {
   }
 
   private tick(): void {
-    const { bus, clock } = this.deps;
+    const { bus, clock, lanes } = this.deps;
     const map = this.cluster?.map();
-    const isActive = bus.hasSingleServer !== true;
+    // The bus does not know its server while a lane is disconnected.
+    if (laneNames.every((name) => lanes[name].server !== undefined)) this.isActive = bus.hasSingleServer !== true;
     const tickMs = map === undefined ? minSlowTickMs : map.raft.electionTimeoutMs / ticksPerElectionTimeout;
-    this.timer = clock.after(isActive ? tickMs : inactiveTickMs, () => this.tick());
-    if (!isActive) return;
+    this.timer = clock.after(this.isActive ? tickMs : inactiveTickMs, () => this.tick());
+    if (!this.isActive) return;
     this.msSinceSlowTick += tickMs;
     const isSlowTick = this.msSinceSlowTick >= minSlowTickMs;
     for (const placed of this.placedLanes) {

@@ -46,6 +46,8 @@ function pathOf(from: ProbedServer, to: ProbedServer): Path {
 }
 
 const isBroken = (from: ProbedServer, to: ProbedServer): boolean => pathOf(from, to).state === 'broken';
+const isFailing = (from: ProbedServer, to: ProbedServer): boolean =>
+  isBroken(from, to) && pathOf(from, to).streak === 0;
 const areCut = (a: ProbedServer, b: ProbedServer): boolean => isBroken(a, b) || isBroken(b, a);
 
 function recordResult(path: Path, hasArrived: boolean): void {
@@ -84,11 +86,15 @@ export class PathProbes {
     );
   }
 
-  /** `cutOff`: the server responds, but another has more working routes. */
+  /**
+   * `cutOff`: the server responds, but another has more working routes. A route whose probes arrive again is no fault,
+   * because the routes of a server that returns do not all count as repaired in the same round.
+   */
   faultOf(id: string): 'slow' | 'cutOff' | undefined {
     const server = this.servers.get(id);
     if (server === undefined || this.best.includes(server)) return undefined;
-    return this.responsive.includes(server) ? 'cutOff' : 'slow';
+    if (!this.responsive.includes(server)) return 'slow';
+    return this.responsive.some((other) => isFailing(server, other) || isFailing(other, server)) ? 'cutOff' : undefined;
   }
 
   hasBrokenRoute(id: string): boolean {

@@ -5,7 +5,7 @@
  * 2. `forward`: the receiver stops executing, and forwards what it gets. The successor then joins the queue group.
  * 3. `release`: the receiver leaves the group and finishes its writes. The successor sorts what it holds, and begins.
  *
- * Each step is repeated until it has a response. If a node falls silent or reconnects, the hand-over becomes a failover.
+ * Each step is repeated until it has a response. If a node falls silent, or the successor reconnects, a failover follows.
  *
  * Invariant: a node takes part in one takeover at a time. Two would both get each forwarded write.
  */

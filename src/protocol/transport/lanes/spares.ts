@@ -72,7 +72,9 @@ export class NatsSpares implements Spares {
     const isSearching = knownServers.some(isHidden) || (configured.length === 1 && this.all.length < expectedServers);
     for (const address of addresses) {
       const state = this.stateOf(address);
-      if (this.needsSpare(state.server) || (isSearching && address.isConfigured)) {
+      // A reported server is dialled even if it would get no spare, because only that ends the report.
+      const isReported = isUnreachable(address, state) && !this.has(state.server);
+      if (isReported || this.needsSpare(state.server) || (isSearching && address.isConfigured)) {
         const isMissing = isUnreachable(address, state) || (address.isConfigured && this.all.length < this.mostSpares);
         const maxPauseMs = isMissing ? maxMissingPauseMs : undefined;
         void state.pacer.runIfDue(() => this.dial(address, state), maxPauseMs);

@@ -292,6 +292,17 @@ test('lanes leave only the server that has lost all its routes', async (t) => {
   t.is(site.allPlaces, 'BBC BBC BCB CBB');
 });
 
+test('lanes stay at both healthy servers when the routes of the third return one after the other', async (t) => {
+  for (const gapMs of [300, 1000, 2000]) {
+    const site = await new Site(spread(6)).start();
+    await site.delay({ AB: Infinity, BA: Infinity, AC: Infinity, CA: Infinity }, 3000);
+    const places = site.allPlaces;
+    await site.delay({ AC: Infinity, CA: Infinity }, gapMs);
+    await site.delay({}, 10_000);
+    t.is(site.allPlaces, places, `${gapMs} ms apart`);
+  }
+});
+
 test('all nodes choose the same server if no route works', async (t) => {
   const site = new Site(spread(6));
   for (const [at, { spares }] of site.nodes.entries()) spares.configured = 'ABCAB'.slice(at, at + 3);
@@ -376,4 +387,17 @@ test('a single nats-server gets no further connection and no announcement', asyn
   Object.assign(site.bus, { hasSingleServer: true });
   await site.start();
   t.deepEqual([site.nodes.flatMap(({ spares }) => spares.all), site.bus.published, site.report], [[], [], undefined]);
+});
+
+test('a single nats-server gets no further connection while the lanes reconnect to it', async (t) => {
+  const site = new Site(packed(3));
+  Object.assign(site.bus, { hasSingleServer: true });
+  await site.start();
+  Object.assign(site.bus, { hasSingleServer: false });
+  for (const { client } of site.nodes) Object.assign(client.connection, { server: undefined });
+  await site.clock.advance(3000);
+  t.deepEqual(
+    site.nodes.flatMap(({ spares }) => spares.all),
+    [],
+  );
 });

@@ -170,6 +170,8 @@ export const featureLevels = {
   passGrace: 17,
   /** Raft envelopes tell a stalled disk from a slow one. */
   stalledDisks: 17,
+  /** A node at the end of a broken NATS route gives up its leaderships. An older node would hand them back. */
+  cutOffLeaders: 17,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

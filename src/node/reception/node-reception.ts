@@ -172,9 +172,15 @@ export class NodeReception implements Reception {
     return this.lacksMajority || this.isOutreached;
   }
 
-  /** Whether a node leaves its requests to one that reaches more nodes. A node also withdraws briefly after its own pause. */
+  /**
+   * Whether a node leaves its requests and leaderships to one that reaches more nodes. A node also withdraws briefly after
+   * its own pause, which does not count.
+   */
   hasWithdrawn(id: NodeId): boolean {
+    if (!supports(featureLevelOf(this.deps.map()), 'cutOffLeaders')) return false;
     if (id === this.deps.nodeId) return this.hasBetterCover;
+    // The presence of the node at the other end of the broken path cannot arrive.
+    if (this.cutOffFrom.nodes.includes(id)) return true;
     return this.probes.livePresences.some(
       ({ node, role, isOutreached }) => node === id && role === 'withdrawn' && isOutreached,
     );

@@ -412,6 +412,39 @@ test(
   }),
 );
 
+for (const leaders of ['packed', 'spread'] as const) {
+  test(
+    `${leaders} leaders come to rest if only the client lanes of two nodes cannot reach each other`,
+    clusterScenario(optionsFor(leaders), async (t, s) => {
+      const story = await new Story(s).begin();
+      const [other, third] = story.others;
+      const ends = [story.leading.id, other?.id].sort().join();
+      story.isDropped = ({ from, to, lane }) => lane === 'client' && [from, to].sort().join() === ends;
+      await s.runFor(8000);
+      const elections = s.logCount('became leader');
+      await s.runFor(3000);
+      t.is(s.logCount('became leader'), elections);
+      t.deepEqual(
+        third?.host?.status.shards.map(({ role }) => role),
+        ['leader', 'leader'],
+      );
+    }),
+  );
+}
+
+test(
+  'a cut-off node keeps its leaderships while nodes of release 0.4 could hand them back',
+  clusterScenario({ ...packed, management: { leaders: 'spread', level: 16 } }, async (t, s) => {
+    await new Story(s).begin();
+    await s.runFor(3000);
+    const elections = s.logCount('became leader');
+    s.cluster.network.cutLink('n1', 'n2', 0);
+    await s.runFor(6000);
+    t.like(s.node('n1').host?.status.reception, { role: 'withdrawn' });
+    t.is(s.logCount('became leader'), elections);
+  }),
+);
+
 test(
   'a node that reconnects makes no other node of a larger cluster withdraw or outvote',
   clusterScenario(optionsFor('spread', 7), async (t, s) => {

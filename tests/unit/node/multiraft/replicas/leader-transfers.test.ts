@@ -100,6 +100,17 @@ test('a slow disk interrupts the repair of a follower once, and not again when t
   t.deepEqual(leader.askedMs, [0]);
 });
 
+test('a node with a slow disk divides its leaderships among the active followers', (t) => {
+  const targetsOf = (isThirdActive: boolean): number[] => {
+    const leaders = [1, 2, 3, 4].map((shardId) => aLeader(shardId));
+    for (const { followers } of leaders) followers[3].isActive = isThirdActive;
+    transfersOf(leaders, 'n1').onTick(0);
+    return leaders.map(({ raft }) => raft.transferTarget);
+  };
+  t.deepEqual(targetsOf(true), [2, 3, 2, 3]);
+  t.deepEqual(targetsOf(false), [2, 2, 2, 2]);
+});
+
 test('a disk that takes at least half as long as a slow one is no relief', (t) => {
   const isNoRelief = (writeMs: number) => isAboutAsSlow({ writeMs, isSlow: false }, { writeMs: 500, isSlow: true });
   t.deepEqual([1, 200, 400].map(isNoRelief), [false, false, true]);

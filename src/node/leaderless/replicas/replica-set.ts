@@ -266,7 +266,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
         owns,
         arcEnd,
         readBatcher: this.readBatcher,
-        onDamage: (id, error) => this.onDamage(id, error.message),
+        onDamage: (id, error) => store.damagedShards.markDamaged(id, error.message),
       },
       record === undefined ? undefined : decodeReplicaRecord(record),
     );

@@ -1,7 +1,8 @@
 /**
- * Goal: a leaderless replica may leave its node between two ranges of a full sync.
+ * Goal: a leaderless replica may leave its node between two ranges of a full sync, and needs none for lack of file descriptors.
  * Method: the steps of `SyncClient.syncRange`, on a real replica set whose log and engine are in memory.
  */
+import { setImmediate } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { AssertionError, nodeId, seededRandom, systemClock } from '../../../../src/base/index.js';
@@ -45,10 +46,9 @@ function stretchWith(name: string): UpdateBatch {
   };
 }
 
-async function startNode(t: ExecutionContext) {
+async function startNode(t: ExecutionContext, onFatal = (error: unknown): void => t.fail(String(error))) {
   await initHash();
   const [clock, engine, nodes] = [systemClock, memoryEngine(), [nodeId('n1')]];
-  const onFatal = (error: unknown): void => t.fail(String(error));
   await engine.open();
   const options = { clock, cacheBytes: 100_000, files: new MemoryFiles(), onFailure: onFatal };
   const store = await LeaderlessStore.open(engine, options);
@@ -77,7 +77,7 @@ async function startNode(t: ExecutionContext) {
     await wal.close();
   });
   const replica = (): Promise<StoredReplica> => new Promise((resolve) => copies.withReplica(testShard, resolve));
-  return { copies, journal, replica };
+  return { copies, journal, replica, store };
 }
 
 async function sync(copy: StoredReplica, name: string): Promise<void> {
@@ -126,4 +126,17 @@ test('a replica does not leave in the middle of a stretch', async (t) => {
 test('a replica that stays must be held for a stretch', async (t) => {
   const copy = await (await startNode(t)).replica();
   t.throws(() => copy.applySyncRange(stretchWith('key'), []), { instanceOf: AssertionError });
+});
+
+test('a read of old dots that hits the limit on open files ends the node, and is no damage', async (t) => {
+  const failures: unknown[] = [];
+  const { replica, store } = await startNode(t, (error) => void failures.push(error));
+  const copy = await replica();
+  const error = new Error('IO error: 000012.sst: Too many open files');
+  store.replicaRecords.readEvents = () => Promise.reject(error);
+  Object.defineProperty(copy.dotKeyMap, 'oldestEvictedChunkIndex', { value: 1 });
+  copy.markDamaged = () => t.fail('the replica counts as damaged');
+  copy.trimDots(() => false);
+  await setImmediate();
+  t.deepEqual(failures, [error]);
 });

@@ -6,7 +6,13 @@ import { isRingraftError, newestFeatureLevel, pause, RingraftError } from '../..
 import { pluralize } from '../../base/text/index.js';
 import { fetchView } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/core/index.js';
-import { featureLevelOf, mapSubject, type NodeStatus } from '../../protocol/wire/index.js';
+import {
+  allowsOneReceiver,
+  type ClusterMap,
+  featureLevelOf,
+  mapSubject,
+  type NodeStatus,
+} from '../../protocol/wire/index.js';
 import { fetchHealth } from '../health/index.js';
 import { logPathOf, logTail } from './paths.js';
 import { procStatFields } from './process-info.js';
@@ -54,10 +60,16 @@ async function statusOf(client: RingraftClient, id: string): Promise<NodeStatus 
   }
 }
 
-/** Whether the manager is about to raise the feature level. Until then, it may refuse the commands of newer features. */
-async function isFeatureLevelRising(client: RingraftClient, nodes: readonly LocalNode[]): Promise<boolean> {
+/** Whether the feature level is about to rise above that of `map`. Until then, newer features may be refused. */
+async function isFeatureLevelRising(
+  client: RingraftClient,
+  map: ClusterMap,
+  nodes: readonly LocalNode[],
+): Promise<boolean> {
+  if (featureLevelOf(map) >= newestFeatureLevel) return false;
   try {
     const { level } = await fetchView(client, requestTimeoutMs);
+    if (level !== undefined && level.current > featureLevelOf(map)) return true;
     if (level === undefined || level.current >= Math.min(level.highest, level.heldAt ?? level.highest)) return false;
     // The local nodes respond, so the manager will soon know their levels.
     return level.behind.every(({ node, level }) => level === null && nodes.some(({ id }) => id === node));
@@ -67,6 +79,13 @@ async function isFeatureLevelRising(client: RingraftClient, nodes: readonly Loca
     throw error;
   }
 }
+
+/** A node reports its reception once it knows the feature level. Until then it executes JetStream writes in no order. */
+const isChoosingWriteReceiver = (map: ClusterMap, statuses: readonly NodeStatus[]): boolean =>
+  allowsOneReceiver(map) &&
+  statuses.some(({ counters }) => counters.jetstreamReceiver !== undefined) &&
+  (statuses.some(({ reception }) => reception === undefined) ||
+    !statuses.some(({ counters }) => counters.jetstreamReceiver === 1));
 
 async function inspectCluster(client: RingraftClient, { nodes }: LocalState): Promise<LocalClusterReadiness> {
   const unmetConditions: string[] = [];
@@ -94,8 +113,8 @@ async function inspectCluster(client: RingraftClient, { nodes }: LocalState): Pr
   const isServing = ledShardCount + lostShardCount === shards.length && map.epoch > 0 && !statuses.includes(undefined);
   // Snapshot transfers alone do not prevent clients from using the cluster.
   if (isServing) {
-    const isRising = featureLevelOf(map) < newestFeatureLevel && (await isFeatureLevelRising(client, nodes));
     const responses = statuses.filter((status) => status !== undefined);
+    const isRising = isChoosingWriteReceiver(map, responses) || (await isFeatureLevelRising(client, map, nodes));
     return {
       unmetConditions: isRising ? ['the cluster is enabling its newest features'] : [],
       progressCounters,
@@ -136,7 +155,7 @@ const stoppedError = (stateDirectory: string, processName: string, logName: stri
 
 /**
  * Resolves with the nodes' statuses once every node responds, the cluster is bootstrapped, every shard has a leader,
- * and the feature level has risen if it can. Rejects with UNREACHABLE if a node or nats-server has stopped, quoting the
+ * and the newest features work if they can. Rejects with UNREACHABLE if a node or nats-server has stopped, quoting the
  * end of its log, or after a minute without progress. `onWaiting` receives what is still missing.
  */
 export async function waitUntilReady(

@@ -25,12 +25,17 @@ test('nodes that do not listen yet are starting, and the subject appears only in
 });
 
 /** The time that `waitUntilReady` takes for a serving cluster of node n1, whose manager reports these feature levels. */
-async function readyAfterMs(levelAt: (nowMs: number) => Partial<LevelView> | undefined): Promise<number> {
+async function readyAfterMs(
+  levelAt: (nowMs: number) => Partial<LevelView> | undefined,
+  mapLevelAt = (nowMs: number) => levelAt(nowMs)?.current,
+  statusAt = (_nowMs: number): object => ({}),
+): Promise<number> {
   const clock = fastForwardClock();
   const startedMs = clock.nowMs();
+  const map = { epoch: 1, system: { replicas: [] }, shards: [], nodes: [{ id: 'n1' }], settings: {} };
   const client = {
-    nodeStatus: async () => ({ nodeId: 'n1', counters: {}, shards: [] }),
-    map: async () => ({ map: { epoch: 1, system: { replicas: [] }, shards: [], nodes: [{ id: 'n1' }] }, leaders: [] }),
+    nodeStatus: async () => ({ nodeId: 'n1', counters: {}, shards: [], ...statusAt(clock.nowMs() - startedMs) }),
+    map: async () => ({ map: { ...map, level: mapLevelAt(clock.nowMs() - startedMs) }, leaders: [] }),
     async manage() {
       const level = levelAt(clock.nowMs() - startedMs);
       return {
@@ -57,4 +62,14 @@ test('a feature level that cannot rise delays nothing, and one that does not ris
   t.is(await readyAfterMs(() => behind('n1', 14)), 0, 'a node of an older release');
   t.is(await readyAfterMs(() => behind('n9', null)), 0, 'a node that is not part of the local cluster');
   t.is(await readyAfterMs(() => ({})), 20_000);
+});
+
+test('a new cluster is ready only when its JetStream writes keep their order', async (t) => {
+  const risen = () => ({ current: 17, highest: 17 });
+  const receiver = { counters: { jetstreamReceiver: 1 }, reception: { role: 'receiver' } };
+  const receiverAfter = (earlier: object) => (nowMs: number) => (nowMs < 400 ? { ...receiver, ...earlier } : receiver);
+  t.is(await readyAfterMs(risen, (nowMs) => (nowMs < 400 ? 1 : 17), receiverAfter({})), 400, 'the map is old');
+  t.is(await readyAfterMs(risen, undefined, receiverAfter({ reception: undefined })), 400, "a node's map is old");
+  t.is(await readyAfterMs(risen, undefined, receiverAfter({ counters: { jetstreamReceiver: 0 } })), 400, 'no receiver');
+  t.is(await readyAfterMs(risen), 0, 'no JetStream');
 });

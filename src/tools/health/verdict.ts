@@ -156,11 +156,7 @@ const outagePhrases = {
   noLeader: ['has no leader', 'have no leader', 'are unavailable'],
   catchingUp: ['has no caught-up majority', 'have no caught-up majority', 'cannot be written'],
   noSpace: ['has no disk space', 'have no disk space', 'cannot be written'],
-  unknown: [
-    'cannot be checked from here',
-    'cannot be checked from here',
-    'may be unavailable through this nats-server',
-  ],
+  unknown: ['cannot be checked from here', 'cannot be checked from here', 'may be unavailable'],
 } as const;
 
 const shownStateOf = ({ unknownShards }: VerdictContext, { shard, state }: ShardHealth) =>

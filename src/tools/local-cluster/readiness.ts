@@ -81,11 +81,12 @@ async function isFeatureLevelRising(
 }
 
 /** A node reports its reception once it knows the feature level. Until then it executes JetStream writes in no order. */
-const isChoosingWriteReceiver = (map: ClusterMap, statuses: readonly NodeStatus[]): boolean =>
-  allowsOneReceiver(map) &&
-  statuses.some(({ counters }) => counters.jetstreamReceiver !== undefined) &&
-  (statuses.some(({ reception }) => reception === undefined) ||
-    !statuses.some(({ counters }) => counters.jetstreamReceiver === 1));
+function isChoosingWriteReceiver(map: ClusterMap, statuses: readonly NodeStatus[]): boolean {
+  const roles = statuses.flatMap(({ counters }) => counters.jetstreamReceiver ?? []);
+  if (roles.length === 0 || !allowsOneReceiver(map)) return false;
+  const areAllNodesLocal = map.nodes.length <= statuses.length;
+  return statuses.some(({ reception }) => reception === undefined) || (areAllNodesLocal && !roles.includes(1));
+}
 
 async function inspectCluster(client: RingraftClient, { nodes }: LocalState): Promise<LocalClusterReadiness> {
   const unmetConditions: string[] = [];

@@ -1,5 +1,5 @@
 /**
- * Goal: a leaderless replica may leave its node between two ranges of a full sync, and needs none for lack of file descriptors.
+ * Goal: a leaderless replica may leave its node between two ranges of a full sync. A lack of file descriptors is not damage.
  * Method: the steps of `SyncClient.syncRange`, on a real replica set whose log and engine are in memory.
  */
 import { setImmediate } from 'node:timers/promises';

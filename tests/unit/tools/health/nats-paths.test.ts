@@ -105,6 +105,8 @@ test('cluster status does not call a manager that is out of reach missing', asyn
 test('the verdict does not blame NATS for a slow node while no path is reported broken', async (t) => {
   const { text } = await runWithout('status', { absent: ['n2'], error: 'TIMEOUT' });
   t.regex(text, /^\w+: n2 does not respond\./m);
+  const { text: outage } = await runWithout('status', { absent: ['n1', 'n2'], error: 'TIMEOUT' });
+  t.regex(outage, /n1 and n2 do not respond\..* may be unavailable\./s);
 });
 
 test('shard info reports a lost majority, although one replica is only out of reach', (t) => {

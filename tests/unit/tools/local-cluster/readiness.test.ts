@@ -29,10 +29,11 @@ async function readyAfterMs(
   levelAt: (nowMs: number) => Partial<LevelView> | undefined,
   mapLevelAt = (nowMs: number) => levelAt(nowMs)?.current,
   statusAt = (_nowMs: number): object => ({}),
+  nodeIds = ['n1'],
 ): Promise<number> {
   const clock = fastForwardClock();
   const startedMs = clock.nowMs();
-  const map = { epoch: 1, system: { replicas: [] }, shards: [], nodes: [{ id: 'n1' }], settings: {} };
+  const map = { epoch: 1, system: { replicas: [] }, shards: [], nodes: nodeIds.map((id) => ({ id })), settings: {} };
   const client = {
     nodeStatus: async () => ({ nodeId: 'n1', counters: {}, shards: [], ...statusAt(clock.nowMs() - startedMs) }),
     map: async () => ({ map: { ...map, level: mapLevelAt(clock.nowMs() - startedMs) }, leaders: [] }),
@@ -72,4 +73,6 @@ test('a new cluster is ready only when its JetStream writes keep their order', a
   t.is(await readyAfterMs(risen, undefined, receiverAfter({ reception: undefined })), 400, "a node's map is old");
   t.is(await readyAfterMs(risen, undefined, receiverAfter({ counters: { jetstreamReceiver: 0 } })), 400, 'no receiver');
   t.is(await readyAfterMs(risen), 0, 'no JetStream');
+  const follower = { ...receiver, counters: { jetstreamReceiver: 0 } };
+  t.is(await readyAfterMs(risen, undefined, () => follower, ['n1', 'n4']), 0, 'the receiver may not be a local node');
 });

@@ -198,7 +198,12 @@ export class OperationPipeline {
     pending.state = OperationState.Outgoing;
     pending.link = link;
     pending.sentMs = nowMs;
-    pending.dueMs = nowMs + attemptTimeoutBackoff.delayMs(pending.silences);
+    pending.isSentIntoSilence =
+      pending.silences > 0 &&
+      !pending.isMerging &&
+      link.outstanding > 0 &&
+      nowMs - link.lastHeardMs >= attemptTimeoutBackoff.delayMs(0);
+    pending.dueMs = nowMs + attemptTimeoutBackoff.delayMs(pending.isSentIntoSilence ? 0 : pending.silences);
     link.outgoing = pushOrCreate(link.outgoing, pending);
     this.strategyOf(pending).onAttempt(pending);
   }
@@ -412,8 +417,10 @@ export class OperationPipeline {
     const hasFrozen =
       timeoutMs > attemptTimeoutBackoff.delayMs(pending.silences) && nowMs - link.lastHeardMs >= timeoutMs;
     const hasResponded = link.lastHeardMs >= pending.sentMs && !hasFrozen;
-    // A node that answers other requests is busy rather than down, so it gets twice the time.
-    if (ageMs < (hasResponded ? 2 : 1) * timeoutMs) return false;
+    // A node that is back from a silence has probably left a broken path, on which this attempt was lost too.
+    const isLostWithPath = hasResponded && pending.isSentIntoSilence;
+    // Otherwise a node that answers other requests is busy rather than down, so it gets twice the time.
+    if (!isLostWithPath && ageMs < (hasResponded ? 2 : 1) * timeoutMs) return false;
     strategy.onAttemptTimeout(pending, !hasResponded, nowMs);
     if (!hasResponded) this.deps.onMapMaybeStale();
     pending.refusal = 'none';

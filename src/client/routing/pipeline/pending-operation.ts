@@ -66,6 +66,8 @@ export class PendingOperation {
   attempts = 0;
   /** The number of attempts that timed out. It determines the timeout of the next attempt. */
   silences = 0;
+  /** @internal Whether the current attempt is a retry at a node that has answered nothing for a whole attempt's time. */
+  isSentIntoSilence = false;
   /** `backOffs` counts the retries after a backoff, and `hops` the immediate retries since the last backoff. */
   backOffs = 0;
   hops = 0;

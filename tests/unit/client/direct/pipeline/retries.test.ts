@@ -106,6 +106,20 @@ test('a lost message is sent again with the same sequence and another request id
   t.true(clock.nowMs() >= 400 && clock.nowMs() < 500);
 });
 
+test('a write that was lost on the way to a silent leader is resent soon after that leader is heard again', async (t) => {
+  const { bus, clock, cluster, client } = await oneShard();
+  const startedMs = clock.nowMs();
+  bus.filter = ({ subject }) => !subject.endsWith('.n1');
+  const put = client.put('default', 'k', 'v');
+  // The third attempt is sent after 1.2 s, and is lost too.
+  await clock.advance(1350);
+  bus.filter = () => true;
+  await clock.until(client.get('default', 'other'));
+  await clock.until(put);
+  t.true(clock.nowMs() - startedMs < 1800, `${clock.nowMs() - startedMs} ms`);
+  t.is(cluster.appliedWrites.length, 1);
+});
+
 test('a write whose responses are lost is applied once', async (t) => {
   const { clock, cluster, client } = await oneShard();
   let losses = 3;

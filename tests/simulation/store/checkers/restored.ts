@@ -7,6 +7,9 @@ import { fieldOf, type StoreRun } from '../run.js';
 import { isLeased } from '../workloads/keys.js';
 import { type CallWindow, mayHaveExpired } from './reads.js';
 
+/** The keys that transactions write, within one bucket or across two. */
+const transactionKeyPattern = /^(pair|member|hot)-|^web\.\d\.half$/;
+
 /** `revision` is that of an ordered bucket when the backup began. */
 export type BackupWindow = CallWindow & { readonly untilMs: number; readonly revision: number };
 
@@ -25,7 +28,7 @@ function validateSequence(
     const hasSameMetadata = entry?.kind === kind && entry.mark === mark && entry.writtenAtMs === writtenAtMs;
     return hasSameMetadata && entry.key === key && entry.value === value;
   };
-  const unknownEntry = restoredEntries.find((entry) => !isCopy(entry) && !/^(pair|member|hot)-/.test(entry.key));
+  const unknownEntry = restoredEntries.find((entry) => !isCopy(entry) && !transactionKeyPattern.test(entry.key));
   if (unknownEntry !== undefined) return `the original never had ${JSON.stringify(unknownEntry)}`;
   const settledKeys = new Set(restoredEntries.filter((entry) => !isCopy(entry)).map(({ key }) => key));
   const upTo = Math.max(
@@ -63,7 +66,7 @@ export function checkRestored({ issuedAtMs }: StoreRun, backup: BackupWindow, er
     // A backup has a transaction once it is decided; the other shards may apply it later, or be destroyed first.
     const mayBeDecided =
       restoredValue !== undefined &&
-      /^(pair|member|hot)-/.test(key) &&
+      transactionKeyPattern.test(key) &&
       (issuedAtMs.get(restoredValue) ?? Number.POSITIVE_INFINITY) <= untilMs &&
       !original.versionsOf(key).some(({ value, appliedMs }) => value === restoredValue && appliedMs <= untilMs);
     if (!versions.some(explains) && !mayBeDecided)

@@ -16,6 +16,9 @@ import { type LostAttempt, OperationState, type PendingOperation } from './pendi
 const lostAttemptOf = (lostAttempts: readonly LostAttempt[], requestId: number): LostAttempt | undefined =>
   lostAttempts.find((attempt) => attempt.requestId === requestId);
 
+const attemptOf = (pending: PendingOperation, requestId: number): LostAttempt | PendingOperation =>
+  (pending.lost && lostAttemptOf(pending.lost, requestId)) ?? pending;
+
 export class OperationAttempts {
   /** The operations by the request ids of their attempts. */
   private readonly operationsByRequestId = new RequestIdTable<PendingOperation>();
@@ -35,9 +38,13 @@ export class OperationAttempts {
     pending.state = OperationState.Sent;
   }
 
+  linkOf(pending: PendingOperation, requestId: number): NodeLink | undefined {
+    return attemptOf(pending, requestId).link;
+  }
+
   /** Records the response time of an attempt with its node. Lost attempts count too, since they are the slowest. */
   recordResponseTime(pending: PendingOperation, { requestId, code }: OperationResult, nowMs: number): void {
-    const attempt = (pending.lost && lostAttemptOf(pending.lost, requestId)) ?? pending;
+    const attempt = attemptOf(pending, requestId);
     attempt.link?.queueDelay.recordResponse(pending.delayKind, (nowMs - attempt.sentMs) | 0, nowMs);
     // A leaderless operation's time includes the wait for silent replicas, which says little about the node.
     if (code === okCode && !pending.isMerging) attempt.link?.noteAnswer(attempt, nowMs);

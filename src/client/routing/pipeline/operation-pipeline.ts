@@ -277,6 +277,9 @@ export class OperationPipeline {
     const { code } = result;
     // A node that refuses operations because they have waited too long shows its delay in those refusals.
     if (code === okCode || retryReasonOf(result) === 'busy') this.attempts.recordResponseTime(pending, result, nowMs);
+    // Only a leader executes a write. It may have been taken for silent, because its response was slow.
+    if (code === okCode && pending.lost !== undefined && pending.isWrite && !pending.isMerging)
+      this.deps.routes.routeAt(pending.ringPosition).leader ??= this.attempts.linkOf(pending, result.requestId);
     const isCurrent = this.attempts.end(pending, result.requestId);
     // A leader with a full disk refuses a logged read without recording that, so another copy may have been decided.
     const isReadRefused =

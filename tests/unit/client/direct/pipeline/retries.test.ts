@@ -120,6 +120,15 @@ test('a write that was lost on the way to a silent leader is resent soon after t
   t.is(cluster.appliedWrites.length, 1);
 });
 
+test('a leader that answers a write late gets the next one without a redirect', async (t) => {
+  const { bus, clock, client } = await oneShard();
+  bus.delayMs = () => 300;
+  await clock.until(client.put('default', 'k', 'first'));
+  const startedMs = clock.nowMs();
+  await clock.until(client.put('default', 'k', 'second'));
+  t.is(clock.nowMs() - startedMs, 2 * 300);
+});
+
 test('a write whose responses are lost is applied once', async (t) => {
   const { clock, cluster, client } = await oneShard();
   let losses = 3;

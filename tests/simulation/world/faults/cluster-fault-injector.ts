@@ -20,6 +20,10 @@ export type ClusterFaultInjectorDeps = {
   readonly canLoseNode: (node: SimNode) => boolean;
 };
 
+/** Such a replica still votes, but is discarded as soon as the others have agreed. */
+const hasDamagedReplica = ({ host }: SimNode): boolean =>
+  [...(host?.replicas() ?? [])].some(({ damage }) => damage !== undefined);
+
 export class ClusterFaultInjector {
   /** Machines that currently lack data. Losing another one could be one too many. */
   private readonly nodesMissingData = new Set<SimNode>();
@@ -66,6 +70,7 @@ export class ClusterFaultInjector {
     return (
       cluster.clusterChecks.map !== undefined &&
       this.nodesMissingData.size === 0 &&
+      !cluster.nodes.some(hasDamagedReplica) &&
       [...cluster.deadNodes].every(isReplaced)
     );
   }

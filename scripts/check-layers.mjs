@@ -5,28 +5,13 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import {
-  allowed,
-  areas,
-  builders,
-  builderUsers,
-  deprecatedTypeLists,
-  oneDoor,
-  rooms,
-  roots,
-  twiceReleased,
-} from './layer-rules.mjs';
+import { allowed, areas, deprecatedTypeLists, packageUsers, roots } from './layer-rules.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
 /** Biome limits the length of a function. This limit only catches a file that has gathered several jobs. */
 const maxLines = 800;
-/** A reader can take in a folder of this many files at a glance. */
-const maxFilesPerFolder = 32;
 const importPattern = /(?:^|\n)\s*(?:import|export)\s[^;]*?\bfrom\s+'([^']+)'|\bimport\(\s*'([^']+)'\s*\)/g;
-
-/** Matches the names in an import or re-export that is not type-only. */
-const namesPattern = /(?:^|\n)\s*(?:import|export)\s+(?!type\b)[^;]*?\{([^}]*)\}\s*from/g;
 
 /**
  * The module of a file under src. It is empty for a composition root directly in src or in an area that has modules.
@@ -37,9 +22,6 @@ function folderOf(path) {
   if (name !== undefined && (`${area}/${name}` in allowed || !(area in allowed))) return `${area}/${name}`;
   return area in areas && !(area in allowed) ? '' : area;
 }
-
-/** The room (subfolder of its module) that contains a file, if any. */
-const roomOf = (path) => (path.split('/').length > 4 ? path.split('/')[3] : undefined);
 
 const areaOf = (folder) => folder.split('/')[0];
 
@@ -135,9 +117,9 @@ function checkPackage(path, target, say) {
     .split('/')
     .slice(0, target.startsWith('@') ? 2 : 1)
     .join('/');
-  const doors = [oneDoor[name] ?? []].flat();
-  if (doors.length === 0 || doors.some((door) => path.startsWith(door))) return;
-  say(`imports ${name}: not allowed, only ${doors.join(' and ')} may`);
+  const users = packageUsers[name];
+  if (users === undefined || users.includes(folderOf(path))) return;
+  say(`imports ${name}: not allowed, only ${users.map((user) => `src/${user}`).join(' and ')} may`);
 }
 
 /** Resolves a relative import to path segments from the repository root. */
@@ -150,28 +132,10 @@ function resolveImport(path, target) {
   return parts;
 }
 
-/** Checks an import within one module. `target` is the imported file, as path segments. */
-function checkRooms(path, target, say, edges, plan) {
+function checkImports(path, text, say, edges) {
   const folder = folderOf(path);
-  const rules = plan[folder];
-  const room = roomOf(path);
-  const targetRoom = roomOf(target.join('/'));
-  if (rules === undefined || room === undefined || room === targetRoom) return;
-  const may = rules[room] ?? [];
-  if (targetRoom === undefined)
-    say(`imports ${target.join('/')}: not allowed, it puts the rooms of src/${folder} together`);
-  else if (!may.includes(targetRoom)) {
-    say(`imports room ${targetRoom}: not allowed, ${room} may import only ${may.join(', ') || 'nothing'}`);
-  }
-  edges.set(`${folder}/${room}`, (edges.get(`${folder}/${room}`) ?? new Set()).add(`${folder}/${targetRoom}`));
-}
-
-function checkImports(path, text, say, edges, plan) {
-  const folder = folderOf(path);
-  if (plan[folder] !== undefined && roomOf(path) !== undefined && plan[folder][roomOf(path)] === undefined) {
-    say(`src/${folder}/${roomOf(path)} has no rule about which rooms it may import`);
-  }
-  const may = roots[path] ?? allowed[folder];
+  const isRoot = dirname(path) in roots;
+  const may = isRoot ? roots[dirname(path)] : allowed[folder];
   if (may === undefined) say(`src/${folder} has no rule about what it may import`);
   for (const [, from, dynamic] of text.matchAll(importPattern)) {
     const target = from ?? dynamic;
@@ -183,7 +147,6 @@ function checkImports(path, text, say, edges, plan) {
     const [top] = parts;
     const targetFolder = folderOf(parts.join('/'));
     if (top !== 'src') say(`imports ${target}: not allowed, it is outside src`);
-    if (top === 'src' && targetFolder === folder) checkRooms(path, parts, say, edges, plan);
     if (top !== 'src' || targetFolder === folder) continue;
     if (!may?.includes(targetFolder)) {
       const most = may?.join(', ') || 'nothing';
@@ -196,19 +159,12 @@ function checkImports(path, text, say, edges, plan) {
       say(`imports area ${targetArea}: not allowed, area ${area} lies below or beside it`);
     if (parts.join('/') !== `src/${targetFolder}/index.js`)
       say(`reaches into src/${targetFolder} past its index.ts (${target})`);
-    if (roots[path] === undefined) edges.set(folder, (edges.get(folder) ?? new Set()).add(targetFolder));
-  }
-  for (const [, names] of text.matchAll(namesPattern)) {
-    for (const name of names.split(',').map((each) => each.trim().split(/\s/)[0])) {
-      const home = builders[name];
-      if (home === undefined || home === folder || builderUsers.test(path)) continue;
-      say(`imports ${name}: not allowed, only the roots of a program build adapters`);
-    }
+    if (!isRoot) edges.set(folder, (edges.get(folder) ?? new Set()).add(targetFolder));
   }
 }
 
 /** Returns the violations in `files`. Each file is {path, text}, with a `/`-separated path from the repository root. */
-export function check(files, plan = rooms) {
+export function check(files) {
   const breaches = [];
   const edges = new Map();
   for (const { path, text } of files) {
@@ -218,35 +174,11 @@ export function check(files, plan = rooms) {
     checkCheckerImports(path, text, say);
     checkFeatureGate(path, text, say);
     if (!path.startsWith('src/') || deprecatedTypeLists.includes(path)) continue;
-    checkImports(path, text, say, edges, plan);
+    checkImports(path, text, say, edges);
     if (spreadsIntoCall(text)) say('makes a list the arguments of a call: use highest, lowest or append of src/base');
   }
-  breaches.push(...crowdedFolders(files), ...repeatedTypeNames(files));
   for (const cycle of cycles(edges)) breaches.push(`src: a cycle of folders: ${cycle.join(' -> ')}`);
   return [...breaches, ...fileCycles(files)];
-}
-
-function crowdedFolders(files) {
-  const counts = new Map();
-  for (const { path } of files) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
-  return [...counts]
-    .filter(([, count]) => count > maxFilesPerFolder)
-    .map(([folder, count]) => `${folder}: has ${count} files, more than ${maxFilesPerFolder}: group them by idea`);
-}
-
-const exportedTypePattern = /^export (?:declare )?(?:abstract )?(?:type|class|interface|enum) (\w+)/gm;
-
-/** A search for a type name must lead to one declaration. */
-function repeatedTypeNames(files) {
-  const pathsByName = new Map();
-  for (const { path, text } of files.filter((file) => file.path.startsWith('src/'))) {
-    for (const [, name] of text.matchAll(exportedTypePattern)) {
-      if (twiceReleased[name] !== path) pathsByName.set(name, [...(pathsByName.get(name) ?? []), path]);
-    }
-  }
-  return [...pathsByName]
-    .filter(([, paths]) => paths.length > 1)
-    .map(([name, paths]) => `src: type ${name} is declared in ${paths.join(' and ')}: give each a specific name`);
 }
 
 const bareImportPattern = /^import '([^']+)'/gm;

@@ -291,140 +291,43 @@ export const allowed = {
   ],
 };
 
-/**
- * Rooms are the submodules (subfolders) of a module. Module -> room -> the sibling rooms whose files it may import. The
- * files directly in the module compose the rooms: they may import every room, and no room may import them.
- */
-export const rooms = {
-  'tools/console': {
-    messages: [],
-    pages: ['messages'],
-  },
-  'tools/cli': {
-    frame: [],
-    bench: [],
-    diagnostics: [],
-    connection: ['frame'],
-    options: ['connection', 'frame'],
-    output: ['frame', 'options'],
-    quickstart: ['diagnostics'],
-    commands: ['bench', 'connection', 'diagnostics', 'frame', 'options', 'output', 'quickstart'],
-  },
-  'node/multiraft': {
-    groups: [],
-    map: [],
-    'event-loop': ['groups'],
-    transactions: ['groups', 'map'],
-    quotas: ['groups', 'map'],
-    operations: ['backups', 'quotas', 'groups', 'map', 'transactions', 'event-loop'],
-    replicas: ['groups', 'map', 'operations', 'event-loop'],
-    leases: ['groups', 'map', 'operations', 'event-loop'],
-    disks: ['groups', 'replicas', 'event-loop'],
-    snapshots: ['disks', 'groups', 'map'],
-    maintenance: ['groups', 'map'],
-    digests: ['groups', 'map'],
-    changes: ['groups', 'map', 'operations'],
-    announcements: ['groups', 'map', 'event-loop'],
-    backups: ['groups', 'map'],
-    administration: ['backups', 'changes', 'digests', 'disks', 'groups', 'leases', 'map', 'operations', 'replicas'],
-  },
-  'node/leaderless': {
-    crdt: [],
-    replicas: ['crdt'],
-    nodes: ['replicas', 'crdt'],
-    coordinator: ['replicas', 'nodes', 'crdt'],
-    'anti-entropy': ['replicas', 'nodes', 'coordinator', 'crdt'],
-    watching: ['replicas', 'nodes', 'anti-entropy', 'crdt'],
-  },
-  'storage/state-machine': {
-    records: [],
-    sessions: ['records'],
-    splits: ['changes', 'commands', 'indexes', 'records', 'sessions', 'shards'],
-    eviction: [],
-    values: ['eviction', 'indexes', 'records'],
-    changes: ['records'],
-    indexes: ['records'],
-    leases: ['records'],
-    shards: ['changes', 'indexes', 'leases', 'records', 'sessions', 'values'],
-    commands: ['changes', 'indexes', 'leases', 'ordered', 'records', 'sessions', 'values', 'shards'],
-    ordered: ['records', 'shards', 'values'],
-    transactions: ['commands', 'leases', 'records', 'sessions', 'shards'],
-    snapshots: ['indexes', 'records', 'sessions', 'values', 'shards'],
-    digests: ['records', 'shards'],
-    backups: ['changes', 'leases', 'records', 'shards'],
-    views: ['leases', 'records', 'shards', 'values'],
-    maintenance: ['changes', 'eviction', 'indexes', 'records', 'values', 'shards'],
-  },
-};
-
 /** A node has a client of its own in `client/routing`, without the queues of a program's client. */
 const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools\/|client\/(direct|sdk)$)/.test(folder));
 
-/** Composition roots, which assemble a program, and the modules that each may import. */
+/**
+ * The files directly in these folders assemble a program or an entry point, and belong to no module. Folder -> the
+ * modules that they may import.
+ */
 export const roots = {
-  'src/node/main.ts': nodeModules,
-  'src/node/kvd.ts': nodeModules,
-  'src/node/run-node.ts': nodeModules,
-  'src/node/serve.ts': nodeModules,
-  'src/node/services.ts': nodeModules,
-  'src/index.ts': [
-    'base',
-    'client/core',
-    'client/direct',
-    'client/locks',
-    'client/sdk',
-    'protocol/transport',
-    'protocol/wire',
-  ],
-  'src/client/index.ts': ['client/core', 'client/direct'],
-  'src/transport/index.ts': ['protocol/transport'],
-  'src/tools/faults/main.ts': allowed['tools/faults'],
-  'src/tools/test-supervisor/main.ts': allowed['tools/test-supervisor'],
+  src: ['base', 'client/core', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport', 'protocol/wire'],
+  'src/node': nodeModules,
+  'src/client': ['client/core', 'client/direct'],
+  'src/transport': ['protocol/transport'],
 };
 
 /** These files only list released types, wherever they are declared. No import rule applies to them. */
 export const deprecatedTypeLists = ['src/deprecated-types.ts', 'src/deprecated-kv-types.ts'];
 
-/**
- * The adapter factories with their modules, and the only files outside those modules that may import them. Tests may
- * too.
- */
-export const builders = {
-  connectNats: 'protocol/transport',
-  connectWire: 'protocol/transport',
-  borrowConnection: 'protocol/transport',
-  openEngine: 'storage/engine',
-  nodeDisk: 'storage/wal',
-};
-export const builderUsers =
-  /^src\/(index|node\/run-node|tools\/(faults|test-supervisor)\/main|client\/(connection|sdk)\/connect)\.ts$/;
-
-/** Package -> the only files or folders that may import it. */
-export const oneDoor = {
-  nats: 'src/protocol/transport/nats-package.ts',
-  'level-rocksdb': 'src/storage/engine/',
-  'classic-level': ['src/storage/engine/classic-binding.ts', 'src/storage/engine/classic-engine.ts'],
-  snappy: 'src/storage/value-files/compression.ts',
-  '@aws-sdk/client-s3': 'src/tools/backup-targets/s3-sdk.ts',
-  '@aws-sdk/credential-provider-node': 'src/tools/backup-targets/s3-sdk.ts',
-  '@smithy/core': 'src/tools/backup-targets/s3-sdk.ts',
-  yargs: 'src/tools/cli/frame/yargs.ts',
-  'string-width': 'src/tools/terminal/table.ts',
-  pino: 'src/node/daemon/logging.ts',
-  'pino-pretty': 'src/node/daemon/logging.ts',
-  'prom-client': 'src/protocol/metrics/metrics-text.ts',
-  zod: ['src/protocol/config/', 'src/tools/cli/bench/earlier-run.ts'],
-  protobufjs: 'src/protocol/proto/',
-  'nkeys.js': 'src/tools/security/user-keys.ts',
-  '@peculiar/x509': 'src/tools/security/certificates.ts',
-  'reflect-metadata': 'src/tools/security/certificates.ts',
-  'xxhash-wasm': 'src/protocol/ring/hash.ts',
-  preact: 'src/tools/console/pages/',
-  uplot: 'src/tools/console/pages/',
-};
-
-/** Type names that two entry points have released for different types -> the file of the second declaration. */
-export const twiceReleased = {
-  // `ringraft/kv` uses the names of `@nats-io/kv`.
-  Bucket: 'src/client/nats-kv/kvm.ts',
+/** Package -> the only modules that may import it. */
+export const packageUsers = {
+  nats: ['protocol/transport'],
+  'level-rocksdb': ['storage/engine'],
+  'classic-level': ['storage/engine'],
+  snappy: ['storage/value-files'],
+  '@aws-sdk/client-s3': ['tools/backup-targets'],
+  '@aws-sdk/credential-provider-node': ['tools/backup-targets'],
+  '@smithy/core': ['tools/backup-targets'],
+  yargs: ['tools/cli'],
+  'string-width': ['tools/terminal'],
+  pino: ['node/daemon'],
+  'pino-pretty': ['node/daemon'],
+  'prom-client': ['protocol/metrics'],
+  zod: ['protocol/config', 'tools/cli'],
+  protobufjs: ['protocol/proto'],
+  'nkeys.js': ['tools/security'],
+  '@peculiar/x509': ['tools/security'],
+  'reflect-metadata': ['tools/security'],
+  'xxhash-wasm': ['protocol/ring'],
+  preact: ['tools/console'],
+  uplot: ['tools/console'],
 };

@@ -4,9 +4,8 @@ import { pathToFileURL } from 'node:url';
 import test from '#ava';
 
 type File = { readonly path: string; readonly text: string };
-type Rooms = Readonly<Record<string, Readonly<Record<string, readonly string[]>>>>;
 type Checker = {
-  check(files: readonly File[], rooms?: Rooms): string[];
+  check(files: readonly File[]): string[];
   foldersWithoutIndex(files: readonly File[]): string[];
   readTree(): readonly File[];
 };
@@ -25,10 +24,7 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('src/raft/a.ts', "import { x } from '../storage/wal/index.js';\n"), /src\/raft may import only base/);
   t.regex(breach('src/raft/a.ts', "import type { X } from '../storage/wal/index.js';\n"), /imports src\/storage\/wal/);
   t.regex(breach('src/node/multiraft/a.ts', "import { x } from '../../storage/wal/log.js';\n"), /past its index/);
-  t.regex(
-    breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"),
-    /only src\/protocol\/transport\/nats-package.ts may/,
-  );
+  t.regex(breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"), /only src\/protocol\/transport may/);
   t.regex(breach('src/node/multiraft/CamelCase.ts', ''), /kebab-case/);
   t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(801)), /more than 800 lines/);
   t.regex(breach('tests/harness/checker/a.ts', "import { x } from '../../../src/raft/index.js';\n"), /only src\/base/);
@@ -39,14 +35,7 @@ test('the check finds violations of the rules', (t) => {
     /imports src\/storage\/wal: not allowed/,
   );
   t.regex(breach('src/base/a.ts', "import { x } from '../../tests/support/x.js';\n"), /outside src/);
-  t.regex(
-    breach('src/node/multiraft/a.ts', "import { connectNats } from '../../protocol/transport/index.js';\n"),
-    /imports connectNats/,
-  );
-  t.regex(
-    breach('src/storage/state-machine/a.ts', "import {\n  type Engine,\n  openEngine,\n} from '../engine/index.js';\n"),
-    /openEngine/,
-  );
+  t.regex(breach('src/node/a.ts', "import { x } from '../client/sdk/index.js';\n"), /imports src\/client\/sdk/);
   for (const call of ['Math.max(0, ...ages)', 'list.push(\n  ...rows,\n)', 'String.fromCharCode(...bytes)']) {
     t.regex(breach('src/base/a.ts', `${call};\n`), /a list the arguments of a call/, call);
   }
@@ -85,28 +74,11 @@ test('a test draws only from the seed of TEST_SEED', (t) => {
   t.is(breachOf('const at = Math.|random();', 'tests/measure/a.ts'), '');
 });
 
-test('submodules of a folder import only the permitted submodules', (t) => {
-  const rooms = { 'node/multiraft': { reads: ['groups'], groups: [] } };
-  const breachOf = (path: string, target: string): string =>
-    checker.check([{ path, text: `import { x } from '${target}';\n` }], rooms).join('\n');
-  t.is(breachOf('src/node/multiraft/reads/a.ts', '../groups/b.js'), '');
-  t.is(breachOf('src/node/multiraft/reads/a.ts', './b.js'), '');
-  t.is(breachOf('src/node/multiraft/host.ts', './reads/a.js'), '');
-  t.is(breachOf('src/storage/state-machine/any/a.ts', '../other/b.js'), '');
-  t.regex(
-    breachOf('src/node/multiraft/groups/b.ts', '../reads/a.js'),
-    /imports room reads: not allowed, groups may import only nothing/,
-  );
-  t.regex(breachOf('src/node/multiraft/reads/a.ts', '../host.js'), /puts the rooms of src\/node\/multiraft together/);
-  t.regex(breachOf('src/node/multiraft/cellar/a.ts', './b.js'), /src\/node\/multiraft\/cellar has no rule/);
-  const cycle = checker.check(
-    [
-      { path: 'src/node/multiraft/reads/a.ts', text: "import { x } from '../groups/b.js';\n" },
-      { path: 'src/node/multiraft/groups/b.ts', text: "import { x } from '../reads/a.js';\n" },
-    ],
-    { 'node/multiraft': { reads: ['groups'], groups: ['reads'] } },
-  );
-  t.true(cycle.some((line) => line.includes('cycle of folders: node/multiraft/')));
+test('a file may move within its module without a change of the rules', (t) => {
+  t.is(breach('src/node/multiraft/new/a.ts', "import { x } from '../groups/b.js';\n"), '');
+  t.is(breach('src/node/multiraft/groups/a.ts', "import { x } from '../new/b.js';\n"), '');
+  t.is(breach('src/protocol/transport/new/a.ts', "import { connect } from 'nats';\n"), '');
+  t.is(breach('src/node/a.ts', "import { x } from '../storage/engine/index.js';\n"), '');
 });
 
 test('files do not import each other in a cycle, even for types', (t) => {
@@ -135,35 +107,8 @@ test('tests do not import each other in a cycle, except for types', (t) => {
   t.deepEqual(breachesOf("import type { A } from './a.js';"), []);
 });
 
-test('a folder has at most 32 files side by side', (t) => {
-  const filesIn = (folder: string, length: number): File[] =>
-    Array.from({ length }, (_, index) => ({ path: `${folder}/a${index}.ts`, text: '' }));
-  for (const folder of ['src/raft', 'tests/unit']) {
-    t.deepEqual(checker.check([...filesIn(folder, 32), ...filesIn(`${folder}/reads`, 32)]), []);
-    t.deepEqual(checker.check(filesIn(folder, 33)), [`${folder}: has 33 files, more than 32: group them by idea`]);
-  }
-});
-
-test('an exported type name is declared once in src', (t) => {
-  const breachesOf = (texts: Readonly<Record<string, string>>): string[] =>
-    checker.check(Object.entries(texts).map(([path, text]) => ({ path, text })));
-  const first = { 'src/raft/a.ts': 'export type Vote = number;' };
-  for (const text of ['export type Vote<T> = T;', 'export abstract class Vote {}', 'export interface Vote {}']) {
-    t.deepEqual(breachesOf({ ...first, 'src/base/b.ts': text }), [
-      'src: type Vote is declared in src/raft/a.ts and src/base/b.ts: give each a specific name',
-    ]);
-    t.deepEqual(breachesOf({ ...first, 'tests/unit/b.ts': text }), []);
-  }
-  t.deepEqual(breachesOf({ ...first, 'src/base/b.ts': 'type Vote = string;\nexport type Voter = Vote;' }), []);
-  const bucket = 'export class Bucket {}';
-  const released = { 'src/client/sdk/bucket.ts': bucket, 'src/client/nats-kv/kvm.ts': bucket };
-  t.deepEqual(breachesOf(released), []);
-  t.is(breachesOf({ ...released, 'src/base/b.ts': bucket }).length, 1);
-});
-
 test('the check accepts what the rules allow', (t) => {
   t.is(breach('src/base/a.ts', 'list.push({ ...row, id }, [...rows], size(...rows));\n'), '');
-  t.is(breach('src/node/run-node.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');
   t.is(breach('src/protocol/transport/index.ts', "export { connectNats } from './nats-bus.js';\n"), '');
   t.is(breach('src/node/multiraft/a.ts', "import { type Bus, lanes } from '../../protocol/transport/index.js';\n"), '');
   t.is(breach('tests/harness/chaos/a.ts', "import { connect } from 'nats';\n"), '');

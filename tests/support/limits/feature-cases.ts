@@ -145,11 +145,11 @@ export const featureCases: LimitCases = {
     },
   },
   'leases of a shard': {
-    file: 'tests/unit/storage/state-machine/leases.test.ts',
+    file: 'tests/unit/storage/state-machine/leases/leases.test.ts',
     title: 'a shard has a limit of leases',
   },
   'leased keys of a shard': {
-    file: 'tests/unit/storage/state-machine/leases.test.ts',
+    file: 'tests/unit/storage/state-machine/leases/leases.test.ts',
     title: 'a shard has a limit of leased keys',
   },
   'watch token in a header': { file: 'tests/unit/node/watch/lineage.test.ts', title: 'too long for a header' },
@@ -217,7 +217,7 @@ export const featureCases: LimitCases = {
     },
   },
   'values in one look-up of unique writes': {
-    file: 'tests/unit/storage/state-machine/indexes/find-entries.test.ts',
+    file: 'tests/unit/storage/state-machine/values/find-entries.test.ts',
     title: 'a query names at most 1,024 entries',
   },
   'text in a range or prefix query': {
@@ -304,15 +304,15 @@ export const featureCases: LimitCases = {
     title: 'the labels of all buckets',
   },
   'JetStream consumers of a node': {
-    file: 'tests/unit/node/jetstream-api/consumer-registry.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumers/consumer-registry.test.ts',
     title: '4,096 consumers',
   },
   "keys that a node's JetStream consumers have yet to deliver": {
-    file: 'tests/unit/node/jetstream-api/listing.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumers/listing.test.ts',
     title: 'TOO_LARGE on its own',
   },
   'pages that JetStream consumers are delivering': {
-    file: 'tests/unit/node/jetstream-api/consumer-registry.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumers/consumer-registry.test.ts',
     title: 'a stalled consumer gives way',
   },
   'pinned listings of ordered buckets': {
@@ -320,15 +320,15 @@ export const featureCases: LimitCases = {
     title: 'pins end when there are too many',
   },
   'keys that JetStream consumers remember for a restore': {
-    file: 'tests/unit/node/jetstream-api/known-keys.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumers/known-keys.test.ts',
     title: 'the consumer with the most keys forgets them',
   },
   'configurations of JetStream consumers': {
-    file: 'tests/unit/node/jetstream-api/consumer-registry.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumers/consumer-registry.test.ts',
     title: 'large configurations share a budget',
   },
   'unacknowledged messages of JetStream consumers': {
-    file: 'tests/unit/node/jetstream-api/acknowledged-source.test.ts',
+    file: 'tests/unit/node/jetstream-api/consumers/acknowledged-source.test.ts',
     title: 'share a budget',
   },
   'one batched JetStream get': { file: 'tests/system/jetstream/requests.test.ts', title: 'a batch ends at 4 MiB' },
@@ -336,7 +336,10 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/node/jetstream-api/sharded-bucket-counter.test.ts',
     title: 'beyond 100,000 keys',
   },
-  'waiting pull requests': { file: 'tests/unit/node/jetstream-api/pull.test.ts', title: 'and 16,384 at a node' },
+  'waiting pull requests': {
+    file: 'tests/unit/node/jetstream-api/consumers/pull.test.ts',
+    title: 'and 16,384 at a node',
+  },
   'buckets ever created': {
     file: 'tests/unit/node/cluster/commands/bucket-commands.test.ts',
     title: 'and 65,534 in a life',
@@ -369,7 +372,7 @@ export const featureCases: LimitCases = {
     title: 'no more shards than a watch token has room for',
   },
   'status, view or history of the cluster': {
-    file: 'tests/unit/protocol/wire/json-parts.test.ts',
+    file: 'tests/unit/protocol/wire/codecs/json-parts.test.ts',
     title: 'a response beyond the limit of parts is refused',
   },
   'cluster map below feature level 15': {

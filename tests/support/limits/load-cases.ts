@@ -33,7 +33,7 @@ export const loadCases: LimitCases = {
     },
   },
   'bytes of API requests in progress': {
-    file: 'tests/unit/node/api/admission.test.ts',
+    file: 'tests/unit/node/api/admission/admission.test.ts',
     title: 'bodies in flight are bounded in bytes',
   },
   'operations that wait for a turn of the event loop': {
@@ -41,7 +41,7 @@ export const loadCases: LimitCases = {
     title: 'the oldest operations are shed when too many wait, or when they have waited too long',
   },
   'subjects that NATS announces on the leaf link': {
-    file: 'tests/unit/protocol/transport/subject-set.test.ts',
+    file: 'tests/unit/protocol/transport/wire-client/subject-set.test.ts',
     title: 'a full set ignores new subjects until one leaves',
   },
   'queued API requests': {
@@ -52,10 +52,13 @@ export const loadCases: LimitCases = {
     },
   },
   'wait in the queue': {
-    file: 'tests/unit/node/api/bursts.test.ts',
+    file: 'tests/unit/node/api/admission/bursts.test.ts',
     title: 'a request whose timeout passes in the queue',
   },
-  'wait under overload': { file: 'tests/unit/node/api/admission-queue.test.ts', title: 'under lasting overload' },
+  'wait under overload': {
+    file: 'tests/unit/node/api/admission/admission-queue.test.ts',
+    title: 'under lasting overload',
+  },
   'waiting watches': {
     async run(p) {
       const { since } = await p.json<{ since: string }>(p.subject('watch'));
@@ -128,7 +131,7 @@ export const loadCases: LimitCases = {
       p.t.ok(Number((await p.node.metrics()).get('cached_bytes')) <= cacheBytes, 'the cache keeps its size');
     },
   },
-  '`engine.cacheBytes`': { file: 'tests/unit/node/daemon/memory-plan.test.ts', title: 'a larger cache is cut' },
+  '`engine.cacheBytes`': { file: 'tests/unit/node/daemon/memory/memory-plan.test.ts', title: 'a larger cache is cut' },
   'bookkeeping of the value cache': {
     file: 'tests/unit/storage/state-machine/values/large-caches.test.ts',
     title: 'tiny values do not outgrow',
@@ -138,7 +141,7 @@ export const loadCases: LimitCases = {
     title: 'keep no more items than their share of the heap',
   },
   'heap of eviction orders': {
-    file: 'tests/unit/storage/state-machine/eviction.test.ts',
+    file: 'tests/unit/storage/state-machine/eviction/eviction.test.ts',
     title: 'an eviction order stays within its memory',
   },
   'free disk space': {

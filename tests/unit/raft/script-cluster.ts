@@ -1,7 +1,7 @@
 /**
  * The group that a Raft script drives. Messages stay in the network until the script delivers them, and time passes
  * only on command. After every command, election safety and state-machine safety are checked (Raft Figure 3). The
- * commands are described in tests/unit/testdata/raft/README.md.
+ * commands are described in tests/unit/raft/testdata/README.md.
  */
 import { assert, type ReplicaId, replicaId } from '../../../src/base/index.js';
 import { type Configuration, EntryType, type RaftEntry, type RaftMessage } from '../../../src/raft/index.js';

@@ -1,5 +1,5 @@
 /**
- * Goal: the core behaves, message by message, as the scripts in tests/unit/testdata/raft specify, which follow the Raft
+ * Goal: the core behaves, message by message, as the scripts in tests/unit/raft/testdata specify, which follow the Raft
  * paper and thesis. Method: each script runs against real cores, and the output is compared with the expected one.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import test from '#ava';
 import { formatScript, parseScript, runScript } from './script-runner.js';
 
-const directory = join(process.cwd(), 'tests', 'unit', 'testdata', 'raft');
+const directory = join(process.cwd(), 'tests', 'unit', 'raft', 'testdata');
 const mayUpdate = process.env.UPDATE_SCRIPTS === '1';
 
 for (const name of readdirSync(directory).filter((file) => file.endsWith('.txt'))) {

@@ -1,0 +1,106 @@
+/** Goal: console pages show values faithfully, and keep live data in order. */
+import test from '#ava';
+import { arcPath } from '../../../../../src/tools/console/pages/cluster/arcs.js';
+import { chartWindow } from '../../../../../src/tools/console/pages/cluster/chart-window.js';
+import { copyProgressText } from '../../../../../src/tools/console/pages/quantities.js';
+import { hexDumpOf } from '../../../../../src/tools/console/pages/values/hex-text.js';
+import {
+  indentedJson,
+  jsonSyntaxError,
+  markUniqueLines,
+  tokenizeJson,
+} from '../../../../../src/tools/console/pages/values/json-text.js';
+import {
+  formatBytesAs,
+  keyIdOf,
+  parseBytes,
+  type ValueInputFormat,
+} from '../../../../../src/tools/console/pages/values/value-formats.js';
+
+test('a chart shows one minute at first, and grows with its samples to ten', (t) => {
+  t.deepEqual(
+    [undefined, 990, 800, 0].map((first) => chartWindow(first, 1000)[0]),
+    [940, 940, 800, 400],
+  );
+});
+
+test('JSON is indented as it is written: numbers keep their digits, fields their order', (t) => {
+  const text = '{"b":12345678901234567890,"a":[1.50,{},[],null],"c":"x: {\\"y\\"}"}';
+  const indented = indentedJson(text);
+  t.is(
+    indented,
+    '{\n  "b": 12345678901234567890,\n  "a": [\n    1.50,\n    {},\n    [],\n    null\n  ],\n  "c": "x: {\\"y\\"}"\n}',
+  );
+  t.is(indentedJson(indented), indented);
+  t.deepEqual(
+    tokenizeJson('{"a":"b"}').map(({ type }) => type),
+    ['plain', 'name', 'plain', 'string', 'plain'],
+  );
+  // A truncated prefix of a long value.
+  t.is(indentedJson('{"a":["bc'), '{\n  "a": [\n    "bc');
+});
+
+test('bytes are shown as a hex dump, with offsets and characters', (t) => {
+  const [first = '', second = ''] = hexDumpOf(Buffer.from('0123456789abcdef\0é').toString('base64')).split('\n');
+  t.regex(first, /^000000 {2}30 31 .* 66 {2}0123456789abcdef$/);
+  t.regex(second, /^000010 {2}00 c3 a9 +···$/);
+});
+
+test('a copy shows its total once there is an estimate', (t) => {
+  t.deepEqual([copyProgressText(93e6, 372e6), copyProgressText(93e6, null)], ['93 MB of about 372 MB', '93 MB']);
+});
+
+test('a whole ring is drawn in parts', (t) => {
+  t.is(arcPath(1, 2, 0, 0.25), 'M0.00 -2.00 A2 2 0 0 1 2.00 0.00 L1.00 0.00 A1 1 0 0 0 0.00 -1.00Z');
+  t.is(arcPath(1, 2, 0, 1).match(/Z/g)?.length, 2);
+});
+
+test('bytes come back from the form in which they were typed', (t) => {
+  const all = Uint8Array.from({ length: 256 }, (_, at) => at);
+  for (const form of ['hex', 'base64'] as const)
+    t.deepEqual(parseBytes(form, formatBytesAs(form, all) ?? ''), all, form);
+  t.is(formatBytesAs('hex', all.subarray(0, 17)), '00 01 02 03 04 05 06 07 08 09 0a 0b 0c 0d 0e 0f\n10');
+  const lines = Buffer.from('\ufeffä\r\nb\r\n');
+  // A text field returns the lines with different line endings.
+  const typed = formatBytesAs('text', lines)?.replaceAll('\r', '') ?? '';
+  t.deepEqual(Buffer.from(parseBytes('text', typed, '\r\n')), lines);
+});
+
+test('bytes that would not round-trip are not text, and invalid hex or base64 is refused', (t) => {
+  for (const bytes of [Buffer.of(0xff), Buffer.from('a\r\nb\n')]) t.is(formatBytesAs('text', bytes), undefined);
+  for (const [form, typed] of [
+    ['hex', '0'],
+    ['hex', '0g'],
+    ['base64', '!'],
+  ] as const satisfies readonly (readonly [ValueInputFormat, string])[]) {
+    t.throws(() => parseBytes(form, typed), { message: /hex|base64/i }, typed);
+  }
+});
+
+test('text counts as broken JSON if it replaces JSON or newly begins like it', (t) => {
+  for (const [text, before, isBroken] of [
+    ['{"a":1,}', undefined, true],
+    [' [1', 'plain', true],
+    ['"a":1}', '{"a":1}', true],
+    ['', '[]', true],
+    ['{"a":2}', '{"a":1}', false],
+    ['null', '{"a":1}', false],
+    ['plain', undefined, false],
+    ['plain', '17', false],
+    ['[INFO] stopped', '[INFO] started', false],
+  ] as const) {
+    t.is(jsonSyntaxError(text, before === undefined ? undefined : { data: before }) !== undefined, isBroken, text);
+  }
+  t.truthy(jsonSyntaxError('x', { type: 'json', data: '{"cut' }));
+});
+
+test('a conflict marks the lines that the other value lacks', (t) => {
+  t.deepEqual(markUniqueLines('a,\nb', 'a\nc'), [
+    ['a,', false],
+    ['b', true],
+  ]);
+});
+
+test('a page encodes the name of a key as the server does', (t) => {
+  for (const name of ['a', 'ü/???>>>', '😀']) t.is(keyIdOf(name), Buffer.from(name).toString('base64url'));
+});

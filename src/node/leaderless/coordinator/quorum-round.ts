@@ -30,6 +30,7 @@ export class QuorumRound {
   private reachedQuorum = 0;
   /** The number of acknowledgements that are still awaited. */
   outstandingAcks = 0;
+  hasRefusedMerge = false;
 
   constructor(
     private readonly writes: readonly PendingQuorumWrite[],
@@ -67,9 +68,11 @@ export class QuorumRound {
       const hasQuorum = (clientRequest.isStrict ? this.reachedQuorum : countedAcks) >= quorum;
       if (!hasQuorum && !(isFinal && this.totalAcks > 0)) continue;
       write.hasResponded = true;
-      clientRequest.respond(
-        hasQuorum || !clientRequest.isStrict ? this.successResult(write) : this.quorumMissedResult(write),
-      );
+      // The other site's follower stores its token after a successful merge, and never receives the key again.
+      const isMerge = clientRequest.remoteObject !== undefined;
+      const isRefused = !hasQuorum && (clientRequest.isStrict || (isMerge && this.totalAcks === 1));
+      if (isRefused && isMerge) this.hasRefusedMerge = true;
+      clientRequest.respond(isRefused ? this.quorumMissedResult(write) : this.successResult(write));
     }
   }
 

@@ -11,6 +11,7 @@
  * 3. A strict removal without a context first reads enough replicas to see every write that met its quorum.
  * 4. A strict write never responds with `quorum: missed`. A strict removal is refused if a read without a quorum could
  *    leave it without effect.
+ * 5. A merge from the other site succeeds only if a second node has it, unless the write quorum is 1.
  */
 import { type Clock, isRingraftError, levelFor, lowest, type NodeId } from '../../../base/index.js';
 import { maxPartitionSides, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
@@ -79,9 +80,13 @@ const hasRegisters = ({ bucket: { merging } }: CoordinatedRequest): boolean =>
 /** How long a coordinator that is no replica waits for a local fallback replica to write to. */
 const fallbackReplicaWaitMs = 1000;
 
+/** How long a refused merge may take to be resent. Anti-entropy has had time to replicate it after that. */
+const mergeResendWindowMs = 10_000;
+
 export class WriteCoordinator {
   /** The writes applied since the last flush, by replica. */
   private pendingWrites = new Map<StoredReplica, PendingQuorumWrite[]>();
+  private lastRefusedMergeMs = Number.NEGATIVE_INFINITY;
   readonly counters = { leaderlessWrites: 0, guestCopies: 0, quorumsMissed: 0 };
 
   constructor(private readonly deps: WriteCoordinatorDeps) {}
@@ -386,7 +391,11 @@ export class WriteCoordinator {
   /** Merges the object that the other site sent. */
   private mergeRemote({ state }: StoredReplica, key: ObjectKey, remoteObject: CrdtObject): LocalWriteResult {
     for (const { timeUs } of remoteObject.entries) if (timeUs > 0) this.deps.hybridClock.observe(timeUs);
-    return state.mergeRemote(key, remoteObject, beforeAnyExpiryMs);
+    const result = state.mergeRemote(key, remoteObject, beforeAnyExpiryMs);
+    const mayBeResend = this.deps.clock.nowMs() < this.lastRefusedMergeMs + mergeResendWindowMs;
+    if (isRefusal(result) || result.dots.length > 0 || !mayBeResend) return result;
+    // The resend of a refused merge changes nothing locally, and only a new dot takes the object to other nodes.
+    return { ...result, dots: state.reissueWithNewDots([key]).flatMap(({ dots }) => dots) };
   }
 
   /**
@@ -524,6 +533,7 @@ export class WriteCoordinator {
     if (fallback === undefined || isEmpty || !round.wantsFallbacks) {
       this.counters.quorumsMissed++;
       round.respondWithoutMoreAcks();
+      if (round.hasRefusedMerge) this.lastRefusedMergeMs = this.deps.clock.nowMs();
       return;
     }
     triedNodes.add(fallback);

@@ -66,9 +66,10 @@ export class LeaderlessBench {
         raft: defaultRaftTimings,
       }),
     );
+    const mirror = { from: 'other', bucket: 'bench' };
     const asShared = ({ merging, ...bucket }: MapBucket): MapBucket => ({
       ...bucket,
-      ...(merging && { merging: { ...merging, since: 1, sharedSince: 1 } }),
+      ...(merging && { merging: { ...merging, since: 1, sharedSince: 1 }, mirror }),
     });
     this.map = isShared ? { ...initialMap, buckets: initialMap.buckets.map(asShared) } : initialMap;
     const checks = new RaftChecks(

@@ -12,6 +12,7 @@ test('flags of single features are presets of --store', (t) => {
 test('a flag that cannot take effect is an error', (t) => {
   const refused = {
     '--cluster --watched': '--watched needs --store to run on whole nodes',
+    '--indexed --transactions': '--indexed needs --store to run with --transactions',
     '--splits --residents': '--residents is not for whole nodes',
     '--shared-since 2': '--shared-since needs --leaderless',
     '--on ttl': '--on needs --store',

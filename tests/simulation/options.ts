@@ -87,6 +87,7 @@ function checkFlags(givenFlags: ReadonlySet<string>): void {
   if (isStore || hasWholeNodes) rejectFlags(['residents', 'shared-since'], 'is not for whole nodes');
   if (!isStore && hasWholeNodes)
     rejectFlags(['watched', 'indexed', 'transactions'], 'needs --store to run on whole nodes');
+  if (!isStore && givenFlags.has('transactions')) rejectFlags(['indexed'], 'needs --store to run with --transactions');
   if (!givenFlags.has('leaderless')) rejectFlags(['shared-since'], 'needs --leaderless');
   if (isStore) rejectFlags(['dense'], 'cannot be combined with --store');
   if (!givenFlags.has('mutants')) rejectFlags(['most', 'only', 'record'], 'needs --mutants');
